@@ -1,8 +1,8 @@
 """``make bench-live``: measures how much throughput the bank loses when a client reads ``/ws/live/``.
 
-A temporary bank runs with its Django site, which records the bank's events. The reader is a separate process
-that receives and acknowledges frames as a page does, but renders nothing. A real browser on the same cores
-would cost the rendering time as well.
+A temporary bank runs with its Django site. The site records the bank's events, and sends them in batches
+(frames) over the websocket ``/ws/live/``. The reader is a separate process that receives and acknowledges
+frames as a page does, but renders nothing. A real browser on the same cores would also spend time rendering.
 """
 
 from __future__ import annotations
@@ -23,12 +23,13 @@ from consensus.supervisor.launcher import PROJECT
 from consensus.supervisor.temporary_bank import topology_of
 
 TARGET_PCT: Final = 5.0
+"""The largest acceptable loss of throughput with a reader at level 1 (see ``LEVELS``)."""
 CLIENTS: Final = 100
 ACCOUNTS: Final = 9_000
 BALANCE: Final = 100_000
-ALONE: Final = "without a reader"
+NO_READER_LABEL: Final = "without a reader"
 LEVELS: Final = {"a page is open": 1, "a page shows single messages": 2}
-"""The level of detail that each kind of reader subscribes to."""
+"""Maps the label of each measurement to the level of detail that its reader subscribes to."""
 START_S: Final = 20.0
 """The timeout for the reader process to connect."""
 STOP_TIMEOUT_S: Final = 10.0
@@ -36,10 +37,10 @@ STOP_TIMEOUT_S: Final = 10.0
 
 @asynccontextmanager
 async def reader(url: str, level: int, sockets: int = 1) -> AsyncIterator[list[int]]:
-    """Read the live data of the site at ``url`` over ``sockets`` connections.
+    """Run a process that reads ``/ws/live/`` from the site at ``url`` over ``sockets`` connections.
 
-    The context manager yields an empty list. On exit, the list holds the frame count, the byte count, and the
-    age of events on arrival in ms.
+    The context manager yields an empty list. On exit, the list is filled with three numbers: the frame count,
+    the byte count, and the 95th percentile of the events' age on arrival, in ms.
     """
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-m", "consensus.cli.live_reader"),
@@ -59,9 +60,9 @@ async def reader(url: str, level: int, sockets: int = 1) -> AsyncIterator[list[i
     finally:
         process.stdin.close()
         async with asyncio.timeout(STOP_TIMEOUT_S):
-            line = await process.stdout.readline()
+            counts_line = await process.stdout.readline()
             await process.wait()
-        counts += map(int, line.split())
+        counts += map(int, counts_line.split())
 
 
 async def measure(report: Report, topology: Topology, bench: BenchOptions, rounds: int) -> None:
@@ -69,34 +70,41 @@ async def measure(report: Report, topology: Topology, bench: BenchOptions, round
     bench.check()
     async with served_bank(topology) as bank:
 
-        async def alone(round_number: int) -> dict[str, Any]:
+        async def measure_without_reader(round_number: int) -> dict[str, Any]:
             return await run_bench(topology, bank.secret, bench)
 
-        async def watched(level: int) -> dict[str, Any]:
+        async def measure_with_reader(level: int) -> dict[str, Any]:
             async with reader(bank.url, level) as counts:
                 result = await run_bench(topology, bank.secret, bench)
             frames, byte_count = counts[:2]
             return {**result, "frames": frames, "mb": byte_count / 1e6}
 
-        await alone(0)  # a warm-up
-        readers = {name: lambda _, level=level: watched(level) for name, level in LEVELS.items()}
-        await report.measure(Group("Live data", {ALONE: alone, **readers}, _figures), rounds)
+        await measure_without_reader(0)  # a warm-up
+        measurements_by_label = {
+            label: lambda _, level=level: measure_with_reader(level) for label, level in LEVELS.items()
+        }
+        await report.measure(
+            Group("Live data", {NO_READER_LABEL: measure_without_reader, **measurements_by_label}, _figures),
+            rounds,
+        )
 
 
 def _figures(results: Mapping[str, Any]) -> Iterator[Figure]:
-    tps_alone = results[ALONE]["throughput_tps"]
-    yield Figure(f"{ALONE}, transfers per second", tps_alone)
-    for name, level in LEVELS.items():
-        result = results[name]
+    tps_without_reader = results[NO_READER_LABEL]["throughput_tps"]
+    yield Figure(f"{NO_READER_LABEL}, transfers per second", tps_without_reader)
+    for label, level in LEVELS.items():
+        result = results[label]
         tps = result["throughput_tps"]
         details = {"per second": tps, "frames": result["frames"], "MB": result["mb"]}
         target = TARGET_PCT if level == 1 else None
-        yield Figure(f"{name}, cost in %", 100 * (1 - tps / tps_alone), target, details=details)
+        yield Figure(f"{label}, cost in %", 100 * (1 - tps / tps_without_reader), target, details=details)
 
 
 async def _benchmark(report: Report, options: argparse.Namespace) -> None:
     bench = BenchOptions(clients=options.clients, duration_s=options.duration, cross_pct=options.cross)
-    await measure(report, topology_of(3, 3, ACCOUNTS, BALANCE), bench, options.rounds)
+    await measure(
+        report, topology_of(clusters=3, nodes=3, accounts=ACCOUNTS, balance=BALANCE), bench, options.rounds
+    )
 
 
 def main(argv: list[str] | None = None) -> int:

@@ -1,7 +1,8 @@
 """Reads a site's event stream, the websocket ``/ws/live/``, until standard input is closed.
 
-Benchmarks use it in place of a browser. It prints ``reading`` once it is connected. At the end it prints the
-number of frames, their total size in bytes, and the 95th percentile of the events' age in ms.
+Benchmarks use this program in place of a browser. It prints ``reading`` once it is connected. The events
+arrive in numbered batches, called frames. At the end the program prints the number of frames, their total
+size in bytes, and the 95th percentile of the events' age on arrival, in ms.
 """
 
 from __future__ import annotations
@@ -22,12 +23,12 @@ from websockets.asyncio.client import ClientConnection, connect
 ACK_EVERY: Final = 10
 FRAME_BYTES_MAX: Final = 64 << 20
 PATH: Final = "/ws/live/"
-OPENING_MAX: Final = 10
+CONCURRENT_CONNECTS_MAX: Final = 10
 """Maximum number of connections being opened at the same time."""
 
 
 class _Event(msgspec.Struct):
-    ts: int
+    ts: int  # microseconds since 1970
 
 
 class _Frame(msgspec.Struct):
@@ -38,7 +39,7 @@ class _Frame(msgspec.Struct):
 
 
 class Counts:
-    """Frames, bytes and event ages, across all connections."""
+    """Counts the frames and bytes of all connections, and collects the ages of the events."""
 
     def __init__(self) -> None:
         self.frames = 0
@@ -46,23 +47,27 @@ class Counts:
         self._ages_ms: list[float] = []
         self._decoder = msgspec.json.Decoder(_Frame)
         self._frame_timestamps_us: dict[int, float] = {}
-        """Median event timestamp by frame number; all connections receive the same frames."""
+        """The median event timestamp by frame number, or 0 for a frame without events.
+
+        All connections receive the same frames, so this cache lets each frame be decoded only once.
+        """
 
     def add(self, data: bytes) -> int:
-        """Count a frame; returns its number, -1 if it has none."""
+        """Count a frame and return its frame number, or -1 if it has none."""
         self.frames += 1
         self.bytes += len(data)
         # The number is in the first bytes of a frame: {"type":"frame","f":12,…
-        _, _, rest = data[:60].partition(b'"f":')
-        if not rest:
+        _, _, after_key = data[:60].partition(b'"f":')
+        if not after_key:
             return -1
-        number = int(rest.split(b",", 1)[0])
-        if number not in self._frame_timestamps_us:
+        frame_number = int(after_key.split(b",", 1)[0])
+        if frame_number not in self._frame_timestamps_us:
             events = self._decoder.decode(data).events
-            self._frame_timestamps_us[number] = median(event.ts for event in events) if events else 0.0
-        if self._frame_timestamps_us[number]:
-            self._ages_ms.append(time.time_ns() / 1e6 - self._frame_timestamps_us[number] / 1e3)
-        return number
+            self._frame_timestamps_us[frame_number] = median(event.ts for event in events) if events else 0.0
+        timestamp_us = self._frame_timestamps_us[frame_number]
+        if timestamp_us:
+            self._ages_ms.append(time.time_ns() / 1e6 - timestamp_us / 1e3)
+        return frame_number
 
     @property
     def age_ms(self) -> float:
@@ -72,16 +77,20 @@ class Counts:
 
 
 async def read(url: str, level: int, sockets: int = 1) -> Counts:
-    """Read from the site at ``url``, which includes the token, over ``sockets`` connections."""
-    site = urlsplit(url)
-    (token,) = parse_qs(site.query)["token"]
-    counts = Counts()
-    opening = asyncio.Semaphore(OPENING_MAX)
+    """Read frames over ``sockets`` connections until standard input is closed.
 
-    async def read_socket(opened: asyncio.Event) -> None:
-        async with opening:
+    ``url`` is the site's address, including its token. ``level`` is the level of detail: 1 is the site's
+    default, and 2 adds an event for every message between nodes.
+    """
+    url_parts = urlsplit(url)
+    (token,) = parse_qs(url_parts.query)["token"]
+    counts = Counts()
+    connect_slots = asyncio.Semaphore(CONCURRENT_CONNECTS_MAX)
+
+    async def read_socket(connected_signal: asyncio.Event) -> None:
+        async with connect_slots:
             socket = await connect(
-                f"ws://{site.netloc}{PATH}",
+                f"ws://{url_parts.netloc}{PATH}",
                 additional_headers={"Authorization": f"Token {token}"},
                 max_size=FRAME_BYTES_MAX,
                 compression=None,
@@ -90,30 +99,30 @@ async def read(url: str, level: int, sockets: int = 1) -> Counts:
         async with socket:
             if level > 1:
                 await socket.send(json.dumps({"type": "watch", "level": level}))
-            opened.set()
+            connected_signal.set()
             await _receive_frames(socket, counts)
 
     async with asyncio.TaskGroup() as group:
-        opened_signals = [asyncio.Event() for _ in range(sockets)]
-        readers = [group.create_task(read_socket(signal)) for signal in opened_signals]
-        for signal in opened_signals:
+        connected_signals = [asyncio.Event() for _ in range(sockets)]
+        reader_tasks = [group.create_task(read_socket(signal)) for signal in connected_signals]
+        for signal in connected_signals:
             await signal.wait()
         print("reading", flush=True)  # noqa: T201  (the parent waits for this line)
         await asyncio.get_running_loop().run_in_executor(None, sys.stdin.read)
-        for reader in readers:
-            reader.cancel()
+        for reader_task in reader_tasks:
+            reader_task.cancel()
     return counts
 
 
 async def _receive_frames(socket: ClientConnection, counts: Counts) -> None:
     """Receive and count frames forever, and acknowledge every ``ACK_EVERY``-th one."""
-    received = 0
+    frame_count = 0
     while True:
         data: Any = await socket.recv(decode=False)
-        number = counts.add(data)
-        received += 1
-        if received % ACK_EVERY == 0 and number >= 0:
-            await socket.send(json.dumps({"type": "ack", "f": number}))
+        frame_number = counts.add(data)
+        frame_count += 1
+        if frame_count % ACK_EVERY == 0 and frame_number >= 0:
+            await socket.send(json.dumps({"type": "ack", "f": frame_number}))
 
 
 def main() -> int:
@@ -121,8 +130,8 @@ def main() -> int:
     parser.add_argument(
         "url", nargs="?", help="URL of the site, with its token (default: the first line of stdin)"
     )
-    parser.add_argument("--level", type=int, choices=(1, 2), default=1)
-    parser.add_argument("--sockets", type=int, default=1, help="connections that read (1)")
+    parser.add_argument("--level", type=int, choices=(1, 2), default=1, help="level of detail (1)")
+    parser.add_argument("--sockets", type=int, default=1, help="number of connections (1)")
     options = parser.parse_args()
     url = options.url or sys.stdin.readline().strip()
     counts = uvloop.run(read(url, options.level, options.sockets))

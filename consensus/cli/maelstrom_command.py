@@ -1,7 +1,7 @@
-"""``manage.py maelstrom``: runs nodes that were written for Maelstrom, and judges them.
+"""``manage.py maelstrom``: runs nodes that were written for Maelstrom, and judges their behavior.
 
-Maelstrom is Jepsen's workbench for toy distributed systems, whose nodes exchange JSON messages over standard
-input and output.
+Maelstrom is Jepsen's workbench for toy distributed systems. Its nodes are programs that exchange JSON
+messages over standard input and output.
 """
 
 from __future__ import annotations
@@ -32,7 +32,9 @@ HELP: Final = "Run nodes that were written for Maelstrom, and judge them."
 NODES_MAX: Final = 100
 CLIENTS_MAX: Final = 1_000
 PARTITION: Final = "partition"
+_DAY_S: Final = 86_400
 _CONCURRENCY: Final = re.compile(r"(\d+)(n?)", re.ASCII)
+"""The value of ``--concurrency``: a number of clients, followed by ``n`` if the number is per node."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -44,9 +46,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--time-limit", type=float, default=10.0, metavar="SECONDS", help="load duration (10)"
     )
-    parser.add_argument("--rate", type=float, default=5.0, help="requests per second of all clients (5)")
+    parser.add_argument("--rate", type=float, default=5.0, help="total requests per second (5)")
     parser.add_argument(
-        "--concurrency", default="1n", metavar="N", help="clients; 2n is two for each node (1n)"
+        "--concurrency", default="1n", metavar="N", help="number of clients; 2n means two per node (1n)"
     )
     parser.add_argument(
         "--latency", type=float, default=0.0, metavar="MS", help="mean delay between nodes (0)"
@@ -80,7 +82,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--consistency-models",
         choices=MODELS,
         default="strict-serializable",
-        help="what txn-list-append is checked for (strict-serializable)",
+        help="the consistency model that the workload txn-list-append must satisfy (strict-serializable)",
     )
     parser.add_argument(
         "--save", type=Path, metavar="FILE", help="write the messages as a recording and as a web page"
@@ -94,24 +96,25 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--memory",
         type=float,
         metavar="GB",
-        help="limit for all nodes together (three quarters of what is free)",
+        help="memory limit for all nodes together (three quarters of the free memory)",
     )
     parser.add_argument("--json", action="store_true", help="print one JSON document")
 
 
 def main(options: dict[str, Any], data: Path, write_page: WritePage) -> int:
-    """Exit status 0 if the run passed, 1 if it failed, 2 if nothing could be judged.
+    """Run the command. Exit status 0 if the run passed, 1 if it failed, 2 if nothing could be judged.
 
-    The nodes' logs are stored under the folder ``data``, unless ``--logs`` is given.
+    The nodes' logs are stored under the folder ``data``, unless ``--logs`` is given. For ``--save``,
+    ``write_page`` turns the recording of the messages into a web page.
     """
     return run("maelstrom", _main(options, data, write_page))
 
 
-async def _main(options: dict[str, Any], data: Path, write_page: WritePage) -> int:
+async def _main(options: dict[str, Any], data_folder: Path, write_page: WritePage) -> int:
     task = asyncio.current_task()
     assert task is not None
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
-    plan = _plan(options, data)
+    plan = _build_plan(options, data_folder)
     rng = random.Random()
     workload = WORKLOADS[plan.workload](rng, plan.clients)
     if isinstance(workload, Transactions):
@@ -123,27 +126,30 @@ async def _main(options: dict[str, Any], data: Path, write_page: WritePage) -> i
 
     to_stderr(f"{plan.seconds:g} s of {plan.workload}; the logs of the nodes are in {plan.logs}")
     result, recording = await play(plan, workload, rng, on_log)
-    files: list[Path] = []
+    saved_files: list[Path] = []
     if recording is not None:
-        files = _save_paths(options["save"])
-        recording_path, page_path = files
+        saved_files = _save_paths(options["save"])
+        recording_path, page_path = saved_files
         await asyncio.to_thread(recording.write, recording_path)
         await asyncio.to_thread(write_page, recording_path, page_path)
     if options["json"]:
-        print_json({"ok": result.ok, **msgspec.to_builtins(result), "files": [str(file) for file in files]})
+        print_json(
+            {"ok": result.ok, **msgspec.to_builtins(result), "files": [str(file) for file in saved_files]}
+        )
     else:
-        _show(result, files)
-    if result.ok and not result.total("ok"):
+        _print_result(result, saved_files)
+    successful_requests = result.total("ok")
+    if result.ok and not successful_requests:
         to_stderr("maelstrom: no request succeeded, so there is nothing to judge")
         return EXIT_USAGE
     return 0 if result.ok else EXIT_FAILED
 
 
-def _show(result: Result, files: list[Path]) -> None:
+def _print_result(result: Result, saved_files: list[Path]) -> None:
     console = table_console()
     verdict = "ok" if result.ok else "failed"
-    nodes = f"{result.nodes} node{'s' if result.nodes > 1 else ''}"
-    console.print(f"{verdict}: {result.workload} on {nodes}", markup=False)
+    nodes_text = f"{result.nodes} node{'s' if result.nodes > 1 else ''}"
+    console.print(f"{verdict}: {result.workload} on {nodes_text}", markup=False)
     for kind, counts in result.counts.items():
         summary = ", ".join(f"{count:,} {name}" for name, count in counts.items() if count)
         console.print(f"  {kind}: {summary}", markup=False)
@@ -151,16 +157,16 @@ def _show(result: Result, files: list[Path]) -> None:
         console.print(f"  {name}: {text}", markup=False)
     for remark in result.remarks:
         console.print(f"  remark: {remark}", markup=False)
-    for file in files:
+    for file in saved_files:
         console.print(f"  saved: {file}", markup=False)
     if result.failure:
         console.print(result.failure, markup=False)
-    anomaly_counts = dict(result.found)
+    anomaly_counts = dict(result.found)  # the number of anomalies of each kind
     for anomaly in result.anomalies:
         # Only the first anomaly of each kind shows the count.
         count = anomaly_counts.pop(anomaly.kind, 0)
-        times = f" ({count:,} of this kind)" if count > 1 else ""
-        console.print(f"{anomaly.kind}: {anomaly.text}{times}", markup=False)
+        count_suffix = f" ({count:,} of this kind)" if count > 1 else ""
+        console.print(f"{anomaly.kind}: {anomaly.text}{count_suffix}", markup=False)
         for line in anomaly.evidence:
             console.print(f"  {line}", markup=False)
 
@@ -171,13 +177,13 @@ def _save_paths(file: Path) -> list[Path]:
     return [file.with_name(f"{name}{SEGMENT_SUFFIX}"), file.with_name(f"{name}{PAGE_SUFFIX}")]
 
 
-def _plan(options: dict[str, Any], data: Path) -> Plan:
+def _build_plan(options: dict[str, Any], data_folder: Path) -> Plan:
     """Build the plan for a run from the options.
 
     Raises:
         UsageError: an option is out of range.
     """
-    nodes = _checked_range("--node-count", options["node_count"], 1, NODES_MAX)
+    nodes = _require_in_range("--node-count", options["node_count"], 1, NODES_MAX)
     if options["nemesis"] and nodes < 2:
         raise UsageError("--nemesis partition: needs at least 2 nodes")
     if options["save"] is not None and not options["save"].parent.is_dir():
@@ -185,30 +191,30 @@ def _plan(options: dict[str, Any], data: Path) -> Plan:
     memory_gb = options["memory"]
     if memory_gb is None:
         memory_gb = memory_limit_gb()
-    conditions = Conditions(
-        _checked_range("--latency", options["latency"], 0, 60_000),
+    network_conditions = Conditions(
+        _require_in_range("--latency", options["latency"], 0, 60_000),
         options["latency_dist"],
-        _checked_range("--loss", options["loss"], 0, 1),
+        _require_in_range("--loss", options["loss"], 0, 1),
     )
-    interval_s = _checked_range("--nemesis-interval", options["nemesis_interval"], 0.1, 86_400)
+    nemesis_interval_s = _require_in_range("--nemesis-interval", options["nemesis_interval"], 0.1, _DAY_S)
     return Plan(
         workload=options["workload"],
-        command=_command(options),
-        logs=options["logs"] or data / "logs" / "maelstrom",
+        command=_node_command(options),
+        logs=options["logs"] or data_folder / "logs" / "maelstrom",
         nodes=nodes,
-        clients=_clients(options["concurrency"], nodes),
-        seconds=_checked_range("--time-limit", options["time_limit"], 0.1, 86_400),
-        rate=_checked_range("--rate", options["rate"], 0, 100_000),
-        conditions=conditions,
-        partition_s=interval_s if options["nemesis"] else 0.0,
+        clients=_parse_client_count(options["concurrency"], nodes),
+        seconds=_require_in_range("--time-limit", options["time_limit"], 0.1, _DAY_S),
+        rate=_require_in_range("--rate", options["rate"], 0, 100_000),
+        conditions=network_conditions,
+        partition_s=nemesis_interval_s if options["nemesis"] else 0.0,
         topology=options["topology"],
-        availability=_availability(options["availability"]),
-        memory_gb=_checked_range("--memory", memory_gb, 0.01, 1e6),
+        availability=_parse_availability(options["availability"]),
+        memory_gb=_require_in_range("--memory", memory_gb, 0.01, 1e6),
         recorded=options["save"] is not None,
     )
 
 
-def _command(options: dict[str, Any]) -> list[str]:
+def _node_command(options: dict[str, Any]) -> list[str]:
     command = command_of(options["program"])
     if not options["isolate"]:
         return command
@@ -218,26 +224,26 @@ def _command(options: dict[str, Any]) -> list[str]:
     return isolated(command, Path.cwd())
 
 
-def _checked_range(name: str, value: Any, minimum: float, maximum: float) -> Any:
+def _require_in_range(option: str, value: Any, minimum: float, maximum: float) -> Any:
     if not minimum <= value <= maximum:
-        raise UsageError(f"{name}: must be from {minimum:g} to {maximum:g}, not {value:g}")
+        raise UsageError(f"{option}: must be from {minimum:g} to {maximum:g}, not {value:g}")
     return value
 
 
-def _clients(text: str, nodes: int) -> int:
+def _parse_client_count(text: str, nodes: int) -> int:
     match = _CONCURRENCY.fullmatch(text)
     if match is None:
         raise UsageError(f"--concurrency: {text} is neither a number nor a per-node count such as 2n")
-    count, per_node = int(match[1]), bool(match[2])
-    clients: int = _checked_range("--concurrency", count * nodes if per_node else count, 1, CLIENTS_MAX)
+    count, is_per_node = int(match[1]), bool(match[2])
+    clients: int = _require_in_range("--concurrency", count * nodes if is_per_node else count, 1, CLIENTS_MAX)
     return clients
 
 
-def _availability(text: str | None) -> float | None:
+def _parse_availability(text: str | None) -> float | None:
     if text is None:
         return None
     try:
-        share: float = _checked_range("--availability", 1.0 if text == "total" else float(text), 0, 1)
+        share: float = _require_in_range("--availability", 1.0 if text == "total" else float(text), 0, 1)
     except ValueError:
         raise UsageError(f"--availability: {text} is neither a number nor total") from None
     return share

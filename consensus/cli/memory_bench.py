@@ -1,7 +1,7 @@
 """``make bench-memory``: measures the memory of a bank and its site under ten minutes of load.
 
-The figures are the resident memory of all processes. Memory that still grows in the second half of the run
-suggests a leak, so the target limits that growth.
+The program samples the resident memory of all processes. Memory that still grows in the second half of the
+run suggests a leak, so the benchmark's target is a limit on that growth.
 """
 
 from __future__ import annotations
@@ -36,58 +36,67 @@ LOAD: Final = "bank under load"
 
 
 def resident(pid: int) -> dict[str, float]:
-    """Resident memory in MB of the process tree of ``pid``: node workers, and all others (``site``)."""
+    """Return the resident memory of process ``pid`` and its descendants, in MB.
+
+    The key ``nodes`` holds the sum for the node workers, and ``site`` the sum for all other processes.
+    """
     memory_mb = {"nodes": 0.0, "site": 0.0}
     parent = psutil.Process(pid)
     for process in (parent, *parent.children(recursive=True)):
         try:
-            name = "nodes" if WORKER_MODULE in " ".join(process.cmdline()) else "site"
-            memory_mb[name] += process.memory_info().rss / MB
+            category = "nodes" if WORKER_MODULE in " ".join(process.cmdline()) else "site"
+            memory_mb[category] += process.memory_info().rss / MB
         except psutil.NoSuchProcess:
             to_stderr(f"process {process.pid} is gone")
     return memory_mb
 
 
 async def measured(topology: Topology, bench: BenchOptions) -> dict[str, Any]:
-    """Run the load, and sample the memory every ``EVERY_S``. The samples are in the result's ``seen``."""
+    """Run the load on a temporary bank, and sample the memory at regular intervals.
+
+    Returns the benchmark's result, with the samples under the key ``seen``. A sample holds the memory of
+    ``nodes`` and ``site`` in MB, and under ``s`` the seconds since sampling began.
+    """
     bench.check()
     samples: list[dict[str, float]] = []
 
-    async def watch(pid: int) -> None:
-        began = time.monotonic()
+    async def sample_memory(pid: int) -> None:
+        started_at = time.monotonic()
         while True:
-            sample = await asyncio.to_thread(resident, pid)
-            sample = {"s": round(time.monotonic() - began, 1), **sample}
+            memory_mb = await asyncio.to_thread(resident, pid)
+            sample = {"s": round(time.monotonic() - started_at, 1), **memory_mb}
             samples.append(sample)
             to_stderr("{s:6.1f} s: nodes {nodes:.0f} MB, site {site:.0f} MB".format(**sample))
             await asyncio.sleep(EVERY_S)
 
     async with served_bank(topology) as bank:
-        watching = asyncio.create_task(watch(bank.pid))
+        sampling_task = asyncio.create_task(sample_memory(bank.pid))
         try:
             result = await run_bench(topology, bank.secret, bench)
         finally:
-            watching.cancel()
-            # An error that ended the task earlier is raised here.
+            sampling_task.cancel()
+            # If the sampling task has failed, awaiting it raises its error.
             with contextlib.suppress(asyncio.CancelledError):
-                await watching
+                await sampling_task
     return {**result, "seen": samples}
 
 
 def figures(results: Mapping[str, Any]) -> Iterator[Figure]:
     result = results[LOAD]
     samples = result["seen"]
-    midpoint = min(samples, key=lambda sample: abs(sample["s"] - result["duration_s"] / 2))
-    for name in ("nodes", "site"):
-        peak = max(sample[name] for sample in samples)
+    midpoint_sample = min(samples, key=lambda sample: abs(sample["s"] - result["duration_s"] / 2))
+    for category in ("nodes", "site"):
+        peak_mb = max(sample[category] for sample in samples)
         details = {
-            "begin MB": samples[0][name],
-            "half": midpoint[name],
-            "end": samples[-1][name],
-            "most": peak,
+            "begin MB": samples[0][category],
+            "half": midpoint_sample[category],
+            "end": samples[-1][category],
+            "most": peak_mb,
         }
-        growth_pct = 100 * (samples[-1][name] / midpoint[name] - 1)
-        yield Figure(f"{name}, growth in the second half in %", growth_pct, GROWTH_MAX_PCT, details=details)
+        growth_pct = 100 * (samples[-1][category] / midpoint_sample[category] - 1)
+        yield Figure(
+            f"{category}, growth in the second half in %", growth_pct, GROWTH_MAX_PCT, details=details
+        )
     yield Figure("transfers per second", result["throughput_tps"], details={"committed": result["committed"]})
 
 
@@ -95,7 +104,7 @@ async def _benchmark(report: Report, options: argparse.Namespace) -> None:
     bench = BenchOptions(clients=options.clients, duration_s=options.duration, cross_pct=options.cross)
 
     async def run_load(round_number: int) -> dict[str, Any]:
-        return await measured(topology_of(3, 3, ACCOUNTS, BALANCE), bench)
+        return await measured(topology_of(clusters=3, nodes=3, accounts=ACCOUNTS, balance=BALANCE), bench)
 
     await report.measure(Group("Memory", {LOAD: run_load}, figures), options.rounds)
 

@@ -1,8 +1,12 @@
 """``make bench-partition``: measures the quality and speed of the partitioner and of redistribution plans.
 
-Quality is measured as km1, the connectivity metric: a transaction that spans k clusters costs k − 1. Results
-are compared with Mt-KaHyPar if it is installed, either for this interpreter or for the one in
-``MTKAHYPAR_PYTHON``. The exit status is 1 if a target is missed.
+The partitioner assigns accounts to clusters. It works on a hypergraph in which accounts are the vertices and
+transactions are the hyperedges (nets). Quality is measured as km1, short for "k minus 1": a transaction that
+spans k clusters costs k − 1.
+
+Results are compared with those of the partitioner Mt-KaHyPar, if it is installed. It may be installed for
+this Python interpreter, or for the one that the environment variable ``MTKAHYPAR_PYTHON`` names. The exit
+status is 1 if a target is missed.
 """
 
 from __future__ import annotations
@@ -36,30 +40,35 @@ from consensus.redistribution.partitioner.window import Window, cross_shard_pct,
 ROOT: Final = Path(__file__).parents[2]
 NETLIST_RUNS: Final = 8
 NETLIST_EPSILON: Final = 0.04
-"""The imbalance allowed for a netlist (a circuit's hypergraph). Published best 2-way cuts use this value."""
+"""The imbalance allowed for a netlist, which is the hypergraph of an electronic circuit.
+
+The best published bisections of netlists use the same value.
+"""
 ACCOUNTS: Final = 9_000
 TRANSFERS: Final = 50_000
 EPSILON: Final = 0.03
 """The imbalance allowed for the bank's workloads."""
 SEEDS: Final = 3
+"""The number of seeds with which each partitioner runs on a bank workload."""
 ENGINE_TIMEOUT_S: Final = 600
+"""The timeout for one run of Mt-KaHyPar."""
 RSS_UNIT_BYTES: Final = 1 if sys.platform == "darwin" else 1_024
 """Unit of ``ru_maxrss``."""
 
 
 def draw(traffic: Traffic, count: int) -> Window:
-    """Generate ``count`` transactions, as the window of recent traffic that the planner works from."""
-    drawn = traffic.transfers(count)
-    return window(traffic.accounts, drawn.start, drawn.accounts)
+    """Generate ``count`` transactions, and return them as a window of recent traffic, the planner's input."""
+    transactions = traffic.transfers(count)
+    return window(traffic.accounts, transactions.start, transactions.accounts)
 
 
 def ranges(accounts: int, k: int) -> Ids:
-    """The initial placement of a bank: equal ranges of accounts."""
+    """The initial placement of a bank (the cluster of each account): ``k`` equal ranges of accounts."""
     return (np.arange(accounts, dtype=np.int64) * k // accounts).astype(np.int32)
 
 
 def placement_after(current: Ids, new_plan: Plan) -> Ids:
-    """The placement after a plan."""
+    """The placement that results from applying the moves of ``new_plan`` to the placement ``current``."""
     placement = current.copy()
     for move in new_plan.moves:
         placement[move.account] = move.target
@@ -67,7 +76,11 @@ def placement_after(current: Ids, new_plan: Plan) -> Ids:
 
 
 def mtkahypar_km1(graph: Hypergraph, k: int, epsilon: float, *, by_load: bool) -> list[int] | None:
-    """km1 of Mt-KaHyPar's default preset for each seed; None if it is missing."""
+    """The km1 that Mt-KaHyPar's default preset reaches with each seed, or None if it is not installed.
+
+    The ``k`` clusters are balanced by load if ``by_load`` is set, and otherwise by number of accounts.
+    ``epsilon`` is the allowed imbalance.
+    """
     python = os.environ.get("MTKAHYPAR_PYTHON", "")
     if not python:
         if importlib.util.find_spec("mtkahypar") is None:
@@ -75,148 +88,188 @@ def mtkahypar_km1(graph: Hypergraph, k: int, epsilon: float, *, by_load: bool) -
         python = sys.executable
     weights = graph.vertex_weight.copy()
     if not by_load:
-        weights[:, 1] = weights[:, 0]  # the file holds only the load (column 1), so copy the count there
-    weighted = Hypergraph(
+        # Column 0 is the number of accounts, and column 1 is the load. Only column 1 is written to
+        # Mt-KaHyPar's input file, so copy the number of accounts there.
+        weights[:, 1] = weights[:, 0]
+    weighted_graph = Hypergraph(
         graph.net_start, graph.pins, graph.net_weight, weights, graph.vertex_start, graph.nets
     )
-    results = []
+    km1_values = []
     with tempfile.TemporaryDirectory() as folder:
-        source, output = Path(folder) / "a.hgr", Path(folder) / "a.part"
-        hmetis.write(source, weighted)
+        graph_path, partition_path = Path(folder) / "a.hgr", Path(folder) / "a.part"
+        hmetis.write(graph_path, weighted_graph)
         for seed in range(SEEDS):
-            arguments = [str(source), str(k), str(epsilon), str(seed), str(output)]
+            arguments = [str(graph_path), str(k), str(epsilon), str(seed), str(partition_path)]
             subprocess.run(
                 [python, "-m", "consensus.redistribution.partitioner.mtkahypar_engine", *arguments],
                 check=True, cwd=ROOT, stdout=subprocess.DEVNULL, timeout=ENGINE_TIMEOUT_S,
             )  # fmt: skip
-            km1, _ = costs(graph, hmetis.read_partition(output, graph.vertices, k), k)
-            results.append(km1)
-    return results
+            km1, _ = costs(graph, hmetis.read_partition(partition_path, graph.vertices, k), k)
+            km1_values.append(km1)
+    return km1_values
 
 
-def own_km1(graph: Hypergraph, k: int, epsilon: float, *, by_load: bool, start: Ids | None) -> list[int]:
-    """km1 of this project's partitioner for each seed.
+def builtin_km1(
+    graph: Hypergraph, k: int, epsilon: float, *, by_load: bool, initial_placement: Ids | None
+) -> list[int]:
+    """The km1 that this project's partitioner reaches with each seed.
+
+    ``k``, ``epsilon`` and ``by_load`` mean the same as in :func:`mtkahypar_km1`.
 
     Raises:
         RuntimeError: a result exceeds the imbalance limit.
     """
-    limit = limits(graph, k, None, load_epsilon=epsilon) if by_load else limits(graph, k, epsilon)
-    results = []
+    limit = limits(graph, k, epsilon=None, load_epsilon=epsilon) if by_load else limits(graph, k, epsilon)
+    km1_values = []
     for seed in range(SEEDS):
-        result = partition(graph, k, limit, seed, current=start)
+        result = partition(graph, k, limit, seed, current=initial_placement)
         if result.overload > 0:
             raise RuntimeError(f"k {k}, seed {seed}: imbalance {imbalances(graph, result.part, k)}")
-        results.append(result.km1)
-    return results
+        km1_values.append(result.km1)
+    return km1_values
 
 
-def comparison_figure(name: str, mine: list[int], theirs: list[int] | None, target: float) -> Figure:
-    """A figure for the mean of ``mine`` relative to the mean of Mt-KaHyPar's results, ``theirs``.
+def comparison_figure(
+    name: str, builtin_costs: list[int], mtkahypar_costs: list[int] | None, target: float
+) -> Figure:
+    """Return the ratio of this project's mean cost to Mt-KaHyPar's mean cost.
 
-    If Mt-KaHyPar is not installed (``theirs`` is None), the figure is the plain mean.
+    If Mt-KaHyPar is not installed, ``mtkahypar_costs`` is None. The figure is then just this project's
+    mean cost.
     """
-    if theirs is None:
-        return Figure(f"{name} (mtkahypar is missing)", float(np.mean(mine)))
-    details = {"mean": float(np.mean(mine)), "mtkahypar": float(np.mean(theirs))}
+    if mtkahypar_costs is None:
+        return Figure(f"{name} (mtkahypar is missing)", float(np.mean(builtin_costs)))
+    details = {"mean": float(np.mean(builtin_costs)), "mtkahypar": float(np.mean(mtkahypar_costs))}
     return Figure(f"{name} over mtkahypar", details["mean"] / details["mtkahypar"], target, details=details)
 
 
 def quality() -> Iterator[Figure]:
-    """Compare km1 with Mt-KaHyPar's on bank workloads."""
+    """Compare km1 with Mt-KaHyPar's on the kinds of traffic in :mod:`consensus.benchmark.communities`."""
     ratios = []
     for kind in ("planted", "planted-zipf", "lfr", "multi"):
         graph = hypergraph(draw(Traffic(kind, ACCOUNTS, seed=1), TRANSFERS))
         for k in (2, 3, 4, 8):
-            theirs = mtkahypar_km1(graph, k, EPSILON, by_load=False)
-            mine = own_km1(graph, k, EPSILON, by_load=False, start=ranges(ACCOUNTS, k))
-            yield comparison_figure(f"km1 {kind} k={k}", mine, theirs, target=1.06)
-            if theirs is not None:
-                ratios.append(float(np.mean(mine) / np.mean(theirs)))
+            mtkahypar_costs = mtkahypar_km1(graph, k, EPSILON, by_load=False)
+            builtin_costs = builtin_km1(
+                graph, k, EPSILON, by_load=False, initial_placement=ranges(ACCOUNTS, k)
+            )
+            yield comparison_figure(f"km1 {kind} k={k}", builtin_costs, mtkahypar_costs, target=1.06)
+            if mtkahypar_costs is not None:
+                ratios.append(float(np.mean(builtin_costs) / np.mean(mtkahypar_costs)))
     if ratios:
         yield Figure("km1 over mtkahypar, geometric mean", float(np.exp(np.mean(np.log(ratios)))), target=1.0)
 
 
 def netlist(path: Path, best: int | None) -> Iterator[Figure]:
-    """Bisect a hypergraph in hMETIS format; ``best`` is its best known cut."""
+    """Bisect a hypergraph in hMETIS format; ``best`` is the lowest known cut of that hypergraph."""
     graph = hmetis.read(path)
     limit = limits(graph, 2, NETLIST_EPSILON)
     cuts = [partition(graph, 2, limit, seed).cut for seed in range(NETLIST_RUNS)]
     yield Figure(f"{path.name} 2-way cut, best of {NETLIST_RUNS}", float(min(cuts)))
     if best:
         yield Figure(f"{path.name} the same over the best known", min(cuts) / best, target=1.04)
-    theirs = mtkahypar_km1(graph, 2, NETLIST_EPSILON, by_load=False)
-    yield comparison_figure(f"{path.name} 2-way cut, mean", cuts, theirs, target=1.05)
+    mtkahypar_costs = mtkahypar_km1(graph, 2, NETLIST_EPSILON, by_load=False)
+    yield comparison_figure(f"{path.name} 2-way cut, mean", cuts, mtkahypar_costs, target=1.05)
 
 
 def hubs() -> Iterator[Figure]:
-    """Compare km1 on Zipf traffic, with balanced load."""
+    """Compare km1 with Mt-KaHyPar's on Zipf traffic, in which a few accounts (hubs) are very busy.
+
+    The clusters are balanced by load.
+    """
     for k in (2, 3, 4, 8):
         graph = hypergraph(draw(Traffic("zipf", ACCOUNTS, seed=1), TRANSFERS))
-        theirs = mtkahypar_km1(graph, k, EPSILON, by_load=True)
-        mine = own_km1(graph, k, EPSILON, by_load=True, start=ranges(ACCOUNTS, k))
-        yield comparison_figure(f"km1 hub graph k={k}, load balanced", mine, theirs, target=1.02)
+        mtkahypar_costs = mtkahypar_km1(graph, k, EPSILON, by_load=True)
+        builtin_costs = builtin_km1(graph, k, EPSILON, by_load=True, initial_placement=ranges(ACCOUNTS, k))
+        yield comparison_figure(
+            f"km1 hub graph k={k}, load balanced", builtin_costs, mtkahypar_costs, target=1.02
+        )
 
 
 def plans() -> Iterator[Figure]:
-    """Compare the predicted and observed effects of plans; check that a useless plan moves nothing."""
+    """Compare the predicted and observed effects of plans.
+
+    Also check that a plan moves no account when moving would be useless: the traffic is uniform, or the
+    sample is too small.
+    """
     current = ranges(ACCOUNTS, 3)
-    for kind, target in (("planted", 7.1), ("lfr", 11.6)):
+    for kind, cross_shard_pct_max in (("planted", 7.1), ("lfr", 11.6)):
         traffic = Traffic(kind, ACCOUNTS, seed=1)
-        new_plan = plan(draw(traffic, TRANSFERS), current, Options(3))
+        new_plan = plan(draw(traffic, TRANSFERS), current, Options(k=3))
         observed_pct = cross_shard_pct(draw(traffic, TRANSFERS), placement_after(current, new_plan))
         yield Figure(f"{kind} 50k: % across before", new_plan.before.cross_shard_pct)
-        yield Figure(f"{kind} 50k: % across on the next 50k", observed_pct, target)
+        yield Figure(f"{kind} 50k: % across on the next 50k", observed_pct, cross_shard_pct_max)
         yield Figure(
             f"{kind} 50k: points from the prediction",
             abs(observed_pct - new_plan.predicted.cross_shard_pct),
             target=1.0,
         )
-        worst = max(new_plan.predicted.load_imbalance_pct, new_plan.predicted.account_imbalance_pct)
-        yield Figure(f"{kind} 50k: worse imbalance, %", worst, target=3.0)
+        worst_imbalance_pct = max(
+            new_plan.predicted.load_imbalance_pct, new_plan.predicted.account_imbalance_pct
+        )
+        yield Figure(f"{kind} 50k: worse imbalance, %", worst_imbalance_pct, target=3.0)
     for kind, count in (("uniform", TRANSFERS), ("planted", 5_000)):
-        new_plan = plan(draw(Traffic(kind, ACCOUNTS, seed=1), count), current, Options(3))
+        new_plan = plan(draw(Traffic(kind, ACCOUNTS, seed=1), count), current, Options(k=3))
         yield Figure(f"{kind} {count}: moves ({new_plan.status})", float(len(new_plan.moves)), target=0)
 
 
 def drift() -> Iterator[Figure]:
-    """Measure a series of plans, first with 5 % of accounts changing community each time, then with none."""
+    """Measure two series of plans, with one plan per epoch.
+
+    In the first series, 5 % of the accounts change their community before each epoch. A plan that only
+    refines the current placement (``flat_only``) is compared with a full repartition whose moves are free
+    (``price=0``). In the second series the communities stay the same, so hardly any account should move.
+    """
     traffic = Traffic("planted", ACCOUNTS, seed=1)
-    first = plan(draw(traffic, TRANSFERS), ranges(ACCOUNTS, 3), Options(3))
-    settled = placement_after(ranges(ACCOUNTS, 3), first)
-    placement, moved_pct, excess_pct = settled, [], []
+    first_plan = plan(draw(traffic, TRANSFERS), ranges(ACCOUNTS, 3), Options(k=3))
+    first_placement = placement_after(ranges(ACCOUNTS, 3), first_plan)
+    placement = first_placement
+    moved_pcts, excess_cross_shard_pcts = [], []
     for epoch in range(6):
         traffic.drift(0.05)
-        recent = draw(traffic, TRANSFERS)
-        flat_plan = plan(recent, placement, Options(3, flat_only=True, seed=epoch))
-        full_plan = plan(recent, placement, Options(3, price=0, seed=epoch))
-        upcoming = draw(traffic, TRANSFERS)
-        full_pct = cross_shard_pct(upcoming, placement_after(placement, full_plan))
-        placement = placement_after(placement, flat_plan)
-        moved_pct.append(100 * len(flat_plan.moves) / ACCOUNTS)
-        excess_pct.append(cross_shard_pct(upcoming, placement) - full_pct)
-    yield Figure("drift 5 %: % of accounts moved per epoch", float(np.mean(moved_pct)), target=3.5)
-    yield Figure("drift 5 %: points above full repartition", float(np.mean(excess_pct)), target=0.8)
-    stationary, move_count, placement = Traffic("planted", ACCOUNTS, seed=1), 0, settled
+        recent_traffic = draw(traffic, TRANSFERS)
+        refining_plan = plan(recent_traffic, placement, Options(k=3, flat_only=True, seed=epoch))
+        full_plan = plan(recent_traffic, placement, Options(k=3, price=0, seed=epoch))
+        upcoming_traffic = draw(traffic, TRANSFERS)
+        full_cross_shard_pct = cross_shard_pct(upcoming_traffic, placement_after(placement, full_plan))
+        placement = placement_after(placement, refining_plan)
+        moved_pcts.append(100 * len(refining_plan.moves) / ACCOUNTS)
+        excess_cross_shard_pcts.append(cross_shard_pct(upcoming_traffic, placement) - full_cross_shard_pct)
+    yield Figure("drift 5 %: % of accounts moved per epoch", float(np.mean(moved_pcts)), target=3.5)
+    yield Figure(
+        "drift 5 %: points above full repartition", float(np.mean(excess_cross_shard_pcts)), target=0.8
+    )
+
+    stationary_traffic = Traffic("planted", ACCOUNTS, seed=1)
+    placement = first_placement
+    move_count = 0
     for epoch in range(10):
-        flat_plan = plan(draw(stationary, TRANSFERS), placement, Options(3, flat_only=True, seed=epoch))
-        placement, move_count = placement_after(placement, flat_plan), move_count + len(flat_plan.moves)
+        refining_plan = plan(
+            draw(stationary_traffic, TRANSFERS), placement, Options(k=3, flat_only=True, seed=epoch)
+        )
+        placement = placement_after(placement, refining_plan)
+        move_count += len(refining_plan.moves)
     yield Figure("stationary, ten epochs: % of accounts moved", 100 * move_count / ACCOUNTS, target=0.5)
 
 
 def times() -> Iterator[Figure]:
-    """Measure time and memory of plans with compiled code."""
-    warm()
-    for accounts, count, target in (
+    """Measure the time and memory that planning takes."""
+    warm()  # compiles the Numba code, so that compiling is not timed
+    for accounts, transfer_count, seconds_max in (
         (9_000, 50_000, 0.5),
         (100_000, 1_000_000, 4.0),
         (1_000_000, 5_000_000, 30.0),
     ):
-        recent = draw(Traffic("planted", accounts, seed=1), count)
-        began = time.perf_counter()
-        plan(recent, ranges(accounts, 3), Options(3))
-        yield Figure(f"plan, {accounts} accounts, {count} transfers, s", time.perf_counter() - began, target)
-    peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * RSS_UNIT_BYTES / 1e9
-    yield Figure("peak memory, GB", peak, target=1.5)
+        recent_traffic = draw(Traffic("planted", accounts, seed=1), transfer_count)
+        started_at = time.perf_counter()
+        plan(recent_traffic, ranges(accounts, 3), Options(k=3))
+        yield Figure(
+            f"plan, {accounts} accounts, {transfer_count} transfers, s",
+            time.perf_counter() - started_at,
+            seconds_max,
+        )
+    peak_gb = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * RSS_UNIT_BYTES / 1e9
+    yield Figure("peak memory, GB", peak_gb, target=1.5)
 
 
 PARTS: Final[dict[str, Callable[[], Iterator[Figure]]]] = {
@@ -250,7 +303,7 @@ def main(argv: list[str] | None = None) -> int:
         "--only", choices=(*PARTS, "netlist"), action="append", help="only this part; may be repeated"
     )
     parser.add_argument("--hypergraph", type=Path, metavar="FILE", help="also bisect this hMETIS file")
-    parser.add_argument("--best-cut", type=int, metavar="N", help="its best known cut")
+    parser.add_argument("--best-cut", type=int, metavar="N", help="the lowest known cut of that hypergraph")
     return run_program("bench-partition", parser, argv, _benchmark, strict=True)
 
 

@@ -1,7 +1,9 @@
 """``manage.py partition FILE.hgr``: partitions a hypergraph into k blocks, and prints the costs.
 
-``cut`` is the total weight of the nets (hyperedges) that span several blocks. ``km1`` counts each such net
-once for every block beyond its first. The output file has one line per vertex, with the number of its block.
+There are two costs. ``cut`` is the total weight of the nets (hyperedges) that span several blocks. ``km1``
+is the same sum, except that a net that spans n blocks counts n − 1 times.
+
+The output file has one line per vertex, with the number of that vertex's block.
 """
 
 from __future__ import annotations
@@ -27,6 +29,10 @@ from consensus.redistribution.partitioner.portfolio import partition, rounds
 
 EPSILON: Final = 0.03
 ENGINES: Final = ("portfolio", "mtkahypar")
+"""``portfolio`` is this project's partitioner, which runs several searches and keeps the best result.
+
+``mtkahypar`` is the external partitioner Mt-KaHyPar.
+"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -35,10 +41,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--epsilon", type=float, default=EPSILON, help="allowed imbalance (0.03)")
     parser.add_argument("--seed", type=int, default=0, help="the same seed gives the same partition (0)")
     parser.add_argument("--from", type=Path, dest="start", metavar="FILE.part", help="initial partition")
-    parser.add_argument("--output", type=Path, metavar="FILE", help="write one block per line")
+    parser.add_argument("--output", type=Path, metavar="FILE", help="write each vertex's block to FILE")
     parser.add_argument("--engine", choices=ENGINES, default="portfolio", help="the partitioner (portfolio)")
     parser.add_argument("--json", action="store_true", help="print one JSON document")
-    parser.add_argument("--progress", action="store_true", help="JSON lines on stderr: searches done, cut")
+    parser.add_argument("--progress", action="store_true", help="print the progress as JSON lines on stderr")
 
 
 def main(options: dict[str, Any]) -> int:
@@ -54,14 +60,14 @@ def main(options: dict[str, Any]) -> int:
         graph = hmetis.read(options["file"])
         if graph.vertices < k:
             return _usage_error(f"--k: {graph.vertices} vertices cannot fill {k} blocks")
-        start = None
+        initial_blocks = None
         if options["start"] is not None:
-            start = hmetis.read_partition(options["start"], graph.vertices, k)
-        began = time.perf_counter()
-        part = _partition(graph, options, start)
-        seconds = time.perf_counter() - began
+            initial_blocks = hmetis.read_partition(options["start"], graph.vertices, k)
+        started_at = time.perf_counter()
+        block_by_vertex = _partition(graph, options, initial_blocks)
+        seconds = time.perf_counter() - started_at
         if options["output"] is not None:
-            hmetis.write_partition(options["output"], part)
+            hmetis.write_partition(options["output"], block_by_vertex)
     except hmetis.HmetisError as error:
         return _usage_error(str(error))
     except OSError as error:
@@ -69,47 +75,54 @@ def main(options: dict[str, Any]) -> int:
     except mtkahypar_engine.EngineMissingError as error:
         sys.stderr.write(f"partition: {error}\n")
         return EXIT_FAILED
-    return _report(graph, part, options, seconds)
+    return _print_result(graph, block_by_vertex, options, seconds)
 
 
-def _partition(graph: Hypergraph, options: dict[str, Any], start: Ids | None) -> Ids:
+def _partition(graph: Hypergraph, options: dict[str, Any], initial_blocks: Ids | None) -> Ids:
     k, epsilon, seed = options["k"], options["epsilon"], options["seed"]
     if options["engine"] == "mtkahypar":
         return mtkahypar_engine.partition(graph, k, epsilon, seed)
-    # Balance the vertex weights from the file, and put no limit on the number of vertices per block.
-    limit = limits(graph, k, None, epsilon)
-    progress = _Progress(graph, start is not None) if options.get("progress") else None
-    return partition(graph, k, limit, seed, current=start, observer=progress).part
+    # Balance only the load, which is the vertex weight from the file. The vertex count has no limit.
+    limit = limits(graph, k, epsilon=None, load_epsilon=epsilon)
+    progress = _Progress(graph, initial_blocks is not None) if options.get("progress") else None
+    return partition(graph, k, limit, seed, current=initial_blocks, observer=progress).part
 
 
 class _Progress:
     """Prints the number of completed searches and the lowest km1 so far."""
 
     def __init__(self, graph: Hypergraph, has_initial_partition: bool) -> None:
+        fresh_searches, v_cycles = rounds(graph)  # a V-cycle is a search that improves an earlier result
         # Improving the initial partition counts as one more search.
-        self._total = sum(rounds(graph)) + has_initial_partition
-        self._done = 0
+        self._search_count = fresh_searches + v_cycles + has_initial_partition
+        self._searches_done = 0
         self._best_km1 = 0
         self._print()
 
     def __call__(self, event: dict[str, Any]) -> None:
+        # ``k`` is the kind of the event. Each search reports its result in one ``hg.quality`` event.
         if event["k"] == "hg.quality" and not event["final"]:
-            self._best_km1 = min(event["km1"], self._best_km1) if self._done else event["km1"]
-            self._done += 1
+            self._best_km1 = min(event["km1"], self._best_km1) if self._searches_done else event["km1"]
+            self._searches_done += 1
             self._print()
 
     def _print(self) -> None:
-        progress = {"done": self._done, "of": self._total, "km1": self._best_km1 if self._done else None}
+        progress = {
+            "done": self._searches_done,
+            "of": self._search_count,
+            "km1": self._best_km1 if self._searches_done else None,
+        }
         sys.stderr.write(json.dumps({"progress": progress}) + "\n")
         sys.stderr.flush()
 
 
-def _report(graph: Hypergraph, part: Ids, options: dict[str, Any], seconds: float) -> int:
+def _print_result(graph: Hypergraph, block_by_vertex: Ids, options: dict[str, Any], seconds: float) -> int:
+    """Print the costs and the block sizes, and return the exit status."""
     k = options["k"]
-    km1, cut = costs(graph, part, k)
+    km1, cut = costs(graph, block_by_vertex, k)
     # Each vertex has two weights: a count of 1, and its weight from the file. Only the second is balanced.
-    imbalance = imbalances(graph, part, k)[1]
-    vertex_counts, sizes = block_weights(graph, part, k).T.tolist()
+    _, imbalance = imbalances(graph, block_by_vertex, k)
+    vertex_counts, sizes = block_weights(graph, block_by_vertex, k).T.tolist()
     document = {
         "cut": cut, "km1": km1, "imbalance": round(imbalance, 6), "seconds": round(seconds, 3),
         "sizes": sizes, "k": k, "epsilon": options["epsilon"], "seed": options["seed"],
@@ -120,7 +133,7 @@ def _report(graph: Hypergraph, part: Ids, options: dict[str, Any], seconds: floa
     else:
         for name in ("cut", "km1", "imbalance", "seconds", "sizes"):
             sys.stdout.write(f"{name:<10}{document[name]}\n")
-    size_limit = limits(graph, k, None, options["epsilon"])[1]
+    _, size_limit = limits(graph, k, epsilon=None, load_epsilon=options["epsilon"])
     if max(sizes) > size_limit:
         sys.stderr.write(f"partition: the imbalance {imbalance:.4f} is above {options['epsilon']:g}\n")
         return EXIT_FAILED

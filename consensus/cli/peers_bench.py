@@ -1,7 +1,7 @@
-"""``make bench-peers``: compares the bank with etcd and PostgreSQL, alternating them under the same load.
+"""``make bench-peers``: compares the bank with its peers, etcd and PostgreSQL.
 
-Every system syncs each commit to disk on a majority of replicas before acknowledging it. Systems that are not
-installed are left out.
+The systems take turns under the same load. Every system syncs each commit to disk on a majority of replicas
+before acknowledging it. Systems that are not installed are left out.
 """
 
 from __future__ import annotations
@@ -21,8 +21,9 @@ from consensus.cli.harness import Figure, Group, Report, run_program
 from consensus.supervisor.temporary_bank import private_bank, to_stderr, topology_of
 
 TARGETS: Final = {POSTGRES: 4.0}
-"""Minimum throughput of the bank, as a multiple of a peer's with the same number of servers."""
+"""The bank's minimum throughput, as a multiple of the peer's. Both have the same number of servers."""
 CROSS_PCTS: Final = (0.0, 20.0, 80.0)
+"""The percentages of transfers across clusters at which the systems are compared."""
 ACCOUNTS: Final = 9_000
 BALANCE: Final = 100_000
 
@@ -42,37 +43,38 @@ def _installed_peers() -> list[str]:
     """The other systems that are installed here.
 
     Raises:
-        UsageError: there is none.
+        UsageError: none of them is installed.
     """
     install_hints = missing()
     for hint in install_hints.values():
         to_stderr(hint)
-    installed = [name for name in ENGINES if name != PAXOS and name not in install_hints]
-    if not installed:
+    peers = [name for name in ENGINES if name != PAXOS and name not in install_hints]
+    if not peers:
         raise UsageError("no other system is installed; the lines above say how to install one")
-    return installed
+    return peers
 
 
 async def _measure(engine: str, bench: BenchOptions, round_number: int) -> dict[str, Any]:
-    topology = topology_of(3, 3, ACCOUNTS, BALANCE)
+    topology = topology_of(clusters=3, nodes=3, accounts=ACCOUNTS, balance=BALANCE)
     if engine == PAXOS:
-        async with private_bank(topology, lambda _: None) as bank:
+        async with private_bank(topology, report=lambda _: None) as bank:
             return await run_bench(topology, bank.secret, bench)
-    async with bench_engines.running(engine, topology, bench) as other:
-        return await run_bench(topology, "", bench, engine=other)
+    async with bench_engines.running(engine, topology, bench) as peer_engine:
+        no_secret = ""
+        return await run_bench(topology, no_secret, bench, engine=peer_engine)
 
 
 def _figures(peers: list[str], results: Mapping[str, Any]) -> Iterator[Figure]:
-    bank = results[TITLES[PAXOS]]
+    bank_result = results[TITLES[PAXOS]]
     for peer in peers:
-        other = results[TITLES[peer]]
+        peer_result = results[TITLES[peer]]
         details = {
-            "bank per second": bank["throughput_tps"],
-            "p99 ms": bank["latency_ms"]["p99"],
-            f"{TITLES[peer]} per second": other["throughput_tps"],
-            f"{TITLES[peer]} p99 ms": other["latency_ms"]["p99"],
+            "bank per second": bank_result["throughput_tps"],
+            "p99 ms": bank_result["latency_ms"]["p99"],
+            f"{TITLES[peer]} per second": peer_result["throughput_tps"],
+            f"{TITLES[peer]} p99 ms": peer_result["latency_ms"]["p99"],
         }
-        ratio = bank["throughput_tps"] / other["throughput_tps"]
+        ratio = bank_result["throughput_tps"] / peer_result["throughput_tps"]
         yield Figure(
             f"throughput over {TITLES[peer]}", ratio, TARGETS.get(peer), is_minimum=True, details=details
         )

@@ -21,13 +21,17 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--dry-run", action="store_true", help="make the plan, move nothing")
     parser.add_argument("--max-moves", type=int, help="maximum number of accounts to move")
     parser.add_argument(
-        "--wait", type=float, default=0.0, metavar="S", help="seconds to wait for enough traffic"
+        "--wait",
+        type=float,
+        default=0.0,
+        metavar="S",
+        help="seconds to wait until there is enough traffic for a plan",
     )
     parser.add_argument("--json", action="store_true", help="print one JSON document")
 
 
 def main(options: dict[str, Any]) -> int:
-    """Run the command. Exit status 0: the plan was made and, unless it is a dry run, carried out."""
+    """Run the command. Exit status 0: the plan was made and carried out (in a dry run, only made)."""
     return run("redistribute", _main(options))
 
 
@@ -37,37 +41,41 @@ async def _main(options: dict[str, Any]) -> int:
     except BackendError as error:
         raise UsageError(str(error)) from error
 
-    def on_update(body: dict[str, Any]) -> None:
-        progress = body["progress"]
-        to_stderr(f"  {body['status']}: {progress['moved']:,} of {progress['total']:,} moved")
+    def on_update(redistribution: dict[str, Any]) -> None:
+        progress = redistribution["progress"]
+        to_stderr(f"  {redistribution['status']}: {progress['moved']:,} of {progress['total']:,} moved")
 
     try:
-        body = await site.redistribute(options["dry_run"], options["max_moves"], on_update, options["wait"])
+        redistribution = await site.redistribute(
+            options["dry_run"], options["max_moves"], on_update, options["wait"]
+        )
     except BackendError as error:
         to_stderr(f"redistribute: {error}")
         return EXIT_FAILED
     if options["json"]:
         print_json(
             {
-                "plan": body["id"],
-                "before": body["before"],
-                "predicted": body["predicted"],
-                "observed": body["observed"],
-                "moves": body["moves"],
-                "status": body["status"],
-                "reason": body["reason"],
+                "plan": redistribution["id"],
+                "before": redistribution["before"],
+                "predicted": redistribution["predicted"],
+                "observed": redistribution["observed"],
+                "moves": redistribution["moves"],
+                "status": redistribution["status"],
+                "reason": redistribution["reason"],
             }
         )
     else:
         console = table_console()
-        console.print(f"redistribution {body['id']}: {body['status']}")
-        if body["reason"]:
-            console.print(body["reason"])
-        for name in ("before", "predicted", "observed"):
-            if body[name]:
-                console.print(f"{name}: {body[name]['cross_shard_pct']:.1f} % across clusters")
-        for account, source, target in body["moves"][:MOVES_PRINTED_MAX]:
-            console.print(f"({account}, c{source}, c{target})")
-        if len(body["moves"]) > MOVES_PRINTED_MAX:
-            console.print(f"… {len(body['moves']) - MOVES_PRINTED_MAX:,} more")
-    return 0 if body["status"] in ("planned", "done") else EXIT_FAILED
+        console.print(f"redistribution {redistribution['id']}: {redistribution['status']}")
+        if redistribution["reason"]:
+            console.print(redistribution["reason"])
+        # The share of transfers across clusters: before the moves, as the plan predicts, and afterwards.
+        for stage in ("before", "predicted", "observed"):
+            if redistribution[stage]:
+                console.print(f"{stage}: {redistribution[stage]['cross_shard_pct']:.1f} % across clusters")
+        for account, source_cluster, target_cluster in redistribution["moves"][:MOVES_PRINTED_MAX]:
+            console.print(f"({account}, c{source_cluster}, c{target_cluster})")
+        omitted_moves = len(redistribution["moves"]) - MOVES_PRINTED_MAX
+        if omitted_moves > 0:
+            console.print(f"… {omitted_moves:,} more")
+    return 0 if redistribution["status"] in ("planned", "done") else EXIT_FAILED

@@ -3,8 +3,9 @@
 A temporary bank runs at full speed, with transfers that mostly stay within small communities of accounts.
 During this load, the program collects the traffic statistics, plans a redistribution and carries it out.
 
-It then compares the redistributed bank with a fresh bank of the same size, which gets uniform transfers with
-the same cross-cluster share. The two should be equally fast.
+The program then compares the redistributed bank with a fresh bank of the same size. The fresh bank gets
+transfers between uniformly chosen accounts, with the same share of them crossing clusters. The two banks
+should be equally fast.
 """
 
 from __future__ import annotations
@@ -38,16 +39,19 @@ BEFORE_S: Final = 15.0
 AFTER_S: Final = 12.0
 """How long throughput is measured after the moves."""
 MOVES_TIMEOUT_S: Final = 60.0
-"""The timeout for the moves. The load always runs this long for them, even if they finish sooner."""
+"""The timeout for the moves. The load's duration includes all of it, even if the moves are faster."""
 SETTLE_S: Final = 2.0
 """The pause between the end of the moves and the measurement after them."""
 COMPARISON_ROUNDS: Final = 3
 """Rounds of the comparison between the redistributed bank and the fresh one."""
 COMPARISON_S: Final = 5.0
+"""How long each bank is measured in a comparison round."""
 COMPARISON_WARMUP_S: Final = 5.0
 """The warm-up of each comparison round, in which clients learn the new owners of moved accounts."""
 HALF_LIFE_S: Final = 60.0
 """Traffic of this age counts half as much in the plan."""
+
+# The labels of the measurements.
 LOAD: Final = "transfers among communities"
 MOVED: Final = "redistributed bank"
 FRESH: Final = "fresh bank"
@@ -60,28 +64,28 @@ class Marks(NamedTuple):
     over_s: float
 
 
-class _Clock:
-    """The seconds since the load began, derived from its progress reports."""
+class _LoadClock:
+    """Measures the seconds since the load began. The load's first progress report sets the clock."""
 
     def __init__(self) -> None:
-        self._began: float | None = None
+        self._load_started_at: float | None = None
         self.started = asyncio.Event()
 
-    def on_progress(self, seconds: float, tally: RunMetrics, of: int) -> None:
-        if self._began is None:
-            self._began = time.monotonic() - seconds
+    def on_progress(self, elapsed_s: float, metrics: RunMetrics, total_operations: int) -> None:
+        if self._load_started_at is None:
+            self._load_started_at = time.monotonic() - elapsed_s
             self.started.set()
 
     def now_s(self) -> float:
-        assert self._began is not None
-        return time.monotonic() - self._began
+        assert self._load_started_at is not None
+        return time.monotonic() - self._load_started_at
 
 
-async def redistribution(bank: LocalBank, clock: _Clock) -> dict[str, Any]:
-    """Gather the traffic of the running load, make a plan and carry it out.
+async def redistribution(bank: LocalBank, clock: _LoadClock) -> dict[str, Any]:
+    """Gather the traffic statistics of the running load, make a plan and carry it out.
 
-    Returns the plan, the start and end of the moves, the completed batches of moves, and the new
-    cross-cluster share.
+    Returns the plan, the planning time, the start and end of the moves, the completed batches of moves, the
+    number of accounts that could not be moved, and the cross-cluster share observed afterwards.
     """
     topology = bank.topology
     async with AdminClient(topology, bank.secret) as admin:
@@ -91,24 +95,24 @@ async def redistribution(bank: LocalBank, clock: _Clock) -> dict[str, Any]:
         for node in topology.nodes:
             await gather(traffic, node, admin.ask_one)
         planning_began_s = time.monotonic()
-        plan, _ = await make_plan(traffic.window(time.time() * 1e3, HALF_LIFE_S), placement, {})
-        planned_s = time.monotonic() - planning_began_s
-        to_stderr(f"planned in {planned_s:.1f} s: {plan['status']}, {len(plan['moves'])} moves")
+        now_ms = time.time() * 1e3
+        plan, _ = await make_plan(traffic.window(now_ms, HALF_LIFE_S), placement, {})
+        planning_s = time.monotonic() - planning_began_s
+        to_stderr(f"planned in {planning_s:.1f} s: {plan['status']}, {len(plan['moves'])} moves")
         batches: list[MoveBatch] = []
 
-        async def save(batch: MoveBatch) -> None:
+        async def on_batch_update(batch: MoveBatch) -> None:
             if batch.phase:  # empty while the batch is in progress
                 batches.append(batch)
 
-        moves = [AccountMove(move[0], move[1], move[2]) for move in plan["moves"]]
-        mover = Mover(topology, secrets.token_hex(16), moves, admin.ask_one, save)
+        moves = [AccountMove(account, source, target) for account, source, target in plan["moves"]]
+        mover = Mover(topology, secrets.token_hex(16), moves, admin.ask_one, on_batch_update)
         moves_begun_s = clock.now_s()
         async with asyncio.timeout(MOVES_TIMEOUT_S):
             await mover.run()
         move_period = Marks(moves_begun_s, clock.now_s())
-        to_stderr(
-            f"moved {len(mover.moved)} of {len(moves)} in {move_period.over_s - move_period.begun_s:.1f} s"
-        )
+        moving_s = move_period.over_s - move_period.begun_s
+        to_stderr(f"moved {len(mover.moved)} of {len(moves)} in {moving_s:.1f} s")
         await asyncio.sleep(SETTLE_S + AFTER_S)
         for node in topology.nodes:
             await gather(traffic, node, admin.ask_one)
@@ -116,7 +120,7 @@ async def redistribution(bank: LocalBank, clock: _Clock) -> dict[str, Any]:
         recent_traffic = traffic.since(time.time() * 1e3, AFTER_S)
         return {
             "plan": plan,
-            "planned_s": planned_s,
+            "planned_s": planning_s,
             "move_period": move_period,
             "batches": batches,
             "given_up": len(mover.given_up),
@@ -127,34 +131,52 @@ async def redistribution(bank: LocalBank, clock: _Clock) -> dict[str, Any]:
 def figures(moved: dict[str, Any], results: Mapping[str, Any]) -> Iterator[Figure]:
     """The metrics of the load and of the moves. ``moved`` is the result of :func:`redistribution`."""
     result = results[LOAD]
+    # The number of successful transfers in each short interval (bin) of the run.
     bins = np.array(result["timeline"]["succeeded"], dtype=float)
     bins_per_s = 1_000 / result["timeline"]["bin_ms"]
-    move_period: Marks = moved["move_period"]
+    moves_start_s, moves_end_s = moved["move_period"]
 
-    def rate(first_s: float, last_s: float) -> float:
-        chosen = bins[int(first_s * bins_per_s) : int(last_s * bins_per_s)]
-        return float(chosen.mean() * bins_per_s) if len(chosen) else 0.0
+    def mean_tps(start_s: float, end_s: float) -> float:
+        bins_in_period = bins[int(start_s * bins_per_s) : int(end_s * bins_per_s)]
+        return float(bins_in_period.mean() * bins_per_s) if len(bins_in_period) else 0.0
 
-    before = rate(1.0, BEFORE_S)
-    after = rate(move_period.over_s + SETTLE_S, move_period.over_s + SETTLE_S + AFTER_S)
-    seconds = range(int(move_period.begun_s), max(int(move_period.begun_s) + 1, int(move_period.over_s)))
-    during = [rate(second, second + 1) for second in seconds]
+    tps_before = mean_tps(1.0, BEFORE_S)
+    tps_after = mean_tps(moves_end_s + SETTLE_S, moves_end_s + SETTLE_S + AFTER_S)
+    first_second = int(moves_start_s)
+    end_second = max(first_second + 1, int(moves_end_s))  # cover at least one second
+    tps_during_moves = [mean_tps(second, second + 1) for second in range(first_second, end_second)]
+    # One entry per moved account, which was unavailable for as long as its batch took.
     unavailable_ms = [batch.took_ms for batch in moved["batches"] for _ in batch.moved]
-    other_failures = sum(
+    unexpected_aborts = sum(
         count for reason, count in result["aborted"].items() if reason != "insufficient_funds"
-    ) + sum(result["refused"].values())
-    plan, observed = moved["plan"], moved["observed_pct"]
-    predicted = plan["predicted"]["cross_shard_pct"]
-    shares = {"% before": plan["before"]["cross_shard_pct"], "% predicted": predicted, "% observed": observed}
-    rates = {"per second before": before, "after": after}
-    yield Figure("throughput after, over before", after / before, target=1.5, is_minimum=True, details=rates)
-    yield Figure(
-        "mean during the moves, over before", float(np.mean(during)) / before, target=0.85, is_minimum=True
     )
-    yield Figure("worst second of the moves, over before", min(during) / before, target=0.65, is_minimum=True)
+    unexpected_outcomes = unexpected_aborts + sum(result["refused"].values()) + result["unknown"]
+    plan, observed_pct = moved["plan"], moved["observed_pct"]
+    predicted_pct = plan["predicted"]["cross_shard_pct"]
+    shares = {
+        "% before": plan["before"]["cross_shard_pct"],
+        "% predicted": predicted_pct,
+        "% observed": observed_pct,
+    }
+    rates = {"per second before": tps_before, "after": tps_after}
+    yield Figure(
+        "throughput after, over before", tps_after / tps_before, target=1.5, is_minimum=True, details=rates
+    )
+    yield Figure(
+        "mean during the moves, over before",
+        float(np.mean(tps_during_moves)) / tps_before,
+        target=0.85,
+        is_minimum=True,
+    )
+    yield Figure(
+        "worst second of the moves, over before",
+        min(tps_during_moves) / tps_before,
+        target=0.65,
+        is_minimum=True,
+    )
     yield Figure(
         "share across clusters, points from the prediction",
-        abs(observed - predicted),
+        abs(observed_pct - predicted_pct),
         target=1.0,
         details=shares,
     )
@@ -168,7 +190,7 @@ def figures(moved: dict[str, Any], results: Mapping[str, Any]) -> Iterator[Figur
     yield Figure("unavailability of an account, greatest ms", max(unavailable_ms, default=0.0), target=400.0)
     yield Figure(
         "outcomes besides committed and insufficient_funds",
-        float(other_failures + result["unknown"]),
+        float(unexpected_outcomes),
         target=0.0,
     )
     yield Figure("accounts that could not be moved", float(moved["given_up"]), target=0.0)
@@ -178,24 +200,32 @@ def figures(moved: dict[str, Any], results: Mapping[str, Any]) -> Iterator[Figur
 async def compare_with_fresh(
     report: Report, redistributed: LocalBank, communities: BenchOptions, cross_pct: float
 ) -> None:
-    """Compare the redistributed bank with a new one whose cross-cluster share is ``cross_pct``."""
+    """Compare the throughput of the redistributed bank with that of a fresh bank.
+
+    The redistributed bank runs the load ``communities``. The fresh bank runs a uniform load in which
+    ``cross_pct`` percent of the transfers cross clusters.
+    """
     topology = _topology(redistributed.topology.accounts)
-    uniform = msgspec.structs.replace(communities, population="anybody", cross_pct=cross_pct)
+    uniform_load = msgspec.structs.replace(communities, population="anybody", cross_pct=cross_pct)
 
     async def run_load(bank: LocalBank, load: BenchOptions, round_number: int) -> dict[str, Any]:
         return await run_bench(bank.topology, bank.secret, load)
 
     def comparison_figures(results: Mapping[str, Any]) -> Iterator[Figure]:
-        after, fresh = (results[name]["throughput_tps"] for name in (MOVED, FRESH))
-        rates = {"per second": after, "fresh": fresh}
+        redistributed_tps, fresh_tps = (results[name]["throughput_tps"] for name in (MOVED, FRESH))
+        rates = {"per second": redistributed_tps, "fresh": fresh_tps}
         yield Figure(
-            "throughput over a fresh bank's", after / fresh, target=0.9, is_minimum=True, details=rates
+            "throughput over a fresh bank's",
+            redistributed_tps / fresh_tps,
+            target=0.9,
+            is_minimum=True,
+            details=rates,
         )
 
-    async with private_bank(topology) as bank:
+    async with private_bank(topology) as fresh_bank:
         measurements = {
             MOVED: partial(run_load, redistributed, communities),
-            FRESH: partial(run_load, bank, uniform),
+            FRESH: partial(run_load, fresh_bank, uniform_load),
         }
         await report.measure(
             Group("After the redistribution", measurements, comparison_figures), COMPARISON_ROUNDS
@@ -203,34 +233,40 @@ async def compare_with_fresh(
 
 
 def _topology(accounts: int) -> Topology:
-    return topology_of(3, 3, accounts, 100_000)
+    return topology_of(clusters=3, nodes=3, accounts=accounts, balance=100_000)
 
 
 async def _benchmark(report: Report, options: argparse.Namespace) -> None:
-    await compile_first(to_stderr)
+    await compile_first(to_stderr)  # so that compiling the partitioner does not count as planning time
     for _ in range(options.rounds):
         await _run_round(report, options)
 
 
 async def _run_round(report: Report, options: argparse.Namespace) -> None:
     topology = _topology(options.accounts)
-    span_s = BEFORE_S + MOVES_TIMEOUT_S + SETTLE_S + AFTER_S + options.plan_s
-    load = BenchOptions(clients=CLIENTS, duration_s=span_s, population="communities", seed=options.seed)
-    outcome: dict[str, Any] = {}
+    load_duration_s = BEFORE_S + MOVES_TIMEOUT_S + SETTLE_S + AFTER_S + options.plan_s
+    load = BenchOptions(
+        clients=CLIENTS, duration_s=load_duration_s, population="communities", seed=options.seed
+    )
+    redistribution_result: dict[str, Any] = {}
     async with private_bank(topology) as bank:
 
         async def load_and_redistribute(round_number: int) -> dict[str, Any]:
-            clock = _Clock()
-            running = asyncio.create_task(run_bench(topology, bank.secret, load, clock.on_progress))
-            outcome.update(await redistribution(bank, clock))
-            return await running
+            clock = _LoadClock()
+            load_task = asyncio.create_task(run_bench(topology, bank.secret, load, clock.on_progress))
+            redistribution_result.update(await redistribution(bank, clock))
+            return await load_task
 
         await report.measure(
-            Group("During the redistribution", {LOAD: load_and_redistribute}, partial(figures, outcome)),
+            Group(
+                "During the redistribution",
+                {LOAD: load_and_redistribute},
+                partial(figures, redistribution_result),
+            ),
             rounds=1,
         )
         comparison_load = msgspec.structs.replace(load, duration_s=COMPARISON_S, warmup_s=COMPARISON_WARMUP_S)
-        await compare_with_fresh(report, bank, comparison_load, outcome["observed_pct"])
+        await compare_with_fresh(report, bank, comparison_load, redistribution_result["observed_pct"])
 
 
 def main(argv: list[str] | None = None) -> int:

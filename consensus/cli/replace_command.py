@@ -1,7 +1,7 @@
 """``paxos-bank replace NODE...``: replaces permanently lost nodes in the topology file.
 
-A replacement keeps the node's id and gets the next *life*, a generation number. The other nodes ignore
-messages from earlier lives.
+A replacement has the lost node's id, but the next generation number. That number is called the node's
+*life*. The other nodes ignore messages from earlier lives.
 """
 
 from __future__ import annotations
@@ -34,13 +34,13 @@ def main(options: dict[str, Any]) -> int:
     """Run the command. Exit status 2: the node or its new address is invalid."""
     path, nodes = options["topology"], sorted(set(options["nodes"]))
 
-    def change(topology: Topology) -> Topology:
+    def replace_nodes(topology: Topology) -> Topology:
         for node in nodes:
             topology = replaced(topology, node, options["host"], options["port"])
         return topology
 
     try:
-        topology = topology_edit.edit(path, change)
+        topology = topology_edit.edit(path, replace_nodes)
     except (TopologyError, OSError) as error:
         sys.stderr.write(f"{NAME}: {error}\n")
         return command.EXIT_USAGE
@@ -61,17 +61,20 @@ def replaced(topology: Topology, node: NodeId, host: str = "", port: int = 0) ->
     """Return the topology with ``node`` replaced. An empty ``host`` or ``port`` keeps the old value.
 
     Raises:
-        TopologyError: there is no such node, or another one has that address.
+        TopologyError: there is no such node, or another node has the replacement's address.
     """
     if node not in topology.nodes:
         raise TopologyError(f"{node}: the topology has the nodes {', '.join(map(str, topology.nodes))}")
-    old = topology.nodes[node]
-    new = msgspec.structs.replace(old, host=host or old.host, port=port or old.port, life=old.life + 1)
-    if host and old.listen == old.host:
-        new = msgspec.structs.replace(new, listen="")
+    old_node = topology.nodes[node]
+    new_node = msgspec.structs.replace(
+        old_node, host=host or old_node.host, port=port or old_node.port, life=old_node.life + 1
+    )
+    # A listen address that named the old host does not apply to the new one. Empty means "listen on host".
+    if host and old_node.listen == old_node.host:
+        new_node = msgspec.structs.replace(new_node, listen="")
     clusters = tuple(
         msgspec.structs.replace(
-            cluster, nodes=tuple(new if member.id == node else member for member in cluster.nodes)
+            cluster, nodes=tuple(new_node if member.id == node else member for member in cluster.nodes)
         )
         for cluster in topology.clusters
     )

@@ -27,7 +27,11 @@ from consensus.supervisor.launcher import PROJECT
 from consensus.supervisor.temporary_bank import to_stderr
 
 SHIPPED: Final = PROJECT / "testcases" / "course-testcases.csv"
-"""The file of test sets that comes with the project."""
+"""The file of test sets that comes with the project.
+
+A test set is a list of commands, together with the nodes that are up while they run. The form's cases use
+these sets.
+"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -35,15 +39,17 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--file",
         type=Path,
         metavar="FILE",
-        help="file of test sets (the shipped one)",
+        help="file of test sets (default: the project's own file)",
     )
     parser.add_argument(
         "--output", type=Path, metavar="FILE", help="write FILE (HTML), and a JSON file next to it"
     )
-    parser.add_argument("--cases", default="", metavar="1,4", help="only these (all)")
+    parser.add_argument(
+        "--cases", default="", metavar="1,4", help="run only the cases with these numbers (all)"
+    )
     parser.add_argument("--accounts", type=int, default=ACCOUNTS, help=f"accounts of each bank ({ACCOUNTS})")
     parser.add_argument("--json", action="store_true", help="print one JSON document")
-    parser.add_argument("--progress", action="store_true", help="each case as a line of JSON on stderr")
+    parser.add_argument("--progress", action="store_true", help="print the progress as JSON lines on stderr")
 
 
 def main(options: dict[str, Any]) -> int:
@@ -54,21 +60,21 @@ def main(options: dict[str, Any]) -> int:
 async def _main(options: dict[str, Any]) -> int:
     cases = _chosen_cases(options["cases"])
     path = options["file"] or SHIPPED
-    sets = _read(path)
+    test_sets = _read_test_sets(path)
     if options["output"] is not None and not options["output"].parent.is_dir():
         raise UsageError(f"--output: there is no folder {options['output'].parent}")
     task = asyncio.current_task()
     assert task is not None
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
-    began = time.monotonic()
+    started_at = time.monotonic()
     listener_class = Documents if options["progress"] else TextProgress
     listener = listener_class(len(cases))
-    results = await fill(cases, sets, listener, options["accounts"])
+    results = await fill(cases, test_sets, listener, options["accounts"])
     document: dict[str, Any] = {
         "file": path.name,
         "cases": msgspec.to_builtins(results, str_keys=True),
         "passed": sum(case_result.ok for case_result in results),
-        "seconds": round(time.monotonic() - began, 1),
+        "seconds": round(time.monotonic() - started_at, 1),
         "commit": machine.commit(),
         "machine": machine.facts(),
     }
@@ -78,39 +84,40 @@ async def _main(options: dict[str, Any]) -> int:
     if options["json"]:
         print_json(document)
     else:
-        _show(results)
+        _print_results(results)
     return 0 if document["passed"] == len(results) else EXIT_FAILED
 
 
-def _show(filled: list[Filled]) -> None:
+def _print_results(results: list[Filled]) -> None:
     console = table_console()
-    for result in filled:
+    for result in results:
         console.print(f"{result.case:3} {'ok' if result.ok else 'NOT OK':7} {result.title}", markup=False)
-        for sentence in result.wrong:
-            console.print(f"            {sentence}", markup=False)
+        for problem in result.wrong:
+            console.print(f"            {problem}", markup=False)
 
 
-def _read(path: Path) -> list[TestSet]:
-    """The sets of a file.
+def _read_test_sets(path: Path) -> list[TestSet]:
+    """Read the test sets in a file.
 
     Raises:
         FaultError: the file is malformed; the message names line and column.
-        UsageError: it cannot be read, or holds no set.
+        UsageError: the file cannot be read, or holds no test set.
     """
     try:
-        sets = parse(path.read_bytes())
+        test_sets = parse(path.read_bytes())
     except OSError as error:
         raise UsageError(f"{path}: {error.strerror}") from error
-    if not sets:
+    if not test_sets:
         raise UsageError(f"{path}: the file holds no set")
-    return sets
+    return test_sets
 
 
 def _chosen_cases(text: str) -> list[Case]:
+    """Parse the value of ``--cases``, such as ``1,4``. An empty value selects all cases."""
     if not text:
         return list(CASES)
     try:
-        numbers = {int(word) for word in text.split(",")}
+        numbers = {int(number_text) for number_text in text.split(",")}
     except ValueError:
         numbers = set()
     if not numbers or not numbers <= {case.number for case in CASES}:
@@ -119,40 +126,52 @@ def _chosen_cases(text: str) -> list[Case]:
 
 
 class TextProgress:
-    """Prints the progress as text on stderr."""
+    """Prints the progress of ``count`` cases as text on stderr.
+
+    The runner calls ``begins`` when a case starts, and ``ends`` with the case's result (``filled``).
+    """
 
     def __init__(self, count: int) -> None:
-        self._count = count
-        self._done = 0
+        self._case_count = count
+        self._finished_count = 0
 
     def begins(self, case: Case) -> None:
         to_stderr(f"case {case.number} begins: {case.title}")
 
     def ends(self, filled: Filled) -> None:
-        self._done += 1
-        result = "ok" if filled.ok else "; ".join(filled.wrong)
-        left = self._count - self._done
-        to_stderr(f"case {filled.case}: {result} ({filled.seconds:g} s; {left} left)")
+        self._finished_count += 1
+        verdict = "ok" if filled.ok else "; ".join(filled.wrong)
+        cases_left = self._case_count - self._finished_count
+        to_stderr(f"case {filled.case}: {verdict} ({filled.seconds:g} s; {cases_left} left)")
 
 
 class Documents:
-    """Prints the progress as JSON on stderr: finished cases, and the start times of running ones."""
+    """Prints the progress as a line of JSON on stderr whenever a case starts or finishes.
+
+    In each line, ``done`` counts the finished cases and ``of`` counts all cases. ``over`` lists the finished
+    cases, and ``running`` lists the running ones with their start times.
+    """
 
     def __init__(self, count: int) -> None:
-        self._count = count
-        self._finished: list[dict[str, Any]] = []
-        self._running: dict[int, dict[str, Any]] = {}
+        self._case_count = count
+        self._finished_cases: list[dict[str, Any]] = []
+        self._running_cases: dict[int, dict[str, Any]] = {}
 
     def begins(self, case: Case) -> None:
-        self._running[case.number] = {"case": case.number, "title": case.title, "since": time.time()}
+        self._running_cases[case.number] = {"case": case.number, "title": case.title, "since": time.time()}
         self._write(case.number, None)
 
     def ends(self, filled: Filled) -> None:
-        self._running.pop(filled.case, None)
-        self._finished.append({"case": filled.case, "ok": filled.ok, "seconds": filled.seconds})
+        self._running_cases.pop(filled.case, None)
+        self._finished_cases.append({"case": filled.case, "ok": filled.ok, "seconds": filled.seconds})
         self._write(filled.case, filled.ok)
 
     def _write(self, case: int, ok: bool | None) -> None:
-        document: dict[str, Any] = {"case": case, "ok": ok, "done": len(self._finished), "of": self._count}
-        document |= {"over": self._finished, "running": list(self._running.values())}
+        document: dict[str, Any] = {
+            "case": case,
+            "ok": ok,
+            "done": len(self._finished_cases),
+            "of": self._case_count,
+        }
+        document |= {"over": self._finished_cases, "running": list(self._running_cases.values())}
         to_stderr(json.dumps({"progress": document}))

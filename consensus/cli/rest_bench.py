@@ -1,7 +1,10 @@
 """``make bench-rest``: measures single and batched transfers over REST.
 
 A temporary bank runs with its Django site, which records the bank's events. Clients, site and bank share one
-machine. The open loop sends at a fixed rate. A closed loop sends each request when the last one is answered.
+machine.
+
+There are two kinds of load. In the open loop, requests are sent at a fixed rate. In a closed loop, each
+client sends its next request when its previous one has been answered.
 """
 
 from __future__ import annotations
@@ -40,18 +43,20 @@ It is below 1 because waiting for the last replies lengthens the measured time.
 P95_MS: Final = 60.0
 """The target for the 95th percentile of the latency in the open loop."""
 BATCH_TPS_MIN: Final = 5_000.0
+"""The target for the fastest of the batched loads, in transfers per second."""
 CONNECTIONS: Final = 64
 """Maximum number of requests in flight in the open loop."""
 WARMUP_S: Final = 2.0
-"""Maximum warm-up time; a load that is shorter than this warms up for as long as it runs."""
+"""The warm-up before each measurement. It is shortened so that it never exceeds the measurement."""
 LOADS: Final = ((16, 1), (64, 1), (1, 1_000), (2, 1_000), (1, 10_000))
 """Closed-loop loads: (requests in flight, transfers per request)."""
 CROSS_SHARE: Final = 0.2
+"""The share of transfers whose receiver is in another cluster."""
 OK: Final = 200
 
 
 class Measured(NamedTuple):
-    """Committed transfers per second, latencies of requests, and requests that failed."""
+    """The result of a load: committed transfers per second, latency percentiles in ms, failed requests."""
 
     tps: float
     latency: dict[str, float | None]
@@ -63,74 +68,83 @@ class Transfers:
 
     def __init__(self, topology: Topology, seed: int) -> None:
         self._rng = random.Random(seed)
-        self._ranges = [(cluster.first_account, cluster.last_account) for cluster in topology.clusters]
+        self._account_ranges = [
+            (cluster.first_account, cluster.last_account) for cluster in topology.clusters
+        ]
 
     def next(self) -> dict[str, int]:
         rng = self._rng
-        sender_cluster = rng.randrange(len(self._ranges))
+        cluster_count = len(self._account_ranges)
+        sender_cluster = rng.randrange(cluster_count)
         receiver_cluster = sender_cluster
-        if len(self._ranges) > 1 and rng.random() < CROSS_SHARE:
-            receiver_cluster = (sender_cluster + rng.randrange(1, len(self._ranges))) % len(self._ranges)
-        sender, receiver = (
-            rng.randint(*self._ranges[sender_cluster]),
-            rng.randint(*self._ranges[receiver_cluster]),
-        )
+        if cluster_count > 1 and rng.random() < CROSS_SHARE:
+            receiver_cluster = (sender_cluster + rng.randrange(1, cluster_count)) % cluster_count
+        sender = rng.randint(*self._account_ranges[sender_cluster])
+        receiver = rng.randint(*self._account_ranges[receiver_cluster])
         if sender == receiver:
             return self.next()
         return {"sender": sender, "receiver": receiver, "amount": rng.randint(1, 10)}
 
 
 async def open_loop(site: Site, transfers: Transfers, rate: float, duration_s: float) -> Measured:
-    """Send single transfers evenly, ``rate`` per second; latency is measured from the scheduled time."""
+    """Send ``rate`` single transfers per second, at even intervals.
+
+    A request's latency is measured from the time at which it was scheduled, even if it was sent later.
+    """
     schedule = arrivals(rate, CONSTANT, "rest")
     warmup_s = min(WARMUP_S, duration_s)
-    latencies, failed, committed = Latencies(), 0, 0
+    latencies, failed_requests, committed_transfers = Latencies(), 0, 0
     start_s = time.monotonic() + 0.1
 
     async def send_requests(connection: Connection) -> None:
-        nonlocal failed, committed
-        while (at_s := next(schedule).at_s) < warmup_s + duration_s:
-            await asyncio.sleep(max(0.0, start_s + at_s - time.monotonic()))
-            status, answer = await connection.post(SINGLE_PATH, msgspec.json.encode(transfers.next()))
-            if at_s >= warmup_s:
-                latencies.add((time.monotonic() - start_s - at_s) * 1e3)
-                failed += status != OK
-                committed += b'"outcome":"committed"' in answer
+        nonlocal failed_requests, committed_transfers
+        # All connections share the schedule, whose times are in seconds after ``start_s``.
+        while (scheduled_s := next(schedule).at_s) < warmup_s + duration_s:
+            await asyncio.sleep(max(0.0, start_s + scheduled_s - time.monotonic()))
+            status, response_body = await connection.post(SINGLE_PATH, msgspec.json.encode(transfers.next()))
+            if scheduled_s >= warmup_s:
+                latencies.add((time.monotonic() - start_s - scheduled_s) * 1e3)
+                failed_requests += status != OK
+                committed_transfers += b'"outcome":"committed"' in response_body
 
     measuring_from_s = start_s + warmup_s
-    await _on_connections(site, CONNECTIONS, send_requests)
-    seconds = max(duration_s, time.monotonic() - measuring_from_s)
-    return Measured(committed / seconds, latencies.report(), failed)
+    await _run_on_connections(site, CONNECTIONS, send_requests)
+    measured_s = max(duration_s, time.monotonic() - measuring_from_s)
+    return Measured(committed_transfers / measured_s, latencies.report(), failed_requests)
 
 
 async def closed_loop(
     site: Site, transfers: Transfers, clients: int, batch: int, duration_s: float
 ) -> Measured:
-    """Keep ``clients`` requests of ``batch`` transfers in flight; ``batch`` 1 sends single transfers."""
-    latencies, failed, committed = Latencies(), 0, 0
+    """Keep ``clients`` requests in flight, each with ``batch`` transfers.
+
+    If ``batch`` is 1, the requests go to the endpoint for single transfers.
+    """
+    latencies, failed_requests, committed_transfers = Latencies(), 0, 0
     measuring_from_s = time.monotonic() + min(WARMUP_S, duration_s)
     measuring_until_s = measuring_from_s + duration_s
 
     async def send_requests(connection: Connection) -> None:
-        nonlocal failed, committed
+        nonlocal failed_requests, committed_transfers
         path = SINGLE_PATH if batch == 1 else BATCH_PATH
         while time.monotonic() < measuring_until_s:
             body: Any = transfers.next() if batch == 1 else [transfers.next() for _ in range(batch)]
             sent_s = time.monotonic()
-            status, answer = await connection.post(path, msgspec.json.encode(body))
+            status, response_body = await connection.post(path, msgspec.json.encode(body))
             now_s = time.monotonic()
             if measuring_from_s <= now_s < measuring_until_s:
                 latencies.add((now_s - sent_s) * 1e3)
-                failed += status != OK
-                committed += answer.count(b'"outcome":"committed"')
+                failed_requests += status != OK
+                committed_transfers += response_body.count(b'"outcome":"committed"')
 
-    await _on_connections(site, clients, send_requests)
-    return Measured(committed / duration_s, latencies.report(), failed)
+    await _run_on_connections(site, clients, send_requests)
+    return Measured(committed_transfers / duration_s, latencies.report(), failed_requests)
 
 
-async def _on_connections(
+async def _run_on_connections(
     site: Site, count: int, work: Callable[[Connection], Coroutine[Any, Any, None]]
 ) -> None:
+    """Open ``count`` connections, and run ``work`` on all of them concurrently."""
     connections = [await Connection.open(site) for _ in range(count)]
     try:
         async with asyncio.TaskGroup() as group:
@@ -142,7 +156,7 @@ async def _on_connections(
 
 
 async def measure(report: Report, topology: Topology, rounds: int, duration_s: float, seed: int) -> None:
-    """Measure the open loop, then the closed ones, then audit the bank."""
+    """Measure the open loop, then the closed loops, then audit the bank."""
     transfers = Transfers(topology, seed)
     async with served_bank(topology) as bank, AdminClient(topology, bank.secret) as admin:
         site = Site.at(bank.url)
@@ -159,36 +173,45 @@ async def measure(report: Report, topology: Topology, rounds: int, duration_s: f
         await report.measure(
             Group("Single transfers at a rate", {"open loop": run_open}, _open_loop_figures), rounds
         )
-        loops = {_load_label(clients, batch): partial(run_closed, clients, batch) for clients, batch in LOADS}
-        group = Group("Requests one after the other", {**loops, "audit": run_audit}, _closed_loop_figures)
+        closed_loops = {
+            _load_label(clients, batch): partial(run_closed, clients, batch) for clients, batch in LOADS
+        }
+        group = Group(
+            "Requests one after the other", {**closed_loops, "audit": run_audit}, _closed_loop_figures
+        )
         await report.measure(group, rounds)
 
 
 def _load_label(clients: int, batch: int) -> str:
-    return f"{'single transfers' if batch == 1 else f'batches of {batch:,}'}, {clients} at once"
+    request_kind = "single transfers" if batch == 1 else f"batches of {batch:,}"
+    return f"{request_kind}, {clients} at once"
 
 
-def _details(load: Measured) -> dict[str, float]:
-    latency = {f"{name} ms": load.latency[name] or 0.0 for name in ("p50", "p95", "p99")}
-    return {**latency, "failed": load.failed}
+def _details(result: Measured) -> dict[str, float]:
+    latency = {f"{name} ms": result.latency[name] or 0.0 for name in ("p50", "p95", "p99")}
+    return {**latency, "failed": result.failed}
 
 
 def _open_loop_figures(results: Mapping[str, Any]) -> Iterator[Figure]:
-    load = results["open loop"]
-    details = {"per second": load.tps, **_details(load)}
-    share = load.tps / RATE
+    result = results["open loop"]
+    details = {"per second": result.tps, **_details(result)}
+    committed_share = result.tps / RATE
     yield Figure(
-        f"committed, over {RATE:g} a second", share, COMMITTED_SHARE_MIN, is_minimum=True, details=details
+        f"committed, over {RATE:g} a second",
+        committed_share,
+        COMMITTED_SHARE_MIN,
+        is_minimum=True,
+        details=details,
     )
-    yield Figure(f"p95 at {RATE:g} a second, ms", load.latency["p95"], P95_MS)
+    yield Figure(f"p95 at {RATE:g} a second, ms", result.latency["p95"], P95_MS)
 
 
 def _closed_loop_figures(results: Mapping[str, Any]) -> Iterator[Figure]:
     for clients, batch in LOADS:
-        load = results[_load_label(clients, batch)]
-        yield Figure(f"{_load_label(clients, batch)}, per second", load.tps, details=_details(load))
-    best = max(results[_load_label(clients, batch)].tps for clients, batch in LOADS if batch > 1)
-    yield Figure("best of the batches, per second", best, BATCH_TPS_MIN, is_minimum=True)
+        result = results[_load_label(clients, batch)]
+        yield Figure(f"{_load_label(clients, batch)}, per second", result.tps, details=_details(result))
+    best_batch_tps = max(results[_load_label(clients, batch)].tps for clients, batch in LOADS if batch > 1)
+    yield Figure("best of the batches, per second", best_batch_tps, BATCH_TPS_MIN, is_minimum=True)
 
 
 async def _benchmark(report: Report, options: argparse.Namespace) -> None:

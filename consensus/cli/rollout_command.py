@@ -24,7 +24,7 @@ def main(options: dict[str, Any]) -> int:
 
 
 async def _run(options: dict[str, Any]) -> int:
-    async with target_bank.connected(options, "rollout", "A restart of all nodes") as admin:
+    async with target_bank.connected(options, what="rollout", title="A restart of all nodes") as admin:
         try:
             await rollout(admin, to_stderr)
         except RolloutError as error:

@@ -1,7 +1,7 @@
 """``manage.py scenario NAME``: runs a *scenario*, a scripted demonstration of transfers and faults.
 
-By default it runs on a temporary (*private*) bank. With ``--bank`` or ``--site`` it runs on the *live* bank,
-the one that a running site shows.
+By default the scenario runs on a temporary bank, called a *private* bank. With ``--bank`` or ``--site`` it
+runs on the *live* bank, which is the bank that a running Django site shows.
 """
 
 from __future__ import annotations
@@ -47,9 +47,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--bank",
         default="",
         metavar="FOLDER",
-        help="run it on the bank in this data folder, which is reset first",
+        help="reset the bank in this data folder, and run the scenario on it",
     )
-    parser.add_argument("--site", default="", help="run it on the live bank of the site at this address")
+    parser.add_argument(
+        "--site", default="", help="run the scenario on the live bank of the site at this address"
+    )
     parser.add_argument(
         "--token", default="", help="token of the site (PAXOS_BANK_TOKEN, or ?token= in the address)"
     )
@@ -68,7 +70,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--trace",
         default="",
         metavar="FILE",
-        help="record the private bank into this file",
+        help="record the private bank's events into this file",
     )
     parser.add_argument("--progress", action="store_true", help="write each step as a line of JSON on stderr")
     parser.add_argument("--json", action="store_true", help="print one JSON document")
@@ -80,28 +82,31 @@ def main(options: dict[str, Any]) -> int:
 
 
 async def _main(options: dict[str, Any]) -> int:
-    known = scenarios()
+    builtin_scenarios = scenarios()
     name = options["name"]
     if not name:
-        _list(options["json"])
+        _print_scenario_list(options["json"])
         return 0
     if options["site"]:
         report = await _run_via_site(name, options)
+    elif name in builtin_scenarios:
+        report = await _run_locally(name, builtin_scenarios[name], options)
     else:
-        scenario = known[name] if name in known else _read_scenario_file(Path(name), list(known))
-        report = await _run_locally(name if name in known else Path(name).stem, scenario, options)
+        path = Path(name)
+        scenario = _read_scenario_file(path, list(builtin_scenarios))
+        report = await _run_locally(path.stem, scenario, options)
     if options["json"]:
         print_json(report.to_json())
     else:
-        _show(report)
+        _print_report(report)
     return 0 if report.ok else EXIT_FAILED
 
 
-def _read_scenario_file(path: Path, known: list[str]) -> Scenario:
+def _read_scenario_file(path: Path, builtin_names: list[str]) -> Scenario:
     """Read a user's own scenario file."""
     if path.suffix not in SUFFIXES:
         raise UsageError(
-            f"there is no scenario {path.name!r}; there are {', '.join(known)}, or a file (.yaml)"
+            f"there is no scenario {path.name!r}; there are {', '.join(builtin_names)}, or a file (.yaml)"
         )
     try:
         return read(path)
@@ -109,24 +114,28 @@ def _read_scenario_file(path: Path, known: list[str]) -> Scenario:
         raise UsageError(str(error)) from error
 
 
-def _guide(options: dict[str, Any]) -> Guide | None:
+def _make_guide(options: dict[str, Any]) -> Guide | None:
+    """Return the guide that waits for the user before each step, or None if ``--steps`` is not given."""
     if not options["steps"]:
         return None
     # The value of --steps is the timeout for each line of input; it is infinite if the option has no value.
     timeout_s = None if math.isinf(options["steps"]) else options["steps"]
-    lines = Lines(timeout_s, options["pause"])
-    return ProgressGuide(lines) if options["progress"] else TerminalGuide(lines)
+    input_lines = Lines(timeout_s, options["pause"])
+    return ProgressGuide(input_lines) if options["progress"] else TerminalGuide(input_lines)
 
 
 async def _run_locally(name: str, scenario: Scenario, options: dict[str, Any]) -> Report:
-    def on_done(done: Done) -> None:
+    """Run the scenario from this process, on the bank in ``--bank`` or else on a private bank."""
+
+    def on_done(finished_step: Done) -> None:
+        """Print a step's result (``told``) and the explanation of that result (``why``)."""
         if options["progress"]:
-            to_stderr(json.dumps({"step": msgspec.to_builtins(done)}))
+            to_stderr(json.dumps({"step": msgspec.to_builtins(finished_step)}))
         elif not options["json"]:
-            prefix = " " if done.ok else "!"
-            to_stderr(f"{prefix} {done.caption}\n    {done.told}")
-            if done.why:
-                to_stderr(f"    {done.why}")
+            prefix = " " if finished_step.ok else "!"
+            to_stderr(f"{prefix} {finished_step.caption}\n    {finished_step.told}")
+            if finished_step.why:
+                to_stderr(f"    {finished_step.why}")
 
     def on_begin(step: Step, at_us: int) -> None:
         if options["progress"]:
@@ -142,25 +151,25 @@ async def _run_locally(name: str, scenario: Scenario, options: dict[str, Any]) -
         elif not options["json"]:
             to_stderr(text)
 
-    guide = _guide(options)
+    guide = _make_guide(options)
     if options["bank"]:
         topology, secret = running_bank(options["bank"])
-        reason = misfit(scenario, topology)
-        if reason:
-            raise UsageError(f"--bank: {reason}")
+        misfit_reason = misfit(scenario, topology)
+        if misfit_reason:
+            raise UsageError(f"--bank: {misfit_reason}")
         folder = DataFolder(options["bank"])
         lock_info = {"what": "scenario", "title": f"The scenario {name} (process {os.getpid()})"}
         try:
             async with (
                 claimed(folder.path, lock_info, to_stderr),
-                site_target(folder, topology, secret, scenario.title) as live,
+                site_target(folder, topology, secret, scenario.title) as live_target,
             ):
                 on_prepare(
                     f"The bank is reset to {scenario.balance} on each account. This takes some seconds."
                 )
-                await live.begin()
+                await live_target.begin()
                 return await play(
-                    name, scenario, live, on_done, on_begin, options["pause"], guide, on_progress
+                    name, scenario, live_target, on_done, on_begin, options["pause"], guide, on_progress
                 )
         except BackendError as error:
             raise StartError(f"the site: {error}") from error
@@ -174,14 +183,14 @@ async def _run_locally(name: str, scenario: Scenario, options: dict[str, Any]) -
             return await play(name, scenario, target, on_done, on_begin, options["pause"], guide, on_progress)
         path = Path(options["trace"])
         async with BankRecording(bank.topology, bank.secret, path, f"scenario-{name}") as recording:
-
+            # A "mark" is an event that adds a line of text to the recording. ``n=0`` means "from no node".
             def record_begin(step: Step, at_us: int) -> None:
                 recording.add_event("mark", n=0, text=step.caption)
                 on_begin(step, at_us)
 
-            def record_done(done: Done) -> None:
-                recording.add_event("mark", n=0, text=f"{RESULT_PREFIX}{done.told}")
-                on_done(done)
+            def record_done(finished_step: Done) -> None:
+                recording.add_event("mark", n=0, text=f"{RESULT_PREFIX}{finished_step.told}")
+                on_done(finished_step)
 
             return await play(
                 name, scenario, target, record_done, record_begin, options["pause"], guide, on_progress
@@ -189,41 +198,38 @@ async def _run_locally(name: str, scenario: Scenario, options: dict[str, Any]) -
 
 
 async def _run_via_site(name: str, options: dict[str, Any]) -> Report:
-    """Run the scenario over REST on the live bank of a site."""
+    """Ask a site to run the scenario on its live bank, and poll its REST API for the result."""
     try:
         site = SiteBackend(options["site"], options["token"] or os.environ.get(TOKEN_VARIABLE, ""))
-        # "shown" is the REST API's name for the site's live bank.
-        body = await site.order("scenarios/", {"name": name, "bank": "shown"})
-        while body["status"] in ("queued", "running"):
+        # The REST API calls the live bank "shown", and the job that runs the scenario a "verdict".
+        job = await site.order("scenarios/", {"name": name, "bank": "shown"})
+        while job["status"] in ("queued", "running"):
             await asyncio.sleep(POLL_S)
-            body = await site.document(f"verdicts/{body['id']}/")
+            job = await site.document(f"verdicts/{job['id']}/")
     except BackendError as error:
         raise UsageError(f"--site: {error}") from error
-    if body["result"] is None:
-        raise StartError(f"verdict {body['id']} is {body['status']}: {body['error'] or 'no result'}")
-    return msgspec.convert(body["result"], Report)
+    if job["result"] is None:
+        raise StartError(f"verdict {job['id']} is {job['status']}: {job['error'] or 'no result'}")
+    return msgspec.convert(job["result"], Report)
 
 
-def _list(as_json: bool) -> None:
-    known = scenarios()
+def _print_scenario_list(as_json: bool) -> None:
+    builtin_scenarios = scenarios()
     if as_json:
-        print_json(
-            {
-                "scenarios": [
-                    {"name": scenario_name, "title": entry.title, "about": entry.about}
-                    for scenario_name, entry in known.items()
-                ]
-            }
-        )
+        entries = [
+            {"name": name, "title": scenario.title, "about": scenario.about}
+            for name, scenario in builtin_scenarios.items()
+        ]
+        print_json({"scenarios": entries})
         return
     console = table_console()
-    for name, scenario in known.items():
+    for name, scenario in builtin_scenarios.items():
         console.print(f"{name:20} {scenario.about}")
 
 
-def _show(report: Report) -> None:
+def _print_report(report: Report) -> None:
     console = table_console()
-    for check in report.proof:
+    for check in report.proof:  # the checks that ran after the last step
         console.print(f"{'ok' if check['ok'] else 'NOT OK':7} {check['name']}: {check['found']}")
     if report.ok:
         console.print(f"{report.title}: all results as expected. Next: scenario {report.next}")

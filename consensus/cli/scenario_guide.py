@@ -1,7 +1,7 @@
-"""Steps through a scenario interactively: each line on standard input starts the next step.
+"""Lets a user step through a scenario, which is a scripted demonstration of transfers and faults.
 
-The lines come from a terminal, or from the Django site if it started this process. A step may first ask the
-user to predict its result.
+Each line on standard input starts the next step. The lines come from a terminal, or from the Django site if
+the site started this process. Before a step runs, the user may be asked to predict its result.
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ LINE_BYTES_MAX: Final = 1 << 16
 class Lines:
     """Reads lines from standard input until end of input or a timeout.
 
-    The lines are read in a thread. The event loop cannot poll a regular file, and reading a terminal through
-    it would leave that terminal in non-blocking mode.
+    The lines are read in a thread, because the event loop is unsuitable here. It cannot poll a regular file,
+    and it would leave a terminal in non-blocking mode.
 
     Args:
         patience_s: the timeout for each line, or None for no limit. After a timeout, input is no longer read.
-        pause_s: pause before each step after end of input or a timeout.
-        source: file descriptor.
+        pause_s: the pause before each step once input is no longer read.
+        source: the file descriptor to read from.
     """
 
     def __init__(self, patience_s: float | None, pause_s: float = 0.0, source: int = 0) -> None:
@@ -66,8 +66,9 @@ class Lines:
                 chunk = b""
             self._buffer += chunk
         line, newline, self._buffer = self._buffer.partition(b"\n")
-        with contextlib.suppress(RuntimeError):  # the event loop has already been closed
-            loop.call_soon_threadsafe(_resolve, line_future, line if newline or line else None)
+        is_end_of_input = not line and not newline
+        with contextlib.suppress(RuntimeError):  # raised if the event loop has already been closed
+            loop.call_soon_threadsafe(_resolve, line_future, None if is_end_of_input else line)
 
 
 def _resolve(line_future: asyncio.Future[bytes | None], line: bytes | None) -> None:
@@ -76,51 +77,58 @@ def _resolve(line_future: asyncio.Future[bytes | None], line: bytes | None) -> N
 
 
 class ProgressGuide:
-    """Writes questions, answers and the state of the nodes as lines of JSON on stderr."""
+    """Guides another program, such as the site, through a scenario by writing lines of JSON on stderr.
+
+    The key of a line says what it holds: ``looked`` is a snapshot of the nodes, ``waits`` is the step that
+    waits to be started, and ``answer`` is the correct answer to a step's question.
+    """
 
     def __init__(self, lines: Lines) -> None:
         self._lines = lines
 
     def show_nodes(self, look: NodesSnapshot) -> None:
-        _write(looked=look)
+        _write_json_line(looked=look)
 
     async def wait(self, wait: WaitingStep) -> None:
-        _write(waits=wait)
+        _write_json_line(waits=wait)
         await self._lines.next()
 
     def show_answer(self, answer: Answer) -> None:
-        _write(answer=answer)
+        _write_json_line(answer=answer)
 
 
 class TerminalGuide:
-    """Asks questions in a terminal."""
+    """Guides a person through a scenario in a terminal: shows balances, asks questions, checks answers."""
 
     def __init__(self, lines: Lines) -> None:
         self._lines = lines
         self._user_answer = ""
 
     def show_nodes(self, look: NodesSnapshot) -> None:
-        for account, by_node in look.balances.items():
-            balances = ", ".join(f"n{node} {balance}" for node, balance in sorted(by_node.items()))
+        """Print each account's balance on each node, from the snapshot ``look``."""
+        for account, balance_by_node in look.balances.items():
+            balances = ", ".join(f"n{node} {balance}" for node, balance in sorted(balance_by_node.items()))
             to_stderr(f"    account {account}: {balances}")
 
     async def wait(self, wait: WaitingStep) -> None:
+        """Show the waiting step ``wait`` and its question, if it has one. Then read a line of input."""
         to_stderr(f"\n{wait.caption}")
-        if wait.asked is not None:
-            to_stderr(f"  ? {wait.asked.question}")
-            for choice in wait.asked.choices:
+        quiz = wait.asked
+        if quiz is not None:
+            to_stderr(f"  ? {quiz.question}")
+            for choice in quiz.choices:
                 label = "" if choice.label == choice.value else f": {choice.label}"
                 to_stderr(f"      {choice.value}{label}")
-        to_stderr("  Enter your answer, or nothing, to run the step." if wait.asked else "  Press Enter.")
+        to_stderr("  Enter your answer, or nothing, to run the step." if quiz else "  Press Enter.")
         self._user_answer = await self._lines.next()
 
     def show_answer(self, answer: Answer) -> None:
         if self._user_answer:
-            right = self._user_answer.casefold() == answer.truth.casefold()
-            to_stderr(f"  {'Right' if right else 'No'}: {answer.label}. {answer.reason}")
+            is_correct = self._user_answer.casefold() == answer.truth.casefold()
+            to_stderr(f"  {'Right' if is_correct else 'No'}: {answer.label}. {answer.reason}")
         else:
             to_stderr(f"  {answer.question} {answer.label}. {answer.reason}")
 
 
-def _write(**line: Any) -> None:
-    to_stderr(json.dumps(msgspec.to_builtins(line, str_keys=True)))
+def _write_json_line(**fields: Any) -> None:
+    to_stderr(json.dumps(msgspec.to_builtins(fields, str_keys=True)))

@@ -1,6 +1,7 @@
 """Runs a temporary bank together with its Django site, for benchmarks.
 
-It starts ``manage.py runbank`` in a temporary folder. The site records the bank's events, as in normal use.
+Both are started by ``manage.py runbank``, with their data in a temporary folder.
+The site records the bank's events, as in normal use.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ _SETTINGS_PREFIX: Final = "PAXOS_BANK_"
 
 
 class ServedBank(NamedTuple):
-    """The site's URL including its token, the nodes' secret, and the pid of the parent process."""
+    """The site's URL including its token, the nodes' secret, and the pid of the ``runbank`` process."""
 
     url: str
     secret: str
@@ -44,14 +45,14 @@ class ServedBank(NamedTuple):
 def clean_environment() -> dict[str, str]:
     """This process's environment without the ``PAXOS_BANK_*`` variables, which configure other banks.
 
-    Bytecode caching is enabled, as on a laptop. Many containers disable it, and every start then
-    compiles the whole project.
+    ``PYTHONDONTWRITEBYTECODE`` is dropped too, so that bytecode is cached as it is on a laptop. Many
+    containers set that variable, which makes every start compile the whole project.
     """
-    dropped = ("PYTHONDONTWRITEBYTECODE",)
+    dropped_names = ("PYTHONDONTWRITEBYTECODE",)
     return {
         name: value
         for name, value in os.environ.items()
-        if not name.startswith(_SETTINGS_PREFIX) and name not in dropped
+        if not name.startswith(_SETTINGS_PREFIX) and name not in dropped_names
     }
 
 
@@ -59,34 +60,35 @@ def clean_environment() -> dict[str, str]:
 async def served_bank(topology: Topology, *, ambient: bool = False) -> AsyncIterator[ServedBank]:
     """Run the bank of ``topology`` and its site; they are stopped and deleted at the end.
 
-    ``PAXOS_BANK_*`` environment variables are not passed on to it. With ``ambient``, the site generates
+    ``PAXOS_BANK_*`` environment variables are not passed on to them. With ``ambient``, the site generates
     background transfers, as it does in normal use.
 
     Raises:
         StartError: the bank did not start; the message includes the tail of its log.
     """
-    home = Path(tempfile.mkdtemp(prefix="paxos-bank-"))
-    data, config = home / "data", home / "nodes.yaml"
-    config.write_text(topology_file.dump(topology), encoding="utf-8")
+    temp_folder = Path(tempfile.mkdtemp(prefix="paxos-bank-"))
+    data_path, topology_path = temp_folder / "data", temp_folder / "nodes.yaml"
+    topology_path.write_text(topology_file.dump(topology), encoding="utf-8")
     (port,) = free_ports(1)
     command = [sys.executable, "manage.py", "runbank", "--no-open", "--port", str(port)]
-    command += ["--ambient" if ambient else "--no-ambient", "--config", str(config), "--data-dir", str(data)]
-    log_path = home / "runbank.log"
+    command += ["--ambient" if ambient else "--no-ambient"]
+    command += ["--config", str(topology_path), "--data-dir", str(data_path)]
+    log_path = temp_folder / "runbank.log"
     child = Child("runbank", command, env=clean_environment(), cwd=PROJECT, log_path=log_path)
     try:
         child.spawn()
-        url = await _wait_until_ready(child, DataFolder(data))
+        url = await _wait_until_ready(child, DataFolder(data_path))
         assert child.pid is not None
-        yield ServedBank(url, DataFolder(data).secret(), child.pid)
+        yield ServedBank(url, DataFolder(data_path).secret(), child.pid)
     finally:
         await child.stop(STOP_TIMEOUT_S)
-        shutil.rmtree(home, ignore_errors=True)
+        shutil.rmtree(temp_folder, ignore_errors=True)
 
 
 async def _wait_until_ready(child: Child, folder: DataFolder) -> str:
-    """Wait until each cluster has a leader with a majority; returns the URL."""
-    # The wait for the URL file needs no timeout: runbank exits if it fails to start.
-    while child.running and not folder.url_path.exists():  # noqa: ASYNC110  (a file sends no event)
+    """Wait until each cluster has a leader with a majority, and return the site's URL."""
+    # runbank writes the URL to a file. Waiting for it needs no timeout, as runbank exits if it cannot start.
+    while child.running and not folder.url_path.exists():  # noqa: ASYNC110  (nothing to await)
         await asyncio.sleep(_POLL_S)
     try:
         url = folder.url_path.read_text(encoding="ascii").strip() if child.running else ""
@@ -101,9 +103,10 @@ async def _wait_until_ready(child: Child, folder: DataFolder) -> str:
 
 
 def _is_ready(url: str) -> bool:
-    site = urlsplit(url)
+    url_parts = urlsplit(url)
+    ready_url = f"{url_parts.scheme}://{url_parts.netloc}{READY_PATH}"
     try:
-        with urlopen(f"{site.scheme}://{site.netloc}{READY_PATH}", timeout=_REQUEST_TIMEOUT_S) as answer:
-            return bool(answer.status == OK)
-    except OSError:  # refused, timed out, or 503: a cluster has no leader known to the site yet
+        with urlopen(ready_url, timeout=_REQUEST_TIMEOUT_S) as response:
+            return bool(response.status == OK)
+    except OSError:  # refused, timed out, or status 503 (the site does not know every leader yet)
         return False

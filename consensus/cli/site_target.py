@@ -27,7 +27,10 @@ READY_TIMEOUT_S = 30.0
 class SiteTarget:
     """The live bank as the target of a scenario. Create it with :func:`site_target`.
 
-    ``title`` is the scenario's title, which the site shows as the source of each fault.
+    ``fleet`` is the client that sends admin requests directly to the nodes. ``title`` is the scenario's
+    title, which the site shows as the origin of each fault.
+
+    ``SiteBackend.order`` sends a POST request to the site, and ``SiteBackend.document`` sends a GET request.
     """
 
     def __init__(
@@ -39,7 +42,7 @@ class SiteTarget:
         self._headers = {SCENARIO_HEADER: quote(title)} if title else {}
         self._admin = fleet
         self._faulty_links: dict[tuple[NodeId, NodeId], None] = {}  # used as an ordered set
-        self._killed: set[NodeId] = set()
+        self._killed_nodes: set[NodeId] = set()
 
     async def begin(self) -> None:
         """Clear all faults and reset all accounts."""
@@ -52,9 +55,9 @@ class SiteTarget:
         """Apply the action ``what``, such as ``kill`` or ``restart``, to a node."""
         await self._site.order(f"nodes/{node}/{what}/", headers=self._headers)
         if what == "kill":
-            self._killed.add(node)
+            self._killed_nodes.add(node)
         elif what == "restart":
-            self._killed.discard(node)
+            self._killed_nodes.discard(node)
 
     async def link(self, source: NodeId, target: NodeId, **fault: Any) -> None:
         """Inject ``fault`` into the link from ``source`` to ``target``."""
@@ -62,15 +65,17 @@ class SiteTarget:
         self._faulty_links[source, target] = None
 
     async def heal(self) -> None:
-        """Clear the link faults. Failed and killed nodes stay down until a step brings them back."""
+        """Clear the link faults. Nodes that are down stay down until a scenario step brings them back."""
         for source, target in self._faulty_links:
-            # A killed process has no faults after its restart, and a call to it would time out.
-            if source not in self._killed and await self._admin.ask_one(source, "status") is not None:
-                no_fault = {"from": source, "to": target}
-                await self._site.order("links/", no_fault, self._headers)
+            # Skip a source node that is killed or does not answer, because a request to it would time out.
+            # A killed node loses its link faults anyway when it restarts.
+            if source not in self._killed_nodes and await self._admin.ask_one(source, "status") is not None:
+                healthy_link = {"from": source, "to": target}  # naming no fault clears the link
+                await self._site.order("links/", healthy_link, self._headers)
         self._faulty_links.clear()
 
     async def wait_ready(self, timeout_s: float) -> None:
+        """Wait until every cluster has a leader."""
         async with asyncio.timeout(timeout_s):
             while True:
                 try:
@@ -81,6 +86,7 @@ class SiteTarget:
                     return
 
     async def reshard(self, on_progress: Callable[[str], None] = lambda text: None) -> Reshard:
+        """Move accounts between clusters so that fewer transfers cross clusters."""
         return await reshard(self._admin, on_progress=on_progress)
 
 
@@ -91,8 +97,8 @@ async def site_target(
     """Connect to the bank in ``folder`` and its running site, for the scenario ``title``.
 
     Raises:
-        FileNotFoundError: no site runs there.
-        BackendError: the site refused.
+        FileNotFoundError: no site is running for that folder.
+        BackendError: the site refused a request.
     """
     url = folder.url_path.read_text(encoding="ascii").strip()  # the URL includes the token
     async with AdminClient(topology, secret) as admin:

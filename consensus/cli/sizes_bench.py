@@ -1,7 +1,8 @@
 """``make bench-sizes``: measures how throughput scales with clusters, clients, accounts and batch size.
 
-Each size is measured on its own temporary bank. Only the sizes within one section are interleaved, so figures
-from different sections are not comparable.
+The benchmark has sections, each of which varies one parameter. Every setting (a "size") is measured on a
+separate temporary bank. The sizes of one section take turns, so that other load on the machine affects them
+alike. Sections run one after another, so figures from different sections are not comparable.
 """
 
 from __future__ import annotations
@@ -34,8 +35,8 @@ FIXED_RATE_P99_MAX_MS: Final = 25.0
 class Size(NamedTuple):
     """The parameters of one measurement.
 
-    ``batch`` is the maximum number of transactions per log slot. ``rate`` is in operations per second, and 0
-    means as fast as possible.
+    ``batch`` is the maximum number of transactions per log slot. ``cross_pct`` is the percentage of
+    transfers across clusters. ``rate`` is in operations per second, and 0 means as fast as possible.
     """
 
     title: str
@@ -58,7 +59,7 @@ SECTIONS: Final[dict[str, tuple[Size, ...]]] = {
 
 
 async def _measure_size(size: Size, duration_s: float, round_number: int) -> dict[str, Any]:
-    """The result of one run, and the time that its bank took to start."""
+    """Run the load once on a new bank. The result also holds the bank's startup time, as ``started_s``."""
     topology = topology_of(size.clusters, NODES, size.accounts, BALANCE)
     limits = msgspec.structs.replace(topology.limits, batch_transactions=size.batch)
     topology = msgspec.structs.replace(topology, limits=limits)
@@ -66,9 +67,9 @@ async def _measure_size(size: Size, duration_s: float, round_number: int) -> dic
         clients=size.clients, duration_s=duration_s, cross_pct=size.cross_pct, rate=size.rate
     )
     bench.check()
-    began = time.monotonic()
-    async with private_bank(topology, lambda _: None) as bank:
-        startup_s = time.monotonic() - began
+    started_at = time.monotonic()
+    async with private_bank(topology, report=lambda _: None) as bank:
+        startup_s = time.monotonic() - started_at
         return {**await run_bench(topology, bank.secret, bench), "started_s": startup_s}
 
 
@@ -80,13 +81,13 @@ async def measure(report: Report, sections: list[str], rounds: int, duration_s: 
 
 
 def figures(sizes: tuple[Size, ...], results: Mapping[str, Any]) -> Iterator[Figure]:
-    first_tps = results[sizes[0].title]["throughput_tps"]
+    first_size_tps = results[sizes[0].title]["throughput_tps"]
     for size in sizes:
         result = results[size.title]
         tps, latency, startup_s = result["throughput_tps"], result["latency_ms"], result["started_s"]
-        ratio = tps / first_tps
+        ratio_to_first = tps / first_size_tps
         details = {
-            "of the first": ratio,
+            "of the first": ratio_to_first,
             "p50 ms": latency["p50"],
             "p99": latency["p99"],
             "start s": startup_s,
@@ -96,7 +97,10 @@ def figures(sizes: tuple[Size, ...], results: Mapping[str, Any]) -> Iterator[Fig
             yield Figure(f"{size.title}, p99 ms", latency["p99"], FIXED_RATE_P99_MAX_MS)
         if size.accounts == MILLION:
             yield Figure(
-                f"{size.title}, throughput over the first", ratio, THROUGHPUT_RATIO_MIN, is_minimum=True
+                f"{size.title}, throughput over the first",
+                ratio_to_first,
+                THROUGHPUT_RATIO_MIN,
+                is_minimum=True,
             )
             yield Figure(f"{size.title}, start in s", startup_s, STARTUP_MAX_S)
 
@@ -107,7 +111,9 @@ async def _benchmark(report: Report, options: argparse.Namespace) -> None:
 
 def main(argv: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m consensus.cli.sizes_bench", description=__doc__)
-    parser.add_argument("--only", action="append", choices=SECTIONS, help="this section; may be repeated")
+    parser.add_argument(
+        "--only", action="append", choices=SECTIONS, help="only this section; may be repeated"
+    )
     parser.add_argument("--duration", type=float, default=3.0, help="seconds of each measurement (3)")
     return run_program("bench-sizes", parser, argv, _benchmark)
 

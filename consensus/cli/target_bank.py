@@ -37,27 +37,28 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 @asynccontextmanager
 async def connected(options: dict[str, Any], what: str, title: str) -> AsyncIterator[AdminClient]:
-    """Connect to the nodes.
+    """Connect to the nodes of the bank that the options name, and yield an admin client.
 
-    For a local bank, this also holds its experiment lock, so that no benchmark or scenario runs at the same
-    time.
+    For a local bank, the context manager also holds the bank's experiment lock. This lock keeps benchmarks
+    and scenarios from running at the same time as the command.
 
     Args:
         options: the parsed arguments from :func:`add_arguments`.
-        what, title: the kind and the title of the command, shown to others that wait for the lock.
+        what: the kind of command, such as ``rollout``. It is stored with the lock.
+        title: a description of the command, for other processes that wait for the lock.
 
     Raises:
-        UsageError: there is no such bank, or no secret.
+        UsageError: there is no such bank, or the nodes' shared secret is missing.
         TopologyError: the topology is invalid.
     """
     # With --topology, the bank runs on several hosts; otherwise it is local.
-    path = options["topology"]
-    if path is not None:
+    topology_path = options["topology"]
+    if topology_path is not None:
         try:
-            secret = shared_secret(path)
+            secret = shared_secret(topology_path)
         except SecretMissingError as error:
             raise command.UsageError(str(error)) from error
-        async with AdminClient(topology_file.load(path), secret) as admin:
+        async with AdminClient(topology_file.load(topology_path), secret) as admin:
             yield admin
         return
     topology, secret = running_bank(options["bank"])

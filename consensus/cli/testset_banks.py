@@ -1,7 +1,8 @@
 """Starts temporary banks for ``manage.py testset``.
 
-Test sets may need banks of different sizes. One bank runs at a time, and is replaced when the next set does
-not fit it.
+A test set is a list of commands, together with the nodes that are up while they run. Test sets may need
+different numbers of clusters and nodes. Only one bank runs at a time, and it is replaced when the next set
+needs another size.
 """
 
 from __future__ import annotations
@@ -18,13 +19,15 @@ from consensus.supervisor.temporary_bank import private_bank, topology_of
 
 
 class AutoSizingBackend:
-    """A shell back end that starts a bank of the right size for each test set.
+    """Starts a bank of the right size for each test set, and acts as the shell's back end for that bank.
 
-    All other methods of :class:`~consensus.cli.shell.backend.Backend` are forwarded to the current bank.
+    Methods of :class:`~consensus.cli.shell.backend.Backend` that are not defined here are forwarded to the
+    back end of the running bank.
 
     Args:
-        chosen_size: the size that the user chose. It is used for every set that fits it.
-        accounts, balance: accounts of every bank, and their initial balance.
+        chosen_size: the size that the user chose. It is used unless a set needs another size.
+        accounts: the number of accounts in each bank.
+        balance: the initial balance of each account.
         deadline_s: the deadline of a test set's commands.
     """
 
@@ -49,13 +52,15 @@ class AutoSizingBackend:
         return getattr(self._backend, name)
 
     async def prepare(self, test_set: TestSet) -> str:
-        """Make sure that a bank fitting the set is running; returns a note if its size was adjusted.
+        """Make sure that a bank of the right size for the test set is running.
+
+        Returns a note for the user if that size is not the chosen one, and otherwise an empty string.
 
         Raises:
             TopologyError: the sizes are out of range or do not fit together.
             StartError, PortBusyError, FolderError, OSError: the bank did not start.
         """
-        size, remark = bank_for(test_set, self._chosen_size)
+        size, size_note = bank_for(test_set, self._chosen_size)
         if size != self._running_size:
             await self._exit_stack.aclose()  # stops the previous bank
             self._running_size = None
@@ -65,7 +70,7 @@ class AutoSizingBackend:
                 local_backend(topology, bank.secret, self._deadline_s)
             )
             self._running_size = size
-        return remark
+        return size_note
 
     async def run_set(self, test_set: TestSet) -> SetReport:
         """Run a set on a bank that fits it.
@@ -73,8 +78,8 @@ class AutoSizingBackend:
         Raises:
             BackendError: the set could not be run.
         """
-        remark = await self.prepare(test_set)
+        size_note = await self.prepare(test_set)
         report = await self._backend.run_set(test_set)
-        if remark:
-            report.notes.insert(0, remark)
+        if size_note:
+            report.notes.insert(0, size_note)
         return report
