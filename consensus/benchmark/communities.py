@@ -1,10 +1,14 @@
-"""Generates seeded random transfers with a community structure; accounts are numbered from 0.
+"""Generates seeded random transfers with a community structure.
+
+A *community* is a set of accounts that mostly pay each other. Accounts are numbered from 0 here. These are
+the kinds of traffic:
 
 * ``uniform``: any account pays any other.
-* ``zipf``: each account has a random rank, and is picked with a frequency of 1 / rank^s.
-* ``planted``: communities of equal size, scattered over the accounts; most transfers stay inside one.
-* ``planted-zipf``: the same with Zipf activity inside the communities.
-* ``lfr``: power-law community sizes, Zipf activity, some transfers between communities (based on
+* ``zipf``: each account has a random rank, and is picked in proportion to 1 / rank^s (Zipf's law).
+* ``planted``: accounts are assigned at random to communities of equal size. Most transfers stay inside
+  a community.
+* ``planted-zipf``: like ``planted``, but some accounts are used more often than others, by Zipf's law.
+* ``lfr``: like ``planted-zipf``, but the sizes of the communities follow a power law (based on
   Lancichinetti, Fortunato and Radicchi 2008).
 * ``multi``: like ``planted``, but each transaction has one payer and 1 to 7 payees.
 
@@ -27,6 +31,7 @@ COMMUNITY: Final = 30
 INSIDE: Final = 0.9
 """The default share of transfers whose payee is in the payer's community."""
 LFR_INSIDE: Final = 0.85
+"""The same default for ``lfr`` traffic."""
 LFR_SIZES: Final = (10, 300)
 """The minimum and maximum size of a community in ``lfr`` traffic."""
 LFR_EXPONENT: Final = 1.5
@@ -39,6 +44,8 @@ ACTIVITY: Final = 0.6
 A higher exponent would put all load on a few accounts.
 """
 PAYEES_MAX: Final = 7
+PICK_ATTEMPTS_MAX: Final = 8
+"""The maximum number of attempts to pick a payee other than the payer from the same community."""
 SEED_MODULUS: Final = 2**64
 """Seeds are taken modulo this number, because NumPy does not accept negative seeds."""
 
@@ -48,7 +55,7 @@ class Transfers:
     """The accounts of many transactions, in one flat array.
 
     Transaction i has the accounts ``accounts[start[i]:start[i + 1]]``, so ``start`` has one more element than
-    there are transactions. The payer comes first. A payee may occur twice.
+    there are transactions. In each transaction the payer comes first. A payee may occur twice.
     """
 
     start: NDArray[np.int64]
@@ -64,6 +71,9 @@ class Traffic:
         seed: the same seed gives the same transfers.
         inside: the share of transfers inside a community. None selects the default for ``kind``.
 
+    Attributes:
+        community: for each account, the number of its community.
+
     Raises:
         LoadError: the kind is unknown, or there are too few accounts.
     """
@@ -76,8 +86,8 @@ class Traffic:
         self.kind = kind
         self.accounts = accounts
         self._rng = np.random.default_rng([seed % SEED_MODULUS, KINDS.index(kind)])
-        default_inside = LFR_INSIDE if kind == "lfr" else INSIDE
-        self._inside = default_inside if inside is None else inside
+        default_inside_share = LFR_INSIDE if kind == "lfr" else INSIDE
+        self._inside_share = default_inside_share if inside is None else inside
         self.community: NDArray[np.int32] = self._assign_communities()
         if kind == "zipf":
             exponent = ZIPF
@@ -92,6 +102,7 @@ class Traffic:
 
     def reseed(self, seed: int) -> None:
         """Draw all further transfers from ``seed``; the communities stay the same."""
+        # The final 1 makes the sequence differ from the constructor's, even with the same seed.
         self._rng = np.random.default_rng([seed % SEED_MODULUS, KINDS.index(self.kind), 1])
 
     def transfers(self, count: int) -> Transfers:
@@ -101,73 +112,79 @@ class Traffic:
         payee_counts = np.ones(count, dtype=np.int64)
         if self.kind == "multi":
             payee_counts = rng.integers(1, PAYEES_MAX + 1, count)
-        leg_payers = np.repeat(payers, payee_counts)
-        stays_inside = np.repeat(rng.random(count) < self._inside, payee_counts)
-        payees = self._pick_by_activity(len(leg_payers))
+        # The next three arrays have one element per payee.
+        repeated_payers = np.repeat(payers, payee_counts)
+        stays_inside = np.repeat(rng.random(count) < self._inside_share, payee_counts)
+        payees = self._pick_by_activity(len(repeated_payers))
         if self.kind not in ("uniform", "zipf"):
-            payees[stays_inside] = self._pick_neighbours(leg_payers[stays_inside])
-        pays_itself = payees == leg_payers
+            payees[stays_inside] = self._pick_in_same_community(repeated_payers[stays_inside])
+        # A payer that picked itself pays the next account instead.
+        pays_itself = payees == repeated_payers
         payees[pays_itself] = (payees[pays_itself] + 1) % self.accounts
         start = np.concatenate(([0], np.cumsum(payee_counts + 1)))
-        result = np.empty(start[-1], dtype=np.int32)
+        flat_accounts = np.empty(start[-1], dtype=np.int32)
         is_payer = np.zeros(start[-1], dtype=np.bool_)
         is_payer[start[:-1]] = True
-        result[is_payer] = payers
-        result[~is_payer] = payees
-        return Transfers(start, result)
+        flat_accounts[is_payer] = payers
+        flat_accounts[~is_payer] = payees
+        return Transfers(start, flat_accounts)
 
     def drift(self, share: float) -> None:
-        """Move ``share`` of the accounts to other communities, drawn in proportion to their size."""
-        moving = self._rng.choice(self.accounts, int(share * self.accounts), replace=False)
-        self.community[moving] = self.community[self._rng.integers(0, self.accounts, len(moving))]
+        """Move ``share`` of the accounts to random communities, chosen in proportion to their size."""
+        moving_accounts = self._rng.choice(self.accounts, int(share * self.accounts), replace=False)
+        # Each moving account joins the community of a random account.
+        random_accounts = self._rng.integers(0, self.accounts, len(moving_accounts))
+        self.community[moving_accounts] = self.community[random_accounts]
         self._sort_by_community()
 
     def _assign_communities(self) -> NDArray[np.int32]:
         """Assign the accounts to communities at random. Returns the community of each account."""
-        scattered = self._rng.permutation(self.accounts)
+        shuffled_accounts = self._rng.permutation(self.accounts)
         community = np.empty(self.accounts, dtype=np.int32)
         if self.kind != "lfr":
-            community[scattered] = np.arange(self.accounts) // COMMUNITY
+            community[shuffled_accounts] = np.arange(self.accounts) // COMMUNITY
             return community
-        low, high = LFR_SIZES
-        # Sample the sizes from a power law between low and high, by inverting its CDF.
+        size_min, size_max = LFR_SIZES
+        # Sample the sizes from a power law between size_min and size_max, by inverting its CDF.
         power = 1 - LFR_EXPONENT
-        uniform = self._rng.random(self.accounts // low + 1)
-        sizes = (low**power + uniform * (high**power - low**power)) ** (1 / power)
-        bounds = np.cumsum(sizes.astype(np.int64))
-        community[scattered] = np.searchsorted(bounds, np.arange(self.accounts), side="right")
+        uniform_samples = self._rng.random(self.accounts // size_min + 1)
+        sizes = (size_min**power + uniform_samples * (size_max**power - size_min**power)) ** (1 / power)
+        community_ends = np.cumsum(sizes.astype(np.int64))
+        community[shuffled_accounts] = np.searchsorted(community_ends, np.arange(self.accounts), side="right")
         return community
 
     def _sort_by_community(self) -> None:
-        """Sort the accounts by community, with the running sum of their activity."""
-        self._members = np.argsort(self.community, kind="stable").astype(np.int32)
-        self._activity_sums = np.concatenate(([0.0], np.cumsum(self._activity[self._members])))
-        sorted_communities = self.community[self._members]
+        """Sort the accounts by community, and compute the running sum of their activity."""
+        self._sorted_accounts = np.argsort(self.community, kind="stable").astype(np.int32)
+        self._activity_sums = np.concatenate(([0.0], np.cumsum(self._activity[self._sorted_accounts])))
+        sorted_communities = self.community[self._sorted_accounts]
         community_ids = np.arange(int(self.community.max()) + 1)
-        # Community c is self._members[self._community_start[c] : self._community_end[c]].
+        # Community c is the slice of _sorted_accounts from _community_start[c] to _community_end[c].
         self._community_start = np.searchsorted(sorted_communities, community_ids, side="left")
         self._community_end = np.searchsorted(sorted_communities, community_ids, side="right")
 
     def _pick_by_activity(self, count: int) -> NDArray[np.int32]:
+        """Pick ``count`` accounts from all communities, weighted by activity."""
+        # Each account covers an interval of the running sum, as wide as its activity.
         points = self._rng.random(count) * self._activity_sums[-1]
-        at = np.searchsorted(self._activity_sums, points, side="right") - 1
-        chosen: NDArray[np.int32] = self._members[np.clip(at, 0, self.accounts - 1)]
-        return chosen
+        positions = np.searchsorted(self._activity_sums, points, side="right") - 1
+        picked_accounts: NDArray[np.int32] = self._sorted_accounts[np.clip(positions, 0, self.accounts - 1)]
+        return picked_accounts
 
-    def _pick_neighbours(self, payers: NDArray[np.int32]) -> NDArray[np.int32]:
+    def _pick_in_same_community(self, payers: NDArray[np.int32]) -> NDArray[np.int32]:
         """For each payer, pick another member of its community, weighted by activity."""
-        chosen = payers.copy()
-        pending = np.arange(len(payers))
-        # A payer that picks itself stays pending and picks again, in at most 8 attempts.
-        for _attempt in range(8):
-            group = self.community[payers[pending]]
-            start, end = self._community_start[group], self._community_end[group]
-            low, high = self._activity_sums[start], self._activity_sums[end]
-            point = low + self._rng.random(len(pending)) * (high - low)
-            at = np.searchsorted(self._activity_sums, point, side="right") - 1
-            at = np.clip(at, start, end - 1)
-            chosen[pending] = self._members[at]
-            pending = pending[chosen[pending] == payers[pending]]
-            if not len(pending):
+        payees = payers.copy()
+        pending_indexes = np.arange(len(payers))
+        # A payer that picks itself stays pending and picks again.
+        for _attempt in range(PICK_ATTEMPTS_MAX):
+            communities = self.community[payers[pending_indexes]]
+            start, end = self._community_start[communities], self._community_end[communities]
+            start_sum, end_sum = self._activity_sums[start], self._activity_sums[end]
+            points = start_sum + self._rng.random(len(pending_indexes)) * (end_sum - start_sum)
+            positions = np.searchsorted(self._activity_sums, points, side="right") - 1
+            positions = np.clip(positions, start, end - 1)
+            payees[pending_indexes] = self._sorted_accounts[positions]
+            pending_indexes = pending_indexes[payees[pending_indexes] == payers[pending_indexes]]
+            if not len(pending_indexes):
                 break
-        return chosen
+        return payees

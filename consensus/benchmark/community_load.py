@@ -1,7 +1,8 @@
 """A load of transfers inside communities whose accounts are scattered over the clusters.
 
-The communities depend only on the seed, so runs with the same seed share them. The share of transfers
-across clusters depends on the current placement of their accounts, which a redistribution changes.
+A *community* is a set of accounts that mostly pay each other. Runs with the same seed have the same
+communities. How many transfers cross clusters depends on which cluster owns each account, so it changes when
+a redistribution moves accounts between clusters.
 """
 
 from __future__ import annotations
@@ -18,9 +19,9 @@ from consensus.protocol.types import AccountId, ClusterId
 BATCH_SIZE: Final = 4_096
 """The number of transfers that are sampled in one batch."""
 WAITING_MAX: Final = 2 * BATCH_SIZE
-"""If a cluster's queue grows longer than this, the streams of other clusters also take from it."""
+"""If more sampled transfers than this are queued for one cluster, other clusters' clients also send them."""
 Home = Callable[[AccountId], ClusterId | None]
-"""Returns the cluster that currently owns an account."""
+"""A function that returns the cluster that currently owns an account."""
 
 
 class Crowd:
@@ -31,39 +32,43 @@ class Crowd:
 
     Args:
         accounts: the number of accounts of the bank.
-        people: the seed of the communities.
+        people: the seed that decides which accounts form a community.
         seed: the seed of the transfers.
     """
 
     def __init__(self, accounts: int, people: int, seed: int) -> None:
-        self._traffic = Traffic("planted", accounts, people)
+        self._traffic = Traffic("planted", accounts, seed=people)  # communities of equal size
         self._traffic.reseed(seed)
-        self._waiting: defaultdict[ClusterId | None, deque[list[int]]] = defaultdict(deque)
+        self._queue_by_cluster: defaultdict[ClusterId | None, deque[list[int]]] = defaultdict(deque)
 
     def pair(self, cluster: ClusterId, home: Home) -> list[int]:
-        """Return payer and payee, numbered from 0. The payer is in ``cluster``, according to ``home``."""
-        waiting = self._waiting[cluster]
-        while not waiting:
-            longest = max(self._waiting.values(), key=len)
-            if len(longest) > WAITING_MAX:
-                return longest.popleft()
+        """Return a payer and a payee, numbered from 0.
+
+        The payer is normally in ``cluster``, according to ``home``. But if the queue of ``cluster`` is empty
+        and another queue is too long, the pair comes from that other queue.
+        """
+        queue = self._queue_by_cluster[cluster]
+        while not queue:
+            longest_queue = max(self._queue_by_cluster.values(), key=len)
+            if len(longest_queue) > WAITING_MAX:
+                return longest_queue.popleft()
             for pair in self._traffic.transfers(BATCH_SIZE).accounts.reshape(-1, 2).tolist():
                 if pair[0] != pair[1]:
                     # pair[0] is the payer. The bank numbers its accounts from 1.
-                    self._waiting[home(pair[0] + 1)].append(pair)
-        return waiting.popleft()
+                    self._queue_by_cluster[home(pair[0] + 1)].append(pair)
+        return queue.popleft()
 
 
 class CommunityGenerator:
-    """Generates reads and transfers inside communities, which may span all clusters.
+    """Generates reads and transfers inside communities, whose accounts may be in any cluster.
 
-    It has the same interface as :class:`~consensus.benchmark.generator.Generator`.
+    This class has the same interface as :class:`~consensus.benchmark.generator.Generator`.
 
     A transfer is sent to the cluster that holds the payer's account at that time.
 
     Args:
         crowd: the source of payers and payees.
-        mix: only its share of reads and its maximum amount are used; accounts are drawn by community.
+        mix: supplies the share of reads and the maximum amount. Its other fields are ignored.
         seed: the seed of reads and amounts.
         cluster: the cluster that the payers belong to.
         home: returns the cluster that owns an account.
@@ -84,11 +89,11 @@ class CommunityGenerator:
         return self._read_share > 0 and self._random() < self._read_share
 
     def account(self) -> AccountId:
-        """An account to read."""
+        """An account to read: the payer of the next pair."""
         return self._crowd.pair(self._cluster, self._home)[0] + 1
 
     def legs(self) -> tuple[int, int, int, int]:
-        """A transfer: sender, -amount, receiver, amount."""
+        """A transfer, as (payer, -amount, payee, amount)."""
         payer, payee = self._crowd.pair(self._cluster, self._home)
         amount = 1 + int(self._random() * self._amount_max)
         return (payer + 1, -amount, payee + 1, amount)

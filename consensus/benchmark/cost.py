@@ -1,8 +1,8 @@
 """Measures the CPU time of a transfer by running all replicas in one process, without sockets or disk.
 
-Time is virtual and advances in rounds; each round processes every queue once. Every run therefore does the
-same work, and two versions of the code can be compared on a busy machine. The other costs (threads, sockets,
-the kernel, waiting) are measured by :mod:`consensus.benchmark.floor`.
+Time is virtual and advances in rounds. In each round, every replica handles its queued messages. Every run
+therefore does the same work, so two versions of the code can be compared even on a busy machine. The other
+costs (threads, sockets, the kernel, waiting) are measured by :mod:`consensus.benchmark.floor`.
 """
 
 from __future__ import annotations
@@ -29,38 +29,45 @@ from consensus.protocol.topology_file import generate
 from consensus.protocol.types import ClusterId, NodeId
 
 ROUND_US: Final = 500
-"""Virtual time between two rounds, about the time of a message or a sync."""
+"""Virtual time between two rounds, about as long as a message delay or a disk sync."""
 CONNECTION: Final = 1
 """The id of the only client connection that each leader has."""
 ROUNDS_MAX: Final = 1_000_000
+"""A run that needs more rounds than this counts as stuck."""
+INCARNATION: Final = 1
+"""A node's incarnation changes when it restarts, which never happens here."""
 
 
 class Cost(msgspec.Struct, frozen=True):
     """The costs of one load. Times are µs of CPU time per committed transfer, summed over the nodes."""
 
     cross_pct: float
+    """The percentage of transfers across clusters."""
     clients: int
     leaders_us: float
     followers_us: float
     messages: float
     """Messages between nodes, per transfer."""
     message_bytes: float
+    """Bytes sent between nodes, per transfer."""
     journal_bytes: float
     """Journal bytes of all replicas, per transfer."""
     slots: float
+    """Log slots of all clusters, per transfer."""
     committed: int
+    """The number of transfers that were measured."""
 
 
 class _Session:
-    """The client's session with the leader of one cluster, and the numbers of its unanswered transfers."""
+    """The client's session with the leader of one cluster, in which transfers are numbered from 0."""
 
     def __init__(self, cluster: ClusterId, leader: NodeId) -> None:
         self.cluster = cluster
         self.leader = leader
         self.id = cluster.to_bytes(16, "big")
-        self.opened = False
+        self.is_open = False
         self.next_number = 0
-        self.unanswered: set[int] = set()
+        self.unanswered_numbers: set[int] = set()
 
 
 class Bench:
@@ -78,18 +85,21 @@ class Bench:
         self._cross_share = cross_pct / 100
         self._clients = clients
         self._rng = random.Random(seed)
+        # The frames that each node receives in the next round, as (sender, frame).
         self._inbox: dict[NodeId, list[tuple[NodeId, bytes]]] = defaultdict(list)
-        self._requests: dict[NodeId, list[Message]] = defaultdict(list)
+        self._client_requests: dict[NodeId, list[Message]] = defaultdict(list)
         # Messages that wait for a sync, as (journal position, receivers, encoded message).
         self._awaiting_sync: dict[NodeId, list[tuple[int, tuple[NodeId, ...], bytes]]] = defaultdict(list)
         self._replicas: dict[NodeId, Replica] = {}
         for cluster in topology.clusters:
             for member in cluster.members:
-                recovered = Recovered(incarnation=1, bootstrap=True, learner=False)
-                self._replicas[member] = Replica(member, topology, recovered, member)
-        self._sessions = {c.id: _Session(c.id, c.first_leader) for c in topology.clusters}
+                recovered = Recovered(incarnation=INCARNATION, bootstrap=True, learner=False)
+                self._replicas[member] = Replica(member, topology, recovered, seed=member)
+        self._sessions = {
+            cluster.id: _Session(cluster.id, cluster.first_leader) for cluster in topology.clusters
+        }
         for session in self._sessions.values():
-            self._requests[session.leader].append(Open(session.id))
+            self._client_requests[session.leader].append(Open(session.id))
 
     def run(self, transfers: int) -> None:
         """Run rounds until ``transfers`` more transfers have committed."""
@@ -97,20 +107,20 @@ class Bench:
         for _ in range(ROUNDS_MAX):
             if self.committed >= goal:
                 return
-            self._round()
+            self._run_round()
         raise RuntimeError(f"{self.committed} of {goal} transfers committed after {ROUNDS_MAX} rounds")
 
     def drain(self) -> int:
-        """Stop submitting and finish the open transfers; returns the total balance on the leaders."""
+        """Stop submitting and finish the transfers in flight. Returns the total balance on the leaders."""
         self._clients = 0
         states = [self._replicas[session.leader].machine.state for session in self._sessions.values()]
         for _ in range(ROUNDS_MAX):
-            unanswered = any(session.unanswered for session in self._sessions.values())
+            has_unanswered = any(session.unanswered_numbers for session in self._sessions.values())
             in_two_phase_commit = any(state.cross.prepared or state.cross.unfinished for state in states)
-            if not unanswered and not in_two_phase_commit:
+            if not has_unanswered and not in_two_phase_commit:
                 return sum(account.balance for state in states for account in state.accounts.values())
-            self._round()
-        raise RuntimeError("open transfers do not end")
+            self._run_round()
+        raise RuntimeError("the transfers in flight do not finish")
 
     def cost(self, transfers: int) -> Cost:
         """Measure the cost of ``transfers`` transfers; call :meth:`run` first, as a warm-up."""
@@ -120,14 +130,14 @@ class Bench:
         self.run(transfers)
         committed = self.committed - committed_before
         leaders = {session.leader for session in self._sessions.values()}
-        used_us = {
+        cpu_us_by_node = {
             node: (self.spent_ns[node] - spent_ns_before.get(node, 0)) / 1_000 for node in self._replicas
         }
         return Cost(
             cross_pct=100 * self._cross_share,
             clients=self._clients,
-            leaders_us=sum(us for node, us in used_us.items() if node in leaders) / committed,
-            followers_us=sum(us for node, us in used_us.items() if node not in leaders) / committed,
+            leaders_us=sum(us for node, us in cpu_us_by_node.items() if node in leaders) / committed,
+            followers_us=sum(us for node, us in cpu_us_by_node.items() if node not in leaders) / committed,
             messages=(self.messages - messages_before) / committed,
             message_bytes=(self.message_bytes - message_bytes_before) / committed,
             journal_bytes=(self.journal_bytes - journal_bytes_before) / committed,
@@ -140,72 +150,75 @@ class Bench:
 
     # --- rounds ------------------------------------------------------------------------
 
-    def _round(self) -> None:
+    def _run_round(self) -> None:
         self.now_us += ROUND_US
         self._submit()
         inbox, self._inbox = self._inbox, defaultdict(list)
-        requests, self._requests = self._requests, defaultdict(list)
+        requests, self._client_requests = self._client_requests, defaultdict(list)
         for node, replica in self._replicas.items():
-            begun = process_time_ns()
-            outgoing: dict[NodeId, list[bytes]] = {}
-            # A frame decodes to (incarnation, messages). Every incarnation is 1, as no node restarts.
+            began_ns = process_time_ns()
+            outgoing: dict[NodeId, list[bytes]] = {}  # encoded messages by receiver
+            # A frame decodes to (incarnation, messages).
             inputs: list[Input] = [Receive(sender, decode_frame(data)[1]) for sender, data in inbox[node]]
             if requests[node]:
-                data = frame(1, map(encode, requests[node]), len(requests[node]))
+                data = frame(INCARNATION, map(encode, requests[node]), len(requests[node]))
                 inputs.append(Requests(CONNECTION, decode_frame(data)[1]))
             if inputs:
                 self._step(node, replica, InputGroup(inputs), outgoing)
             if replica.wake_at_us <= self.now_us:
                 self._step(node, replica, Wake(), outgoing)
-            for target, encoded in outgoing.items():
-                data = frame(1, encoded, len(encoded))
-                self.messages += len(encoded)
+            for receiver, encoded_messages in outgoing.items():
+                data = frame(INCARNATION, encoded_messages, len(encoded_messages))
+                self.messages += len(encoded_messages)
                 self.message_bytes += len(data)
-                self._inbox[target].append((node, data))
-            # Records appended in this round are synced at its end.
+                self._inbox[receiver].append((node, data))
+            # Sync the journal if this round appended records to it.
             if replica.position > replica.ctx.synced:
                 self._sync(node, replica)
-            self.spent_ns[node] += process_time_ns() - begun
+            self.spent_ns[node] += process_time_ns() - began_ns
 
     def _sync(self, node: NodeId, replica: Replica) -> None:
+        """Simulate a disk sync: notify the replica, and send the messages that waited for the sync."""
         outgoing: dict[NodeId, list[bytes]] = {}
         position = replica.position
-        for _, targets, data in self._awaiting_sync.pop(node, []):
-            for target in targets:
-                outgoing.setdefault(target, []).append(data)
+        for _, receivers, data in self._awaiting_sync.pop(node, []):
+            for receiver in receivers:
+                outgoing.setdefault(receiver, []).append(data)
         self._step(node, replica, Persisted(position), outgoing)
-        for target, encoded in outgoing.items():
-            data = frame(1, encoded, len(encoded))
-            self.messages += len(encoded)
+        for receiver, encoded_messages in outgoing.items():
+            data = frame(INCARNATION, encoded_messages, len(encoded_messages))
+            self.messages += len(encoded_messages)
             self.message_bytes += len(data)
-            self._inbox[target].append((node, data))
+            self._inbox[receiver].append((node, data))
 
     def _step(
         self, node: NodeId, replica: Replica, input: Input, outgoing: dict[NodeId, list[bytes]]
     ) -> None:
-        out = replica.step(self.now_us, input)
-        for append in out.persist:
+        """Give one input to a replica, and add the messages that it can send right away to ``outgoing``."""
+        output = replica.step(self.now_us, input)
+        for append in output.persist:
             self.journal_bytes += len(encode(append.record))
-        synced = replica.ctx.synced
-        for send in out.sends:
+        synced_position = replica.ctx.synced
+        for send in output.sends:
             data = encode(send.message)
-            if send.after > synced:
+            if send.after > synced_position:
                 self._awaiting_sync[node].append((send.after, send.to, data))
                 continue
-            for target in send.to:
-                outgoing.setdefault(target, []).append(data)
-        for reply in out.replies:
+            for receiver in send.to:
+                outgoing.setdefault(receiver, []).append(data)
+        for reply in output.replies:
             self._on_reply(node, encode(reply.message))
 
     # --- the client --------------------------------------------------------------------
 
     def _on_reply(self, node: NodeId, data: bytes) -> None:
-        (message,) = decode_frame(frame(1, [data], 1))[1]
+        # Frame and decode the single reply, as a real connection would.
+        (message,) = decode_frame(frame(INCARNATION, [data], 1))[1]
         if isinstance(message, Opened):
-            self._sessions[message.cluster].opened = True
+            self._sessions[message.cluster].is_open = True
         elif isinstance(message, Replies | Refused):
             session = next(session for session in self._sessions.values() if session.id == message.session)
-            session.unanswered.difference_update(message.numbers)
+            session.unanswered_numbers.difference_update(message.numbers)
             if isinstance(message, Replies):
                 # Status 0 means committed.
                 self.committed += sum(not outcome.status for outcome in message.outcomes)
@@ -213,18 +226,19 @@ class Bench:
                 self.refused += len(message.numbers)
 
     def _submit(self) -> None:
-        if not all(session.opened for session in self._sessions.values()):
+        """Submit a random transfer for each idle client, once all sessions are open."""
+        if not all(session.is_open for session in self._sessions.values()):
             return
         rng = self._rng
         clusters = self.topology.clusters
         new_items: dict[ClusterId, list[Item]] = defaultdict(list)
-        in_flight = sum(len(session.unanswered) for session in self._sessions.values())
+        in_flight = sum(len(session.unanswered_numbers) for session in self._sessions.values())
         for _ in range(self._clients - in_flight):
             payer_cluster = clusters[rng.randrange(len(clusters))]
             payee_cluster = payer_cluster
             if len(clusters) > 1 and rng.random() < self._cross_share:
-                others = [cluster for cluster in clusters if cluster is not payer_cluster]
-                payee_cluster = others[rng.randrange(len(others))]
+                other_clusters = [cluster for cluster in clusters if cluster is not payer_cluster]
+                payee_cluster = other_clusters[rng.randrange(len(other_clusters))]
             payer = rng.randrange(payer_cluster.first_account, payer_cluster.last_account + 1)
             payee = rng.randrange(payee_cluster.first_account, payee_cluster.last_account + 1)
             if payer == payee:
@@ -232,12 +246,12 @@ class Bench:
             session = self._sessions[payer_cluster.id]
             amount = rng.randrange(1, 11)
             new_items[payer_cluster.id].append(Item(session.next_number, (payer, -amount, payee, amount)))
-            session.unanswered.add(session.next_number)
+            session.unanswered_numbers.add(session.next_number)
             session.next_number += 1
         for cluster, items in new_items.items():
             session = self._sessions[cluster]
-            settled_below = min(session.unanswered)
-            self._requests[session.leader].append(Submit(session.id, settled_below, items))
+            settled_below = min(session.unanswered_numbers)  # all lower numbers have been answered
+            self._client_requests[session.leader].append(Submit(session.id, settled_below, items))
 
 
 def main(argv: list[str] | None = None) -> int:
@@ -253,7 +267,7 @@ def main(argv: list[str] | None = None) -> int:
     write("across  clients  leaders us  followers us  sum us  messages  bytes sent  bytes journal  slots\n")
     for cross_pct in options.cross_shard:
         bench = Bench(generate(balance=100_000), options.clients, cross_pct)
-        bench.run(options.transfers // 10)
+        bench.run(options.transfers // 10)  # warm-up
         profile = cProfile.Profile() if options.profile else None
         if profile is not None:
             profile.enable()

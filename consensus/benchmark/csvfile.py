@@ -1,4 +1,4 @@
-"""Writes benchmark results as CSV: one row per metric and one per timeline bin."""
+"""Writes benchmark results as CSV: one row per metric and one per time interval of the run."""
 
 from __future__ import annotations
 
@@ -36,36 +36,37 @@ def rows(result: dict[str, Any]) -> list[tuple[str, str, Any]]:
     ]
     table += [("aborted", reason, count) for reason, count in sorted(result["aborted"].items())]
     table += [("latency_ms", name, value) for name, value in result["latency_ms"].items()]
-    # Results stored by older releases have no "by_operation".
-    for kind, figures in {**result["by_kind"], **result.get("by_operation", {})}.items():
-        table.append((kind, "throughput_tps", figures["throughput_tps"]))
-        table += [(kind, f"latency_ms.{name}", value) for name, value in figures["latency_ms"].items()]
+    # Each kind of operation, such as reads, gets a section. Results of older releases have no "by_operation".
+    metrics_by_kind = {**result["by_kind"], **result.get("by_operation", {})}
+    for kind, metrics in metrics_by_kind.items():
+        table.append((kind, "throughput_tps", metrics["throughput_tps"]))
+        table += [(kind, f"latency_ms.{name}", value) for name, value in metrics["latency_ms"].items()]
     bin_ms = result["timeline"]["bin_ms"]
     table += [
-        ("timeline", f"{number * bin_ms} ms", count)
-        for number, count in enumerate(result["timeline"]["succeeded"])
+        ("timeline", f"{bin_index * bin_ms} ms", count)
+        for bin_index, count in enumerate(result["timeline"]["succeeded"])
     ]
     return table
 
 
 def text(result: dict[str, Any]) -> str:
-    """The file's content."""
-    out = io.StringIO()
-    writer = csv.writer(out, lineterminator="\n")
+    """The content of the CSV file for ``result``."""
+    buffer = io.StringIO()
+    writer = csv.writer(buffer, lineterminator="\n")
     writer.writerow(("section", "name", "value"))
     writer.writerows([_escape_formula(cell) for cell in row] for row in rows(result))
-    return out.getvalue()
+    return buffer.getvalue()
 
 
 def _escape_formula(cell: Any) -> Any:
-    """The text, with an apostrophe before it if a spreadsheet would read it as a formula."""
+    """Prefix the cell with an apostrophe if a spreadsheet would otherwise read it as a formula."""
     return f"'{cell}" if isinstance(cell, str) and cell.startswith(FORMULA_PREFIXES) else cell
 
 
 def write_csv(path: str, result: dict[str, Any]) -> None:
-    """Write the file.
+    """Write ``result`` to a CSV file at ``path``.
 
     Raises:
-        OSError: it cannot be written.
+        OSError: the file cannot be written.
     """
     Path(path).write_text(text(result), encoding="utf-8")

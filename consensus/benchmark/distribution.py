@@ -21,51 +21,59 @@ HOT_ACCESSES: Final = 0.8
 """Share of the accesses that go to the hot accounts."""
 
 Draw = Callable[[], float]
-"""Returns a random number in [0, 1)."""
+"""A function that returns a random number in [0, 1)."""
 Picker = Callable[[Draw], int]
-"""Returns a random index below the ``count`` passed to :func:`picker`."""
+"""A function that uses a ``Draw`` to pick a random index. :func:`picker` creates such functions."""
 
 
 def picker(distribution: str, count: int, *, skewness: float = SKEWNESS, seed: str = "") -> Picker:
-    """Return a function that picks one of ``count`` indexes at random.
+    """Return a function that picks a random account index from 0 to ``count - 1``.
 
-    The popular indexes are scattered over the range. They depend only on ``seed``, so all clients of a run
-    favour the same accounts.
+    The popular indexes are scattered over the range. Which ones are popular depends only on ``seed``, so all
+    clients of a run favour the same accounts.
 
     Args:
         distribution: one of ``DISTRIBUTIONS``.
-        count: at least 1.
-        skewness: the exponent s of Zipf's law, 0 (uniform) or more: the k-th most popular account is drawn
-            in proportion to 1/k**s.
-        seed: the seed of the order of popularity.
+        count: the number of accounts, at least 1.
+        skewness: the exponent s of Zipf's law, at least 0. The k-th most popular account is picked in
+            proportion to 1/k**s, so 0 gives a uniform distribution.
+        seed: decides which indexes are popular.
     """
     assert count >= 1
     assert distribution in DISTRIBUTIONS
     if distribution == UNIFORM:
         return lambda draw: int(draw() * count)
-    order = list(range(count))
-    random.Random(seed).shuffle(order)
+    by_popularity = list(range(count))
+    random.Random(seed).shuffle(by_popularity)
     if distribution == HOTSPOT:
-        return _hotspot(order)
-    return _zipf(order, skewness)
+        return _hotspot_picker(by_popularity)
+    return _zipf_picker(by_popularity, skewness)
 
 
-def _hotspot(order: list[int]) -> Picker:
-    """``order`` lists the indexes, the most popular first."""
-    count = len(order)
+def _hotspot_picker(by_popularity: list[int]) -> Picker:
+    """Return a picker that favours the hot accounts, which are at the start of ``by_popularity``."""
+    count = len(by_popularity)
     hot_count = max(1, int(count * HOT_ACCOUNTS))
 
     def pick(draw: Draw) -> int:
         if hot_count == count or draw() < HOT_ACCESSES:
-            return order[int(draw() * hot_count)]
-        return order[hot_count + int(draw() * (count - hot_count))]
+            return by_popularity[int(draw() * hot_count)]
+        return by_popularity[hot_count + int(draw() * (count - hot_count))]
 
     return pick
 
 
-def _zipf(order: list[int], skewness: float) -> Picker:
-    # Inverts the CDF by binary search: exact for any exponent, 0.3 µs per sample.
-    cumulative = list(accumulate([rank**-skewness for rank in range(1, len(order) + 1)]))
-    total = cumulative[-1]
-    last = len(order) - 1
-    return lambda draw: order[min(bisect_right(cumulative, draw() * total), last)]
+def _zipf_picker(by_popularity: list[int], skewness: float) -> Picker:
+    """Return a picker that inverts the CDF by binary search.
+
+    This is exact for any exponent, and takes 0.3 µs per sample.
+    """
+    cumulative_weights = list(accumulate([rank**-skewness for rank in range(1, len(by_popularity) + 1)]))
+    total_weight = cumulative_weights[-1]
+    last_position = len(by_popularity) - 1
+
+    def pick(draw: Draw) -> int:
+        position = bisect_right(cumulative_weights, draw() * total_weight)
+        return by_popularity[min(position, last_position)]
+
+    return pick

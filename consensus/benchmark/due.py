@@ -1,7 +1,7 @@
 """Defines :class:`Due`, an operation with its scheduled start time.
 
-The times are generated for an open loop (a load with a fixed rate), or read from a trace (a file of recorded
-transfers).
+For a load with a fixed rate, the start times are generated. For a replay, they are read from a *trace*, which
+is a file of recorded transfers.
 """
 
 from __future__ import annotations
@@ -19,7 +19,8 @@ class Due(NamedTuple):
 
     Attributes:
         at_s: its start time, in seconds after the start of the load.
-        legs: the transfer as (sender, -amount, receiver, amount), or None for a random operation.
+        legs: the transfer as (sender, -amount, receiver, amount), or None if the client picks an operation
+            at random.
     """
 
     at_s: float

@@ -1,8 +1,10 @@
 """Explains a benchmark result in sentences derived from the run's own measurements.
 
 The first sentence compares the requested load with what the bank achieved. The others describe factors that
-affected the results. The tables ``FIRST`` (for the first sentence) and ``FURTHER`` (for the others) pair each
-sentence with the condition for using it.
+affected the results. Two tables below list the possible sentences, each with the condition for using it.
+
+There are three kinds of run. The clients send as fast as they can, send at a requested rate, or *replay* a
+file of recorded transfers.
 """
 
 from __future__ import annotations
@@ -17,20 +19,24 @@ from consensus.trace.narrate import SENTENCES
 SHORTFALL_MAX: Final = 0.05
 """The bank counts as overloaded if it misses the requested rate by more than this share."""
 ABORT_SHARE_MIN: Final = 0.01
-"""The smallest share of aborts that is reported."""
+"""Aborts are reported if at least this share of the transfers aborted."""
 SATURATED_SHARE: Final = 0.9
 """The machine limits a run if its cores are busy for more than this share of the time."""
 PAUSE_S: Final = 0.5
 """The shortest period without a success that is reported as a pause."""
 PAUSE_OPERATIONS: Final = 10
-"""A period without a success counts as a pause if at least this many operations were expected in it."""
-SHORT_S: Final = 1.0
+"""A pause is reported only if the run normally answers at least this many operations in that time."""
+DURATION_MIN_S: Final = 1.0
+"""A run shorter than this is reported as unreliable."""
 OPERATIONS_MIN: Final = 100
-"""A run with fewer operations than this, or shorter than ``SHORT_S``, is reported as unreliable."""
+"""A run with fewer operations than this is reported as unreliable."""
 
 
 class Figures:
-    """The values used in the sentences; ``result`` is the output of ``bench --json`` from any release."""
+    """The values used in the sentences.
+
+    ``result`` is the output of ``bench --json``. It may come from an older release, so keys may be missing.
+    """
 
     def __init__(self, result: Mapping[str, Any]) -> None:
         self.result = result
@@ -42,6 +48,7 @@ class Figures:
         self.committed = int(result.get("committed") or 0)
         self.reads = int(result.get("reads") or 0)
         self.unknown = int(result.get("unknown") or 0)
+        """The number of transfers that got no answer in time, so that their outcome is unknown."""
         self.aborted = sum(self.aborts.values())
         self.refused = sum(self.refusals.values())
         self.answered = self.committed + self.reads + self.aborted
@@ -62,9 +69,9 @@ class Figures:
     @property
     def fell_behind(self) -> bool:
         """Whether the achieved rate is below the requested rate by more than random variation."""
-        # Three standard deviations of a Poisson count, relative to the count.
-        noise = 3 / math.sqrt(max(1, self.answered))
-        rate_min = self.requested_rate * (1 - max(SHORTFALL_MAX, noise))
+        # Arrivals are random (Poisson), so allow three standard deviations, as a share of the count.
+        noise_share = 3 / math.sqrt(max(1, self.answered))
+        rate_min = self.requested_rate * (1 - max(SHORTFALL_MAX, noise_share))
         return self.requested_rate > 0 and self.achieved_rate < rate_min
 
     @property
@@ -79,21 +86,23 @@ class Figures:
 
     @cached_property
     def pause(self) -> tuple[float, float]:
-        """The longest time without a success: its beginning and its length, in seconds."""
+        """The start and the length, in seconds, of the longest period in which no operation succeeded."""
         timeline = self.result.get("timeline") or {}
         bin_s = float(timeline.get("bin_ms") or 0) / 1e3
-        succeeded: Sequence[int] = timeline.get("succeeded") or ()
-        longest = (0.0, 0.0)
-        for begin, end in _runs_of_zeros(succeeded):
-            length_s = min(end * bin_s, self.duration_s) - begin * bin_s
-            if length_s > longest[1]:
-                longest = (begin * bin_s, length_s)
-        return longest
+        successes_per_bin: Sequence[int] = timeline.get("succeeded") or ()
+        longest_start_s, longest_length_s = 0.0, 0.0
+        for begin_bin, end_bin in _stretches_of_zeros(successes_per_bin):
+            length_s = min(end_bin * bin_s, self.duration_s) - begin_bin * bin_s
+            if length_s > longest_length_s:
+                longest_start_s, longest_length_s = begin_bin * bin_s, length_s
+        return longest_start_s, longest_length_s
 
     @property
     def has_pause(self) -> bool:
+        """Whether the longest pause is worth reporting. Replays are exempt: their files may have gaps."""
         _, length_s = self.pause
-        return not self.replayed and length_s >= PAUSE_S and length_s * self.achieved_rate >= PAUSE_OPERATIONS
+        expected_operations = length_s * self.achieved_rate
+        return not self.replayed and length_s >= PAUSE_S and expected_operations >= PAUSE_OPERATIONS
 
     @property
     def busy(self) -> float:
@@ -107,23 +116,27 @@ class Figures:
 
     @property
     def best_sweep_row(self) -> Mapping[str, Any] | None:
-        """The result for the highest rate that the bank sustained in a sweep (runs at rising rates)."""
-        best = None
+        """The sweep's row for the highest rate that the bank kept up with, or None if there is none.
+
+        A *sweep* is a series of runs at rising rates, with one row of results for each rate.
+        """
+        best_row = None
         for row in self.result.get("sweep") or ():
+            # A sweep tolerates twice the usual shortfall.
             if row["throughput_tps"] < row["rate"] * (1 - 2 * SHORTFALL_MAX):
                 break
-            best = row
-        return best
+            best_row = row
+        return best_row
 
     def words(self) -> dict[str, str]:
         """The formatted value of every placeholder in the sentences."""
-        transfers = self.aborted + self.committed
+        decided_transfers = self.aborted + self.committed
         generator_cpu_shares = (self.result.get("generators") or {}).get("processor_share") or [0]
         pause_at_s, pause_length_s = self.pause
         sweep_row = self.best_sweep_row or {}
         return {
-            "asked": number(self.requested_rate),
-            "done": number(self.achieved_rate),
+            "requested_rate": number(self.requested_rate),
+            "achieved_rate": number(self.achieved_rate),
             "operations": self._operations_label,
             "clients": "1 client" if self.clients == 1 else f"{self.clients:,} clients",
             "p50": format_latency(self.latency_ms.get("p50")),
@@ -133,20 +146,20 @@ class Figures:
                 1e3 * self.clients / self.achieved_rate if self.achieved_rate else None
             ),
             "duration": seconds(self.duration_s),
-            "ended": f"{self.ended:,}",
+            "finished_count": f"{self.ended:,}",
             "planned": seconds(self.planned_s),
             "transfers": f"{int(self.replay.get('transfers') or self.ended):,}",
             "committed": f"{self.committed:,}",
             "aborted": f"{self.aborted:,}",
-            "aborted_share": percent(self.aborted / transfers if transfers else 0),
-            "aborts": _format_reasons(self.aborts),
+            "aborted_share": percent(self.aborted / decided_transfers if decided_transfers else 0),
+            "abort_reasons": _format_reasons(self.aborts),
             "unknown": f"{self.unknown:,}",
             "refused": f"{self.refused:,}",
-            "refusals": _format_reasons(self.refusals),
+            "refusal_reasons": _format_reasons(self.refusals),
             "pause": seconds(pause_length_s),
             "pause_at": seconds(pause_at_s),
-            "busy": percent(self.busy),
-            "generator": percent(max(generator_cpu_shares)),
+            "machine_cpu": percent(self.busy),
+            "generator_cpu": percent(max(generator_cpu_shares)),
             "sweep_rate": number(float(sweep_row.get("rate") or 0)),
             "sweep_p99": format_latency(sweep_row.get("p99")),
         }
@@ -187,18 +200,20 @@ FIRST: Final = (
     ),
     Sentence(
         lambda run: run.fell_behind,
-        "{asked} {operations} a second were asked for, {done} were answered: the queue grew, "
-        "so most of the latency is time spent in the queue. Without queueing, one took about {service_time}.",
+        "{requested_rate} {operations} a second were asked for, {achieved_rate} were answered: "
+        "the queue grew, so most of the latency is time spent in the queue. "
+        "Without queueing, one took about {service_time}.",
     ),
     Sentence(
         lambda run: run.requested_rate > 0,
-        "{asked} {operations} a second were asked for, and the bank kept up: "
+        "{requested_rate} {operations} a second were asked for, and the bank kept up: "
         "half of them took {p50} or less, 99 of 100 at most {p99}.",
     ),
     Sentence(
         lambda run: True,
-        "{clients} sent {operations} one after the other, as fast as answers came: {done} were answered each "
-        "second, half of them in {p50} or less, 99 of 100 in at most {p99}.",
+        "{clients} sent {operations} one after the other, as fast as answers came: "
+        "{achieved_rate} were answered each second, half of them in {p50} or less, "
+        "99 of 100 in at most {p99}.",
     ),
 )
 """Sentences that compare the load with its outcome; only the first that applies is used."""
@@ -206,9 +221,9 @@ FIRST: Final = (
 FURTHER: Final = (
     Sentence(
         lambda run: run.aborted >= ABORT_SHARE_MIN * max(1, run.committed + run.aborted),
-        "{aborted} transfers ({aborted_share}) moved no money: {aborts}.",
+        "{aborted} transfers ({aborted_share}) moved no money: {abort_reasons}.",
     ),
-    Sentence(lambda run: run.refused > 0, "{refused} were refused: {refusals}."),
+    Sentence(lambda run: run.refused > 0, "{refused} were refused: {refusal_reasons}."),
     Sentence(
         lambda run: run.unknown > 0,
         "{unknown} transfers got no answer in time. The bank ran each of them once or not at all, "
@@ -221,16 +236,18 @@ FURTHER: Final = (
     ),
     Sentence(
         lambda run: run.generator_was_bottleneck,
-        "The load generator used {generator} of a core: the bank may be able to do more than it was sent.",
+        "The load generator used {generator_cpu} of a core: "
+        "the bank may be able to do more than it was sent.",
     ),
     Sentence(
         lambda run: run.busy >= SATURATED_SHARE,
-        "The machine was saturated ({busy} of its processor time was used): "
+        "The machine was saturated ({machine_cpu} of its processor time was used): "
         "on a faster one, or without other programs, the figures are better.",
     ),
     Sentence(
-        lambda run: run.ended > 0 and (run.duration_s < SHORT_S or run.ended < OPERATIONS_MIN),
-        "{ended} operations in {duration} are too few for reliable figures. Run the load for longer.",
+        lambda run: run.ended > 0 and (run.duration_s < DURATION_MIN_S or run.ended < OPERATIONS_MIN),
+        "{finished_count} operations in {duration} are too few for reliable figures. "
+        "Run the load for longer.",
     ),
     Sentence(
         lambda run: run.best_sweep_row is not None,
@@ -243,44 +260,45 @@ FURTHER: Final = (
 def explained(result: Mapping[str, Any]) -> list[str]:
     """Explain a result in sentences, the most important first."""
     figures = Figures(result)
-    first = next(sentence for sentence in FIRST if sentence.applies(figures))
-    further = [sentence for sentence in FURTHER if sentence.applies(figures)]
+    first_sentence = next(sentence for sentence in FIRST if sentence.applies(figures))
+    further_sentences = [sentence for sentence in FURTHER if sentence.applies(figures)]
     placeholders = figures.words()
-    sentences = [sentence.text.format_map(placeholders) for sentence in (first, *further)]
+    sentences = [sentence.text.format_map(placeholders) for sentence in (first_sentence, *further_sentences)]
     return [*sentences, *result.get("notes", ())]
 
 
 def cut_short(status: str, progress: Mapping[str, Any]) -> str:
-    """Explain a run without a result; its ``status`` is ``cancelled`` or ``failed``."""
+    """Explain a run that has no result, because its ``status`` is ``cancelled`` or ``failed``."""
     opening = "It was cancelled" if status == "cancelled" else "It failed"
     if not progress:
         return f"{opening} before anything was measured."
-    ended, length_s = int(progress["ended"]), float(progress["seconds"])
-    rate = number(ended / length_s if length_s else 0)
+    finished_count, length_s = int(progress["ended"]), float(progress["seconds"])
+    rate = number(finished_count / length_s if length_s else 0)
     return (
-        f"{opening} after {seconds(length_s)} of measuring: {ended:,} operations had ended, {rate} a second. "
+        f"{opening} after {seconds(length_s)} of measuring: "
+        f"{finished_count:,} operations had ended, {rate} a second. "
         "Money and replicas were not checked."
     )
 
 
-def _runs_of_zeros(counts: Sequence[int]) -> Iterator[tuple[int, int]]:
-    """Yield the start and end index of each run of zeros. This is fast if there are few zeros."""
+def _stretches_of_zeros(counts: Sequence[int]) -> Iterator[tuple[int, int]]:
+    """Yield the slice bounds of each stretch of consecutive zeros. This is fast if there are few zeros."""
     end = 0
     while True:
         try:
             begin = counts.index(0, end)
         except ValueError:
             return
-        end = next((at for at in range(begin, len(counts)) if counts[at]), len(counts))
+        end = next((index for index in range(begin, len(counts)) if counts[index]), len(counts))
         yield begin, end
 
 
-# The limits in the functions below are the values from which a number is rounded up to the next format:
-# 9.95 to 10, 999.5 ms to 1 s, 119.5 s to 2 min, and 7,170 s to 2 h.
+# The functions below switch format just below a round number, because of rounding: 9.95 is shown as 10,
+# 999.5 ms as 1 s, 119.5 s as 2 min, and 7,170 s as 2 h.
 
 
 def number(value: float) -> str:
-    """Format a number with one decimal below ten and with none from ten on: 4.5 or 1,234."""
+    """Format a number as in 4.5 or 1,234. Only fractional numbers below ten get a decimal place."""
     return f"{value:,.0f}" if value >= 9.95 or value == round(value) else f"{value:.1f}"
 
 
@@ -309,5 +327,7 @@ def seconds(value: float) -> str:
 def _format_reasons(counts: Mapping[str, int]) -> str:
     """The reasons why transfers failed, the most frequent first."""
     labels: Mapping[str, str] = SENTENCES["words"]
-    rows = sorted(counts.items(), key=lambda item: (-item[1], item[0]))
-    return ", ".join(f"{labels.get(name, name.replace('_', ' '))} ({count:,})" for name, count in rows)
+    sorted_counts = sorted(counts.items(), key=lambda item: (-item[1], item[0]))
+    return ", ".join(
+        f"{labels.get(reason, reason.replace('_', ' '))} ({count:,})" for reason, count in sorted_counts
+    )

@@ -4,8 +4,8 @@ The floor is a stripped-down imitation of the bank. It has the same processes, f
 but no elections, locks, sessions, recovery, telemetry or validation. A *group* of its processes stands for
 one cluster.
 
-Report the bank's throughput as a share of the floor's, and alternate the two measurements on the same
-machine. Absolute figures can vary by a factor of two, depending on what else the machine is running.
+Absolute figures can vary by a factor of two, depending on what else the machine is running. So measure the
+bank and the floor in turns on the same machine, and report the bank's throughput as a share of the floor's.
 
 ``python -m consensus.benchmark.floor --clients N`` keeps N operations in flight and prints one JSON line.
 """
@@ -38,8 +38,11 @@ class FloorOptions(msgspec.Struct, frozen=True):
     Attributes:
         clients: operations in flight, spread over the groups.
         connections: the number of sockets that the clients share; 0 means one per group.
-        cross_pct, read_pct: the percentages of transfers across groups and of reads.
-        duration_s: measured time, after ``warmup_s``.
+        duration_s: the length of the measurement, which starts after ``warmup_s``.
+        cross_pct: the percentage of transfers that go to another group.
+        read_pct: the percentage of operations that are reads.
+        clusters, nodes: the number of groups, and the number of processes in each group.
+        no_sync: write the logs without syncing them to disk.
         folder: where the logs are written (the disk that is measured); empty for a temporary folder.
     """
 
@@ -58,7 +61,10 @@ class FloorOptions(msgspec.Struct, frozen=True):
 class FloorResult(msgspec.Struct, frozen=True):
     """The measured throughput and latencies, with the options of the run.
 
-    ``cross`` and ``read`` are percentages. ``shape`` is the number of clusters times their size, as in "3x3".
+    Attributes:
+        cross, read: the options ``cross_pct`` and ``read_pct``.
+        shape: the number of groups and their size, as in "3x3".
+        tps: answered operations per second.
     """
 
     clients: int
@@ -71,8 +77,8 @@ class FloorResult(msgspec.Struct, frozen=True):
     p99_ms: float
 
 
-class _Socket:
-    """One connection with ``clients`` operations in flight; each answer starts the next."""
+class _LoadConnection:
+    """One connection with ``clients`` operations in flight; each answer starts another operation."""
 
     def __init__(self, options: FloorOptions, group: int, clients: int, seed: int) -> None:
         self._options = options
@@ -81,8 +87,8 @@ class _Socket:
         self._accounts_per_group = ACCOUNTS // options.clusters
         self._random = random.Random(seed)
         self._sent_at: dict[int, float] = {}
-        self._last_request = 0
-        self.latencies: list[float] = []
+        self._last_request_id = 0
+        self.latencies_s: list[float] = []
 
     def _new_requests(self, count: int) -> bytes:
         """Generate ``count`` random requests, and return them as one encoded frame."""
@@ -92,38 +98,38 @@ class _Socket:
         transfers: list[Any] = []
         reads: list[Any] = []
         for _ in range(count):
-            self._last_request += 1
-            self._sent_at[self._last_request] = now
+            self._last_request_id += 1
+            self._sent_at[self._last_request_id] = now
             sender = first_account + rng.randrange(self._accounts_per_group)
             if rng.random() * 100 < options.read_pct:
-                reads.append((self._last_request, sender))
+                reads.append((self._last_request_id, sender))
                 continue
             receiver_first_account = first_account
             if rng.random() * 100 < options.cross_pct and options.clusters > 1:
                 other_group = (self._group + rng.randrange(1, options.clusters)) % options.clusters
                 receiver_first_account = other_group * self._accounts_per_group + 1
             receiver = receiver_first_account + rng.randrange(self._accounts_per_group)
-            transfers.append((self._last_request, sender, receiver, 1))  # the amount is always 1
+            transfers.append((self._last_request_id, sender, receiver, 1))  # the amount is always 1
         messages = ((M_TRANSFERS, transfers), (M_READS, reads))
-        return encoder.encode([message for message in messages if message[1]])  # only those with rows
+        return encoder.encode([(message_type, rows) for message_type, rows in messages if rows])
 
-    async def run(self, port: int, start: float, end: float) -> None:
-        """Keep the operations in flight until ``end``; only replies after ``start`` are measured."""
+    async def run(self, port: int, start_s: float, end_s: float) -> None:
+        """Keep the operations in flight until ``end_s``; only replies after ``start_s`` are measured."""
         url = f"ws://127.0.0.1:{port}"
         async with connect(url, compression=None, max_size=None) as socket:
             await socket.send(self._new_requests(self._clients))
             async for frame in socket:
                 now = time.perf_counter()
-                answered = 0
+                answer_count = 0
                 for _, rows in decode(frame):
-                    for request, _ in rows:
-                        sent = self._sent_at.pop(request)
-                        answered += 1
-                        if start <= now < end:
-                            self.latencies.append(now - sent)
-                if now >= end:
+                    for request_id, _ in rows:
+                        sent_at = self._sent_at.pop(request_id)
+                        answer_count += 1
+                        if start_s <= now < end_s:
+                            self.latencies_s.append(now - sent_at)
+                if now >= end_s:
                     return
-                await socket.send(self._new_requests(answered))
+                await socket.send(self._new_requests(answer_count))
 
 
 async def _start_node(
@@ -143,16 +149,16 @@ async def _start_node(
     )
 
 
-async def _wait_ready(nodes: list[asyncio.subprocess.Process]) -> None:
+async def _wait_ready(processes: list[asyncio.subprocess.Process]) -> None:
     async with asyncio.timeout(START_TIMEOUT_S):
-        for number, node in enumerate(nodes, 1):
-            assert node.stdout is not None
-            if await node.stdout.readline() != b"ready\n":
-                raise RuntimeError(f"floor process {number} ended with status {await node.wait()}")
+        for node, process in enumerate(processes, 1):
+            assert process.stdout is not None
+            if await process.stdout.readline() != b"ready\n":
+                raise RuntimeError(f"floor process {node} ended with status {await process.wait()}")
 
 
 async def run_floor(options: FloorOptions) -> FloorResult:
-    """Start the processes, measure, stop them.
+    """Start the floor's processes, measure them under load, and stop them.
 
     Raises:
         RuntimeError: a process exited early.
@@ -164,39 +170,40 @@ async def run_floor(options: FloorOptions) -> FloorResult:
         raise LoadError(f"connections: {connections} sockets cannot share {options.clients} clients")
     ports = free_ports(node_count)
     with tempfile.TemporaryDirectory(prefix="floor-", dir=options.folder or None) as folder:
-        nodes: list[asyncio.subprocess.Process] = []
+        processes: list[asyncio.subprocess.Process] = []
         try:
-            # Append one by one, so that "finally" kills the started nodes if a later one fails.
+            # Append one by one, so that "finally" kills the earlier processes if a later one fails to start.
             for node in range(1, node_count + 1):
-                nodes.append(await _start_node(options, node, ports, folder))  # noqa: PERF401
-            await _wait_ready(nodes)
-            latencies = await _measure_latencies(options, connections, ports)
+                processes.append(await _start_node(options, node, ports, folder))  # noqa: PERF401
+            await _wait_ready(processes)
+            latencies_s = await _measure_latencies(options, connections, ports)
         finally:
-            for process in nodes:
+            for process in processes:
                 if process.returncode is None:
                     process.kill()
-            await asyncio.gather(*(process.wait() for process in nodes))
-    latencies.sort()
+            await asyncio.gather(*(process.wait() for process in processes))
+    latencies_s.sort()
     p50_ms, p99_ms = [
-        latencies[int(len(latencies) * share)] * 1e3 if latencies else 0.0 for share in (0.5, 0.99)
+        latencies_s[int(len(latencies_s) * quantile)] * 1e3 if latencies_s else 0.0
+        for quantile in (0.5, 0.99)
     ]
     return FloorResult(
-        options.clients,
-        connections,
-        options.cross_pct,
-        options.read_pct,
-        f"{options.clusters}x{options.nodes}",
-        round(len(latencies) / options.duration_s),
-        round(p50_ms, 2),
-        round(p99_ms, 2),
+        clients=options.clients,
+        connections=connections,
+        cross=options.cross_pct,
+        read=options.read_pct,
+        shape=f"{options.clusters}x{options.nodes}",
+        tps=round(len(latencies_s) / options.duration_s),
+        p50_ms=round(p50_ms, 2),
+        p99_ms=round(p99_ms, 2),
     )
 
 
 async def _measure_latencies(options: FloorOptions, connections: int, ports: list[int]) -> list[float]:
-    start = time.perf_counter() + options.warmup_s
-    # The sockets are assigned to the groups round-robin, and so are the clients to the sockets.
+    start_s = time.perf_counter() + options.warmup_s
+    # Spread the sockets evenly over the groups, and the clients evenly over the sockets.
     sockets = [
-        _Socket(
+        _LoadConnection(
             options, group=i % options.clusters, clients=len(range(i, options.clients, connections)), seed=i
         )
         for i in range(connections)
@@ -204,11 +211,11 @@ async def _measure_latencies(options: FloorOptions, connections: int, ports: lis
     leader_ports = ports[:: options.nodes]  # the first node of each group is its leader
     await asyncio.gather(
         *(
-            socket.run(leader_ports[i % options.clusters], start, start + options.duration_s)
+            socket.run(leader_ports[i % options.clusters], start_s, start_s + options.duration_s)
             for i, socket in enumerate(sockets)
         )
     )
-    return [latency for socket in sockets for latency in socket.latencies]
+    return [latency for socket in sockets for latency in socket.latencies_s]
 
 
 def main() -> None:
@@ -227,16 +234,16 @@ def main() -> None:
     parser.add_argument("--folder", default="", help="where the logs go; default a temporary folder")
     args = parser.parse_args()
     options = FloorOptions(
-        args.clients,
-        args.connections,
-        args.seconds,
-        args.warmup,
-        args.cross,
-        args.read,
-        args.clusters,
-        args.nodes,
-        args.no_sync,
-        args.folder,
+        clients=args.clients,
+        connections=args.connections,
+        duration_s=args.seconds,
+        warmup_s=args.warmup,
+        cross_pct=args.cross,
+        read_pct=args.read,
+        clusters=args.clusters,
+        nodes=args.nodes,
+        no_sync=args.no_sync,
+        folder=args.folder,
     )
     result = uvloop.run(run_floor(options))
     sys.stdout.write(json.dumps(msgspec.to_builtins(result)) + "\n")

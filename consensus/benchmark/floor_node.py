@@ -2,10 +2,14 @@
 
 :mod:`consensus.benchmark.floor` starts these processes and measures them. A *group* stands for one cluster.
 
-Log entries are tuples (request, sender, receiver, amount, kind, number), where ``number`` identifies a
-transfer across groups. A transfer inside a group is one LOCAL entry. A transfer across groups is logged as
-PREPARED and DECIDED in the sender's group, and as VOTED and APPLIED in the receiver's. Messages between
-processes are tuples whose first element is one of the ``M_`` letters.
+Log entries are tuples (request, sender, receiver, amount, kind, number). ``request`` is the client's id for
+the transfer, and ``sender`` and ``receiver`` are accounts.
+
+* A transfer inside a group is one entry of the kind LOCAL. Its ``number`` is 0.
+* A transfer across groups imitates two-phase commit, and ``number`` identifies it in both groups. The
+  sender's group logs PREPARED and then DECIDED. The receiver's group logs VOTED and then APPLIED.
+
+Messages between processes are tuples whose first element is the message type, one of the ``M_`` constants.
 """
 
 from __future__ import annotations
@@ -34,9 +38,12 @@ WINDOW_CROSS: Final = 2
 """Replaces ``WINDOW`` if the load has transfers across groups. A smaller window makes larger batches."""
 
 LOCAL, PREPARED, VOTED, DECIDED, APPLIED = range(5)
-# The message types: with clients, within a group (M_BEAT is a heartbeat), and between leaders.
+
+# Messages between a client and a leader.
 M_TRANSFERS, M_READS, M_ANSWERS = "T", "B", "R"
+# Messages within a group. M_BEAT is a heartbeat.
 M_ACCEPT, M_ACCEPTED, M_COMMIT, M_BEAT, M_BEAT_ACK = "A", "K", "C", "H", "h"
+# Messages between leaders.
 M_PREPARE, M_VOTE, M_DECISION, M_FINISHED = "P", "V", "D", "F"
 
 Entry = tuple[int, int, int, int, int, int]
@@ -59,18 +66,18 @@ class Outbox:
     def __init__(self, socket: Socket) -> None:
         self._socket = socket
         self._queue: list[Any] = []
-        self._filled = asyncio.Event()
+        self._has_messages = asyncio.Event()
         self._task = asyncio.get_running_loop().create_task(self._run())
 
     def send(self, message: tuple[Any, ...]) -> None:
         self._queue.append(message)
-        self._filled.set()
+        self._has_messages.set()
 
     async def _run(self) -> None:
         try:
             while True:
-                await self._filled.wait()
-                self._filled.clear()
+                await self._has_messages.wait()
+                self._has_messages.clear()
                 queue, self._queue = self._queue, []
                 await self._socket.send(encoder.encode(queue))
         except ConnectionClosed:
@@ -82,59 +89,64 @@ class SyncedLog:
 
     def __init__(self, path: str, sync: bool) -> None:
         self._fd = os.open(path, os.O_CREAT | os.O_WRONLY | os.O_APPEND | os.O_TRUNC, 0o600)
-        self._sync = sync
+        self._should_sync = sync
         self._files = Files()
-        self._waiting: list[tuple[bytes, Callable[[], None]]] = []
-        self._writing = False
+        self._pending_appends: list[tuple[bytes, Callable[[], None]]] = []
+        self._is_writing = False
 
     def append(self, data: bytes, synced: Callable[[], None]) -> None:
-        self._waiting.append((data, synced))
-        if not self._writing:
-            self._write()
+        """Queue ``data`` for writing. The callback ``synced`` is called once it is on disk."""
+        self._pending_appends.append((data, synced))
+        if not self._is_writing:
+            self._start_write()
 
-    def _write(self) -> None:
-        self._writing = True
-        batch, self._waiting = self._waiting, []
+    def _start_write(self) -> None:
+        self._is_writing = True
+        batch, self._pending_appends = self._pending_appends, []
         data = b"".join([data for data, _ in batch])
-        future = asyncio.get_running_loop().run_in_executor(None, self._to_disk, data)
-        future.add_done_callback(lambda done: self._written(done, batch))
+        future = asyncio.get_running_loop().run_in_executor(None, self._write_to_disk, data)
+        future.add_done_callback(lambda future: self._on_written(future, batch))
 
-    def _to_disk(self, data: bytes) -> None:
+    def _write_to_disk(self, data: bytes) -> None:
         os.write(self._fd, data)
-        if self._sync:
+        if self._should_sync:
             self._files.sync_data(self._fd)
 
-    def _written(self, done: asyncio.Future[None], batch: list[tuple[bytes, Callable[[], None]]]) -> None:
-        done.result()
-        self._writing = False
-        for _, synced in batch:
-            synced()
-        if self._waiting:
-            self._write()
+    def _on_written(
+        self, future: asyncio.Future[None], batch: list[tuple[bytes, Callable[[], None]]]
+    ) -> None:
+        future.result()  # raises if the write failed
+        self._is_writing = False
+        for _, on_synced in batch:
+            on_synced()
+        if self._pending_appends:
+            self._start_write()
 
 
 class FloorNode:
-    """The first node of a group is its leader; the others are followers and accept every batch."""
+    """A leader or a follower. The first node of a group always leads, and the others accept every batch."""
 
     def __init__(self, options: argparse.Namespace) -> None:
-        self.id: int = options.node
-        size, groups = options.nodes, options.clusters
+        self.id: int = options.node  # counted from 1, across all groups
+        group_size, group_count = options.nodes, options.clusters
         self.ports: list[int] = [int(port) for port in options.ports.split(",")]
-        self.leader = (self.id - 1) // size * size + 1
-        self.leaders = [group * size + 1 for group in range(groups)]
-        self.members = range(self.leader, self.leader + size)
-        self.majority = size // 2 + 1
-        self.accounts_per_group = ACCOUNTS // groups
+        self.leader = (self.id - 1) // group_size * group_size + 1
+        self.leaders = [group * group_size + 1 for group in range(group_count)]
+        self.members = range(self.leader, self.leader + group_size)
+        self.majority = group_size // 2 + 1
+        self.accounts_per_group = ACCOUNTS // group_count
         self.window = WINDOW_CROSS if options.cross else WINDOW
         self.log = SyncedLog(f"{options.folder}/log-{self.id}", not options.no_sync)
         self.balances = [BALANCE] * (ACCOUNTS + 2)
         self.peers: dict[int, Outbox] = {}
         self.followers: list[Outbox] = []
-        self.queue: list[tuple[Any, Entry]] = []  # (client, entry)
-        self.slots: dict[int, list[Any]] = {}  # slot: [batch, acknowledgements]
-        self.reads: list[tuple[Outbox, Any]] = []
-        self.rounds: dict[int, list[Any]] = {}  # heartbeat round: [reads, acknowledgements]
-        # number: [client, votes, transfer, receiver's leader]
+        self.queue: list[tuple[Any, Entry]] = []  # (client, entry) pairs that wait to be proposed
+        # For each slot in flight: [batch, acknowledgement count].
+        self.slots: dict[int, list[Any]] = {}
+        self.reads: list[tuple[Outbox, Any]] = []  # (client, rows) pairs that wait for the next heartbeat
+        # For each heartbeat round in flight: [the reads that wait for it, acknowledgement count].
+        self.rounds: dict[int, list[Any]] = {}
+        # For each transfer across groups, by its number: [client, vote count, transfer, receiver's leader].
         self.cross_transfers: dict[int, list[Any]] = {}
         self.last_slot = self.applied = self.in_flight = self.last_round = self.cross_transfer_count = 0
         self.flush_scheduled = False
@@ -149,6 +161,7 @@ class FloorNode:
             asyncio.get_running_loop().call_soon(self.flush)
 
     def flush(self) -> None:
+        """Propose as many batches as the window allows, and start a heartbeat round if reads are waiting."""
         self.flush_scheduled = False
         while self.queue and self.in_flight < self.window:
             batch, self.queue = self.queue[:BATCH_MAX], self.queue[BATCH_MAX:]
@@ -174,48 +187,59 @@ class FloorNode:
         """Count an acknowledgement of ``slot``, and apply the slots that have a majority, in order."""
         if slot not in self.slots:
             return
-        self.slots[slot][1] += 1
-        while (head := self.slots.get(self.applied + 1)) is not None and head[1] >= self.majority:
+        self.slots[slot][1] += 1  # the acknowledgement count
+        while (next_slot_state := self.slots.get(self.applied + 1)) is not None:
+            batch, ack_count = next_slot_state
+            if ack_count < self.majority:
+                break
             self.applied += 1
             self.in_flight -= 1
-            self.chosen(self.slots.pop(self.applied)[0])
+            del self.slots[self.applied]
+            self.chosen(batch)
         if self.queue:
             self.flush()
 
     def chosen(self, batch: list[tuple[Any, Entry]]) -> None:
-        """Apply a chosen batch and send its replies. For VOTED and APPLIED, the client is another leader."""
+        """Apply a chosen batch and send its replies.
+
+        In VOTED and APPLIED entries, the "client" that gets the reply is the leader of the sender's group.
+        """
         self.apply([entry for _, entry in batch])
-        out: dict[tuple[Outbox, str], list[Any]] = {}
+        rows_by_destination: dict[tuple[Outbox, str], list[Any]] = {}
         for client, (request, sender, receiver, amount, kind, number) in batch:
             if kind == LOCAL:
-                out.setdefault((client, M_ANSWERS), []).append((request, True))
+                rows_by_destination.setdefault((client, M_ANSWERS), []).append((request, True))
             elif kind == PREPARED:
                 self.voted(number)
             elif kind == VOTED:
-                out.setdefault((client, M_VOTE), []).append(number)
+                rows_by_destination.setdefault((client, M_VOTE), []).append(number)
             elif kind == DECIDED:
-                out.setdefault((client, M_ANSWERS), []).append((request, True))
+                rows_by_destination.setdefault((client, M_ANSWERS), []).append((request, True))
                 _, _, _, receiver_leader = self.cross_transfers[number]
                 peer = self.peers[receiver_leader]
-                out.setdefault((peer, M_DECISION), []).append((number, request, sender, receiver, amount))
+                rows_by_destination.setdefault((peer, M_DECISION), []).append(
+                    (number, request, sender, receiver, amount)
+                )
             else:  # APPLIED
-                out.setdefault((client, M_FINISHED), []).append(number)
-        for (to, letter), rows in out.items():
-            to.send((letter, rows))
+                rows_by_destination.setdefault((client, M_FINISHED), []).append(number)
+        for (outbox, message_type), rows in rows_by_destination.items():
+            outbox.send((message_type, rows))
         for follower in self.followers:
             follower.send((M_COMMIT, self.applied))
 
     def beat_received(self, number: int) -> None:
-        """Count an acknowledgement of a heartbeat round.
+        """Count an acknowledgement of the heartbeat round ``number``.
 
         Once a majority has acknowledged it, answer the reads that were waiting for it.
         """
-        waiting = self.rounds.get(number)
-        if waiting is None:
+        round_state = self.rounds.get(number)
+        if round_state is None:
             return
-        waiting[1] += 1
-        if waiting[1] >= self.majority:
-            for client, rows in self.rounds.pop(number)[0]:
+        round_state[1] += 1  # the acknowledgement count
+        reads, ack_count = round_state
+        if ack_count >= self.majority:
+            del self.rounds[number]
+            for client, rows in reads:
                 client.send((M_ANSWERS, [(request, self.balances[account]) for request, account in rows]))
 
     beat_heard = beat_received  # deprecated alias
@@ -223,13 +247,14 @@ class FloorNode:
     def voted(self, number: int) -> None:
         """Count a vote for the cross-group transfer ``number``; log the decision once both groups voted."""
         state = self.cross_transfers[number]
-        state[1] += 1  # its votes
-        if state[1] == 2:  # this group's prepare and the other group's vote
-            client, _, transfer, _ = state
+        state[1] += 1  # the vote count
+        client, vote_count, transfer, _ = state
+        if vote_count == 2:  # this group's PREPARED entry and the other group's vote
             self.enqueue([(client, (*transfer, DECIDED, number))])
 
     def submit(self, client: Outbox, rows: list[tuple[int, int, int, int]]) -> None:
-        prepares: dict[int, list[Any]] = {}
+        """Queue a client's transfers, and ask the receiver's group to prepare those that cross groups."""
+        prepares_by_leader: dict[int, list[Any]] = {}
         items: list[tuple[Any, Entry]] = []
         for request, sender, receiver, amount in rows:
             receiver_group = min((receiver - 1) // self.accounts_per_group, len(self.leaders) - 1)
@@ -242,9 +267,11 @@ class FloorNode:
             number = self.id << 40 | self.cross_transfer_count
             self.cross_transfers[number] = [client, 0, (request, sender, receiver, amount), receiver_leader]
             items.append((client, (request, sender, receiver, amount, PREPARED, number)))
-            prepares.setdefault(receiver_leader, []).append((number, request, sender, receiver, amount))
-        for receiver_leader, prepared in prepares.items():
-            self.peers[receiver_leader].send((M_PREPARE, prepared))
+            prepares_by_leader.setdefault(receiver_leader, []).append(
+                (number, request, sender, receiver, amount)
+            )
+        for receiver_leader, prepares in prepares_by_leader.items():
+            self.peers[receiver_leader].send((M_PREPARE, prepares))
         self.enqueue(items)
 
     # --- every node -------------------------------------------------------
@@ -262,51 +289,52 @@ class FloorNode:
 
     async def serve(self, socket: ServerConnection) -> None:
         """Handle the requests on an incoming connection, from a client or from a leader."""
-        out = Outbox(socket)
-        accepted: dict[int, list[Entry]] = {}
+        outbox = Outbox(socket)
+        uncommitted_by_slot: dict[int, list[Entry]] = {}
         async for frame in socket:
             for message in decode(frame):
-                letter, body = message[0], message[1]
-                if letter == M_TRANSFERS:
-                    self.submit(out, body)
-                elif letter == M_READS:
-                    self.reads.append((out, body))
+                message_type, body = message[0], message[1]
+                if message_type == M_TRANSFERS:
+                    self.submit(outbox, body)
+                elif message_type == M_READS:
+                    self.reads.append((outbox, body))
                     self.enqueue([])  # only schedules a flush
-                elif letter in (M_PREPARE, M_DECISION):
-                    kind = VOTED if letter == M_PREPARE else APPLIED
+                elif message_type in (M_PREPARE, M_DECISION):
+                    kind = VOTED if message_type == M_PREPARE else APPLIED
                     self.enqueue(
                         [
-                            (out, (request, sender, receiver, amount, kind, number))
+                            (outbox, (request, sender, receiver, amount, kind, number))
                             for number, request, sender, receiver, amount in body
                         ]
                     )
-                elif letter == M_ACCEPT:
+                elif message_type == M_ACCEPT:
                     _, slot, entries = message
-                    accepted[slot] = entries
+                    uncommitted_by_slot[slot] = entries
                     data = encoder.encode((slot, entries))
-                    self.log.append(data, lambda slot=slot: out.send((M_ACCEPTED, slot)))  # type: ignore[misc]
-                elif letter == M_BEAT:
-                    out.send((M_BEAT_ACK, body))
-                elif letter == M_COMMIT:  # body is the last chosen slot
-                    for slot in [slot for slot in accepted if slot <= body]:
-                        self.apply(accepted.pop(slot))
+                    self.log.append(data, lambda slot=slot: outbox.send((M_ACCEPTED, slot)))  # type: ignore[misc]
+                elif message_type == M_BEAT:
+                    outbox.send((M_BEAT_ACK, body))
+                elif message_type == M_COMMIT:  # body is the last chosen slot
+                    for slot in [slot for slot in uncommitted_by_slot if slot <= body]:
+                        self.apply(uncommitted_by_slot.pop(slot))
 
     async def hear(self, socket: ClientConnection) -> None:
         """Handle the replies on a connection that this leader opened to a peer."""
         async for frame in socket:
-            for letter, body in decode(frame):
-                if letter == M_ACCEPTED:
+            for message_type, body in decode(frame):
+                if message_type == M_ACCEPTED:
                     self.accepted(body)
-                elif letter == M_BEAT_ACK:
+                elif message_type == M_BEAT_ACK:
                     self.beat_received(body)
-                elif letter == M_VOTE:
+                elif message_type == M_VOTE:
                     for number in body:
                         self.voted(number)
-                elif letter == M_FINISHED:
+                elif message_type == M_FINISHED:
                     for number in body:
                         del self.cross_transfers[number]
 
     async def dial(self, peer: int) -> None:
+        """Connect to ``peer``, retrying until it listens."""
         while True:
             try:
                 url = f"ws://127.0.0.1:{self.ports[peer - 1]}"

@@ -12,7 +12,10 @@ from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import AccountId, ClusterId
 
 REDRAWS_MAX: Final = 8
-"""Maximum retries to pick a receiver other than the sender. The fallback is the sender's number plus one."""
+"""The maximum number of retries to pick a receiver other than the sender.
+
+If all of them fail, the receiver is the account after the sender.
+"""
 
 
 class LoadError(ValueError):
@@ -26,7 +29,7 @@ class Mix(msgspec.Struct, frozen=True):
         read_pct: percent of operations that read one account.
         cross_pct: percent of transfers whose receiver lies in another cluster.
         distribution, skewness: how accounts are picked in each cluster (see :func:`distribution.picker`).
-        amount_max: transfers move 1 to this many units.
+        amount_max: the largest amount of a transfer. The smallest is 1.
         modify_pct: percent of writes that are read-modify-write; only for the ``ycsb`` workload.
     """
 
@@ -52,14 +55,15 @@ class Accounts:
     """
 
     def __init__(self, topology: Topology, mix: Mix, seed: int) -> None:
-        self.clusters = [c for c in topology.clusters if _account_count(c) > 0]
+        self.clusters = [cluster for cluster in topology.clusters if _account_count(cluster) > 0]
         self._by_cluster: dict[ClusterId, tuple[AccountId, int, Picker]] = {}
+        has_transfers_within_cluster = mix.cross_pct < 100 and mix.read_pct < 100
         for cluster in self.clusters:
             count = _account_count(cluster)
-            if count < 2 and mix.cross_pct < 100 and mix.read_pct < 100:
+            if count < 2 and has_transfers_within_cluster:
                 raise LoadError(f"cluster {cluster.id} has {count} accounts; a transfer needs two")
-            pick = picker(mix.distribution, count, skewness=mix.skewness, seed=f"{seed}/{cluster.id}")
-            self._by_cluster[cluster.id] = (cluster.first_account, count, pick)
+            pick_index = picker(mix.distribution, count, skewness=mix.skewness, seed=f"{seed}/{cluster.id}")
+            self._by_cluster[cluster.id] = (cluster.first_account, count, pick_index)
         if mix.cross_pct and len(self.clusters) < 2:
             raise LoadError("cross-shard: needs two clusters with accounts or more")
 
@@ -68,8 +72,8 @@ class Accounts:
         return self._by_cluster[cluster]
 
     def others(self, cluster: ClusterId) -> list[tuple[AccountId, int, Picker]]:
-        """The result of :meth:`of` for every other cluster."""
-        return [entry for other, entry in self._by_cluster.items() if other != cluster]
+        """The first account, account count and picking function of every cluster except ``cluster``."""
+        return [entry for cluster_id, entry in self._by_cluster.items() if cluster_id != cluster]
 
 
 class Generator:
@@ -77,13 +81,13 @@ class Generator:
 
     Args:
         accounts: the accounts of the bank.
-        cluster: the cluster of senders and of accounts that are read.
+        cluster: the cluster that owns all senders, and all accounts that are read.
         mix: the operation shares and the maximum amount.
         seed: the same seed gives the same sequence.
     """
 
     def __init__(self, accounts: Accounts, cluster: ClusterId, mix: Mix, seed: str) -> None:
-        self._first_account, self._count, self._pick = accounts.of(cluster)
+        self._first_account, self._account_count, self._pick_index = accounts.of(cluster)
         self._other_clusters = accounts.others(cluster)
         self._random = random.Random(f"{seed}/{cluster}").random
         self._read_share = mix.read_pct / 100
@@ -96,26 +100,26 @@ class Generator:
 
     def account(self) -> AccountId:
         """An account to read."""
-        return self._first_account + self._pick(self._random)
+        return self._first_account + self._pick_index(self._random)
 
     def legs(self) -> tuple[int, int, int, int]:
-        """A transfer between two different accounts: sender, -amount, receiver, amount."""
+        """A transfer between two different accounts, as (sender, -amount, receiver, amount)."""
         draw = self._random
-        sender_index = self._pick(draw)
+        sender_index = self._pick_index(draw)
         amount = 1 + int(draw() * self._amount_max)
         if self._cross_share and draw() < self._cross_share:
-            others = self._other_clusters
-            other_first_account, _, other_pick = others[int(draw() * len(others))]
-            receiver = other_first_account + other_pick(draw)
+            other_clusters = self._other_clusters
+            other_first_account, _, pick_other_index = other_clusters[int(draw() * len(other_clusters))]
+            receiver = other_first_account + pick_other_index(draw)
             return (self._first_account + sender_index, -amount, receiver, amount)
-        receiver_index = self._pick(draw)
+        receiver_index = self._pick_index(draw)
         redraws = 0
         while receiver_index == sender_index:
             redraws += 1
             if redraws > REDRAWS_MAX:
-                receiver_index = (sender_index + 1) % self._count
+                receiver_index = (sender_index + 1) % self._account_count
                 break
-            receiver_index = self._pick(draw)
+            receiver_index = self._pick_index(draw)
         return (self._first_account + sender_index, -amount, self._first_account + receiver_index, amount)
 
 

@@ -1,8 +1,8 @@
 """Runs several load generator processes in parallel, starts them together and adds up their counts.
 
 Each process runs :mod:`consensus.benchmark.generator_process` with a share of the clients, the connections,
-the rate and the transactions. It reads its job from standard input and exits when standard input is closed,
-so it does not outlive its parent.
+the rate and the transactions. A process reads its job from standard input. It exits when standard input is
+closed, so it does not outlive its parent.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ LINE_BYTES_MAX: Final = 64 << 20
 STDERR_LINES_MAX: Final = 20
 """The number of lines of a process's stderr that are buffered."""
 START_DELAY_S: Final = 0.1
-"""Delay between the start command and the common start time, so that every process receives it in time."""
+"""The processes start this long after the start command is sent, so that all of them receive it in time."""
 EXIT_TIMEOUT_S: Final = 5.0
 """How long a process may take to exit before it is killed."""
 
@@ -37,7 +37,7 @@ class GeneratorError(Exception):
 
 
 class Job(msgspec.Struct, frozen=True):
-    """The first message to a generator process: which bank to load, and its share of the load."""
+    """The first message to a generator process: the bank to connect to, and its part of the load."""
 
     topology: Topology
     secret: str
@@ -46,7 +46,7 @@ class Job(msgspec.Struct, frozen=True):
 
 
 class Begin(msgspec.Struct, frozen=True):
-    """The start time for a process, on the monotonic clock that all processes share."""
+    """The second message to a process: when to start, on the monotonic clock that all processes share."""
 
     at_s: float
 
@@ -70,7 +70,7 @@ class GeneratorPool:
     """The processes of one load; use it as an async context manager.
 
     Attributes:
-        tally: the sum of their counts so far.
+        tally: the operation counts that the processes have reported so far, added up.
     """
 
     def __init__(self, topology: Topology, secret: str, options: BenchOptions) -> None:
@@ -79,7 +79,7 @@ class GeneratorPool:
             Job(topology, secret, options, Share(number, options.generators))
             for number in range(options.generators)
         ]
-        self._until_s_by_process = [0.0] * options.generators
+        self._reported_until_s = [0.0] * options.generators  # one time per process
         self._processes: list[Process] = []
         self._stderr_tasks: list[asyncio.Task[str]] = []
 
@@ -87,7 +87,9 @@ class GeneratorPool:
         try:
             for job in self._jobs:
                 process = await asyncio.create_subprocess_exec(
-                    *(sys.executable, "-m", "consensus.benchmark.generator_process"),
+                    sys.executable,
+                    "-m",
+                    "consensus.benchmark.generator_process",
                     stdin=PIPE,
                     stdout=PIPE,
                     stderr=PIPE,
@@ -96,7 +98,7 @@ class GeneratorPool:
                 )
                 self._processes.append(process)
                 self._stderr_tasks.append(asyncio.create_task(_last_stderr_line(process)))
-                await _write(process, job)
+                await _send_message(process, job)
         except BaseException:
             await self._stop_processes()
             raise
@@ -124,35 +126,36 @@ class GeneratorPool:
         """
         begin = Begin(time.monotonic() + START_DELAY_S)
         for process in self._processes:
-            await _write(process, begin)
-        async with asyncio.TaskGroup() as group:
+            await _send_message(process, begin)
+        async with asyncio.TaskGroup() as task_group:
             tasks = [
-                group.create_task(self._collect_reports(number)) for number in range(len(self._processes))
+                task_group.create_task(self._collect_reports(process_index))
+                for process_index in range(len(self._processes))
             ]
         return [task.result() for task in tasks]
 
     @property
     def until_s(self) -> float:
         """The time up to which the counts of all processes are known; 0 before the first reports."""
-        return min(self._until_s_by_process)
+        return min(self._reported_until_s)
 
-    async def _collect_reports(self, number: int) -> Window:
-        """Add up the counts of a process until its last report; returns the period that it measured."""
+    async def _collect_reports(self, process_index: int) -> Window:
+        """Add up the counts of a process until its last report. Returns the period that it measured."""
         while True:
-            report = await self._next_report(number)
+            report = await self._next_report(process_index)
             if report.counts is not None:
                 self.tally.add(report.counts)
-                self._until_s_by_process[number] = report.until_s
+                self._reported_until_s[process_index] = report.until_s
             if report.window is not None:
                 return report.window
 
-    async def _next_report(self, number: int) -> GeneratorReport:
-        process = self._processes[number]
+    async def _next_report(self, process_index: int) -> GeneratorReport:
+        process = self._processes[process_index]
         assert process.stdout is not None
         line = await process.stdout.readline()
         if not line:
-            error = await self._stderr_tasks[number]
-            raise GeneratorError(f"load generator {number + 1} failed: {error or 'without a message'}")
+            error = await self._stderr_tasks[process_index]
+            raise GeneratorError(f"load generator {process_index + 1} failed: {error or 'without a message'}")
         return msgspec.json.decode(line, type=GeneratorReport)
 
     async def _stop_processes(self) -> None:
@@ -169,13 +172,13 @@ class GeneratorPool:
             stderr_task.cancel()
 
 
-async def _write(process: Process, message: Job | Begin) -> None:
+async def _send_message(process: Process, message: Job | Begin) -> None:
     assert process.stdin is not None
     process.stdin.write(msgspec.json.encode(message) + b"\n")
     try:
         await process.stdin.drain()
     except ConnectionError:
-        return  # the process has exited: reading its next message raises the error
+        return  # the process has exited; _next_report will raise a GeneratorError
 
 
 async def _last_stderr_line(process: Process) -> str:

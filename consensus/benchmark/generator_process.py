@@ -1,4 +1,8 @@
-"""A load generator process. It exchanges JSON lines with :mod:`consensus.benchmark.generator_pool`."""
+"""A load generator process. It exchanges JSON lines with :mod:`consensus.benchmark.generator_pool`.
+
+The process reads a ``Job``, connects to the bank and reports that it is ready. It then waits for ``Begin``,
+runs its share of the load, and reports its operation counts at regular intervals.
+"""
 
 from __future__ import annotations
 
@@ -24,13 +28,13 @@ async def main() -> int:
         lambda: asyncio.StreamReaderProtocol(stdin), sys.stdin.buffer
     )
     line = await stdin.readline()
-    if not line:
+    if not line:  # the parent closed standard input
         return 0
     job = msgspec.json.decode(line, type=Job)
     load = Load(job.topology, job.secret, job.options, job.share)
     try:
         await load.connect()
-        _send(GeneratorReport(ready=True))
+        _send_report(GeneratorReport(ready=True))
         line = await stdin.readline()
         if line:
             await _measure(load, msgspec.json.decode(line, type=Begin), stdin)
@@ -41,16 +45,18 @@ async def main() -> int:
 
 async def _measure(load: Load, begin: Begin, stdin: asyncio.StreamReader) -> None:
     """Run the load until the measurement ends or the parent process closes standard input."""
-    measuring = asyncio.ensure_future(load.measure(begin.at_s))
-    reporting = asyncio.ensure_future(_report_periodically(load))
-    stdin_closed = asyncio.ensure_future(stdin.read())
+    measure_task = asyncio.ensure_future(load.measure(begin.at_s))
+    report_task = asyncio.ensure_future(_report_periodically(load))
+    stdin_eof_task = asyncio.ensure_future(stdin.read())
     try:
-        await asyncio.wait((measuring, reporting, stdin_closed), return_when=asyncio.FIRST_COMPLETED)
-        if measuring.done():
-            window = measuring.result()
-            _send(GeneratorReport(counts=load.take_tally().counts(), until_s=window.ended_s, window=window))
+        await asyncio.wait((measure_task, report_task, stdin_eof_task), return_when=asyncio.FIRST_COMPLETED)
+        if measure_task.done():
+            window = measure_task.result()
+            _send_report(
+                GeneratorReport(counts=load.take_tally().counts(), until_s=window.ended_s, window=window)
+            )
     finally:
-        for task in (measuring, reporting, stdin_closed):
+        for task in (measure_task, report_task, stdin_eof_task):
             task.cancel()
 
 
@@ -59,10 +65,10 @@ async def _report_periodically(load: Load) -> None:
         # All processes report at the same ticks of the shared clock, so their counts can be added.
         await asyncio.sleep(REPORT_S - time.monotonic() % REPORT_S)
         if load.measuring:
-            _send(GeneratorReport(counts=load.take_tally().counts(), until_s=time.monotonic()))
+            _send_report(GeneratorReport(counts=load.take_tally().counts(), until_s=time.monotonic()))
 
 
-def _send(report: GeneratorReport) -> None:
+def _send_report(report: GeneratorReport) -> None:
     sys.stdout.buffer.write(msgspec.json.encode(report) + b"\n")
     sys.stdout.buffer.flush()
 

@@ -7,6 +7,7 @@ from typing import Final, NamedTuple, Self
 from urllib.parse import parse_qs, urlsplit
 
 HEAD_BYTES_MAX: Final = 64 << 10
+"""The maximum size of a response's status line and headers together."""
 LENGTH: Final = b"content-length:"
 
 
@@ -23,17 +24,18 @@ class Site(NamedTuple):
 
     @classmethod
     def at(cls, url: str) -> Self:
-        """Parse a URL with ``?token=…``, as ``runbank`` prints it."""
+        """Parse a URL that contains ``?token=…``, like the one that the ``runbank`` command prints."""
         parts = urlsplit(url)
         return cls(parts.hostname or "127.0.0.1", parts.port or 80, parse_qs(parts.query)["token"][0])
 
 
 class Connection:
-    """A connection with one request at a time. Create it with :meth:`open`."""
+    """An HTTP connection that carries one request at a time. Create it with :meth:`open`."""
 
     def __init__(self, site: Site, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
         self._writer = writer
+        # The last header is left open: post() appends the length of each body.
         self._request_headers = (
             f"Host: {site.host}:{site.port}\r\nAuthorization: Token {site.token}\r\n"
             "Content-Type: application/json\r\nContent-Length: "
@@ -45,7 +47,7 @@ class Connection:
         return cls(site, reader, writer)
 
     async def post(self, path: str, body: bytes) -> tuple[int, bytes]:
-        """Send a POST request; returns the status and body of the response.
+        """Send a POST request, and return the status and body of the response.
 
         Raises:
             HttpError: the response has no Content-Length.

@@ -1,4 +1,4 @@
-"""Runs the part of a load that belongs to one generator process.
+"""Runs one generator process's share of a benchmark load.
 
 :class:`Load` connects the clients, warms up and measures. The clients are grouped in *streams*, each of which
 has one connection. The *window* is the measured period that follows the warm-up.
@@ -36,13 +36,18 @@ CONNECT_AT_ONCE: Final = 30
 
 
 class Share(msgspec.Struct, frozen=True):
-    """One generator's share of a load: part ``number`` (from 0) out of ``of`` parts."""
+    """One generator process's share of a load.
+
+    Attributes:
+        number: the index of this process, counted from 0.
+        of: the total number of generator processes.
+    """
 
     number: int = 0
     of: int = 1
 
     def size(self, whole: int) -> int:
-        """How many of ``whole`` operations or clients belong to this share."""
+        """Divide ``whole`` operations or clients among the processes, and return how many this one gets."""
         return len(range(self.number, whole, self.of))
 
 
@@ -69,23 +74,26 @@ class Window(msgspec.Struct, frozen=True):
 
 
 Dial = Callable[[str, int], Any]
-"""Makes a ``BankClient``, or an object with its interface, from a name and a number of clients."""
+"""A function that creates the connection of a stream, given a name and the stream's number of clients.
+
+It returns a ``BankClient``, or an object with the same interface.
+"""
 
 
 class Load:
-    """The streams of one process.
+    """The load that one process generates, with its streams and its operation counts.
 
     Args:
         topology, secret: the bank's topology and secret.
         options: the validated options of the whole load.
-        share: the part that runs here.
-        dial: creates the client object of each stream. The default is a ``BankClient``.
+        share: the part of the load that this process runs.
+        dial: creates the connection of each stream. By default, that is a ``BankClient``.
 
     Attributes:
-        tally: counts since the window began, or since the last :meth:`take_tally`.
+        tally: the operation counts since the window began, or since the last :meth:`take_tally`.
 
     Raises:
-        LoadError: the bank is too small for the load, or the file cannot be replayed.
+        LoadError: the bank is too small for the load, or the file in ``options.replay`` cannot be replayed.
     """
 
     def __init__(
@@ -97,28 +105,28 @@ class Load:
         dial: Dial | None = None,
     ) -> None:
         self.options = options
-        self._dial = dial or (lambda name, clients: BankClient(topology, secret, name=name))
+        self._create_connection = dial or (lambda name, clients: BankClient(topology, secret, name=name))
         self.share = share
         self.tally = RunMetrics()
         self.measuring = False
         self.stopping = False
-        transfers = self._open_replay()
-        self.operations = share.size(transfers.count if transfers else options.transactions)
+        replay = self._open_replay()
+        self.operations = share.size(replay.count if replay else options.transactions)
         """The number of operations to measure, or 0 if the window has a fixed duration."""
         self._operations_left = self.operations
-        self._busy_clients = share.size(options.clients)
-        self._ended_s = 0.0
+        self._running_client_count = share.size(options.clients)
+        self._window_end_s = 0.0
         self._all_measured = asyncio.Event()
         self._all_idle = asyncio.Event()
         self._streams = self._make_streams(topology, secret)
-        self._feed: Feed | None = None
-        if transfers is not None:
-            dues = transfers.dues(share.number, share.of, options.speed)
-            self._feed = Feed(dues, self._streams, Directory(topology))
+        self._feed: Feed | None = None  # hands the transfers of a replay to the streams
+        if replay is not None:
+            scheduled_transfers = replay.dues(share.number, share.of, options.speed)
+            self._feed = Feed(scheduled_transfers, self._streams, Directory(topology))
         elif options.rate:
-            self._set_paces()
+            self._schedule_arrivals()
 
-    # --- the interface for streams (stream.Run) -------------------------------------------------
+    # --- called by streams (their Run protocol) -------------------------------------------------
 
     def count(self) -> None:
         """Count an operation that finished in the window, and stop measuring after the last one."""
@@ -130,8 +138,8 @@ class Load:
 
     def one_idle(self) -> None:
         """Record that one more client has stopped for good."""
-        self._busy_clients -= 1
-        if not self._busy_clients:
+        self._running_client_count -= 1
+        if not self._running_client_count:
             self._all_idle.set()
 
     # --- one run -----------------------------------------------------------------------
@@ -143,22 +151,28 @@ class Load:
             SecretError: the bank refuses the secret.
             TimeoutError: a cluster did not answer in time.
         """
-        for first in range(0, len(self._streams), CONNECT_AT_ONCE):
-            group = self._streams[first : first + CONNECT_AT_ONCE]
-            for stream in group:
+        for batch_start in range(0, len(self._streams), CONNECT_AT_ONCE):
+            batch = self._streams[batch_start : batch_start + CONNECT_AT_ONCE]
+            for stream in batch:
                 await stream.client.start([stream.cluster])
-            ready = await asyncio.gather(*(stream.client.ready(READY_TIMEOUT_S) for stream in group))
-            missing = sorted({stream.cluster for stream, ok in zip(group, ready, strict=True) if not ok})
-            if missing:
-                # Clients of other engines have no secret.
-                if any(getattr(stream.client, "secret_refused", False) for stream in group):
+            ready_flags = await asyncio.gather(*(stream.client.ready(READY_TIMEOUT_S) for stream in batch))
+            unready_clusters = sorted(
+                {stream.cluster for stream, is_ready in zip(batch, ready_flags, strict=True) if not is_ready}
+            )
+            if unready_clusters:
+                # getattr, because clients for systems other than this bank have no secret.
+                if any(getattr(stream.client, "secret_refused", False) for stream in batch):
                     raise SecretError(SECRET_REFUSED)
                 raise TimeoutError(
-                    f"clusters {missing} opened no session within {READY_TIMEOUT_S:g} s; is the bank up?"
+                    f"clusters {unready_clusters} opened no session within {READY_TIMEOUT_S:g} s; "
+                    "is the bank up?"
                 )
 
     async def measure(self, begin_s: float) -> Window:
-        """Begin at ``begin_s`` on the monotonic clock, warm up, measure, wait for the last answer."""
+        """Warm up, measure, and wait for the last answer.
+
+        The load starts at ``begin_s`` on the monotonic clock.
+        """
         warmup_s = 0.0 if self.options.replay else self.options.warmup_s
         await asyncio.sleep(max(0.0, begin_s - time.monotonic()))
         if not warmup_s:
@@ -170,7 +184,7 @@ class Load:
             await asyncio.sleep(max(0.0, begin_s + warmup_s - time.monotonic()))
             self._start_window()
             thread_cpu_before_s, machine_cpu_before_s = time.thread_time(), machine.busy_s()
-        began_s = self.tally.started_s
+        window_start_s = self.tally.started_s
         if self._feed is not None:
             await asyncio.gather(self._feed.run(begin_s), self._all_measured.wait())
         elif self.operations:
@@ -179,26 +193,26 @@ class Load:
             await asyncio.sleep(self.options.duration_s)
         self.measuring = False
         self.stopping = True
-        ended_s = self._ended_s = time.monotonic()
+        window_end_s = self._window_end_s = time.monotonic()
         thread_cpu_s = time.thread_time() - thread_cpu_before_s
         machine_cpu_s = machine.busy_s() - machine_cpu_before_s
         for stream in self._streams:
-            stream.over(ended_s)  # ends its measurement
+            stream.over(window_end_s)  # records how long its busy clients have gone without a success
             stream.stop()
         await self._all_idle.wait()
         stalled_s = max(client.stalled_s for stream in self._streams for client in stream.clients)
-        return Window(began_s, ended_s, thread_cpu_s, stalled_s, machine_cpu_s)
+        return Window(window_start_s, window_end_s, thread_cpu_s, stalled_s, machine_cpu_s)
 
     @property
     def until_s(self) -> float:
-        """The time up to which operations are counted: now, or the end of the window."""
-        return self._ended_s or time.monotonic()
+        """The time up to which operations are counted: the end of the window, or now if it has not ended."""
+        return self._window_end_s or time.monotonic()
 
     def take_tally(self) -> RunMetrics:
         """Return the counts since the last call, and reset them."""
-        previous, self.tally = self.tally, RunMetrics()
-        self.tally.start(previous.started_s)
-        return previous
+        previous_tally, self.tally = self.tally, RunMetrics()
+        self.tally.start(previous_tally.started_s)
+        return previous_tally
 
     async def close(self) -> None:
         """Close every connection. If the load is still running, it starts no more operations."""
@@ -210,7 +224,7 @@ class Load:
         self.tally.start(now_s)
         for stream in self._streams:
             for client in stream.clients:
-                client.progress_s = now_s
+                client.progress_s = now_s  # time without success is measured from here
         self.measuring = True
 
     # --- setup -------------------------------------------------------------------------
@@ -219,22 +233,23 @@ class Load:
         options, share = self.options, self.share
         population = Population(topology, options)
         clusters = population.clusters
-        clients = share.size(options.clients)
-        stream_count = share.size(options.connections) or min(len(clusters), clients)
+        client_count = share.size(options.clients)
+        # By default there is one connection per cluster.
+        stream_count = share.size(options.connections) or min(len(clusters), client_count)
         streams = []
         for i in range(stream_count):
             # Each process starts at a different cluster, so that even a few connections cover every leader.
             cluster = clusters[(i + share.number) % len(clusters)]
-            number = i * share.of + share.number  # unique across all processes
-            seed = options.seed * 1_000_003 + number
-            stream_clients = len(range(i, clients, stream_count))  # the clients are assigned round-robin
+            stream_number = i * share.of + share.number  # unique across all processes
+            seed = options.seed * 1_000_003 + stream_number  # the large factor keeps runs' seeds apart
+            stream_client_count = len(range(i, client_count, stream_count))  # assigned round-robin
             streams.append(
                 Stream(
-                    self._dial(f"bench-{number + 1}", stream_clients),
+                    self._create_connection(f"bench-{stream_number + 1}", stream_client_count),
                     cluster,
                     self,
                     population.new_client(cluster, seed),
-                    clients=stream_clients,
+                    clients=stream_client_count,
                     retries=options.retries,
                     level=options.level,
                     bound_ms=options.bound_ms if options.consistency == "bounded" else 0,
@@ -243,16 +258,16 @@ class Load:
             )
         return streams
 
-    def _set_paces(self) -> None:
+    def _schedule_arrivals(self) -> None:
         """Divide the requested rate among the streams, in proportion to their clients."""
         options = self.options
         for i, stream in enumerate(self._streams):
             rate = options.rate * len(stream.clients) / options.clients
-            number = i * self.share.of + self.share.number
-            stream.pace = Pace(arrivals(rate, options.arrivals, f"{options.seed}/{number}"))
+            stream_number = i * self.share.of + self.share.number
+            stream.pace = Pace(arrivals(rate, options.arrivals, f"{options.seed}/{stream_number}"))
 
     def _open_replay(self) -> Transfers | None:
-        """The file to replay, if there is one."""
+        """Open the file of transfers to replay. Returns None if this load is not a replay."""
         path = self.options.replay
         if not path:
             return None

@@ -35,7 +35,7 @@ def commit() -> str:
 def facts() -> dict[str, Any]:
     """The processor, cores, memory, operating system and Python version."""
     return {
-        "processor": _processor(),
+        "processor": _processor_name(),
         "cores": capacity.cores(),
         "memory_gb": round(os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30, 1),
         "system": f"{platform.system()} {platform.release()}",
@@ -44,19 +44,19 @@ def facts() -> dict[str, Any]:
 
 
 def busy_s() -> float:
-    """CPU time of all processes since boot, in seconds."""
+    """The CPU time that the machine has used since boot, in seconds, summed over all cores."""
     import psutil  # imported here, because only this function needs it
 
-    times = psutil.cpu_times()
-    # Guest time is already included in "user".
-    excluded = ("idle", "iowait", "guest", "guest_nice")
-    return float(sum(value for name, value in times._asdict().items() if name not in excluded))
+    cpu_times = psutil.cpu_times()
+    # Idle and iowait are not work. Guest time (virtual machines) is already included in "user".
+    excluded_fields = ("idle", "iowait", "guest", "guest_nice")
+    return float(sum(value for name, value in cpu_times._asdict().items() if name not in excluded_fields))
 
 
-def _processor() -> str:
+def _processor_name() -> str:
     try:
         lines = Path("/proc/cpuinfo").read_text(encoding="utf-8").splitlines()
     except OSError:
         return platform.processor()
-    names = [line.partition(":")[2].strip() for line in lines if line.startswith("model name")]
-    return names[0] if names else platform.machine()
+    model_names = [line.partition(":")[2].strip() for line in lines if line.startswith("model name")]
+    return model_names[0] if model_names else platform.machine()
