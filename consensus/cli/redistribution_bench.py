@@ -105,7 +105,7 @@ async def redistribution(bank: LocalBank, clock: _LoadClock) -> dict[str, Any]:
             if batch.phase:  # empty while the batch is in progress
                 batches.append(batch)
 
-        moves = [AccountMove(account, source, target) for account, source, target in plan["moves"]]
+        moves = [AccountMove(account, source, target) for account, source, target, *_ in plan["moves"]]
         mover = Mover(topology, secrets.token_hex(16), moves, admin.ask_one, on_batch_update)
         moves_begun_s = clock.now_s()
         async with asyncio.timeout(MOVES_TIMEOUT_S):
