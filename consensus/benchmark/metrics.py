@@ -1,6 +1,6 @@
-"""Counts the operations that end in the measured window, in bounded memory.
+"""Counts the outcomes and latencies of a benchmark's operations, in bounded memory.
 
-The *window* is the measured period of a benchmark, which follows the warm-up.
+Only operations that finish in the *window* are counted. The window is the period after the warm-up.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from consensus.client.results import ABORTED, COMMITTED, UNKNOWN, ReadValues, Tx
 
 LATENCY_US_MAX: Final = 600_000_000
 BIN_S: Final = 0.1
-"""Resolution of the timeline."""
+"""The timeline of a run counts the successful operations in bins of this length."""
 _SIGNIFICANT_DIGITS: Final = 3
 _PERCENTILES: Final = (("p50", 50.0), ("p95", 95.0), ("p99", 99.0), ("p999", 99.9))
 CURVE: Final = (
@@ -29,7 +29,7 @@ CURVE: Final = (
 
 
 class KindCounts(msgspec.Struct, frozen=True):
-    """Serialisable counts of a :class:`Kind`; ``latency`` maps a latency in µs to an operation count."""
+    """The serialisable counts of one kind of operation. ``latency`` maps a latency in µs to a count."""
 
     succeeded: int
     latency: dict[int, int]
@@ -37,7 +37,7 @@ class KindCounts(msgspec.Struct, frozen=True):
 
 
 class Counts(msgspec.Struct, frozen=True):
-    """The serialisable form of a :class:`RunMetrics`. A generator process sends it to its parent."""
+    """The serialisable form of a :class:`RunMetrics`. A load generator process sends it to its parent."""
 
     started_s: float
     unknown: int
@@ -54,21 +54,21 @@ class Counts(msgspec.Struct, frozen=True):
 class Latencies:
     """Latencies of one kind of operation.
 
-    They are counted in a dict, by microsecond. Recording each one in an HDR histogram would cost more than
-    the rest of the client's work for a transfer.
+    They are counted in a dict with one entry per microsecond value. Recording each latency in an HDR
+    histogram would cost more than all the other work that the client does for a transfer.
     """
 
     def __init__(self) -> None:
         self._counts: dict[int, int] = {}
 
     def add(self, latency_ms: float) -> None:
-        us = int(latency_ms * 1e3)
-        self._counts[us] = self._counts.get(us, 0) + 1
+        latency_us = int(latency_ms * 1e3)
+        self._counts[latency_us] = self._counts.get(latency_us, 0) + 1
 
     def merge(self, counts: dict[int, int]) -> None:
         """Add ``counts``, which maps a latency in µs to an operation count."""
-        for us, count in counts.items():
-            self._counts[us] = self._counts.get(us, 0) + count
+        for latency_us, count in counts.items():
+            self._counts[latency_us] = self._counts.get(latency_us, 0) + count
 
     @property
     def counts(self) -> dict[int, int]:
@@ -80,33 +80,33 @@ class Latencies:
         return sum(self._counts.values())
 
     def quantile(self, share: float) -> float | None:
-        """The quantile in milliseconds; None without operations."""
+        """The latency in ms at the quantile ``share`` (0 to 1); None if there were no operations."""
         return self.percentiles([100 * share])[0] if self.count else None
 
     def percentiles(self, wanted: Sequence[float]) -> list[float]:
         """Return the latency in ms at each percentile in ``wanted``, which must be in ascending order.
 
-        Each result is an observed latency, so none exceeds the maximum. A histogram would give the upper
-        bound of a bucket instead, which may lie above every latency in it.
+        Each result is an observed latency. A histogram would return the upper bound of a
+        bucket instead, and that bound could exceed the highest observed latency.
         """
         total = self.count
         assert total
-        ascending = iter(sorted(us for us, count in self._counts.items() if count))
-        us, counted, values_ms = 0, 0, []
+        ascending_us = iter(sorted(latency_us for latency_us, count in self._counts.items() if count))
+        latency_us, cumulative_count, values_ms = 0, 0, []
         for percentile in wanted:
             # Round first: 99.9 % of 1,000 must be 999, despite floating-point error.
             rank = max(1, math.ceil(round(percentile * total / 100, 6)))
-            while counted < rank:
-                us = next(ascending)
-                counted += self._counts[us]
-            values_ms.append(us / 1e3)
+            while cumulative_count < rank:
+                latency_us = next(ascending_us)
+                cumulative_count += self._counts[latency_us]
+            values_ms.append(latency_us / 1e3)
         return values_ms
 
     def histogram(self) -> HdrHistogram:
         """The latencies as a histogram in microseconds, with three significant digits."""
         histogram = HdrHistogram(1, LATENCY_US_MAX, _SIGNIFICANT_DIGITS)
-        for us, count in self._counts.items():
-            histogram.record_value(min(max(us, 1), LATENCY_US_MAX), count)
+        for latency_us, count in self._counts.items():
+            histogram.record_value(min(max(latency_us, 1), LATENCY_US_MAX), count)
         return histogram
 
     def report(self) -> dict[str, float | None]:
@@ -114,10 +114,10 @@ class Latencies:
         total = self.count
         if not total:
             return {"mean": None, **{name: None for name, _ in _PERCENTILES}, "max": None}
-        mean = sum(us * count for us, count in self._counts.items()) / total / 1e3
-        *values, highest = self.percentiles([*(percentile for _, percentile in _PERCENTILES), 100.0])
-        named = dict(zip((name for name, _ in _PERCENTILES), values, strict=True))
-        return {"mean": round(mean, 3), **named, "max": highest}
+        mean_ms = sum(latency_us * count for latency_us, count in self._counts.items()) / total / 1e3
+        *values_ms, max_ms = self.percentiles([*(percentile for _, percentile in _PERCENTILES), 100.0])
+        ms_by_percentile = dict(zip((name for name, _ in _PERCENTILES), values_ms, strict=True))
+        return {"mean": round(mean_ms, 3), **ms_by_percentile, "max": max_ms}
 
 
 class Kind:
@@ -140,7 +140,10 @@ class Kind:
 
 
 class OperationKind(Kind):
-    """One kind of operation in a mixed workload. Aborts count in latencies, but not in throughput."""
+    """The counts of one kind of operation in a mixed workload, such as SmallBank's ``send_payment``.
+
+    Failed operations are included in the latencies, but not in the throughput.
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -158,9 +161,18 @@ class OperationKind(Kind):
 
 
 class RunMetrics:
-    """Results of operations that ended in the measured window.
+    """The results of the operations that finished in the measured window.
 
-    A transfer counts once, with the outcome of its last attempt. Its earlier attempts count in ``retried``.
+    A transfer is counted once, under the outcome of its last attempt. Its earlier attempts are counted in
+    ``retried``.
+
+    Attributes:
+        unknown: the number of transfers whose outcome the client did not learn.
+        aborted: the number of aborted transfers, by reason.
+        refused: the number of refused transfers and reads, by reason.
+        intra, cross: the counts of intra-cluster and cross-cluster transfers.
+        outcomes: the latencies of committed transfers and of aborted transfers.
+        started_s: the start of the window on the monotonic clock; 0 until it has started.
     """
 
     def __init__(self) -> None:
@@ -218,6 +230,7 @@ class RunMetrics:
         self.outcomes[outcome].add(latency_ms)
 
     def read(self, values: ReadValues, latency_ms: float) -> None:
+        """Count a read that finished ``latency_ms`` after its scheduled start."""
         if values.outcome != "ok":
             self.refused[str(values.reason)] += 1
             self.reads_refused += 1
@@ -268,8 +281,8 @@ class RunMetrics:
         self.bins.update(counts.bins)
         for name, kind in self._kinds().items():
             kind.add(counts.kinds[name])
-        for name, operations in counts.operations.items():
-            self._metrics_for(name).add(operations)
+        for name, kind_counts in counts.operations.items():
+            self._metrics_for(name).add(kind_counts)
         for name, latencies in self.outcomes.items():
             latencies.merge(counts.outcomes[name])
 
@@ -291,11 +304,14 @@ class RunMetrics:
         return merged
 
     def report(self, duration_s: float) -> dict[str, Any]:
-        """The results of a run of ``duration_s``. Aborts count in latencies, but not in throughput."""
-        rate = 1 / duration_s if duration_s > 0 else 0.0
+        """The results of a run that lasted ``duration_s``.
+
+        Aborted transfers are included in the latencies, but not in the throughput.
+        """
+        inverse_duration = 1 / duration_s if duration_s > 0 else 0.0
         transfers = self.ended - self.reads.succeeded - self.reads_refused
         return {
-            "throughput_tps": round((self.committed + self.reads.succeeded) * rate, 1),
+            "throughput_tps": round((self.committed + self.reads.succeeded) * inverse_duration, 1),
             "committed": self.committed,
             "reads": self.reads.succeeded,
             "aborted": dict(self.aborted),
@@ -307,14 +323,16 @@ class RunMetrics:
             "duration_s": round(duration_s, 3),
             "latency_ms": self.latency(),
             "distribution": self.distribution(),
-            "by_kind": {name: kind.report(rate) for name, kind in self._kinds().items()},
-            "by_operation": {name: self.operations[name].report(rate) for name in sorted(self.operations)},
+            "by_kind": {name: kind.report(inverse_duration) for name, kind in self._kinds().items()},
+            "by_operation": {
+                name: self.operations[name].report(inverse_duration) for name in sorted(self.operations)
+            },
             "by_outcome": {name: latencies.report() for name, latencies in self.outcomes.items()},
             "timeline": self.timeline(duration_s),
         }
 
     def distribution(self) -> list[list[float]]:
-        """Rows of percentile and ms, close enough together to draw a curve."""
+        """The points for a plot of the latency distribution, each as ``[percentile, latency in ms]``."""
         latencies = self.every()
         if not latencies.count:
             return []

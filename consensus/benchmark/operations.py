@@ -1,11 +1,11 @@
 """The building blocks of mixed workloads (SmallBank, YCSB): operations, and the roles of accounts.
 
-An operation reads accounts, runs a transaction, or does both. If it does both, the transaction is computed
-from the balances that were read, and commits only if they are unchanged.
+An operation reads accounts, runs a transaction, or does both. If it does both, it builds the transaction from
+the balances that it read. The transaction then commits only if those accounts have not changed since.
 
-The accounts of a cluster form a *branch*. Most belong to customers. The last few are *vaults*, each of which
-stands for the cash of one bank teller. A deposit moves money from a vault to a customer, and a withdrawal
-moves it back, so no operation changes the bank's total.
+The accounts of a cluster form a *branch*. Most accounts belong to customers. The last few are *vaults*, each
+of which stands for the cash of one bank teller. A deposit moves money from a vault to a customer, and a
+withdrawal moves it back, so no operation changes the bank's total.
 """
 
 from __future__ import annotations
@@ -33,9 +33,11 @@ class Seen(NamedTuple):
 
 
 class Write(NamedTuple):
-    """A transaction, in the form that ``submit_nowait`` accepts.
+    """A transaction, in the form that ``BankClient.submit_nowait`` accepts.
 
-    ``legs`` is (account, delta, account, delta, …). ``conditions`` is (account, kind, value, …).
+    Attributes:
+        legs: the changes to balances, as a flat tuple (account, delta, account, delta, …).
+        conditions: what must hold for it to commit, as a flat tuple (account, kind of condition, value, …).
     """
 
     legs: tuple[int, ...]
@@ -46,11 +48,11 @@ class Operation(msgspec.Struct, frozen=True):
     """The next operation of a client.
 
     Attributes:
-        kind: its name in results.
-        reads: accounts to read first, all at one point in time; empty for none.
-        legs: the transaction, if it needs no read.
-        decide: builds the transaction from the results of ``reads``, which it gets in the same order. It is
-            None unless the operation both reads and writes.
+        kind: the name under which the benchmark results count it.
+        reads: accounts to read first, all at one point in time; empty if it reads nothing.
+        legs: the legs of the transaction (see :class:`Write`), if the operation writes without reading.
+        decide: builds the transaction, if the operation both reads and writes; otherwise None. Its argument
+            holds the version and balance of each account, in the order of ``reads``.
     """
 
     kind: str
@@ -69,7 +71,7 @@ class Branch(NamedTuple):
     """The customer accounts and vault accounts of one cluster.
 
     Attributes:
-        first: the number of the first customer account; the others follow consecutively.
+        first: the first customer account; the other customer accounts have consecutive ids.
         customers: the number of customers.
         pick: returns the index of a random customer.
         vault: the first vault account.
@@ -84,35 +86,40 @@ class Branch(NamedTuple):
 
 
 def branches(topology: Topology, mix: Mix, seed: int, width: int) -> dict[ClusterId, Branch]:
-    """The branch of every cluster with accounts.
+    """Divide the accounts of each cluster into customers and vaults. Clusters without accounts are left out.
 
     Args:
         topology: the initial placement of the accounts.
-        mix: its ``distribution`` and ``skewness`` apply to the customers of a branch.
+        mix: its ``distribution`` and ``skewness`` determine how often each customer of a branch is picked.
         seed: decides which customers are popular.
-        width: accounts per customer.
+        width: the number of accounts per customer.
 
     Raises:
-        LoadError: a cluster has too few accounts, or there is no second cluster for transfers across
-            clusters.
+        LoadError: a cluster has too few accounts, or ``mix`` asks for cross-cluster transfers although fewer
+            than two clusters have accounts.
     """
-    by_cluster: dict[ClusterId, Branch] = {}
+    branch_by_cluster: dict[ClusterId, Branch] = {}
     for cluster in topology.clusters:
-        count = cluster.last_account - cluster.first_account + 1
-        if count <= 0:
+        account_count = cluster.last_account - cluster.first_account + 1
+        if account_count <= 0:
             continue
-        vaults = max(1, int(count * VAULT_SHARE))
-        customers = (count - vaults) // width
-        if customers < 2:
+        vault_count = max(1, int(account_count * VAULT_SHARE))
+        customer_count = (account_count - vault_count) // width
+        if customer_count < 2:
             raise LoadError(
-                f"cluster {cluster.id} has {count} accounts; two customers and a teller need {2 * width + 1}"
+                f"cluster {cluster.id} has {account_count} accounts; "
+                f"two customers and a teller need {2 * width + 1}"
             )
-        pick = picker(mix.distribution, customers, skewness=mix.skewness, seed=f"{seed}/{cluster.id}")
-        first_vault = cluster.last_account - vaults + 1
-        by_cluster[cluster.id] = Branch(cluster.first_account, customers, pick, first_vault, vaults)
-    if mix.cross_pct and len(by_cluster) < 2:
+        pick_customer = picker(
+            mix.distribution, customer_count, skewness=mix.skewness, seed=f"{seed}/{cluster.id}"
+        )
+        first_vault = cluster.last_account - vault_count + 1
+        branch_by_cluster[cluster.id] = Branch(
+            cluster.first_account, customer_count, pick_customer, first_vault, vault_count
+        )
+    if mix.cross_pct and len(branch_by_cluster) < 2:
         raise LoadError("cross-shard: needs two clusters with accounts or more")
-    return by_cluster
+    return branch_by_cluster
 
 
 def unchanged(accounts: Sequence[AccountId], seen: Sequence[Seen]) -> tuple[int, ...]:

@@ -1,4 +1,4 @@
-"""A benchmark's load options, built from a preset and the given parameters."""
+"""The options of a benchmark's load, built from the defaults, a preset and the values that the user gave."""
 
 from __future__ import annotations
 
@@ -48,10 +48,14 @@ def _default(field: str) -> Any:
 class BenchOptions(msgspec.Struct, frozen=True):
     """The load to run. :data:`~consensus.benchmark.parameters.PARAMETERS` explains each field.
 
-    Two fields are not in that table. ``replay`` is the path of a file whose transfers run at their recorded
-    times (see :mod:`consensus.benchmark.replay`). ``population`` determines who pays whom. With ``anybody``,
-    both accounts are picked from the distribution. With ``communities``, each account mostly pays the same
-    few others (see :mod:`consensus.benchmark.community_load`).
+    Only the following two fields are not explained there.
+
+    Attributes:
+        replay: the path of a file of transfers, which are run at their recorded times (see
+            :mod:`consensus.benchmark.replay`).
+        population: determines who pays whom. With ``anybody``, both accounts are picked according to
+            ``distribution``. With ``communities``, each account mostly pays the same few accounts (see
+            :mod:`consensus.benchmark.community_load`).
     """
 
     clients: int = _default("clients")
@@ -96,40 +100,44 @@ class BenchOptions(msgspec.Struct, frozen=True):
         for name, count in (("connections", self.connections), ("transactions", self.transactions)):
             if 0 < count < self.generators:
                 raise LoadError(f"{name}: {count} cannot be shared by {self.generators} generators")
-        # Apart from plain transfers, only the mix ycsb.ANY accepts a share of reads.
-        sets_reads = self.read_pct != 0 and self.mix != ycsb.ANY
-        if self.mix != TRANSFERS and (sets_reads or self.replay or self.population != ANYBODY):
+        # Workloads such as SmallBank have a fixed share of reads. The exception is the configurable YCSB
+        # workload, which uses read_pct.
+        overrides_read_share = self.read_pct != 0 and self.mix != ycsb.ANY
+        if self.mix != TRANSFERS and (overrides_read_share or self.replay or self.population != ANYBODY):
             raise LoadError(
                 f"mix: {self.mix} chooses its own reads and transfers; it cannot be combined with "
                 "--read-only, a replay or the preset communities"
             )
 
     def sockets(self, clusters: int) -> int:
-        """The number of connections to a bank that has accounts on ``clusters`` clusters."""
+        """The number of connections that the load opens, if ``clusters`` clusters hold accounts."""
         if self.connections:
             return self.connections
+        # The clients are assigned to the generator processes round-robin. Each generator opens one connection
+        # per cluster, but no more connections than it has clients.
         clients_per_generator = (
-            len(range(number, self.clients, self.generators)) for number in range(self.generators)
+            len(range(generator, self.clients, self.generators)) for generator in range(self.generators)
         )
         return sum(min(clusters, clients) for clients in clients_per_generator)
 
     @property
     def drawn(self) -> Mix:
-        """The shares and distributions from which a generator draws operations."""
+        """The shares and distributions from which random operations are drawn."""
         return Mix(
             self.read_pct, self.cross_pct, self.distribution, self.skewness, self.amount_max, self.modify_pct
         )
 
     @property
     def level(self) -> Level:
+        """The consistency level of reads."""
         return Level[self.consistency.upper()]
 
 
 def chosen(given: Mapping[str, Any]) -> BenchOptions:
-    """Build the load options: a given value overrides the preset, which overrides the default.
+    """Build the load options. The user's values override the preset, and the preset overrides the defaults.
 
-    The keys of ``given`` are names from :data:`~consensus.benchmark.parameters.PARAMETERS`. A value of None
-    counts as not given.
+    ``given`` holds the user's values, by their names in :data:`~consensus.benchmark.parameters.PARAMETERS`.
+    A value of None counts as not given.
     """
     preset = PRESETS.get(given.get("preset") or "", {})
     values = {"replay": given.get("replay") or "", **preset}
@@ -139,6 +147,7 @@ def chosen(given: Mapping[str, Any]) -> BenchOptions:
         if given.get(parameter.name) is not None
     }
     if given.get("duration") is not None and given.get("transactions") is None:
+        # Clear the preset's number of operations, which would take precedence over the user's duration.
         values["transactions"] = 0
     if given.get("sweep") and given.get("rate") is None:
         # A sweep first measures the maximum throughput, with no rate limit, and derives its rates from that.

@@ -1,6 +1,7 @@
-"""The parameters of a benchmark: one table for the command, the site's form, REST and its OpenAPI schema.
+"""The table of all parameters of a benchmark.
 
-A *private bank* is a temporary bank that is started for one benchmark.
+The options of ``manage.py bench``, the site's form, the REST API and its OpenAPI schema are all built from
+this table. A *private bank* is a temporary bank that is started for one benchmark.
 """
 
 from __future__ import annotations
@@ -18,39 +19,40 @@ from consensus.protocol.messages.client import Level
 CLIENTS_MAX: Final = 10_000
 GENERATORS_MAX: Final = 16
 RETRIES: Final = 10
+"""The default number of retries after a lock conflict."""
 RETRIES_MAX: Final = 100
 REPLAY_SPEED_MIN: Final = 0.001
 REPLAY_SPEED_MAX: Final = 1e9
 POPULATIONS: Final = ("anybody", "communities")
+"""The patterns of who pays whom: any account pays any other, or each mostly pays the same few."""
 TRANSFERS: Final = "transfers"
 SMALLBANK: Final = "smallbank"
 LEVELS: Final = tuple(level.name.lower() for level in Level)
 MIXES: Final = (TRANSFERS, *WORKLOADS)
+"""The choices for ``--mix``: plain transfers and reads, or a workload such as SmallBank."""
 
-# The groups of parameters; see Parameter.group.
-LOAD: Final = "load"
-DRAWN: Final = "drawn"
-BANK: Final = "bank"
-FILE: Final = "file"
+# The groups of parameters.
+LOAD: Final = "load"  # how much is sent
+DRAWN: Final = "drawn"  # how operations are chosen
+BANK: Final = "bank"  # the size of a private bank
+FILE: Final = "file"  # how a file of transfers is read
 
 
 class Parameter(NamedTuple):
     """One parameter of a benchmark.
 
     Attributes:
-        name: its name in REST and in the form. The ``manage.py bench`` option has the same name, with hyphens
+        name: its name in the API and the form. The ``manage.py bench`` option has the same name, with hyphens
             for underscores.
         kind: ``int``, ``float`` or ``str``.
         default: used where neither the user nor a preset gives a value.
         label: the label of its form field, and of its column when runs are compared.
-        hint: explains it below the form field and in the command's help.
+        hint: the help text, shown below the form field and in the command's help.
         least, most: the bounds of a number; for a string, ``most`` is the maximum length.
         choices: the allowed values of a string; empty if any value is allowed.
-        zero_means: the meaning of 0 or of an empty string, where that has a special meaning.
-        field: its name in :class:`~consensus.benchmark.options.BenchOptions`; empty if it is not part of it.
-        group: ``load`` (how much is sent), ``drawn`` (how operations are chosen), ``bank`` (the size of a
-            private bank) or ``file`` (how a file of transfers is read). It is empty for ``preset`` and
-            ``engine``.
+        zero_means: the text that is shown for 0 or an empty string, if that value has a special meaning.
+        field: its name in :class:`~consensus.benchmark.options.BenchOptions`; empty if that class lacks it.
+        group: one of the four groups above; empty for the parameters ``preset`` and ``engine``.
         at_site: whether the Django site offers it. The command offers every parameter.
     """
 
@@ -89,17 +91,22 @@ class Parameter(NamedTuple):
         return value in self.choices if self.choices else bool(self.least <= value <= self.most)
 
 
-def _load(name: str, kind: type, default: Any, label: str, hint: str, **more: Any) -> Parameter:
-    """A parameter of the group ``load``. Its field in ``BenchOptions`` has the same name by default."""
-    return Parameter(name, kind, default, label, hint, **{"field": name, "group": LOAD, **more})
+def _load_parameter(
+    name: str, kind: type, default: Any, label: str, hint: str, **attributes: Any
+) -> Parameter:
+    """A parameter whose ``group`` defaults to ``load``, and whose ``field`` defaults to ``name``."""
+    return Parameter(name, kind, default, label, hint, **{"field": name, "group": LOAD, **attributes})
 
 
-def _drawn(name: str, kind: type, default: Any, label: str, hint: str, **more: Any) -> Parameter:
-    """Like :func:`_load`, for the group ``drawn``: a parameter that affects how operations are chosen."""
-    return _load(name, kind, default, label, hint, **{"group": DRAWN, **more})
+def _drawn_parameter(
+    name: str, kind: type, default: Any, label: str, hint: str, **attributes: Any
+) -> Parameter:
+    """A parameter of the group ``drawn`` (how operations are chosen). ``field`` defaults to ``name``."""
+    return _load_parameter(name, kind, default, label, hint, **{"group": DRAWN, **attributes})
 
 
-def _bank(name: str, default: int, label: str, hint: str, least: int, most: int) -> Parameter:
+def _bank_parameter(name: str, default: int, label: str, hint: str, least: int, most: int) -> Parameter:
+    """A parameter of the group ``bank`` (the size of a private bank)."""
     return Parameter(name, int, default, label, hint, least, most, group=BANK)
 
 
@@ -108,7 +115,7 @@ PARAMETERS: Final = (
     Parameter(
         "engine", str, PAXOS, "System", "start another system and put the same load on it", choices=ENGINES
     ),
-    _load(
+    _load_parameter(
         "transactions",
         int,
         0,
@@ -117,7 +124,7 @@ PARAMETERS: Final = (
         most=10**9,
         zero_means="as many as come",
     ),
-    _load(
+    _load_parameter(
         "duration",
         float,
         5.0,
@@ -127,7 +134,7 @@ PARAMETERS: Final = (
         most=86_400,
         field="duration_s",
     ),
-    _load(
+    _load_parameter(
         "clients",
         int,
         50,
@@ -136,7 +143,7 @@ PARAMETERS: Final = (
         least=1,
         most=CLIENTS_MAX,
     ),
-    _load(
+    _load_parameter(
         "connections",
         int,
         0,
@@ -145,7 +152,7 @@ PARAMETERS: Final = (
         most=CLIENTS_MAX,
         zero_means="one per leader",
     ),
-    _load(
+    _load_parameter(
         "generators",
         int,
         1,
@@ -154,7 +161,7 @@ PARAMETERS: Final = (
         least=1,
         most=GENERATORS_MAX,
     ),
-    _load(
+    _load_parameter(
         "rate",
         float,
         0.0,
@@ -163,7 +170,7 @@ PARAMETERS: Final = (
         most=1e6,
         zero_means="as fast as it goes",
     ),
-    _load(
+    _load_parameter(
         "arrivals",
         str,
         POISSON,
@@ -172,7 +179,7 @@ PARAMETERS: Final = (
         choices=ARRIVALS,
         at_site=False,
     ),
-    _load(
+    _load_parameter(
         "cross_shard",
         float,
         0.0,
@@ -181,7 +188,7 @@ PARAMETERS: Final = (
         most=100,
         field="cross_pct",
     ),
-    _load(
+    _load_parameter(
         "read_only",
         float,
         0.0,
@@ -190,7 +197,7 @@ PARAMETERS: Final = (
         most=100,
         field="read_pct",
     ),
-    _load(
+    _load_parameter(
         "retries",
         int,
         RETRIES,
@@ -199,10 +206,10 @@ PARAMETERS: Final = (
         most=RETRIES_MAX,
         at_site=False,
     ),
-    _drawn(
+    _drawn_parameter(
         "mix", str, TRANSFERS, "Operations are", "kinds of operation, and the share of each", choices=MIXES
     ),
-    _drawn(
+    _drawn_parameter(
         "read_modify_write",
         float,
         0.0,
@@ -211,7 +218,7 @@ PARAMETERS: Final = (
         most=100,
         field="modify_pct",
     ),
-    _drawn(
+    _drawn_parameter(
         "distribution",
         str,
         UNIFORM,
@@ -219,7 +226,7 @@ PARAMETERS: Final = (
         "how accounts are picked: uniformly, or some more often",
         choices=DISTRIBUTIONS,
     ),
-    _drawn(
+    _drawn_parameter(
         "skewness",
         float,
         SKEWNESS,
@@ -227,8 +234,10 @@ PARAMETERS: Final = (
         "exponent of zipf: a higher one puts more load on the most popular accounts",
         most=10,
     ),
-    _drawn("consistency", str, "linearizable", "Reads are", "how fresh a balance must be", choices=LEVELS),
-    _drawn(
+    _drawn_parameter(
+        "consistency", str, "linearizable", "Reads are", "how fresh a balance must be", choices=LEVELS
+    ),
+    _drawn_parameter(
         "max_age_ms",
         int,
         100,
@@ -239,7 +248,7 @@ PARAMETERS: Final = (
         field="bound_ms",
         at_site=False,
     ),
-    _drawn(
+    _drawn_parameter(
         "amount",
         int,
         10,
@@ -249,7 +258,7 @@ PARAMETERS: Final = (
         most=10**9,
         field="amount_max",
     ),
-    _drawn(
+    _drawn_parameter(
         "warmup",
         float,
         1.0,
@@ -258,13 +267,31 @@ PARAMETERS: Final = (
         most=3_600,
         field="warmup_s",
     ),
-    _drawn("seed", int, 1, "Seed", "the same seed gives the same load", least=-(2**63), most=2**63 - 1),
-    _bank(
-        "clusters", 3, "Clusters", "clusters of the private bank, each with a share of the accounts", 1, 20
+    _drawn_parameter(
+        "seed", int, 1, "Seed", "the same seed gives the same load", least=-(2**63), most=2**63 - 1
     ),
-    _bank("nodes", 3, "Nodes in each", "nodes of each cluster, each with a copy of its accounts", 1, 9),
-    _bank("accounts", 9_000, "Accounts", "accounts in all clusters together", 2, 2_000_000),
-    _bank("balance", 100_000, "Initial balance", "initial balance of each account", 0, 10**12),
+    _bank_parameter(
+        "clusters",
+        3,
+        "Clusters",
+        "clusters of the private bank, each with a share of the accounts",
+        least=1,
+        most=20,
+    ),
+    _bank_parameter(
+        "nodes",
+        3,
+        "Nodes in each",
+        "nodes of each cluster, each with a copy of its accounts",
+        least=1,
+        most=9,
+    ),
+    _bank_parameter(
+        "accounts", 9_000, "Accounts", "accounts in all clusters together", least=2, most=2_000_000
+    ),
+    _bank_parameter(
+        "balance", 100_000, "Initial balance", "initial balance of each account", least=0, most=10**12
+    ),
     Parameter(
         "columns",
         str,
@@ -275,7 +302,7 @@ PARAMETERS: Final = (
         zero_means="recognised",
         group=FILE,
     ),
-    _load(
+    _load_parameter(
         "speed",
         float,
         1.0,
@@ -308,12 +335,12 @@ PARAMETERS: Final = (
 )
 """All parameters, in the order used by the form and the command's help.
 
-The bounds in the ``bank`` group apply only to the site, where any visitor can start a bank; the command
+The bounds in the ``bank`` group apply only to the site, where any visitor can start a bank. The command
 accepts any valid topology size.
 """
 BY_NAME: Final = {parameter.name: parameter for parameter in PARAMETERS}
 
 
 def names(group: str) -> tuple[str, ...]:
-    """The parameters of a group that the site offers."""
+    """The names of those parameters in ``group`` that the site offers."""
     return tuple(parameter.name for parameter in PARAMETERS if parameter.group == group and parameter.at_site)

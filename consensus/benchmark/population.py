@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from consensus.benchmark.generator import Accounts, Generator, LoadError
 from consensus.benchmark.operations import branches
-from consensus.benchmark.options import SMALLBANK as SMALLBANK  # re-exported, as is the next name
+from consensus.benchmark.options import SMALLBANK as SMALLBANK  # "X as X" re-exports X
 from consensus.benchmark.options import TRANSFERS as TRANSFERS
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.steps import StepClient
@@ -21,7 +21,12 @@ if TYPE_CHECKING:
 
 
 class Population:
-    """The accounts of a bank and the popularity of each, shared by all streams of a run.
+    """The accounts of a bank, and how often each of them is picked.
+
+    All streams of a run share one population. A *stream* is a group of clients that share a connection.
+
+    Attributes:
+        clusters: the ids of the clusters that hold accounts.
 
     Raises:
         LoadError: the bank is too small for the load.
@@ -31,7 +36,7 @@ class Population:
         self._topology = topology
         self._options = options
         self._mix = options.drawn
-        self._crowd: Crowd | None = None
+        self._crowd: Crowd | None = None  # draws payers and payees for the population "communities"
         self._workload = WORKLOADS.get(options.mix)  # None for plain transfers and reads
         if self._workload is None:
             self._accounts = Accounts(topology, self._mix, options.seed)
@@ -43,7 +48,7 @@ class Population:
             raise LoadError("accounts: no cluster has any")
 
     def new_client(self, cluster: ClusterId, seed: int) -> Callable[[Stream], Client]:
-        """Return a factory for the clients of one stream (the clients that share a connection).
+        """Return a factory for the clients of one stream, whose transfers are paid from ``cluster``.
 
         These clients share one sequence of operations, which is determined by ``seed``.
         """
@@ -60,12 +65,13 @@ class Population:
         from consensus.benchmark.community_load import CommunityGenerator, Crowd
 
         if self._crowd is None:
-            # "people" seeds the communities, which must be the same in every process.
+            # The communities must be the same in every process, so their seed (``people``) is the seed of the
+            # whole run. The stream's ``seed`` only determines the transfers.
             self._crowd = Crowd(self._topology.accounts, people=self._options.seed, seed=seed)
         crowd = self._crowd
 
-        def new_client(stream: Stream) -> Client:
+        def create_client(stream: Stream) -> Client:
             cluster_of = stream.client.directory.cluster_of
             return Client(stream, CommunityGenerator(crowd, self._mix, seed, cluster, cluster_of))
 
-        return new_client
+        return create_client

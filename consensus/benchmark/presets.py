@@ -1,4 +1,4 @@
-"""Named loads. Each preset gives values for fields of :class:`consensus.benchmark.options.BenchOptions`."""
+"""The presets of a benchmark: named sets of values for :class:`consensus.benchmark.options.BenchOptions`."""
 
 from __future__ import annotations
 
@@ -29,4 +29,7 @@ PRESETS: Final[dict[str, dict[str, Any]]] = {
     },
     "communities": {"transactions": 100_000, "clients": 100, "population": "communities"},
 }  # fmt: skip
-"""The first four presets match those of the reference solution to the original university assignment."""
+"""The option values of each preset, by its name.
+
+This project began as a university assignment. The first four presets match those of its reference solution.
+"""

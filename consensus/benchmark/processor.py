@@ -11,7 +11,7 @@ from typing import Final, NamedTuple, Self
 import psutil
 
 NODE: Final = "consensus.node"
-"""The command line of every node contains this."""
+"""A process is a node if its command line contains this text."""
 _CALCULATION_STEPS: Final = 200_000
 _REPETITIONS: Final = 5
 
@@ -21,7 +21,7 @@ class Use(NamedTuple):
 
     Attributes:
         seconds: user and system CPU time, including children that have exited.
-        wakes: voluntary context switches of their main threads.
+        wakes: how often their main threads slept and woke up, counted as voluntary context switches.
     """
 
     seconds: float
@@ -40,24 +40,26 @@ class Processes:
 
     @classmethod
     def below(cls, pid: int) -> Self:
-        """Process ``pid`` and all its descendants."""
+        """Collect process ``pid`` and all its descendants, and divide them into nodes and others."""
         parent = psutil.Process(pid)
-        is_node = {
+        is_node_by_pid = {
             process.pid: NODE in " ".join(process.cmdline())
             for process in (parent, *parent.children(recursive=True))
         }
-        nodes = [process_id for process_id in is_node if is_node[process_id]]
-        others = [process_id for process_id in is_node if not is_node[process_id]]
+        nodes = [process_id for process_id, is_node in is_node_by_pid.items() if is_node]
+        others = [process_id for process_id, is_node in is_node_by_pid.items() if not is_node]
         return cls(nodes, others)
 
     def nodes(self) -> Use:
-        return _total_use(self._nodes)
+        """The resources that the nodes have used so far."""
+        return _total_usage(self._nodes)
 
     def others(self) -> Use:
-        return _total_use(self._others)
+        """The resources that all other processes of the bank have used so far."""
+        return _total_usage(self._others)
 
 
-def _total_use(processes: Iterable[psutil.Process]) -> Use:
+def _total_usage(processes: Iterable[psutil.Process]) -> Use:
     """Sum the usage. Raises psutil.NoSuchProcess if a process has exited, since the sum would be wrong."""
     seconds, wakes = 0.0, 0
     for process in processes:
@@ -79,9 +81,9 @@ def calculation_ms() -> float:
 
 
 def _time_calculation() -> float:
-    began = time.thread_time()
-    value = 1
+    cpu_before_s = time.thread_time()
+    checksum = 1
     for step in range(_CALCULATION_STEPS):
-        value = (value * 31 + step) & 0xFFFF_FFFF
-    assert value
-    return time.thread_time() - began
+        checksum = (checksum * 31 + step) & 0xFFFF_FFFF
+    assert checksum
+    return time.thread_time() - cpu_before_s

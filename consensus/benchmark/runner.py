@@ -1,7 +1,10 @@
 """Runs a benchmark: puts a load on a running bank, measures it, and audits the bank afterwards.
 
-In a closed loop, each client sends its next operation as soon as the previous one is answered. In an open
-loop, operations start at a set rate. A *window* is the period that one generator process measured.
+The load is sent by one or more *generator* processes. Each reports a *window*: the period that it measured,
+with its CPU time in that period.
+
+By default, each client sends its next operation as soon as the previous one is answered (a closed loop). If
+the options set a rate, operations start at that rate instead (an open loop).
 """
 
 from __future__ import annotations
@@ -21,12 +24,16 @@ from consensus.client.admin_client import AdminClient
 from consensus.protocol.topology import Topology
 
 PROGRESS_S: Final = 0.5
+"""The interval between progress reports."""
 BUSY: Final = 0.9
 """A generator that used more than this share of a core may have limited the throughput."""
 
 Result = TypeVar("Result")
 Progress = Callable[[float, RunMetrics, int], None]
-"""``progress(seconds, metrics so far, total operations)``; the total is 0 for a run of fixed duration."""
+"""A callback that receives the seconds measured so far, the metrics, and the planned number of operations.
+
+The planned number is 0 for a run of fixed duration.
+"""
 
 
 class Engine(NamedTuple):
@@ -35,7 +42,7 @@ class Engine(NamedTuple):
     Attributes:
         dial: creates a client for the system.
         audit: checks the system after the load.
-        about: describes the system in the result.
+        about: a description of the system, to be included in the result.
         ended: a future that raises an exception if the system stops answering. The run is then aborted.
     """
 
@@ -66,40 +73,47 @@ async def run_bench(
     """
     options.check()
     if engine is not None:
-        measuring = _measure_in_this_process(topology, secret, options, progress, engine.dial)
-        metrics, windows = await _run_unless_engine_fails(measuring, engine.ended)
+        measurement = _measure_in_this_process(topology, secret, options, progress, engine.dial)
+        metrics, windows = await _run_unless_engine_fails(measurement, engine.ended)
     else:
-        measure = _measure_in_this_process if options.generators == 1 else _measure_in_processes
+        measure = _measure_in_this_process if options.generators == 1 else _measure_in_child_processes
         metrics, windows = await measure(topology, secret, options, progress)
     duration_s = max(window.ended_s for window in windows) - min(window.began_s for window in windows)
     if progress is not None:
-        # The last report covers the whole window; a short window gets no other report.
+        # Always report once at the end. A very short run finishes before the first periodic report.
         progress(duration_s, metrics, options.transactions)
     if engine is not None:
-        audited = await engine.audit()
+        audit_result = await engine.audit()
     else:
         async with AdminClient(topology, secret) as admin:
-            audited = await audit(admin)
+            audit_result = await audit(admin)
     return {
         **metrics.report(duration_s),
         "longest_without_success_ms": round(max(window.stalled_s for window in windows) * 1e3, 1),
         "generators": generators(windows),
         "machine_busy": machine_busy(windows),
-        **audited,
+        **audit_result,
     }
 
 
 def generators(windows: Sequence[Window]) -> dict[str, Any]:
-    """The number of generator processes, the CPU usage of each, and whether they limited the run."""
-    shares = [round(window.processor_share, 3) for window in windows]
-    return {"processes": len(shares), "processor_share": shares, "bottleneck": max(shares) >= BUSY}
+    """The number of generator processes, the CPU usage of each, and whether they were a bottleneck."""
+    cpu_shares = [round(window.processor_share, 3) for window in windows]
+    return {
+        "processes": len(cpu_shares),
+        "processor_share": cpu_shares,
+        "bottleneck": max(cpu_shares) >= BUSY,
+    }
 
 
 def machine_busy(windows: Sequence[Window]) -> float:
     """CPU utilisation of the whole machine, from 0 to 1."""
     cores = os.cpu_count() or 1
-    shares = [window.machine_s / max(cores * (window.ended_s - window.began_s), 1e-9) for window in windows]
-    return min(1.0, round(max(shares), 3))
+    # The CPU time that all processes used, divided by the CPU time that the cores could have provided.
+    utilisations = [
+        window.machine_s / max(cores * (window.ended_s - window.began_s), 1e-9) for window in windows
+    ]
+    return min(1.0, round(max(utilisations), 3))
 
 
 async def _run_unless_engine_fails(
@@ -126,7 +140,7 @@ async def _measure_in_this_process(
     progress: Progress | None,
     dial: Dial | None = None,
 ) -> tuple[RunMetrics, list[Window]]:
-    load = Load(topology, secret, options, Share(), dial)
+    load = Load(topology, secret, options, Share(), dial)  # the default share is the whole load
     progress_task = None
     try:
         await load.connect()
@@ -142,7 +156,7 @@ async def _measure_in_this_process(
     return load.tally, [window]
 
 
-async def _measure_in_processes(
+async def _measure_in_child_processes(
     topology: Topology, secret: str, options: BenchOptions, progress: Progress | None
 ) -> tuple[RunMetrics, list[Window]]:
     progress_task = None
@@ -161,12 +175,15 @@ async def _measure_in_processes(
 
 
 async def _report_progress(
-    progress: Progress, so_far: Callable[[], tuple[RunMetrics, float]], operations: int
+    progress: Progress, get_metrics: Callable[[], tuple[RunMetrics, float]], planned_operations: int
 ) -> None:
-    """Report progress. ``so_far`` returns the counts, and their time on the monotonic clock."""
+    """Call ``progress`` periodically, until cancelled.
+
+    ``get_metrics`` returns the metrics so far, and the monotonic time up to which they were counted.
+    """
     while True:
         await asyncio.sleep(PROGRESS_S)
-        metrics, until_s = so_far()
-        # A report right after the warm-up would cover too short a time for a rate.
+        metrics, until_s = get_metrics()
+        # A report right after the warm-up would cover too short a time to give a meaningful rate.
         if metrics.started_s and until_s - metrics.started_s >= PROGRESS_S / 2:
-            progress(until_s - metrics.started_s, metrics, operations)
+            progress(until_s - metrics.started_s, metrics, planned_operations)

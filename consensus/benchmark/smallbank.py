@@ -1,10 +1,10 @@
 """The SmallBank workload: six kinds of transaction on customers with a checking and a savings account.
 
 It follows Alomari, Cahill, Fekete and Röhm, "The Cost of Serializability on Platforms That Use Snapshot
-Isolation" (ICDE 2008), with the operation shares of the H-Store version. Two rules differ:
+Isolation" (ICDE 2008), with the operation shares of the H-Store version. Two rules differ from the paper:
 
-* The bank never creates money, so deposits come from, and cheques go to, a *vault* account in the customer's
-  cluster.
+* The bank never creates money, so each cluster has *vault* accounts that hold the bank's cash. Deposits come
+  from a vault in the customer's cluster, and cheques are paid into one.
 * No balance may be negative. So a cheque that exceeds the checking account takes the rest from savings. A
   cheque that exceeds both accounts is not paid, and the customer is charged ``PENALTY`` if they can afford
   it.
@@ -23,7 +23,7 @@ from consensus.benchmark.operations import Branch, Operation, Seen, Write, uncha
 from consensus.protocol.types import AccountId, ClusterId
 
 WIDTH: Final = 2
-"""Accounts of a customer: checking, then savings."""
+"""The number of accounts per customer. The savings account has the id of the checking account plus 1."""
 SHARES: Final = {
     "balance": 15,
     "deposit_checking": 15,
@@ -34,114 +34,128 @@ SHARES: Final = {
 }
 """The share of each kind of transaction, in percent."""
 PENALTY: Final = 1
+"""The fee for a cheque that the customer cannot cover."""
 
 
 class SmallBank:
     """Generates random operations for the customers of one cluster.
 
     Args:
-        everywhere: the customer and vault accounts of each cluster.
+        everywhere: the *branch* of each cluster, that is, its customer and vault accounts.
         cluster: the cluster of the customers that begin an operation.
         mix: ``cross_pct`` is the share of payments and amalgamations whose second customer is in another
-            cluster, ``amount_max`` the maximum amount.
+            cluster. ``amount_max`` is the maximum amount of a transaction.
         seed: the same seed gives the same sequence.
     """
 
     def __init__(self, everywhere: dict[ClusterId, Branch], cluster: ClusterId, mix: Mix, seed: str) -> None:
         self._own_branch = everywhere[cluster]
-        self._other_branches = [branch for other, branch in everywhere.items() if other != cluster]
+        self._other_branches = [branch for cluster_id, branch in everywhere.items() if cluster_id != cluster]
         self._random = random.Random(f"{seed}/{cluster}").random
         self._cross_share = mix.cross_pct / 100
         self._amount_max = mix.amount_max
         self._cumulative_shares = list(accumulate(SHARES.values()))
         # In the order of SHARES.
-        self._generators = (
-            self._balance, self._deposit, self._savings, self._amalgamate, self._cheque, self._payment,
-        )  # fmt: skip
+        self._operation_builders = (
+            self._build_balance_read,
+            self._build_checking_deposit,
+            self._build_savings_transaction,
+            self._build_amalgamation,
+            self._build_cheque,
+            self._build_payment,
+        )
 
     def operation(self) -> Operation:
-        """The next operation."""
+        """Draw the next operation, choosing its kind according to ``SHARES``."""
         index = bisect_right(self._cumulative_shares, self._random() * self._cumulative_shares[-1])
-        return self._generators[index]()
+        return self._operation_builders[index]()
 
-    def _balance(self) -> Operation:
-        checking = self._checking(self._own_branch)
-        return Operation("balance", (checking, checking + 1))
+    def _build_balance_read(self) -> Operation:
+        checking = self._draw_checking_account(self._own_branch)
+        return Operation("balance", reads=(checking, checking + 1))
 
-    def _deposit(self) -> Operation:
-        amount = self._amount()
-        checking = self._checking(self._own_branch)
-        return Operation("deposit_checking", legs=(self._vault(), -amount, checking, amount))
+    def _build_checking_deposit(self) -> Operation:
+        amount = self._draw_amount()
+        checking = self._draw_checking_account(self._own_branch)
+        return Operation("deposit_checking", legs=(self._draw_vault(), -amount, checking, amount))
 
-    def _savings(self) -> Operation:
-        amount = self._amount()
-        savings = self._checking(self._own_branch) + 1
-        vault = self._vault()
-        deposited = self._random() < 0.5
-        legs = (vault, -amount, savings, amount) if deposited else (savings, -amount, vault, amount)
+    def _build_savings_transaction(self) -> Operation:
+        amount = self._draw_amount()
+        savings = self._draw_checking_account(self._own_branch) + 1
+        vault = self._draw_vault()
+        is_deposit = self._random() < 0.5
+        legs = (vault, -amount, savings, amount) if is_deposit else (savings, -amount, vault, amount)
         return Operation("transact_savings", legs=legs)
 
-    def _amalgamate(self) -> Operation:
-        checking, payee = self._two_customers()
-        accounts = (checking, checking + 1)
+    def _build_amalgamation(self) -> Operation:
+        """Move all of one customer's money to the checking account of another customer."""
+        checking, payee = self._draw_two_customers()
+        savings = checking + 1
+        accounts = (checking, savings)
 
-        def decide(seen: Sequence[Seen]) -> Write:
-            (_, in_checking), (_, in_savings) = seen
-            legs = (checking, -in_checking, checking + 1, -in_savings, payee, in_checking + in_savings)
-            return Write(legs, unchanged(accounts, seen))
+        def decide(account_states: Sequence[Seen]) -> Write:
+            (_, checking_balance), (_, savings_balance) = account_states
+            total = checking_balance + savings_balance
+            legs = (checking, -checking_balance, savings, -savings_balance, payee, total)
+            return Write(legs, unchanged(accounts, account_states))
 
-        return Operation("amalgamate", accounts, decide=decide)
+        return Operation("amalgamate", reads=accounts, decide=decide)
 
-    def _cheque(self) -> Operation:
-        amount = self._amount()
-        checking = self._checking(self._own_branch)
-        vault = self._vault()
+    def _build_cheque(self) -> Operation:
+        amount = self._draw_amount()
+        checking = self._draw_checking_account(self._own_branch)
+        vault = self._draw_vault()
 
-        def decide(seen: Sequence[Seen]) -> Write:
-            return cheque(checking, vault, amount, seen)
+        def decide(account_states: Sequence[Seen]) -> Write:
+            return cheque(checking, vault, amount, account_states)
 
-        return Operation("write_check", (checking, checking + 1), decide=decide)
+        return Operation("write_check", reads=(checking, checking + 1), decide=decide)
 
-    def _payment(self) -> Operation:
-        amount = self._amount()
-        payer, payee = self._two_customers()
+    def _build_payment(self) -> Operation:
+        amount = self._draw_amount()
+        payer, payee = self._draw_two_customers()
         return Operation("send_payment", legs=(payer, -amount, payee, amount))
 
     # --- random values -----------------------------------------------------------------
 
-    def _amount(self) -> int:
+    def _draw_amount(self) -> int:
         return 1 + int(self._random() * self._amount_max)
 
-    def _vault(self) -> AccountId:
+    def _draw_vault(self) -> AccountId:
         return self._own_branch.vault + int(self._random() * self._own_branch.vaults)
 
-    def _checking(self, branch: Branch) -> AccountId:
+    def _draw_checking_account(self, branch: Branch) -> AccountId:
         return branch.first + WIDTH * branch.pick(self._random)
 
-    def _two_customers(self) -> tuple[AccountId, AccountId]:
-        """Checking accounts of two different customers."""
-        first = self._checking(self._own_branch)
+    def _draw_two_customers(self) -> tuple[AccountId, AccountId]:
+        """The checking accounts of a payer and of a different customer, the payee."""
+        payer = self._draw_checking_account(self._own_branch)
         if self._cross_share and self._random() < self._cross_share:
-            return first, self._checking(
-                self._other_branches[int(self._random() * len(self._other_branches))]
-            )
+            other_branch = self._other_branches[int(self._random() * len(self._other_branches))]
+            return payer, self._draw_checking_account(other_branch)
         for _ in range(REDRAWS_MAX):
-            second = self._checking(self._own_branch)
-            if second != first:
-                return first, second
-        # Every draw gave the first customer again, so take the next one.
-        index = (first - self._own_branch.first) // WIDTH
-        return first, self._own_branch.first + WIDTH * ((index + 1) % self._own_branch.customers)
+            payee = self._draw_checking_account(self._own_branch)
+            if payee != payer:
+                return payer, payee
+        # Every draw returned the payer again, so use the customer after the payer.
+        payer_index = (payer - self._own_branch.first) // WIDTH
+        payee_index = (payer_index + 1) % self._own_branch.customers
+        return payer, self._own_branch.first + WIDTH * payee_index
 
 
 def cheque(checking: AccountId, vault: AccountId, amount: int, seen: Sequence[Seen]) -> Write:
-    """Pay ``amount`` to ``vault`` from checking, the rest from savings; ``seen`` has both balances.
+    """Build the transaction that pays a cheque of ``amount`` into ``vault``.
+
+    ``seen`` holds the version and balance of the checking account and of the savings account. The money comes
+    from checking first, and any remainder from savings.
 
     If the amount exceeds both balances together, only ``PENALTY`` is charged. If the customer has no money at
-    all, the transaction aborts with ``insufficient_funds``, and the log records it.
+    all, the transaction aborts with ``insufficient_funds``, and the bank's log records the abort.
     """
-    (_, in_checking), (_, in_savings) = seen
-    charged = amount if in_checking + in_savings >= amount else PENALTY
-    from_savings = min(max(charged - in_checking, 0), in_savings)
-    legs = (checking, from_savings - charged, checking + 1, -from_savings, vault, charged)
-    return Write(legs, unchanged((checking, checking + 1), seen))
+    (_, checking_balance), (_, savings_balance) = seen
+    charge = amount if checking_balance + savings_balance >= amount else PENALTY
+    from_savings = min(max(charge - checking_balance, 0), savings_balance)
+    from_checking = charge - from_savings
+    savings = checking + 1
+    legs = (checking, -from_checking, savings, -from_savings, vault, charge)
+    return Write(legs, unchanged((checking, savings), seen))

@@ -1,4 +1,8 @@
-"""A client whose operations may have two steps: read, then write depending on the result."""
+"""The benchmark client for workloads such as SmallBank and YCSB.
+
+An operation of these workloads may have two steps. It first reads accounts. Its function ``decide`` then
+builds a transaction from the values that were read. Operations without ``decide`` only read or only write.
+"""
 
 from __future__ import annotations
 
@@ -18,25 +22,27 @@ CHANGED: Final = "condition_failed"
 class StepClient(Client):
     """A client whose operations have one or more steps.
 
-    An operation counts once, with the latency of all its steps and attempts: as a read if it writes nothing,
-    otherwise as a transfer. It is also counted under its own kind.
+    An operation is counted once: as a read if it writes nothing, otherwise as a transfer. It also appears in
+    the counts for its kind, such as ``send_payment``. Its latency includes all its steps and attempts.
     """
 
-    __slots__ = ("_on_read_answered", "_on_read_transaction", "_operation", "_operations")
+    __slots__ = ("_on_read_step", "_on_read_transaction", "_operation", "_workload")
 
     retried = RETRIED | {CHANGED}
 
     def __init__(self, stream: Stream, operations: Operations) -> None:
         super().__init__(stream, None)
-        self._operations = operations
-        self._operation = Operation("none")
-        self._on_read_answered = self._read_answered
+        self._workload = operations
+        self._operation = Operation("none")  # a placeholder until the first operation starts
+        # The callbacks are bound once, so that no operation allocates a bound method.
+        self._on_read_step = self._read_step_done
         self._on_read_transaction = self._read_transaction_done
 
     def next(self, meant_s: float, legs: tuple[int, int, int, int] | None = None) -> None:
+        """Begin the workload's next operation, which was due at the monotonic time ``meant_s``."""
         assert legs is None, "a replay has transfers only"
         self._scheduled_s = meant_s
-        self._operation = self._operations.operation()
+        self._operation = self._workload.operation()
         self._attempts = 1
         self._age_us = 0
         self._submit()
@@ -51,36 +57,39 @@ class StepClient(Client):
         accounts = operation.reads
         if len(stream.client.directory.clusters_of_accounts(accounts)) > 1:
             # A migration has split the customer's accounts over two clusters. Only a transaction can read
-            # both atomically, so send one that changes no balance.
+            # both atomically, so send a transaction in which each account has a delta of 0.
             legs = tuple(value for account in accounts for value in (account, 0))
             stream.client.submit_nowait(legs, self._on_read_transaction, age_us=self._age_us)
             return
+        # A read that precedes a write is always linearizable. A plain read uses the configured level.
         level = Level.LINEARIZABLE
         versions: tuple[int, ...] = ()
         if operation.decide is None:
             level = stream.level
-            if level == Level.RYW:
+            if level == Level.RYW:  # read-your-writes
                 versions = tuple(stream.versions.get(account, 0) for account in accounts)
-        stream.client.read_nowait(accounts, self._on_read_answered, level, stream.bound_ms, versions)
+        stream.client.read_nowait(accounts, self._on_read_step, level, stream.bound_ms, versions)
 
-    def _read_answered(self, values: ReadValues) -> None:
+    def _read_step_done(self, values: ReadValues) -> None:
+        """Continue with the write step. If there is none, or if the read failed, finish the operation."""
         operation = self._operation
         if operation.decide is None or values.outcome != "ok":
             self._read_done(values)
             return
-        self._write([Seen(*values.values[account]) for account in operation.reads])
+        state_by_account = values.values
+        self._submit_write([Seen(*state_by_account[account]) for account in operation.reads])
 
     def _read_transaction_done(self, result: TxResult) -> None:
         """Handle the result of a transaction with zero deltas, which serves as a read."""
         if self._operation.decide is None or result.outcome != COMMITTED or result.stored is None:
             self._transfer_done(result)
             return
-        accounts = result.accounts
-        self._write([Seen(**accounts[account]) for account in self._operation.reads])
+        state_by_account = result.accounts
+        self._submit_write([Seen(**state_by_account[account]) for account in self._operation.reads])
 
-    def _write(self, seen: Sequence[Seen]) -> None:
+    def _submit_write(self, account_states: Sequence[Seen]) -> None:
         assert self._operation.decide is not None
-        legs, conditions = self._operation.decide(seen)
+        legs, conditions = self._operation.decide(account_states)
         self._stream.client.submit_nowait(legs, self._on_transfer, conditions, age_us=self._age_us)
 
     def _count_transfer(self, result: TxResult, latency_ms: float) -> None:
@@ -89,6 +98,7 @@ class StepClient(Client):
         tally.operation(self._operation.kind, result.outcome == COMMITTED, latency_ms)
 
     def _read_done(self, values: ReadValues) -> None:
+        """Count and finish an operation whose last step was a read."""
         run = self._stream.run
         if run.measuring:
             latency_ms = (time.monotonic() - self._scheduled_s) * 1e3

@@ -5,8 +5,9 @@ All transfers of a stream are paid from accounts in the same cluster. In an open
 rate), the stream's *pace* schedules the operations.
 
 A transfer that aborts with lock_conflict or lock_timeout is retried, up to a limit. The retry has a new TxId
-but keeps the age of the first attempt, which gives it priority in lock conflicts. The transfer counts once,
-with the outcome of its last attempt, and its latency is measured from its scheduled start.
+but keeps the age of the first attempt, because older transactions have priority in lock conflicts. The
+transfer is counted once, under the outcome of its last attempt. Its latency is measured from its scheduled
+start.
 """
 
 from __future__ import annotations
@@ -26,9 +27,9 @@ from consensus.protocol.messages.client import Level
 from consensus.protocol.types import AccountId, ClusterId
 
 RETRIED: Final = frozenset(("lock_conflict", "lock_timeout"))
-"""Abort reasons caused by concurrent transfers."""
+"""The abort reasons after which a transfer is retried. Both are caused by concurrent transfers."""
 RETRY_PAUSE_S: Final = 0.004
-"""Mean pause before the second attempt, doubled for each further one."""
+"""The mean pause before the first retry. It doubles with each further retry."""
 RETRY_PAUSE_MAX_S: Final = 0.1
 EARLY_S: Final = 0.0005
 """An operation that is due within this time starts now, because event loop timers have 1 ms resolution."""
@@ -37,15 +38,24 @@ EARLY_S: Final = 0.0005
 class Draws(Protocol):
     """Generates random transfers and reads."""
 
-    def is_read(self) -> bool: ...
+    def is_read(self) -> bool:
+        """Draw whether the next operation is a read or a transfer."""
 
-    def account(self) -> AccountId: ...
+    def account(self) -> AccountId:
+        """Draw the account to read."""
 
-    def legs(self) -> tuple[int, int, int, int]: ...
+    def legs(self) -> tuple[int, int, int, int]:
+        """Draw a transfer, as (payer, -amount, payee, amount)."""
 
 
 class Run(Protocol):
-    """The counters that the streams of a run share."""
+    """The state that the streams of a run share.
+
+    Attributes:
+        tally: the counts and latencies so far.
+        measuring: whether the run is in its measured window, the period after the warm-up.
+        stopping: whether the run is over, so that clients must start no more operations.
+    """
 
     tally: RunMetrics
     measuring: bool
@@ -62,14 +72,15 @@ class Stream:
     """The clients that share one connection. Their transfers are paid from accounts in one cluster.
 
     Args:
-        client: the connection.
+        client: the connection to the bank. It is not one of the load's :class:`Client` objects.
         cluster: the cluster of the paying accounts.
-        run: the counters that all streams share.
-        new_client: creates a client with its generator.
-        clients: the maximum number of operations in flight.
+        run: the state that all streams share.
+        new_client: creates one :class:`Client` of this stream.
+        clients: the number of clients, and thus the maximum number of operations in flight.
         retries: the maximum number of retries for a transfer that lost a lock conflict.
         level: the consistency level of reads.
-        bound_ms: the maximum age, for bounded reads.
+        bound_ms: how stale a balance may be in a bounded read.
+        seed: seeds the random pauses between retries.
     """
 
     def __init__(
@@ -94,11 +105,11 @@ class Stream:
         self.pauses = random.Random(seed)
         """Generates the random part of the pauses between retries."""
         self.pace: Pace | None = None
-        """Set for an open loop, before :meth:`begin`."""
+        """The schedule of an open loop, which must be set before :meth:`begin`; None for other loads."""
         self.clients = [new_client(self) for _ in range(clients)]
         self.versions: dict[int, int] = {}
         """The newest version of each account that this connection has seen, for read-your-writes."""
-        self._idle: list[Client] = []
+        self._idle_clients: list[Client] = []
         self._started_s = 0.0
         self._timer: asyncio.TimerHandle | None = None
 
@@ -109,18 +120,18 @@ class Stream:
             for client in self.clients:
                 client.next(now_s)
         else:
-            self._idle = list(self.clients)
-            self._dispatch()
+            self._idle_clients = list(self.clients)
+            self._start_due_operations()
 
     def resume(self) -> None:
         """Resume the stream after operations were added to its empty schedule."""
-        self._dispatch()
+        self._start_due_operations()
 
     def over(self, now_s: float) -> None:
         """End the measurement. Busy clients record how long they have gone without a success."""
-        idle = set(self._idle)
+        idle_clients = set(self._idle_clients)
         for client in self.clients:
-            if client not in idle:
+            if client not in idle_clients:
                 client.progress(now_s)
 
     def stop(self) -> None:
@@ -128,31 +139,31 @@ class Stream:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        for _ in self._idle:
+        for _ in self._idle_clients:
             self.run.one_idle()
-        self._idle = []
+        self._idle_clients = []
 
     def free(self, client: Client, now_s: float) -> None:
-        """Handle a client that has finished an operation: give it the next one, or mark it idle."""
+        """Give the next operation to a client that has finished its last one, or mark the client idle."""
         if self.run.stopping:
             self.run.one_idle()
         elif self.pace is None:
             client.next(now_s)
         else:
-            self._idle.append(client)
-            self._dispatch()
+            self._idle_clients.append(client)
+            self._start_due_operations()
 
-    def _dispatch(self) -> None:
-        """Begin the operations that are due while clients are free, and set a timer for the next one."""
+    def _start_due_operations(self) -> None:
+        """Start due operations on idle clients. If the next operation is not due yet, set a timer."""
         assert self.pace is not None
-        while self._idle and (due := self.pace.next) is not None:
+        while self._idle_clients and (due := self.pace.next) is not None:
             wait_s = self._started_s + due.at_s - time.monotonic()
             if wait_s > EARLY_S:
                 if self._timer is None:
                     self._timer = asyncio.get_running_loop().call_later(wait_s, self._on_timer)
                 return
             self.pace.take()
-            client = self._idle.pop()
+            client = self._idle_clients.pop()
             scheduled_s = self._started_s + due.at_s
             # Idle time does not count as a stall.
             client.progress_s = max(client.progress_s, scheduled_s)
@@ -160,7 +171,7 @@ class Stream:
 
     def _on_timer(self) -> None:
         self._timer = None
-        self._dispatch()
+        self._start_due_operations()
 
 
 class Client:
@@ -171,7 +182,7 @@ class Client:
         generator: draws transfers and reads; None if a subclass draws them.
 
     Attributes:
-        progress_s: when its last operation succeeded, or measuring began.
+        progress_s: the time of its last success; initially the time at which measuring began.
         stalled_s: the longest time without success in the measured window, excluding idle time.
     """
 
@@ -184,21 +195,25 @@ class Client:
     def __init__(self, stream: Stream, generator: Draws | None) -> None:
         self._stream = stream
         self._generator = generator
+        # The callbacks are bound once, so that no operation allocates a bound method.
         self._on_transfer = self._transfer_done
         self._on_read = self._read_done
-        """The callbacks are bound once, so that no operation allocates a bound method."""
         self._legs: tuple[int, int, int, int] = (0, 0, 0, 0)
         self._scheduled_s = 0.0
         """The scheduled start of the current operation, from which its latency is measured."""
         self._age_us = 0
+        """The "age" that retries carry: the timestamp of the first attempt. It is 0 until the first retry."""
         self._attempts = 0
         self.progress_s = 0.0
         self.stalled_s = 0.0
 
     def next(self, meant_s: float, legs: tuple[int, int, int, int] | None = None) -> None:
-        """Begin the operation that was due at ``meant_s``: the transfer ``legs``, or a random one.
+        """Begin the next operation.
 
-        ``meant_s`` is on the monotonic clock. The latency is measured from it, not from the actual start.
+        Args:
+            meant_s: its scheduled start, on the monotonic clock. The latency is measured from this time, not
+                from the actual start.
+            legs: the transfer to send; None to draw a random operation.
         """
         stream = self._stream
         self._scheduled_s = meant_s
@@ -207,6 +222,7 @@ class Client:
             assert generator is not None
             if generator.is_read():
                 account = generator.account()
+                # A read-your-writes (RYW) read must return at least the version that this stream last saw.
                 versions = (stream.versions.get(account, 0),) if stream.level == Level.RYW else ()
                 stream.client.read_nowait((account,), self._on_read, stream.level, stream.bound_ms, versions)
                 return
@@ -219,8 +235,8 @@ class Client:
     def _transfer_done(self, result: TxResult) -> None:
         stream = self._stream
         run = stream.run
-        retryable = result.outcome == ABORTED and result.reason in self.retried
-        if retryable and self._attempts <= stream.retries and not run.stopping:
+        is_retryable = result.outcome == ABORTED and result.reason in self.retried
+        if is_retryable and self._attempts <= stream.retries and not run.stopping:
             if run.measuring:
                 run.tally.retry(result)
             self._schedule_retry(result)
@@ -232,7 +248,8 @@ class Client:
                 self.progress(now_s)
             run.count()
         if stream.level == Level.RYW and result.stored is not None:
-            # Both hold flat pairs: (account, delta) in the request, (version, balance) in the result.
+            # Remember the new version of each account, for read-your-writes. Both tuples are flat:
+            # result.legs is (account, delta, …), and result.stored.legs is (version, balance, …).
             stream.versions.update(zip(result.legs[::2], result.stored.legs[::2], strict=False))
         stream.free(self, now_s)
 
@@ -242,9 +259,10 @@ class Client:
     def _schedule_retry(self, result: TxResult) -> None:
         stream = self._stream
         if not self._age_us:
-            # The "age" is a timestamp: the time at which the first attempt was sent.
+            # This is the first retry, so work out when the first attempt was sent.
             self._age_us = age_now_us() - int(result.latency_ms * 1e3)
-        pause_s = min(RETRY_PAUSE_S * (1 << min(self._attempts - 1, 8)), RETRY_PAUSE_MAX_S)
+        doublings = min(self._attempts - 1, 8)  # further doublings would make no difference
+        pause_s = min(RETRY_PAUSE_S * (1 << doublings), RETRY_PAUSE_MAX_S)
         # Jitter prevents the same transfers from colliding again.
         asyncio.get_running_loop().call_later(pause_s * stream.pauses.uniform(0.5, 1.5), self._retry)
 
@@ -257,7 +275,7 @@ class Client:
         self._submit()
 
     def _submit(self) -> None:
-        """Another attempt at the same transfer."""
+        """Send another attempt at the current transfer."""
         self._stream.client.submit_nowait(self._legs, self._on_transfer, age_us=self._age_us)
 
     def _read_done(self, values: ReadValues) -> None:

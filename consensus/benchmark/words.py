@@ -1,4 +1,4 @@
-"""Labels and readable values of the parameters that the result of a benchmark lists."""
+"""Formats the parameters of a benchmark result for display: a label and a readable value for each."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from consensus.benchmark.engines import TITLES
 from consensus.benchmark.parameters import PARAMETERS
 
 LABELS: Final = {
+    # All options of the load, and the site's other parameters except those for reading a replayed file.
     **{
         parameter.field or parameter.name: parameter.label
         for parameter in PARAMETERS
@@ -25,7 +26,7 @@ ZERO_MEANINGS: Final = {
         if parameter.zero_means and parameter.field
     },
 }
-"""The text to show for each parameter whose value 0 (or empty) has a special meaning."""
+"""The text to show instead of 0 or an empty value, for parameters where that value has a special meaning."""
 
 
 def label(name: str) -> str:
@@ -34,7 +35,7 @@ def label(name: str) -> str:
 
 
 def meaning(name: str, value: Any) -> str:
-    """The value of a parameter in words."""
+    """Format the value of a parameter for display."""
     if name == "engine":
         return TITLES.get(value, str(value))
     if value in (None, "", 0) and name in ZERO_MEANINGS:

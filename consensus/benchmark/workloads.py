@@ -21,12 +21,12 @@ class Workload(NamedTuple):
     """One entry of ``WORKLOADS``.
 
     Attributes:
-        operations: creates the operation generator for one cluster. Its arguments are the customer and vault
-            accounts of every cluster, the cluster's id, the operation shares and a seed.
+        operations: creates the operation generator for one cluster. Its four arguments are the accounts of
+            all clusters, this cluster's id, the operation shares and a seed.
         width: the number of accounts per customer.
-        sentence: describes the operations to the user, as in "Half of them read a balance". The preceding
-            sentence has introduced the operations. If ``sentence`` is empty, a description is built from the
-            shares.
+        sentence: describes the workload to the user, as in "Half of them read a balance". It is shown after
+            a sentence about the operations, so it can refer to them as "they" or "them". If it is empty, a
+            description is built from the operation shares.
     """
 
     operations: Callable[[dict[ClusterId, Branch], ClusterId, Mix, str], Operations]
@@ -34,7 +34,7 @@ class Workload(NamedTuple):
     sentence: str
 
 
-def _ycsb(name: str, sentence: str) -> Workload:
+def _ycsb_workload(name: str, sentence: str) -> Workload:
     return Workload(partial(Ycsb, name), ycsb.WIDTH, sentence)
 
 
@@ -44,9 +44,9 @@ WORKLOADS: Final = {
         smallbank.WIDTH,
         "They are the six transactions of SmallBank, on checking and savings accounts.",
     ),
-    "ycsb-a": _ycsb("ycsb-a", "Half of them read a balance, half change one."),
-    "ycsb-b": _ycsb("ycsb-b", "95 % of them read a balance, 5 % change one."),
-    "ycsb-c": _ycsb("ycsb-c", "All of them read a balance."),
-    "ycsb-f": _ycsb("ycsb-f", "Half of them read a balance, half read one and then change it."),
-    ycsb.ANY: _ycsb(ycsb.ANY, ""),
+    "ycsb-a": _ycsb_workload("ycsb-a", "Half of them read a balance, half change one."),
+    "ycsb-b": _ycsb_workload("ycsb-b", "95 % of them read a balance, 5 % change one."),
+    "ycsb-c": _ycsb_workload("ycsb-c", "All of them read a balance."),
+    "ycsb-f": _ycsb_workload("ycsb-f", "Half of them read a balance, half read one and then change it."),
+    ycsb.ANY: _ycsb_workload(ycsb.ANY, ""),  # its shares come from the options
 }

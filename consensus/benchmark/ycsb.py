@@ -1,9 +1,11 @@
 """Workloads modelled on the Yahoo Cloud Serving Benchmark (YCSB), with accounts in place of records.
 
 They follow workloads A, B, C and F of Cooper, Silberstein, Tam, Ramakrishnan and Sears, "Benchmarking Cloud
-Serving Systems with YCSB" (SoCC 2010), with a Zipf exponent of 0.99. The bank never creates money, so an
-update is a deposit from, or a withdrawal to, one of the bank's own *vault* accounts. A read-modify-write
-reads the account and then changes it, on the condition that its version is still the one that was read.
+Serving Systems with YCSB" (SoCC 2010), with a Zipf exponent of 0.99.
+
+The bank never creates money, so an update moves money between a customer's account and a *vault*, an account
+that holds the bank's own cash. A read-modify-write reads the customer's account first. It then updates the
+account, on the condition that the account's version has not changed.
 """
 
 from __future__ import annotations
@@ -25,18 +27,18 @@ READ_SHARE: Final = {"ycsb-a": 0.5, "ycsb-b": 0.95, "ycsb-c": 1.0, "ycsb-f": 0.5
 MODIFIES: Final = frozenset(("ycsb-f",))
 """The workloads whose updates are read-modify-writes."""
 ANY: Final = "ycsb"
-"""The workload that takes its shares from ``Mix``, used for YCSB property files."""
+"""The name of the configurable workload, whose shares come from ``Mix``. YCSB property files use it."""
 
 
 class Ycsb:
     """Generates random operations on accounts of one cluster.
 
     Args:
-        name: one of ``READ_SHARE``, or ``ANY``.
-        everywhere: the customer and vault accounts of each cluster.
-        cluster: the cluster of the accounts.
+        name: the name of the workload, which is either ``ANY`` or a key of ``READ_SHARE``.
+        everywhere: the *branch* of each cluster, that is, its customer and vault accounts.
+        cluster: the cluster whose customer accounts are read and updated.
         mix: ``cross_pct`` is the share of updates that use a vault in another cluster, and ``amount_max`` is
-            the maximum amount. With ``ANY``, ``read_pct`` and ``modify_pct`` are used, too.
+            the maximum amount. The workload ``ANY`` also uses ``read_pct`` and ``modify_pct``.
         seed: the same seed gives the same sequence.
     """
 
@@ -44,10 +46,14 @@ class Ycsb:
         self, name: str, everywhere: dict[ClusterId, Branch], cluster: ClusterId, mix: Mix, seed: str
     ) -> None:
         self._own_branch = everywhere[cluster]
-        self._other_branches = [branch for other, branch in everywhere.items() if other != cluster]
+        self._other_branches = [branch for cluster_id, branch in everywhere.items() if cluster_id != cluster]
         self._random = random.Random(f"{seed}/{cluster}").random
         self._read_share = READ_SHARE.get(name, mix.read_pct / 100)
-        self._modify_share = mix.modify_pct / 100 if name == ANY else float(name in MODIFIES)
+        # The share of updates that are read-modify-writes.
+        if name == ANY:
+            self._modify_share = mix.modify_pct / 100
+        else:
+            self._modify_share = 1.0 if name in MODIFIES else 0.0
         self._cross_share = mix.cross_pct / 100
         self._amount_max = mix.amount_max
 
@@ -55,25 +61,28 @@ class Ycsb:
         """The next operation."""
         account = self._own_branch.first + self._own_branch.pick(self._random)
         if self._random() < self._read_share:
-            return Operation("read", (account,))
+            return Operation("read", reads=(account,))
         amount = 1 + int(self._random() * self._amount_max)
-        vault = self._vault()
+        vault = self._draw_vault()
         modify_share = self._modify_share
-        # Choose between a plain update and a read-modify-write. Shares of 0 and 1 need no random number.
-        if not modify_share or (modify_share < 1 and self._random() >= modify_share):
+        # No random number is drawn if the share is 0 or 1.
+        is_plain_update = not modify_share or (modify_share < 1 and self._random() >= modify_share)
+        if is_plain_update:
             is_deposit = self._random() < 0.5
             legs = (vault, -amount, account, amount) if is_deposit else (account, -amount, vault, amount)
             return Operation("update", legs=legs)
 
-        def decide(seen: Sequence[Seen]) -> Write:
-            # Deposits and withdrawals alternate, so neither side runs out of money.
-            is_withdrawal = seen[0].balance >= amount and seen[0].version % 2 == 1
+        def decide(account_states: Sequence[Seen]) -> Write:
+            # Every update increments the version, so deposits and withdrawals alternate. This keeps both the
+            # customer and the vault from running out of money.
+            state = account_states[0]
+            is_withdrawal = state.balance >= amount and state.version % 2 == 1
             legs = (account, -amount, vault, amount) if is_withdrawal else (vault, -amount, account, amount)
-            return Write(legs, unchanged((account,), seen))
+            return Write(legs, unchanged((account,), account_states))
 
-        return Operation("read_modify_write", (account,), decide=decide)
+        return Operation("read_modify_write", reads=(account,), decide=decide)
 
-    def _vault(self) -> AccountId:
+    def _draw_vault(self) -> AccountId:
         branch = self._own_branch
         if self._cross_share and self._random() < self._cross_share:
             branch = self._other_branches[int(self._random() * len(self._other_branches))]

@@ -1,4 +1,7 @@
-"""Reads the property files of the Yahoo Cloud Serving Benchmark (``workloada`` …) as loads of the bank."""
+"""Converts a property file of the Yahoo Cloud Serving Benchmark (YCSB) to options of ``manage.py bench``.
+
+YCSB defines each of its workloads in such a file, for example ``workloada``.
+"""
 
 from __future__ import annotations
 
@@ -31,26 +34,27 @@ SHARES: Final = {
     "scanproportion": 0.0,
     "insertproportion": 0.0,
 }
-"""Kinds of operation, and their default shares in YCSB."""
+"""The properties that set the share of each kind of operation, with YCSB's defaults."""
 UNSUPPORTED_OPERATIONS: Final = {
     "insertproportion": "the accounts of a bank are fixed",
     "scanproportion": "the bank has no scans",
 }
-"""Kinds of operation that a bank does not have, and why."""
+"""The properties of those kinds of operation that the bank cannot run, each with the reason."""
 IDENTIFYING_PROPERTIES: Final = ("recordcount", "operationcount")
 """A text is recognised as a YCSB property file if it has one of these properties or one from ``SHARES``."""
 DISTRIBUTION_PROPERTY: Final = "requestdistribution"
-_LINE: Final = re.compile(r"\s*([^\s:=#!]+)\s*(?:[=:]\s*|\s)(.*)")
+_PROPERTY_LINE: Final = re.compile(r"\s*([^\s:=#!]+)\s*(?:[=:]\s*|\s)(.*)")
+"""Matches ``name=value``, ``name: value`` or ``name value``, but not a comment (``#`` or ``!``)."""
 
 
 class PropertyFile(NamedTuple):
-    """A property file as a load of the bank.
+    """The result of converting a property file.
 
     Attributes:
         options: the options of ``manage.py bench`` for this load.
         impossible: the properties that the bank does not support, each with the reason. They are left out of
             ``options``.
-        ignored: properties without a meaning here, like the length of a record.
+        ignored: the properties that have no effect on the load, such as the length of a record.
     """
 
     options: dict[str, Any]
@@ -61,6 +65,7 @@ class PropertyFile(NamedTuple):
         """Return the file's options, overridden by the values in ``given`` that are not None."""
         overrides = {name: value for name, value in given.items() if value is not None}
         merged = dict(self.options)
+        # "duration" and "transactions" both set the length of the run, so overriding one discards both.
         if overrides.keys() & {"duration", "transactions"}:
             merged.pop("duration", None)
             merged.pop("transactions", None)
@@ -83,7 +88,7 @@ def read_workload(path: str) -> dict[str, Any]:
 
 
 def refusal(found: PropertyFile) -> str:
-    """The reason why a file with unsupported properties is refused."""
+    """The error message for a file that has unsupported properties."""
     return f"{'; '.join(found.impossible)}; change that to run the rest"
 
 
@@ -99,77 +104,85 @@ def _read_file(path: str) -> PropertyFile:
 
 def is_workload(text: str) -> bool:
     """Whether a text is a YCSB property file, as opposed to a table of transfers."""
-    return len(text) <= FILE_CHARS_MAX and bool(_properties(text).keys() & {*SHARES, *IDENTIFYING_PROPERTIES})
+    if len(text) > FILE_CHARS_MAX:
+        return False
+    return bool(_parse_properties(text).keys() & {*SHARES, *IDENTIFYING_PROPERTIES})
 
 
 def parse_workload(text: str) -> PropertyFile:
-    """The load of a property file's text.
+    """Convert the text of a property file to benchmark options.
 
     Raises:
-        LoadError: it is not a property file, or a value is wrong; the message names the property.
+        LoadError: the text is not a property file, or a value is invalid; the message names the property.
     """
     if len(text) > FILE_CHARS_MAX:
         raise LoadError(f"it is longer than {FILE_CHARS_MAX:,} characters, which is the limit")
-    properties = _properties(text)
+    properties = _parse_properties(text)
     if not properties.keys() & {*NUMERIC_OPTIONS, *SHARES}:
         raise LoadError("it has no YCSB property such as recordcount=1000 or readproportion=0.5")
-    ignored = [
-        name
-        for name in properties
-        if name not in {*NUMERIC_OPTIONS, *SHARES, DISTRIBUTION_PROPERTY, "workload"}
-    ]
-    options: dict[str, Any] = {"mix": ANY}
+    # The property "workload" only names YCSB's Java class, so it is not reported as ignored.
+    known_properties = {*NUMERIC_OPTIONS, *SHARES, DISTRIBUTION_PROPERTY, "workload"}
+    ignored = [name for name in properties if name not in known_properties]
+    options: dict[str, Any] = {"mix": ANY}  # the YCSB workload with configurable shares
     for name, option in NUMERIC_OPTIONS.items():
-        if value := _number(properties, name, 0.0):
+        if value := _numeric_property(properties, name, default=0.0):
             options[option] = value if option in ("duration", "rate") else int(value)
+    # If the file sets both a number of operations and a duration, the duration is dropped.
     if "transactions" in options and options.pop("duration", None):
         ignored.append("maxexecutiontime")
-    impossible = _add_shares(properties, options)
-    wanted = properties.get(DISTRIBUTION_PROPERTY, "uniform").lower()
-    if wanted not in DISTRIBUTIONS:
-        impossible.append(f"{DISTRIBUTION_PROPERTY}={wanted:.40}: must be one of {', '.join(DISTRIBUTIONS)}")
-    options["distribution"] = DISTRIBUTIONS.get(wanted, ZIPF)
+    unsupported = _add_shares(properties, options)
+    distribution_name = properties.get(DISTRIBUTION_PROPERTY, "uniform").lower()
+    if distribution_name not in DISTRIBUTIONS:
+        unsupported.append(
+            f"{DISTRIBUTION_PROPERTY}={distribution_name:.40}: must be one of {', '.join(DISTRIBUTIONS)}"
+        )
+    options["distribution"] = DISTRIBUTIONS.get(distribution_name, ZIPF)
     if options["distribution"] == ZIPF:
         options["skewness"] = SKEWNESS
-    return PropertyFile(options, impossible, ignored)
+    return PropertyFile(options, unsupported, ignored)
 
 
 def _add_shares(properties: dict[str, str], options: dict[str, Any]) -> list[str]:
-    """Add the share of each kind of operation to ``options``; returns the kinds that a bank does not have."""
-    shares = {name: _number(properties, name, default) for name, default in SHARES.items()}
+    """Add the share of each kind of operation to ``options``.
+
+    Returns:
+        A message for each kind of operation that the file asks for but the bank cannot run.
+    """
+    shares = {name: _numeric_property(properties, name, default) for name, default in SHARES.items()}
     if not sum(shares.values()):
         raise LoadError("all proportions are 0")
-    impossible = []
+    unsupported = []
     for name, reason in UNSUPPORTED_OPERATIONS.items():
         if share := shares.pop(name):
-            impossible.append(f"{name}={share:g}: {reason}")
+            unsupported.append(f"{name}={share:g}: {reason}")
     total = sum(shares.values())
     if not total:
-        raise LoadError(f"{'; '.join(impossible)}; nothing else is left to run")
+        raise LoadError(f"{'; '.join(unsupported)}; nothing else is left to run")
     write_total = total - shares["readproportion"]
     options["read_only"] = 100 * shares["readproportion"] / total
     options["read_modify_write"] = (
         100 * shares["readmodifywriteproportion"] / write_total if write_total else 0.0
     )
-    return impossible
+    return unsupported
 
 
-def _properties(text: str) -> dict[str, str]:
+def _parse_properties(text: str) -> dict[str, str]:
     """Parse a Java property file into a dict with lower-case keys."""
     # A backslash at the end of a line continues that line.
     text = re.sub(r"\\(\r\n|\r|\n)\s*", "", printable(text))
-    matches = [match for line in text.splitlines() if (match := _LINE.fullmatch(line))]
+    matches = [match for line in text.splitlines() if (match := _PROPERTY_LINE.fullmatch(line))]
     return {match[1].lower(): match[2].strip() for match in matches}
 
 
-def _number(properties: dict[str, str], name: str, default: float) -> float:
+def _numeric_property(properties: dict[str, str], name: str, default: float) -> float:
     text = properties.get(name, "")
     if not text:
         return default
     try:
-        value = Numbers(".").value(text)
+        value = Numbers(mark=".").value(text)
     except RowError:
         value = None
-    if value is None or value < 0 or (name in NUMERIC_OPTIONS and value != int(value)):
+    must_be_integer = name in NUMERIC_OPTIONS
+    if value is None or value < 0 or (must_be_integer and value != int(value)):
         raise LoadError(f"{name}={shown(text)}: must be a number, 0 or more")
     return float(value)

@@ -13,10 +13,10 @@ ETCD: Final = "etcd"
 ENGINES: Final = (PAXOS, POSTGRES, ETCD)
 TITLES: Final = {PAXOS: "Paxos Bank", POSTGRES: "PostgreSQL", ETCD: "etcd"}
 COMMAND: Final = "command:"
-"""Prefix of an engine name that refers to a user's program; the rest of the name is its command line."""
+"""An engine name with this prefix selects a user's program. The rest of the name is its command line."""
 COMMAND_LINE_ONLY: Final = "a program can only be measured from a shell, with manage.py bench"
 """The site's error message for a ``command:`` engine. Visitors of the site must not run commands."""
 
 
 class EngineError(Exception):
-    """Another system cannot run the load; the message says why."""
+    """An engine other than the bank cannot run the load; the message says why."""

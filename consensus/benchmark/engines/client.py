@@ -1,7 +1,7 @@
 """The base class for clients of the systems that the bank is compared with, such as etcd and PostgreSQL.
 
-The load generator uses a callback interface. This class implements it by running each call in an asyncio
-task, so a subclass only needs to provide coroutines.
+The load generator expects the callback interface of ``BankClient``. The base class implements that interface
+by running each call in an asyncio task, so a subclass only needs to provide coroutines.
 """
 
 from __future__ import annotations
@@ -27,8 +27,10 @@ class RefusedError(Exception):
 class EngineClient:
     """Takes the place of :class:`consensus.client.bank.BankClient` in a load.
 
-    A subclass sets ``failures`` to the exception types that its failed calls raise. The shards in
-    ``topology`` determine whether a transfer is counted as intra-cluster or cross-cluster.
+    A subclass sets ``failures`` to the exception types that its calls raise when they fail. A transfer that
+    raises one of these has an unknown outcome, and a read that raises one counts as refused.
+
+    The shards in ``topology`` determine whether a transfer is counted as intra-cluster or cross-cluster.
     """
 
     failures: ClassVar[tuple[type[Exception], ...]]
@@ -51,7 +53,8 @@ class EngineClient:
     async def transfer(self, legs: tuple[int, ...], versions: dict[int, int]) -> str | None:
         """Run a transfer; returns None if it committed, otherwise the abort reason.
 
-        ``versions`` maps accounts to the versions that they must have. If one differs, the abort reason is
+        ``legs`` is a flat tuple (account, delta, account, delta, …). ``versions`` maps accounts to the
+        versions that they must have. If an account has another version, the abort reason is
         :data:`~consensus.benchmark.steps.CHANGED`.
         """
         raise NotImplementedError
@@ -105,7 +108,7 @@ class EngineClient:
     async def _submit(
         self, legs: tuple[int, ...], versions: dict[int, int], on_done: Callable[[TxResult], None]
     ) -> None:
-        began = time.monotonic()
+        began_s = time.monotonic()
         outcome = UNKNOWN
         try:
             reason = await self.transfer(legs, versions)
@@ -114,14 +117,15 @@ class EngineClient:
             outcome, reason = REFUSED, str(refusal)
         except self.failures as failure:
             reason = self.named(failure)
-        latency_ms = 1e3 * (time.monotonic() - began)
-        session_id = type(self).__name__.encode().ljust(16, b"\0")  # made up: other systems have no sessions
+        latency_ms = 1e3 * (time.monotonic() - began_s)
+        # A TxId needs a session id of 16 bytes. Other systems have no sessions, so use the padded class name.
+        session_id = type(self).__name__.encode().ljust(16, b"\0")
         tx_id = TxId(session_id, next(self._tx_numbers))
         clusters = self.directory.clusters_of(legs)
         on_done(TxResult(tx_id, outcome, reason, clusters, legs, stored=None, epoch=0, latency_ms=latency_ms))
 
     async def _read(self, accounts: tuple[int, ...], on_done: Callable[[ReadValues], None]) -> None:
-        began = time.monotonic()
+        began_s = time.monotonic()
         values: dict[int, tuple[int, int]] = {}
         outcome, reason = "ok", None
         try:
@@ -130,13 +134,13 @@ class EngineClient:
             outcome, reason = REFUSED, str(refusal)
         except self.failures as failure:
             outcome, reason = REFUSED, self.named(failure)
-        latency_ms = 1e3 * (time.monotonic() - began)
+        latency_ms = 1e3 * (time.monotonic() - began_s)
         (cluster,) = self.directory.clusters_of_accounts(accounts[:1])
         on_done(ReadValues(outcome, reason, cluster, slot=0, values=values, epoch=0, latency_ms=latency_ms))
 
 
 def _required_versions(conditions: Sequence[int]) -> dict[int, int]:
     """Map each account to its required version. ``conditions`` is a flat list of (account, kind, value)."""
-    kinds = set(conditions[1::3])
+    accounts, kinds, versions = conditions[::3], set(conditions[1::3]), conditions[2::3]
     assert kinds <= {Condition.VERSION_EQUALS}, f"the engine does not support conditions of kinds {kinds}"
-    return dict(zip(conditions[::3], conditions[2::3], strict=True))
+    return dict(zip(accounts, versions, strict=True))

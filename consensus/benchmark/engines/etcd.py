@@ -1,4 +1,4 @@
-"""Runs etcd as a bank: one cluster of three members with all accounts, one key each.
+"""Runs etcd as a bank: a cluster of three members that stores each account under one key.
 
 etcd has no shards, so it has no cross-shard transfers. The value of a key is the balance in decimal, and
 etcd's version counter for the key serves as the account's version. All settings are etcd's defaults, so every
@@ -18,7 +18,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-# gRPC reads this when it is imported. Otherwise it prints a warning for each subprocess that is started.
+# Without this setting, gRPC prints a warning for each subprocess that is started. gRPC reads it on import.
 os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "false"
 
 import grpc
@@ -48,6 +48,7 @@ OPERATIONS_MAX: Final = 128
 PAGE: Final = 10_000
 """The number of keys that the audit reads in one request."""
 PREFIX: Final = b"a"
+"""The key of an account is this prefix followed by the account's id."""
 END: Final = b"b"
 """The exclusive end of the key range that holds all accounts."""
 
@@ -66,7 +67,7 @@ def key_of(account: int) -> bytes:
 
 @asynccontextmanager
 async def etcd_bank(topology: Topology) -> AsyncIterator[EtcdBank]:
-    """Run three members that hold the accounts; they are stopped and deleted at the end.
+    """Start three members and create the accounts. On exit, stop the members and delete their data.
 
     Raises:
         MissingError: etcd is not installed.
@@ -78,11 +79,12 @@ async def etcd_bank(topology: Topology) -> AsyncIterator[EtcdBank]:
     client_ports, peer_ports = ports[:MEMBERS], ports[MEMBERS:]
     loop, task = asyncio.get_running_loop(), asyncio.current_task()
     assert task is not None
+    # On SIGTERM, cancel this task, so that the ``finally`` block stops the members.
     loop.add_signal_handler(signal.SIGTERM, task.cancel)
     processes: list[asyncio.subprocess.Process] = []
     try:
-        for i, port in enumerate(client_ports):
-            processes += [await _start_member(program, folder, i, port, peer_ports)]
+        for member, port in enumerate(client_ports):
+            processes += [await _start_member(program, folder, member, port, peer_ports)]
         version, leader_port = await _wait_for_leader(client_ports, processes, folder)
         leader_first = sorted(client_ports, key=lambda port: port != leader_port)
         bank = EtcdBank(topology, leader_first, version)
@@ -106,15 +108,17 @@ def _member_name(member: int) -> str:
 
 
 async def _start_member(
-    program: str, folder: Path, member: int, port: int, peer_ports: list[int]
+    program: str, folder: Path, member: int, client_port: int, peer_ports: list[int]
 ) -> asyncio.subprocess.Process:
-    url, peer_url = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{peer_ports[member]}"
-    initial_cluster = ",".join(f"{_member_name(i)}=http://127.0.0.1:{p}" for i, p in enumerate(peer_ports))
+    client_url, peer_url = f"http://127.0.0.1:{client_port}", f"http://127.0.0.1:{peer_ports[member]}"
+    initial_cluster = ",".join(
+        f"{_member_name(peer)}=http://127.0.0.1:{peer_port}" for peer, peer_port in enumerate(peer_ports)
+    )
     options = {
         "name": _member_name(member),
         "data-dir": str(folder / _member_name(member)),
-        "listen-client-urls": url,
-        "advertise-client-urls": url,
+        "listen-client-urls": client_url,
+        "advertise-client-urls": client_url,
         "listen-peer-urls": peer_url,
         "initial-advertise-peer-urls": peer_url,
         "initial-cluster": initial_cluster,
@@ -135,16 +139,17 @@ async def _wait_for_leader(
     ports: list[int], processes: list[asyncio.subprocess.Process], folder: Path
 ) -> tuple[str, int]:
     """Wait until all members agree on a leader; returns etcd's version and the leader's client port."""
-    members = {port: EtcdApi(port) for port in ports}
+    api_by_port = {port: EtcdApi(port) for port in ports}
     try:
         async with asyncio.timeout(START_S):
             while True:
-                for i, process in enumerate(processes):
+                for member, process in enumerate(processes):
                     if process.returncode is not None:
-                        log = (folder / f"{_member_name(i)}.log").read_text("utf-8", "replace")[-500:]
-                        raise RuntimeError(f"etcd ended with status {process.returncode}: {log}")
+                        log_path = folder / f"{_member_name(member)}.log"
+                        log_tail = log_path.read_text("utf-8", "replace")[-500:]
+                        raise RuntimeError(f"etcd ended with status {process.returncode}: {log_tail}")
                 try:
-                    statuses = {port: await api.status(StatusRequest()) for port, api in members.items()}
+                    statuses = {port: await api.status(StatusRequest()) for port, api in api_by_port.items()}
                 except grpc.aio.AioRpcError as error:
                     if error.code() is not grpc.StatusCode.UNAVAILABLE:
                         raise
@@ -157,18 +162,18 @@ async def _wait_for_leader(
                         return statuses[leader_port].version, leader_port
                 await asyncio.sleep(POLL_S)
     finally:
-        await asyncio.gather(*(api.close() for api in members.values()))
+        await asyncio.gather(*(api.close() for api in api_by_port.values()))
 
 
 async def _create_accounts(bank: EtcdBank) -> None:
     api = EtcdApi(bank.ports[0])
-    value = b"%d" % bank.topology.initial_balance
+    encoded_balance = b"%d" % bank.topology.initial_balance
     try:
-        for first in range(1, bank.topology.accounts + 1, OPERATIONS_MAX):
-            end = min(first + OPERATIONS_MAX, bank.topology.accounts + 1)
+        for first_account in range(1, bank.topology.accounts + 1, OPERATIONS_MAX):
+            end_account = min(first_account + OPERATIONS_MAX, bank.topology.accounts + 1)
             puts = [
-                RequestOp(request_put=PutRequest(key=key_of(account), value=value))
-                for account in range(first, end)
+                RequestOp(request_put=PutRequest(key=key_of(account), value=encoded_balance))
+                for account in range(first_account, end_account)
             ]
             await api.txn(TxnRequest(success=puts))
     finally:
@@ -176,7 +181,7 @@ async def _create_accounts(bank: EtcdBank) -> None:
 
 
 async def audit(bank: EtcdBank) -> dict[str, Any]:
-    """Check the total money and compare the members.
+    """Check that the total money is unchanged, and that all members hold the same accounts.
 
     The result has the same form as that of :func:`consensus.benchmark.audit.audit`.
     """
@@ -187,31 +192,31 @@ async def audit(bank: EtcdBank) -> dict[str, Any]:
         await asyncio.sleep(POLL_S)
         states = [await _total_and_digest(port) for port in bank.ports]
     total, _digest = states[0]
-    expected = bank.topology.accounts * bank.topology.initial_balance
-    agree = len(set(states)) == 1
+    expected_total = bank.topology.accounts * bank.topology.initial_balance
+    members_agree = len(set(states)) == 1
     return {
-        "conserved": total == expected,
-        "replicas_agree": agree,
+        "conserved": total == expected_total,
+        "replicas_agree": members_agree,
         "audit": {
             "total": total,
-            "expected_total": expected,
-            "clusters": [{"cluster": 1, "agree": agree, "total": total}],
+            "expected_total": expected_total,
+            "clusters": [{"cluster": 1, "agree": members_agree, "total": total}],
         },
     }
 
 
 async def _total_and_digest(port: int) -> tuple[int, str]:
-    """The total money of one member, and a digest of its keys."""
+    """Read all accounts from one member's local state; return their total balance and a digest of them."""
     api = EtcdApi(port)
-    total, digest, start = 0, hashlib.blake2b(), PREFIX
+    total, digest, start_key = 0, hashlib.blake2b(), PREFIX
     try:
         while True:
-            page = await api.range(RangeRequest(key=start, range_end=END, limit=PAGE, serializable=True))
+            page = await api.range(RangeRequest(key=start_key, range_end=END, limit=PAGE, serializable=True))
             for kv in page.kvs:
                 total += int(kv.value)
                 digest.update(b"%s:%s:%d," % (kv.key, kv.value, kv.version))
             if not page.more:
                 return total, digest.hexdigest()
-            start = page.kvs[-1].key + b"\0"  # the smallest key after the last one read
+            start_key = page.kvs[-1].key + b"\0"  # the smallest key after the last one read
     finally:
         await api.close()

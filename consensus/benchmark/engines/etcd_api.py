@@ -1,7 +1,7 @@
-"""The messages of etcd's v3 API that a transfer needs, over gRPC.
+"""A minimal gRPC client for etcd's v3 API, with only the messages that the benchmark needs.
 
-Field numbers are those of etcd's ``rpc.proto`` and ``kv.proto``; fields that are not used are left out, which
-protobuf allows.
+The message classes are built at import time from the table ``_MESSAGES``. Its field numbers are those of
+etcd's ``rpc.proto`` and ``kv.proto``. Unused fields are left out, which protobuf allows.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
 _PACKAGE: Final = "etcdserverpb"
 _FIELD: Final = descriptor_pb2.FieldDescriptorProto
-_SCALARS: Final = {
+_SCALAR_TYPES: Final = {
     "bytes": _FIELD.TYPE_BYTES,
     "string": _FIELD.TYPE_STRING,
     "int64": _FIELD.TYPE_INT64,
@@ -55,19 +55,21 @@ _MESSAGES: Final = {
 
 
 def _build_message_classes() -> dict[str, Any]:
-    file = descriptor_pb2.FileDescriptorProto(name="paxos_bank_etcd.proto", package=_PACKAGE, syntax="proto3")
-    for name, fields in _MESSAGES.items():
-        message = file.message_type.add(name=name)
-        for field, (number, kind) in fields.items():
-            descriptor = message.field.add(name=field, number=number)
-            descriptor.label = _FIELD.LABEL_REPEATED if kind.startswith("*") else _FIELD.LABEL_OPTIONAL
-            type_name = kind.removeprefix("*")
-            if type_name in _SCALARS:
-                descriptor.type = _SCALARS[type_name]
+    proto_file = descriptor_pb2.FileDescriptorProto(
+        name="paxos_bank_etcd.proto", package=_PACKAGE, syntax="proto3"
+    )
+    for message_name, fields in _MESSAGES.items():
+        message = proto_file.message_type.add(name=message_name)
+        for field_name, (number, field_type) in fields.items():
+            descriptor = message.field.add(name=field_name, number=number)
+            descriptor.label = _FIELD.LABEL_REPEATED if field_type.startswith("*") else _FIELD.LABEL_OPTIONAL
+            type_name = field_type.removeprefix("*")
+            if type_name in _SCALAR_TYPES:
+                descriptor.type = _SCALAR_TYPES[type_name]
             else:
                 descriptor.type, descriptor.type_name = _FIELD.TYPE_MESSAGE, f".{_PACKAGE}.{type_name}"
     pool = descriptor_pool.DescriptorPool()
-    pool.Add(file)
+    pool.Add(proto_file)
     return {
         name: message_factory.GetMessageClass(pool.FindMessageTypeByName(f"{_PACKAGE}.{name}"))
         for name in _MESSAGES
@@ -82,7 +84,10 @@ Compare: Final = _MESSAGE_CLASSES["Compare"]
 TxnRequest: Final = _MESSAGE_CLASSES["TxnRequest"]
 StatusRequest: Final = _MESSAGE_CLASSES["StatusRequest"]
 MOD: Final = 2
-"""Compare target for a key's ``mod_revision``. ``Compare.result`` keeps its default, 0 (EQUAL)."""
+"""The value of ``Compare.target`` that selects a key's ``mod_revision``.
+
+The comparison tests for equality, because ``Compare.result`` is left at its default of 0 (EQUAL).
+"""
 
 
 class EtcdApi:
@@ -90,13 +95,15 @@ class EtcdApi:
 
     def __init__(self, port: int) -> None:
         self._channel = grpc.aio.insecure_channel(
-            f"127.0.0.1:{port}", options=[("grpc.max_receive_message_length", -1)]
+            f"127.0.0.1:{port}",
+            options=[("grpc.max_receive_message_length", -1)],  # -1: no limit
         )
         self.range = self._stub("KV/Range", "Range")
         self.txn = self._stub("KV/Txn", "Txn")
         self.status = self._stub("Maintenance/Status", "Status")
 
     def _stub(self, path: str, name: str) -> Any:
+        """The stub for the RPC at ``path``, whose messages are ``<name>Request`` and ``<name>Response``."""
         return self._channel.unary_unary(
             f"/{_PACKAGE}.{path}",
             request_serializer=_MESSAGE_CLASSES[f"{name}Request"].SerializeToString,

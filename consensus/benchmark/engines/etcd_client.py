@@ -1,8 +1,8 @@
 """The etcd client that the load generator uses.
 
 A transfer is an optimistic transaction. It reads its accounts, then writes the new balances on the condition
-that no account has changed since. If one has changed, etcd returns the current values and the client retries
-with them.
+that no account has changed since. If an account has changed, etcd returns the current values and the client
+retries with them.
 """
 
 from __future__ import annotations
@@ -46,59 +46,74 @@ class EtcdClient(EngineClient):
         self._round_robin: itertools.cycle[EtcdApi] = itertools.cycle(())
 
     async def start(self, clusters: Iterable[ClusterId] | None = None) -> None:
-        self._connections = [EtcdApi(self._bank.ports[0]) for _ in range(CONNECTIONS)]
+        leader_port = self._bank.ports[0]
+        self._connections = [EtcdApi(leader_port) for _ in range(CONNECTIONS)]
         self._round_robin = itertools.cycle(self._connections)
 
     async def disconnect(self) -> None:
         await asyncio.gather(*(connection.close() for connection in self._connections))
 
     async def transfer(self, legs: tuple[int, ...], versions: dict[int, int]) -> str | None:
-        deadline = time.monotonic() + DEADLINE_S
-        # legs alternates account and delta. An account that only has a condition gets a delta of 0.
-        deltas = {**dict.fromkeys(versions, 0), **dict(zip(legs[::2], legs[1::2], strict=True))}
+        deadline_s = time.monotonic() + DEADLINE_S
+        # ``legs`` is (account, delta, account, delta, …). An account that is only in ``versions`` must be
+        # read too, so it gets a delta of 0.
+        delta_by_account = {**dict.fromkeys(versions, 0), **dict(zip(legs[::2], legs[1::2], strict=True))}
         connection = next(self._round_robin)
-        reads = _read_requests(deltas)
-        answer = await connection.txn(TxnRequest(success=reads))
+        read_requests = _read_requests(delta_by_account)
+        txn_response = await connection.txn(TxnRequest(success=read_requests))
         while True:
-            kv_lists = [response.response_range.kvs for response in answer.responses]
+            # Each read returns a list with the account's key-value pair, or an empty list if there is none.
+            kv_lists = [response.response_range.kvs for response in txn_response.responses]
             if not all(kv_lists):
                 return "unknown_account"
-            current = {account: kvs[0] for account, kvs in zip(deltas, kv_lists, strict=True)}
-            if any(_version(current[account]) != version for account, version in versions.items()):
+            kv_by_account = {account: kvs[0] for account, kvs in zip(delta_by_account, kv_lists, strict=True)}
+            if any(
+                _account_version(kv_by_account[account]) != version for account, version in versions.items()
+            ):
                 return CHANGED
-            new_balances = {account: int(current[account].value) + delta for account, delta in deltas.items()}
+            new_balances = {
+                account: int(kv_by_account[account].value) + delta
+                for account, delta in delta_by_account.items()
+            }
             if min(new_balances.values()) < 0:
                 return "insufficient_funds"
-            answer = await connection.txn(
+            # Write the new balances if no key has been modified. Otherwise read the accounts again.
+            txn_response = await connection.txn(
                 TxnRequest(
                     compare=[
                         Compare(target=MOD, key=kv.key, mod_revision=kv.mod_revision)
-                        for kv in current.values()
+                        for kv in kv_by_account.values()
                     ],
                     success=[
-                        RequestOp(request_put=PutRequest(key=current[account].key, value=b"%d" % balance))
+                        RequestOp(
+                            request_put=PutRequest(key=kv_by_account[account].key, value=b"%d" % balance)
+                        )
                         for account, balance in new_balances.items()
-                        if deltas[account]
+                        if delta_by_account[account]
                     ],
-                    failure=reads,
+                    failure=read_requests,
                 )
             )
-            if answer.succeeded:
+            if txn_response.succeeded:
                 return None
-            if time.monotonic() > deadline:
+            if time.monotonic() > deadline_s:
                 return "lock_conflict"
 
     async def look(self, accounts: tuple[int, ...]) -> dict[int, tuple[int, int]]:
-        answer = await next(self._round_robin).txn(TxnRequest(success=_read_requests(accounts)))
-        kvs = [response.response_range.kvs[0] for response in answer.responses]
-        return {account: (_version(kv), int(kv.value)) for account, kv in zip(accounts, kvs, strict=True)}
+        """Read the version and balance of each account in one transaction."""
+        txn_response = await next(self._round_robin).txn(TxnRequest(success=_read_requests(accounts)))
+        kvs = [response.response_range.kvs[0] for response in txn_response.responses]
+        return {
+            account: (_account_version(kv), int(kv.value)) for account, kv in zip(accounts, kvs, strict=True)
+        }
 
     def named(self, failure: Exception) -> str:
+        """Label a failure with its gRPC status code, such as ``unavailable``."""
         assert isinstance(failure, grpc.aio.AioRpcError)
         return str(failure.code().name).lower()
 
 
-def _version(kv: Any) -> int:
+def _account_version(kv: Any) -> int:
     """The number of changes to an account, not counting the put that created its key."""
     return int(kv.version) - 1
 

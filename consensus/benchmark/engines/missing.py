@@ -1,4 +1,7 @@
-"""Checks that PostgreSQL or etcd and its Python client are installed, and reports what is missing."""
+"""Checks whether PostgreSQL and etcd are installed, so that the bank can be compared with them.
+
+Each of these *engines* needs its server program and its Python client library.
+"""
 
 from __future__ import annotations
 
@@ -9,8 +12,11 @@ from typing import Final
 
 from consensus.benchmark.engines import ETCD, PAXOS, POSTGRES, TITLES
 
-PACKAGES: Final = {POSTGRES: {"asyncpg": "asyncpg"}, ETCD: {"grpc": "grpcio", "google.protobuf": "protobuf"}}
-"""Modules that the clients of an engine import, and the packages that provide them."""
+CLIENT_PACKAGES: Final = {
+    POSTGRES: {"asyncpg": "asyncpg"},
+    ETCD: {"grpc": "grpcio", "google.protobuf": "protobuf"},
+}
+"""For each engine, maps the modules that its client imports to the pip packages that provide them."""
 
 
 class MissingError(Exception):
@@ -23,17 +29,18 @@ def binaries() -> Path:
     Raises:
         MissingError: PostgreSQL is not installed.
     """
-    # Debian has one folder for each version.
-    candidates = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"), key=_version)
+    # Debian has one folder for each version. Use the newest, or else look on the PATH.
+    candidates = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"), key=_postgres_version)
     initdb = str(candidates[-1]) if candidates else shutil.which("initdb")
     if initdb is None:
         raise MissingError("PostgreSQL is not installed here; on Debian: apt-get install postgresql")
     return Path(initdb).parent
 
 
-def _version(initdb: Path) -> list[int]:
-    """The numbers in the name of the version's folder, such as ``[9, 6]``."""
-    return [int(part) for part in initdb.parts[-3].split(".") if part.isdecimal()]
+def _postgres_version(initdb: Path) -> list[int]:
+    """The version in a path such as ``/usr/lib/postgresql/9.6/bin/initdb``, here ``[9, 6]``."""
+    version_folder = initdb.parts[-3]
+    return [int(part) for part in version_folder.split(".") if part.isdecimal()]
 
 
 def binary() -> str:
@@ -56,10 +63,13 @@ def require(engine: str) -> None:
     """
     if engine == PAXOS:
         return
-    lacking = [package for module, package in PACKAGES[engine].items() if not _is_importable(module)]
-    if lacking:
+    missing_packages = [
+        package for module, package in CLIENT_PACKAGES[engine].items() if not _is_importable(module)
+    ]
+    if missing_packages:
         raise MissingError(
-            f"the Python client of {TITLES[engine]} is not installed here: pip install {' '.join(lacking)}"
+            f"the Python client of {TITLES[engine]} is not installed here: "
+            f"pip install {' '.join(missing_packages)}"
         )
     # Each of these raises MissingError if the server is not installed.
     if engine == POSTGRES:
