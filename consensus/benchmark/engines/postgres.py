@@ -1,8 +1,11 @@
 """Runs PostgreSQL as a sharded bank: each of the bank's clusters becomes a primary with two standbys.
 
 A transfer within a shard is one call of the SQL function ``pay``. For a transfer across shards, the client
-runs PREPARE TRANSACTION on each primary, then commits on each. A commit waits until one of the two standbys
-has also synced it (``synchronous_standby_names = 'ANY 1'``), so it is on two of three disks, as in the bank.
+runs PREPARE TRANSACTION on each primary, then commits on each.
+
+A commit waits until one of the two standbys has also synced it (``synchronous_standby_names = 'ANY 1'``).
+Every commit is therefore on two of three disks, as in the bank.
+
 Unlike the bank, this setup has no failover, and it does not recover from a client that crashes between
 prepare and commit.
 """
@@ -28,6 +31,7 @@ from consensus.supervisor.ports import free_ports
 
 STANDBYS: Final = 2
 START_S: Final = 60.0
+"""How long a server may take to start, and how long the standbys may take to connect."""
 POLL_S: Final = 0.1
 USER: Final = "postgres"
 DATABASE: Final = "postgres"
@@ -37,19 +41,19 @@ SCHEMA: Final = """
 CREATE TABLE accounts (
   id integer PRIMARY KEY, balance bigint NOT NULL CHECK (balance >= 0), version integer NOT NULL
 ) WITH (fillfactor = 70);
-CREATE FUNCTION pay(ids integer[], deltas bigint[], seen integer[], versions integer[])
+CREATE FUNCTION pay(ids integer[], deltas bigint[], read_ids integer[], versions integer[])
   RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
-  short boolean;
-  found integer;
+  is_overdrawn boolean;
+  account_count integer;
 BEGIN
-  PERFORM 1 FROM accounts WHERE id = ANY (ids || seen) ORDER BY id FOR UPDATE;
-  IF EXISTS (SELECT FROM accounts a JOIN unnest(seen, versions) AS s (id, version) USING (id)
+  PERFORM 1 FROM accounts WHERE id = ANY (ids || read_ids) ORDER BY id FOR UPDATE;
+  IF EXISTS (SELECT FROM accounts a JOIN unnest(read_ids, versions) AS s (id, version) USING (id)
              WHERE a.version <> s.version) THEN RETURN 'condition_failed'; END IF;
-  SELECT count(*), bool_or(a.balance + l.delta < 0) INTO found, short
+  SELECT count(*), bool_or(a.balance + l.delta < 0) INTO account_count, is_overdrawn
     FROM accounts a JOIN unnest(ids, deltas) AS l (id, delta) USING (id);
-  IF found < cardinality(ids) THEN RETURN 'unknown_account'; END IF;
-  IF short THEN RETURN 'insufficient_funds'; END IF;
+  IF account_count < cardinality(ids) THEN RETURN 'unknown_account'; END IF;
+  IF is_overdrawn THEN RETURN 'insufficient_funds'; END IF;
   UPDATE accounts a SET balance = a.balance + l.delta, version = a.version + (l.delta <> 0)::integer
     FROM unnest(ids, deltas) AS l (id, delta) WHERE a.id = l.id;
   RETURN '';
@@ -57,8 +61,8 @@ END $$;
 """
 """The accounts table, and the function ``pay``.
 
-``pay`` adds ``deltas`` to the accounts ``ids``, provided that each account in ``seen`` still has the version
-given in ``versions``. It returns the abort reason, or an empty string on success.
+``pay`` adds ``deltas`` to the accounts ``ids``, provided that each account in ``read_ids`` still has the
+version given in ``versions``. It returns the abort reason, or an empty string on success.
 """
 
 
@@ -73,20 +77,22 @@ SELECT sum(balance), md5(string_agg(id || ':' || balance || ':' || version, ',' 
 
 
 class Server(NamedTuple):
-    """One PostgreSQL process, its port and its data folder."""
+    """The port and the data folder of one PostgreSQL server."""
 
     port: int
     folder: Path
 
 
 class Shard(NamedTuple):
+    """The servers that take the place of one cluster of the bank."""
+
     cluster: Cluster
     primary: Server
     standbys: list[Server]
 
 
 class PostgresBank(NamedTuple):
-    """The running servers. ``socket`` is the folder that holds their Unix sockets."""
+    """The running servers, the folder of their Unix sockets (``socket``), and the PostgreSQL version."""
 
     topology: Topology
     shards: dict[ClusterId, Shard]
@@ -96,93 +102,101 @@ class PostgresBank(NamedTuple):
 
 @asynccontextmanager
 async def postgres_bank(topology: Topology, clients: int) -> AsyncIterator[PostgresBank]:
-    """Start primaries and standbys with the accounts of their shards; they are deleted at the end.
+    """Start the primaries and standbys, and create the accounts. On exit, stop them and delete their data.
+
+    ``clients`` is the number of concurrent clients that the servers must accept.
 
     Raises:
         MissingError: PostgreSQL is not installed.
         RuntimeError: a server did not start; the message includes the tail of its output.
     """
     bin_folder = binaries()
-    home = Path(tempfile.mkdtemp(prefix="paxos-bank-postgres-"))
-    home.chmod(0o755)
+    temp_folder = Path(tempfile.mkdtemp(prefix="paxos-bank-postgres-"))
+    temp_folder.chmod(0o755)
     if os.getuid() == 0:
-        shutil.chown(home, USER)
+        shutil.chown(temp_folder, USER)
     ports = iter(free_ports(len(topology.clusters) * (1 + STANDBYS)))
-    started: list[Server] = []
-    run = _Commands(bin_folder, home)
+    servers_to_stop: list[Server] = []
+    run_program = _ProgramRunner(bin_folder, temp_folder)
     loop, task = asyncio.get_running_loop(), asyncio.current_task()
     assert task is not None
+    # Turn SIGTERM into a cancellation, so that the servers are stopped below.
     loop.add_signal_handler(signal.SIGTERM, task.cancel)
     try:
         shards: dict[ClusterId, Shard] = {}
         for cluster in topology.clusters:
-            primary = Server(next(ports), home / f"primary-{cluster.id}")
-            await run("initdb", "-D", primary.folder, "-A", "trust", "-U", USER, "--no-sync")
-            _configure(primary, home, clients, [f"standby_{i + 1}" for i in range(STANDBYS)])
-            await run.start(primary, started)
+            primary = Server(next(ports), temp_folder / f"primary-{cluster.id}")
+            await run_program("initdb", "-D", primary.folder, "-A", "trust", "-U", USER, "--no-sync")
+            _configure(primary, temp_folder, clients, [f"standby_{i + 1}" for i in range(STANDBYS)])
+            await run_program.start_server(primary, servers_to_stop)
             shards[cluster.id] = Shard(cluster, primary, [])
-            await _create_accounts(primary, home, cluster, topology.initial_balance)
+            await _create_accounts(primary, temp_folder, cluster, topology.initial_balance)
             for i in range(STANDBYS):
-                standby = Server(next(ports), home / f"standby-{cluster.id}-{i + 1}")
-                name = f"standby_{i + 1}"
-                source = f"host={home} port={primary.port} user={USER} application_name={name}"
-                await run(
-                    "pg_basebackup", "-D", standby.folder, "-d", source, "-R", "-c", "fast", "-X", "stream"
+                standby = Server(next(ports), temp_folder / f"standby-{cluster.id}-{i + 1}")
+                standby_name = f"standby_{i + 1}"
+                primary_conninfo = (
+                    f"host={temp_folder} port={primary.port} user={USER} application_name={standby_name}"
                 )
-                _configure(standby, home, clients, [])
-                await run.start(standby, started)
+                # Copy the primary's data. -R configures the copy as a standby.
+                options = ("-d", primary_conninfo, "-R", "-c", "fast", "-X", "stream")
+                await run_program("pg_basebackup", "-D", standby.folder, *options)
+                _configure(standby, temp_folder, clients, [])
+                await run_program.start_server(standby, servers_to_stop)
                 shards[cluster.id].standbys.append(standby)
-            await _wait_for_standbys(primary, home)
-        version = await _version(shards[topology.clusters[0].id].primary, home)
-        yield PostgresBank(topology, shards, home, version)
+            await _wait_for_standbys(primary, temp_folder)
+        version = await _fetch_version(shards[topology.clusters[0].id].primary, temp_folder)
+        yield PostgresBank(topology, shards, temp_folder, version)
     finally:
-        for server in reversed(started):
-            await run("pg_ctl", "-D", server.folder, "-m", "immediate", "stop", check=False)
+        for server in reversed(servers_to_stop):
+            await run_program("pg_ctl", "-D", server.folder, "-m", "immediate", "stop", check=False)
         loop.remove_signal_handler(signal.SIGTERM)
-        shutil.rmtree(home, ignore_errors=True)
+        shutil.rmtree(temp_folder, ignore_errors=True)
 
 
-class _Commands:
-    """Runs PostgreSQL's programs. They refuse to run as root, so root runs them as the user ``postgres``."""
+class _ProgramRunner:
+    """Runs PostgreSQL's programs.
 
-    def __init__(self, bin_folder: Path, home: Path) -> None:
+    The programs refuse to run as root. If this process is root, it runs them as the user ``postgres``.
+    """
+
+    def __init__(self, bin_folder: Path, temp_folder: Path) -> None:
         self._bin_folder = bin_folder
-        self._home = home
-        self._as_user = ("runuser", "-u", USER, "--") if os.getuid() == 0 else ()
+        self._working_folder = temp_folder
+        self._runuser_prefix = ("runuser", "-u", USER, "--") if os.getuid() == 0 else ()
 
-    async def __call__(self, name: str, *arguments: object, check: bool = True) -> None:
-        # The output goes to a file, since a server started by pg_ctl would keep a pipe open.
-        with tempfile.TemporaryFile() as output:
+    async def __call__(self, program: str, *arguments: object, check: bool = True) -> None:
+        # Collect stderr in a file, because a server started by pg_ctl would keep a pipe open.
+        with tempfile.TemporaryFile() as stderr_file:
             process = await asyncio.create_subprocess_exec(
-                *self._as_user,
-                str(self._bin_folder / name),
+                *self._runuser_prefix,
+                str(self._bin_folder / program),
                 *map(str, arguments),
-                cwd=self._home,
+                cwd=self._working_folder,
                 stdin=asyncio.subprocess.DEVNULL,
                 stdout=asyncio.subprocess.DEVNULL,
-                stderr=output,
+                stderr=stderr_file,
             )
             exit_status = await process.wait()
             if exit_status != 0 and check:
-                output.seek(0)
-                output_tail = output.read().decode("utf-8", "replace")[-500:]
-                raise RuntimeError(f"{name} failed: {output_tail}")
+                stderr_file.seek(0)
+                stderr_tail = stderr_file.read().decode("utf-8", "replace")[-500:]
+                raise RuntimeError(f"{program} failed: {stderr_tail}")
 
-    async def start(self, server: Server, started: list[Server]) -> None:
-        """Start a server. It is added to ``started`` first, so that it is stopped even if this fails."""
+    async def start_server(self, server: Server, servers_to_stop: list[Server]) -> None:
+        """Start a server. It is added to ``servers_to_stop`` first, so that a failed start is cleaned up."""
         log = server.folder / "server.log"
-        started.append(server)
+        servers_to_stop.append(server)
         await self("pg_ctl", "-D", server.folder, "-l", log, "-w", "-t", int(START_S), "start")
 
 
-def _configure(server: Server, home: Path, clients: int, standbys: list[str]) -> None:
+def _configure(server: Server, temp_folder: Path, clients: int, standby_names: list[str]) -> None:
     """Append the settings that the benchmark needs to the server's ``postgresql.conf``."""
     # Each client may hold a connection and a prepared transaction on every primary.
     max_connections = clients + 20
     lines = [
         "listen_addresses = ''",
         f"port = {server.port}",
-        f"unix_socket_directories = '{home}'",
+        f"unix_socket_directories = '{temp_folder}'",
         f"max_connections = {max_connections}",
         f"max_prepared_transactions = {max_connections}",
         "hot_standby = on",
@@ -190,8 +204,8 @@ def _configure(server: Server, home: Path, clients: int, standbys: list[str]) ->
         "lock_timeout = '1s'",
         "deadlock_timeout = '50ms'",
     ]
-    if standbys:
-        lines.append(f"synchronous_standby_names = 'ANY 1 ({', '.join(standbys)})'")
+    if standby_names:
+        lines.append(f"synchronous_standby_names = 'ANY 1 ({', '.join(standby_names)})'")
     else:
         lines.append("synchronous_standby_names = ''")
     with (server.folder / "postgresql.conf").open("a", encoding="utf-8") as file:
@@ -202,8 +216,8 @@ async def connect(socket: Path, port: int) -> Any:
     return await asyncpg.connect(host=str(socket), port=port, user=USER, database=DATABASE)
 
 
-async def _create_accounts(server: Server, home: Path, cluster: Cluster, balance: int) -> None:
-    connection = await connect(home, server.port)
+async def _create_accounts(server: Server, temp_folder: Path, cluster: Cluster, balance: int) -> None:
+    connection = await connect(temp_folder, server.port)
     try:
         # The standbys do not exist yet, so commits must not wait for them.
         await connection.execute("SET synchronous_commit = local")
@@ -219,9 +233,9 @@ async def _create_accounts(server: Server, home: Path, cluster: Cluster, balance
         await connection.close()
 
 
-async def _wait_for_standbys(server: Server, home: Path) -> None:
+async def _wait_for_standbys(server: Server, temp_folder: Path) -> None:
     """Wait until both standbys receive the log."""
-    connection = await connect(home, server.port)
+    connection = await connect(temp_folder, server.port)
     try:
         async with asyncio.timeout(START_S):
             while await connection.fetchval(STREAMING) < STANDBYS:  # noqa: ASYNC110  (PostgreSQL sends no event)
@@ -230,8 +244,8 @@ async def _wait_for_standbys(server: Server, home: Path) -> None:
         await connection.close()
 
 
-async def _version(server: Server, home: Path) -> str:
-    connection = await connect(home, server.port)
+async def _fetch_version(server: Server, temp_folder: Path) -> str:
+    connection = await connect(temp_folder, server.port)
     try:
         return str(await connection.fetchval("SHOW server_version"))
     finally:
@@ -239,37 +253,40 @@ async def _version(server: Server, home: Path) -> str:
 
 
 async def audit(bank: PostgresBank) -> dict[str, Any]:
-    """Add up the money of all shards, and compare standbys with their primary.
+    """Add up the money of all shards, and compare each standby with its primary.
 
-    The result is like that of :func:`consensus.benchmark.audit.audit`.
+    The result has the same format as that of :func:`consensus.benchmark.audit.audit`.
     """
     total = 0
-    clusters: list[dict[str, Any]] = []
-    for cluster, shard in bank.shards.items():
-        states = [await _state(bank, server) for server in (shard.primary, *shard.standbys)]
+    cluster_reports: list[dict[str, Any]] = []
+    for cluster_id, shard in bank.shards.items():
+        states = [await _fetch_state(bank, server) for server in (shard.primary, *shard.standbys)]
+        # Poll until the standbys have caught up with the primary.
         for _ in range(round(SETTLE_S / POLL_S)):
             if len(set(states)) == 1:
                 break
             await asyncio.sleep(POLL_S)
-            states = [await _state(bank, server) for server in (shard.primary, *shard.standbys)]
-        shard_total, _digest, prepared = states[0]  # the primary's state
+            states = [await _fetch_state(bank, server) for server in (shard.primary, *shard.standbys)]
+        shard_total, _digest, prepared_count = states[0]  # the primary's state
         total += shard_total
-        agree = len(set(states)) == 1 and not prepared
-        clusters.append({"cluster": cluster, "agree": agree, "total": shard_total, "prepared": prepared})
-    expected = bank.topology.accounts * bank.topology.initial_balance
+        replicas_agree = len(set(states)) == 1 and not prepared_count
+        cluster_reports.append(
+            {"cluster": cluster_id, "agree": replicas_agree, "total": shard_total, "prepared": prepared_count}
+        )
+    expected_total = bank.topology.accounts * bank.topology.initial_balance
     return {
-        "conserved": total == expected,
-        "replicas_agree": all(entry["agree"] for entry in clusters),
-        "audit": {"total": total, "expected_total": expected, "clusters": clusters},
+        "conserved": total == expected_total,
+        "replicas_agree": all(report["agree"] for report in cluster_reports),
+        "audit": {"total": total, "expected_total": expected_total, "clusters": cluster_reports},
     }
 
 
-async def _state(bank: PostgresBank, server: Server) -> tuple[int, str, int]:
+async def _fetch_state(bank: PostgresBank, server: Server) -> tuple[int, str, int]:
     """The total balance, a digest of all rows, and the number of transactions that are still prepared."""
     connection = await connect(bank.socket, server.port)
     try:
-        row = await connection.fetchrow(STATE)
-        prepared = await connection.fetchval("SELECT count(*) FROM pg_prepared_xacts")
-        return int(row[0]), str(row[1]), int(prepared)
+        total, digest = await connection.fetchrow(STATE)
+        prepared_count = await connection.fetchval("SELECT count(*) FROM pg_prepared_xacts")
+        return int(total), str(digest), int(prepared_count)
     finally:
         await connection.close()

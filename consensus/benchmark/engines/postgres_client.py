@@ -17,17 +17,18 @@ from consensus.protocol.types import ClusterId
 PAY: Final = "SELECT pay($1::integer[], $2::bigint[], $3::integer[], $4::integer[])"
 READ: Final = "SELECT id, version, balance FROM accounts WHERE id = ANY ($1::integer[])"
 LOCKED: Final = (asyncpg.LockNotAvailableError, asyncpg.DeadlockDetectedError)
+"""The errors of a transfer that could not lock its accounts."""
 
 
 class _Part(NamedTuple):
-    """The part of a transfer that falls on one shard, as the arguments of the SQL function ``pay``.
+    """One shard's part of a transfer. The fields are the arguments of the SQL function ``pay``.
 
-    ``seen`` lists the accounts that must still have the ``versions`` that were read earlier.
+    ``pay`` adds ``deltas`` to ``accounts``, provided that ``read_accounts`` still have these ``versions``.
     """
 
     accounts: list[int]
     deltas: list[int]
-    seen: list[int]
+    read_accounts: list[int]
     versions: list[int]
 
 
@@ -52,7 +53,7 @@ class PostgresClient(EngineClient):
     def __init__(self, bank: PostgresBank, clients: int) -> None:
         super().__init__(bank.topology)
         self._bank = bank
-        self._clients = max(1, clients)
+        self._pool_size = max(1, clients)
         self._pools: dict[ClusterId, Any] = {}
 
     async def start(self, clusters: Iterable[ClusterId] | None = None) -> None:
@@ -63,8 +64,8 @@ class PostgresClient(EngineClient):
                 port=shard.primary.port,
                 user=USER,
                 database=DATABASE,
-                min_size=self._clients,
-                max_size=self._clients,
+                min_size=self._pool_size,
+                max_size=self._pool_size,
                 reset=_skip_reset,
             )
 
@@ -72,27 +73,33 @@ class PostgresClient(EngineClient):
         await asyncio.gather(*(pool.close() for pool in self._pools.values()))
 
     async def transfer(self, legs: tuple[int, ...], versions: dict[int, int]) -> str | None:
-        parts = self._parts(legs, versions)
+        """Run a transfer. Returns None if it committed, otherwise the abort reason.
+
+        ``legs`` is a flat tuple of (account, delta) pairs. ``versions`` maps accounts to the versions that
+        they must have.
+        """
+        parts = self._split_by_shard(legs, versions)
         try:
             if len(parts) > 1:
                 await self._two_phase_commit(parts)
                 return None
             ((cluster, part),) = parts.items()
             async with self._pools[cluster].acquire() as connection:
-                return await connection.fetchval(PAY, *part) or None
+                abort_reason: str = await connection.fetchval(PAY, *part)  # empty on success
+                return abort_reason or None
         except _AbortError as error:
             return str(error)
         except LOCKED:
             return "lock_timeout"
 
     async def look(self, accounts: tuple[int, ...]) -> dict[int, tuple[int, int]]:
-        """Read from the primary in one statement, so that all values are from one snapshot."""
+        """Read each account's (version, balance) in one statement, so that all come from one snapshot."""
         (cluster,) = self.directory.clusters_of_accounts(accounts)
         async with self._pools[cluster].acquire() as connection:
             rows = await connection.fetch(READ, accounts)
         return {account: (version, balance) for account, version, balance in rows}
 
-    def _parts(self, legs: tuple[int, ...], versions: dict[int, int]) -> dict[ClusterId, _Part]:
+    def _split_by_shard(self, legs: tuple[int, ...], versions: dict[int, int]) -> dict[ClusterId, _Part]:
         parts: dict[ClusterId, _Part] = {}
 
         def part_for(account: int) -> _Part:
@@ -105,12 +112,15 @@ class PostgresClient(EngineClient):
             shard_part.deltas.append(delta)
         for account, version in versions.items():
             shard_part = part_for(account)
-            shard_part.seen.append(account)
+            shard_part.read_accounts.append(account)
             shard_part.versions.append(version)
         return parts
 
     async def _two_phase_commit(self, parts: dict[ClusterId, _Part]) -> None:
-        """Run two-phase commit: prepare on every primary at the same time, then commit on each."""
+        """Run two-phase commit: prepare on every primary at the same time, then commit on each.
+
+        If a primary fails to prepare, the others roll back, and the first error is raised.
+        """
         transaction_id = f"p{os.getpid()}-{next(self._transaction_numbers)}"
         connections = {cluster: await self._pools[cluster].acquire() for cluster in sorted(parts)}
         try:
@@ -122,7 +132,7 @@ class PostgresClient(EngineClient):
                 return_exceptions=True,
             )
             errors = [result for result in results if isinstance(result, BaseException)]
-            verb = "ROLLBACK" if errors else "COMMIT"
+            decision = "ROLLBACK" if errors else "COMMIT"
             prepared_clusters = [
                 cluster
                 for cluster, result in zip(parts, results, strict=True)
@@ -130,7 +140,7 @@ class PostgresClient(EngineClient):
             ]
             await asyncio.gather(
                 *(
-                    connections[cluster].execute(f"{verb} PREPARED '{transaction_id}'")
+                    connections[cluster].execute(f"{decision} PREPARED '{transaction_id}'")
                     for cluster in prepared_clusters
                 )
             )

@@ -1,4 +1,7 @@
-"""Finds the payer, payee, amount and time columns in the header of a trace (a file of transfers)."""
+"""Finds the payer, payee, amount and time columns in the header of a trace (a file of transfers).
+
+A transfer has four *fields*, listed in ``COLUMNS``: ``time``, ``from``, ``to`` and ``amount``.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ from typing import Final
 from consensus.benchmark.due import COLUMNS
 from consensus.benchmark.generator import LoadError
 
-NAMES: Final[dict[str, tuple[str, ...]]] = {
+COMMON_NAMES: Final[dict[str, tuple[str, ...]]] = {
     "time": (
         "time", "timestamp", "unixtimestamp", "blocktimestamp", "trantimestamp", "datetimeutc", "datetime",
         "transactiontime", "transactiondate", "date", "step", "start", "day", "hour", "unixts", "epoch", "ts",
@@ -31,102 +34,104 @@ NAMES: Final[dict[str, tuple[str, ...]]] = {
         "sum",
     ),
 }  # fmt: skip
-"""Common names of each column, most likely first, normalised by :func:`normalise`."""
+"""The usual column names for each field, most likely first. They are normalised by :func:`normalise`."""
 NAME_SUBSTRINGS: Final[dict[str, tuple[str, ...]]] = {
     "time": ("timestamp", "datetime", "date", "time"),
     "from": ("sender", "payer", "orig", "source", "from", "debtor"),
     "to": ("receiver", "recipient", "benef", "payee", "dest", "target", "counterparty", "creditor"),
     "amount": ("amount", "amt", "value"),
 }
-"""Fallback for ``NAMES``: substrings that identify a column if exactly one column name contains them."""
+"""The fallback for ``COMMON_NAMES``. A substring identifies a column if no other column name contains it."""
 
 
 def normalise(name: str) -> str:
-    """A name without case, spaces and punctuation: ``Txn Amount_Orig`` is ``txnamountorig``."""
+    """Lower-case a name and keep only letters and digits: ``Txn Amount_Orig`` becomes ``txnamountorig``."""
     return "".join(filter(str.isalnum, unicodedata.normalize("NFKC", name).casefold()))
 
 
 def parse_mapping(text: str) -> dict[str, str]:
-    """Parse a mapping like ``from=nameOrig,to=nameDest,amount=amount,time=step``, or a part of it.
+    """Parse a mapping like ``from=nameOrig,to=nameDest,amount=amount,time=step``. Fields may be omitted.
 
     Raises:
         LoadError: the text is not a mapping.
     """
-    given: dict[str, str] = {}
+    name_by_field: dict[str, str] = {}
+    if not text.strip():
+        return name_by_field
     any_field = "|".join(COLUMNS)
     # Split only at commas that precede "field=", because a column name may contain a comma.
-    for part in re.split(rf",(?=\s*(?:{any_field})\s*=)", text) if text.strip() else ():
+    for part in re.split(rf",(?=\s*(?:{any_field})\s*=)", text):
         field, _, name = part.partition("=")
         field, name = field.strip(), name.strip()
-        if field not in COLUMNS or not name or field in given:
+        if field not in COLUMNS or not name or field in name_by_field:
             raise LoadError(f"columns: {part!r:.80} is not one of from=NAME, to=NAME, amount=NAME, time=NAME")
-        given[field] = name
-    return given
+        name_by_field[field] = name
+    return name_by_field
 
 
-def named(header: Sequence[str]) -> list[str]:
-    """The names of all columns; a repeated name gets a number, like ``Account.1``."""
+def unique_names(header: Sequence[str]) -> list[str]:
+    """Return the column names of a header. A repeated name gets a numeric suffix, as in ``Account.1``."""
     names: list[str] = []
     for cell in header:
         name = cell.strip()
-        repeats = sum(other == name or other.startswith(f"{name}.") for other in names) if name else 0
-        names.append(f"{name}.{repeats}" if repeats else name)
+        repeat_count = sum(other == name or other.startswith(f"{name}.") for other in names) if name else 0
+        names.append(f"{name}.{repeat_count}" if repeat_count else name)
     return names
 
 
-def found(names: Sequence[str], given: Mapping[str, str]) -> dict[str, int]:
-    """Map ``time``, ``from``, ``to`` and ``amount`` to their column indexes, omitting any that is not found.
+def find_columns(names: Sequence[str], user_mapping: Mapping[str, str]) -> dict[str, int]:
+    """Map each field to its column index. A field whose column is not found is omitted.
 
-    ``names`` is the header. ``given`` has the column names that the user specified; the other columns are
-    recognised by their common names.
+    ``names`` is the header. ``user_mapping`` has the column names that the user specified for some fields. If
+    one of those is not in the header, the search stops. The other fields are recognised by their usual names.
     """
-    normalised = [normalise(name) for name in names]
-    columns: dict[str, int] = {}
-    for field, name in given.items():
-        index = _column_named(names, normalised, name)
+    normalised_names = [normalise(name) for name in names]
+    index_by_field: dict[str, int] = {}
+    for field, name in user_mapping.items():
+        index = _find_column(names, normalised_names, name)
         if index is None:
-            return columns
-        columns[field] = index
-    for table, is_match in ((NAMES, _equals), (NAME_SUBSTRINGS, _contains)):
+            return index_by_field
+        index_by_field[field] = index
+    for patterns_by_field, is_match in ((COMMON_NAMES, _equals), (NAME_SUBSTRINGS, _contains)):
         for field in COLUMNS:
-            if field in columns:
+            if field in index_by_field:
                 continue
-            for word in table[field]:
+            for pattern in patterns_by_field[field]:
                 matches = [
                     index
-                    for index, name in enumerate(normalised)
-                    if index not in columns.values() and is_match(name, word)
+                    for index, name in enumerate(normalised_names)
+                    if index not in index_by_field.values() and is_match(name, pattern)
                 ]
                 # A substring must match exactly one column. Of several equal names, the first is used.
                 if len(matches) == 1 or (matches and is_match is _equals):
-                    columns[field] = matches[0]
+                    index_by_field[field] = matches[0]
                     break
-    return columns
+    return index_by_field
 
 
-def kind(names: Sequence[str]) -> int | None:
+def find_type_column(names: Sequence[str]) -> int | None:
     """The index of the column with the type of transaction."""
-    normalised = [normalise(name) for name in names]
-    return normalised.index("type") if "type" in normalised else None
+    normalised_names = [normalise(name) for name in names]
+    return normalised_names.index("type") if "type" in normalised_names else None
 
 
-def names_time_of_day(name: str) -> bool:
+def suggests_time_of_day(name: str) -> bool:
     """Whether a column's name suggests times of day rather than durations."""
     return any(part in normalise(name) for part in ("time", "hour", "clock"))
 
 
-def _equals(name: str, word: str) -> bool:
-    return name == word
+def _equals(name: str, pattern: str) -> bool:
+    return name == pattern
 
 
-def _contains(name: str, word: str) -> bool:
-    return word in name
+def _contains(name: str, pattern: str) -> bool:
+    return pattern in name
 
 
-def _column_named(names: Sequence[str], normalised: Sequence[str], name: str) -> int | None:
+def _find_column(names: Sequence[str], normalised_names: Sequence[str], name: str) -> int | None:
     """Find a column by its name, its normalised name, or its 1-based number."""
     if name in names:
         return names.index(name)
-    if normalise(name) in normalised:
-        return normalised.index(normalise(name))
+    if normalise(name) in normalised_names:
+        return normalised_names.index(normalise(name))
     return int(name) - 1 if name.isdecimal() and 1 <= int(name) <= len(names) else None

@@ -1,7 +1,11 @@
 """Parses the rows of a trace (a file of recorded transfers) into NumPy records.
 
-There are two formats. :class:`OwnForm` strictly parses this project's ``time,from,to,amount``.
-:class:`TraceForm` parses tables from other sources, and skips the rows that it cannot use.
+There is one parser for each of two formats:
+
+* :class:`OwnFormatParser` parses this project's own format, ``time,from,to,amount``. A bad row is an error.
+* :class:`ForeignFormatParser` parses tables from other sources, and skips the rows that it cannot use.
+
+Both parse an amount into digits and a power of ten, so that 12.50 becomes (1250, -2).
 """
 
 from __future__ import annotations
@@ -14,14 +18,14 @@ from numpy.typing import NDArray
 
 from consensus.benchmark.due import COLUMNS
 from consensus.benchmark.replay import skipped_rows
-from consensus.benchmark.replay.accounts import Accounts, too_many
+from consensus.benchmark.replay.accounts import Accounts, too_many_accounts_error
 from consensus.benchmark.replay.cells import Block, Flags, IntArray, packed
 from consensus.benchmark.replay.names import NO_ACCOUNT, Names
 from consensus.benchmark.replay.numbers import NOISE_DIGITS, Numbers
 from consensus.benchmark.replay.rows import RowError, shown
 from consensus.benchmark.replay.skipped_rows import SkippedRows
 from consensus.benchmark.replay.sorted_runs import RECORD
-from consensus.benchmark.replay.table import Table, is_remark
+from consensus.benchmark.replay.table import Table, looks_like_comment
 from consensus.benchmark.replay.times import Times, is_date
 from consensus.benchmark.replay.values import Seconds, amounts, seconds, times_of_day
 from consensus.protocol.topology_keys import ACCOUNTS_MAX
@@ -29,80 +33,83 @@ from consensus.protocol.types import AMOUNT_MAX, TransferError, transfer_legs
 
 OWN_TIME_MAX_S: Final = 1e11
 """The limit for times in the project's own format. Larger values are assumed to be UNIX milliseconds."""
-PAID_IN: Final = np.array(list(map(packed, ("CASH_IN", "CASH-IN", "PRIJEM"))), np.uint64)
-"""Transaction types in which the money flows from the payee column to the payer column.
+DEPOSIT_TYPES: Final = np.array(list(map(packed, ("CASH_IN", "CASH-IN", "PRIJEM"))), np.uint64)
+"""Transaction types in which the account in the payer column receives the money.
 
 These are cash deposits in the PaySim data set, and credits (``PRIJEM``) in the PKDD'99 bank data set.
 """
 
 
-class OwnForm:
+class OwnFormatParser:
     """Parses ``time,from,to,amount`` with seconds and account numbers; any other row is an error."""
 
     def __init__(self, table: Table, numbers: Numbers) -> None:
         self._columns = table.columns
         self._number_parser = numbers
+        # A file that is not separated by commas is assumed to write its times with a decimal comma.
         self._time_decimal_mark = "." if table.separator == "," else ","
 
-    def read(self, block: Block, most: int) -> NDArray[Any]:
-        """Parse the first ``most`` transfers of a block, as :data:`.sorted_runs.RECORD`.
+    def read(self, block: Block, transfers_max: int) -> NDArray[Any]:
+        """Parse the first ``transfers_max`` transfers of a block, as :data:`.sorted_runs.RECORD`.
 
         Raises:
             RowError: a row is invalid; ``byte_offset`` is the offset of its time cell.
         """
         cells = {field: block.column(index) for field, index in self._columns.items()}
         records = np.zeros(block.rows, RECORD)
-        time_digits, powers, valid = block.numbers(cells["time"], self._time_decimal_mark)
+        time_digits, powers, is_valid = block.numbers(cells["time"], self._time_decimal_mark)
         records["at_s"] = time_digits * 10.0**powers
-        for field, name in (("from", "payer"), ("to", "payee")):
-            numbers, parsed = block.whole(cells[field])  # whole numbers
-            valid &= parsed & (numbers >= 1) & (numbers <= ACCOUNTS_MAX)
-            records[name] = np.where(valid, numbers, 0)
-        # A longer fraction may end in a floating-point rounding error, so it is left to the loop below.
+        for field, record_field in (("from", "payer"), ("to", "payee")):
+            numbers, is_parsed = block.parse_integers(cells[field])
+            is_valid &= is_parsed & (numbers >= 1) & (numbers <= ACCOUNTS_MAX)
+            records[record_field] = np.where(is_valid, numbers, 0)
+        # An amount with more than digits_max digits may end in a floating-point rounding error, so it is left
+        # to the row-by-row parser below.
         digits_max = min(NOISE_DIGITS) - 1
-        digits, powers, parsed = block.numbers(cells["amount"], self._number_parser.mark, digits_max)
-        valid &= parsed & (digits > 0) & (digits <= AMOUNT_MAX) & (powers <= 0)
+        digits, powers, is_parsed = block.numbers(cells["amount"], self._number_parser.mark, digits_max)
+        is_valid &= is_parsed & (digits > 0) & (digits <= AMOUNT_MAX) & (powers <= 0)
         records["amount"], records["power"] = digits, powers
-        valid &= (
+        is_valid &= (
             (records["payer"] != records["payee"])
             & (records["at_s"] >= 0)
             & (records["at_s"] < OWN_TIME_MAX_S)
         )
         # Rows that the array operations could not parse are parsed one by one.
-        keep = np.ones(block.rows, np.bool_)
-        for row in np.flatnonzero(~valid).tolist():
+        keep_row = np.ones(block.rows, np.bool_)
+        for row in np.flatnonzero(~is_valid).tolist():
             texts = block.row(row)
-            keep[row] = not is_blank_or_comment(texts, max(self._columns.values()))
-            if keep[row]:
+            keep_row[row] = not is_blank_or_comment(texts, max(self._columns.values()))
+            if keep_row[row]:
                 records[row] = self._parse_unusual(texts, int(cells["time"].starts[row]))
-        return records[keep][:most]
+        return records[keep_row][:transfers_max]
 
-    def _parse_unusual(self, row: Sequence[str], place: int) -> tuple[float, int, int, int, int]:
-        """Parse a row in an unusual notation.
+    def _parse_unusual(self, row: Sequence[str], byte_offset: int) -> tuple[float, int, int, int, int]:
+        """Parse a row in an unusual notation as (time in seconds, payer, payee, amount digits, power).
 
         Raises:
-            RowError: the row is not a transfer.
+            RowError: the row is not a transfer. The error is fatal, and carries ``byte_offset``.
         """
         try:
             return self._parse_transfer(row)
         except (RowError, ValueError) as error:
-            fatal = RowError(str(error), is_fatal=True)
-            fatal.byte_offset = place
-            raise fatal from error
+            fatal_error = RowError(str(error), is_fatal=True)
+            fatal_error.byte_offset = byte_offset
+            raise fatal_error from error
 
     def _parse_transfer(self, row: Sequence[str]) -> tuple[float, int, int, int, int]:
         if len(row) <= max(self._columns.values()):
             raise RowError(f"has {len(row)} cells; time, from, to and amount are needed")
-        when, payer, payee, amount = (row[self._columns[field]] for field in COLUMNS)
+        time_text, payer, payee, amount = (row[self._columns[field]] for field in COLUMNS)
         try:
-            at_s = float(when.replace(self._time_decimal_mark, "."))
+            at_s = float(time_text.replace(self._time_decimal_mark, "."))
         except ValueError:
-            raise RowError(f"could not convert {shown(when)} to a number of seconds") from None
+            raise RowError(f"could not convert {shown(time_text)} to a number of seconds") from None
         accounts = self._parse_account(payer), self._parse_account(payee)
         digits, power = self._number_parser.split(amount)
         if not 0 <= at_s < OWN_TIME_MAX_S:
             raise RowError("needs a time of 0 or more")
-        # transfer_legs only validates here. It takes integers, so 1 stands in for any other positive amount.
+        # transfer_legs is called only for its checks. It accepts only integers, so a positive amount whose
+        # power is not 0 is checked as if it were 1.
         amount_to_check = digits if power == 0 or digits <= 0 else 1
         try:
             transfer_legs(*accounts, amount_to_check, ACCOUNTS_MAX)
@@ -120,13 +127,13 @@ class OwnForm:
             return int(number)
 
 
-class TraceForm:
+class ForeignFormatParser:
     """Parses tables with arbitrary account names, amounts and times; skips rows that are not transfers.
 
     Attributes:
         accounts: the accounts of all transfers so far.
         left_out: counts the rows that are not transfers.
-        reversed: the number of transfers that move money to the account in the payer column.
+        reversed: the number of deposits, whose payer and payee were swapped (see ``DEPOSIT_TYPES``).
     """
 
     def __init__(self, table: Table, numbers: Numbers, times: Times) -> None:
@@ -139,69 +146,77 @@ class TraceForm:
         self.reversed = 0
         self._transfers_so_far = 0
 
-    def read(self, block: Block, most: int) -> NDArray[Any]:
-        """Parse the first ``most`` transfers of a block. Payers and payees are indexes into ``accounts``.
+    def read(self, block: Block, transfers_max: int) -> NDArray[Any]:
+        """Parse the first ``transfers_max`` transfers of a block.
+
+        In the returned records, payers and payees are indexes into ``accounts``.
 
         Raises:
             RowError: a cell is ambiguous, or there are too many accounts.
         """
-        payer, payee = (block.column(self._table.columns[field]) for field in ("from", "to"))
-        digits, powers, is_number = self._amounts(block)
-        at_s = self._seconds(block)
-        # Each row gets a code: the reason for skipping it, or VALID if it is valid.
+        payer_cells, payee_cells = (block.column(self._table.columns[field]) for field in ("from", "to"))
+        digits, powers, is_number = self._parse_amounts(block)
+        at_s = self._parse_times(block)
+        # Each row gets a code: either VALID or the reason for skipping it. Check amounts and times first.
         reasons = np.select(
             [~is_number, digits < 0, digits == 0, ~np.isfinite(at_s)],
             [skipped_rows.NO_AMOUNT, skipped_rows.NEGATIVE, skipped_rows.ZERO, skipped_rows.NO_TIME],
             skipped_rows.VALID,
         )
+        # Check the account names of the rows that remain.
         rows = np.flatnonzero(reasons == skipped_rows.VALID)
-        payers, payees = (self._name_parser.read(block, cells.of(rows)) for cells in (payer, payee))
+        payers, payees = (
+            self._name_parser.read(block, cells.of(rows)) for cells in (payer_cells, payee_cells)
+        )
         reasons[rows] = np.select(
             [payers.keys == NO_ACCOUNT, payees.keys == NO_ACCOUNT, payers.keys == payees.keys],
             [skipped_rows.NO_PAYER, skipped_rows.NO_PAYEE, skipped_rows.SELF_TRANSFER],
             skipped_rows.VALID,
         )
-        usable = np.flatnonzero(reasons[rows] == skipped_rows.VALID)[:most]
-        if len(usable) == most:
-            reasons = reasons[: rows[usable[-1]] + 1]
+        # These positions index the arrays rows, payers and payees.
+        usable_positions = np.flatnonzero(reasons[rows] == skipped_rows.VALID)[:transfers_max]
+        if len(usable_positions) == transfers_max:
+            # Rows after the last requested transfer do not count as skipped.
+            reasons = reasons[: rows[usable_positions[-1]] + 1]
         self._count_skipped(block, reasons)
-        records = np.zeros(len(usable), RECORD)
-        rows = rows[usable]
+        records = np.zeros(len(usable_positions), RECORD)
+        rows = rows[usable_positions]
         records["at_s"], records["amount"], records["power"] = at_s[rows], digits[rows], powers[rows]
-        # Payers and payees alternate, in their order in the file.
-        keys = np.stack((payers.keys[usable], payees.keys[usable]), 1).ravel()
-        numbers = np.stack((payers.numbers[usable], payees.numbers[usable]), 1).ravel()
+        # Interleave payers and payees, so that the accounts are registered in order of appearance.
+        keys = np.stack((payers.keys[usable_positions], payees.keys[usable_positions]), 1).ravel()
+        numbers = np.stack((payers.numbers[usable_positions], payees.numbers[usable_positions]), 1).ravel()
         indexes = self.accounts.add(keys, numbers)
         if self.accounts.count > ACCOUNTS_MAX:
             transfers_that_fit = int(np.argmax(indexes >= ACCOUNTS_MAX)) // 2  # two indexes per transfer
-            raise too_many(self._transfers_so_far + transfers_that_fit)
-        self._transfers_so_far += len(usable)
+            raise too_many_accounts_error(self._transfers_so_far + transfers_that_fit)
+        self._transfers_so_far += len(usable_positions)
         records["payer"], records["payee"] = indexes[::2], indexes[1::2]
         self._reverse_deposits(block, rows, records)
         return records
 
-    def _amounts(self, block: Block) -> tuple[IntArray, IntArray, Flags]:
-        """Parse the amounts as (digits, powers of ten, validity). Without that column, every amount is 1."""
+    def _parse_amounts(self, block: Block) -> tuple[IntArray, IntArray, Flags]:
+        """Parse the amounts as (digits, powers, is_number). Without an amount column, every amount is 1."""
         if "amount" in self._table.columns:
             return amounts(block, block.column(self._table.columns["amount"]), self._number_parser)
         return np.ones(block.rows, np.int64), np.zeros(block.rows, np.int64), np.ones(block.rows, np.bool_)
 
-    def _seconds(self, block: Block) -> Seconds:
+    def _parse_times(self, block: Block) -> Seconds:
         at_s = seconds(block, block.column(self._table.columns["time"]), self._time_parser)
         if self._table.clock is not None:  # a separate column has the time of day
             at_s = at_s + times_of_day(block, block.column(self._table.clock))
         return at_s
 
     def _reverse_deposits(self, block: Block, rows: IntArray, records: NDArray[Any]) -> None:
-        """Swap payer and payee where cash was paid in."""
+        """Swap payer and payee in the records that are deposits. ``rows`` has each record's row index."""
         if self._table.kind is None:  # no column has the type of transaction
             return
-        paid_in = np.isin(block.heads(block.column(self._table.kind).of(rows)), PAID_IN)
+        type_cells = block.column(self._table.kind).of(rows)
+        is_deposit = np.isin(block.heads(type_cells), DEPOSIT_TYPES)
         records["payer"], records["payee"] = (
-            np.where(paid_in, records["payee"], records["payer"]),
-            np.where(paid_in, records["payer"], records["payee"]),
+            np.where(is_deposit, records["payee"], records["payer"]),
+            np.where(is_deposit, records["payer"], records["payee"]),
         )
-        self.reversed += int(np.count_nonzero(paid_in))
+        self.reversed += int(np.count_nonzero(is_deposit))
 
     def _count_skipped(self, block: Block, reasons: IntArray) -> None:
         """Count the rows that are not transfers, and record why the first one was skipped."""
@@ -211,11 +226,11 @@ class TraceForm:
                 reasons[row] = skipped_rows.BLANK_OR_COMMENT
         self.left_out.add(reasons)
         if not self.left_out.first and self.left_out.rows:
-            # The codes above BLANK_OR_COMMENT are those of the rows that count as skipped.
+            # Find the first skipped row. Every code above BLANK_OR_COMMENT means that a row was skipped.
             row = int(np.argmax(reasons > skipped_rows.BLANK_OR_COMMENT))
-            place = int(block.column(0).starts[row])
+            byte_offset = int(block.column(0).starts[row])
             self.left_out.first = (
-                f"line {block.line(place)}: {self._skip_reason(int(reasons[row]), block.row(row))}"
+                f"line {block.line(byte_offset)}: {self._skip_reason(int(reasons[row]), block.row(row))}"
             )
 
     def _is_blank_or_comment(self, row: list[str]) -> bool:
@@ -225,24 +240,25 @@ class TraceForm:
         if len(row) <= max(self._table.columns.values()):
             return f"it has only {len(row)} cells"
         cells = {field: shown(row[index]) for field, index in self._table.columns.items()}
-        when, payer, payee, amount = (cells.get(field, "") for field in COLUMNS)
+        time_text, payer, payee, amount = (cells.get(field, "") for field in COLUMNS)
         return {
             skipped_rows.NO_AMOUNT: f"{amount} is not a number",
             skipped_rows.NEGATIVE: f"the amount {amount} is negative",
             skipped_rows.ZERO: f"the amount {amount} is zero",
-            skipped_rows.NO_TIME: f"the time {when} is {self._time_parser.expected}",
+            skipped_rows.NO_TIME: f"the time {time_text} is {self._time_parser.expected}",
             skipped_rows.NO_PAYER: f"{payer} is not a valid payer",
             skipped_rows.NO_PAYEE: f"{payee} is not a valid payee",
             skipped_rows.SELF_TRANSFER: f"{payer} pays itself",
         }[reason]
 
 
-def is_blank_or_comment(row: Sequence[str], last: int) -> bool:
+def is_blank_or_comment(row: Sequence[str], last_column: int) -> bool:
     """Whether a row should be ignored because it is blank or a comment.
 
-    ``last`` is the index of the last column in use. A row that reaches that column is never a comment.
+    ``last_column`` is the index of the last column in use. A row long enough to have that column is never
+    a comment.
     """
-    return not any(map(str.strip, row)) or (len(row) <= last and is_remark(row))
+    return not any(map(str.strip, row)) or (len(row) <= last_column and looks_like_comment(row))
 
 
 def is_own_format(table: Table, row: Sequence[str]) -> bool:
@@ -251,8 +267,9 @@ def is_own_format(table: Table, row: Sequence[str]) -> bool:
         return False
     cells = {field: row[index] for field, index in table.columns.items() if index < len(row)}
     time_text = cells.get("time", "").strip()
+    # The text is cut short, because int() rejects very long strings of digits.
     is_unix_ms = time_text.isdecimal() and int(time_text[:40]) >= OWN_TIME_MAX_S
-    # An "e" may be the exponent of a number, as in 1e3.
+    # A letter in the payer or payee indicates names. "e" is exempt, because it may be an exponent, as in 1e3.
     has_account_names = any(
         letter.isalpha() and letter not in "eE" for letter in cells.get("from", "") + cells.get("to", "")
     )

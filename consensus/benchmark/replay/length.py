@@ -5,12 +5,16 @@ from __future__ import annotations
 from typing import Final
 
 REPLAY_TARGET_S: Final = 1_800.0
-""":func:`speed_suggestion` suggests a speed at which the replay takes less than this time."""
+""":func:`speed_suggestion` suggests a speed at which the replay takes less than this."""
 UNITS: Final = (("days", 86_400.0), ("h", 3_600.0), ("min", 60.0), ("s", 1.0))
+"""The label of each unit and its length in seconds, longest first."""
 
 
 def length(seconds: float, speed: float) -> str:
-    """Describe the length of a trace and of its replay at ``speed``; for a long one, propose a speed."""
+    """Describe how long a trace of ``seconds`` lasts, and how long its replay takes at ``speed``.
+
+    If ``speed`` is 1 and the trace lasts a minute or more, the text suggests a higher speed.
+    """
     description = f"{format_duration(seconds)} of trace"
     if speed != 1:
         return f"{description}; --speed {speed:.15g} makes that {format_duration(seconds / speed)}"
@@ -20,7 +24,7 @@ def length(seconds: float, speed: float) -> str:
 
 
 def speed_suggestion(seconds: float) -> str:
-    """Propose a speed, a power of ten, for a long trace."""
+    """Suggest a ``--speed`` option for a long trace. The speed is a power of ten."""
     speed = 10
     while seconds / speed >= REPLAY_TARGET_S:
         speed *= 10
@@ -30,9 +34,10 @@ def speed_suggestion(seconds: float) -> str:
 def format_duration(seconds: float) -> str:
     """Format a duration in the largest unit that gives a value of at least 1."""
     for unit, unit_s in UNITS:
-        # Rounded first, so that 59.9 min is shown as 1 h.
+        # Round before comparing, so that 59.9 min is shown as 1 h.
         if round(seconds / unit_s, 1) >= 1 or unit == "s":
             value = seconds / unit_s
             number = f"{value:,.0f}" if value >= 10 else f"{round(value, 1):g}"
-            return f"{number} {'day' if unit == 'days' and number == '1' else unit}"
+            label = "day" if unit == "days" and number == "1" else unit
+            return f"{number} {label}"
     raise AssertionError("seconds are the last unit")

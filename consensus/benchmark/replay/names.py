@@ -12,29 +12,30 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from consensus.benchmark.replay.cells import Block, Cells, IntArray, Words, packed
+from consensus.benchmark.replay.cells import DIGITS_MAX, Block, Cells, IntArray, Words, packed
 from consensus.benchmark.replay.rows import DIVIDER, RowError, shown
 
 MISSING: Final = frozenset(("", "-", "–", "na", "n/a", "nan", "null", "none", "nil", "inf"))
 """Cell values, in lower case, that mean "no account"."""
 _SPREADSHEET_ERROR: Final = re.compile(r"#[A-Z/0]+[!?]?")
-"""The errors that spreadsheets show for a value that they cannot compute."""
+"""Matches errors such as #N/A, which a spreadsheet shows for a value that it cannot compute."""
 _ZERO_FRACTION: Final = re.compile(r"(\d+)\.0+")
 _SCIENTIFIC: Final = re.compile(r"(\d)(?:[.,](\d+))?[eE]\+(\d\d)")
 TRUNCATED_FROM_POWER: Final = 11
-"""Spreadsheets drop the last digits of numbers that are at least 10 to this power."""
+"""Spreadsheets drop the last digits of numbers from ``10**TRUNCATED_FROM_POWER`` upwards."""
 NO_ACCOUNT: Final = np.uint64(0)
-"""The key of a cell without the name of an account."""
+"""The key of a cell that names no account."""
 _LOWER_CASE_BITS: Final = np.uint64(0x2020202020202020)
 """OR-ing these bits converts letters to lower case; digits and punctuation already have them set."""
 _MISSING_PACKED: Final = (
     np.array([packed(word) for word in MISSING if word.isascii()], np.uint64) | _LOWER_CASE_BITS
 )
+"""The entries of ``MISSING`` that are ASCII, each packed into one 64-bit integer for fast comparison."""
 _MISSING_CHARS_MAX: Final = max(map(len, MISSING))
 
 
 class ParsedNames(NamedTuple):
-    """The accounts in some cells.
+    """The accounts named in a column of cells.
 
     Attributes:
         keys: the key of each cell's account; ``NO_ACCOUNT`` if it has none.
@@ -46,11 +47,11 @@ class ParsedNames(NamedTuple):
 
 
 class Names:
-    """Parses the names of one file."""
+    """Parses the account names of one file."""
 
     def __init__(self) -> None:
         self._all_numeric = True
-        self._spellings: dict[str, tuple[int, int]] = {}
+        self._parsed_by_spelling: dict[str, tuple[int, int]] = {}
         """Caches an account's key and number for each unusual spelling of its name."""
 
     def read(self, block: Block, cells: Cells) -> ParsedNames:
@@ -62,48 +63,52 @@ class Names:
         keys = block.keys(cells)
         # A real name must not hash to the reserved key.
         keys[keys == NO_ACCOUNT] = 1
-        short = np.flatnonzero(cells.lengths <= _MISSING_CHARS_MAX)
-        lower_case = block.heads(cells.of(short)) | _LOWER_CASE_BITS
-        keys[short[np.isin(lower_case, _MISSING_PACKED)]] = NO_ACCOUNT
-        numbers = self._numbers(block, cells)
-        unusual = np.flatnonzero(block.may_need_normalising(cells) & (keys != NO_ACCOUNT))
-        if len(unusual):
-            parsed, inverse = block.distinct(cells.of(unusual), self._key_and_number)
-            keys[unusual] = np.array([key for key, _ in parsed], np.uint64)[inverse]
-            numbers[unusual] = np.array([number for _, number in parsed])[inverse]
+        # Compare the short cells with the values in MISSING. block.heads gives their first eight bytes.
+        short_rows = np.flatnonzero(cells.lengths <= _MISSING_CHARS_MAX)
+        lower_case_texts = block.heads(cells.of(short_rows)) | _LOWER_CASE_BITS
+        keys[short_rows[np.isin(lower_case_texts, _MISSING_PACKED)]] = NO_ACCOUNT
+        numbers = self._parse_numbers(block, cells)
+        # Unusual spellings are parsed one by one, each distinct spelling only once.
+        unusual_rows = np.flatnonzero(block.may_need_normalising(cells) & (keys != NO_ACCOUNT))
+        if len(unusual_rows):
+            parsed, parsed_indexes = block.distinct(cells.of(unusual_rows), self._key_and_number)
+            keys[unusual_rows] = np.array([key for key, _ in parsed], np.uint64)[parsed_indexes]
+            numbers[unusual_rows] = np.array([number for _, number in parsed])[parsed_indexes]
         # If any name is not a number, all accounts will be renumbered, so stop parsing names as numbers.
         self._all_numeric = self._all_numeric and bool(((numbers >= 0) | (keys == NO_ACCOUNT)).all())
         return ParsedNames(keys, numbers)
 
-    def _numbers(self, block: Block, cells: Cells) -> IntArray:
+    def _parse_numbers(self, block: Block, cells: Cells) -> IntArray:
         if not self._all_numeric:
             return np.full(len(cells.starts), -1)
-        numbers, is_integer = block.whole(cells)
-        # 007 and 7 are different accounts.
-        has_leading_zero = (block.heads(cells) & np.uint64(0xFF) == ord("0")) & (cells.lengths > 1)
+        numbers, is_integer = block.parse_integers(cells)
+        # 007 and 7 are different accounts, so a name with a leading zero does not count as a number.
+        first_bytes = block.heads(cells) & np.uint64(0xFF)
+        has_leading_zero = (first_bytes == ord("0")) & (cells.lengths > 1)
         return np.where(is_integer & ~has_leading_zero, numbers, -1)
 
     def _key_and_number(self, text: str) -> tuple[int, int]:
-        parsed = self._spellings.get(text)
+        parsed = self._parsed_by_spelling.get(text)
         if parsed is None:
-            name = canonical(text)
-            is_number = name.isdecimal() and name[0] != "0" and len(name) < 18
-            key = _key(name) if name else int(NO_ACCOUNT)
+            name = canonical_name(text)
+            is_number = name.isdecimal() and name[0] != "0" and len(name) < DIGITS_MAX
+            key = _hash_name(name) if name else int(NO_ACCOUNT)
             parsed = (key, int(name) if is_number else -1)
-            self._spellings[text] = parsed
+            self._parsed_by_spelling[text] = parsed
         return parsed
 
 
-def _key(name: str) -> int:
+def _hash_name(name: str) -> int:
+    """The key of one name, computed as for a cell of the file. It is never 0, which is ``NO_ACCOUNT``."""
     block = Block(f"{name}\n", DIVIDER)
     return int(block.keys(block.column(0))[0]) or 1
 
 
-def canonical(cell: str) -> str:
-    """Undo the changes that spreadsheets make to an account's name; empty if there is no name.
+def canonical_name(cell: str) -> str:
+    """Undo the changes that spreadsheets make to an account's name. Returns "" if the cell has no name.
 
     Raises:
-        RowError: a spreadsheet has removed its last digits.
+        RowError: a spreadsheet has removed the last digits of the name.
     """
     name = cell.strip()
     if not name.isascii():
@@ -112,16 +117,16 @@ def canonical(cell: str) -> str:
         return ""
     if name.isalnum():
         return name
-    if whole := _ZERO_FRACTION.fullmatch(name):
-        return whole[1]
+    if zero_fraction := _ZERO_FRACTION.fullmatch(name):
+        return zero_fraction[1]
     if scientific := _SCIENTIFIC.fullmatch(name):
-        first, rest, power = scientific[1], scientific[2] or "", int(scientific[3])
-        if power >= TRUNCATED_FROM_POWER and len(rest) < power:
+        first_digit, other_digits, power = scientific[1], scientific[2] or "", int(scientific[3])
+        if power >= TRUNCATED_FROM_POWER and len(other_digits) < power:
             raise RowError(
                 f"a spreadsheet has cut the last digits off the account {shown(cell)}; "
                 "save the file again with this column as text",
                 is_fatal=True,
             )
-        if len(rest.rstrip("0")) <= power:
-            return (first + rest).ljust(power + 1, "0")[: power + 1]
+        if len(other_digits.rstrip("0")) <= power:  # the value is an integer: 1.2E+03 becomes 1200
+            return (first_digit + other_digits).ljust(power + 1, "0")[: power + 1]
     return name

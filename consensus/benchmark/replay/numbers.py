@@ -13,10 +13,11 @@ from consensus.benchmark.replay.rows import RowError, shown
 POINT: Final = "point"
 COMMA: Final = "comma"
 MARKS: Final = {POINT: ".", COMMA: ","}
+"""The decimal mark for each value of the option ``--decimal``."""
 POWER_MAX: Final = 60
 """The largest exponent, positive or negative, that is accepted in scientific notation."""
 DIGITS_MAX: Final = 17
-"""The number of significant digits that are kept. The bank's largest amount has 16."""
+"""The number of significant digits that are kept. The bank's largest amount has 16 digits."""
 CHARS_MAX: Final = 80
 """Length limit for a number; the regular expression would be slow on longer strings."""
 _NUMBER: Final = re.compile(r"([+-]?)([\d.,]*\d[\d.,]*)(?:[eE]([+-]?\d{1,4}))?")
@@ -24,24 +25,24 @@ _HEXADECIMAL: Final = re.compile(r"0x[0-9a-fA-F]{1,64}")
 """Ethereum nodes write amounts in this form."""
 _CURRENCY_CODE: Final = re.compile(r"^[A-Z]{3}(?=[\s\d.+-])|(?<=[\s\d.])[A-Z]{3}$")
 """A currency code before or after a number."""
-_GROUPED: Final = {
+_GROUPED_BY_THOUSANDS: Final = {
     ".": re.compile(r"(-?\d{1,3}(?:,\d{3})+)(?:\.(\d+))?"),
     ",": re.compile(r"(-?\d{1,3}(?:\.\d{3})+)(?:,(\d+))?"),
 }
 """Patterns for numbers with thousands separators, keyed by decimal mark."""
 _SPACE_OR_APOSTROPHE: Final = re.compile(r"(?<=\d)[ '’](?=\d{3}(?!\d))")
 """A thousands separator as in 1 234 or 1'234."""
-_NOISE: Final = re.compile(r"(\d*?)(?:0{6,}|9{6,})\d{1,2}")
-"""A fraction with the rounding error of floating-point sums: 12.300000000000001."""
+_FLOAT_NOISE: Final = re.compile(r"(\d*?)(?:0{6,}|9{6,})\d{1,2}")
+"""Matches a fraction that ends in a floating-point rounding error, as in 12.300000000000001."""
 NOISE_DIGITS: Final = (15, 18)
 """Minimum and maximum digit count of a number with such a rounding error."""
 
 
 class Numbers:
-    """The numbers of one file, which all have the same decimal mark.
+    """Parses the numbers of one file, which all have the same decimal mark.
 
     Attributes:
-        mark: ``.`` or ``,``; empty until a number in the file reveals it.
+        mark: the decimal mark, ``.`` or ``,``. It is empty until a number in the file reveals it.
     """
 
     def __init__(self, mark: str = "") -> None:
@@ -64,19 +65,21 @@ class Numbers:
             RowError: the cell is not a number, or is ambiguous.
         """
         text = cell.strip()
-        # Large amounts often have this form, and checking all notations takes several times as long.
-        grouped = _GROUPED[self.mark].fullmatch(text) if self.mark else None
-        if grouped and len(text) < DIGITS_MAX:
-            whole, fraction = grouped[1].replace(",", "").replace(".", ""), grouped[2] or ""
-            return int(whole + fraction), -len(fraction)
+        # A fast path for numbers like 1,234.50, a common form of large amounts. The general parser below
+        # takes several times as long.
+        grouped_match = _GROUPED_BY_THOUSANDS[self.mark].fullmatch(text) if self.mark else None
+        if grouped_match and len(text) < DIGITS_MAX:
+            integer_part = grouped_match[1].replace(",", "").replace(".", "")
+            fraction = grouped_match[2] or ""
+            return int(integer_part + fraction), -len(fraction)
         number = self.value(text)
         if number is None:
             raise RowError(f"{shown(cell)} is not a number")
         sign, digits, power = number.as_tuple()
         assert isinstance(power, int)
         excess_digits = max(0, len(digits) - DIGITS_MAX)
-        value = int("".join(map(str, digits))) // 10**excess_digits
-        return (-value if sign else value), power + excess_digits
+        kept_digits = int("".join(map(str, digits))) // 10**excess_digits
+        return (-kept_digits if sign else kept_digits), power + excess_digits
 
     def value(self, cell: str) -> Decimal | None:
         """Parse a number; None if the cell is not a number.
@@ -86,36 +89,46 @@ class Numbers:
         """
         if _HEXADECIMAL.fullmatch(cell.strip()):
             return Decimal(int(cell, 16))
-        match = _NUMBER.fullmatch(_plain(cell)) if len(cell) < CHARS_MAX else None
+        match = _NUMBER.fullmatch(_normalise_notation(cell)) if len(cell) < CHARS_MAX else None
         if match is None:
             return None
         sign, digits, power = match.groups()
-        mark = self._decimal_mark(digits, cell, scientific=power is not None)
-        whole, _, fraction = digits.rpartition(mark) if mark and mark in digits else (digits, "", "")
-        separator = "," if "," in whole else "."
-        if separator in whole and not re.fullmatch(rf"\d{{1,3}}(?:\{separator}\d{{3}})+", whole):
+        mark = self._decimal_mark(digits, cell, is_scientific=power is not None)
+        if mark and mark in digits:
+            integer_part, _, fraction = digits.rpartition(mark)
+        else:
+            integer_part, fraction = digits, ""
+        # Any mark left in the integer part is a thousands separator. The groups must have three digits.
+        separator = "," if "," in integer_part else "."
+        groups_of_three = rf"\d{{1,3}}(?:\{separator}\d{{3}})+"
+        if separator in integer_part and not re.fullmatch(groups_of_three, integer_part):
             return None
         if abs(int(power or 0)) > POWER_MAX or (fraction and not fraction.isdecimal()):
             return None
-        whole = whole.replace(separator, "") or "0"
-        number = Decimal(f"{sign}{whole}.{fraction}E{power or 0}")
-        noise = _NOISE.fullmatch(fraction)
+        integer_part = integer_part.replace(separator, "") or "0"
+        number = Decimal(f"{sign}{integer_part}.{fraction}E{power or 0}")
+        noise_match = _FLOAT_NOISE.fullmatch(fraction)
         digits_min, digits_max = NOISE_DIGITS
-        if noise and digits_min <= len((whole + fraction).lstrip("0")) <= digits_max and not power:
-            return round(number, len(noise[1]))
+        significant_digits = (integer_part + fraction).lstrip("0")
+        if noise_match and digits_min <= len(significant_digits) <= digits_max and not power:
+            return round(number, len(noise_match[1]))  # keeps only the decimals before the rounding error
         return number
 
-    def _decimal_mark(self, digits: str, cell: str, *, scientific: bool) -> str:
-        """The decimal mark of one number; empty if it has none."""
-        marks = [letter for letter in digits if not letter.isdecimal()]
+    def _decimal_mark(self, digits: str, cell: str, *, is_scientific: bool) -> str:
+        """The decimal mark of one number; empty if it has none.
+
+        The first unambiguous mark also becomes the mark of the file, ``self.mark``.
+        """
+        marks = [char for char in digits if not char.isdecimal()]
         if not marks:
             return ""
         if len(marks) > 1 and len(set(marks)) == 1:
             return ""  # 1.234.567: a mark that occurs twice is a thousands separator
         last_mark = marks[-1]
         before, _, after = digits.rpartition(last_mark)
+        # The mark in 1.234 may be a thousands separator. In 0.234, 1.23 and 1234.567 it cannot be one.
         may_be_thousands = len(marks) == 1 and len(after) == 3 and 1 <= len(before) <= 3 and before[0] != "0"
-        if scientific or not may_be_thousands:
+        if is_scientific or not may_be_thousands:
             self.mark = self.mark or last_mark
             return last_mark
         if not self.mark:
@@ -127,10 +140,10 @@ class Numbers:
         return last_mark if last_mark == self.mark else ""
 
 
-def _plain(cell: str) -> str:
-    """Strip the currency and the spaces between digit groups; write a negative sign as a leading minus."""
+def _normalise_notation(cell: str) -> str:
+    """Strip the currency and the spaces between digit groups. Rewrite both (3) and 3- as -3."""
     text = unicodedata.normalize("NFKC", cell).replace("−", "-").strip()
-    text = "".join(letter for letter in text if unicodedata.category(letter) != "Sc")  # currency symbols
+    text = "".join(char for char in text if unicodedata.category(char) != "Sc")  # currency symbols
     text = _SPACE_OR_APOSTROPHE.sub("", _CURRENCY_CODE.sub("", text.strip()).strip())
     if text.startswith("(") and text.endswith(")"):
         return f"-{text[1:-1].strip()}"

@@ -13,45 +13,49 @@ from consensus.benchmark.replay.rows import DIVIDER
 
 
 def is_json_lines(lines: Sequence[str]) -> bool:
-    """Whether a file that begins with these lines has JSON objects.
+    """Whether a file that begins with these lines is in JSON Lines format.
 
     Raises:
-        LoadError: the file is one JSON array, which would have to be loaded into memory whole.
+        LoadError: the file is one JSON array, which could only be parsed by loading all of it into memory.
     """
-    first = next(filter(str.strip, lines), "").lstrip()
-    if first.startswith(("[{", "[\n")):
+    first_line = next(filter(str.strip, lines), "").lstrip()
+    if first_line.startswith(("[{", "[\n")):
         raise LoadError(
             "replay: the file is one JSON array; it needs one object per line, as jq -c '.[]' writes them"
         )
-    return first.startswith('{"')
+    return first_line.startswith('{"')
 
 
 class ObjectRows:
     """A file-like view of JSON lines: a header with the first object's keys, then one row per object.
 
+    Args:
+        lines: the lines that were already read from the file.
+        file: the rest of the file.
+
     Raises:
-        LoadError: a line is not a JSON object; every method may raise this.
+        LoadError: a line is not a JSON object. Both ``read`` and ``readline`` may raise this.
     """
 
     def __init__(self, lines: Sequence[str], file: Iterable[str]) -> None:
-        self._rows = self._read(itertools.chain(lines, file))
+        self._rows = self._convert_lines(itertools.chain(lines, file))
 
     def readline(self, size: int = -1) -> str:
         """The next row; empty at the end. ``size`` is ignored."""
         return next(self._rows, "")
 
     def read(self, size: int) -> str:
-        """Whole rows of about ``size`` characters."""
+        """Read complete rows until they total at least ``size`` characters, or the file ends."""
         rows: list[str] = []
-        length = 0
+        char_count = 0
         for row in self._rows:
             rows.append(row)
-            length += len(row)
-            if length >= size:
+            char_count += len(row)
+            if char_count >= size:
                 break
         return "".join(rows)
 
-    def _read(self, lines: Iterable[str]) -> Iterator[str]:
+    def _convert_lines(self, lines: Iterable[str]) -> Iterator[str]:
         decode = msgspec.json.Decoder(dict[str, Any]).decode
         keys: list[str] = []
         for line_number, line in enumerate(lines, 1):
@@ -65,10 +69,10 @@ class ObjectRows:
                 raise LoadError(f"replay: line {line_number} is not a JSON object: {error}") from error
             if not keys:
                 keys = list(record)
-                yield _row(keys)
-            yield _row([record.get(key) for key in keys])
+                yield _format_row(keys)
+            yield _format_row([record.get(key) for key in keys])
 
 
-def _row(cells: Iterable[Any]) -> str:
+def _format_row(cells: Iterable[Any]) -> str:
     texts = ("" if cell is None else str(cell).replace("\n", " ").replace('"', "'") for cell in cells)
     return DIVIDER.join(texts) + "\n"

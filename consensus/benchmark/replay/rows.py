@@ -7,11 +7,11 @@ from typing import Final
 from consensus.spreadsheets import printable
 
 DIVIDER: Final = "\x1f"
-"""The cell separator (ASCII unit separator) in rows that the CSV or JSON parser has already split."""
+"""Separates the cells of rows that the CSV or JSON parser has already split. It is ASCII's unit separator."""
 
 
 class RowError(ValueError):
-    """A row is not a transfer; the message names the value.
+    """A row is not a transfer; the message quotes the offending value.
 
     Attributes:
         is_fatal: if true, the whole file is rejected. If false, the row is skipped and counted.
@@ -25,5 +25,5 @@ class RowError(ValueError):
 
 
 def shown(cell: str) -> str:
-    """A cell for use in a message: quoted and shortened."""
+    """Quote and shorten the text of a cell, for use in a message."""
     return repr(printable(cell)[:60])

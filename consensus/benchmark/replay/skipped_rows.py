@@ -29,13 +29,14 @@ REASONS: Final = {
     NO_PAYEE: "no payee",
     SELF_TRANSFER: "the same payer and payee",
 }
+"""The description of each reason code that is counted."""
 
 
 class SkippedRows:
     """Counts skipped rows by reason.
 
     Attributes:
-        first: the line and the reason of the first skipped row.
+        first: a message with the line number of the first skipped row, and the reason. The caller sets it.
     """
 
     def __init__(self) -> None:
@@ -50,6 +51,7 @@ class SkippedRows:
 
     @property
     def rows(self) -> int:
+        """The total number of skipped rows."""
         return self._counts.total()
 
     @property

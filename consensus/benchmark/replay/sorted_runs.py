@@ -12,7 +12,10 @@ from numpy.typing import NDArray
 RECORD: Final = np.dtype(
     [("at_s", "<f8"), ("payer", "<i4"), ("payee", "<i4"), ("amount", "<i8"), ("power", "<i4")]
 )
-"""One transfer. Its value is ``amount * 10**power``. In the final file, ``power`` is always 0."""
+"""One transfer. It moves ``amount * 10**power`` at the time ``at_s``.
+
+In the finished file that a replay reads, the amounts are scaled so that ``power`` is always 0.
+"""
 SAMPLE_EVERY: Final = 1 << 10
 """Every ``SAMPLE_EVERY``-th timestamp is kept in memory, so finding a time in a run takes one disk read."""
 
@@ -22,53 +25,54 @@ class SortedRuns:
 
     def __init__(self, path: Path) -> None:
         self._file = path.open("w+b")
-        self._sizes: list[int] = []
+        self._run_lengths: list[int] = []
         self._sampled_times: list[NDArray[np.float64]] = []
 
     def add(self, run: NDArray[Any]) -> None:
-        """Write transfers that are in order of time.
+        """Append a run: an array of transfers that is already sorted by time.
 
         Raises:
-            OSError: the disk is full, or fails.
+            OSError: the disk is full or has failed.
         """
         self._file.write(run.tobytes())
-        self._sizes.append(len(run))
+        self._run_lengths.append(len(run))
         self._sampled_times.append(run["at_s"][::SAMPLE_EVERY].copy())
 
     def close(self) -> None:
         """Close the file."""
         self._file.close()
 
-    def merged(self, size: int) -> Iterator[NDArray[Any]]:
-        """Yield all transfers in order of time, in chunks of about ``size``.
+    def merged(self, chunk_size: int) -> Iterator[NDArray[Any]]:
+        """Yield all transfers in order of time, in chunks of about ``chunk_size``.
 
         Transfers with the same time are always in the same chunk.
         """
         sampled_times = np.sort(np.concatenate(self._sampled_times))
         # The times at which one chunk ends and the next begins.
-        bounds = np.unique(sampled_times[:: max(1, size // SAMPLE_EVERY)])[1:]
-        starts = [0] * len(self._sizes)
-        for bound in (*bounds.tolist(), np.inf):
-            ends = [self._count_before(run, bound) for run in range(len(starts))]
+        chunk_bounds_s = np.unique(sampled_times[:: max(1, chunk_size // SAMPLE_EVERY)])[1:]
+        # The next chunk takes the records from starts[i] up to ends[i] out of run i.
+        starts = [0] * len(self._run_lengths)
+        for bound_s in (*chunk_bounds_s.tolist(), np.inf):
+            ends = [self._count_before(run_index, bound_s) for run_index in range(len(starts))]
             pieces = [
-                self._read(run, start, end)
-                for run, (start, end) in enumerate(zip(starts, ends, strict=True))
+                self._read_records(run_index, start, end)
+                for run_index, (start, end) in enumerate(zip(starts, ends, strict=True))
                 if start < end
             ]
             chunk = np.concatenate(pieces)
             yield chunk[np.argsort(chunk["at_s"], kind="stable")] if len(pieces) > 1 else chunk
             starts = ends
 
-    def _count_before(self, run: int, bound: float) -> int:
-        """The number of transfers of a run before the time ``bound``."""
-        # The samples narrow the answer down to the SAMPLE_EVERY transfers before this index.
-        limit = int(np.searchsorted(self._sampled_times[run], bound)) * SAMPLE_EVERY
-        if not limit:
+    def _count_before(self, run_index: int, bound_s: float) -> int:
+        """Count the transfers in a run that are earlier than ``bound_s``."""
+        # The samples narrow the search to a window of SAMPLE_EVERY transfers, which is then read from disk.
+        window_end = int(np.searchsorted(self._sampled_times[run_index], bound_s)) * SAMPLE_EVERY
+        if not window_end:
             return 0
-        start = limit - SAMPLE_EVERY
-        window = self._read(run, start, min(limit, self._sizes[run]))
-        return start + int(np.searchsorted(window["at_s"], bound))
+        window_start = window_end - SAMPLE_EVERY
+        window = self._read_records(run_index, window_start, min(window_end, self._run_lengths[run_index]))
+        return window_start + int(np.searchsorted(window["at_s"], bound_s))
 
-    def _read(self, run: int, start: int, end: int) -> NDArray[Any]:
-        self._file.seek((sum(self._sizes[:run]) + start) * RECORD.itemsize)
+    def _read_records(self, run_index: int, start: int, end: int) -> NDArray[Any]:
+        self._file.seek((sum(self._run_lengths[:run_index]) + start) * RECORD.itemsize)
         return np.frombuffer(self._file.read((end - start) * RECORD.itemsize), RECORD)

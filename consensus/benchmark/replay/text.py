@@ -33,21 +33,23 @@ def check_line_count(path: str) -> None:
     Raises:
         LoadError: the file has too many lines.
     """
-    lines = 0
+    line_count = 0
     try:
         with Path(path).open("rb") as file:
             while block := file.read(BLOCK_BYTES):
-                lines += block.count(b"\n")
-                # The estimate for the whole file is lines * size / bytes read. Is it below half the limit?
-                if lines * Path(path).stat().st_size < file.tell() * due.REPLAY_ROWS_MAX / 2:
+                line_count += block.count(b"\n")
+                file_bytes, bytes_read = Path(path).stat().st_size, file.tell()
+                # The whole file has about line_count * file_bytes / bytes_read lines. Stop reading if that
+                # estimate is below half the limit.
+                if line_count * file_bytes < bytes_read * due.REPLAY_ROWS_MAX / 2:
                     return  # clearly below the limit, unless the first lines are much longer than the others
-                if lines > due.REPLAY_ROWS_MAX + 1:
-                    raise too_many(path)
+                if line_count > due.REPLAY_ROWS_MAX + 1:  # one extra line for the header
+                    raise too_many_rows_error(path)
     except OSError as error:
         raise LoadError(f"replay: {path} cannot be read: {error}") from error
 
 
-def too_many(path: str) -> LoadError:
+def too_many_rows_error(path: str) -> LoadError:
     """The error for a file with too many rows."""
     return LoadError(
         f"replay: {path} has more than {due.REPLAY_ROWS_MAX:,} rows, which is the limit; "

@@ -1,4 +1,7 @@
-"""Converts the time column of a file of transfers to seconds: simulator steps, UNIX times or dates."""
+"""Converts the time column of a file of transfers to seconds.
+
+The column may hold dates, UNIX times, or counts of a unit, such as the steps of a payment simulator.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from typing import Final
 from consensus.benchmark.replay.numbers import CHARS_MAX, Numbers
 from consensus.benchmark.replay.rows import RowError, shown
 
-SECONDS: Final = {
+SECONDS_PER_UNIT: Final = {
     "nanoseconds": 1e-9,
     "microseconds": 1e-6,
     "milliseconds": 1e-3,
@@ -24,9 +27,10 @@ SECONDS: Final = {
 }
 """The length of each unit in seconds; ``blocks`` are Ethereum blocks."""
 DATES: Final = "dates"
+"""The format for dates when it is not known whether the day or the month comes first."""
 DAY_FIRST: Final = "day-first"
 MONTH_FIRST: Final = "month-first"
-FORMATS: Final = (*SECONDS, DATES, DAY_FIRST, MONTH_FIRST)
+FORMATS: Final = (*SECONDS_PER_UNIT, DATES, DAY_FIRST, MONTH_FIRST)
 UNIX_TIME_MINIMUMS: Final = (
     ("nanoseconds", 1e17),
     ("microseconds", 1e14),
@@ -42,7 +46,7 @@ _DATE: Final = re.compile(
     r"(\d{1,4})([-/.])(\d{1,2})\2(\d{1,4})"
     r"(?:[T ,]+(\d{1,2}):(\d\d)(?::(\d\d)(?:[.,]\d+)?)?)?\s*([AaPp][Mm])?\s*(?:UTC|GMT|Z)?"
 )
-
+"""Matches a numeric date with an optional time of day, such as 31/01/2017 1:45 PM."""
 _TIME_OF_DAY: Final = re.compile(r"([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d(?:\.\d+)?))?\s*([AaPp][Mm])?")
 _MONTH: Final = re.compile(r"(?i)(?<![a-z])(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*")
 _SPACE_BEFORE_OFFSET: Final = re.compile(r"(?<=\d)\s+(?=[+-]\d\d:?\d\d$)")
@@ -52,14 +56,14 @@ class Times:
     """Parses the times of one column.
 
     Args:
-        form: one of ``FORMATS``.
+        form: the column's format, one of ``FORMATS``.
         numbers: parses the file's numbers.
     """
 
     def __init__(self, form: str, numbers: Numbers) -> None:
         assert form in FORMATS
         self.form = form
-        self.unit_s = SECONDS.get(form, 0.0)
+        self.unit_s = SECONDS_PER_UNIT.get(form, 0.0)  # 0 if the column holds dates
         self.numbers = numbers
 
     @property
@@ -74,29 +78,30 @@ class Times:
             RowError: the cell has an ambiguous date.
         """
         if not self.unit_s:
-            return _date(cell, self.form)
+            return _parse_date(cell, self.form)
         number = self.numbers.value(cell)
         return math.nan if number is None else float(number) * self.unit_s
 
 
-def detect_format(column: str, others: Collection[str], cells: Iterable[str], numbers: Numbers) -> str:
+def detect_format(column: str, all_columns: Collection[str], cells: Iterable[str], numbers: Numbers) -> str:
     """Detect the format of a column of times.
 
     Args:
-        column, others: the name of this column and of all columns, normalised by ``columns.normalise``.
-        cells: its first cells.
+        column: the name of the column, normalised by ``columns.normalise``.
+        all_columns: the normalised names of all columns in the file.
+        cells: the first cells of the column.
         numbers: parses the file's numbers.
     """
     cells = [cell for cell in cells if cell.strip()]
     for cell in cells:
         if is_date(cell):
-            return _date_order(cells)
+            return _detect_date_order(cells)
         try:
             number = numbers.value(cell)
         except RowError:
             continue
         if number is not None:
-            return _unit(column, others, float(number))
+            return _detect_unit(column, all_columns, float(number))
     return "seconds"
 
 
@@ -107,36 +112,37 @@ def is_date(cell: str) -> bool:
     return (
         len(cell) < CHARS_MAX
         and _MONTH.search(cell) is not None
-        and not math.isnan(_date_with_month_name(cell))
+        and not math.isnan(_parse_date_with_month_name(cell))
     )
 
 
-def is_day(cell: str) -> bool:
+def is_date_only(cell: str) -> bool:
     """Whether the cell has a date without a time of day."""
     return is_date(cell) and ":" not in cell
 
 
-def is_clock(cell: str) -> bool:
+def is_time_of_day(cell: str) -> bool:
     """Whether the cell has only a time of day."""
     return _TIME_OF_DAY.fullmatch(cell.strip()) is not None
 
 
 def clock(cell: str) -> float:
-    """Parse a cell like 13:45 or 1:45:07 PM as seconds since midnight; NaN for others."""
+    """Parse a cell like 13:45 or 1:45:07 PM as seconds since midnight; NaN for any other text."""
     match = _TIME_OF_DAY.fullmatch(cell.strip())
     if match is None:
         return math.nan
     hour, minute, second, am_pm = match.groups()
-    return _hour_of_24(int(hour), am_pm) * 3_600.0 + int(minute) * 60 + float(second or 0)
+    return _to_24_hour(int(hour), am_pm) * 3_600.0 + int(minute) * 60 + float(second or 0)
 
 
-def _hour_of_24(hour: int, am_pm: str | None) -> int:
+def _to_24_hour(hour: int, am_pm: str | None) -> int:
     if not am_pm:
         return hour
     return hour % 12 + (12 if am_pm.lower() == "pm" else 0)
 
 
-def _unit(column: str, all_columns: Collection[str], value: float) -> str:
+def _detect_unit(column: str, all_columns: Collection[str], value: float) -> str:
+    """Guess the format of a numeric time column from the column names and its first ``value``."""
     if "date" in column and (
         YYYYMMDD_RANGE[0] <= value <= YYYYMMDD_RANGE[1] or YYMMDD_RANGE[0] <= value <= YYMMDD_RANGE[1]
     ):
@@ -151,34 +157,35 @@ def _unit(column: str, all_columns: Collection[str], value: float) -> str:
         return "days" if steps_are_days else "hours"
     if column in ("start", "day", "days") or "date" in column or (steps_are_days and column == "timestamp"):
         return "days"
-    for part, unit in (
+    for name_part, unit in (
         ("hour", "hours"),
         ("minute", "minutes"),
         ("block", "blocks"),
         ("milli", "milliseconds"),
     ):
-        if part in column:
+        if name_part in column:
             return unit
     return "seconds"
 
 
-def _date_order(cells: Iterable[str]) -> str:
-    """Detect whether the day or the month comes first, from the first value above 12."""
+def _detect_date_order(cells: Iterable[str]) -> str:
+    """Detect whether the day or the month comes first. A number above 12 can only be the day."""
     for cell in cells:
         match = _DATE.match(cell.strip())
         if match is None:
             continue
-        first, separator, second = match.group(1, 2, 3)
-        # Skip dates that begin with the year, and dates with dots, which are read day first.
-        if len(first) < 3 and separator != ".":
-            if int(first) > 12:
+        first_number, separator, second_number = match.group(1, 2, 3)
+        # A date that begins with the year says nothing about the order. Nor does a date with dots, which is
+        # read day first by default.
+        if len(first_number) < 3 and separator != ".":
+            if int(first_number) > 12:
                 return DAY_FIRST
-            if int(second) > 12:
+            if int(second_number) > 12:
                 return MONTH_FIRST
     return DATES
 
 
-def _date(cell: str, order: str) -> float:
+def _parse_date(cell: str, order: str) -> float:
     """Parse a date as seconds since 1970, or NaN.
 
     A date without a time zone is read as UTC, which avoids the ambiguous hour at the end of daylight saving
@@ -186,44 +193,45 @@ def _date(cell: str, order: str) -> float:
     """
     text = cell.strip()
     try:
-        parsed = datetime.fromisoformat(
+        moment = datetime.fromisoformat(
             _SPACE_BEFORE_OFFSET.sub("", text.removesuffix(" UTC").removesuffix(" GMT"))
         )
     except ValueError:
-        numeric = _numeric_date(text, order)
-        if numeric is None:
-            return _date_with_month_name(text)
-        parsed = numeric
-    return (parsed if parsed.tzinfo else parsed.replace(tzinfo=UTC)).timestamp()
+        numeric_date = _parse_numeric_date(text, order)
+        if numeric_date is None:
+            return _parse_date_with_month_name(text)
+        moment = numeric_date
+    return (moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp()
 
 
-def _date_with_month_name(text: str) -> float:
-    """Seconds since 1970 of a date like 31 Jan 2024 13:45 +0100 or Jan 31, 2024; NaN for others."""
+def _parse_date_with_month_name(text: str) -> float:
+    """Parse a date like 31 Jan 2024 13:45 +0100 or Jan 31, 2024 as seconds since 1970, or NaN."""
     if len(text) >= CHARS_MAX or not _MONTH.search(text):
         return math.nan
     # Shorten the month to three letters, and replace the punctuation around it with spaces.
-    words = re.sub(r"[,-](?=\s*[A-Za-z])|(?<=[A-Za-z])[,.-]|(?<=\d),", " ", _MONTH.sub(r"\1", text))
-    parts = parsedate_tz(words if ":" in words else f"{words} 00:00:00")
+    cleaned_text = re.sub(r"[,-](?=\s*[A-Za-z])|(?<=[A-Za-z])[,.-]|(?<=\d),", " ", _MONTH.sub(r"\1", text))
+    date_fields = parsedate_tz(cleaned_text if ":" in cleaned_text else f"{cleaned_text} 00:00:00")
     try:
-        # parts[9] is the offset from UTC, if the date has one.
-        return math.nan if parts is None else float(mktime_tz((*parts[:9], parts[9] or 0)))
+        # date_fields[9] is the offset from UTC, if the date has one.
+        return math.nan if date_fields is None else float(mktime_tz((*date_fields[:9], date_fields[9] or 0)))
     except (ValueError, OverflowError):
         return math.nan
 
 
-def _numeric_date(text: str, order: str) -> datetime | None:
+def _parse_numeric_date(text: str, order: str) -> datetime | None:
+    """Parse a date like 31/01/2017 or 930131. ``order`` is ``DATES``, ``DAY_FIRST`` or ``MONTH_FIRST``."""
     match = _DATE.fullmatch(text)
     if match is None:
         try:
             return datetime.strptime(text, "%y%m%d").replace(tzinfo=UTC) if len(text) == 6 else None
         except ValueError:
             return None
-    first, separator, second, third, hour, minute, seconds, am_pm = match.groups()
-    if len(first) == 4:
-        year, month, day = int(first), int(second), int(third)
+    first_number, separator, second_number, third_number, hour, minute, second, am_pm = match.groups()
+    if len(first_number) == 4:
+        year, month, day = int(first_number), int(second_number), int(third_number)
     else:
-        year, month, day = int(third), int(second), int(first)
-        year += 2_000 if len(third) == 2 else 0
+        year, month, day = int(third_number), int(second_number), int(first_number)
+        year += 2_000 if len(third_number) == 2 else 0
         if separator != "." and order == DATES and day != month:
             raise RowError(
                 f"the date {shown(text)} may begin with its day or its month; "
@@ -232,8 +240,8 @@ def _numeric_date(text: str, order: str) -> datetime | None:
             )
         if order == MONTH_FIRST:
             month, day = day, month
-    hours = _hour_of_24(int(hour or 0), am_pm)
+    hour_of_day = _to_24_hour(int(hour or 0), am_pm)
     try:
-        return datetime(year, month, day, hours, int(minute or 0), int(seconds or 0), tzinfo=UTC)
+        return datetime(year, month, day, hour_of_day, int(minute or 0), int(second or 0), tzinfo=UTC)
     except ValueError:
         return None

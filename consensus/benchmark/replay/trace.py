@@ -24,19 +24,27 @@ from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay import columns, times
 from consensus.benchmark.replay.accounts import Accounts
 from consensus.benchmark.replay.cells import Block
-from consensus.benchmark.replay.forms import OwnForm, TraceForm, is_own_format
+from consensus.benchmark.replay.forms import ForeignFormatParser, OwnFormatParser, is_own_format
 from consensus.benchmark.replay.numbers import MARKS, Numbers
 from consensus.benchmark.replay.objects import ObjectRows, is_json_lines
 from consensus.benchmark.replay.rows import RowError
 from consensus.benchmark.replay.skipped_rows import SkippedRows
-from consensus.benchmark.replay.table import CELL_CHARS_MAX, Table, Text, find_table, sample, with_time_of_day
-from consensus.benchmark.replay.text import check_line_count, open_text, too_many
+from consensus.benchmark.replay.table import (
+    CELL_CHARS_MAX,
+    Table,
+    TextSource,
+    find_table,
+    read_sample,
+    with_time_of_day,
+)
+from consensus.benchmark.replay.text import check_line_count, open_text, too_many_rows_error
 from consensus.benchmark.replay.transfers import STEPS_S, SUFFIX, Transfers, Writer
 from consensus.protocol.types import BALANCE_MAX
 from consensus.spreadsheets import printable
 from consensus.text_files import DECOMPRESSION_ERRORS
 
 PROGRESS_S: Final = 1.0
+"""The interval between progress reports."""
 PREVIEW_TRANSFERS: Final = 3
 """The number of transfers that a summary shows."""
 BLOCK_CHARS: Final = 1 << 20
@@ -48,12 +56,12 @@ Progress = Callable[[int], None]
 
 
 class Reading(msgspec.Struct, frozen=True):
-    """How to parse a file; empty values are auto-detected.
+    """The user's options for parsing a file. An option that is left empty is detected from the file.
 
     Attributes:
-        columns: ``from=nameOrig,to=nameDest,amount=amount,time=step``, or a part of it.
-        times: one of ``times.FORMATS``.
-        decimal: ``point`` or ``comma``.
+        columns: the column for some or all fields, as in ``from=nameOrig,to=nameDest,amount=amt,time=step``.
+        times: the format of the time column, one of ``times.FORMATS``.
+        decimal: the decimal mark, ``point`` or ``comma``.
         rows: the number of transfers to read from the beginning of the file, or 0 for all.
     """
 
@@ -69,21 +77,22 @@ class Trace(msgspec.Struct, frozen=True):
     Attributes:
         path: the file with the transfers in order of time (see :class:`transfers.Transfers`).
         source: the original file.
-        names: the names of all its columns.
-        columns: the name of each column that is used.
-        times: the format of its times.
+        names: the names of all columns in the original file.
+        columns: the name of the column that was used for each of ``time``, ``from``, ``to`` and ``amount``.
+        times: the format of the time column.
         transfers: the number of transfers.
-        left_out, first_left_out: the number of skipped rows, and why the first one was skipped.
-        accounts: the number of accounts in its transfers; 0 for the project's own format.
+        left_out: the number of skipped rows.
+        first_left_out: the line number of the first skipped row, and why it was skipped.
+        accounts: the number of distinct accounts in the transfers; 0 for the project's own format.
         highest: the highest account number.
         numbered: whether the accounts were renumbered, in order of first appearance.
-        power: amounts are in units of ``10**-power``.
-        rounded: the number of amounts that are not exact in that unit.
+        power: the file's amounts were multiplied by ``10**power`` to make them integers.
+        rounded: the number of amounts that still had to be rounded after that multiplication.
         balance: an initial balance that is high enough for every payment to succeed.
         length_s: time from the first transfer to the last.
         first: payer, payee and amount of the first transfers.
         left_out_for: the number of skipped rows, by reason.
-        clock: the column with the time of day, if the column ``time`` has only the day.
+        clock: the column with the time of day, if the time column has only the date.
         reversed: the number of transfers whose payer and payee were swapped, such as cash deposits.
     """
 
@@ -118,12 +127,12 @@ def prepare(
     """Parse the trace in ``path`` and write its transfers to ``folder``.
 
     Args:
-        path: a table as text, or JSON lines, compressed or not.
+        path: a text file with a table or with JSON lines. It may be compressed.
         folder: the folder for temporary files, which need two 28-byte records per row.
         reading: how to parse the file.
         accounts: the number of accounts of the bank. If every account name in the file is a number from 1 to
             ``accounts``, the accounts keep their numbers.
-        on_progress: called with the rows read so far, about once a second.
+        on_progress: called about once a second with the number of transfers read so far.
 
     Raises:
         LoadError: the file cannot be read or replayed; the message gives the line, the value and a remedy.
@@ -131,25 +140,24 @@ def prepare(
     reading = reading or Reading()
     if not reading.rows:
         check_line_count(path)
-    given = columns.parse_mapping(reading.columns)
+    user_mapping = columns.parse_mapping(reading.columns)
     with open_text(path) as file:
         try:
-            lines = sample(file)
-            rest: Text = file
-            if is_json_lines(lines):
-                rest = ObjectRows(lines, file)
-                lines = sample(rest)
-            plan = _plan(find_table(path, lines, given), lines, reading)
+            sample_lines = read_sample(file)
+            rest_of_file: TextSource = file
+            if is_json_lines(sample_lines):
+                rest_of_file = ObjectRows(sample_lines, file)
+                sample_lines = read_sample(rest_of_file)
+            plan = _make_plan(find_table(path, sample_lines, user_mapping), sample_lines, reading)
             with closing(Writer(Path(folder) / "rows", plan.steps_s)) as writer:
-                _write_transfers(
-                    path, plan, _blocks(plan.table, lines, rest), writer, reading.rows, on_progress
-                )
+                blocks = _read_blocks(plan.table, sample_lines, rest_of_file)
+                _write_transfers(path, plan, blocks, writer, reading.rows, on_progress)
                 if not writer.count:
                     left_out = plan.left_out
-                    limit = f"1 to {due.REPLAY_ROWS_MAX} can be replayed"
-                    cause = f": {left_out.first}" if left_out.rows else f"; {limit}"
+                    allowed_range = f"1 to {due.REPLAY_ROWS_MAX} can be replayed"
+                    cause = f": {left_out.first}" if left_out.rows else f"; {allowed_range}"
                     raise LoadError(f"replay: {path} has 0 transfers{cause}")
-                return _finish(path, Path(folder), plan, writer, accounts)
+                return _finish_trace(path, Path(folder), plan, writer, accounts)
         except (*DECOMPRESSION_ERRORS, csv.Error) as error:
             raise LoadError(f"replay: {path} cannot be read: {error}") from error
 
@@ -158,60 +166,65 @@ class _Plan(NamedTuple):
     """How to parse one file."""
 
     table: Table
-    form: OwnForm | TraceForm
-    times: str
+    parser: OwnFormatParser | ForeignFormatParser
+    time_format: str
 
     @property
     def accounts(self) -> Accounts | None:
         """The accounts found so far; None for the project's own format, which has no names."""
-        return self.form.accounts if isinstance(self.form, TraceForm) else None
+        return self.parser.accounts if isinstance(self.parser, ForeignFormatParser) else None
 
     @property
     def steps_s(self) -> tuple[float, ...]:
-        """The possible resolutions of the file's times. Empty for the project's own, exact format."""
-        if isinstance(self.form, OwnForm):
+        """The possible resolutions of the file's times, such as an hour or a day.
+
+        Empty for the project's own format, whose times are exact.
+        """
+        if isinstance(self.parser, OwnFormatParser):
             return ()
-        unit_s = times.SECONDS.get(self.times, 0.0)
+        unit_s = times.SECONDS_PER_UNIT.get(self.time_format, 0.0)
         return (unit_s,) if unit_s > 1 else STEPS_S
 
     @property
     def left_out(self) -> SkippedRows:
-        return self.form.left_out if isinstance(self.form, TraceForm) else SkippedRows()
+        return self.parser.left_out if isinstance(self.parser, ForeignFormatParser) else SkippedRows()
 
 
-def _plan(table: Table, lines: Sequence[str], reading: Reading) -> _Plan:
+def _make_plan(table: Table, lines: Sequence[str], reading: Reading) -> _Plan:
     """Detect the formats of numbers and times from the first lines."""
     reader = csv.reader(lines[table.lines :], delimiter=table.separator, skipinitialspace=True)
     rows = [row for row in reader if any(cell.strip() for cell in row)]
     table = with_time_of_day(table, rows)
 
-    def column(field: str) -> Iterator[str]:
-        index = table.columns.get(field, len(table.names))
+    def cells_of_field(field: str) -> Iterator[str]:
+        index = table.columns.get(field, len(table.names))  # a missing field maps past the last column
         return (row[index] for row in rows if index < len(row))
 
-    numbers = Numbers(MARKS.get(reading.decimal, ""))
-    numbers.learn(column("amount"))
-    if not numbers.mark and table.separator == ",":
-        numbers.mark = "."
-    all_auto_detected = reading == Reading(rows=reading.rows)
-    if all_auto_detected and is_own_format(table, rows[0] if rows else ()):
-        return _Plan(table, OwnForm(table, numbers), "seconds")
-    names = [columns.normalise(name) for name in table.names]
+    number_parser = Numbers(MARKS.get(reading.decimal, ""))
+    number_parser.learn(cells_of_field("amount"))
+    if not number_parser.mark and table.separator == ",":
+        number_parser.mark = "."
+    is_all_auto_detected = reading == Reading(rows=reading.rows)
+    if is_all_auto_detected and is_own_format(table, rows[0] if rows else ()):
+        return _Plan(table, OwnFormatParser(table, number_parser), "seconds")
+    normalised_names = [columns.normalise(name) for name in table.names]
     time_format = reading.times or times.detect_format(
-        names[table.columns["time"]], names, column("time"), numbers
+        normalised_names[table.columns["time"]], normalised_names, cells_of_field("time"), number_parser
     )
-    return _Plan(table, TraceForm(table, numbers, times.Times(time_format, numbers)), time_format)
+    time_parser = times.Times(time_format, number_parser)
+    return _Plan(table, ForeignFormatParser(table, number_parser, time_parser), time_format)
 
 
-def _blocks(table: Table, lines: Sequence[str], file: Text) -> Iterator[Block]:
+def _read_blocks(table: Table, lines: Sequence[str], file: TextSource) -> Iterator[Block]:
     """The rows of ``lines`` and of the rest of the file, in blocks."""
     lines_before = table.lines
     text = "".join(lines[lines_before:])
     while text:
         for _ in range(QUOTED_LINES_MAX):
-            if '"' not in text or text.count('"') % 2 == 0 or not (line := file.readline(CELL_CHARS_MAX)):
+            ends_inside_quotes = '"' in text and text.count('"') % 2 == 1
+            if not ends_inside_quotes or not (line := file.readline(CELL_CHARS_MAX)):
                 break
-            text += line  # an odd number of quotes: a quoted cell continues on this line
+            text += line  # the quoted cell continues on this line
         block = Block(text, table.separator, lines_before)
         yield block
         lines_before += block.lines
@@ -224,64 +237,68 @@ def _write_transfers(
     """Write the transfers of all rows, or only the first ``limit`` if that is not 0.
 
     Raises:
-        LoadError: a row is wrong or ambiguous, or there are too many.
+        LoadError: a row is wrong or ambiguous, or there are too many rows.
     """
-    reported_s = time.monotonic()
+    last_report_at_s = time.monotonic()
     for block in blocks:
         try:
-            writer.add(plan.form.read(block, (limit or sys.maxsize) - writer.count))
+            transfers_left = (limit or sys.maxsize) - writer.count
+            writer.add(plan.parser.read(block, transfers_left))
         except RowError as error:
-            where = f", line {block.line(error.byte_offset)}" if error.byte_offset else ""
-            raise LoadError(f"replay: {path}{where}: {error}") from error
+            line_suffix = f", line {block.line(error.byte_offset)}" if error.byte_offset else ""
+            raise LoadError(f"replay: {path}{line_suffix}: {error}") from error
         if writer.count == limit:
             break
         if writer.count > due.REPLAY_ROWS_MAX:
-            raise too_many(path)
-        if on_progress is not None and time.monotonic() - reported_s >= PROGRESS_S:
+            raise too_many_rows_error(path)
+        if on_progress is not None and time.monotonic() - last_report_at_s >= PROGRESS_S:
             on_progress(writer.count)
-            reported_s = time.monotonic()
+            last_report_at_s = time.monotonic()
     writer.flush()
 
 
-def _finish(path: str, folder: Path, plan: _Plan, writer: Writer, bank_accounts: int) -> Trace:
+def _finish_trace(path: str, folder: Path, plan: _Plan, writer: Writer, bank_account_count: int) -> Trace:
     """Number the accounts, choose the unit of amounts, and put the transfers in order."""
     trace_accounts, table, left_out = plan.accounts, plan.table, plan.left_out
-    numbers = None if trace_accounts is None else trace_accounts.numbers(bank_accounts)
-    renumbered = trace_accounts is not None and numbers is None
-    if trace_accounts is not None and numbers is None:
-        numbers = np.arange(1, trace_accounts.count + 1)
-    highest = writer.highest if numbers is None else int(numbers.max())
+    # trace_accounts is None for the project's own format, whose rows already hold account numbers. In other
+    # formats, accounts keep their names if all are valid account numbers, and are renumbered otherwise.
+    account_numbers = None if trace_accounts is None else trace_accounts.numbers(bank_account_count)
+    is_renumbered = trace_accounts is not None and account_numbers is None
+    if trace_accounts is not None and account_numbers is None:
+        account_numbers = np.arange(1, trace_accounts.count + 1)
+    highest_account = writer.highest if account_numbers is None else int(account_numbers.max())
     # In the project's own format, integer amounts are already in the bank's units and are never scaled.
-    power = 0 if trace_accounts is None and writer.decimals <= 0 else writer.power(highest)
+    power = 0 if trace_accounts is None and writer.decimals <= 0 else writer.power(highest_account)
     sorted_path = folder / f"trace{SUFFIX}"
-    summary = writer.sort(sorted_path, power, numbers)
+    summary = writer.sort(sorted_path, power, account_numbers)
     preview = itertools.islice(Transfers(str(sorted_path)).dues(), PREVIEW_TRANSFERS)
-    legs = [transfer.legs for transfer in preview if transfer.legs]
+    # The legs of a transfer are (payer, -amount, payee, amount).
+    preview_legs = [transfer.legs for transfer in preview if transfer.legs]
     return Trace(
         path=str(sorted_path),
         source=path,
         names=[printable(name) for name in table.names if name],
         columns={field: printable(table.names[index]) for field, index in table.columns.items()},
-        times=plan.times,
+        times=plan.time_format,
         transfers=writer.count,
         left_out=left_out.rows,
         first_left_out=left_out.first,
         accounts=trace_accounts.count if trace_accounts else 0,
-        highest=highest,
-        numbered=renumbered,
+        highest=highest_account,
+        numbered=is_renumbered,
         power=power,
         rounded=summary.rounded,
-        balance=min(summary.balance, BALANCE_MAX // highest),
+        balance=min(summary.balance, BALANCE_MAX // highest_account),
         length_s=summary.length_s,
-        first=[(payer, payee, amount) for payer, _, payee, amount in legs],
+        first=[(payer, payee, amount) for payer, _, payee, amount in preview_legs],
         left_out_for=left_out.by_reason,
         clock="" if table.clock is None else printable(table.names[table.clock]),
-        reversed=plan.form.reversed if isinstance(plan.form, TraceForm) else 0,
+        reversed=plan.parser.reversed if isinstance(plan.parser, ForeignFormatParser) else 0,
     )
 
 
 def open_transfers(path: str) -> Transfers:
-    """The transfers of a prepared trace, or of any file that :func:`prepare` reads.
+    """Open the transfers of a prepared trace. Any other file is first passed through :func:`prepare`.
 
     Raises:
         LoadError: see :func:`prepare`.
