@@ -1,7 +1,8 @@
-"""``make bench``: compares throughput and latency of the bank with the floor's, under the same load.
+"""``make bench``: compares the bank's throughput and latency with the best that this machine allows.
 
-The *floor* (:mod:`consensus.benchmark.floor`) is a stripped-down imitation of the bank. It has the same
-messages and disk writes but no protocol logic, so it shows the best performance that this machine allows.
+The baseline is the *floor* (:mod:`consensus.benchmark.floor`), a stripped-down imitation of the bank. It
+sends the same messages and makes the same disk writes, but has no protocol logic. Both run under the same
+load.
 """
 
 from __future__ import annotations
@@ -26,10 +27,14 @@ WARMUP_S: Final = 0.5
 
 
 class Load(NamedTuple):
-    """A load and its targets; None means no target.
+    """A load and the bank's performance targets under it. A target that is None is not checked.
 
     Attributes:
-        connections: 0 means one per leader.
+        name: its label in the report. "intra" means that every transfer stays within one shard.
+        cross_pct: the percentage of transfers that cross shards.
+        read_pct: the percentage of operations that are reads.
+        nodes: the number of nodes in each cluster.
+        connections: the number of connections that the clients share; 0 means one per leader.
         share: minimum throughput, as a share of the floor's.
         p50_times, p99_times: maximum latency, as a multiple of the floor's.
     """
@@ -47,17 +52,17 @@ class Load(NamedTuple):
 
 
 LOADS: Final = (
-    Load("one at a time", 1, p50_times=2.0),
-    Load("intra", 50, share=0.6, p99_times=2.0),
-    Load("intra", 100, share=0.9, p99_times=2.0),
-    Load("intra", 300, share=0.75),
-    Load("intra", 1_000, share=0.5),
-    Load("20 % cross", 100, cross_pct=20.0, share=0.9),
-    Load("20 % cross", 300, cross_pct=20.0, share=0.45),
-    Load("80 % cross", 100, cross_pct=80.0, share=0.6),
-    Load("80 % cross", 300, cross_pct=80.0, share=0.65),
-    Load("reads", 100, read_pct=100.0, share=0.7),
-    Load("5x5 nodes", 100, clusters=5, nodes=5, share=0.5),
+    Load("one at a time", clients=1, p50_times=2.0),
+    Load("intra", clients=50, share=0.6, p99_times=2.0),
+    Load("intra", clients=100, share=0.9, p99_times=2.0),
+    Load("intra", clients=300, share=0.75),
+    Load("intra", clients=1_000, share=0.5),
+    Load("20 % cross", clients=100, cross_pct=20.0, share=0.9),
+    Load("20 % cross", clients=300, cross_pct=20.0, share=0.45),
+    Load("80 % cross", clients=100, cross_pct=80.0, share=0.6),
+    Load("80 % cross", clients=300, cross_pct=80.0, share=0.65),
+    Load("reads", clients=100, read_pct=100.0, share=0.7),
+    Load("5x5 nodes", clients=100, clusters=5, nodes=5, share=0.5),
 )
 """The loads and targets of ``make bench``."""
 
@@ -67,8 +72,10 @@ def load_like(load: Load) -> Load:
 
     If there is no such entry, return ``load`` itself.
     """
-    parameters = attrgetter("clients", "cross_pct", "read_pct", "clusters", "nodes", "connections")
-    matches = (entry for entry in LOADS if parameters(entry) == parameters(load) and not load.connections)
+    if load.connections:  # no entry sets the number of connections
+        return load
+    get_parameters = attrgetter("clients", "cross_pct", "read_pct", "clusters", "nodes", "connections")
+    matches = (entry for entry in LOADS if get_parameters(entry) == get_parameters(load))
     return next(matches, load)
 
 
@@ -84,7 +91,8 @@ async def against_floor(
     """Measure the floor and a new bank alternately under each load.
 
     Args:
-        site: also run the Django site, which monitors the bank and records its events, as ``runbank`` does.
+        site: also run the Django site, as ``manage.py runbank`` does. The site monitors the bank and records
+            its events.
     """
     report = Report()
     for load in loads:
@@ -92,7 +100,7 @@ async def against_floor(
         group = Group(
             f"{load.name}, {load.clients:,} clients",
             {"floor": partial(_measure_floor, load, duration_s), "bank": measure_bank},
-            partial(_figures, load),
+            partial(_compare_with_floor, load),
         )
         await report.measure(group, rounds)
     return report
@@ -114,7 +122,7 @@ async def _measure_floor(load: Load, duration_s: float, round_number: int) -> Fl
 
 
 async def _measure_bank(
-    load: Load, accounts: int, balance: int, duration_s: float, site: bool, round_number: int
+    load: Load, accounts: int, balance: int, duration_s: float, with_site: bool, round_number: int
 ) -> dict[str, Any]:
     topology = topology_of(load.clusters, load.nodes, accounts, balance)
     options = BenchOptions(
@@ -126,25 +134,25 @@ async def _measure_bank(
         read_pct=load.read_pct,
         seed=round_number,
     )
-    if site:
-        async with served_bank(topology) as served:
-            return await run_bench(topology, served.secret, options)
+    if with_site:
+        async with served_bank(topology) as bank_with_site:
+            return await run_bench(topology, bank_with_site.secret, options)
     async with private_bank(topology, report=lambda _: None) as bank:
         return await run_bench(topology, bank.secret, options)
 
 
-def _figures(load: Load, results: Mapping[str, Any]) -> Iterator[Figure]:
+def _compare_with_floor(load: Load, results: Mapping[str, Any]) -> Iterator[Figure]:
     floor, bank = results["floor"], results["bank"]
-    tps = bank["throughput_tps"]
-    share = tps / floor.tps if floor.tps else 0.0
-    rates = {"bank per second": tps, "floor": floor.tps}
-    yield Figure("throughput over the floor's", share, load.share, is_minimum=True, details=rates)
-    for name, floor_ms, target in (
+    bank_tps = bank["throughput_tps"]
+    share = bank_tps / floor.tps if floor.tps else 0.0
+    rates = {"bank per second": bank_tps, "floor": floor.tps}
+    yield Figure("throughput over the floor's", share, target=load.share, is_minimum=True, details=rates)
+    for percentile, floor_ms, target in (
         ("p50", floor.p50_ms, load.p50_times),
         ("p99", floor.p99_ms, load.p99_times),
     ):
-        bank_ms = bank["latency_ms"][name] or 0.0
+        bank_ms = bank["latency_ms"][percentile] or 0.0
         ratio = bank_ms / floor_ms if floor_ms else 0.0
         yield Figure(
-            f"{name} over the floor's", ratio, target, details={"bank ms": bank_ms, "floor": floor_ms}
+            f"{percentile} over the floor's", ratio, target, details={"bank ms": bank_ms, "floor": floor_ms}
         )

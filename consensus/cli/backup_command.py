@@ -24,35 +24,36 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def save(options: dict[str, Any]) -> int:
-    """Run ``backup``. Exit status 1: no backup was written."""
+    """Run ``backup``. The exit status is 1 if no backup was written."""
     return command.run("backup", _save(options))
 
 
 def restore(options: dict[str, Any]) -> int:
-    """Run ``restore``. Exit status 1: the bank was not restored."""
+    """Run ``restore``. The exit status is 1 if the bank was not restored."""
     return command.run("restore", _restore(options))
 
 
 async def _save(options: dict[str, Any]) -> int:
-    async with target_bank.connected(options, "backup", "A backup") as admin:
+    async with target_bank.connected(options, what="backup", title="A backup") as admin:
         try:
             summary = await backup.save(admin, options["file"], to_stderr)
         except (BackupError, CutError) as error:
             sys.stderr.write(f"backup: {error}\n")
             return command.EXIT_FAILED
-    size = options["file"].stat().st_size
+    size_bytes = options["file"].stat().st_size
     sys.stdout.write(
-        f"{options['file']}: {summary.total:,} in {summary.accounts:,} accounts, {size / 1e6:.1f} MB\n"
+        f"{options['file']}: {summary.total:,} in {summary.accounts:,} accounts, {size_bytes / 1e6:.1f} MB\n"
         f"To go back to this state: {project.command('restore')} {options['file']}\n"
     )
     return 0
 
 
 async def _restore(options: dict[str, Any]) -> int:
-    async with target_bank.connected(options, "restore", "A restore") as admin:
+    async with target_bank.connected(options, what="restore", title="A restore") as admin:
         try:
             summary = await backup.restore(admin, options["file"], to_stderr)
-            cut = await take_cut(admin.topology, admin.ask_one, lambda cluster: cluster.members)
+            # Verify the restore by counting the money in a consistent cut (a snapshot across all clusters).
+            cut = await take_cut(admin.topology, admin.ask_one, nodes=lambda cluster: cluster.members)
         except (BackupError, CutError) as error:
             sys.stderr.write(f"restore: {error}\n")
             return command.EXIT_FAILED

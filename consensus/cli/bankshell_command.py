@@ -16,6 +16,7 @@ from consensus.cli.shell.rest import TOKEN_VARIABLE, SiteBackend
 from consensus.supervisor.temporary_bank import private_bank, topology_of
 
 BALANCE: Final = 10
+"""The default initial balance of each account in a temporary bank."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -25,23 +26,23 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any], history: Path | None = None) -> int:
-    """Run the shell. Exit status 0, or 1 if a line from a pipe failed.
+    """Run the shell. The exit status is 1 if commands were piped in and one of them failed, otherwise 0.
 
     Args:
         options: the parsed arguments.
-        history: the file that stores typed lines; None keeps them in memory.
+        history: the file that stores the command history. With None, the history is kept in memory only.
     """
     return run("bankshell", _main(options, history))
 
 
-async def _main(options: dict[str, Any], history: Path | None) -> int:
+async def _main(options: dict[str, Any], history_path: Path | None) -> int:
     console = table_console()
     if options["site"]:
         try:
             site = SiteBackend(options["site"], options["token"] or os.environ.get(TOKEN_VARIABLE, ""))
         except BackendError as error:
             raise UsageError(str(error)) from error
-        return await converse(Shell(site, console), console, site.title, history)
-    topology = topology_of(*(options[name] for name in ("clusters", "nodes", "accounts", "balance")))
+        return await converse(Shell(site, console), console, site.title, history_path)
+    topology = topology_of(options["clusters"], options["nodes"], options["accounts"], options["balance"])
     async with private_bank(topology) as bank, local_backend(topology, bank.secret) as backend:
-        return await converse(Shell(backend, console), console, backend.title, history)
+        return await converse(Shell(backend, console), console, backend.title, history_path)

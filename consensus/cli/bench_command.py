@@ -1,9 +1,14 @@
 """``manage.py bench``: puts a load on a bank, and reports throughput and latency.
 
 By default the command starts a temporary (*private*) bank. It can also measure a bank that is already running
-(``--bank``, ``--site``) or another system (``--engine``). ``--sweep`` repeats the run at rising rates.
-``--against-floor`` compares the bank with the *floor*, an imitation that has the same messages and disk
-writes but no protocol logic.
+(``--bank``, ``--site``) or another system, such as etcd (``--engine``). Three options change the kind of run:
+
+* ``--replay`` sends the transfers of a *trace*, a file of recorded transfers.
+* ``--sweep`` repeats the run at rising rates.
+* ``--against-floor`` compares the bank with the *floor*, an imitation that has the same messages and disk
+  writes but no protocol logic.
+
+In this module, ``options`` is the parsed command line, and ``bench`` is the load that it describes.
 """
 
 from __future__ import annotations
@@ -57,14 +62,14 @@ SWEEP_CLIENT_FACTOR: Final = 4
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     run_length_group = parser.add_mutually_exclusive_group()
     for parameter in PARAMETERS:
-        if parameter.group != BANK:
+        if parameter.group != BANK:  # add_sizes() below adds the options for the bank's size
             if parameter.name == "engine":
                 parameter = parameter._replace(choices=bench_engines.CHOICES)
-            is_length = parameter.name in ("transactions", "duration")
-            add_parameter(run_length_group if is_length else parser, parameter)
+            sets_run_length = parameter.name in ("transactions", "duration")
+            add_parameter(run_length_group if sets_run_length else parser, parameter)
     parser.set_defaults(engine=PAXOS)
     add_sizes(parser, balance=DEFAULT_BANK_SIZES["balance"])
-    parser.set_defaults(accounts=None)  # a file may decide the size, unless the user gives one
+    parser.set_defaults(accounts=None)  # without --accounts, a trace may determine the number of accounts
     _add_file_options(parser)
     parser.add_argument(
         "--bank", metavar="DIR", default="", help="measure the bank that runs in this data folder"
@@ -83,7 +88,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _add_file_options(parser: argparse.ArgumentParser) -> None:
-    """Options that name a file to read or to write."""
+    """Add the options for input files and output formats."""
     parser.add_argument(
         "--replay", metavar="FILE", default="", help="replay the transfers of a file at their recorded times"
     )
@@ -114,7 +119,7 @@ def _add_floor_options(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Run the command. Exit status 1: money was not conserved, or replicas differ."""
+    """Run the command. The exit status is 1 if money was not conserved or replicas differ."""
     return run("bench", _main(options))
 
 
@@ -132,36 +137,44 @@ async def _main(options: dict[str, Any]) -> int:
         bench_engines.check(options, bench)
     if options["site"]:
         return await _measure_via_site(options)
-    running = running_bank(options["bank"]) if options["bank"] else None
-    accounts = running[0].accounts if running else bench_replay.accounts_of(options)
+    existing_bank = running_bank(options["bank"]) if options["bank"] else None
+    if existing_bank:
+        topology, _ = existing_bank
+        accounts = topology.accounts
+    else:
+        accounts = bench_replay.accounts_of(options)
     with bench_replay.prepared(options, accounts) as trace:
-        return await _measure_locally(options, bench, trace, running)
+        return await _measure_locally(options, bench, trace, existing_bank)
 
 
 async def _measure_locally(
-    options: dict[str, Any], bench: BenchOptions, trace: Trace | None, running: tuple[Topology, str] | None
+    options: dict[str, Any],
+    bench: BenchOptions,
+    trace: Trace | None,
+    existing_bank: tuple[Topology, str] | None,
 ) -> int:
     """Measure a bank on this machine.
 
-    ``running`` is the topology and secret of a bank that is already running. If it is None, a bank is started
-    for this run.
+    ``existing_bank`` is the topology and secret of a bank that is already running. If it is None, a bank is
+    started for this run.
     """
-    began = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
+    began_at = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
     on_progress: Progress = Documents() if options["progress"] else print_progress
-    load = bench_replay.with_trace(bench, trace)
-    if running is not None:
-        topology, secret = running
+    bench_with_trace = bench_replay.with_trace(bench, trace)
+    if existing_bank is not None:
+        topology, secret = existing_bank
         bench_replay.check_bank(trace, topology)
+        # The lock keeps other benchmarks and scenarios away from the bank during the run.
         lock_info = {"what": "benchmark", "title": f"A benchmark (process {os.getpid()})"}
         async with claimed(Path(options["bank"]), lock_info, to_stderr):
-            result = await measured(topology, secret, load, on_progress, options["sweep"])
+            result = await measured(topology, secret, bench_with_trace, on_progress, options["sweep"])
     else:
         requested_sizes = {
             **{name: options[name] for name in DEFAULT_BANK_SIZES},
             **bench_replay.sizes(options, trace),
         }
         topology = topology_of(**bench_engines.shape(options["engine"], requested_sizes))
-        result = await _start_and_measure(options, topology, load, on_progress)
+        result = await _start_and_measure(options, topology, bench_with_trace, on_progress)
     sizes = {
         "clusters": len(topology.clusters),
         "nodes": len(topology.clusters[0].members),
@@ -179,7 +192,7 @@ async def _measure_locally(
     if trace is not None:
         result["replay"] = bench_replay.outcome(trace, result, bench.speed)
     result["explanation"] = explained(result)
-    result["about"] = {"began": began, "commit": machine.commit(), "machine": machine.facts()}
+    result["about"] = {"began": began_at, "commit": machine.commit(), "machine": machine.facts()}
     return delivered(options, result)
 
 
@@ -191,7 +204,8 @@ async def _start_and_measure(
         to_stderr(f"starting {options['engine'].removeprefix(COMMAND)}")
         async with bench_engines.running(options["engine"], topology, bench) as engine:
             to_stderr(f"measuring {bench.clients} clients")
-            result = await measured(topology, "", bench, on_progress, options["sweep"], engine)
+            no_secret = ""  # only the bank needs a secret
+            result = await measured(topology, no_secret, bench, on_progress, options["sweep"], engine)
             return {**result, "engine": engine.about}
     async with private_bank(topology) as bank:
         to_stderr(f"measuring {bench.clients} clients")
@@ -199,7 +213,7 @@ async def _start_and_measure(
 
 
 def delivered(options: dict[str, Any], result: dict[str, Any]) -> int:
-    """Print the result and write the requested files; returns the exit status."""
+    """Print the result and write the requested files. Returns the exit status."""
     if options["csv"]:
         write_csv(options["csv"], result)
     if options["html"]:
@@ -209,15 +223,15 @@ def delivered(options: dict[str, Any], result: dict[str, Any]) -> int:
     else:
         show_result(table_console(), result)
     # A check that was skipped is None, and does not fail the run.
-    checks = (result["conserved"], result["replicas_agree"], result.get("balances_right"))
-    return EXIT_FAILED if False in checks else 0
+    check_results = (result["conserved"], result["replicas_agree"], result.get("balances_right"))
+    return EXIT_FAILED if False in check_results else 0
 
 
 def with_workload(options: dict[str, Any]) -> dict[str, Any]:
     """Add the options from the YCSB property file that ``--workload`` names.
 
     Raises:
-        LoadError: it is not a property file, or has operations that the bank does not offer.
+        LoadError: the file is not a property file, or it has operations that the bank does not offer.
         UsageError: another option also defines the load.
     """
     if not options["workload"]:
@@ -230,11 +244,11 @@ def with_workload(options: dict[str, Any]) -> dict[str, Any]:
 
 
 def bench_options(options: dict[str, Any]) -> BenchOptions:
-    """The options of the preset, overridden by those on the command line.
+    """Build the load: start from the values of ``--preset``, and override them with the other options.
 
     Raises:
         LoadError: a value is out of range.
-        UsageError: options that exclude each other.
+        UsageError: two options exclude each other.
     """
     bench = chosen(options)
     if options["skewness"] is not None and bench.distribution != ZIPF:
@@ -248,7 +262,7 @@ def bench_options(options: dict[str, Any]) -> BenchOptions:
 
 
 async def _measure_via_site(options: dict[str, Any]) -> int:
-    """Let the site run the benchmark on its live bank, so that its pages show the load."""
+    """Let the Django site run the benchmark on its live bank, so that its pages show the load."""
     if options["bank"]:
         raise UsageError("--bank: the site loads its own bank; leave out --bank or --site")
     request = {
@@ -260,24 +274,31 @@ async def _measure_via_site(options: dict[str, Any]) -> int:
     for name in request:
         if not BY_NAME[name].at_site:
             raise UsageError(f"{BY_NAME[name].flag}: cannot be combined with --site; leave out one of them")
-    request |= bench_replay.request_fields(options) | ({"sweep": True} if options["sweep"] else {})
+    request |= bench_replay.request_fields(options)
+    if options["sweep"]:
+        request["sweep"] = True
     try:
         site = SiteBackend(options["site"], options["token"] or os.environ.get(TOKEN_VARIABLE, ""))
         # "shown" is the REST API's name for the site's live bank.
-        body = await site.benchmark({**request, "bank": "shown"}, _print_site_progress)
+        response = await site.benchmark({**request, "bank": "shown"}, _print_site_progress)
     except BackendError as error:
         raise UsageError(str(error)) from error
-    result = body["result"]
+    result = response["result"]
     if result is None:
-        to_stderr(f"bench: benchmark {body['id']} {body['status']}: {body['error'] or 'no result'}")
+        to_stderr(
+            f"bench: benchmark {response['id']} {response['status']}: {response['error'] or 'no result'}"
+        )
         return EXIT_FAILED
     return delivered(options, result)
 
 
-def _print_site_progress(body: dict[str, Any]) -> None:
-    progress = body["progress"]
-    done = f"{progress['ended']:,} operations in {progress['seconds']:.1f} s" if progress else "starting"
-    to_stderr(f"  {body['status']}: {done}")
+def _print_site_progress(response: dict[str, Any]) -> None:
+    progress = response["progress"]
+    if progress:
+        progress_text = f"{progress['ended']:,} operations in {progress['seconds']:.1f} s"
+    else:
+        progress_text = "starting"
+    to_stderr(f"  {response['status']}: {progress_text}")
 
 
 async def measured(
@@ -288,7 +309,10 @@ async def measured(
     sweep: bool,
     engine: Engine | None = None,
 ) -> dict[str, Any]:
-    """Measure one run. With ``sweep``, add a ``sweep`` key with open-loop results at increasing rates.
+    """Run the load and return the result.
+
+    With ``sweep``, more runs follow, at rates that are rising shares of the first run's throughput. Their
+    results are listed under the key ``sweep``.
 
     Raises:
         UsageError: a sweep was requested for a load with a fixed rate or a replay.
@@ -297,20 +321,20 @@ async def measured(
         raise UsageError("--sweep: derives its rates from the first run; leave out --rate and --replay")
     step_count = 1 + len(SWEEP_SHARES)
     if sweep:
-        next_step(on_progress, 1, step_count, 0.0)
+        next_step(on_progress, step=1, steps=step_count, rate=0.0)
     result = await run_bench(topology, secret, bench, on_progress, engine)
     if not sweep:
         return result
-    rows = []
-    for step_number, share in enumerate(SWEEP_SHARES, 2):
+    sweep_rows = []
+    for step_number, share in enumerate(SWEEP_SHARES, start=2):
         rate = max(1.0, round(share * result["throughput_tps"]))
         next_step(on_progress, step_number, step_count, rate)
-        paced = msgspec.structs.replace(
+        fixed_rate_bench = msgspec.structs.replace(
             bench, rate=rate, transactions=0, clients=bench.clients * SWEEP_CLIENT_FACTOR
         )
-        step_result = await run_bench(topology, secret, paced, on_progress, engine)
+        step_result = await run_bench(topology, secret, fixed_rate_bench, on_progress, engine)
         latency = step_result["latency_ms"]
-        rows.append(
+        sweep_rows.append(
             {
                 "rate": rate,
                 "throughput_tps": step_result["throughput_tps"],
@@ -326,29 +350,29 @@ async def measured(
                 result[name] = None
             else:
                 result[name] = True
-        if "notes" in step_result:
+        if "notes" in step_result:  # append them, without duplicates
             result["notes"] = list(dict.fromkeys([*result["notes"], *step_result["notes"]]))
-    return {**result, "sweep": rows}
+    return {**result, "sweep": sweep_rows}
 
 
 def running_bank(folder: str) -> tuple[Topology, str]:
-    """Topology and secret of the bank in a data folder.
+    """Read the topology and the secret of the bank in a data folder.
 
     Raises:
         UsageError: the folder holds no bank.
-        FolderError: it cannot be read.
+        FolderError: the folder cannot be read.
     """
-    data = DataFolder(folder)
-    topology = data.stored_topology() if data.path.is_dir() else None
+    data_folder = DataFolder(folder)
+    topology = data_folder.stored_topology() if data_folder.path.is_dir() else None
     if topology is None:
         raise UsageError(f"--bank: there is no bank in {folder}")
-    return topology, data.secret()
+    return topology, data_folder.secret()
 
 
 async def _against_floor(options: dict[str, Any]) -> int:
-    quick = options["quick"]
-    duration_s = options["duration"] or (floor.QUICK_DURATION_S if quick else floor.DURATION_S)
-    rounds = options["rounds"] or (floor.QUICK_ROUNDS if quick else floor.ROUNDS)
+    is_quick = options["quick"]
+    duration_s = options["duration"] or (floor.QUICK_DURATION_S if is_quick else floor.DURATION_S)
+    rounds = options["rounds"] or (floor.QUICK_ROUNDS if is_quick else floor.ROUNDS)
     report = await floor.against_floor(
         accounts=bench_replay.accounts_of(options),
         balance=options["balance"],
@@ -361,7 +385,7 @@ async def _against_floor(options: dict[str, Any]) -> int:
 
 
 def floor_loads(options: dict[str, Any]) -> tuple[floor.Load, ...]:
-    """The load that the options describe; without such options, every load with a target.
+    """The loads for ``--against-floor``: the one that the options describe, or else all standard loads.
 
     Raises:
         UsageError: the floor does not support an option.
@@ -374,15 +398,17 @@ def floor_loads(options: dict[str, Any]) -> tuple[floor.Load, ...]:
             "--against-floor: the floor supports neither --replay nor reads other than linearizable"
         )
     load_options = ("clients", "cross_shard", "read_only")
-    sizes = (options["clusters"], options["nodes"], options["connections"] or 0)
-    has_default_sizes = sizes == (3, 3, 0)
+    clusters, nodes, connections = options["clusters"], options["nodes"], options["connections"] or 0
+    has_default_sizes = clusters == 3 and nodes == 3 and connections == 0
     if all(options[name] is None for name in load_options) and has_default_sizes:
         return floor.LOADS
     load = floor.Load(
         "as asked",
-        options["clients"] or BY_NAME["clients"].default,
-        options["cross_shard"] or 0.0,
-        options["read_only"] or 0.0,
-        *sizes,
+        clients=options["clients"] or BY_NAME["clients"].default,
+        cross_pct=options["cross_shard"] or 0.0,
+        read_pct=options["read_only"] or 0.0,
+        clusters=clusters,
+        nodes=nodes,
+        connections=connections,
     )
     return (floor.load_like(load),)

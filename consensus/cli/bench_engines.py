@@ -1,4 +1,8 @@
-"""``bench --engine``: starts etcd, PostgreSQL or a user's program for one load, and stops it afterwards."""
+"""``bench --engine``: starts another system for one benchmark run, and stops it afterwards.
+
+An *engine* is the system that is measured. Besides the bank itself (``PAXOS``), it can be etcd, PostgreSQL or
+a user's program. A program is named with the prefix ``COMMAND``, as in ``--engine command:./my-bank``.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +19,7 @@ from consensus.cli.command import UsageError
 from consensus.protocol.topology import Topology
 
 CONDITIONAL_MIXES: Final = frozenset((SMALLBANK, *MODIFIES))
-"""Mixes with conditional transfers, which the protocol for external programs does not support."""
+"""The values of ``--mix`` that include conditional transfers. A user's program cannot be sent those."""
 
 
 class EngineChoices(tuple[str, ...]):
@@ -31,7 +35,7 @@ CHOICES: Final = EngineChoices((*ENGINES, f"{COMMAND}PROGRAM"))
 
 
 def check(options: dict[str, Any], bench: BenchOptions) -> None:
-    """Check that another engine can do what the options ask for.
+    """Check that an engine other than the bank can do what the options ask for.
 
     Raises:
         UsageError: an option applies to the bank only, or the engine is not installed.
@@ -51,7 +55,7 @@ def check(options: dict[str, Any], bench: BenchOptions) -> None:
 
 
 def _check_program(options: dict[str, Any], bench: BenchOptions) -> None:
-    """Check that an external program can run this load and can be started.
+    """Check that a user's program can run this load and can be started.
 
     Raises:
         UsageError: one of these checks fails.
@@ -68,13 +72,14 @@ def _check_program(options: dict[str, Any], bench: BenchOptions) -> None:
     for name in ("connections", "consistency", "max_age_ms"):
         if options[name]:
             raise UsageError(f"--{name.replace('_', '-')}: {engine_option} has no such choice; leave it out")
-    if bench.mix in CONDITIONAL_MIXES or (bench.mix == ANY and bench.modify_pct):
+    is_custom_mix_with_conditions = bench.mix == ANY and bench.modify_pct != 0
+    if bench.mix in CONDITIONAL_MIXES or is_custom_mix_with_conditions:
         raise UsageError(
             f"--mix: {bench.mix} needs conditional transfers, which {engine_option} does not support; "
             f"use --mix {TRANSFERS}, ycsb-a, ycsb-b or ycsb-c"
         )
     try:
-        command_of(options["engine"].removeprefix(COMMAND))
+        command_of(options["engine"].removeprefix(COMMAND))  # raises if the program cannot be started
     except UsageError as error:
         raise UsageError(f"--engine: {error}") from error
 
@@ -87,22 +92,22 @@ def shape(engine: str, sizes: dict[str, int]) -> dict[str, int]:
     if not engine.startswith(COMMAND):
         return sizes
     accounts, clusters = sizes["accounts"], max(1, sizes["clusters"])
-    padding = -accounts % clusters
+    padding = -accounts % clusters  # up to the next multiple of clusters
     return {**sizes, "accounts": accounts + padding}
 
 
 def connections(engine: str, topology: Topology, bench: BenchOptions) -> int:
-    """The number of connections that the load uses; it is 1 for a user's program, which reads stdin."""
+    """The number of connections that the load uses. A user's program has only one: its stdin."""
     return 1 if engine.startswith(COMMAND) else bench.sockets(len(topology.clusters))
 
 
 @asynccontextmanager
 async def running(engine: str, topology: Topology, bench: BenchOptions) -> AsyncIterator[Engine]:
-    """The engine, running and loaded with the accounts of ``topology``.
+    """Start the engine with the accounts of ``topology``, yield it, and stop it on exit.
 
     Raises:
         UsageError: the engine is not installed.
-        EngineError: an external program cannot run the load.
+        EngineError: a user's program cannot run the load.
     """
     if engine.startswith(COMMAND):
         from consensus.cli.judged_program import command_of, memory_limit_gb
@@ -112,40 +117,44 @@ async def running(engine: str, topology: Topology, bench: BenchOptions) -> Async
         async with program_engine(command, topology, memory_limit_gb()) as program:
             yield program
         return
-    start_system = _postgres(topology, bench) if engine == POSTGRES else _etcd(topology)
+    engine_context = _run_postgres(topology, bench) if engine == POSTGRES else _run_etcd(topology)
     try:
-        async with start_system as system:
-            yield system
+        async with engine_context as running_engine:
+            yield running_engine
     except MissingError as error:
         raise UsageError(f"--engine {engine}: {error}") from error
 
 
 @asynccontextmanager
-async def _postgres(topology: Topology, bench: BenchOptions) -> AsyncIterator[Engine]:
+async def _run_postgres(topology: Topology, bench: BenchOptions) -> AsyncIterator[Engine]:
     # Imported here, since the client takes a second to load and may not be installed.
     from consensus.benchmark.engines import postgres
     from consensus.benchmark.engines.postgres_client import PostgresClient
 
     async with postgres.postgres_bank(topology, bench.clients) as bank:
-        about = {
+        description = {
             "name": TITLES[POSTGRES],
             "version": bank.version,
             "servers": len(topology.clusters) * (1 + postgres.STANDBYS),
             "durability": "synced on the primary and on one of two standbys before a commit is acknowledged",
         }
-        yield Engine(lambda _, clients: PostgresClient(bank, clients), lambda: postgres.audit(bank), about)
+        yield Engine(
+            dial=lambda _, clients: PostgresClient(bank, clients),
+            audit=lambda: postgres.audit(bank),
+            about=description,
+        )
 
 
 @asynccontextmanager
-async def _etcd(topology: Topology) -> AsyncIterator[Engine]:
+async def _run_etcd(topology: Topology) -> AsyncIterator[Engine]:
     from consensus.benchmark.engines import etcd
     from consensus.benchmark.engines.etcd_client import EtcdClient
 
     async with etcd.etcd_bank(topology) as bank:
-        about = {
+        description = {
             "name": TITLES[ETCD],
             "version": bank.version,
             "servers": etcd.MEMBERS,
             "durability": "synced on a majority of the three members before a commit is acknowledged",
         }
-        yield Engine(lambda _, __: EtcdClient(bank), lambda: etcd.audit(bank), about)
+        yield Engine(dial=lambda _, __: EtcdClient(bank), audit=lambda: etcd.audit(bank), about=description)

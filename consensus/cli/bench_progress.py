@@ -1,4 +1,4 @@
-"""The progress of ``manage.py bench`` on stderr: lines of text, or of JSON for the site."""
+"""Prints the progress of ``manage.py bench`` on stderr, as text for people or as JSON for the Django site."""
 
 from __future__ import annotations
 
@@ -10,14 +10,20 @@ from consensus.supervisor.temporary_bank import to_stderr
 
 
 def print_progress(seconds: float, tally: RunMetrics, planned: int) -> None:
-    """Print a line of progress. ``planned`` is the total number of operations, or 0 for a timed run."""
-    of_planned = f" of {planned:,}" if planned else ""
+    """Print a line of progress.
+
+    ``tally`` holds the metrics so far; ``tally.ended`` counts the completed operations. ``planned`` is the
+    total number of operations, or 0 for a run of fixed duration.
+    """
+    planned_text = f" of {planned:,}" if planned else ""
     rate = tally.ended / max(seconds, 1e-9)
-    to_stderr(f"  {seconds:5.1f} s: {tally.ended:,}{of_planned} operations, {rate:,.0f} per second")
+    to_stderr(f"  {seconds:5.1f} s: {tally.ended:,}{planned_text} operations, {rate:,.0f} per second")
 
 
 class Documents:
-    """Prints the progress as lines ``{"progress": {…}}``: totals, and latencies since the last line.
+    """A progress callback that prints one JSON document per line: ``{"progress": {…}}``.
+
+    Most fields cover the whole run so far. The ``recent_`` latencies cover the time since the previous line.
 
     Attributes:
         step: extra fields for each line. In a sweep (a series of runs at rising rates) they are ``step``,
@@ -26,20 +32,22 @@ class Documents:
 
     def __init__(self) -> None:
         self.step: dict[str, float] = {}
-        self._previous_counts: dict[int, int] = {}
+        self._previous_histogram: dict[int, int] = {}
 
     def __call__(self, seconds: float, tally: RunMetrics, of: int) -> None:
-        latencies = tally.every()
-        if latencies.count < sum(self._previous_counts.values()):
-            self._previous_counts = {}  # another run began: the next step of a sweep
-        recent = Latencies()
-        recent.merge(
+        """Print a line. ``of`` is the total number of operations, or 0 for a run of fixed duration."""
+        latencies = tally.every()  # the latencies of all kinds of operations together
+        if latencies.count < sum(self._previous_histogram.values()):
+            # The count has dropped, so the next run of a sweep has begun.
+            self._previous_histogram = {}
+        recent_latencies = Latencies()
+        recent_latencies.merge(
             {
-                latency_us: count - self._previous_counts.get(latency_us, 0)
+                latency_us: count - self._previous_histogram.get(latency_us, 0)
                 for latency_us, count in latencies.counts.items()
             }
         )
-        self._previous_counts = dict(latencies.counts)
+        self._previous_histogram = dict(latencies.counts)
         document = {
             "seconds": round(seconds, 2),
             "ended": tally.ended,
@@ -48,8 +56,8 @@ class Documents:
             "aborted": tally.aborted.total(),
             "p50_ms": latencies.quantile(0.5),
             "p99_ms": latencies.quantile(0.99),
-            "recent_p50_ms": recent.quantile(0.5),
-            "recent_p99_ms": recent.quantile(0.99),
+            "recent_p50_ms": recent_latencies.quantile(0.5),
+            "recent_p99_ms": recent_latencies.quantile(0.99),
             **self.step,
         }
         to_stderr(json.dumps({"progress": document}))
@@ -60,5 +68,5 @@ def next_step(on_progress: Progress, step: int, steps: int, rate: float) -> None
     if isinstance(on_progress, Documents):
         on_progress.step = {"step": step, "steps": steps, "rate": rate}
     else:
-        pace = f"{rate:,.0f} a second" if rate else "as fast as it goes"
-        to_stderr(f"step {step} of {steps}: {pace}")
+        rate_text = f"{rate:,.0f} a second" if rate else "as fast as it goes"
+        to_stderr(f"step {step} of {steps}: {rate_text}")

@@ -1,6 +1,7 @@
-"""``manage.py bench --replay``: describes a trace before the run, and its outcome afterwards.
+"""``manage.py bench --replay``: prepares the replay of a *trace*, a file of recorded transfers.
 
-A *trace* is a file of recorded transfers. A *private bank* is a temporary one, started for this run.
+The functions here parse the trace, fit the bank's size to it, and describe it to the user. A *private bank*
+is a temporary bank that is started for this run.
 """
 
 from __future__ import annotations
@@ -29,16 +30,16 @@ SITE_BYTES_MAX: Final = 4 << 20
 """Maximum size of a request body sent to a site."""
 OTHER_FIELDS_BYTES: Final = 8 << 10
 """The bytes of the request body that are reserved for fields other than the trace."""
-FIELDS: Final = ("from", "to", "amount", "time")
+TRANSFER_FIELDS: Final = ("from", "to", "amount", "time")
 UNIT_NAMES: Final = {0: "whole units", 2: "hundredths", 3: "thousandths"}
 """The name of the unit of amounts, by its number of decimal places."""
 
 
 def check(options: dict[str, Any]) -> None:
-    """Check that options for reading a file come with ``--replay``.
+    """Check that options for parsing a trace, such as ``--columns``, are used only with ``--replay``.
 
     Raises:
-        UsageError: one was given without a file.
+        UsageError: such an option was given without ``--replay``.
     """
     if options["replay"]:
         return
@@ -49,9 +50,9 @@ def check(options: dict[str, Any]) -> None:
 
 @contextmanager
 def prepared(options: dict[str, Any], accounts: int) -> Iterator[Trace | None]:
-    """Parse the trace to replay, describe it on stderr and yield it; yields None without ``--replay``.
+    """Parse the trace to replay, describe it on stderr and yield it.
 
-    ``accounts`` is the number of accounts in the bank.
+    Yields None without ``--replay``. ``accounts`` is the number of accounts in the bank.
 
     Raises:
         LoadError: the file cannot be replayed.
@@ -62,7 +63,7 @@ def prepared(options: dict[str, Any], accounts: int) -> Iterator[Trace | None]:
     # Imported here, since other loads do not need NumPy.
     from consensus.benchmark.replay.trace import Reading, prepare
 
-    reading = Reading(
+    parse_options = Reading(
         options["columns"] or "",
         options["time_format"] or "",
         options["decimal"] or "",
@@ -70,14 +71,16 @@ def prepared(options: dict[str, Any], accounts: int) -> Iterator[Trace | None]:
     )
     with tempfile.TemporaryDirectory(prefix="paxos-bank-replay-") as folder:
         path = options["replay"]
-        trace = prepare(path, folder, reading, accounts, lambda rows: to_stderr(f"  read {rows:,} transfers"))
+        trace = prepare(
+            path, folder, parse_options, accounts, lambda rows: to_stderr(f"  read {rows:,} transfers")
+        )
         for line in about(trace, options["speed"] or BY_NAME["speed"].default):
             to_stderr(line)
         yield trace
 
 
 def request_fields(options: dict[str, Any]) -> dict[str, Any]:
-    """The fields of the request that lets a site replay the file.
+    """The fields to add to a REST request so that the Django site replays the file.
 
     Raises:
         UsageError: the file is too large for a site.
@@ -92,6 +95,7 @@ def request_fields(options: dict[str, Any]) -> dict[str, Any]:
             f"--replay: a site takes files of up to {SITE_BYTES_MAX >> 20} MB; replay a part of this one, or "
             "all of it with --bank FOLDER in place of --site, on the machine of the site"
         )
+    # Parse the file here too, so that the user sees its description or its errors before it is sent.
     with prepared(options, accounts_of(options)):
         return {"replay": text}
 
@@ -103,12 +107,16 @@ def accounts_of(options: dict[str, Any]) -> int:
 
 
 def sizes(options: dict[str, Any], trace: Trace | None) -> dict[str, int]:
-    """Accounts and balance of a private bank: as given in the options, or more if the trace needs more."""
+    """The number of accounts and the initial balance for a private bank.
+
+    Both come from the options, and are increased if the trace needs more.
+    """
     accounts, balance = accounts_of(options), options["balance"]
     if trace is None:
         return {"accounts": accounts, "balance": balance}
     if trace.numbered and options["accounts"] is None:
-        # A small bank, so that the accounts of the trace are spread over all clusters.
+        # The trace's accounts were renumbered from 1. In a bank of the default size, they might all fall into
+        # the first cluster. So start from a small size; max() below fits it to the trace.
         accounts = 2 * options["clusters"]
     return {"accounts": max(accounts, trace.highest), "balance": max(balance, trace.balance)}
 
@@ -134,7 +142,7 @@ def check_bank(trace: Trace | None, topology: Topology) -> None:
 
 
 def with_trace(bench: BenchOptions, trace: Trace | None) -> BenchOptions:
-    """The load that replays the trace."""
+    """Return a copy of ``bench`` that replays the trace, or ``bench`` itself if there is no trace."""
     if trace is None:
         return bench
     return msgspec.structs.replace(bench, replay=trace.path, transactions=trace.transfers)
@@ -153,10 +161,11 @@ def about(trace: Trace, speed: float) -> list[str]:
     """Lines that describe a trace: its columns, formats, first transfers and length."""
     columns = trace.columns
     unit = UNIT_NAMES.get(trace.power, f"units of 1e{-trace.power}")
+    column_mapping = ", ".join(f"{field}={columns[field]}" for field in TRANSFER_FIELDS if field in columns)
     lines = [
         f"{trace.source}: {trace.transfers:,} transfers",
         f"  columns: {', '.join(trace.names)}",
-        f"  read as: {', '.join(f'{field}={columns[field]}' for field in FIELDS if field in columns)}",
+        f"  read as: {column_mapping}",
         f"  amounts in {unit}, times in {trace.times}",
         "  first: " + ", ".join(f"{payer} to {payee}: {amount}" for payer, payee, amount in trace.first),
     ]
@@ -164,9 +173,9 @@ def about(trace: Trace, speed: float) -> list[str]:
         lines.append(f"  accounts: numbered 1 to {trace.accounts:,} in the order of their first appearance")
     if "amount" not in columns:
         lines.append("  no column of amounts: each transfer moves 1")
-    if trace.clock:
+    if trace.clock:  # the name of a separate column with the time of day
         lines.append(f"  times of day: {trace.clock}")
-    if trace.reversed:
+    if trace.reversed:  # payer and payee were swapped, as for cash deposits
         lines.append(
             f"  paid in: {trace.reversed:,} transfers, which go from the second account to the first"
         )

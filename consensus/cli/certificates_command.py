@@ -1,4 +1,4 @@
-"""``paxos-bank certificates``: creates a certificate authority and a folder to copy to each host."""
+"""``paxos-bank certificates``: creates a certificate authority and a folder of credentials per host."""
 
 from __future__ import annotations
 
@@ -33,12 +33,15 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Run the command. Exit status 0: done; 1: a file cannot be written; 2: wrong usage."""
-    path: Path = options["topology"]
+    """Run the command. The exit status is 1 if a file cannot be written, and 2 for wrong usage."""
+    topology_path: Path = options["topology"]
     try:
-        topology = topology_file.load(path)
-        if topology.tls != str(path.absolute().parent / TLS_FOLDER):
-            raise topology_file.TopologyError(f'{path}: tls: must be "{TLS_FOLDER}" for these certificates')
+        topology = topology_file.load(topology_path)
+        expected_tls_folder = topology_path.absolute().parent / TLS_FOLDER
+        if topology.tls != str(expected_tls_folder):
+            raise topology_file.TopologyError(
+                f'{topology_path}: tls: must be "{TLS_FOLDER}" for these certificates'
+            )
         if not 1 <= options["days"] <= certificates.CA_DAYS:
             raise topology_file.TopologyError(
                 f"--days: must be 1–{certificates.CA_DAYS}, not {options['days']}"
@@ -46,23 +49,25 @@ def main(options: dict[str, Any]) -> int:
     except topology_file.TopologyError as error:
         sys.stderr.write(f"{NAME}: {error}\n")
         return EXIT_USAGE
-    output: Path = options["output"]
+    output_folder: Path = options["output"]
     try:
         folders = certificates.make(
-            certificates.hosts_of(topology), path.read_text("utf-8"), output, options["days"]
+            certificates.hosts_of(topology), topology_path.read_text("utf-8"), output_folder, options["days"]
         )
     except (OSError, ValueError) as error:
-        sys.stderr.write(f"{NAME}: {output} cannot be used: {error}\n")
+        sys.stderr.write(f"{NAME}: {output_folder} cannot be used: {error}\n")
         return EXIT_FAILED
-    nodes = nodes_by_host(topology)
+    node_ids_by_host = nodes_by_host(topology)
     for folder in folders:
-        node_ids = ", ".join(map(str, nodes.get(folder.name, [])))
+        node_ids = ", ".join(map(str, node_ids_by_host.get(folder.name, [])))
         if folder.name == certificates.CLIENT:
             purpose = "for programs"
         elif node_ids:
             purpose = f"nodes {node_ids}"
         else:
-            purpose = "site"
+            purpose = "site"  # a host without nodes runs the Django site
         sys.stdout.write(f"{folder}: {purpose}\n")
-    sys.stdout.write(f"keep {output / certificates.AUTHORITY} to yourself: its key signs certificates\n")
+    sys.stdout.write(
+        f"keep {output_folder / certificates.AUTHORITY} to yourself: its key signs certificates\n"
+    )
     return 0

@@ -23,7 +23,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(arguments: argparse.Namespace) -> int:
-    """Run the command. Exit status 0: no violation; 1: a violation; 2: the file is not a history."""
+    """Run the command. The exit status is 1 if a violation was found, and 2 if the file is not a history."""
     # A large history creates a million objects that all stay alive. Garbage collection would free nothing and
     # take half of the run time.
     gc.disable()
@@ -38,5 +38,6 @@ def main(arguments: argparse.Namespace) -> int:
     if arguments.json:
         print_json(verdict.to_json())
     else:
-        sys.stdout.write("\n".join(verdict.words()) + "\n")
+        report_lines = verdict.words()
+        sys.stdout.write("\n".join(report_lines) + "\n")
     return 0 if verdict.ok else EXIT_FAILED

@@ -1,4 +1,4 @@
-"""Shared command helpers: options, output, and turning errors into one line and an exit status."""
+"""Helpers that the commands share: adding options, printing output, and reporting errors."""
 
 from __future__ import annotations
 
@@ -36,7 +36,11 @@ class UsageError(Exception):
 
 
 def add_parameter(parser: argparse._ActionsContainer, parameter: Parameter, default: Any = None) -> None:
-    """Add a benchmark parameter as an option. ``default`` is its value if the user omits it."""
+    """Add a benchmark parameter as an option.
+
+    ``default`` is the option's value if the user omits it. If that is None, the help text shows the
+    parameter's default, which the benchmark fills in later.
+    """
     effective_default = parameter.default if default is None else default
     default_text: str | None
     if effective_default in (0, ""):
@@ -68,8 +72,11 @@ def add_sizes(parser: argparse.ArgumentParser, *, balance: int | None = None) ->
 
 
 def run(name: str, work: Coroutine[Any, Any, int]) -> int:
-    """Run ``work`` and return its exit status. An expected error becomes one line on stderr."""
-    keep_exit_statuses()
+    """Run the coroutine ``work`` and return its exit status.
+
+    An expected error is printed as one line on stderr, prefixed with the command's ``name``.
+    """
+    keep_exit_statuses()  # stops ignoring SIGCHLD, so that the exit statuses of children can be read
     try:
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             return runner.run(work)
@@ -94,16 +101,16 @@ def run(name: str, work: Coroutine[Any, Any, int]) -> int:
         return EXIT_FAILED
 
 
-def _print_error(name: str, cause: object) -> None:
-    sys.stderr.write(f"{name}: {cause}\n")
+def _print_error(command_name: str, cause: object) -> None:
+    sys.stderr.write(f"{command_name}: {cause}\n")
 
 
 def table_console() -> Console:
-    """The console for text output. In a pipe it wraps no lines."""
+    """Create the console for text and tables. It does not wrap lines when output is piped."""
     return Console(highlight=False, width=None if sys.stdout.isatty() else PIPE_WIDTH)
 
 
 def print_json(document: Any) -> None:
-    """Print the document of ``--json``."""
+    """Print ``document`` on stdout, as the output of ``--json``."""
     sys.stdout.write(json.dumps(document, ensure_ascii=False, indent=1) + "\n")
     sys.stdout.flush()

@@ -28,45 +28,48 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Run the command. Exit status 2: a host is invalid."""
+    """Run the command. The exit status is 2 if a host is invalid or the topology file cannot be edited."""
     path = options["topology"]
     hosts = [host.strip() for host in options["hosts"].split(",")]
     try:
-        topology = topology_edit.edit(path, lambda before: grown(before, hosts))
+        topology = topology_edit.edit(path, lambda old_topology: grown(old_topology, hosts))
     except (TopologyError, OSError) as error:
         sys.stderr.write(f"{NAME}: {error}\n")
         return command.EXIT_USAGE
-    cluster = topology.clusters[-1]
-    nodes = ", ".join(f"node {node.id} on {node.host}:{node.port}" for node in cluster.nodes)
+    new_cluster = topology.clusters[-1]
+    nodes_text = ", ".join(f"node {node.id} on {node.host}:{node.port}" for node in new_cluster.nodes)
     steps = (
         "Start the new nodes.",
         f"On a host, form the new cluster: {project.command('init')} --topology FILE",
         f"Restart the nodes with the new file: {project.command('rollout')} --topology FILE",
         "Restart every site, and start a redistribution: it moves accounts to the new cluster.",
     )
-    sys.stdout.write(
-        f"{path}: cluster {cluster.id} with {nodes}\n{topology_edit.next_steps(path, topology, steps)}"
-    )
+    instructions = topology_edit.next_steps(path, topology, steps)
+    sys.stdout.write(f"{path}: cluster {new_cluster.id} with {nodes_text}\n{instructions}")
     return 0
 
 
 def grown(topology: Topology, hosts: Sequence[str]) -> Topology:
-    """The topology with one more cluster, which owns no account yet. It has one node on each of ``hosts``.
+    """Return a copy of ``topology`` with one more cluster.
+
+    The new cluster has one node on each of ``hosts``, and owns no account yet.
 
     Raises:
         TopologyError: a host is invalid.
     """
     first_id = max(topology.nodes) + 1
     first_port = 1 + max(node.port for node in topology.nodes.values())
-    template = next(iter(topology.nodes.values()))
-    listen = template.listen if template.listen != template.host else ""
+    # The new nodes copy the TLS setting of an existing node. They also copy its listen address, unless that
+    # is the node's host. An empty address makes each node listen on its own host.
+    existing_node = next(iter(topology.nodes.values()))
+    listen_address = existing_node.listen if existing_node.listen != existing_node.host else ""
     nodes = [
-        Node(first_id + index, host, first_port + index, listen, template.tls)
+        Node(first_id + index, host, first_port + index, listen_address, existing_node.tls)
         for index, host in enumerate(hosts)
     ]
-    # With this flag, the new nodes wait for ``paxos-bank init`` to form their cluster, even if the bank was
-    # first started with --bootstrap. Nodes that already have data ignore the flag.
-    changed = msgspec.structs.replace(topology, init=True)
-    changed = changed.with_cluster(max(topology.cluster_by_id) + 1, tuple(nodes))
-    topology_file.validate(changed)
-    return changed
+    # With ``init=True``, the new nodes wait until ``paxos-bank init`` bootstraps their cluster, even if the
+    # bank was first started with --bootstrap. Nodes that already have data ignore this flag.
+    new_topology = msgspec.structs.replace(topology, init=True)
+    new_topology = new_topology.with_cluster(max(topology.cluster_by_id) + 1, tuple(nodes))
+    topology_file.validate(new_topology)
+    return new_topology

@@ -1,7 +1,8 @@
 """Runs benchmark programs: interleaves measurements, compares medians with targets, prints a table or JSON.
 
-A program describes groups of measurements and the metrics computed from them. In each round the harness takes
-every measurement of a group once, so that other load on the machine affects all of them alike.
+A program describes groups of measurements, and the metrics (*figures*) that are computed from them. In each
+round the harness runs every measurement of a group once, so that other load on the machine affects all of
+them alike. The report shows the median of each metric over the rounds.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from consensus.supervisor.temporary_bank import to_stderr
 
 ROUNDS_MAX: Final = 100
 ROUNDS_FACTOR_MAX: Final = 5
-"""If a median is too close to its target to call, a group runs up to this multiple of its planned rounds."""
+"""A group whose verdict is uncertain gets extra rounds, up to this multiple of the planned number."""
 MEDIAN_ERROR_FACTOR: Final = math.sqrt(math.pi / 2)
 """Ratio of the median's standard error to the mean's, for normally distributed values."""
 STANDARD_ERRORS_95: Final = 2.0
@@ -33,7 +34,7 @@ class Figure(NamedTuple):
 
     Attributes:
         target: an upper bound, or a lower bound if ``is_minimum`` is set; None if there is no target.
-        details: further values that explain it.
+        details: further values, by name, that help to interpret the metric.
     """
 
     name: str
@@ -47,8 +48,8 @@ class Group(NamedTuple):
     """Measurements that are compared with each other, and are therefore interleaved.
 
     Attributes:
-        measurements: async functions by name; each takes the round number.
-        figures: computes the metrics of one round from its results, which are keyed by name.
+        measurements: async functions by name; each is called with the round number.
+        figures: computes the metrics of one round from the results of the measurements, keyed by name.
     """
 
     name: str
@@ -57,16 +58,25 @@ class Group(NamedTuple):
 
 
 class Row:
-    """A metric over all rounds: ``value`` is the median, ``error`` its standard error."""
+    """One metric over all rounds: a row of the report.
+
+    ``rounds`` holds the metric's figure from each round. ``value`` is their median, and ``error`` is the
+    standard error of that median.
+    """
 
     def __init__(self, group: str, rounds: list[Figure]) -> None:
         self.group = group
-        self.name, _, self.target, self.is_minimum, details = rounds[0]
+        first_figure = rounds[0]
+        self.name = first_figure.name
+        self.target = first_figure.target
+        self.is_minimum = first_figure.is_minimum
         self.values = [figure.value for figure in rounds]
         self.value = median(self.values)
-        self.details = {name: median(figure.details[name] for figure in rounds) for name in details}
-        spread = stdev(self.values) if len(rounds) > 1 else 0.0
-        self.error = MEDIAN_ERROR_FACTOR * spread / math.sqrt(len(rounds))
+        self.details = {
+            name: median(figure.details[name] for figure in rounds) for name in first_figure.details
+        }
+        standard_deviation = stdev(self.values) if len(rounds) > 1 else 0.0
+        self.error = MEDIAN_ERROR_FACTOR * standard_deviation / math.sqrt(len(rounds))
 
     @property
     def met(self) -> bool | None:
@@ -82,6 +92,7 @@ class Row:
         return self.target is not None and abs(self.value - self.target) < STANDARD_ERRORS_95 * self.error
 
     def document(self) -> dict[str, Any]:
+        """The row as it appears in the output of ``--json``."""
         ratio = round(self.value / self.target, 4) if self.target else None
         return {
             "group": self.group, "name": self.name, "value": self.value, "error": self.error,
@@ -108,9 +119,13 @@ class Report:
         max_rounds = rounds if rounds == 1 else min(ROUNDS_FACTOR_MAX * rounds, ROUNDS_MAX)
         figures_by_round: list[list[Figure]] = []
         rows: list[Row] = []
-        while len(figures_by_round) < rounds or (
-            len(figures_by_round) < max_rounds and any(row.is_open for row in rows)
-        ):
+
+        def needs_another_round() -> bool:
+            completed_rounds = len(figures_by_round)
+            is_uncertain = any(row.is_open for row in rows)
+            return completed_rounds < rounds or (is_uncertain and completed_rounds < max_rounds)
+
+        while needs_another_round():
             round_number = len(figures_by_round) + 1
             total_text = (
                 f"{rounds}" if round_number <= rounds else f"at most {max_rounds}, as the targets are close"
@@ -121,20 +136,23 @@ class Report:
                 results[name] = await measurement(round_number)
                 self._record_audit(results[name])
             figures_by_round.append(list(group.figures(results)))
-            rows = [Row(group.name, list(figures)) for figures in zip(*figures_by_round, strict=True)]
+            figures_by_metric = zip(*figures_by_round, strict=True)
+            rows = [Row(group.name, list(figures)) for figures in figures_by_metric]
         self.rows += rows
 
     def _record_audit(self, result: Any) -> None:
+        """Record whether money was conserved and replicas agreed, if the result reports that."""
         if isinstance(result, Mapping):
             self.conserved &= result.get("conserved", True)
             self.replicas_agree &= result.get("replicas_agree", True)
 
     @property
     def missed(self) -> int:
+        """The number of targets that were missed."""
         return sum(row.met is False for row in self.rows)
 
     def document(self) -> dict[str, Any]:
-        """The document of ``--json``."""
+        """The report as the output of ``--json``."""
         return {
             "rows": [row.document() for row in self.rows],
             "missed": self.missed,
@@ -149,19 +167,20 @@ class Report:
         table = Table(box=None, header_style="bold")
         for heading in ("figure", "value", "±", "target", "ratio", "met", "rounds", "details"):
             table.add_column(heading, justify="left" if heading in ("figure", "met", "details") else "right")
-        group = None
+        current_group = None
         for row in self.rows:
-            if row.group != group:
-                group = row.group
-                table.add_row(f"[bold]{group}[/]")
-            bound = "" if row.target is None else f"{'≥' if row.is_minimum else '≤'} {number(row.target)}"
+            if row.group != current_group:
+                current_group = row.group
+                table.add_row(f"[bold]{current_group}[/]")
+            comparison = "≥" if row.is_minimum else "≤"
+            target_text = "" if row.target is None else f"{comparison} {number(row.target)}"
             table.add_row(
                 f"  {row.name}",
                 number(row.value),
                 number(row.error) if len(row.values) > 1 else "",
-                bound,
+                target_text,
                 f"{row.value / row.target:.2f}" if row.target else "",
-                _verdict(row),
+                _format_verdict(row),
                 f"{len(row.values)}",
                 "; ".join(f"{name} {number(value)}" for name, value in row.details.items()),
             )
@@ -184,8 +203,8 @@ class Report:
             print_json(self.document())
         else:
             self.show()
-        is_fine = self.conserved and self.replicas_agree and not (strict and self.missed)
-        return 0 if is_fine else EXIT_FAILED
+        has_passed = self.conserved and self.replicas_agree and not (strict and self.missed)
+        return 0 if has_passed else EXIT_FAILED
 
 
 def run_program(
@@ -197,14 +216,14 @@ def run_program(
     rounds: int = 1,
     strict: bool = False,
 ) -> int:
-    """Parse the arguments, run a benchmark and print its report; returns the exit status.
+    """Parse the arguments, run a benchmark and print its report. Returns the exit status.
 
     Args:
         name: the program's name in error messages.
-        parser: has the program's own options; ``--rounds`` and ``--json`` are added.
+        parser: a parser with the program's options. This function adds ``--rounds`` and ``--json``.
         benchmark: adds rows to the report.
         rounds: default of ``--rounds``.
-        strict: a missed target is a failure.
+        strict: whether a missed target makes the exit status 1.
     """
     parser.add_argument(
         "--rounds", type=int, default=rounds, metavar="N", help=f"number of rounds ({rounds})"
@@ -212,13 +231,13 @@ def run_program(
     parser.add_argument("--json", action="store_true", help="print one JSON document")
     options = parser.parse_args(argv)
 
-    async def work() -> int:
+    async def run_and_report() -> int:
         check_rounds(options.rounds)
         report = Report()
         await benchmark(report, options)
         return report.deliver(options.json, strict)
 
-    return run(name, work())
+    return run(name, run_and_report())
 
 
 def check_rounds(rounds: int) -> None:
@@ -235,7 +254,7 @@ def number(value: float) -> str:
     return f"{value:.1f}" if magnitude >= 10 else f"{value:.2f}"
 
 
-def _verdict(row: Row) -> str:
+def _format_verdict(row: Row) -> str:
     if row.met is None:
         return ""
     return ("[green]yes" if row.met else "[red]missed") + (", close[/]" if row.is_open else "[/]")

@@ -25,22 +25,26 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Run the command. Exit status 0: the bank is formed or already was; 1: it failed; 2: wrong usage."""
-    return command.run(NAME, _run(options["topology"]))
+    """Run the command.
+
+    The exit status is 0 if the bank is formed, whether by this call or an earlier one. It is 1 if the command
+    failed, and 2 for wrong usage.
+    """
+    return command.run(NAME, _form_bank(options["topology"]))
 
 
-async def _run(path: Path) -> int:
-    topology = topology_file.load(path)
+async def _form_bank(topology_path: Path) -> int:
+    topology = topology_file.load(topology_path)
     try:
-        secret = shared_secret(path)
+        secret = shared_secret(topology_path)
     except SecretMissingError as error:
         raise command.UsageError(str(error)) from error
     try:
-        is_new = await form(topology, secret)
+        is_newly_formed = await form(topology, secret)
     except FormationError as error:
         sys.stderr.write(f"{NAME}: {error}\n")
         return command.EXIT_FAILED
-    if not is_new:
+    if not is_newly_formed:
         sys.stdout.write("the bank is formed already; nothing was changed\n")
         return 0
     await _wait_for_leaders(topology, secret)

@@ -36,6 +36,7 @@ from consensus.supervisor.temporary_bank import to_stderr
 
 HELP: Final = "Grade a bank implementation, written in any language, on test sets."
 BALANCE: Final = 10
+"""The default initial balance of each account."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -79,23 +80,30 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any], write_page: WritePage | None = None) -> int:
-    """Exit status 0 for full marks, 1 if one was lost, 2 if nothing could be judged.
+    """Run the command.
 
-    ``write_page`` makes the web pages of ``--save``; without it there are only recordings.
+    The exit status is 0 for full marks, 1 if a mark was lost, and 2 if nothing could be judged.
+
+    ``write_page`` renders the recording of a set as a web page, for ``--save``. If it is None, only the
+    recordings are saved.
     """
     return run("judge", _main(options, write_page))
 
 
 async def _main(options: dict[str, Any], write_page: WritePage | None) -> int:
+    # Cancel on SIGTERM, so that the cleanup code runs.
     task = asyncio.current_task()
     assert task is not None
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
+    # The argument is either one program (or command line), or a folder with one submission per student.
     folder = Path(options["program"])
     is_folder = bool(options["program"].strip()) and folder.is_dir()
-    to_judge = submissions(folder) if is_folder else [Submission(options["program"], None)]
-    if not to_judge:
+    all_submissions = (
+        submissions(folder) if is_folder else [Submission(name=options["program"], program=None)]
+    )
+    if not all_submissions:
         raise UsageError(f"{folder}: the folder holds no executable file and no folder with one")
-    plan, results_path = _plan(options), options["results"]
+    plan, results_path = _make_plan(options), options["results"]
     if options.get("save") is not None:
         saver = Saver(options["save"], folder if is_folder else None, write_page)
         plan = msgspec.structs.replace(plan, save=saver.save)
@@ -103,33 +111,37 @@ async def _main(options: dict[str, Any], write_page: WritePage | None) -> int:
         results_folder = results_path if is_folder else results_path.parent
         if not results_folder.is_dir():
             raise UsageError(f"--results: there is no folder {results_folder}")
-    isolation_error = why_unavailable() if is_folder or options["isolate"] else ""
+    # The programs in a folder are isolated if that is possible. Only --isolate makes isolation mandatory.
+    wants_isolation = is_folder or options["isolate"]
+    isolation_error = why_unavailable() if wants_isolation else ""
     if isolation_error and options["isolate"]:
         raise UsageError(f"--isolate: {isolation_error}")
     if isolation_error:
         to_stderr(f"the programs run as you, with your network: {isolation_error}")
-    judged = []
-    for submission in to_judge:
-        if submission.fault:
-            judged.append(Judged(submission.name, remarks=[submission.fault]))
+    judged_programs = []
+    for submission in all_submissions:
+        if submission.fault:  # says why the submission has nothing to run
+            judged_programs.append(Judged(submission.name, remarks=[submission.fault]))
             continue
         command = [str(submission.program.absolute())] if submission.program else command_of(submission.name)
-        if (is_folder or options["isolate"]) and not isolation_error:
+        if wants_isolation and not isolation_error:
             command = isolated(command, *_isolation_paths(submission, folder))
-        judged.append(
-            await _judge(str(submission.program or submission.name), command, plan, options["lines"])
-        )
+        program_name = str(submission.program or submission.name)
+        judged_program = await _judge_program(program_name, command, plan, print_lines=options["lines"])
+        judged_programs.append(judged_program)
         if results_path is not None:
             path = results_path / f"{submission.name}.json" if is_folder else results_path
-            path.write_bytes(msgspec.json.format(msgspec.json.encode(results(judged[-1]))))
+            gradescope_json = msgspec.json.encode(results(judged_program))
+            path.write_bytes(msgspec.json.format(gradescope_json))
     if options["json"]:
-        documents = [_document(program) for program in judged]
+        documents = [_json_document(program) for program in judged_programs]
         print_json({"programs": documents} if is_folder else documents[0])
     elif is_folder:
-        show_all(table_console(), judged)
+        show_all(table_console(), judged_programs)
     else:
-        show(table_console(), judged[0])
-    has_full_marks = all(program.sets and program.marks == program.of for program in judged)
+        show(table_console(), judged_programs[0])
+    # ``program.of`` is the maximum number of marks.
+    has_full_marks = all(program.sets and program.marks == program.of for program in judged_programs)
     return 0 if has_full_marks else EXIT_FAILED
 
 
@@ -140,8 +152,8 @@ def _isolation_paths(submission: Submission, folder: Path) -> tuple[Path, Path |
     return (folder / submission.name).absolute(), folder.absolute()
 
 
-def _plan(options: dict[str, Any]) -> Plan:
-    """The sets and limits.
+def _make_plan(options: dict[str, Any]) -> Plan:
+    """Build the plan from the options: the test sets to run, the bank's size, and memory and time limits.
 
     Raises:
         UsageError: a number is out of range, or there is no set.
@@ -149,37 +161,38 @@ def _plan(options: dict[str, Any]) -> Plan:
     memory_gb = options["memory"]
     if memory_gb is None:
         memory_gb = memory_limit_gb()
-    for name, number in (("memory", memory_gb), ("minutes", options["minutes"])):
-        if not number > 0:
-            raise UsageError(f"--{name}: must be above 0, not {number:g}")
+    for name, limit in (("memory", memory_gb), ("minutes", options["minutes"])):
+        if not limit > 0:
+            raise UsageError(f"--{name}: must be above 0, not {limit:g}")
     size = BankSize(options["clusters"], options["nodes"])
     bank = Bank(size, options["accounts"], options["balance"])
 
     def rerun_hint(program: str, test_set: TestSet) -> str:
         return _rerun_command(options, program, test_set.number)
 
-    return Plan(_sets(options, bank), bank, rerun_hint, memory_gb, options["minutes"])
+    return Plan(_load_sets(options, bank), bank, rerun_hint, memory_gb, options["minutes"])
 
 
-async def _judge(name: str, command: list[str], plan: Plan, print_lines: bool) -> Judged:
+async def _judge_program(name: str, command: list[str], plan: Plan, print_lines: bool) -> Judged:
     """Judge a program, with a line of progress for each set."""
 
     def on_line(direction: str, line: str) -> None:
         if print_lines:
             to_stderr(f"{direction} {line}")
 
-    def on_set(marks: SetMarks) -> None:
-        to_stderr(f"{name}, set {marks.number}: {marks.marks} of {marks.of} marks ({marks.seconds:g} s)")
+    def on_set(set_marks: SetMarks) -> None:
+        score = f"{set_marks.marks} of {set_marks.of} marks"
+        to_stderr(f"{name}, set {set_marks.number}: {score} ({set_marks.seconds:g} s)")
 
     return await judge(name, command, plan, on_set, on_line)
 
 
-def _document(judged: Judged) -> dict[str, Any]:
+def _json_document(judged: Judged) -> dict[str, Any]:
     return {**msgspec.to_builtins(judged, str_keys=True), "marks": judged.marks, "of": judged.of}
 
 
-def _sets(options: dict[str, Any], bank: Bank) -> list[TestSet]:
-    """The chosen sets of the file and of the seed."""
+def _load_sets(options: dict[str, Any], bank: Bank) -> list[TestSet]:
+    """Read the sets of ``--file``, add those generated from ``--seed``, and keep the ones in ``--sets``."""
     topology = bank.topology(bank.size)
     try:
         sets = parse(options["file"].read_bytes())
@@ -187,18 +200,18 @@ def _sets(options: dict[str, Any], bank: Bank) -> list[TestSet]:
         raise UsageError(f"{options['file']}: {error.strerror}") from error
     if options["seed"] is not None:
         sets += hidden_sets(options["seed"], topology)
-    chosen = choose(sets, options["sets"])
-    if not chosen:
+    chosen_sets = choose(sets, options["sets"])
+    if not chosen_sets:
         raise UsageError(f"{options['file']}: the file holds no set")
-    return chosen
+    return chosen_sets
 
 
-def _rerun_command(options: dict[str, Any], program: str, number: int) -> str:
-    """The command that judges one set again and prints every line."""
+def _rerun_command(options: dict[str, Any], program: str, set_number: int) -> str:
+    """The command line that judges one set again, and prints every line exchanged with the program."""
     script = Path(sys.argv[0]).name
     arguments = ["python", script] if script.endswith(".py") else [script]
-    arguments += ["judge", program, "--sets", str(number), "--lines"]
-    is_generated_set = number >= FIRST_NUMBER
+    arguments += ["judge", program, "--sets", str(set_number), "--lines"]
+    is_generated_set = set_number >= FIRST_NUMBER
     if options["seed"] is not None and is_generated_set:
         arguments += ["--seed", str(options["seed"])]
     if options["file"] != SHIPPED:

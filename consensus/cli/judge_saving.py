@@ -1,4 +1,7 @@
-"""``judge --save``: saves each test set in which a program lost points, as a recording and a web page."""
+"""``judge --save``: saves each test set in which a judged program lost marks (points).
+
+A set is saved as a recording of its run, and as a web page that shows the recording step by step.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from consensus.course.judge.recording import SetRecording
 from consensus.trace.recorder import SEGMENT_SUFFIX
 
 WritePage = Callable[[Path, Path], None]
-"""Called as ``write_page(recording, page)`` with two paths; renders the recording as a web page."""
+"""A function ``write_page(recording_path, page_path)`` that renders a recording as a web page."""
 PAGE_SUFFIX: Final = ".html"
 
 
@@ -22,10 +25,10 @@ class Saver:
     Args:
         folder: the output folder.
         programs: the folder that the judged programs are in; None for a single program.
-        write_page: makes the web pages; None for recordings only.
+        write_page: renders the web pages. With None, only the recordings are saved.
 
     Raises:
-        UsageError: the folder cannot be written.
+        UsageError: the output folder cannot be created.
     """
 
     def __init__(self, folder: Path, programs: Path | None, write_page: WritePage | None) -> None:
@@ -38,19 +41,20 @@ class Saver:
         self._write_page = write_page
 
     def save(self, program: str, marks: SetMarks, recording: SetRecording) -> str:
-        """Write the files of a set; returns the path that the user should open.
+        """Write the recording and the page of one test set. Returns the path that the user should open.
 
         Raises:
             OSError: a file cannot be written.
         """
-        name = f"set-{marks.number}"
+        file_stem = f"set-{marks.number}"
         if self._programs_folder is not None:
-            submission = Path(program).relative_to(self._programs_folder).parts[0]
-            name = f"{submission}-{name}"
-        path = self._folder / f"{name}{SEGMENT_SUFFIX}"
-        recording.write(path)
+            # The program is either a file in that folder, or inside a student's subfolder.
+            submission_name = Path(program).relative_to(self._programs_folder).parts[0]
+            file_stem = f"{submission_name}-{file_stem}"
+        recording_path = self._folder / f"{file_stem}{SEGMENT_SUFFIX}"
+        recording.write(recording_path)
         if self._write_page is None:
-            return str(path)
-        page = self._folder / f"{name}{PAGE_SUFFIX}"
-        self._write_page(path, page)
-        return str(page)
+            return str(recording_path)
+        page_path = self._folder / f"{file_stem}{PAGE_SUFFIX}"
+        self._write_page(recording_path, page_path)
+        return str(page_path)

@@ -14,39 +14,48 @@ from consensus.course.judge.protocol import nodes_text
 
 
 def show(console: Console, judged: Judged) -> None:
-    """Print the marks of each set, the program's balances next to the expected ones, and each lost mark."""
-    for marks in judged.sets:
-        console.print(
-            f"\n[bold]Set {marks.number}: {marks.marks} of {marks.of}[/bold]  {escape(marks.title)}"
-        )
-        if marks.balances:
-            console.print(_balances(marks))
-        for sentence in marks.sentences():
+    """Print the results of one program.
+
+    For each set, this shows the marks earned out of the maximum (``of``), the balances, and the reason for
+    each lost mark.
+    """
+    for set_marks in judged.sets:
+        heading = f"Set {set_marks.number}: {set_marks.marks} of {set_marks.of}"
+        console.print(f"\n[bold]{heading}[/bold]  {escape(set_marks.title)}")
+        if set_marks.balances:
+            console.print(_balance_table(set_marks))
+        for sentence in set_marks.sentences():
             console.print(sentence, markup=False)
     console.print(f"\n[bold]{judged.marks} of {judged.of} marks[/bold]")
     for remark in judged.remarks:
         console.print(f"remark: {remark}", markup=False)
 
 
-def _balances(marks: SetMarks) -> Table:
-    """A table of the balances that the program printed (PrintBalance) and the expected ones."""
+def _balance_table(set_marks: SetMarks) -> Table:
+    """A table of the program's answers to ``PrintBalance``, next to the expected (*reference*) balances.
+
+    Each cell lists the balance of one account on each node.
+    """
     table = Table("account", "PrintBalance", "reference", box=None, header_style="bold")
-    for account, printed in marks.balances.items():
-        reference = marks.reference.get(account, {})
-        expected = "the same" if printed == reference else nodes_text(reference)
-        table.add_row(str(account), nodes_text(printed), expected)
+    for account, printed_balances in set_marks.balances.items():
+        expected_balances = set_marks.reference.get(account, {})
+        expected_text = "the same" if printed_balances == expected_balances else nodes_text(expected_balances)
+        table.add_row(str(account), nodes_text(printed_balances), expected_text)
     return table
 
 
 def show_all(console: Console, programs: Sequence[Judged]) -> None:
     """Print a row for each program, with a column for each set."""
-    with_most_sets = max(programs, key=lambda judged: len(judged.sets))
-    set_numbers = [set_marks.number for set_marks in with_most_sets.sets]
+    program_with_most_sets = max(programs, key=lambda judged: len(judged.sets))
+    set_numbers = [set_marks.number for set_marks in program_with_most_sets.sets]
     table = Table(
         "program", *(f"set {number}" for number in set_numbers), "marks", box=None, header_style="bold"
     )
     for judged in programs:
-        cells = [str(set_marks.marks) for set_marks in judged.sets] or ["–"] * len(set_numbers)
+        if judged.sets:
+            cells = [str(set_marks.marks) for set_marks in judged.sets]
+        else:
+            cells = ["–"] * len(set_numbers)
         table.add_row(escape(judged.program), *cells, f"{judged.marks} of {judged.of}")
     console.print(table)
     for judged in programs:

@@ -1,4 +1,8 @@
-"""``judge --wrapper java``: prints the small adapter through which the judge talks to a user's bank."""
+"""``judge --wrapper java``: prints the source code of a *wrapper* in the given language.
+
+The judge grades a user's implementation of the bank. A wrapper is a small adapter that connects such an
+implementation to the judge.
+"""
 
 from __future__ import annotations
 
@@ -10,17 +14,24 @@ from typing import Any, Final
 
 from consensus.course import judge
 
-FOLDER: Final = Path(judge.__file__).parent / "wrappers"
-LANGUAGES: Final = {".go": "go", ".java": "java", ".py": "python"}
+WRAPPERS_FOLDER: Final = Path(judge.__file__).parent / "wrappers"
+LANGUAGE_BY_SUFFIX: Final = {".go": "go", ".java": "java", ".py": "python"}
 
 
 def wrappers() -> dict[str, Path]:
     """The file of the wrapper for each language."""
-    return {LANGUAGES[path.suffix]: path for path in FOLDER.iterdir() if path.suffix in LANGUAGES}
+    return {
+        LANGUAGE_BY_SUFFIX[path.suffix]: path
+        for path in WRAPPERS_FOLDER.iterdir()
+        if path.suffix in LANGUAGE_BY_SUFFIX
+    }
 
 
 class PrintWrapper(argparse.Action):
-    """Prints a wrapper and exits, like ``--help``, so the program argument is not required."""
+    """Prints a wrapper and exits.
+
+    Like ``--help``, it exits during parsing, so the user can omit the required ``program`` argument.
+    """
 
     def __call__(
         self,
@@ -29,5 +40,6 @@ class PrintWrapper(argparse.Action):
         values: str | Sequence[Any] | None,
         option_string: str | None = None,
     ) -> None:
-        sys.stdout.write(wrappers()[str(values)].read_text(encoding="utf-8"))
+        language = str(values)
+        sys.stdout.write(wrappers()[language].read_text(encoding="utf-8"))
         parser.exit()

@@ -12,7 +12,7 @@ from consensus.cli.command import UsageError
 from consensus.supervisor.capacity import this_machine
 
 MEMORY_SHARE: Final = 0.75
-"""Share of the free memory that a program's processes may use together by default."""
+"""By default, all processes of a program together may use this share of the free memory."""
 
 
 def memory_limit_gb() -> float:
@@ -29,6 +29,7 @@ def command_of(text: str) -> list[str]:
     if not text.strip():
         raise UsageError("the program is missing; name it as in: ./my-bank")
     try:
+        # An existing path is not split, because it may contain spaces.
         arguments = [text] if Path(text).exists() else shlex.split(text)
     except ValueError as error:
         raise UsageError(f"{text}: {error}") from error

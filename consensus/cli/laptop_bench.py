@@ -1,8 +1,8 @@
 """``make bench-laptop``: measures start-up time, CPU use and responsiveness, as a laptop user sees them.
 
 Each row of the report runs on a temporary bank, and the machine does not need to be idle. CPU time is user
-plus system time. Each row also shows how long a fixed calculation took before and after it. This indicates
-the machine's current speed, on which CPU times and start-up times depend.
+plus system time. CPU times and start-up times depend on how fast the machine currently is. To show that
+speed, a fixed calculation is timed before and after each row.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ SETTLE_S: Final = 5.0
 PAGE_TIMEOUT_S: Final = 30.0
 """The timeout for loading a page."""
 TIMED_IMPORTS: Final = 3
-"""The number of timed imports in the ``import`` row."""
+"""The number of imports of the Django site that the ``import`` row measures."""
 RATE: Final = 100.0
 """Transfers per second in the ``transfer`` row."""
 KILLS: Final = 9
@@ -57,6 +57,7 @@ FAILOVER_TIMEOUT_S: Final = 10.0
 SOCKETS: Final = 100
 """The number of websocket readers in the ``watchers`` row."""
 CLIENTS: Final = 100
+"""The number of clients that send transfers in the ``watchers`` row."""
 
 Measurement = Callable[[float], Awaitable[list[Figure]]]
 
@@ -67,7 +68,7 @@ class Row(NamedTuple):
     Attributes:
         label: its label in progress messages.
         seconds: its default duration, or 0 if it runs to completion.
-        run: takes the measurement, given the duration.
+        run: the function that measures it. It is called with the duration in seconds.
     """
 
     label: str
@@ -75,18 +76,18 @@ class Row(NamedTuple):
     run: Measurement
 
 
-def _nine_nodes() -> Topology:
-    return topology_of(3, 3, ACCOUNTS, BALANCE)
+def _nine_node_topology() -> Topology:
+    return topology_of(clusters=3, nodes=3, accounts=ACCOUNTS, balance=BALANCE)
 
 
 # --- start -----------------------------------------------------------------------------------------
 
 
-async def _run(*command: str, env: dict[str, str]) -> None:
+async def _run_python(*command: str, env: dict[str, str]) -> None:
     """Run a Python program of this project and wait for it to exit.
 
     Raises:
-        StartError: it failed; its messages are on stderr.
+        StartError: the program failed. Its messages are on stderr.
     """
     process = await asyncio.create_subprocess_exec(
         sys.executable, *command, cwd=PROJECT, env=env, stdout=asyncio.subprocess.DEVNULL
@@ -96,23 +97,26 @@ async def _run(*command: str, env: dict[str, str]) -> None:
 
 
 def _read_page(url: str) -> None:
-    """Fetch the first page as a browser does, with cookies. Raises OSError on failure."""
-    with build_opener(HTTPCookieProcessor()).open(url, timeout=PAGE_TIMEOUT_S) as answer:
-        answer.read()
+    """Fetch a page as a browser does, with cookies. Raises OSError on failure."""
+    with build_opener(HTTPCookieProcessor()).open(url, timeout=PAGE_TIMEOUT_S) as response:
+        response.read()
 
 
-async def _start(seconds: float) -> list[Figure]:
-    """Measure the second start in a data folder; the first start only sets the folder up."""
-    with tempfile.TemporaryDirectory(prefix="paxos-bank-") as home:
-        folder, config = DataFolder(Path(home) / "data"), Path(home) / "nodes.yaml"
-        config.write_text(topology_file.dump(_nine_nodes()), encoding="utf-8")
+async def _measure_start(seconds: float) -> list[Figure]:
+    """Measure the time from starting the bank and its site until the first page has loaded.
+
+    The bank is started twice. The first start only sets up the data folder, and is not timed.
+    """
+    with tempfile.TemporaryDirectory(prefix="paxos-bank-") as temporary_folder:
+        folder, config = DataFolder(Path(temporary_folder) / "data"), Path(temporary_folder) / "nodes.yaml"
+        config.write_text(topology_file.dump(_nine_node_topology()), encoding="utf-8")
         options = ["--port", str(free_ports(1)[0]), "--config", str(config)]
-        background = partial(_run, "scripts/background.py", env=clean_environment())
+        run_background_script = partial(_run_python, "scripts/background.py", env=clean_environment())
         try:
-            await background("start", str(folder.path), *options)
-            await background("stop", str(folder.path))
+            await run_background_script("start", str(folder.path), *options)
+            await run_background_script("stop", str(folder.path))
             children_cpu_before_s, began_s = ended_children_s(), time.monotonic()
-            await background("start", str(folder.path), *options)
+            await run_background_script("start", str(folder.path), *options)
             ready_after_s = time.monotonic() - began_s
             await asyncio.to_thread(_read_page, folder.url_path.read_text(encoding="ascii").strip())
             page_after_s = time.monotonic() - began_s
@@ -120,9 +124,10 @@ async def _start(seconds: float) -> list[Figure]:
             assert pid is not None
             processes = Processes.below(pid)
             nodes_cpu_s, others_cpu_s = processes.nodes().seconds, processes.others().seconds
+            # Add the CPU time of the start script, which has already exited.
             others_cpu_s += ended_children_s() - children_cpu_before_s
         finally:
-            await background("stop", str(folder.path))
+            await run_background_script("stop", str(folder.path))
     details = {
         "processor s": nodes_cpu_s + others_cpu_s,
         "of it nodes": nodes_cpu_s,
@@ -131,14 +136,15 @@ async def _start(seconds: float) -> list[Figure]:
     return [Figure("make start, to a page that answers, s", page_after_s, target=5.0, details=details)]
 
 
-async def _import(seconds: float) -> list[Figure]:
+async def _measure_import(seconds: float) -> list[Figure]:
+    """Measure how long a new Python process takes to import the Django site."""
     cpu_s: list[float] = []
     wall_s: list[float] = []
-    with tempfile.TemporaryDirectory(prefix="paxos-bank-") as home:
-        env = {**clean_environment(), "PAXOS_BANK_DATA": home}
-        for _ in range(TIMED_IMPORTS + 1):  # the first import creates the folder and the bytecode
+    with tempfile.TemporaryDirectory(prefix="paxos-bank-") as temporary_folder:
+        env = {**clean_environment(), "PAXOS_BANK_DATA": temporary_folder}
+        for _ in range(TIMED_IMPORTS + 1):  # the first import only creates data and bytecode files
             children_cpu_before_s, began_s = ended_children_s(), time.monotonic()
-            await _run("-c", "import bankweb.asgi", env=env)
+            await _run_python("-c", "import bankweb.asgi", env=env)
             cpu_s.append(ended_children_s() - children_cpu_before_s)
             wall_s.append(time.monotonic() - began_s)
     details = {"wall s": median(wall_s[1:])}
@@ -148,77 +154,90 @@ async def _import(seconds: float) -> list[Figure]:
 # --- nodes -----------------------------------------------------------------------------------------
 
 
-async def _idle(seconds: float) -> list[Figure]:
-    async with served_bank(_nine_nodes()) as bank:
+async def _measure_idle_nodes(seconds: float) -> list[Figure]:
+    """Measure the CPU use of a bank that has no load."""
+    async with served_bank(_nine_node_topology()) as bank:
         await asyncio.sleep(SETTLE_S)
         processes, began_s = Processes.below(bank.pid), time.monotonic()
         nodes_before, others_before = processes.nodes(), processes.others()
         await asyncio.sleep(seconds)
-        nodes, others = processes.nodes() - nodes_before, processes.others() - others_before
-        took_s = time.monotonic() - began_s
-    details = {"site and parent %": 100 * others.seconds / took_s, "wakes a second": nodes.wakes / took_s}
-    return [Figure("nine idle nodes, % of a core", 100 * nodes.seconds / took_s, target=5.0, details=details)]
+        nodes_usage = processes.nodes() - nodes_before
+        others_usage = processes.others() - others_before
+        elapsed_s = time.monotonic() - began_s
+    # A "wake" is a voluntary context switch: a node slept and was woken up.
+    details = {
+        "site and parent %": 100 * others_usage.seconds / elapsed_s,
+        "wakes a second": nodes_usage.wakes / elapsed_s,
+    }
+    return [
+        Figure(
+            "nine idle nodes, % of a core", 100 * nodes_usage.seconds / elapsed_s, target=5.0, details=details
+        )
+    ]
 
 
-async def _send(client: BankClient, accounts: int, seconds: float) -> int:
-    """Send transfers evenly, :data:`RATE` a second; returns how many committed."""
+async def _send_transfers(client: BankClient, accounts: int, seconds: float) -> int:
+    """Send :data:`RATE` transfers per second, evenly spaced. Returns how many committed."""
     committed = 0
 
-    def done(result: TxResult) -> None:
+    def count_commit(result: TxResult) -> None:
         nonlocal committed
         committed += result.outcome == COMMITTED
 
     began_s = time.monotonic()
-    for number, due in enumerate(arrivals(RATE, CONSTANT, "laptop")):
+    for number, due in enumerate(arrivals(RATE, CONSTANT, seed="laptop")):
         if due.at_s >= seconds:
             break
         await asyncio.sleep(began_s + due.at_s - time.monotonic())
         payer = 1 + number % (accounts - 1)
-        client.submit_nowait((payer, -1, payer + 1, 1), done)
+        payee = payer + 1
+        client.submit_nowait((payer, -1, payee, 1), count_commit)
     await asyncio.sleep(began_s + seconds - time.monotonic())
     return committed
 
 
-async def _transfer(seconds: float) -> list[Figure]:
-    topology = topology_of(1, 3, ACCOUNTS, BALANCE)
+async def _measure_transfer_cpu(seconds: float) -> list[Figure]:
+    """Measure the CPU time that one cluster spends on each transfer under a light load."""
+    topology = topology_of(clusters=1, nodes=3, accounts=ACCOUNTS, balance=BALANCE)
     async with (
-        private_bank(topology, lambda _: None) as bank,
+        private_bank(topology, report=lambda _: None) as bank,
         BankClient(topology, bank.secret) as client,
     ):
-        await _send(client, topology.accounts, SETTLE_S)
-        processes = Processes([child.pid for child in bank.children.values() if child.pid], [])
-        before = processes.nodes()
-        committed = await _send(client, topology.accounts, seconds)
-        loaded = processes.nodes() - before
-        before = processes.nodes()
+        await _send_transfers(client, topology.accounts, SETTLE_S)  # warm-up
+        processes = Processes(nodes=[child.pid for child in bank.children.values() if child.pid], others=[])
+        usage_before = processes.nodes()
+        committed = await _send_transfers(client, topology.accounts, seconds)
+        loaded_usage = processes.nodes() - usage_before
+        usage_before = processes.nodes()
         await asyncio.sleep(seconds)
-        idle = processes.nodes() - before
+        idle_usage = processes.nodes() - usage_before
     if not committed:
         raise StartError("no transfer committed")
     details = {
-        "without what idle nodes use": 1e3 * (loaded.seconds - idle.seconds) / committed,
-        "wakes of a transfer": loaded.wakes / committed,
+        "without what idle nodes use": 1e3 * (loaded_usage.seconds - idle_usage.seconds) / committed,
+        "wakes of a transfer": loaded_usage.wakes / committed,
         "committed": committed,
     }
     name = f"a transfer at {RATE:g} a second, processor ms of three nodes"
-    return [Figure(name, 1e3 * loaded.seconds / committed, target=1.5, details=details)]
+    return [Figure(name, 1e3 * loaded_usage.seconds / committed, target=1.5, details=details)]
 
 
-async def _failover(seconds: float) -> list[Figure]:
-    topology = _nine_nodes()
+async def _measure_failover(seconds: float) -> list[Figure]:
+    """Kill leaders one after another, and measure how long each cluster takes to elect a new one."""
+    topology = _nine_node_topology()
     failover_ms: list[float] = []
     async with (
-        private_bank(topology, lambda _: None) as bank,
+        private_bank(topology, report=lambda _: None) as bank,
         AdminClient(topology, bank.secret) as admin,
     ):
         for kill_number in range(KILLS):
             await asyncio.sleep(1.0)
             cluster = topology.clusters[kill_number % len(topology.clusters)]
             leader = leaders_in(await admin.statuses(cluster.members))[cluster.id]
-            others = [node for node in cluster.members if node != leader]
+            followers = [node for node in cluster.members if node != leader]
             began_s = time.monotonic()
             bank.kill(leader)
-            await admin.wait_leaders([cluster.id], others, FAILOVER_TIMEOUT_S)
+            await admin.wait_leaders([cluster.id], followers, FAILOVER_TIMEOUT_S)
             failover_ms.append(1e3 * (time.monotonic() - began_s))
             bank.restart(leader)
             await bank.wait_ready()
@@ -233,9 +252,13 @@ async def _failover(seconds: float) -> list[Figure]:
 
 @asynccontextmanager
 async def _open_page(url: str) -> AsyncIterator[list[int]]:
-    """Keep the Cluster page open in a browser; on exit, the list holds the number of frames rendered."""
+    """Keep the site's Cluster page open in a browser.
+
+    Yields an empty list. On exit, the number of frames that were rendered is appended to it.
+    """
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "scripts/keep_page_open.py"),
+        sys.executable,
+        "scripts/keep_page_open.py",
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
         cwd=PROJECT,
@@ -258,35 +281,33 @@ async def _open_page(url: str) -> AsyncIterator[list[int]]:
             await process.wait()
 
 
-async def _elections(admin: AdminClient) -> tuple[int, int]:
-    """Elections started and won since the nodes started."""
-    node_counters = [
-        status["counters"] for status in (await admin.statuses(timeout_s=FAILOVER_TIMEOUT_S)).values()
-    ]
-    started, won = (
-        sum(counters[f"elections_{name}"] for counters in node_counters) for name in ("started", "won")
-    )
-    return int(started), int(won)
+async def _count_elections(admin: AdminClient) -> tuple[int, int]:
+    """Return how many elections the nodes have started so far, and how many they have won."""
+    statuses = await admin.statuses(timeout_s=FAILOVER_TIMEOUT_S)
+    elections_started = sum(status["counters"]["elections_started"] for status in statuses.values())
+    elections_won = sum(status["counters"]["elections_won"] for status in statuses.values())
+    return int(elections_started), int(elections_won)
 
 
-async def _browser(seconds: float) -> list[Figure]:
-    topology = _nine_nodes()
+async def _measure_open_page(seconds: float) -> list[Figure]:
+    """Count the leader changes while a browser on the same machine renders the Cluster page."""
+    topology = _nine_node_topology()
     async with (
-        served_bank(topology, ambient=True) as bank,
+        served_bank(topology, ambient=True) as bank,  # ambient: the site sends background transfers
         AdminClient(topology, bank.secret) as admin,
     ):
         processes = Processes.below(bank.pid)
         async with _open_page(bank.url) as frame_count:
-            started_before, won_before = await _elections(admin)
+            started_before, won_before = await _count_elections(admin)
             cpu_before_s, began_s = processes.nodes().seconds, time.monotonic()
             await asyncio.sleep(seconds)
-            cpu_after_s, took_s = processes.nodes().seconds, time.monotonic() - began_s
-            started_after, won_after = await _elections(admin)
+            cpu_after_s, elapsed_s = processes.nodes().seconds, time.monotonic() - began_s
+            started_after, won_after = await _count_elections(admin)
     details = {
-        "in s": took_s,
+        "in s": elapsed_s,
         "campaigns": started_after - started_before,
-        "nodes, % of a core": 100 * (cpu_after_s - cpu_before_s) / took_s,
-        "frames drawn a second": frame_count[0] / took_s,
+        "nodes, % of a core": 100 * (cpu_after_s - cpu_before_s) / elapsed_s,
+        "frames drawn a second": frame_count[0] / elapsed_s,
     }
     return [
         Figure(
@@ -298,38 +319,49 @@ async def _browser(seconds: float) -> list[Figure]:
     ]
 
 
-async def _rest(seconds: float) -> list[Figure]:
+async def _measure_rest_api(seconds: float) -> list[Figure]:
+    """Measure the latency and the CPU time of single transfers that are sent through the REST API."""
+    # Compile the account partitioner now, so that the compilation does not disturb the measurement.
     await compile_first(to_stderr)
-    topology = _nine_nodes()
+    topology = _nine_node_topology()
     async with served_bank(topology) as bank:
         await asyncio.sleep(SETTLE_S)
         processes = Processes.below(bank.pid)
         nodes_before, others_before = processes.nodes(), processes.others()
         site, transfers = Site.at(bank.url), rest_bench.Transfers(topology, seed=1)
-        load = await rest_bench.open_loop(site, transfers, rest_bench.RATE, seconds)
-        nodes, others = processes.nodes() - nodes_before, processes.others() - others_before
-    # The CPU times include the warm-up.
-    sent = rest_bench.RATE * (seconds + min(rest_bench.WARMUP_S, seconds))
-    cpu_ms = {"nodes": 1e3 * nodes.seconds / sent, "site": 1e3 * others.seconds / sent}
+        load_result = await rest_bench.open_loop(site, transfers, rest_bench.RATE, seconds)
+        nodes_usage = processes.nodes() - nodes_before
+        others_usage = processes.others() - others_before
+    # The CPU times include the warm-up, so its transfers are counted too.
+    sent_count = rest_bench.RATE * (seconds + min(rest_bench.WARMUP_S, seconds))
+    cpu_ms = {
+        "nodes": 1e3 * nodes_usage.seconds / sent_count,
+        "site": 1e3 * others_usage.seconds / sent_count,
+    }
     title = f"REST, single transfers at {rest_bench.RATE:g} a second"
-    latency = {"p50": load.latency["p50"] or 0.0, "per second": load.tps, "failed": load.failed}
+    latency = {
+        "p50": load_result.latency["p50"] or 0.0,
+        "per second": load_result.tps,
+        "failed": load_result.failed,
+    }
     return [
-        Figure(f"{title}: p95 ms", load.latency["p95"] or 0.0, target=25.0, details=latency),
+        Figure(f"{title}: p95 ms", load_result.latency["p95"] or 0.0, target=25.0, details=latency),
         Figure("processor ms of one", sum(cpu_ms.values()), target=2.5, details=cpu_ms),
     ]
 
 
-async def _watchers(seconds: float) -> list[Figure]:
-    topology = _nine_nodes()
+async def _measure_watchers(seconds: float) -> list[Figure]:
+    """Measure how much throughput is lost while many websocket clients read the site's live data."""
+    topology = _nine_node_topology()
     bench = BenchOptions(clients=CLIENTS, duration_s=seconds)
     async with served_bank(topology) as bank:
-        await run_bench(topology, bank.secret, bench)  # warms the bank
+        await run_bench(topology, bank.secret, bench)  # warm-up
         tps_before = (await run_bench(topology, bank.secret, bench))["throughput_tps"]
-        async with reader(bank.url, level=1, sockets=SOCKETS) as counts:
+        async with reader(bank.url, level=1, sockets=SOCKETS) as reader_totals:
             tps_watched = (await run_bench(topology, bank.secret, bench))["throughput_tps"]
         tps_after = (await run_bench(topology, bank.secret, bench))["throughput_tps"]
     tps_unwatched = (tps_before + tps_after) / 2
-    frames, byte_count, age_ms = counts
+    frames, byte_count, age_ms = reader_totals
     details = {
         "alone, per second": tps_unwatched,
         "watched": tps_watched,
@@ -348,14 +380,14 @@ async def _watchers(seconds: float) -> list[Figure]:
 
 
 ROWS: Final[dict[str, Row]] = {
-    "start": Row("a start", 0, _start),
-    "import": Row("an import", 0, _import),
-    "idle": Row("idle nodes", 15, _idle),
-    "transfer": Row("single transfers", 15, _transfer),
-    "failover": Row("killed leaders", 0, _failover),
-    "browser": Row("an open page", 600, _browser),
-    "rest": Row("REST", 8, _rest),
-    "watchers": Row("many open pages", 4, _watchers),
+    "start": Row("a start", seconds=0, run=_measure_start),
+    "import": Row("an import", seconds=0, run=_measure_import),
+    "idle": Row("idle nodes", seconds=15, run=_measure_idle_nodes),
+    "transfer": Row("single transfers", seconds=15, run=_measure_transfer_cpu),
+    "failover": Row("killed leaders", seconds=0, run=_measure_failover),
+    "browser": Row("an open page", seconds=600, run=_measure_open_page),
+    "rest": Row("REST", seconds=8, run=_measure_rest_api),
+    "watchers": Row("many open pages", seconds=4, run=_measure_watchers),
 }
 
 
@@ -363,18 +395,18 @@ async def measure(report: Report, names: list[str], rounds: int, seconds: float 
     """Measure the rows in ``names``. ``seconds`` overrides each row's default duration."""
 
     async def run_row(row: Row, round_number: int) -> list[Figure]:
-        before_ms = calculation_ms()
+        calculation_before_ms = calculation_ms()
         figures = await row.run(row.seconds if seconds is None else seconds)
-        speed = {"calculation ms": (before_ms + calculation_ms()) / 2}
-        return [figure._replace(details={**figure.details, **speed}) for figure in figures]
+        speed_detail = {"calculation ms": (calculation_before_ms + calculation_ms()) / 2}
+        return [figure._replace(details={**figure.details, **speed_detail}) for figure in figures]
 
-    def figures(results: Any) -> list[Figure]:
-        (row_figures,) = results.values()
+    def extract_figures(results: Any) -> list[Figure]:
+        (row_figures,) = results.values()  # the group has only one measurement
         return list(row_figures)
 
     for name in names:
         row = ROWS[name]
-        await report.measure(Group(name, {row.label: partial(run_row, row)}, figures), rounds)
+        await report.measure(Group(name, {row.label: partial(run_row, row)}, extract_figures), rounds)
 
 
 async def _benchmark(report: Report, options: argparse.Namespace) -> None:

@@ -2,6 +2,9 @@
 
 A *trace* is a file of recorded transfers. :class:`Writer` sorts the parsed rows and scales their amounts to
 integers. :class:`Transfers` reads the result during the run.
+
+A *block* is a NumPy array of transfers, with the dtype ``RECORD``. The value of a transfer is stored in two
+fields, as ``amount * 10**power``.
 """
 
 from __future__ import annotations
@@ -20,13 +23,13 @@ from consensus.protocol.types import AMOUNT_MAX, BALANCE_MAX
 
 SUFFIX: Final = ".transfers"
 BLOCK: Final = 1 << 17
-"""The number of transfers in memory while a file is parsed."""
+"""The number of transfers that are buffered in memory before they are written to disk."""
 READ_BATCH_SIZE: Final = 1 << 12
 """The number of transfers that are read from disk at a time during a replay."""
 DECIMALS_MIN: Final = 2
-"""Minimum number of decimal places for fractional amounts."""
+"""If a trace has fractional amounts, its unit has at least this many decimal places."""
 STEPS_S: Final = (86_400.0, 3_600.0, 60.0, 1.0)
-"""Time resolutions to try if the trace's format does not define one."""
+"""Time resolutions (day, hour, minute, second) to try if the trace's format does not define one."""
 _POWERS_OF_TEN: Final = 10 ** np.arange(19, dtype=np.int64)
 
 
@@ -35,7 +38,7 @@ class Summary(NamedTuple):
 
     Attributes:
         length_s: time from the first transfer to the last.
-        rounded: the number of amounts that are not exact in units of the bank.
+        rounded: the number of amounts that had to be rounded to become integers.
         balance: the initial balance needed by the account that pays the most.
     """
 
@@ -45,12 +48,15 @@ class Summary(NamedTuple):
 
 
 class Writer:
-    """Writes the transfers of a file in the order of its rows, in blocks that are sorted by time.
+    """Sorts the transfers of a trace by time, without holding all of them in memory.
+
+    :meth:`add` writes them to an intermediate file, in sorted blocks. :meth:`sort` then merges the blocks
+    into the final file.
 
     Args:
-        path: the file to write.
-        steps_s: the possible time resolutions of the file, coarsest first; transfers in one time step are
-            spread evenly over it.
+        path: the intermediate file.
+        steps_s: the possible time resolutions of the trace, coarsest first. The first one that fits every
+            timestamp is used. If that is a day, the transfers of each day are spread evenly over the day.
 
     Attributes:
         count: the number of transfers so far.
@@ -61,10 +67,10 @@ class Writer:
     def __init__(self, path: Path, steps_s: Sequence[float] = ()) -> None:
         self.count = 0
         self.highest = 0
-        self.decimals = -99  # a start value for max()
-        self._runs = SortedRuns(path)
-        self._blocks: list[NDArray[Any]] = []
-        self._written = 0
+        self.decimals = -99  # lower than any real value, so the first block replaces it
+        self._sorted_runs = SortedRuns(path)
+        self._buffered_blocks: list[NDArray[Any]] = []
+        self._written_count = 0
         self._paid_by_account: NDArray[np.float64] = np.zeros(0)
         self._largest_amount = 0.0
         self._steps_s = tuple(steps_s)
@@ -75,21 +81,21 @@ class Writer:
         Raises:
             OSError: the disk is full, or fails.
         """
-        self._blocks.append(block)
+        self._buffered_blocks.append(block)
         self.count += len(block)
-        if self.count - self._written >= BLOCK:
+        if self.count - self._written_count >= BLOCK:
             self.flush()
 
     def flush(self) -> None:
-        """Write the added transfers.
+        """Sort the buffered transfers and write them to the intermediate file.
 
         Raises:
             OSError: the disk is full, or fails.
         """
-        if self.count == self._written:
+        if self.count == self._written_count:
             return
-        block = np.concatenate(self._blocks)
-        self._blocks.clear()
+        block = np.concatenate(self._buffered_blocks)
+        self._buffered_blocks.clear()
         if (np.diff(block["at_s"]) < 0).any():
             block = block[np.argsort(block["at_s"], kind="stable")]
         _strip_trailing_zeros(block)
@@ -98,23 +104,30 @@ class Writer:
         self.highest = max(self.highest, int(block["payer"].max()), int(block["payee"].max()))
         self.decimals = max(self.decimals, -int(block["power"].min()))
         amounts = block["amount"] * 10.0 ** block["power"]
-        paid = np.bincount(block["payer"], amounts, minlength=len(self._paid_by_account)).astype(np.float64)
-        paid[: len(self._paid_by_account)] += self._paid_by_account
-        self._paid_by_account, self._largest_amount = paid, max(self._largest_amount, float(amounts.max()))
-        self._runs.add(block)
-        self._written = self.count
+        # Sum the amounts by payer and add the earlier sums. The array grows if the block has new payers.
+        previous_size = len(self._paid_by_account)
+        paid_by_account = np.bincount(block["payer"], amounts, minlength=previous_size).astype(np.float64)
+        paid_by_account[:previous_size] += self._paid_by_account
+        self._paid_by_account = paid_by_account
+        self._largest_amount = max(self._largest_amount, float(amounts.max()))
+        self._sorted_runs.add(block)
+        self._written_count = self.count
 
     def close(self) -> None:
-        """Close the file."""
-        self._runs.close()
+        """Close the intermediate file."""
+        self._sorted_runs.close()
 
     def power(self, accounts: int) -> int:
-        """The power of ten that scales all amounts to integers, capped so that they fit the bank's limits."""
-        wanted = max(DECIMALS_MIN, self.decimals) if self.decimals > 0 else 0
-        factor_max = min(
-            AMOUNT_MAX / self._largest_amount, BALANCE_MAX / accounts / 2 / float(self._paid_by_account.max())
-        )
-        return min(wanted, int(np.floor(np.log10(factor_max))))
+        """The power of ten that scales all amounts to integers.
+
+        The power is lowered if amounts or balances would exceed the bank's limits. ``accounts`` is the number
+        of accounts in the bank.
+        """
+        exact_power = max(DECIMALS_MIN, self.decimals) if self.decimals > 0 else 0
+        initial_balance_max = BALANCE_MAX / accounts / 2
+        largest_total_paid = float(self._paid_by_account.max())
+        factor_max = min(AMOUNT_MAX / self._largest_amount, initial_balance_max / largest_total_paid)
+        return min(exact_power, int(np.floor(np.log10(factor_max))))
 
     def sort(self, path: Path, power: int, numbers: NDArray[np.int64] | None) -> Summary:
         """Write the transfers to ``path`` in order of time, the first at 0 s.
@@ -125,25 +138,26 @@ class Writer:
             numbers: the account number for each index, or None if the indexes already are account numbers.
         """
         account_numbers = None if numbers is None else numbers.astype(np.int32)
-        began_s, ended_s, rounded = math.nan, 0.0, 0
+        first_at_s, length_s, rounded_count = math.nan, 0.0, 0
         with path.open("wb") as file:
-            for part in self._runs.merged(BLOCK):
-                block = part.copy()
-                if math.isnan(began_s):
-                    began_s = float(block["at_s"][0])
-                block["at_s"] -= began_s
+            for merged_block in self._sorted_runs.merged(BLOCK):
+                block = merged_block.copy()
+                if math.isnan(first_at_s):
+                    first_at_s = float(block["at_s"][0])
+                block["at_s"] -= first_at_s
                 if self._steps_s:
-                    block["at_s"] = _spread(block["at_s"], self._steps_s[0])
-                ended_s = float(block["at_s"][-1])
-                rounded += _scale(block, power)
+                    block["at_s"] = _spread_over_step(block["at_s"], self._steps_s[0])
+                length_s = float(block["at_s"][-1])
+                rounded_count += _scale_amounts(block, power)
                 if account_numbers is not None:
                     for name in ("payer", "payee"):
                         block[name] = account_numbers[block[name]]
                 file.write(block.tobytes())
-        paid = round(float(self._paid_by_account.max()) * 10.0**power, 3)
+        largest_total_paid = round(float(self._paid_by_account.max()) * 10.0**power, 3)
         # Add two margins to the balance: 1e-9 of the sum for floating-point error, and one unit for each
         # amount that was rounded.
-        return Summary(ended_s, rounded, math.ceil(paid) + int(paid * 1e-9) + rounded)
+        balance = math.ceil(largest_total_paid) + int(largest_total_paid * 1e-9) + rounded_count
+        return Summary(length_s, rounded_count, balance)
 
 
 class Transfers:
@@ -154,42 +168,49 @@ class Transfers:
         self.count = Path(path).stat().st_size // RECORD.itemsize
 
     def dues(self, number: int = 0, of: int = 1, speed: float = 1.0) -> Iterator[Due]:
-        """Yield every ``of``-th transfer, starting at index ``number``, with times divided by ``speed``."""
+        """Yield one load generator's share of the transfers, each with the time at which it is due.
+
+        Args:
+            number: the index of this generator, from 0.
+            of: the number of generators. Each one gets every ``of``-th transfer.
+            speed: the recorded times are divided by this factor.
+        """
         with self._file as file:
-            first = number
+            first_index = number
             while data := file.read(READ_BATCH_SIZE * RECORD.itemsize):
                 block: NDArray[Any] = np.frombuffer(data, RECORD)
-                for at_s, payer, payee, amount, _ in block[first::of].tolist():
+                for at_s, payer, payee, amount, _ in block[first_index::of].tolist():
                     yield Due(at_s / speed, (payer, -amount, payee, amount))
-                first = (first - len(block)) % of  # continues the stride in the next block
+                first_index = (first_index - len(block)) % of  # continues the stride in the next block
 
 
-def _spread(at_s: NDArray[np.float64], step_s: float) -> NDArray[np.float64]:
+def _spread_over_step(at_s: NDArray[np.float64], step_s: float) -> NDArray[np.float64]:
     """Spread transfers with the same timestamp evenly over the next ``step_s``. ``at_s`` must be sorted."""
-    _, group_starts, group_of, group_sizes = np.unique(
+    _, group_starts, group_indexes, group_sizes = np.unique(
         at_s, return_index=True, return_inverse=True, return_counts=True
     )
-    rank_in_group = np.arange(len(at_s)) - group_starts[group_of]
-    return at_s + rank_in_group / group_sizes[group_of] * step_s
+    rank_in_group = np.arange(len(at_s)) - group_starts[group_indexes]
+    return at_s + rank_in_group / group_sizes[group_indexes] * step_s
 
 
 def _strip_trailing_zeros(block: NDArray[Any]) -> None:
-    """Remove trailing zeros of fractions: 4.0 becomes 4, and 12.500 becomes 12.50."""
+    """Remove needless zeros from fractions, in place: 12.500 becomes 12.50, and 4.0 becomes 4."""
     amount, power = block["amount"], block["power"]
     while (has_extra_zero := (power < -DECIMALS_MIN) & (amount % 10 == 0)).any():
         amount[has_extra_zero] //= 10
         power[has_extra_zero] += 1
-    whole = (power == -1) & (amount % 10 == 0)
-    amount[whole] //= 10
-    power[whole] = 0
+    is_whole_number = (power == -1) & (amount % 10 == 0)
+    amount[is_whole_number] //= 10
+    power[is_whole_number] = 0
 
 
-def _scale(block: NDArray[Any], power: int) -> int:
-    """Convert amounts to units of ``10**-power``; returns how many were rounded."""
-    amount, shift = block["amount"], np.clip(block["power"] + power, -18, 18)
+def _scale_amounts(block: NDArray[Any], power: int) -> int:
+    """Convert amounts to units of ``10**-power``, in place. Returns how many were rounded."""
+    amount = block["amount"]
+    shift = np.clip(block["power"] + power, -18, 18)  # 10**18 is the largest power of ten in an int64
     multiplier, divisor = _POWERS_OF_TEN[np.maximum(shift, 0)], _POWERS_OF_TEN[np.maximum(-shift, 0)]
-    rounded = int(np.count_nonzero(amount % divisor))
-    # An amount below half a unit becomes one unit.
+    rounded_count = int(np.count_nonzero(amount % divisor))
+    # Round to the nearest unit, but never down to 0.
     amount[:] = np.maximum((amount + divisor // 2) // divisor * multiplier, 1)
     block["power"] = 0
-    return rounded
+    return rounded_count

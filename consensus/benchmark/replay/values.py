@@ -1,6 +1,8 @@
 """Parses the amount and time columns of a file of transfers.
 
-Plain notations are parsed for many rows at once, with NumPy. The remaining cells are parsed one by one.
+Each function gets a ``block`` (a chunk of the file) and the ``cells`` of one column in it. Cells in a simple
+notation, such as 12.50 or 13:45:07, are parsed together with NumPy. The remaining cells go through a slower
+parser, which ``block.distinct`` calls once for each distinct text.
 """
 
 from __future__ import annotations
@@ -18,17 +20,20 @@ from consensus.benchmark.replay.times import Times, clock
 Seconds = NDArray[np.float64]
 NOT_A_NUMBER: Final = 1 << 20
 """Sentinel exponent for a cell that is not a number."""
-DAY_CHARS: Final = len("2017-01-31")
+DATE_LENGTH: Final = len("2017-01-31")
 
 
 def amounts(block: Block, cells: Cells, numbers: Numbers) -> tuple[IntArray, IntArray, Flags]:
-    """Parse a column as digits and powers of ten; also returns whether each cell is a number.
+    """Parse a column of amounts. ``numbers`` is the slower parser.
+
+    Returns three arrays: the digits, the power of ten, and whether the cell is a number at all. For example,
+    12.50 has the digits 1250 and the power -2.
 
     Raises:
         RowError: a number is ambiguous.
     """
 
-    def split(cell: str) -> tuple[int, int]:
+    def split_number(cell: str) -> tuple[int, int]:
         try:
             return numbers.split(cell)
         except RowError as error:
@@ -36,45 +41,48 @@ def amounts(block: Block, cells: Cells, numbers: Numbers) -> tuple[IntArray, Int
                 raise
             return 0, NOT_A_NUMBER
 
-    # Longer numbers may carry a floating-point rounding error, which only ``split`` removes.
-    plain_digits_max = min(NOISE_DIGITS) - 1
-    digits, powers, valid = block.numbers(cells, numbers.mark, plain_digits_max)
-    unparsed = np.flatnonzero(~valid)
-    if len(unparsed):
-        parsed, inverse = block.distinct(cells.of(unparsed), split)
-        values = np.array(parsed, np.int64)[inverse]
-        digits[unparsed], powers[unparsed] = values[:, 0], values[:, 1]
+    # A number with many digits may carry a floating-point rounding error (0.30000000000000004). Only the
+    # slower parser removes that error, so such numbers are left to it.
+    fast_digits_max = min(NOISE_DIGITS) - 1
+    digits, powers, is_parsed = block.numbers(cells, numbers.mark, fast_digits_max)
+    unparsed_rows = np.flatnonzero(~is_parsed)
+    if len(unparsed_rows):
+        distinct_values, value_indexes = block.distinct(cells.of(unparsed_rows), split_number)
+        values = np.array(distinct_values, np.int64)[value_indexes]
+        digits[unparsed_rows], powers[unparsed_rows] = values[:, 0], values[:, 1]
     return digits, powers, powers != NOT_A_NUMBER
 
 
 def seconds(block: Block, cells: Cells, times: Times) -> Seconds:
-    """Parse a column of times as seconds from a fixed moment; NaN for a cell without a time.
+    """Parse a column of times as seconds since a fixed moment. ``times`` is the slower parser.
+
+    The result is NaN for a cell without a time.
 
     Raises:
         RowError: a date is ambiguous.
     """
-    if times.unit_s:
-        digits, powers, valid = block.numbers(cells, times.numbers.mark or ".")
+    if times.unit_s:  # the times are numbers in this unit, not dates
+        digits, powers, is_parsed = block.numbers(cells, times.numbers.mark or ".")
         at_s: Seconds = digits * 10.0**powers * times.unit_s
     else:
         # A file has few distinct dates but many distinct times of day, so parse each date only once.
-        days = Cells(cells.starts, np.minimum(cells.starts + DAY_CHARS, cells.ends))
-        time_of_day_cells = Cells(days.ends + 1, cells.ends)
-        at_s, valid = block.clocks(time_of_day_cells)
-        parsed, inverse = block.distinct(days.of(valid), times.read)
-        at_s[valid] += np.array(parsed)[inverse]
-    unparsed = np.flatnonzero(~valid)
-    if len(unparsed):
-        parsed, inverse = block.distinct(cells.of(unparsed), times.read)
-        at_s[unparsed] = np.array(parsed)[inverse]
+        date_cells = Cells(cells.starts, np.minimum(cells.starts + DATE_LENGTH, cells.ends))
+        time_of_day_cells = Cells(date_cells.ends + 1, cells.ends)  # skips the separator after the date
+        at_s, is_parsed = block.clocks(time_of_day_cells)
+        distinct_values, value_indexes = block.distinct(date_cells.of(is_parsed), times.read)
+        at_s[is_parsed] += np.array(distinct_values)[value_indexes]
+    unparsed_rows = np.flatnonzero(~is_parsed)
+    if len(unparsed_rows):
+        distinct_values, value_indexes = block.distinct(cells.of(unparsed_rows), times.read)
+        at_s[unparsed_rows] = np.array(distinct_values)[value_indexes]
     return at_s
 
 
 def times_of_day(block: Block, cells: Cells) -> Seconds:
-    """Parse a column of times of day as seconds since midnight; NaN for a cell without one."""
-    at_s, valid = block.clocks(cells)
-    unparsed = np.flatnonzero(~valid)
-    if len(unparsed):
-        parsed, inverse = block.distinct(cells.of(unparsed), clock)
-        at_s[unparsed] = np.array(parsed)[inverse]
+    """Parse a column of times of day as seconds since midnight. The result is NaN for an invalid cell."""
+    at_s, is_parsed = block.clocks(cells)
+    unparsed_rows = np.flatnonzero(~is_parsed)
+    if len(unparsed_rows):
+        distinct_values, value_indexes = block.distinct(cells.of(unparsed_rows), clock)
+        at_s[unparsed_rows] = np.array(distinct_values)[value_indexes]
     return at_s
