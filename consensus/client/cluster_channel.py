@@ -1,8 +1,10 @@
 """The client's traffic with one cluster: it finds the leader, submits, retries, and handles refusals.
 
 All transactions submitted in one event-loop iteration are sent in one message. There is no task, future or
-timer per transaction; the client's periodic tick drives the channel. To *probe* is to ask every node of the
-cluster for its leader. A cluster must *open* a client's session before it accepts transactions from it.
+timer per transaction; the client's periodic tick drives the channel.
+
+Before the channel sends the first transaction of a session, it asks the cluster to *open* that session. When
+the leader is unknown or silent, the channel *probes*: it asks every node of the cluster who leads.
 """
 
 from __future__ import annotations
@@ -25,8 +27,8 @@ SILENT_S: Final = 0.1
 """If the leader sends nothing for this long while requests are pending, the client asks it whether it still
 leads."""
 DEAF_S: Final = 0.15
-"""If the leader sends nothing for this long, the client asks the other nodes, too. Asking them earlier would
-be costly: every client would connect to every node, which would slow down a leader that is merely busy.
+"""If the leader sends nothing for this long, the client probes all nodes. Probing earlier would be
+costly: every client would connect to every node, which would slow down a leader that is merely busy.
 """
 PROBE_IDLE_S: Final = 2.0
 """If the client has not probed for this long, it discards the nodes' earlier reports of a lost majority."""
@@ -35,12 +37,14 @@ PROBE_WAIT_MAX_S: Final = 0.4
 value.
 """
 RESEND_S: Final = 0.15
-"""Time until the second attempt. The delay doubles with each further attempt, up to 8 * RESEND_S."""
+"""Time until the second attempt. The delay doubles with each further attempt."""
+_DOUBLINGS_MAX: Final = 3
+"""How many times a delay between attempts can double."""
 PATIENCE_S: Final = 0.35
-"""Added to the resend delay while the leader answers other requests, because it probably has the request."""
+"""Added to the resend delay while the leader is responsive, since the last attempt has probably arrived."""
 RETRY_MIN_S: Final = 0.005
 RETRY_MAX_S: Final = 0.5
-"""Bounds of the wait after a refusal; the node's ``retry_after_ms`` applies within them."""
+"""Bounds of the wait after a refusal. The ``retry_after_ms`` that a node asks for is clamped to them."""
 RETRY_PLAIN_S: Final = 0.05
 """Wait after a refusal without ``retry_after_ms``."""
 SUBMIT_INTS_MAX: Final = 5_000
@@ -50,10 +54,13 @@ to 9 bytes, so the message fits a 64 KiB chunk.
 
 
 class Host(Protocol):
-    """What a channel needs from the client. In the names below, *lane* is the old word for channel."""
+    """The interface through which a channel calls the client that owns it.
+
+    In the names below, *lane* means channel. A :class:`Pending` is a transaction that has no answer yet.
+    """
 
     def now(self) -> float:
-        """The monotonic clock, seconds."""
+        """The time on the monotonic clock, in seconds."""
 
     def call_soon(self, callback: Callable[[], None]) -> None: ...
 
@@ -64,13 +71,14 @@ class Host(Protocol):
 
     def session(self, session_id: SessionId) -> Session | None: ...
 
-    def open_sessions(self) -> Iterable[Session]: ...
+    def open_sessions(self) -> Iterable[Session]:
+        """The sessions that the client still tracks, whether or not a cluster has opened them."""
 
     def route(self, pending: Pending) -> None:
-        """Submit ``pending`` (again) to the cluster that owns its payer according to the shard map."""
+        """Submit ``pending`` (again) to the cluster that owns its payer, the first debited account."""
 
     def clusters_of(self, legs: tuple[int, ...]) -> tuple[ClusterId, ...]:
-        """The clusters of a transaction, the coordinator first."""
+        """The clusters that ``legs`` (account, delta, account, delta, …) touch, the coordinator first."""
 
     def owner_of(self, account: AccountId) -> ClusterId | None:
         """The cluster that owns ``account`` according to the shard map; None if there is no such account."""
@@ -82,7 +90,7 @@ class Host(Protocol):
         """Complete ``pending`` without an outcome, as ``unknown`` or ``refused``."""
 
     def session_lost(self, session: Session) -> None:
-        """Called when a cluster has forgotten ``session``, which must not be used for new transactions."""
+        """Called when a cluster has forgotten ``session``. New transactions must use another session."""
 
     def lane_ready(self, lane: ClusterChannel) -> None:
         """Called when the cluster of ``lane`` has opened a session."""
@@ -108,10 +116,10 @@ class ClusterChannel:
         self._host = host
         self._queue: list[Pending] = []
         self._flush_scheduled = False
-        self._open_sent_s: dict[SessionId, float] = {}
+        self._open_sent_at: dict[SessionId, float] = {}
         """When the last Open message was sent, for each session that is not open yet."""
-        self._last_probe_s = 0.0
-        self._probe_wait_s = SILENT_S
+        self._last_probe_at = 0.0
+        self._probe_interval_s = SILENT_S
 
     # --- leader -----------------------------------------------------------
 
@@ -130,21 +138,24 @@ class ClusterChannel:
         return links[turn % len(links)] if links else None
 
     def follower_link(self, turn: int) -> NodeLink | None:
-        """A connection to a follower, round-robin by the counter ``turn``, or else to the leader."""
+        """A connection to a follower, round-robin by ``turn``; the leader's if no follower is connected."""
         leader = self.leadership.leader
         links = [link for node in self._members if node != leader and (link := self._host.link(node)).up]
         return links[turn % len(links)] if links else self.leader_link
 
     def probe(self) -> None:
-        """Ask every node of the cluster for its leader. Nodes without a leader answer once they have one."""
+        """Ask every node of the cluster who leads. Does nothing if the last probe was too recent.
+
+        Nodes without a leader answer once they have one.
+        """
         now = self._host.now()
-        if now - self._last_probe_s < self._probe_wait_s:
+        if now - self._last_probe_at < self._probe_interval_s:
             return
-        if now - self._last_probe_s > PROBE_IDLE_S:
+        if now - self._last_probe_at > PROBE_IDLE_S:
             self.outage.forget()
         self.outage.asked(now)
-        self._last_probe_s = now
-        self._probe_wait_s = min(2 * self._probe_wait_s, PROBE_WAIT_MAX_S)
+        self._last_probe_at = now
+        self._probe_interval_s = min(2 * self._probe_interval_s, PROBE_WAIT_MAX_S)
         question = codec.encode(WhoLeads())
         for node in self._members:
             self._host.link(node).send(question)
@@ -155,13 +166,13 @@ class ClusterChannel:
             self._leader_changed()
 
     def on_redirect(self, link: NodeLink, hint: NodeId) -> None:
-        """Handle a ``not_leader`` refusal. ``hint`` is the leader according to that node, or 0."""
+        """Handle a ``not_leader`` refusal. ``hint`` is the leader that the refusing node names, or 0."""
         if self.leadership.on_refusal(link.node.id, hint):
             self._leader_changed()
 
     def _leader_changed(self) -> None:
         """Resend all unanswered requests to the new leader, or probe if it is unknown."""
-        self._open_sent_s.clear()
+        self._open_sent_at.clear()
         if not self.leadership.leader:
             self.probe()
         elif self._host.link(self.leadership.leader).up:
@@ -170,7 +181,7 @@ class ClusterChannel:
     def link_up(self, link: NodeLink) -> None:
         link.send(codec.encode(WhoLeads()))
         if link.node.id == self.leadership.leader:
-            self._open_sent_s.clear()
+            self._open_sent_at.clear()
             self.resend_all()
 
     def link_lost(self, link: NodeLink) -> None:
@@ -194,8 +205,8 @@ class ClusterChannel:
             return
         queue, self._queue = self._queue, []
         now = self._host.now()
-        session: Session | None = None
-        items: list[Item] = []
+        batch_session: Session | None = None
+        batch: list[Item] = []
         integer_count = 0
         for pending in queue:
             if pending.done:
@@ -203,35 +214,36 @@ class ClusterChannel:
             pending_session = pending.session
             if self.id not in pending_session.opened:
                 self._queue.append(pending)
-                self._open(link, pending_session, now)
+                self._send_open(link, pending_session, now)
                 continue
             item = pending.item
-            if pending_session is not session or integer_count > SUBMIT_INTS_MAX:
-                self._send(link, session, items)
-                session, items, integer_count = pending_session, [], 0
-            items.append(item)
+            # A Submit message holds transactions of one session only.
+            if pending_session is not batch_session or integer_count > SUBMIT_INTS_MAX:
+                self._send_submit(link, batch_session, batch)
+                batch_session, batch, integer_count = pending_session, [], 0
+            batch.append(item)
             integer_count += 1 + len(item.legs) + len(item.conditions)
             pending.queued = False
             pending.sent_to = link.node.id
-            pending.resend_s = now + RESEND_S * (1 << min(pending.attempts, 3))
+            pending.resend_s = now + RESEND_S * (1 << min(pending.attempts, _DOUBLINGS_MAX))
             pending.attempts += 1
             pending.unanswered += 1
-        self._send(link, session, items)
+        self._send_submit(link, batch_session, batch)
 
-    def _send(self, link: NodeLink, session: Session | None, items: list[Item]) -> None:
+    def _send_submit(self, link: NodeLink, session: Session | None, items: list[Item]) -> None:
         if session is not None and items:
             link.send(codec.encode(Submit(session.id, session.settled_below, items)))
 
-    def _open(self, link: NodeLink, session: Session, now: float) -> None:
-        if now - self._open_sent_s.get(session.id, 0.0) >= RESEND_S:
-            self._open_sent_s[session.id] = now
+    def _send_open(self, link: NodeLink, session: Session, now: float) -> None:
+        if now - self._open_sent_at.get(session.id, 0.0) >= RESEND_S:
+            self._open_sent_at[session.id] = now
             link.send(codec.encode(Open(session.id)))
 
     def prepare(self, session: Session) -> None:
-        """Open ``session`` before its first transaction, if the leader is connected."""
+        """Ask the cluster to open ``session`` ahead of its first transaction, if the leader is connected."""
         link = self.leader_link
         if link is not None and self.id not in session.opened:
-            self._open(link, session, self._host.now())
+            self._send_open(link, session, self._host.now())
 
     def resend(self, pendings: Iterable[Pending]) -> None:
         """Queue another attempt of each transaction that is neither queued nor answered."""
@@ -241,7 +253,7 @@ class ClusterChannel:
                 self.submit(pending)
 
     def resend_all(self) -> None:
-        """Queue every unanswered transaction for this cluster, and open missing sessions."""
+        """Queue every unanswered transaction for this cluster, and ask it to open any unopened sessions."""
         for session in self._host.open_sessions():
             self.prepare(session)
             # The first cluster of a transaction coordinates it and gets the request.
@@ -256,7 +268,7 @@ class ClusterChannel:
         session = self._host.session(message.session)
         if session is None or message.cluster != self.id:
             return
-        self._open_sent_s.pop(message.session, None)
+        self._open_sent_at.pop(message.session, None)
         session.opened.add(self.id)
         self._host.lane_ready(self)
         self.flush()
@@ -267,16 +279,17 @@ class ClusterChannel:
             if message.reason == Refusal.NOT_LEADER:
                 self.on_redirect(link, message.leader)
             return
-        pendings = session.pending
-        refused = [p for number in message.numbers if (p := pendings.get(number)) is not None]
+        pending_by_number = session.pending
+        refused = [p for number in message.numbers if (p := pending_by_number.get(number)) is not None]
         for pending in refused:
             pending.refusal = message.reason
             if pending.unanswered:
                 pending.unanswered -= 1
         if not message.numbers:
-            # A refusal without numbers may be the answer to an Open message. It says nothing about
-            # transactions that were sent after it, so their `unanswered` counts stay as they are.
-            refused = [p for p in pendings.values() if p.clusters[0] == self.id and p.attempts]
+            # A refusal without numbers applies to the whole session. But it may be the answer to an Open
+            # message, and transactions sent after that message may still run. So their counts of
+            # `unanswered` attempts stay as they are.
+            refused = [p for p in pending_by_number.values() if p.clusters[0] == self.id and p.attempts]
         node = link.node.id
         awaiting_this_node = [p for p in refused if not p.queued and p.sent_to == node]
         self._handle_refusal(link, session, message, awaiting_this_node)
@@ -286,18 +299,19 @@ class ClusterChannel:
     ) -> None:
         reason = message.reason
         if reason == Refusal.NOT_LEADER:
-            self._open_sent_s.pop(session.id, None)
+            self._open_sent_at.pop(session.id, None)
             self.resend(refused)
             self.on_redirect(link, message.leader)
         elif reason == Refusal.UNSUPPORTED:
             for pending in refused:
                 self._host.give_up(pending)
         elif reason == Refusal.SESSION_UNKNOWN and self.id not in session.opened:
-            self._open_sent_s.pop(session.id, None)
+            # The cluster has not opened the session yet, so it is safe to open it and try again.
+            self._open_sent_at.pop(session.id, None)
             self.resend(refused)
         elif reason in (Refusal.SESSION_UNKNOWN, Refusal.SESSION_EXPIRED):
             if message.numbers and not refused:
-                # The refusal is for a late copy of a transaction that has already been answered.
+                # The refusal is for a late copy of a transaction, and nothing waits for its answer.
                 return
             # Do not reopen the session: the cluster has forgotten its outcomes, so a resent transaction could
             # run twice.
@@ -320,7 +334,7 @@ class ClusterChannel:
         delay_s = message.retry_after_ms / 1e3 if message.retry_after_ms > 0 else RETRY_PLAIN_S
         if message.reason == Refusal.OVERLOADED:
             # Exponential back-off with jitter spreads the retries.
-            delay_s *= (1 << min(refused[0].attempts - 1, 3)) * random.uniform(1.0, 1.5)
+            delay_s *= (1 << min(refused[0].attempts - 1, _DOUBLINGS_MAX)) * random.uniform(1.0, 1.5)
         for pending in refused:
             pending.queued = True
         self._host.call_later(min(max(delay_s, RETRY_MIN_S), RETRY_MAX_S), lambda: self._requeue(refused))
@@ -338,10 +352,10 @@ class ClusterChannel:
         ``busy_since_s`` is the start time of the oldest pending request.
         """
         link = self.leader_link
-        # Without a connection to the leader, DEAF_S selects the last branch: probe all nodes.
-        silent_s = now - max(link.last_frame_s, busy_since_s) if link is not None else DEAF_S
+        # A leader without a connection counts as silent for DEAF_S, so all nodes are probed.
+        silent_s = now - max(link.last_frame_at, busy_since_s) if link is not None else DEAF_S
         if silent_s <= SILENT_S:
-            self._probe_wait_s = SILENT_S
+            self._probe_interval_s = SILENT_S
         elif silent_s < DEAF_S and link is not None:
             link.send(codec.encode(WhoLeads()))
         else:
@@ -352,14 +366,14 @@ class ClusterChannel:
     def patience_s(self, now: float) -> float:
         """Extra time to wait for an answer before the next attempt."""
         leader = self.leadership.leader
-        responsive = leader and now - self._host.link(leader).last_frame_s < SILENT_S
-        return PATIENCE_S if responsive else 0.0
+        is_responsive = leader and now - self._host.link(leader).last_frame_at < SILENT_S
+        return PATIENCE_S if is_responsive else 0.0
 
     def reset(self) -> None:
-        """Start over after a reset of the bank. The client itself gives up the queued transactions."""
+        """Start over after a reset of the bank. The client, not the channel, gives up queued transactions."""
         self.leadership.reset()
         self._queue.clear()
-        self._open_sent_s.clear()
+        self._open_sent_at.clear()
 
     # Aliases for compatibility with the first release.
     heard_leads, heard_redirect, heard_opened, heard_refused = on_leads, on_redirect, on_opened, on_refused

@@ -35,24 +35,26 @@ def connect(
         async with connect() as bank:
             await bank.transfer(21, 700, amount=2)
 
-    ``with connect() as bank:`` gives a client with the same methods for programs without an event loop, and
-    ``bank = await connect()`` gives a client that you must close with ``await bank.close()``.
+    There are two other ways to call it:
+
+    * ``with connect() as bank:`` is for programs without an event loop. The client has the same methods.
+    * ``bank = await connect()`` gives a client that you must close with ``await bank.close()``.
 
     Args:
         source: the bank's data folder or its site's URL (the URL printed at start-up includes the token). The
             default is the folder in ``PAXOS_BANK_DATA``, or else ``var`` in the current folder.
         token: the site's token, if the URL has none; defaults to ``PAXOS_BANK_TOKEN``.
-        name: shown in the nodes' logs.
+        name: the client's name, shown in the nodes' logs.
         timeout_s: seconds to wait for the bank to start and answer. By default, the call waits up to 10 s if
             the bank is starting, and fails immediately if it is not running.
 
     Entering the context manager, or awaiting the result, raises:
-        UnreachableError: no bank runs there; the message says what to do.
+        UnreachableError: no bank runs at ``source``; the message says what to do.
         SecretError: the bank refuses the secret or the token.
     """
     location = os.fspath(source) if source is not None else os.environ.get(DATA_VARIABLE) or "var"
 
-    async def attempt(remaining_s: float) -> BankClient:
+    async def try_to_connect(remaining_s: float) -> BankClient:
         if location.startswith(("http://", "https://")):
             from consensus.client.site_client import open_site  # imported here: most programs need no HTTP
 
@@ -64,7 +66,7 @@ def connect(
         deadline = loop.time() + (TIMEOUT_S if timeout_s is None else timeout_s)
         while True:
             try:
-                return await attempt(max(_POLL_S, deadline - loop.time()))
+                return await try_to_connect(max(_POLL_S, deadline - loop.time()))
             except UnreachableError:
                 if timeout_s is None or loop.time() + _POLL_S >= deadline:
                     raise
@@ -77,15 +79,15 @@ class Connector:
     """The result of :func:`connect`; use it in ``async with``, ``with`` or ``await``."""
 
     def __init__(self, open_client: Callable[[], Coroutine[Any, Any, BankClient]]) -> None:
-        self._open = open_client
+        self._open_client = open_client
         self._client: BankClient | None = None
         self._sync_client: SyncBankClient | None = None
 
     def __await__(self) -> Generator[Any, None, BankClient]:
-        return self._open().__await__()
+        return self._open_client().__await__()
 
     async def __aenter__(self) -> BankClient:
-        self._client = await self._open()
+        self._client = await self._open_client()
         return self._client
 
     async def __aexit__(self, *_: object) -> None:
@@ -93,7 +95,7 @@ class Connector:
             await self._client.close()
 
     def __enter__(self) -> SyncBankClient:
-        self._sync_client = SyncBankClient.opened_by(self._open)
+        self._sync_client = SyncBankClient.opened_by(self._open_client)
         return self._sync_client
 
     def __exit__(self, *_: object) -> None:
@@ -104,17 +106,17 @@ class Connector:
 async def _open_folder(folder: Path, name: str, timeout_s: float) -> BankClient:
     """Connect to the nodes of the bank in ``folder``. See :func:`connect` for errors."""
     deadline = asyncio.get_running_loop().time() + timeout_s
-    path = folder / "nodes.yaml"
+    topology_path = folder / "nodes.yaml"
     while True:
-        if not path.exists():
+        if not topology_path.exists():
             var_folder = folder / "var"
             hint = (
                 f"; did you mean {var_folder}?" if (var_folder / "nodes.yaml").exists() else _start_advice()
             )
             raise UnreachableError(f"there is no bank in {folder}{hint}")
         try:
-            modified_ns = path.stat().st_mtime_ns
-            topology = topology_file.load(path)
+            modified_ns = topology_path.stat().st_mtime_ns
+            topology = topology_file.load(topology_path)
             secret = os.environ.get(SECRET_VARIABLE) or (folder / "secret").read_text("utf-8").strip()
         except (topology_file.TopologyError, OSError) as error:
             raise UnreachableError(f"the bank in {folder} cannot be used: {error}") from error
@@ -122,17 +124,18 @@ async def _open_folder(folder: Path, name: str, timeout_s: float) -> BankClient:
         await client.start()
         try:
             # Wait for an answer. If the topology file changes meanwhile, start over with the new one.
-            while not await client.reachable(_POLL_S) and path.stat().st_mtime_ns == modified_ns:
-                _raise_unless_starting(client, folder, asyncio.get_running_loop().time() >= deadline)
+            while not await client.reachable(_POLL_S) and topology_path.stat().st_mtime_ns == modified_ns:
+                has_timed_out = asyncio.get_running_loop().time() >= deadline
+                _raise_unless_starting(client, folder, has_timed_out)
         except BaseException:
             await client.close()
             raise
-        if path.stat().st_mtime_ns == modified_ns:
+        if topology_path.stat().st_mtime_ns == modified_ns:
             return client
         await client.close()  # the bank assigned new ports to its nodes while starting
 
 
-def _raise_unless_starting(client: BankClient, folder: Path, timed_out: bool) -> None:
+def _raise_unless_starting(client: BankClient, folder: Path, has_timed_out: bool) -> None:
     """Raise an error that says why the bank does not answer. Return if it is starting and may yet answer."""
     failures = client.failures
     if failures:
@@ -140,7 +143,7 @@ def _raise_unless_starting(client: BankClient, folder: Path, timed_out: bool) ->
     else:
         node, failure = min(client.topology.nodes), "no answer"
     address = client.topology.nodes[node]
-    why = f"node {node} at {address.host}:{address.port}: {failure}"
+    sample_failure = f"node {node} at {address.host}:{address.port}: {failure}"
     is_running = _is_running(folder)
     if client.secret_refused:
         if is_running:
@@ -149,12 +152,13 @@ def _raise_unless_starting(client: BankClient, folder: Path, timed_out: bool) ->
             f"no bank runs in {folder}; another one uses the ports of its nodes{_start_advice()}"
         )
     if len(failures) == len(client.topology.nodes) and not is_running:
-        raise UnreachableError(f"no bank runs in {folder} ({why}){_start_advice()}")
-    if timed_out:
-        raise UnreachableError(f"no node of the bank in {folder} has answered in time ({why})")
+        raise UnreachableError(f"no bank runs in {folder} ({sample_failure}){_start_advice()}")
+    if has_timed_out:
+        raise UnreachableError(f"no node of the bank in {folder} has answered in time ({sample_failure})")
 
 
 def _start_advice() -> str:
+    """Advice to append to an error message when no bank runs."""
     return (
         f"; start one with `{project.START_COMMAND}`, or pass connect() the data folder of a running bank "
         "or the URL of its site"
@@ -162,9 +166,10 @@ def _start_advice() -> str:
 
 
 def _is_running(folder: Path) -> bool:
-    """Whether the supervisor process in the data folder's pid file exists.
+    """Whether the supervisor process named in the data folder's pid file exists.
 
-    Testing the file's lock would be more accurate, but could make a bank that is just starting fail.
+    Testing the lock on that file would be more accurate. But the test holds the lock for a moment, and a
+    bank that starts at that moment would fail.
     """
     try:
         # Signal 0 only checks that the process exists.

@@ -14,7 +14,7 @@ from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Role, W
 from consensus.protocol.topology import Node
 
 DIAL_TIMEOUT_S: Final = 3.0
-"""Timeout of one attempt to connect. It allows for hundreds of clients that connect simultaneously."""
+"""Timeout of one attempt to connect. It is long enough even when hundreds of clients connect together."""
 REDIAL_MIN_S: Final = 0.06
 REDIAL_MAX_S: Final = 0.3
 """Maximum interval between attempts to connect, and so the longest delay in noticing that a node is back."""
@@ -27,8 +27,9 @@ class LinkOwner(Protocol):
     """Receives the events of a :class:`NodeLink`."""
 
     incarnation: int
-    """The number that the bank increases at each reset. It is stamped on outgoing frames; 0 is always
-    accepted.
+    """A counter that the bank increases each time it is reset.
+
+    The link stamps this value on outgoing frames. Nodes always accept the value 0.
     """
 
     def link_up(self, link: NodeLink, incarnation: int) -> None:
@@ -44,7 +45,8 @@ class LinkOwner(Protocol):
         """Handle the messages of one frame."""
 
 
-LinkOwner.heard = LinkOwner.link_frame  # type: ignore[attr-defined]  # its name in the first release
+# Alias for compatibility with the first release.
+LinkOwner.heard = LinkOwner.link_frame  # type: ignore[attr-defined]
 
 
 class NodeLink:
@@ -53,24 +55,23 @@ class NodeLink:
     Attributes:
         node: the node at the other end.
         up: whether messages can be sent now.
-        last_frame_s: when the last frame arrived, on the monotonic clock.
+        last_frame_at: when the last frame arrived, on the monotonic clock.
         unauthorized: whether the node refused the secret at the last attempt.
-        welcome: the node's answer to the last hello.
+        welcome: the node's answer to the last ``Hello`` message.
     """
 
     def __init__(self, node: Node, secret: str, role: Role, owner: LinkOwner, *, name: str) -> None:
         self.node = node
         self.up = False
-        self.last_frame_s = 0.0
+        self.last_frame_at = 0.0
         self.unauthorized = False
         self.welcome: Welcome | None = None
         self._role = role
         self._owner = owner
         self._name = name
+        tls_context = client_context(node.tls) if node.tls else None
         self._connection = Reconnecting(
-            Target(
-                f"node {node.id}", node.host, node.port, tls=client_context(node.tls) if node.tls else None
-            ),
+            Target(f"node {node.id}", node.host, node.port, tls=tls_context),
             secret,
             self._send_hello,
             self._on_frame,
@@ -114,11 +115,14 @@ class NodeLink:
 
     def _send_hello(self, wire: Wire) -> None:
         wire.incarnation = self._owner.incarnation
-        wire.send(codec.encode(Hello(PROTOCOL_VERSION, self._role, 0, wire.incarnation, self._name)))
+        # The sender is not a node, so its node id is 0.
+        hello = Hello(PROTOCOL_VERSION, self._role, node=0, incarnation=wire.incarnation, name=self._name)
+        wire.send(codec.encode(hello))
 
     def _on_frame(self, incarnation: int, messages: list[Any]) -> None:
-        self.last_frame_s = time.monotonic()
+        self.last_frame_at = time.monotonic()
         if not self.up:
+            # The link is up only once the node has answered the Hello with a Welcome.
             if not messages or not isinstance(messages[0], Welcome):
                 return
             self.welcome = messages[0]

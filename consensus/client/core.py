@@ -1,8 +1,8 @@
 """The client's machinery: sessions, channels to clusters, replies and deadlines.
 
-It runs on the event loop without a task per transaction. A transaction id consists of a *session* id and a
-sequence *number*. A number is *open* until the client has the transaction's outcome, and *settled* after
-that. The bank's *incarnation* is a counter that increases each time the bank is reset.
+It runs on the event loop without a task per transaction. The client numbers its transactions within a
+*session*, so a transaction id is a session id plus a sequence number. That number stays *open* until the
+client has the transaction's outcome. The client then *settles* it, which lets the nodes forget the outcome.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ _log = logging.getLogger(__name__)
 
 
 def age_now_us() -> int:
-    """The wall clock in µs, for the ``age_us`` of a transaction that is first attempted now."""
+    """The wall clock in µs. A transaction's ``age_us`` is this timestamp, taken at its first attempt."""
     return time.time_ns() // 1_000
 
 
@@ -72,7 +72,7 @@ class ClientCore:
 
     A client uses one session for its ordinary transactions. It starts a new one when
 
-    * the oldest open number is too far behind the newest (a transaction's outcome has stayed unknown),
+    * the oldest open number is too far behind the next number, because an outcome has stayed unknown,
     * a cluster has forgotten the session, or
     * the bank was reset.
     """
@@ -83,10 +83,10 @@ class ClientCore:
         self.topology = topology
         self.directory = Directory(topology)
         self.incarnation = 0
-        """The bank's incarnation; 0 until the first node has sent it."""
+        """A counter that the bank increases each time it is reset; 0 until a node has sent it."""
         self._secret = secret
         self._name = name
-        self._raises = raises
+        self._raises = raises  # whether failed transactions and reads raise, instead of returning a result
         self._loop: asyncio.AbstractEventLoop | None = None
         self._links: dict[NodeId, NodeLink] = {}
         self._new_addresses: dict[NodeId, Place] = {}
@@ -99,7 +99,7 @@ class ClientCore:
         self._resolves = Resolves(self, self._channels)
         self._sessions = Sessions()
         self._eager_clusters: set[ClusterId] = set()
-        """The clusters in which each new session is opened in advance."""
+        """The clusters that are asked to open each new session ahead of its first transaction."""
         self._readiness_changed = asyncio.Event()
         """Set when a session opens, a connection comes up or the secret is refused, to wake up waiters."""
         self._timer: asyncio.TimerHandle | None = None
@@ -184,9 +184,9 @@ class ClientCore:
             conditions: a flat tuple of (account, kind, value) triples (see ``messages.entries.Condition``).
             deadline_s: seconds until the client gives up; None for the topology's client deadline.
             tx_id: an unused id from :meth:`new_tx_id`; None for a fresh one.
-            age_us: for a retry after a lock conflict (a new transaction with the same legs), the value of
-                :func:`age_now_us` at the first attempt. Older transactions win lock conflicts. The default,
-                0, means now.
+            age_us: the transaction's timestamp; 0 means now. The older transaction wins a lock conflict. So
+                when you retry after a conflict, pass the value that :func:`age_now_us` returned at the first
+                attempt. Such a retry is a new transaction with the same legs.
 
         Raises:
             ClientSaturatedError: too many transactions are pending already.
@@ -213,11 +213,11 @@ class ClientCore:
     def new_tx_id(self, *, keep: bool = False, ambient: bool = False) -> TxId:
         """Reserve an id, so that a program can store it before it submits the transaction.
 
-        Release an unused id with :meth:`drop_tx_id`. Until then, the nodes must keep the outcomes of all
-        later transactions of its session.
+        Release an unused id with :meth:`drop_tx_id`. While an id is reserved, the nodes must store the
+        outcomes of all later transactions of its session.
 
         Args:
-            keep: mark the id so that nodes trace the transaction completely (``types.KEPT_PREFIX``).
+            keep: mark the id so that nodes always trace the transaction (``types.KEPT_PREFIX``).
             ambient: mark the id as generated background traffic (``types.AMBIENT_PREFIX``).
         """
         if keep:
@@ -252,24 +252,23 @@ class ClientCore:
 
     def _update_members(self, welcome: Welcome) -> None:
         """Record newly added clusters, and the addresses of replaced nodes."""
-        for cluster, members in welcome.added.items():
+        for cluster, places in welcome.added.items():
             if cluster not in self._channels:
-                self._add_cluster(cluster, members)
+                self._add_cluster(cluster, places)
         for place in welcome.places:
-            known = self._new_addresses.get(place.node) or self.topology.nodes.get(place.node)
-            if known is not None and place.life > known.life:  # each replacement increases `life`
+            known_address = self._new_addresses.get(place.node) or self.topology.nodes.get(place.node)
+            if known_address is not None and place.life > known_address.life:  # `life` counts replacements
                 self._new_addresses[place.node] = place
                 if place.node in self._links:
                     self._links[place.node].move(place.host, place.port)
 
-    def _add_cluster(self, cluster: ClusterId, members: Iterable[Place]) -> None:
-        nodes = tuple(
-            Node(member.node, member.host, member.port, "", self.topology.tls, member.life)
-            for member in members
-        )
+    def _add_cluster(self, cluster: ClusterId, places: Iterable[Place]) -> None:
+        tls = self.topology.tls
+        nodes = tuple(Node(place.node, place.host, place.port, "", tls, place.life) for place in places)
         self.topology = self.topology.with_cluster(cluster, nodes)
         self.directory.add_cluster(cluster)
-        if self._eager_clusters == self._channels.keys():  # "all clusters" includes new ones
+        # A client that opens its sessions in advance in all clusters does so in the new cluster, too.
+        if self._eager_clusters == self._channels.keys():
             self._eager_clusters.add(cluster)
         channel = self._channels[cluster] = ClusterChannel(self.topology.cluster_by_id[cluster], self)
         self._channel_by_node |= {node.id: channel for node in nodes}
@@ -308,37 +307,37 @@ class ClientCore:
         if incarnation != self.incarnation and not self._adopt_incarnation(incarnation):
             return
         for message in messages:
-            kind = type(message)
-            if kind is Replies:
+            message_type = type(message)
+            if message_type is Replies:
                 self._on_replies(link, message)
-            elif kind is ReadReplies:
+            elif message_type is ReadReplies:
                 self._reads.on_replies(message)
-            elif kind is Refused:
+            elif message_type is Refused:
                 if message.owners:
                     self.directory.update_all(message.owners)
                 self._resolves.on_refused(message)
                 self._channel_by_node[link.node.id].on_refused(link, message)
-            elif kind is ReadRefused:
+            elif message_type is ReadRefused:
                 if message.owners:
                     self.directory.update_all(message.owners)
                 self._reads.on_refused(link, message)
-            elif kind is Leads:
+            elif message_type is Leads:
                 self._channel_by_node[link.node.id].on_leads(link, message)
-            elif kind is Opened:
+            elif message_type is Opened:
                 self._channel_by_node[link.node.id].on_opened(message)
-            elif kind is Welcome:
+            elif message_type is Welcome:
                 self._update_members(message)
 
-    heard = link_frame  # its name in the first release
+    heard = link_frame  # alias for compatibility with the first release
 
     def _on_replies(self, link: NodeLink, message: Replies) -> None:
         session = self._sessions.get(message.session)
         now = self.now()
         epoch = message.epoch
         self._channel_by_node[link.node.id].leadership.on_outcome()
-        resolving = len(self._resolves)
+        resolve_count = len(self._resolves)
         for number, outcome in zip(message.numbers, message.outcomes, strict=False):
-            if resolving:
+            if resolve_count:
                 tx_id = TxId(message.session, number)
                 if self._resolves.on_outcome(tx_id, outcome, epoch) and session is not None:
                     session.settle(number)
@@ -346,7 +345,7 @@ class ClientCore:
                 continue
             pending = session.pending.pop(number, None)
             if pending is None:
-                unsettled = session.unknown.get(number)
+                unsettled = session.unknown.get(number)  # a late answer, after the client gave up
                 if unsettled is not None:
                     unsettled.stored, unsettled.epoch = outcome, epoch
                 continue
@@ -386,13 +385,13 @@ class ClientCore:
         if incarnation < self.incarnation:
             return False
         if incarnation > self.incarnation:
-            previous, self.incarnation = self.incarnation, incarnation
-            if previous:  # 0 means that this is the first contact, not a reset
+            old_incarnation, self.incarnation = self.incarnation, incarnation
+            if old_incarnation:  # 0 means that this is the first contact, not a reset
                 self._reset()
         return True
 
     def _reset(self) -> None:
-        """Handle a reset of the bank. Sent transactions end as unknown, as they may have run before it."""
+        """Handle a reset of the bank. Transactions in flight may have run, so their result is ``unknown``."""
         _log.info("the bank was reset (incarnation %d)", self.incarnation)
         old_sessions = self._sessions.all()
         self._sessions.clear()
@@ -413,8 +412,7 @@ class ClientCore:
         if session.pending.pop(number, None) is None:
             return
         pending.done = True
-        reason = refusal_name(pending.refusal)  # refusal 0: no node has refused it
-        outcome = REFUSED
+        reason = refusal_name(pending.refusal)  # `refusal` is 0 if no node has refused the transaction
         detail = self._channels[pending.clusters[0]].outage.sentence(self.now())
         if self.secret_refused:
             reason, detail = WRONG_SECRET, SECRET_REFUSED
@@ -422,9 +420,11 @@ class ClientCore:
             reason = NO_MAJORITY
         if pending.unanswered:
             outcome = UNKNOWN
-            reason = "no_answer" if reason == refusal_name(0) else reason
+            if reason == refusal_name(0):  # no more specific reason was found
+                reason = "no_answer"
             session.hold_unknown(number, Unsettled(pending.clusters, pending.item.legs))
         else:
+            outcome = REFUSED
             session.settle(number)
         latency_ms = (self.now() - pending.started_s) * 1e3
         tx_id, legs = TxId(session.id, number), pending.item.legs
@@ -437,7 +437,7 @@ class ClientCore:
         now = self.now()
         if self.secret_refused:
             self._refuse_all()
-        busy_since_s: dict[ClusterId, float] = {}
+        busy_since_s: dict[ClusterId, float] = {}  # the start time of each cluster's oldest pending request
         extra_delay_s: dict[ClusterId, float] = {}
         for session in self._sessions.all():
             overdue = []
@@ -456,11 +456,11 @@ class ClientCore:
         for requests in (self._reads, self._resolves):
             if requests:
                 requests.tick(now)
-                for cluster, since in requests.busy_since_s().items():
-                    busy_since_s[cluster] = min(since, busy_since_s.get(cluster, since))
+                for cluster, started_at in requests.busy_since_s().items():
+                    busy_since_s[cluster] = min(started_at, busy_since_s.get(cluster, started_at))
         for session in self._sessions.in_use:
             for cluster in self._eager_clusters - session.opened:
                 self._channels[cluster].prepare(session)
                 busy_since_s[cluster] = 0.0  # an unanswered Open counts as a pending request
-        for cluster, since in busy_since_s.items():
-            self._channels[cluster].tick(now, since)
+        for cluster, started_at in busy_since_s.items():
+            self._channels[cluster].tick(now, started_at)

@@ -1,7 +1,7 @@
 """Exceptions of the client library; :class:`ClientError` is the base of them all.
 
 A client from :func:`~consensus.client.connect` raises :class:`TransactionError` for a transaction
-that did not commit. A directly constructed client returns these outcomes as results.
+that did not commit. A directly constructed ``BankClient`` returns a result in that case instead.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ class ClientError(Exception):
 
 
 class UnreachableError(ClientError, ConnectionError):
-    """No node, or no site, can be reached; the message says what was tried and what to do."""
+    """The nodes or the site cannot be reached; the message says what was tried and what to do."""
 
 
 class CrossClusterError(ClientError):
     """The accounts of one read belong to several clusters.
 
     Attributes:
-        clusters: the clusters touched, the coordinating one first.
+        clusters: the clusters that own the accounts, in the order of the accounts.
     """
 
     def __init__(self, clusters: Sequence[ClusterId]) -> None:
@@ -48,10 +48,10 @@ class UnknownTransactionError(ClientError):
 
 
 class UnknownAccountError(ClientError, LookupError):
-    """There is no account with this number.
+    """The bank has no account with the requested number.
 
     Attributes:
-        account: the number.
+        account: the account number that was requested.
     """
 
     def __init__(self, account: AccountId, last_account: AccountId) -> None:
@@ -72,7 +72,7 @@ class TransactionError(ClientError):
 
 
 class AbortedError(TransactionError):
-    """The bank aborted the transaction, which had no effect. That is final."""
+    """The bank aborted the transaction, so it had no effect. This outcome is final."""
 
 
 class RefusedError(TransactionError):
@@ -87,7 +87,7 @@ class ReadError(ClientError):
     """The bank did not answer a read in time.
 
     Attributes:
-        values: the refusal, with its reason.
+        values: the result of the failed read, whose ``reason`` says why it failed.
     """
 
     def __init__(self, text: str, values: ReadValues) -> None:
@@ -96,8 +96,11 @@ class ReadError(ClientError):
 
 
 class OperatorError(ClientError):
-    """A node refuses an operator's command; the message is its reason."""
+    """A node refuses an operator's command; the message gives the node's reason."""
 
 
 class SecretError(OperatorError, TimeoutError):
-    """A node refuses the secret. It is a TimeoutError, so that programs can treat the node as unreachable."""
+    """A node refuses the secret with which the client authenticates.
+
+    This error is also a TimeoutError, so that programs can treat the node as unreachable.
+    """

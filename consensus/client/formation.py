@@ -1,4 +1,4 @@
-"""One-time formation of a bank whose nodes are waiting for ``paxos-bank init``.
+"""Forms a new bank: starts, for the first time, the nodes that are waiting for ``paxos-bank init``.
 
 A node without data cannot determine whether it is new or has lost its disk. If it had lost its disk and voted
 like a new node, the cluster could forget a chosen value. So the node waits, and this module starts all nodes
@@ -6,15 +6,16 @@ together in three steps:
 
 1. The module checks that every node answers and that none has data, which shows that the bank is new.
 2. Every node records durably that it has never voted.
-3. Every node starts. A node that misses this command joins as soon as the others contact it. It may vote if
-   it has the record from step 2. Otherwise it has lost its disk, and joins as a non-voting learner.
+3. Every node is told to start. A node that misses this command joins as soon as the others contact it. That
+   node may vote if it has the record from step 2. Without the record it must have lost its disk, so it joins
+   as a non-voting learner.
 
 A cluster that is added to a bank is formed in the same way, and joins the bank's current incarnation (the
 period since its last reset).
 
 Formation can be interrupted at any point and repeated. A node that has restarted since step 1 refuses step 2,
-because it may have lost its disk in between. It detects the restart from the command's ``process`` argument,
-which identifies the process that answered in step 1.
+because it may have lost its disk in between. To let the node detect a restart, the command of step 2 names
+the process that answered in step 1.
 """
 
 from __future__ import annotations
@@ -47,8 +48,9 @@ async def form(topology: Topology, secret: str) -> bool:
             "the topology has no `init: true`, so its nodes start on their own, with --bootstrap"
         )
     async with AdminClient(topology, secret) as admin:
+        # Step 1. If a node does not answer, its entry in `replies` is a string with the reason.
         replies = await _ask_all(admin, topology, "formation")
-        incarnations = [answer["incarnation"] for answer in replies.values() if isinstance(answer, dict)]
+        incarnations = [reply["incarnation"] for reply in replies.values() if isinstance(reply, dict)]
         if any(incarnations):
             # The bank exists already, so only clusters that were added to it are formed.
             replies = {
@@ -60,19 +62,20 @@ async def form(topology: Topology, secret: str) -> bool:
                 return False
         _require_all_replied(topology, replies)
         fingerprint = topology_hosts.fingerprint(topology)
-        mismatched = [node for node, answer in replies.items() if answer["members"] != fingerprint]
-        if mismatched:
+        mismatched_nodes = [node for node, reply in replies.items() if reply["members"] != fingerprint]
+        if mismatched_nodes:
             raise FormationError(
-                f"{_node_names(mismatched)} started with another topology; copy the same file to every host "
-                "and restart these nodes"
+                f"{_node_names(mismatched_nodes)} started with another topology; copy the same file to "
+                "every host and restart these nodes"
             )
-        processes = {node: {"process": answer["process"]} for node, answer in replies.items()}
-        _require_all_replied(topology, await _ask_all(admin, topology, "allow_formation", processes))
-        form_replies = await _ask_all(
-            admin, topology, "form", {node: {"incarnation": max(1, *incarnations)} for node in replies}
-        )
-        # Fail only if no node has started; the others catch up with those that have (step 3).
-        if all(isinstance(answer, str) for answer in form_replies.values()):
+        # Step 2.
+        process_args = {node: {"process": reply["process"]} for node, reply in replies.items()}
+        _require_all_replied(topology, await _ask_all(admin, topology, "allow_formation", process_args))
+        # Step 3. A new bank starts in incarnation 1.
+        form_args = {node: {"incarnation": max(1, *incarnations)} for node in replies}
+        form_replies = await _ask_all(admin, topology, "form", form_args)
+        # Fail only if no node has started; a node that missed the command joins the others later.
+        if all(isinstance(reply, str) for reply in form_replies.values()):
             _require_all_replied(topology, form_replies)
     return True
 
@@ -81,53 +84,56 @@ def _added_clusters(topology: Topology, replies: dict[NodeId, Any]) -> list[Clus
     """The clusters that are new to an existing bank: those in which no node is known to have data.
 
     Raises:
-        FormationError: such a cluster owns accounts, so its data is lost.
+        FormationError: a cluster without data owns accounts, which means that it has lost its data.
     """
-    with_accounts = {cluster.id for cluster in topology.clusters if not cluster.begins_empty}
-    for answer in replies.values():
-        if isinstance(answer, dict):
-            with_accounts.update(answer["destinations"])  # clusters that accounts have migrated to
-    added = []
+    clusters_with_accounts = {cluster.id for cluster in topology.clusters if not cluster.begins_empty}
+    for reply in replies.values():
+        if isinstance(reply, dict):
+            clusters_with_accounts.update(reply["destinations"])  # clusters that accounts have migrated to
+    added_clusters = []
     for cluster in topology.clusters:
-        answers = [replies[node] for node in cluster.members]
+        cluster_replies = [replies[node] for node in cluster.members]
         # For each node that replied: whether it waits for formation, and so has no data.
-        waiting = [answer["waits"] for answer in answers if isinstance(answer, dict)]
-        if not all(waiting):
+        waiting_flags = [reply["waits"] for reply in cluster_replies if isinstance(reply, dict)]
+        if not all(waiting_flags):
             continue
-        if cluster.id not in with_accounts:
-            added.append(cluster)
-        elif waiting:  # at least one node replied
+        if cluster.id not in clusters_with_accounts:
+            added_clusters.append(cluster)
+        elif waiting_flags:  # at least one node replied
             raise FormationError(
                 f"the nodes of cluster {cluster.id} have no data, but the bank exists: restore a backup"
             )
-    return added
+    return added_clusters
 
 
 async def _ask_all(
-    admin: AdminClient, topology: Topology, name: str, args: dict[NodeId, dict[str, Any]] | None = None
+    admin: AdminClient,
+    topology: Topology,
+    command: str,
+    args_by_node: dict[NodeId, dict[str, Any]] | None = None,
 ) -> dict[NodeId, Any]:
-    """The reply of each node to a command, or a string with the reason why there is none.
+    """Send a command to all nodes. Returns each node's reply, or a string that says why it gave none.
 
-    If ``args`` is given, only the nodes in it are asked, each with its arguments.
+    If ``args_by_node`` is given, only the nodes in it are asked, each with its own arguments.
     """
 
     async def ask(node: NodeId) -> Any:
-        node_args = {} if args is None else args[node]
+        node_args = {} if args_by_node is None else args_by_node[node]
         try:
-            return await admin.call(node, name, timeout_s=REPLY_TIMEOUT_S, **node_args)
+            return await admin.call(node, command, timeout_s=REPLY_TIMEOUT_S, **node_args)
         except (OSError, TimeoutError, OperatorError, ClientError) as error:
             return str(error)
 
-    nodes = list(topology.nodes if args is None else args)
+    nodes = list(topology.nodes if args_by_node is None else args_by_node)
     return dict(zip(nodes, await asyncio.gather(*map(ask, nodes)), strict=True))
 
 
-def _require_all_replied(topology: Topology, answers: dict[NodeId, Any]) -> None:
-    missing = {node: answer for node, answer in answers.items() if isinstance(answer, str)}
-    if missing:
-        node, reason = next(iter(missing.items()))
+def _require_all_replied(topology: Topology, replies: dict[NodeId, Any]) -> None:
+    reason_by_node = {node: reply for node, reply in replies.items() if isinstance(reply, str)}
+    if reason_by_node:
+        node, reason = next(iter(reason_by_node.items()))
         raise FormationError(
-            f"{_node_names(list(missing))} cannot take part, so nothing was formed. Node {node} on "
+            f"{_node_names(list(reason_by_node))} cannot take part, so nothing was formed. Node {node} on "
             f"{topology.nodes[node].host}: {reason}. Start what is missing and repeat the command"
         )
 

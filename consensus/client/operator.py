@@ -21,14 +21,14 @@ CALLS_MAX: Final = 1_000
 class Operator:
     """An operator connection to one node, opened by the first call.
 
-    docs/protocol/operator-commands.md lists the commands. A node answers them even while it simulates a
+    docs/protocol/operator-commands.md lists the commands. A node answers them even during a simulated
     failure.
 
     Args:
         host, port: the node's address.
         secret: the cluster secret.
         on_telemetry: called with each :class:`Telemetry` after a ``watch`` command.
-        name: shown in the node's log.
+        name: the operator's name, shown in the node's log.
         tls: the folder of the certificates; "" for a plain socket.
     """
 
@@ -43,8 +43,8 @@ class Operator:
         tls: str = "",
     ) -> None:
         self.incarnation = 0
-        """Always 0, so that commands apply to the node's current incarnation, however often it was reset."""
-        self._node = Node(0, host, port, tls=tls)
+        """The count of resets to stamp on frames. It stays 0, which a node accepts after any reset."""
+        self._node = Node(0, host, port, tls=tls)  # 0 is a placeholder: only the address is known
         self._secret = secret
         self._name = name
         self._on_telemetry = on_telemetry
@@ -64,8 +64,8 @@ class Operator:
         Raises:
             TimeoutError: the node is unreachable or did not answer in time; the message says which.
             SecretError: the node refuses the secret.
-            ConnectionError: the connection broke before the reply: the command may have been carried out.
-            OperatorError: the node refuses the command; the message is its reason.
+            ConnectionError: the connection broke before the reply, so the command may have been carried out.
+            OperatorError: the node refuses the command; the message gives the node's reason.
         """
         if len(self._commands) >= CALLS_MAX:
             raise OperatorError(f"{CALLS_MAX} commands to {self._address} have no reply yet")
@@ -82,7 +82,7 @@ class Operator:
                 await self._wait_connected(link)
                 return await self._commands.call(send, name, args)
         except SecretError:
-            raise  # it is a TimeoutError too, but must keep its message
+            raise  # SecretError is a TimeoutError, so the next clause would replace its message
         except TimeoutError:
             problem = "did not answer" if link.up else f"cannot be reached ({link.failure})"
             raise TimeoutError(f"the node at {self._address} {problem} within {timeout_s:g} s") from None
@@ -95,7 +95,7 @@ class Operator:
             await self._link_changed.wait()
 
     async def close(self) -> None:
-        """Close the connection; calls without a reply fail."""
+        """Close the connection; calls that still wait for a reply fail."""
         if self._link is not None:
             await self._link.close()
             self.link_lost(self._link)
@@ -128,4 +128,4 @@ class Operator:
             elif isinstance(message, Telemetry) and self._on_telemetry is not None:
                 self._on_telemetry(message)
 
-    heard = link_frame  # its name in the first release
+    heard = link_frame  # alias for compatibility with the first release

@@ -1,7 +1,7 @@
-"""Explains why a cluster does not answer: it has no majority, or the secret is wrong.
+"""Explains why a cluster does not answer: it has no majority, or the client's secret is wrong.
 
 While a cluster is silent, the client sends ``WhoLeads`` to all its nodes. A node that cannot reach a majority
-says so in its answer, which is called a *report* here.
+says so in its answer. Such an answer is called a *report* here.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ SECRET_REFUSED: Final = (
 
 
 class Outage:
-    """Derives from the answers to WhoLeads whether a cluster has lost its majority."""
+    """Uses the answers to WhoLeads to decide whether a cluster has lost its majority."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._asked_s: dict[NodeId, float] = {}
+        self._unanswered_since: dict[NodeId, float] = {}
         """For each node that has not answered, the time when it was first asked."""
         self._reports: dict[NodeId, tuple[float, tuple[NodeId, ...]]] = {}
         """For each node that cannot reach a majority, the time of its report and the members it reaches."""
@@ -35,48 +35,50 @@ class Outage:
     def asked(self, now: float) -> None:
         """Record that a WhoLeads was sent to every node of the cluster."""
         for node in self._cluster.members:
-            self._asked_s.setdefault(node, now)
+            self._unanswered_since.setdefault(node, now)
 
     def forget(self) -> None:
         """Discard all reports, because they are out of date."""
-        self._asked_s.clear()
+        self._unanswered_since.clear()
         self._reports.clear()
 
     def answered(self, node: NodeId, minority: tuple[NodeId, ...], now: float) -> None:
-        """Record an answer.
+        """Record a node's answer to a WhoLeads.
 
-        ``minority`` lists the members that ``node`` can reach; it is empty if they are a majority.
+        ``minority`` is empty if ``node`` can reach a majority. Otherwise it lists ``node`` and the members
+        that it can reach.
         """
-        self._asked_s.pop(node, None)
+        self._unanswered_since.pop(node, None)
         if minority:
             self._reports[node] = (now, minority)
         else:
             self._reports.pop(node, None)
 
     def sentence(self, now: float) -> str:
-        """A message saying that the cluster has no majority, or "" if that is not established.
+        """A message saying that the cluster has no majority, or "" if the evidence is not sufficient.
 
-        It is established when at least one node has a valid report, and every node without one counts as
-        down.
+        The evidence is sufficient when there is at least one valid report, and every node without a valid
+        report counts as down.
         """
-        reached: set[NodeId] = set()
+        reachable_nodes: set[NodeId] = set()
         for node in self._cluster.members:
-            reported_s, minority = self._reports.get(node, (0.0, ()))
-            if minority and now - reported_s <= REPORT_S:
-                reached.update(minority)
-            elif now - self._asked_s.get(node, now) < SILENT_S:
+            reported_at, minority = self._reports.get(node, (0.0, ()))
+            if minority and now - reported_at <= REPORT_S:
+                reachable_nodes.update(minority)
+            elif now - self._unanswered_since.get(node, now) < SILENT_S:
                 return ""  # this node has answered, or has not been silent long enough to count as down
-        if not reached:
+        if not reachable_nodes:
             return ""
         members = self._cluster.members
-        if len(reached) >= majority(len(members)):
+        if len(reachable_nodes) >= majority(len(members)):
+            # Enough nodes are up, but the network has split them into minorities.
             return f"cluster {self._cluster.id} has no majority ({names(members)} do not reach each other)"
-        return f"cluster {self._cluster.id} has no majority ({names(reached)} of {names(members)})"
+        return f"cluster {self._cluster.id} has no majority ({names(reachable_nodes)} of {names(members)})"
 
 
 def names(nodes: Iterable[NodeId]) -> str:
     """Node names for display: ``n1–n3`` for three or more consecutive ids, else ``n1, n3``."""
-    ordered: Sequence[NodeId] = sorted(nodes)
-    if len(ordered) > 2 and ordered[-1] - ordered[0] == len(ordered) - 1:
-        return f"n{ordered[0]}–n{ordered[-1]}"
-    return ", ".join(f"n{node}" for node in ordered)
+    sorted_ids: Sequence[NodeId] = sorted(nodes)
+    if len(sorted_ids) > 2 and sorted_ids[-1] - sorted_ids[0] == len(sorted_ids) - 1:
+        return f"n{sorted_ids[0]}–n{sorted_ids[-1]}"
+    return ", ".join(f"n{node}" for node in sorted_ids)

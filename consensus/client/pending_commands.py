@@ -1,7 +1,8 @@
-"""Numbers and sends the commands of one operator connection, and matches the node's replies to them.
+"""Sends an operator's commands to one node, and matches the node's replies to them by id.
 
-Either this process opened the connection (:mod:`consensus.client.operator`), or the node opened it to the
-site's ``/ws/worker/``. Commands are listed in docs/protocol/operator-commands.md.
+The module serves two kinds of connection: one that this process opens to the node
+(:mod:`consensus.client.operator`), and one that the node opens to the site's ``/ws/worker/`` endpoint.
+Commands are listed in docs/protocol/operator-commands.md.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ class PendingCommands:
         There is no built-in timeout; wrap the call in ``asyncio.timeout``.
 
         Raises:
-            OperatorError: the node refuses the command; the message names it and the reason.
+            OperatorError: the node refuses the command; the message names the command and the reason.
             Exception: the error passed to :meth:`fail`.
         """
         command_id = self._next_id
@@ -48,7 +49,7 @@ class PendingCommands:
         return reply.body
 
     def on_reply(self, reply: CommandReply) -> None:
-        """Pass ``reply`` to the call that waits for it. It is ignored if that call has timed out."""
+        """Pass ``reply`` to the call that waits for it. The reply is dropped if that call has timed out."""
         future = self._futures.get(reply.id)
         if future is not None and not future.done():
             future.set_result(reply)

@@ -49,6 +49,7 @@ class ReadingClient(ClientCore):
             raise CrossClusterError(clusters)
         now = self.now()
         timeout_s = self._deadline_s if deadline_s is None else deadline_s
+        # How long the node may wait before it answers. The minimum is 1 ms, as 0 selects a default.
         wait_ms = int(timeout_s * WAIT_SHARE * 1e3)
         item = ReadItem(
             self._reads.new_request(), accounts, level, bound_ms, versions, wait_ms if wait_ms > 0 else 1
@@ -64,26 +65,30 @@ class ReadingClient(ClientCore):
         versions: Sequence[int] = (),
         deadline_s: float | None = None,
     ) -> ReadValues:
-        """Read accounts of one cluster, all at the same slot.
+        """Read accounts of one cluster, all as of the same slot of its log.
 
         Args:
-            accounts: up to 1,000 ids.
+            accounts: up to 1,000 account ids.
             level: the consistency level; docs/explanation/consistency.md defines the levels.
-            bound_ms: maximum age of the values, if the level is BOUNDED.
-            versions: minimum version of each account, in the order of ``accounts``, if the level is RYW (read
-                your writes).
+            bound_ms: for the level BOUNDED, the maximum age of the values.
+            versions: for the level RYW (read your writes), the minimum version of each account, in the order
+                of ``accounts``.
             deadline_s: seconds until the client gives up; None for the topology's client deadline.
 
         Raises:
-            ValueError: there are no accounts or too many, or one is not an integer.
+            ValueError: ``accounts`` is empty or too long, or an id is not an integer.
             CrossClusterError: the accounts belong to several clusters; use :meth:`balances` instead.
             ReadError, SecretError: there is no answer by the deadline, and the client has ``raises=True``.
         """
-        ids = flatten(accounts, 1, "accounts")
-        if not 1 <= len(ids) <= READ_ACCOUNTS_MAX:
-            raise ValueError(f"accounts: 1 to {READ_ACCOUNTS_MAX} can be read at once, not {len(ids)}")
+        account_ids = flatten(accounts, width=1, name="accounts")
+        if not 1 <= len(account_ids) <= READ_ACCOUNTS_MAX:
+            raise ValueError(
+                f"accounts: 1 to {READ_ACCOUNTS_MAX} can be read at once, not {len(account_ids)}"
+            )
         future: asyncio.Future[ReadValues] = self.loop.create_future()
-        self.read_nowait(ids, partial(complete_future, future), level, bound_ms, tuple(versions), deadline_s)
+        self.read_nowait(
+            account_ids, partial(complete_future, future), level, bound_ms, tuple(versions), deadline_s
+        )
         values = await future
         return checks.answered(values) if self._raises else values
 
@@ -102,43 +107,43 @@ class ReadingClient(ClientCore):
     ) -> dict[AccountId, int]:
         """The balances of accounts in any clusters. Each cluster is read separately.
 
-        The reads are not one snapshot: a concurrent transfer may be visible in one and not in another.
+        The reads are not one snapshot: a concurrent transfer may be visible in only one of its clusters.
 
         Raises:
             ValueError: an account is not an integer.
             UnknownAccountError: there is no such account.
             ReadError, SecretError: a cluster did not answer by the deadline.
         """
-        unread = dict.fromkeys(flatten(tuple(accounts), 1, "accounts"))
-        self._require_accounts(unread)
-        until = self.now() + (self._deadline_s if deadline_s is None else deadline_s)
-        balances = dict.fromkeys(unread, 0)
-        while unread:
-            for result in await asyncio.gather(*self._read_by_cluster(unread, level, until)):
+        unread_accounts = dict.fromkeys(flatten(tuple(accounts), width=1, name="accounts"))  # an ordered set
+        self._require_accounts(unread_accounts)
+        deadline = self.now() + (self._deadline_s if deadline_s is None else deadline_s)
+        balances = dict.fromkeys(unread_accounts, 0)
+        while unread_accounts:
+            for result in await asyncio.gather(*self._read_by_cluster(unread_accounts, level, deadline)):
                 for account, (_, balance) in result.values.items():
                     balances[account] = balance
-                    del unread[account]
+                    del unread_accounts[account]
                 # WRONG_OWNER means that the accounts of one read now belong to different clusters. The
-                # refusal has updated the shard map, so the next pass regroups them.
-                if result.outcome != "ok" and (result.reason != WRONG_OWNER or self.now() >= until):
+                # refusal has updated the client's shard map, so the next pass regroups them.
+                if result.outcome != "ok" and (result.reason != WRONG_OWNER or self.now() >= deadline):
                     raise checks.read_error(result)
         return balances
 
     def _read_by_cluster(
-        self, accounts: Iterable[AccountId], level: Level, until_s: float
+        self, accounts: Iterable[AccountId], level: Level, deadline: float
     ) -> list[asyncio.Future[ReadValues]]:
-        """Start the reads that together cover ``accounts``."""
-        groups: dict[ClusterId | None, list[AccountId]] = {}
+        """Start the reads that together cover ``accounts``. ``deadline`` is a time on the monotonic clock."""
+        accounts_by_cluster: dict[ClusterId | None, list[AccountId]] = {}
         for account in accounts:
-            groups.setdefault(self.owner_of(account), []).append(account)
+            accounts_by_cluster.setdefault(self.owner_of(account), []).append(account)
         futures = []
-        for group in groups.values():
-            for first in range(0, len(group), self.accounts_per_read):
+        for cluster_accounts in accounts_by_cluster.values():
+            for start in range(0, len(cluster_accounts), self.accounts_per_read):
                 future: asyncio.Future[ReadValues] = self.loop.create_future()
-                part = tuple(group[first : first + self.accounts_per_read])
+                chunk = tuple(cluster_accounts[start : start + self.accounts_per_read])
                 bound_ms = BOUND_MS_DEFAULT if level == Level.BOUNDED else 0
                 self.read_nowait(
-                    part, partial(complete_future, future), level, bound_ms, (), until_s - self.now()
+                    chunk, partial(complete_future, future), level, bound_ms, (), deadline - self.now()
                 )
                 futures.append(future)
         return futures
@@ -150,6 +155,6 @@ class ReadingClient(ClientCore):
 
 
 def complete_future(future: asyncio.Future[T], result: T) -> None:
-    """Set the future's result, unless the caller was cancelled."""
+    """Set the future's result, unless the task that awaited it was cancelled."""
     if not future.done():
         future.set_result(result)

@@ -1,9 +1,12 @@
 """The pending reads of a client: batched per event-loop iteration, and retried until their deadline.
 
 Linearizable and lease reads go to the leader. While the client cannot reach the leader, they go to any other
-node, which asks the leader for a read index. Reads at the weaker consistency levels are spread over the
-followers; a read that a follower refuses is sent to the leader immediately. Reads are idempotent, so they are
-retried freely and their result is never ``unknown``.
+node, which asks the leader for a read index.
+
+Reads at the weaker consistency levels are spread over the followers. If a follower refuses such a read with
+``not_leader``, the read is sent to the leader immediately.
+
+Reads have no effect, so they are retried freely and their result is never ``unknown``.
 """
 
 from __future__ import annotations
@@ -28,8 +31,12 @@ REFUSED_WAIT_S: Final = 0.02
 BOUND_MS_DEFAULT: Final = 1_000
 """Default maximum age for bounded reads."""
 FOLLOWER_LEVELS: Final = frozenset((Level.RYW, Level.BOUNDED, Level.EVENTUAL))
+"""The consistency levels at which a follower may answer by itself. RYW stands for read your writes."""
 WAIT_SHARE: Final = 0.9
-"""Share of the time to a read's deadline that a node may wait. The rest lets its refusal arrive in time."""
+"""The fraction of a read's timeout for which a node may wait before it answers.
+
+The rest of the timeout is left for the node's refusal to reach the client.
+"""
 
 VERSION_LOST_MESSAGE: Final = (
     "account {}: the bank does not have the version that was seen before; it was reset, or restored from an"
@@ -40,7 +47,13 @@ OnRead = Callable[[ReadValues], None]
 
 
 class PendingRead(msgspec.Struct, gc=False, eq=False):
-    """A read without an answer. ``resend_s`` is the time at which the next attempt is due."""
+    """A read that has no answer yet.
+
+    Attributes:
+        started_s, deadline_s: when the read began and when it fails, on the monotonic clock.
+        resend_s: when the next attempt is due, on the same clock.
+        refusal: the code of the last :class:`Refusal`; 0 if there was none.
+    """
 
     item: ReadItem
     cluster: ClusterId
@@ -55,13 +68,13 @@ class PendingRead(msgspec.Struct, gc=False, eq=False):
 
 
 class Reads:
-    """All pending reads of a client."""
+    """All pending reads of the client ``host``. ``lanes`` are its channels, by cluster."""
 
     def __init__(self, host: Host, lanes: dict[ClusterId, ClusterChannel]) -> None:
         self._host = host
         self._channels = lanes
         self._pending: dict[int, PendingRead] = {}
-        self._next_request = 1
+        self._next_request_id = 1
         self._unsent: list[PendingRead] = []
         self._flush_scheduled = False
 
@@ -69,10 +82,10 @@ class Reads:
         return len(self._pending)
 
     def new_request(self) -> int:
-        """A number for a :class:`ReadItem`."""
-        request = self._next_request
-        self._next_request = request + 1
-        return request
+        """Allocate the request id for a new :class:`ReadItem`."""
+        request_id = self._next_request_id
+        self._next_request_id = request_id + 1
+        return request_id
 
     def submit(self, read: PendingRead) -> None:
         """Send ``read`` at the end of this event-loop iteration, or as soon as a node is connected."""
@@ -84,10 +97,10 @@ class Reads:
 
     def busy_since_s(self) -> dict[ClusterId, float]:
         """The start time of the oldest pending read, by cluster."""
-        oldest: dict[ClusterId, float] = {}
+        oldest_start_by_cluster: dict[ClusterId, float] = {}
         for read in self._pending.values():
-            oldest.setdefault(read.cluster, read.started_s)
-        return oldest
+            oldest_start_by_cluster.setdefault(read.cluster, read.started_s)
+        return oldest_start_by_cluster
 
     def _flush_unsent(self) -> None:
         self._flush_scheduled = False
@@ -115,8 +128,8 @@ class Reads:
             if link is not None:
                 batches[link].append(read.item)
         for link, batch in batches.items():
-            for first in range(0, len(batch), READS_MAX):
-                link.send(codec.encode(Read(batch[first : first + READS_MAX])))
+            for start in range(0, len(batch), READS_MAX):
+                link.send(codec.encode(Read(batch[start : start + READS_MAX])))
 
     def _link_for(self, read: PendingRead) -> NodeLink | None:
         """The connection for the next attempt. If followers may answer, retries rotate over the nodes."""
@@ -128,7 +141,7 @@ class Reads:
         return channel.leader_link or channel.some_link(rotation)
 
     def leader_up(self, cluster: ClusterId) -> None:
-        """Send all reads of a cluster to its new leader, or on the new connection to it."""
+        """Resend all reads of a cluster, because it has a new leader or the leader has reconnected."""
         if self._pending:
             self._send([read for read in self._pending.values() if read.cluster == cluster])
 
@@ -140,23 +153,26 @@ class Reads:
             read = self._pending.pop(result.request, None)
             if read is None:
                 continue
-            flat = result.values  # version and balance of each account, in the order of the request
+            flat_values = result.values  # version and balance of each account, in the order of the request
             accounts = read.item.accounts
             if len(accounts) == 1:
-                values = {accounts[0]: (flat[0], flat[1])}
+                values = {accounts[0]: (flat_values[0], flat_values[1])}
             else:
-                values = {account: (flat[2 * i], flat[2 * i + 1]) for i, account in enumerate(accounts)}
+                values = {
+                    account: (flat_values[2 * i], flat_values[2 * i + 1])
+                    for i, account in enumerate(accounts)
+                }
             latency_ms = (now - read.started_s) * 1e3
             read.on_done(ReadValues("ok", None, read.cluster, result.slot, values, message.epoch, latency_ms))
 
     def on_refused(self, link: NodeLink, message: ReadRefused) -> None:
         now = self._host.now()
-        for_leader: list[PendingRead] = []
-        for request in message.requests:
-            read = self._pending.get(request)
+        reads_for_leader: list[PendingRead] = []
+        for request_id in message.requests:
+            read = self._pending.get(request_id)
             if read is None:
                 continue
-            # A negative reason is a negated Status, such as UNKNOWN_ACCOUNT, and is final.
+            # A negative reason is a negated Status, such as UNKNOWN_ACCOUNT. A retry would not help.
             if message.reason <= 0 or message.reason == Refusal.UNSUPPORTED:
                 self._refuse_with_code(read, message.reason, now)
                 continue
@@ -173,9 +189,10 @@ class Reads:
                 read.to_leader = True
                 leader = self._channels[read.cluster].leadership.leader
                 if leader and leader != link.node.id:
-                    for_leader.append(read)
-        self._send(for_leader)
+                    reads_for_leader.append(read)
+        self._send(reads_for_leader)
         if message.reason == Refusal.NOT_LEADER:
+            # Only the channel of the refusing node's cluster acts on this; the others ignore it.
             for channel in self._channels.values():
                 channel.on_redirect(link, message.leader)
         self._host.call_later(REFUSED_WAIT_S, self.send_due)
@@ -208,22 +225,23 @@ class Reads:
         for read in [read for read in self._pending.values() if now >= read.deadline_s]:
             self._refuse_with_code(read, read.refusal, now)
         for cluster in self.busy_since_s():
-            outage = self._channels[cluster].outage.sentence(now)
-            if outage:
+            outage_message = self._channels[cluster].outage.sentence(now)
+            if outage_message:
                 for read in [read for read in self._pending.values() if read.cluster == cluster]:
                     if self._needs_a_leader(read):
-                        self._refuse(read, NO_MAJORITY, outage, now)
+                        self._refuse(read, NO_MAJORITY, outage_message, now)
         self.send_due()
 
     def _needs_a_leader(self, read: PendingRead) -> bool:
-        """Whether no node can answer ``read`` without a leader.
+        """Whether ``read`` must fail when its cluster cannot elect a leader.
 
-        If followers may answer the read, this is assumed only after every node has been tried.
+        A read that followers may answer fails only after every node has been tried. An EVENTUAL read never
+        needs a leader.
         """
         if read.item.level not in FOLLOWER_LEVELS:
             return True
-        tried_every_node = read.attempts > len(self._channels[read.cluster].leadership.cluster.members)
-        return tried_every_node and read.item.level != Level.EVENTUAL
+        has_tried_every_node = read.attempts > len(self._channels[read.cluster].leadership.cluster.members)
+        return has_tried_every_node and read.item.level != Level.EVENTUAL
 
     def reset(self) -> None:
         """Fail every read. Called when the client closes."""
@@ -231,4 +249,5 @@ class Reads:
         for read in list(self._pending.values()):
             self._refuse_with_code(read, read.refusal, now)
 
-    heard_replies, heard_refused = on_replies, on_refused  # names of the first release
+    # Aliases for compatibility with the first release.
+    heard_replies, heard_refused = on_replies, on_refused

@@ -27,13 +27,17 @@ OnResolved = Callable[[TxResult], None]
 
 
 class PendingResolve(msgspec.Struct, eq=False):
-    """A resolve request without an answer.
+    """A resolve request that has no answer yet.
 
     Attributes:
         clusters: the clusters of the transaction; the request goes to the first one.
+        legs: the transaction as a flat tuple (account, delta, …); empty if only its id is known.
         on_done: the callbacks of every caller that waits for this transaction.
+        started_s, deadline_s: when the request began and when the client gives up, on the monotonic clock.
+        resend_s: when the next attempt is due, on the same clock.
+        refusal: the code of the last :class:`Refusal`; 0 if there was none.
         payer: the account whose owner stores the outcome; 0 if unknown.
-        owner: the payer's owner in the client's shard map when ``clusters`` was last set.
+        owner: the payer's cluster, as last seen in the client's shard map. It is used to notice a move.
     """
 
     tx_id: TxId
@@ -49,7 +53,7 @@ class PendingResolve(msgspec.Struct, eq=False):
 
 
 class Resolves:
-    """All pending resolve requests of a client."""
+    """All pending resolve requests of the client ``host``. ``lanes`` are its channels, by cluster."""
 
     def __init__(self, host: Host, lanes: dict[ClusterId, ClusterChannel]) -> None:
         self._host = host
@@ -62,12 +66,15 @@ class Resolves:
         return len(self._pending)
 
     def submit(self, resolve: PendingResolve) -> None:
-        """Send ``resolve`` once the cluster has a leader, or join a pending request for the same TxId."""
-        existing = self._pending.setdefault(resolve.tx_id, resolve)
-        if existing is not resolve:
-            existing.on_done.extend(resolve.on_done)
-            existing.payer = existing.payer or resolve.payer
-            existing.deadline_s = max(existing.deadline_s, resolve.deadline_s)
+        """Send ``resolve`` as soon as the cluster has a leader.
+
+        If a request for the same transaction is pending already, the two are merged.
+        """
+        earlier_request = self._pending.setdefault(resolve.tx_id, resolve)
+        if earlier_request is not resolve:
+            earlier_request.on_done.extend(resolve.on_done)
+            earlier_request.payer = earlier_request.payer or resolve.payer
+            earlier_request.deadline_s = max(earlier_request.deadline_s, resolve.deadline_s)
             return
         self._send_soon()
 
@@ -78,34 +85,35 @@ class Resolves:
 
     def busy_since_s(self) -> dict[ClusterId, float]:
         """The start time of the oldest pending request, by cluster."""
-        oldest: dict[ClusterId, float] = {}
+        oldest_start_by_cluster: dict[ClusterId, float] = {}
         for resolve in self._pending.values():
-            oldest.setdefault(resolve.clusters[0], resolve.started_s)
-        return oldest
+            oldest_start_by_cluster.setdefault(resolve.clusters[0], resolve.started_s)
+        return oldest_start_by_cluster
 
     def send_due(self) -> None:
         """Send the requests whose first or next attempt is due."""
         self._send_scheduled = False
         now = self._host.now()
         # (cluster, session) -> {transaction number: payer}
-        groups: dict[tuple[ClusterId, SessionId], dict[int, AccountId]] = {}
+        batches: dict[tuple[ClusterId, SessionId], dict[int, AccountId]] = {}
         for resolve in self._pending.values():
             self._redirect_if_moved(resolve)
             cluster = resolve.clusters[0]
             if resolve.resend_s <= now and self._channels[cluster].leader_link is not None:
                 resolve.resend_s = now + RESEND_S
-                group = groups.setdefault((cluster, resolve.tx_id.session), {})
-                group[resolve.tx_id.number] = resolve.payer
-        for (cluster, session), payers in groups.items():
+                payer_by_number = batches.setdefault((cluster, resolve.tx_id.session), {})
+                payer_by_number[resolve.tx_id.number] = resolve.payer
+        for (cluster, session), payer_by_number in batches.items():
             link = self._channels[cluster].leader_link
-            numbers = list(payers)
-            for first in range(0, len(numbers), NUMBERS_MAX):
-                chunk = numbers[first : first + NUMBERS_MAX]
+            numbers = list(payer_by_number)
+            for start in range(0, len(numbers), NUMBERS_MAX):
+                chunk = numbers[start : start + NUMBERS_MAX]
                 if link is not None:
-                    link.send(codec.encode(ResolveRequest(session, chunk, tuple([payers[n] for n in chunk]))))
+                    payers = tuple([payer_by_number[number] for number in chunk])
+                    link.send(codec.encode(ResolveRequest(session, chunk, payers)))
 
     def leader_up(self, cluster: ClusterId) -> None:
-        """Send all requests of a cluster to its new leader, or on the new connection to it."""
+        """Resend all requests of a cluster, because it has a new leader or the leader has reconnected."""
         for resolve in self._pending.values():
             if resolve.clusters[0] == cluster:
                 resolve.resend_s = 0.0
@@ -126,7 +134,7 @@ class Resolves:
         return True
 
     def on_refused(self, message: Refused) -> None:
-        """Give up requests that can never be answered, such as those for a forgotten session."""
+        """Give up requests that can never be answered, and redirect those that went to the wrong cluster."""
         for number in message.numbers:
             resolve = self._pending.get(TxId(message.session, number))
             if resolve is None:
@@ -147,7 +155,7 @@ class Resolves:
         return True
 
     def _on_wrong_owner(self, resolve: PendingResolve) -> None:
-        """Handle a ``wrong_owner`` refusal: ask the payer's owner or, if it is unknown, the next cluster.
+        """Handle a ``wrong_owner`` refusal: ask the payer's new owner if known, else the next cluster.
 
         Trying clusters in turn is safe, because only the payer's owner resolves a transaction.
         """
@@ -161,12 +169,14 @@ class Resolves:
             resolve.resend_s = self._host.now() + NEXT_CLUSTER_DELAY_S
 
     def _redirect(self, resolve: PendingResolve, cluster: ClusterId) -> None:
-        others = self._host.clusters_of(resolve.legs)[1:] if resolve.legs else ()
-        resolve.clusters = (cluster, *[other for other in others if other != cluster])
+        """Put ``cluster`` first in ``resolve.clusters``, so that the next attempt goes there."""
+        participants = self._host.clusters_of(resolve.legs)[1:] if resolve.legs else ()
+        resolve.clusters = (cluster, *[other for other in participants if other != cluster])
 
     def _give_up_unanswered(self, resolve: PendingResolve) -> None:
-        outage = self._channels[resolve.clusters[0]].outage.sentence(self._host.now())
-        self._give_up(resolve, NO_MAJORITY if outage else refusal_name(resolve.refusal), outage)
+        outage_message = self._channels[resolve.clusters[0]].outage.sentence(self._host.now())
+        reason = NO_MAJORITY if outage_message else refusal_name(resolve.refusal)
+        self._give_up(resolve, reason, outage_message)
 
     def _give_up(self, resolve: PendingResolve, reason: str, detail: str) -> None:
         self._pending.pop(resolve.tx_id, None)
@@ -200,4 +210,5 @@ class Resolves:
         for resolve in list(self._pending.values()):
             self._give_up_unanswered(resolve)
 
-    heard_outcome, heard_refused = on_outcome, on_refused  # names of the first release
+    # Aliases for compatibility with the first release.
+    heard_outcome, heard_refused = on_outcome, on_refused

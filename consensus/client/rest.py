@@ -1,4 +1,4 @@
-"""Requests to the REST API of a site, with the standard library's HTTP client."""
+"""Sends requests to the REST API of a bank's web site, using the standard library's HTTP client."""
 
 from __future__ import annotations
 
@@ -12,11 +12,14 @@ from consensus.client.errors import UnreachableError
 
 BODY_BYTES_MAX: Final = 16 << 20
 SCENARIO_HEADER: Final = "Bank-Scenario"
-"""Header with the percent-encoded title of the scenario that sent a request; the site shows it in events."""
+"""Header that a scenario (a scripted run against the bank) adds to its requests.
+
+It holds the scenario's title, percent-encoded. The site shows the title in its events.
+"""
 
 
 class Answer(NamedTuple):
-    """An HTTP response: its status and its body, a JSON object."""
+    """An HTTP response: its status code and the JSON object in its body."""
 
     status: int
     body: dict[str, Any]
@@ -27,25 +30,25 @@ class RestApi:
 
     Args:
         url: the site's URL, for example ``http://127.0.0.1:8000``; it may include ``?token=``.
-        token: the token, if the URL has none.
+        token: the site's access token, if the URL has none.
 
     Raises:
         ValueError: ``url`` is not an HTTP or HTTPS URL.
     """
 
     def __init__(self, url: str, token: str = "") -> None:
-        parts = urlsplit(url)
+        url_parts = urlsplit(url)
         try:
-            self._host, self._port = parts.hostname or "", parts.port
+            self._host, self._port = url_parts.hostname or "", url_parts.port
         except ValueError:  # the port is not a number
             self._host = ""
-        if parts.scheme not in ("http", "https") or not self._host:
+        if url_parts.scheme not in ("http", "https") or not self._host:
             raise ValueError(f"expects http://host:port, not {url!r:.80}")
-        self.address = f"{parts.scheme}://{parts.netloc}"
+        self.address = f"{url_parts.scheme}://{url_parts.netloc}"
         self._connection_class = (
-            http.client.HTTPSConnection if parts.scheme == "https" else http.client.HTTPConnection
+            http.client.HTTPSConnection if url_parts.scheme == "https" else http.client.HTTPConnection
         )
-        self._token = token or parse_qs(parts.query).get("token", [""])[0]
+        self._token = token or parse_qs(url_parts.query).get("token", [""])[0]
 
     async def ask(
         self,
@@ -78,20 +81,20 @@ class RestApi:
             all_headers = {"Accept": "application/json", **headers}
             if self._token:
                 all_headers["Authorization"] = f"Token {self._token}"
-            data = None
+            encoded_body = None
             if body is not None:
-                data = json.dumps(body).encode()
+                encoded_body = json.dumps(body).encode()
                 all_headers["Content-Type"] = "application/json"
-            connection.request(method, f"/api/{path}", data, all_headers)
+            connection.request(method, f"/api/{path}", encoded_body, all_headers)
             response = connection.getresponse()
-            return Answer(response.status, _json_object(response.status, response.read(BODY_BYTES_MAX)))
+            return Answer(response.status, _parse_json_object(response.status, response.read(BODY_BYTES_MAX)))
         finally:
             connection.close()
 
 
-def _json_object(status: int, data: bytes) -> dict[str, Any]:
+def _parse_json_object(status: int, encoded_body: bytes) -> dict[str, Any]:
     try:
-        document = json.loads(data)
+        document = json.loads(encoded_body)
     except ValueError:
         document = None
     if not isinstance(document, dict):

@@ -16,7 +16,10 @@ UNKNOWN: Final = "unknown"
 REFUSED: Final = "refused"
 
 PART_INTEGERS: Final = 5
-"""Integers per participant in ``Outcome.parts``: cluster, slot, index, ballot round, ballot node."""
+"""The number of integers per participant cluster in the flat tuple ``Outcome.parts``.
+
+They locate the participant's prepare entry: cluster, slot, index, ballot round, ballot node.
+"""
 
 NO_MAJORITY: Final = "no_majority"
 """The cluster cannot elect a leader. This reason comes from the client, not from a node."""
@@ -39,7 +42,7 @@ def status_name(status: int) -> str:
 
 
 def refusal_name(refusal: int) -> str:
-    """The name of a refusal reason; ``unavailable`` when no node ever answered."""
+    """The name of a refusal reason; ``unavailable`` for 0, which means that no node ever answered."""
     return _REFUSAL_NAMES.get(refusal, f"refusal_{refusal}" if refusal else "unavailable")
 
 
@@ -51,7 +54,7 @@ class TxResult(msgspec.Struct, frozen=True):
     * ``committed``, ``aborted``: the outcome is in the log, and final;
     * ``refused``: the transaction had no effect and will have none;
     * ``unknown``: an attempt got no answer, so the transaction may have committed or may still commit;
-      :meth:`BankClient.resolve` makes it final.
+      :meth:`BankClient.resolve` obtains a final outcome.
 
     Fields that are expensive to build are properties, because a benchmark rarely needs them.
 
@@ -60,11 +63,11 @@ class TxResult(msgspec.Struct, frozen=True):
         outcome: see above.
         reason: why the transaction was aborted or refused; None if it committed.
         clusters: the clusters of the transaction, the coordinator first.
-        legs: the submitted legs as a flat tuple (account, delta, …); empty if only the id was known.
-        stored: the outcome from the log; None unless final.
-        epoch: the number of ownership changes that the answering node has applied.
+        legs: the balance changes as a flat tuple (account, delta, …); empty if only the id was known.
+        stored: the outcome from the log; None unless the transaction committed or aborted.
+        epoch: the number of moves of accounts between clusters that the answering node has applied.
         latency_ms: time from the call to the answer.
-        detail: a sentence with the cause and the remedy, if ``reason`` is not enough.
+        detail: a sentence with the cause and the remedy, if ``reason`` does not explain enough.
     """
 
     id: TxId
@@ -100,15 +103,16 @@ class TxResult(msgspec.Struct, frozen=True):
         positions = [_position(self.clusters[0], stored.slot, stored.index, *stored.ballot)]
         parts = stored.parts
         positions += [
-            _position(*parts[at : at + PART_INTEGERS]) for at in range(0, len(parts), PART_INTEGERS)
+            _position(*parts[start : start + PART_INTEGERS]) for start in range(0, len(parts), PART_INTEGERS)
         ]
         return positions
 
     @property
     def accounts(self) -> dict[AccountId, dict[str, int]]:
-        """Version and balance of each account after the transaction; for an abort, the values it read."""
+        """The version and balance of each account after a commit, or as an aborted transaction read them."""
         if self.stored is None:
             return {}
+        # For each leg, `values` holds (version, balance) and `self.legs` holds (account, delta).
         values = self.stored.legs
         leg_count = min(len(values), len(self.legs)) // 2
         return {
@@ -118,7 +122,7 @@ class TxResult(msgspec.Struct, frozen=True):
         }
 
     def to_json(self) -> dict[str, Any]:
-        """The document that REST and ``--json`` return."""
+        """The result as JSON, in the form that the REST API and the ``--json`` option return."""
         return {
             "id": str(self.id),
             "outcome": self.outcome,
@@ -141,10 +145,10 @@ class ReadValues(msgspec.Struct, frozen=True):
 
     Attributes:
         outcome: ``ok`` or ``refused``. Reads have no effect, so they are never ``unknown``.
-        reason: why the read was refused (a refusal, or ``unknown_account``); None if ``ok``.
+        reason: why the read failed, such as ``not_leader`` or ``unknown_account``; None if it succeeded.
         cluster: the cluster that was asked.
         slot: the last applied slot that the values include.
-        values: account to (version, balance).
+        values: the (version, balance) of each account.
         epoch, latency_ms, detail: as in :class:`TxResult`.
     """
 
@@ -186,8 +190,11 @@ def from_json(document: Mapping[str, Any], legs: tuple[int, ...]) -> TxResult:
     stored = None
     if positions:
         decision, *prepares = positions
-        missing = {"version": -1, "balance": 0}
-        values = [accounts.get(str(account), missing) for account in legs[::2]]
+        unknown_value = {"version": -1, "balance": 0}
+        versions_and_balances: list[int] = []
+        for account in legs[::2]:
+            value = accounts.get(str(account), unknown_value)
+            versions_and_balances += (value["version"], value["balance"])
         parts: list[int] = []
         for prepare in prepares:
             parts += (prepare["cluster"], prepare["slot"], prepare["index"], *prepare["ballot"])
@@ -196,7 +203,7 @@ def from_json(document: Mapping[str, Any], legs: tuple[int, ...]) -> TxResult:
             slot=decision["slot"],
             index=decision["index"],
             ballot=Ballot(*decision["ballot"]),
-            legs=tuple(number for value in values for number in (value["version"], value["balance"])),
+            legs=tuple(versions_and_balances),
             parts=tuple(parts),
         )
     return TxResult(

@@ -1,8 +1,8 @@
-"""Restarts the nodes of a running bank one by one, for a new version of the program or of the topology.
+"""Restarts the nodes of a running bank one by one, to roll out a new program version or topology.
 
 This module only stops nodes; a service manager or the local supervisor must start them again. The next node
 is stopped only when the previous one votes again and its cluster has a leader, so each cluster keeps its
-majority. Leaders come last, so each cluster changes its leader once.
+majority. Leaders are restarted last, so each cluster changes its leader only once.
 """
 
 from __future__ import annotations
@@ -22,7 +22,10 @@ STATUS_TIMEOUT_S: Final = 10.0
 """Timeout for status replies, including the TLS handshakes with all nodes."""
 POLL_S: Final = 0.1
 LAG_MAX: Final = 1_000
-"""A node at most this many slots behind counts as caught up, since the others keep advancing under load."""
+"""A node counts as caught up when it is at most this many slots behind.
+
+Under load the other nodes keep advancing, so the lag may never reach 0.
+"""
 
 
 class RolloutError(Exception):
@@ -32,18 +35,21 @@ class RolloutError(Exception):
 async def rollout(
     admin: AdminClient, report: Callable[[str], None], restart_timeout_s: float = RESTART_TIMEOUT_S
 ) -> None:
-    """Restart every node. If this fails, it is safe to call it again.
+    """Restart every node. After a failure, it is safe to call this function again.
+
+    ``report`` is called with a line of progress before each restart.
 
     Raises:
         RolloutError: a node is down, or did not come back.
     """
-    leaders = set(leaders_in(await _healthy_statuses(admin)).values())
-    order = sorted(admin.topology.nodes, key=lambda node: (node in leaders, node))
-    for number, node in enumerate(order, 1):
-        await _healthy_statuses(admin)  # raises if a node is down
-        report(f"node {node} restarts ({number} of {len(order)})")
+    statuses = await _require_all_voting(admin)
+    leaders = set(leaders_in(statuses).values())
+    restart_order = sorted(admin.topology.nodes, key=lambda node: (node in leaders, node))
+    for number, node in enumerate(restart_order, 1):
+        await _require_all_voting(admin)
+        report(f"node {node} restarts ({number} of {len(restart_order)})")
         stopped_at = time.monotonic()
-        await _stop(admin, node)
+        await _stop_node(admin, node)
         try:
             async with asyncio.timeout(restart_timeout_s):
                 await _wait_until_restarted(admin, node, stopped_at)
@@ -55,20 +61,23 @@ async def rollout(
             ) from None
 
 
-async def _healthy_statuses(admin: AdminClient) -> dict[NodeId, Status]:
-    """The status of every node. Raises if one is down: restarting another could lose a majority."""
+async def _require_all_voting(admin: AdminClient) -> dict[NodeId, Status]:
+    """Check that every node is up and votes, and return the statuses of all nodes.
+
+    While a node does not vote, restarting another could leave a cluster without a majority.
+    """
     statuses = await admin.statuses(timeout_s=STATUS_TIMEOUT_S)
-    not_voting = [
+    non_voting_nodes = [
         node
         for node in admin.topology.nodes
         if node not in statuses or statuses[node]["role"] == "learner" or statuses[node]["state"] != "up"
     ]
-    if not_voting:
-        raise RolloutError(f"nodes {not_voting} do not vote; a restart of others could stop the bank")
+    if non_voting_nodes:
+        raise RolloutError(f"nodes {non_voting_nodes} do not vote; a restart of others could stop the bank")
     return statuses
 
 
-async def _stop(admin: AdminClient, node: NodeId) -> None:
+async def _stop_node(admin: AdminClient, node: NodeId) -> None:
     try:
         await admin.call(node, "stop")
     except ConnectionError:
@@ -76,7 +85,7 @@ async def _stop(admin: AdminClient, node: NodeId) -> None:
 
 
 async def _wait_until_restarted(admin: AdminClient, node: NodeId, stopped_at: float) -> None:
-    """Wait until a new process of ``node`` votes, and its cluster has a leader."""
+    """Wait until a new process of ``node`` votes and has caught up, and its cluster has a leader."""
     cluster = admin.topology.cluster_by_node[node]
     while True:
         await asyncio.sleep(POLL_S)
