@@ -2,6 +2,9 @@
 
 A new leader proposes the recovered values again, followed by a NEW-VIEW entry that marks the start of its
 term (its *view*). Once that entry is applied, the view is *established* and the leader serves requests.
+
+The *watermark* is the slot up to which the log is complete and chosen. Trace events use short field names:
+``b`` for a ballot and ``w`` for the watermark.
 """
 
 from __future__ import annotations
@@ -49,40 +52,48 @@ class Leadership(Parts):
     ) -> None:
         super().__init__(node, topology, recovered, seed, wall_offset_us)
         self.applier = Applier(self)
-        self._finishes_due = False
-        """Set by the timer: queued Finish rows (fully acknowledged decisions) may get their own slot."""
+        self._may_propose_finishes = False
+        """Whether the next flush may spend a slot on Finish rows alone. Each timer tick sets this.
+
+        A Finish row records that all participants have acknowledged a two-phase-commit decision. It normally
+        waits to join a batch of other entries.
+        """
         self._early_requests: list[Requests] = []
         """Requests that arrived before the view was established."""
-        self._clients: set[int] = set()
+        self._client_connections: set[int] = set()
 
     def on_elected(self, won: Elected | None) -> None:
-        """If the election is won, re-propose the values that may have been chosen, then a NEW-VIEW entry."""
+        """Start to lead: re-propose the values that may have been chosen, then propose a NEW-VIEW entry.
+
+        ``won`` is the result of the election, or None if this node has not won it.
+        """
         if won is None or won.ballot != self.acceptor.promised:
             return
         self.ctx.counters["elections_won"] += 1
         log = self.acceptor.log
-        slots: list[ViewSlot] = []
-        reproposed = sorted(won.values)[:TRACED_SLOTS_MAX]
-        leader = self._lead(won.ballot, quorum=list(won.quorum), again=reproposed or None)
-        first = leader.next_slot
-        last = max(won.values, default=first - 1)
-        leader.announce(first, last)
-        noop = encode_batch(Batch(won.ballot, self._stamp_us(), []))
-        for slot in range(first, last + 1):
+        view_slots: list[ViewSlot] = []
+        traced_slots = sorted(won.values)[:TRACED_SLOTS_MAX]
+        leader = self._lead(won.ballot, quorum=list(won.quorum), again=traced_slots or None)
+        first_slot = leader.next_slot
+        last_slot = max(won.values, default=first_slot - 1)
+        leader.announce(first_slot, last_slot)
+        noop = encode_batch(Batch(won.ballot, self._wall_time_us(), []))
+        for slot in range(first_slot, last_slot + 1):
             recovered = won.values.get(slot)
             if recovered is None:
-                slots.append(ViewSlot(slot, Ballot(0, 0), 0))
+                view_slots.append(ViewSlot(slot, Ballot(0, 0), 0))
                 leader.propose(noop, traced=True)
             else:
-                slots.append(ViewSlot(slot, recovered.ballot, len(recovered.value)))
+                view_slots.append(ViewSlot(slot, recovered.ballot, len(recovered.value)))
                 leader.propose(recovered.value, traced=True)
-        view = NewView(won.ballot, log.watermark, slots, self.checkpoint)
+        new_view = NewView(won.ballot, log.watermark, view_slots, self.checkpoint)
         leader.view_slot = leader.propose(
-            encode_batch(Batch(won.ballot, self._stamp_us(), [view])), traced=True
+            encode_batch(Batch(won.ballot, self._wall_time_us(), [new_view])), traced=True
         )
 
     def _lead(self, ballot: Ballot, **trace_fields: Any) -> Leader:
-        # Refuse reads queued while this node was a follower: they wait for another leader's index.
+        """Become the leader of ``ballot``, and announce that to the followers and the clients."""
+        # Refuse reads queued while this node was a follower: they wait for an answer from the old leader.
         self.reads.clear(self.ctx.me)
         leader = self.leader = Leader(self.ctx, self.acceptor, ballot)
         self.election.deadline_us = FAR_US
@@ -91,12 +102,15 @@ class Leadership(Parts):
         self.catchup.stop()
         watermark = self.acceptor.log.watermark
         self.ctx.event("paxos.leader", b=list(ballot), leader=self.ctx.me, w=watermark, **trace_fields)
-        leader.beat()
+        leader.beat()  # send the first heartbeat
         self.notify_clients()
         return leader
 
     def step_down(self) -> None:
-        """End the leadership: refuse requests that were not proposed. The next leader answers the others."""
+        """Stop leading, and refuse the requests that were not proposed yet.
+
+        Requests that were already proposed are answered by the next leader.
+        """
         assert self.leader is not None
         self.leader = None
         self.established = False
@@ -106,13 +120,13 @@ class Leadership(Parts):
         leader_hint = self.acceptor.leader
         self.admission.clear(leader_hint)
         self.coordinator.clear()
-        self._released.clear()
+        self._accounts_to_recheck.clear()
         self.participant.clear()
         self.source.clear()
         self.destination.clear()
         self.reads.clear(leader_hint)
-        early, self._early_requests = self._early_requests, []
-        for requests in early:
+        early_requests, self._early_requests = self._early_requests, []
+        for requests in early_requests:
             self._refuse_all(requests)
         self.ctx.event(
             "paxos.leader", b=list(self.acceptor.promised), leader=leader_hint, w=self.acceptor.log.watermark
@@ -120,7 +134,7 @@ class Leadership(Parts):
         self.notify_clients()
 
     def follow(self, sender: NodeId, ballot: Ballot) -> None:
-        """Follow ``sender``, the leader of ``ballot``, which this node has promised."""
+        """Recognize ``sender`` as the leader of ``ballot``. This node has already promised that ballot."""
         if self.leader is not None and ballot > self.leader.ballot:
             self.step_down()
         if not self.acceptor.learner:
@@ -131,17 +145,22 @@ class Leadership(Parts):
             self.notify_clients()
 
     def notify_clients(self) -> None:
-        """Send the current leader to all clients, so that they need not wait for a deposed one's replies."""
+        """Tell all clients who leads now, so that they stop waiting for replies from a deposed leader."""
         message = self._leads_message()
-        self.ctx.out.replies.extend(ReplyTo(connection, message) for connection in sorted(self._clients))
+        self.ctx.out.replies.extend(
+            ReplyTo(connection, message) for connection in sorted(self._client_connections)
+        )
 
     def _leads_message(self) -> Leads:
-        """The current leader, or the reachable members if they are too few to elect one."""
+        """The message that tells a client who leads.
+
+        If this node knows no leader and cannot reach a majority, the message lists the members it can reach.
+        """
         leader = self.acceptor.leader
         minority = () if leader else self.election.quorum.minority
         return Leads(self.ctx.cluster.id, self.acceptor.promised, leader, minority)
 
-    def _stamp_us(self) -> int:
+    def _wall_time_us(self) -> int:
         return self.ctx.now_us + self.ctx.wall_offset_us
 
     @property
@@ -158,18 +177,18 @@ class Leadership(Parts):
             return
         if not self.established:
             self._establish()
-        while self._released:
-            released, self._released = self._released, []
-            self.resume_waiters(released)
+        while self._accounts_to_recheck:
+            accounts, self._accounts_to_recheck = self._accounts_to_recheck, []
+            self.resume_waiters(accounts)
         queue = self.queue
         while queue.pending and len(leader.in_flight) < self.ctx.limits.window_slots:
-            delay_over = self.ctx.now_us - queue.oldest_us >= self._batch_delay_us
-            if leader.in_flight and not queue.full and not delay_over:
+            is_delay_over = self.ctx.now_us - queue.oldest_us >= self._batch_delay_us
+            if leader.in_flight and not queue.full and not is_delay_over:
                 break
             self._propose(leader)
-        if self._finishes_due and queue.finishes and not leader.in_flight:
+        if self._may_propose_finishes and queue.finishes and not leader.in_flight:
             self._propose(leader)
-        self._finishes_due = False
+        self._may_propose_finishes = False
         self.coordinator.flush()
         self.participant.flush()
         if self.reads.index.waiting and not self.reads.index.round_open:
@@ -177,8 +196,9 @@ class Leadership(Parts):
             self.reads.answer(self.machine.state, leader.confirmed)
 
     def _propose(self, leader: Leader) -> None:
+        """Propose the next batch of entries, and start two-phase commit for its cross-cluster prepares."""
         entries, groups = self.queue.next_batch(self.ctx.now_us)
-        batch = Batch(leader.ballot, self._stamp_us(), entries)
+        batch = Batch(leader.ballot, self._wall_time_us(), entries)
         slot = leader.propose(encode_batch(batch), Work(batch, groups), traced=is_traced(self.ctx, batch))
         for entry in entries:
             if type(entry) is CrossPrepare:
@@ -186,24 +206,24 @@ class Leadership(Parts):
                     self.coordinator.begin(entry.session, item, slot)
 
     def _establish(self) -> None:
-        """Resume open transactions and migrations, then serve buffered requests, once NEW-VIEW is applied."""
+        """Called once NEW-VIEW is applied: resume open transactions and migrations, serve early requests."""
         self.established = True
         self.coordinator.adopt()
         self.participant.adopt()
         assert self.leader is not None
         self.source.adopt(self.leader.ballot)
         self.destination.adopt()
-        early, self._early_requests = self._early_requests, []
-        for requests in early:
+        early_requests, self._early_requests = self._early_requests, []
+        for requests in early_requests:
             self._serve(requests)
 
     # --- clients ---------------------------------------------------------------------------
 
-    def _serve(self, input: Requests) -> None:
-        connection = input.connection
+    def _serve(self, requests: Requests) -> None:
+        connection = requests.connection
         state = self.machine.state
         leads = self.leads
-        for message in input.messages:
+        for message in requests.messages:
             kind = type(message)
             if kind is Read:
                 leader_hint = self.acceptor.leader
@@ -221,13 +241,13 @@ class Leadership(Parts):
                 self.admission.resolve(state, connection, message)
 
     def _refuse(self, connection: int, message: Any) -> None:
-        numbers = [item.number for item in message.items] if type(message) is Submit else []
+        tx_numbers = [item.number for item in message.items] if type(message) is Submit else []
         if type(message) is ResolveRequest:
-            numbers = message.numbers
+            tx_numbers = message.numbers
         leader_hint = self.acceptor.leader
         if type(message) in (Submit, Open, ResolveRequest):
-            refused = Refused(message.session, numbers, Refusal.NOT_LEADER, leader_hint)
-            self.ctx.out.replies.append(ReplyTo(connection, refused))
+            refusal = Refused(message.session, tx_numbers, Refusal.NOT_LEADER, leader_hint)
+            self.ctx.out.replies.append(ReplyTo(connection, refusal))
 
     def _refuse_all(self, requests: Requests) -> None:
         for message in requests.messages:

@@ -1,7 +1,7 @@
 """Converts log entries to the form that the REST API and the shell show.
 
-Programs rely on the printed names, so these are listed here and stay the same when classes and attributes are
-renamed.
+Programs that read this output rely on the printed names of entries and fields. The names are therefore listed
+in :data:`KINDS`, so that renaming a class or an attribute does not change the output.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ KINDS: Final[dict[type[Struct], tuple[str, tuple[str, ...]]]] = {
     entries.MoveRollback: ("MoveRollback", ("number",)),
     entries.MoveDrop: ("MoveDrop", ("source", "number", "below")),
     entries.MoveFinish: ("MoveFinish", ("numbers",)),
-    # rows
+    # Rows: the structs that are nested inside entries.
     entries.Item: ("Item", ("number", "legs", "conditions", "age_us")),
     entries.ViewSlot: ("ViewSlot", ("slot", "accepted", "size_bytes")),
     entries.CrossItem: ("CrossItem", ("number", "age_us", "legs", "homes", "conditions")),
@@ -49,25 +49,25 @@ KINDS: Final[dict[type[Struct], tuple[str, tuple[str, ...]]]] = {
 
 
 def document(entry: Struct) -> dict[str, Any]:
-    """An entry as JSON-like data: kind and fields."""
+    """Convert an entry to JSON-like data: its printed name under ``kind``, followed by its fields."""
     kind, _ = KINDS[type(entry)]
-    return {"kind": kind, **_fields(entry)}
+    return {"kind": kind, **_printed_fields(entry)}
 
 
-def _fields(struct: Struct) -> dict[str, Any]:
+def _printed_fields(struct: Struct) -> dict[str, Any]:
     _, printed_names = KINDS[type(struct)]
     return {
-        name: _to_json_value(getattr(struct, field))
-        for name, field in zip(printed_names, struct.__struct_fields__, strict=True)
+        printed_name: _to_json_value(getattr(struct, attribute))
+        for printed_name, attribute in zip(printed_names, struct.__struct_fields__, strict=True)
     }
 
 
 def _to_json_value(value: Any) -> Any:
-    """Bytes as hex, rows as documents."""
+    """Convert the value of a field: bytes become a hex string, and a nested struct becomes a dict."""
     if isinstance(value, bytes):
         return value.hex()
     if isinstance(value, Struct):
-        return _fields(value)
+        return _printed_fields(value)
     if isinstance(value, (list, tuple)):
         return [_to_json_value(element) for element in value]
     return value

@@ -37,9 +37,18 @@ class Parts:
 
     Attributes:
         leader: this node's leadership; None while it does not lead.
-        established: whether this leadership has applied its NEW-VIEW entry and resumed open transactions.
+        established: whether this leader has applied its NEW-VIEW entry (the first new entry of its term) and
+            has resumed the open transactions.
         checkpoint: slot of the last durable checkpoint.
         damage: a description of the damage that recovery found; empty if there is none.
+        incarnation: a number that increases with each reset of the bank.
+        lives: the generation number of each member, which increases when the member is replaced.
+        waiting: the leader's queues of transactions that wait for account locks.
+        groups: sends messages to the leaders of other clusters.
+        doubts: answers two-phase-commit participants that ask for a missing decision.
+        source: migrates accounts out of this cluster.
+        destination: receives the accounts that migrate into this cluster.
+        transfer: copies the whole state to or from another member.
     """
 
     def __init__(
@@ -53,7 +62,7 @@ class Parts:
         self.machine = Machine(rebuilt.state, self.ctx.cluster.id)
         self.checkpoint: Slot = rebuilt.state.slot
         promised = rebuilt.promised
-        self._fresh = recovered.bootstrap
+        self._is_new_bank = recovered.bootstrap
         """Whether the bank was just created or reset, so that its first leader needs no election."""
         if recovered.bootstrap:
             promised = Ballot(1, self.ctx.cluster.first_leader)
@@ -97,8 +106,8 @@ class Parts:
         self.source = Source(*migration_args)
         self.destination = Destination(*migration_args)
         self.waiting.on_give_way = self._on_give_way
-        self._released: list[AccountId] = []
-        """Accounts whose lock queues lost a waiter in this step, so that another waiter may now be first."""
+        self._accounts_to_recheck: list[AccountId] = []
+        """Accounts whose lock queues lost a waiter in this step. Their next waiter may be able to run."""
         self.reads = Reads(self.ctx, lambda: self.leader, self.shards)
         self.transfer = Transfer(self.ctx)
         self.snapshot = Snapshot()
@@ -111,18 +120,19 @@ class Parts:
         return leader is not None and self.machine.state.slot >= leader.view_slot
 
     def resume_waiters(self, accounts: list[AccountId]) -> None:
-        """Resume transactions that waited for ``accounts`` and now come first in every lock queue."""
+        """Resume each transaction that waits for one of ``accounts`` and can now get all its locks."""
         while self.waiting.waiters and (waiter := self.waiting.next_runnable(accounts)) is not None:
             accounts = [*accounts, *waiter.accounts]
             if isinstance(waiter.payload, PartWait):
+                # The waiter is this cluster's part of a transaction that another cluster coordinates.
                 self.participant.admit(waiter.payload.coordinator, waiter.payload.row)
             else:
                 self.admission.resume(waiter)
 
     def _on_give_way(self, waiter: Waiter) -> None:
-        """Vote no for a waiter that must abort under the wait-die rule."""
+        """Vote no for a waiter that must abort because it is behind an older transaction (wait-die)."""
         self.participant.give_way(waiter.payload)
-        self._released.extend(waiter.accounts)
+        self._accounts_to_recheck.extend(waiter.accounts)
 
     def _queue_decision(self, row: DecideRow) -> None:
         self.queue.add_decide(row, self.ctx.now_us)
@@ -132,7 +142,7 @@ class Parts:
         if not self.queue.pending:
             self.queue.add_control(Finish([]))
 
-    def _give_up_waiting(self) -> None:
+    def _abort_expired_waiters(self) -> None:
         """Abort the transactions whose lock wait has expired."""
         for waiter in self.waiting.expired(self.ctx.now_us):
             if isinstance(waiter.payload, PartWait):

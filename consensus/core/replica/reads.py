@@ -1,20 +1,23 @@
 """Decides which replica may answer a read, when, and from which state.
 
-* linearizable: The leader answers after a majority has acknowledged a heartbeat sent after the read arrived
-  (``paxos.readindex``). A follower answers once it has applied the slot that the leader gives it
-  (``paxos.indexquery``).
+A read asks for one of five consistency levels:
+
+* linearizable: The leader answers after a *heartbeat round*: it sends a heartbeat after the read has arrived,
+  and a majority acknowledges it (``paxos.readindex``). A follower sends the leader an *index query*, which
+  returns a slot. The follower answers once it has applied that slot (``paxos.indexquery``).
 * lease: The leader answers immediately while its lease holds. Otherwise the read is linearizable.
 * bounded: Any replica answers, if its state is provably recent enough (``paxos.freshness``).
 * ryw (read your writes): Any replica answers, if it has the account versions that the client has seen.
 * eventual: Any replica answers immediately.
 
-A leader that cannot meet a weaker level treats the read as linearizable. If the version that a ryw read
-requires is still missing then, it is lost: the bank was restored from an older backup.
+If the leader cannot answer a lease, bounded or ryw read immediately, it treats the read as linearizable. A
+ryw read may require a version that is still missing after the heartbeat round. That version is lost: the bank
+was restored from an older backup.
 
 Every level returns committed balances only. An account is *in doubt* while it is locked by a transaction that
 another cluster coordinates. A linearizable read of such an account waits for the decision, since the
 coordinator may already have told its client the outcome. At the leader, lease and bounded reads wait as well.
-A follower refuses a bounded read, and the client then asks the leader.
+A follower refuses a bounded read of such an account, and the client then asks the leader.
 """
 
 from __future__ import annotations
@@ -44,21 +47,23 @@ from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.types import AccountId, NodeId, Slot
 
 READS_WAITING_MAX = 20_000
+"""Maximum reads and index queries that may wait at one node."""
 WAIT_MS_MAX: Final = 60_000
 """Upper bound of a read's ``wait_ms``."""
 _LINEARIZABLE: Final = int(Level.LINEARIZABLE)
-"""For the fast paths, because looking up an enum member costs as much as a call."""
+"""A plain int for the fast paths, because looking up an enum member costs as much as a function call."""
 
 
 class WaitingReads(NamedTuple):
-    """Reads of one frame that wait for a heartbeat round; each with the time until which it may wait."""
+    """The reads of one request that wait for a heartbeat round."""
 
     connection: int
     items: list[tuple[ReadItem, int]]
+    """Pairs of a read and its deadline."""
 
 
 class WaitingQuery(NamedTuple):
-    """A follower's index query. It waits for a heartbeat round in the same queue."""
+    """A follower's index query. It waits for a heartbeat round, in the same queue as the leader's reads."""
 
     sender: NodeId
     nonce: int
@@ -66,7 +71,7 @@ class WaitingQuery(NamedTuple):
 
 
 class HeldRead(NamedTuple):
-    """A read that waits for a transaction's decision, or for a version (ryw)."""
+    """A read that waits for a transaction's decision, or for the account version that a ryw read requires."""
 
     until_us: int
     item: ReadItem
@@ -75,7 +80,12 @@ class HeldRead(NamedTuple):
 
 
 class Reads:
-    """Reads of one node. ``leadership`` returns its :class:`Leader`, None while it does not lead."""
+    """Serves the reads that arrive at one node.
+
+    ``leadership`` returns the node's :class:`Leader` object, or None while the node does not lead. In the
+    methods, ``leads`` says whether this node leads, and the argument ``leader`` is the id of the node that is
+    believed to lead (0 if unknown).
+    """
 
     def __init__(self, ctx: Context, leadership: Callable[[], Leader | None], shards: ShardMap) -> None:
         self.ctx = ctx
@@ -83,86 +93,94 @@ class Reads:
         self.index = ReadIndex()
         self.queries = IndexQueries(ctx)
         self.freshness = Freshness(ctx)
-        self._leadership = leadership
-        self._awaiting_round = 0
+        self._get_leadership = leadership
+        self._awaiting_round_count = 0
         """Number of reads and index queries in ``index``, where they wait for a heartbeat round."""
-        self._queries_waiting: dict[NodeId, int] = {}
+        self._query_nonce_by_follower: dict[NodeId, int] = {}
         """Nonce of the waiting query of each follower, to drop duplicates."""
-        self._held: dict[tuple[int, int], HeldRead] = {}
-        """By connection and request number, so that a repeated read waits once."""
-        self._held_until_us = FAR_US
-        """Lower bound of the time at which the first held read expires."""
+        self._held_reads: dict[tuple[int, int], HeldRead] = {}
+        """The key is (connection, request number), so a resent read is held only once."""
+        self._first_expiry_us = FAR_US
+        """No held read expires before this time."""
 
     # --- requests --------------------------------------------------------------------
 
     def on_read(
         self, state: BankState, connection: int, message: Read, leads: bool, leader: NodeId, watermark: Slot
     ) -> None:
-        """Answer, queue, or refuse each read of a frame. The log is chosen up to slot ``watermark``."""
+        """Answer, queue, or refuse each read in ``message``. The log is chosen up to slot ``watermark``."""
         results: list[ReadResult] = []
         lease_results: list[ReadResult] = []
-        waiting: list[tuple[ReadItem, int]] = []
-        refused: dict[int, list[int]] = {}
+        awaiting_round: list[tuple[ReadItem, int]] = []
+        refused_by_reason: dict[int, list[int]] = {}
         refused_accounts: list[AccountId] = []
-        owned = state.accounts
-        leader_room = READS_WAITING_MAX - self._waiting_count if leads else 0
+        owned_accounts = state.accounts
+        free_queue_places = READS_WAITING_MAX - self._waiting_count if leads else 0
         for item in message.items:
             accounts = item.accounts
-            is_simple = item.level == _LINEARIZABLE and len(accounts) == 1 and accounts[0] in owned
-            if is_simple and len(waiting) < leader_room:  # fast path for the usual read at the leader
-                waiting.append((item, self._deadline_us(item)))
+            is_simple = item.level == _LINEARIZABLE and len(accounts) == 1 and accounts[0] in owned_accounts
+            if is_simple and len(awaiting_round) < free_queue_places:
+                # Fast path for the usual read at the leader.
+                awaiting_round.append((item, self._deadline_us(item)))
                 continue
-            reason = self._refusal(state, item)
+            reason = self._refusal_reason(state, item)
             if reason:
-                refused.setdefault(reason, []).append(item.request)
+                refused_by_reason.setdefault(reason, []).append(item.request)
                 refused_accounts += item.accounts
             elif self._satisfies_level(state, item, leads):
                 results.append(evaluate(state, item))
             elif leads and self._covered_by_lease(state, item):
                 lease_results.append(evaluate(state, item))
             elif not leads and (not leader or item.level == Level.BOUNDED):
-                refused.setdefault(Refusal.NOT_LEADER, []).append(item.request)
-            elif self._waiting_count + len(waiting) >= READS_WAITING_MAX:
-                refused.setdefault(Refusal.OVERLOADED, []).append(item.request)
+                refused_by_reason.setdefault(Refusal.NOT_LEADER, []).append(item.request)
+            elif self._waiting_count + len(awaiting_round) >= READS_WAITING_MAX:
+                refused_by_reason.setdefault(Refusal.OVERLOADED, []).append(item.request)
             elif leads:
-                waiting.append((item, self._deadline_us(item)))
+                awaiting_round.append((item, self._deadline_us(item)))
             elif item.level == Level.RYW:
+                # A follower waits briefly for the missing version, then sends the client to the leader.
                 until_us = min(self._deadline_us(item), self.ctx.now_us + self.ctx.heartbeat_us)
                 self._hold(connection, HeldRead(until_us, item, Refusal.NOT_LEADER))
             else:
+                # A linearizable or lease read at a follower needs an index query.
                 until_us = self._deadline_us(item)
                 self.queries.add((connection, item, until_us), until_us)
-        if waiting:
-            self._awaiting_round += len(waiting)
-            self.index.add(watermark, WaitingReads(connection, waiting))
+        if awaiting_round:
+            self._awaiting_round_count += len(awaiting_round)
+            self.index.add(watermark, WaitingReads(connection, awaiting_round))
         self.queries.send_query(leader)
         self._reply(connection, results, state)
         if lease_results:
-            own_leadership = self._leadership()
-            assert own_leadership is not None
+            leadership = self._get_leadership()
+            assert leadership is not None
             replies = ReadReplies(lease_results, state.epoch)
-            self.ctx.out.replies.append(ReplyTo(connection, replies, own_leadership.lease_until_us))
-        for reason, requests in refused.items():
+            self.ctx.out.replies.append(ReplyTo(connection, replies, leadership.lease_until_us))
+        for reason, requests in refused_by_reason.items():
             self._refuse(connection, requests, reason, leader, refused_accounts)
 
     def on_query(self, sender: NodeId, message: IndexQuery, watermark: Slot) -> None:
         """Queue a follower's index query for the next heartbeat round."""
-        if self._queries_waiting.get(sender) == message.nonce or self._waiting_count >= READS_WAITING_MAX:
-            return  # the follower repeats it
-        self._queries_waiting[sender] = message.nonce
-        self._awaiting_round += 1
+        is_duplicate = self._query_nonce_by_follower.get(sender) == message.nonce
+        if is_duplicate or self._waiting_count >= READS_WAITING_MAX:
+            return  # the follower resends its query until it gets a reply
+        self._query_nonce_by_follower[sender] = message.nonce
+        self._awaiting_round_count += 1
         self.index.add(watermark, WaitingQuery(sender, message.nonce, watermark))
 
     def on_index(self, message: IndexReply, state: BankState, leader: NodeId) -> None:
-        """Answer the reads that the leader's index covers, and send the next query."""
+        """Handle the leader's reply to an index query: send the next query, and answer the ready reads."""
         if self.queries.on_reply(message):
             self.queries.send_query(leader)
             self.answer(state, confirmed=0)
 
     # --- conditions of the levels ------------------------------------------------------
 
-    def _refusal(self, state: BankState, item: ReadItem) -> int:
-        """Why the read must be refused, or 0. A negative result is a negated Status, which is final."""
+    def _refusal_reason(self, state: BankState, item: ReadItem) -> int:
+        """Why the read must be refused, or 0 if this cluster owns all its accounts.
+
+        A positive result is a :class:`Refusal`. A negative result is a negated :class:`Status`, which tells
+        the client that a retry would not help.
+        """
         for account in item.accounts:
             if account not in state.accounts:
                 exists = 1 <= account <= state.accounts_total
@@ -176,14 +194,15 @@ class Reads:
             return _has_versions(state, item)
         if level != Level.BOUNDED:
             return level == Level.EVENTUAL
-        leader = self._leadership() if leads else None
-        age_bound = self.freshness if leader is None else leader
-        return age_bound.within(item.bound * 1000, state.slot) and not self._in_doubt(state, item)
+        leadership = self._get_leadership() if leads else None
+        freshness = self.freshness if leadership is None else leadership
+        max_age_us = item.bound * 1000
+        return freshness.within(max_age_us, state.slot) and not self._in_doubt(state, item)
 
     def _covered_by_lease(self, state: BankState, item: ReadItem) -> bool:
         """Whether this is a lease read that the leader's lease covers."""
-        leader = self._leadership()
-        if item.level != Level.LEASE or leader is None or self.ctx.now_us >= leader.lease_until_us:
+        leadership = self._get_leadership()
+        if item.level != Level.LEASE or leadership is None or self.ctx.now_us >= leadership.lease_until_us:
             return False
         return not self._in_doubt(state, item)
 
@@ -199,12 +218,12 @@ class Reads:
 
     @property
     def _waiting_count(self) -> int:
-        return self._awaiting_round + len(self._held) + self.queries.count
+        return self._awaiting_round_count + len(self._held_reads) + self.queries.count
 
     @property
     def pending(self) -> bool:
-        """Whether any read waits for a round, an index, a decision or a version."""
-        return bool(self._awaiting_round or self._held or self.queries.count)
+        """Whether any read waits: for a heartbeat round, an index query, a decision or a version."""
+        return bool(self._awaiting_round_count or self._held_reads or self.queries.count)
 
     def _deadline_us(self, item: ReadItem) -> int:
         if 0 < item.wait_ms <= WAIT_MS_MAX:
@@ -212,31 +231,31 @@ class Reads:
         wait_ms = item.wait_ms if item.wait_ms > 0 else self.ctx.topology.timings.twopc_ms
         return self.ctx.now_us + int(min(wait_ms, WAIT_MS_MAX) * 1000)
 
-    def _hold(self, connection: int, held: HeldRead) -> None:
-        self._held.setdefault((connection, held.item.request), held)
-        self._held_until_us = min(self._held_until_us, held.until_us)
+    def _hold(self, connection: int, held_read: HeldRead) -> None:
+        self._held_reads.setdefault((connection, held_read.item.request), held_read)
+        self._first_expiry_us = min(self._first_expiry_us, held_read.until_us)
 
     def answer(self, state: BankState, confirmed: int) -> None:
         """Answer the reads that are ready.
 
         ``confirmed`` is the last heartbeat round acknowledged by a majority.
         """
-        answers: dict[int, list[ReadResult]] = {}
+        results_by_connection: dict[int, list[ReadResult]] = {}
         for entry in self.index.ready(confirmed, state.slot):
             if isinstance(entry, WaitingQuery):
-                self._awaiting_round -= 1
-                if self._queries_waiting.get(entry.sender) == entry.nonce:
-                    del self._queries_waiting[entry.sender]
+                self._awaiting_round_count -= 1
+                if self._query_nonce_by_follower.get(entry.sender) == entry.nonce:
+                    del self._query_nonce_by_follower[entry.sender]
                 self.ctx.send((entry.sender,), IndexReply(entry.nonce, entry.watermark))
                 continue
-            self._awaiting_round -= len(entry.items)
+            self._awaiting_round_count -= len(entry.items)
             for item, until_us in entry.items:
-                self._answer_or_hold(state, entry.connection, item, until_us, answers)
+                self._answer_or_hold(state, entry.connection, item, until_us, results_by_connection)
         for connection, item, until_us in self.queries.ready(state.slot):
-            self._answer_or_hold(state, connection, item, until_us, answers)
-        if self._held:
-            self._release_held(state, answers)
-        for connection, results in answers.items():
+            self._answer_or_hold(state, connection, item, until_us, results_by_connection)
+        if self._held_reads:
+            self._release_held(state, results_by_connection)
+        for connection, results in results_by_connection.items():
             self._reply(connection, results, state)
 
     def _answer_or_hold(
@@ -245,86 +264,98 @@ class Reads:
         connection: int,
         item: ReadItem,
         until_us: int,
-        answers: dict[int, list[ReadResult]],
+        results_by_connection: dict[int, list[ReadResult]],
     ) -> None:
         if item.level == _LINEARIZABLE and len(item.accounts) == 1:
             account = state.accounts.get(item.accounts[0])
             if account is not None and account.id not in state.cross.locks:  # fast path for the usual read
                 result = ReadResult(item.request, state.slot, (account.version, account.balance))
-                answers.setdefault(connection, []).append(result)
+                results_by_connection.setdefault(connection, []).append(result)
                 return
-        reason = self._refusal(state, item)
+        reason = self._refusal_reason(state, item)
         if reason:
             self._refuse(connection, [item.request], reason, self.ctx.me, item.accounts)
         elif self._in_doubt(state, item):
             self._hold(connection, HeldRead(until_us, item, Refusal.IN_DOUBT))
         else:
-            self._answer_read(state, connection, item, answers)
+            self._answer_or_refuse(state, connection, item, results_by_connection)
 
-    def _answer_read(
-        self, state: BankState, connection: int, item: ReadItem, answers: dict[int, list[ReadResult]]
+    def _answer_or_refuse(
+        self,
+        state: BankState,
+        connection: int,
+        item: ReadItem,
+        results_by_connection: dict[int, list[ReadResult]],
     ) -> None:
-        """Answer a read whose wait is over. A version that is missing even now is lost."""
+        """Answer a read whose wait is over. Refuse it if it requires a version that is still missing."""
         if _has_versions(state, item):
-            answers.setdefault(connection, []).append(evaluate(state, item))
+            results_by_connection.setdefault(connection, []).append(evaluate(state, item))
         else:
             self._refuse(connection, [item.request], Refusal.VERSION_UNKNOWN, self.ctx.me)
 
-    def _release_held(self, state: BankState, answers: dict[int, list[ReadResult]]) -> None:
-        """Answer held reads whose accounts are decided or whose versions are applied."""
-        done: list[tuple[int, int]] = []
-        for key, held in self._held.items():
+    def _release_held(self, state: BankState, results_by_connection: dict[int, list[ReadResult]]) -> None:
+        """Answer the held reads whose accounts are no longer in doubt, or now have the required versions."""
+        released_keys: list[tuple[int, int]] = []
+        for key, held_read in self._held_reads.items():
             connection, _ = key
-            if reason := self._refusal(state, held.item):
-                self._refuse(connection, [held.item.request], reason, self.ctx.me, held.item.accounts)
-            elif self._is_answerable(state, held):
-                self._answer_read(state, connection, held.item, answers)
+            if reason := self._refusal_reason(state, held_read.item):
+                self._refuse(
+                    connection, [held_read.item.request], reason, self.ctx.me, held_read.item.accounts
+                )
+            elif self._is_answerable(state, held_read):
+                self._answer_or_refuse(state, connection, held_read.item, results_by_connection)
             else:
                 continue
-            done.append(key)
-        for key in done:
-            del self._held[key]
+            released_keys.append(key)
+        for key in released_keys:
+            del self._held_reads[key]
 
-    def _is_answerable(self, state: BankState, held: HeldRead) -> bool:
-        if held.reason == Refusal.IN_DOUBT:
-            return not self._in_doubt(state, held.item)
-        return self._satisfies_level(state, held.item, leads=False)
+    def _is_answerable(self, state: BankState, held_read: HeldRead) -> bool:
+        if held_read.reason == Refusal.IN_DOUBT:
+            return not self._in_doubt(state, held_read.item)
+        return self._satisfies_level(state, held_read.item, leads=False)
 
     def on_timer(self, state: BankState, leader: NodeId) -> None:
         """Repeat an unanswered index query, and refuse reads that have waited too long."""
-        own_leadership = self._leadership()
-        self.answer(state, own_leadership.confirmed if own_leadership is not None else 0)
+        leadership = self._get_leadership()
+        self.answer(state, leadership.confirmed if leadership is not None else 0)
         for connection, item, _ in self.queries.expired():
             self._refuse(connection, [item.request], Refusal.UNAVAILABLE, leader)
         self.queries.send_query(leader)
-        if self.ctx.now_us < self._held_until_us:
+        if self.ctx.now_us < self._first_expiry_us:
             return
-        expired = [(key, held) for key, held in self._held.items() if held.until_us <= self.ctx.now_us]
-        for key, held in expired:
+        expired = [
+            (key, held_read)
+            for key, held_read in self._held_reads.items()
+            if held_read.until_us <= self.ctx.now_us
+        ]
+        for key, held_read in expired:
             connection, _ = key
-            del self._held[key]
-            self._refuse(connection, [held.item.request], held.reason, leader)
-        self._held_until_us = min((held.until_us for held in self._held.values()), default=FAR_US)
+            del self._held_reads[key]
+            self._refuse(connection, [held_read.item.request], held_read.reason, leader)
+        self._first_expiry_us = min(
+            (held_read.until_us for held_read in self._held_reads.values()), default=FAR_US
+        )
 
     def wake_us(self) -> int:
-        """When the next timeout is due. The leader schedules heartbeat rounds."""
-        return min(self._held_until_us if self._held else FAR_US, self.queries.wake_us())
+        """When :meth:`on_timer` is next due. Heartbeat rounds do not count: the leader schedules those."""
+        return min(self._first_expiry_us if self._held_reads else FAR_US, self.queries.wake_us())
 
     def clear(self, leader: NodeId) -> None:
         """Refuse all waiting reads. Called when this node starts or stops leading."""
-        to_refuse: list[tuple[int, int]] = [*self._held]
-        self._held.clear()
+        to_refuse: list[tuple[int, int]] = [*self._held_reads]  # pairs of connection and request number
+        self._held_reads.clear()
         for entry in self.index.drain():
             if isinstance(entry, WaitingReads):
                 to_refuse.extend((entry.connection, item.request) for item, _ in entry.items)
         to_refuse.extend((connection, item.request) for connection, item, _ in self.queries.drain())
-        by_connection: dict[int, list[int]] = {}
+        requests_by_connection: dict[int, list[int]] = {}
         for connection, request in to_refuse:
-            by_connection.setdefault(connection, []).append(request)
-        for connection, requests in by_connection.items():
+            requests_by_connection.setdefault(connection, []).append(request)
+        for connection, requests in requests_by_connection.items():
             self._refuse(connection, requests, Refusal.NOT_LEADER, leader)
-        self._awaiting_round = 0
-        self._queries_waiting.clear()
+        self._awaiting_round_count = 0
+        self._query_nonce_by_follower.clear()
 
     # --- replies -----------------------------------------------------------------------
 
@@ -352,7 +383,7 @@ def _has_versions(state: BankState, item: ReadItem) -> bool:
 
 
 def evaluate(state: BankState, item: ReadItem) -> ReadResult:
-    """Versions and committed balances of the read's accounts in the current state."""
+    """Read the accounts from ``state``. The result has a flat tuple (version, committed balance, …)."""
     accounts = state.accounts
     values: list[int] = []
     for account_id in item.accounts:

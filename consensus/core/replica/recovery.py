@@ -1,7 +1,7 @@
 """Rebuilds a replica's state, log and promise from its checkpoint and journal.
 
-The *watermark* is the slot up to which the log is complete and chosen. If data is damaged, the node becomes a
-*learner*, which does not vote until it has caught up.
+The *watermark* is the slot up to which the log is complete and chosen. If the stored data is damaged, the
+node becomes a *learner*, which does not vote until it has caught up.
 """
 
 from __future__ import annotations
@@ -25,30 +25,36 @@ from consensus.protocol.types import BALLOT_NONE, Ballot, NodeId
 
 
 class Rebuilt(NamedTuple):
+    """What :func:`rebuild` has restored from the disk."""
+
     state: BankState
     log: Log
     promised: Ballot
     learner: bool
+    """Whether the node must start as a learner."""
     damage: str
     """A description of the damage found; empty if there is none."""
     lives: dict[NodeId, int]
-    """The generation number of each member that was replaced."""
+    """The generation number of each member that has been replaced. Each replacement increases it."""
 
 
 def rebuild(recovered: Recovered, topology: Topology, cluster: Cluster) -> Rebuilt:
-    """Restore the checkpoint, and read the later slots from the journal. The replica applies them later."""
+    """Restore the state from the checkpoint, and the log above the checkpoint from the journal.
+
+    The slots of that log are not applied here; the replica applies them once it runs.
+    """
     damage = ""
-    learner = recovered.learner
+    is_learner = recovered.learner
     try:
         state = BankState.restore(recovered.rows) if recovered.rows else genesis(topology, cluster)
     except StateError as error:
         damage = f"the checkpoint is damaged: {error}"
-        learner = True
+        is_learner = True
         state = genesis(topology, cluster)
     log = Log(state.slot)
     promised = BALLOT_NONE
     watermark = 0
-    required_checkpoint = 0
+    required_slot = 0  # the slot of the newest checkpoint that the journal refers to
     lives: dict[NodeId, int] = {}
     for record in recovered.records:
         if isinstance(record, AcceptedValue):
@@ -63,33 +69,34 @@ def rebuild(recovered: Recovered, topology: Topology, cluster: Cluster) -> Rebui
             promised = max(promised, record.ballot)
         elif isinstance(record, Watermark):
             watermark = max(watermark, record.slot)
-            required_checkpoint = max(required_checkpoint, record.checkpoint)
+            required_slot = max(required_slot, record.checkpoint)
         elif isinstance(record, SegmentHead):
             promised = max(promised, record.promised)
             watermark = max(watermark, record.watermark)
-            learner = learner or record.learner
+            is_learner = is_learner or record.learner
             lives |= record.lives
         elif isinstance(record, MemberLife):
             lives[record.node] = record.life
         elif isinstance(record, LearnerMark):
-            # A mark that ends the learner state counts only if this start has found no new damage or loss.
-            learner = record.learner or bool(damage) or recovered.learner
-    if state.slot < required_checkpoint and not damage:
-        damage = (
-            f"the checkpoint is at slot {state.slot}, but the journal builds on one at {required_checkpoint}"
-        )
-        learner = True
+            # The mark may say that the node had caught up and stopped being a learner. Ignore that
+            # if data was found damaged or lost during this startup.
+            is_learner = record.learner or bool(damage) or recovered.learner
+    if state.slot < required_slot and not damage:
+        damage = f"the checkpoint is at slot {state.slot}, but the journal builds on one at {required_slot}"
+        is_learner = True
     if not damage:
         mark_chosen(log, watermark)
-    return Rebuilt(state, log, promised, learner, damage, lives)
+    return Rebuilt(state, log, promised, is_learner, damage, lives)
 
 
 def mark_chosen(log: Log, watermark: int) -> None:
     """Mark slots up to the recorded watermark as chosen, as long as none is missing.
 
-    This is safe because a watermark is recorded only when every slot up to it is in the log or in a durable
-    checkpoint, and any later acceptance for such a slot has the same value. It is not safe if that checkpoint
-    was lost: the journal may then hold a value below the watermark that was accepted but never chosen.
+    This is safe for two reasons. A watermark is recorded only when every slot up to it is in the log or in a
+    durable checkpoint. And if such a slot is accepted again later, its value is the same.
+
+    It is not safe if that checkpoint was lost. The journal may then hold a value below the watermark that was
+    accepted but never chosen.
     """
     slot = log.watermark + 1
     while slot <= watermark and (entry := log.get(slot)) is not None:

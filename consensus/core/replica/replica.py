@@ -1,8 +1,10 @@
 """The replica: one node of one cluster, as a pure function of its inputs.
 
 ``step(now_us, input) -> Outputs`` is its only entry point. The same inputs give the same outputs, byte for
-byte: the replica has no clock, randomness or I/O. ``dispatch`` routes messages between nodes, ``apply`` runs
-chosen entries, ``admission`` and ``reads`` serve clients.
+byte: the replica has no clock, randomness or I/O. The types of input are described in ``core/step_io.py``.
+
+Other modules of this package do much of the work: ``dispatch`` routes messages from other nodes, ``apply``
+applies chosen entries, and ``admission`` and ``reads`` serve clients.
 """
 
 from __future__ import annotations
@@ -42,8 +44,8 @@ first leader waits this much longer before it steps down.
 class Replica(Leadership):
     """One replica.
 
-    At ``trace_level`` 0 it traces elections and transactions that are marked for tracing. Level 1 adds slots
-    and a sample of the other transactions.
+    At ``trace_level`` 0 it traces elections, and the transactions that are marked for tracing. Level 1 adds
+    slots and a sample of the other transactions.
     """
 
     def __init__(
@@ -51,29 +53,34 @@ class Replica(Leadership):
     ) -> None:
         super().__init__(node, topology, recovered, seed, wall_offset_us)
         self.frozen = False
+        """Whether the node simulates a failure: it ignores messages and timers, but keeps its state."""
         self.wake_at_us = 0
-        """When the caller must step with :class:`Wake`. If that time has passed, it must do so in the current
-        event-loop iteration.
+        """When the caller must next call :meth:`step` with a :class:`Wake`.
+
+        If this time has already passed, the caller must do so in the current event-loop iteration.
         """
-        self._started = False
-        self._flush_deferred = False
-        """Whether proposing is put off until an immediate :class:`Wake`, so that requests share a batch."""
+        self._is_started = False
+        self._is_flush_deferred = False
+        """Whether proposing is put off until the :class:`Wake` at the end of this event-loop iteration.
+
+        All requests that arrive in the iteration can then share a batch.
+        """
         self._foreign_handlers = foreign_handlers(self)
         """Handlers of messages that nodes of other clusters may send."""
         self._member_handlers = handlers(self) | self._foreign_handlers
-        self._inputs: dict[type, Callable[[Any], None]] = {
-            Receive: self._receive,
-            Persisted: self._persisted,
-            Requests: self._requests,
-            Wake: self._wake,
-            Disconnected: self._disconnected,
-            CheckpointDone: self._checkpoint_done,
-            Freeze: self._freeze,
-            Thaw: self._thaw,
-            Hold: self._hold,
-            Cut: self._cut,
-            Move: self._move,
-            InputGroup: self._input_group,
+        self._input_handlers: dict[type, Callable[[Any], None]] = {
+            Receive: self._on_receive,
+            Persisted: self._on_persisted,
+            Requests: self._on_requests,
+            Wake: self._on_wake,
+            Disconnected: self._on_disconnected,
+            CheckpointDone: self._on_checkpoint_done,
+            Freeze: self._on_freeze,
+            Thaw: self._on_thaw,
+            Hold: self._on_hold,
+            Cut: self._on_cut,
+            Move: self._on_move,
+            InputGroup: self._on_input_group,
         }
 
     # --- stepping --------------------------------------------------------------------
@@ -84,14 +91,14 @@ class Replica(Leadership):
         assert now_us >= ctx.now_us, "the clock went back"
         ctx.now_us = now_us
         out = ctx.out = Outputs()
-        if not self._started:
+        if not self._is_started:
             self._start()
-        self._inputs[type(input)](input)
+        self._input_handlers[type(input)](input)
         if self.machine.state.slot < self.acceptor.log.watermark:
             self.applier.run()
-        if self.leader is not None and not self.frozen and not self._flush_deferred:
+        if self.leader is not None and not self.frozen and not self._is_flush_deferred:
             self._flush()
-        self.wake_at_us = self._next_wake()
+        self.wake_at_us = self._next_wake_us()
         return out
 
     @property
@@ -108,9 +115,9 @@ class Replica(Leadership):
         self.ctx.trace_level = level
 
     def sample(self, every: int, slots: bool = True) -> None:
-        """Trace every ``every``-th transaction (:func:`~consensus.core.paxos.context.in_sample`).
+        """Trace one transaction in ``every`` (see :func:`~consensus.core.paxos.context.in_sample`).
 
-        With ``slots``, every slot is traced. Otherwise only slots that hold a traced transaction are.
+        If ``slots`` is true, also trace all slots. Otherwise trace only the slots with a traced transaction.
         """
         self.ctx.sample_every = every
         self.ctx.trace_all_slots = slots
@@ -118,15 +125,15 @@ class Replica(Leadership):
     # --- start and time ----------------------------------------------------------------
 
     def _start(self) -> None:
-        self._started = True
+        self._is_started = True
         self.acceptor.defer_promises()
         ctx = self.ctx
-        if self.acceptor.learner:
+        if self.acceptor.learner:  # the node has lost data, and may not vote until it has caught up
             ctx.persist(LearnerMark(True))
             self.learner.start()
             self.election.deadline_us = FAR_US
             return
-        if not self._fresh:
+        if not self._is_new_bank:
             self.election.restart_timer()
             return
         ctx.event("paxos.ballot", b=list(self.acceptor.promised))
@@ -137,24 +144,25 @@ class Replica(Leadership):
             self.acceptor.leader = ctx.cluster.first_leader
             self.election.restart_timer(STARTUP_GRACE_US)
 
-    def _wake(self, _: Wake) -> None:
+    def _on_wake(self, _: Wake) -> None:
         late_us = self.ctx.now_us - self.wake_at_us
-        self._flush_deferred = False
+        self._is_flush_deferred = False
         if self.frozen:
             return
         now = self.ctx.now_us
         if self.leader is not None:
-            if self.election.held:
+            if self.election.held:  # elections are suspended, so the leader must not step down
                 self.leader.restart_timers()
-            if not self.leader.on_timer(is_late=late_us > self.ctx.heartbeat_us):
+            may_keep_leading = self.leader.on_timer(is_late=late_us > self.ctx.heartbeat_us)
+            if not may_keep_leading:
                 self.step_down()
             elif self.established:
-                self._finishes_due = True
+                self._may_propose_finishes = True
                 self.coordinator.on_timer()
                 self.participant.on_timer()
                 self.source.on_timer()
                 self.destination.on_timer()
-                self._give_up_waiting()
+                self._abort_expired_waiters()
         elif self.acceptor.learner:
             if self.learner.retry_us and now >= self.learner.retry_us:
                 self.learner.on_timer()
@@ -171,11 +179,11 @@ class Replica(Leadership):
         if self.reads.pending:
             self.reads.on_timer(self.machine.state, self.acceptor.leader)
 
-    def _next_wake(self) -> int:
+    def _next_wake_us(self) -> int:
         if self.frozen:
             return FAR_US
         now = self.ctx.now_us
-        if self._flush_deferred or self.machine.state.slot < self.acceptor.log.watermark:
+        if self._is_flush_deferred or self.machine.state.slot < self.acceptor.log.watermark:
             return now  # the next step proposes the queued requests, or applies further chosen slots
         leader = self.leader
         if leader is not None:
@@ -196,12 +204,12 @@ class Replica(Leadership):
             wake_us = min(wake_us, self.reads.wake_us())
         return max(wake_us, now)
 
-    def _freeze(self, _: Freeze) -> None:
+    def _on_freeze(self, _: Freeze) -> None:
         if not self.frozen:
             self.frozen = True
             self.ctx.event("node.fail")
 
-    def _thaw(self, _: Thaw) -> None:
+    def _on_thaw(self, _: Thaw) -> None:
         if not self.frozen:
             return
         self.frozen = False
@@ -211,20 +219,21 @@ class Replica(Leadership):
         elif not self.acceptor.learner:
             self.election.restart_timer()
 
-    def _hold(self, input: Hold) -> None:
+    def _on_hold(self, input: Hold) -> None:
+        """Suspend elections for ``input.span_us``."""
         if not self.acceptor.learner:
             self.election.hold(input.span_us)
 
-    def _input_group(self, input: InputGroup) -> None:
-        """Process all inputs of one event-loop iteration. This same step then proposes the requests."""
-        handler_by_type = self._inputs
+    def _on_input_group(self, input: InputGroup) -> None:
+        """Process all inputs of one event-loop iteration. Proposing then need not wait for a Wake."""
+        handler_by_type = self._input_handlers
         for item in input.inputs:
             handler_by_type[type(item)](item)
-        self._flush_deferred = False
+        self._is_flush_deferred = False
 
-    # --- other nodes, the disk -----------------------------------------------------------
+    # --- other nodes and the disk --------------------------------------------------------
 
-    def _receive(self, input: Receive) -> None:
+    def _on_receive(self, input: Receive) -> None:
         if self.frozen:
             return
         self.ctx.buffered_us = max(0, self.ctx.now_us - input.arrived_us) if input.arrived_us else 0
@@ -239,7 +248,7 @@ class Replica(Leadership):
             if handler is not None:
                 handler(input.sender, message)
 
-    def _persisted(self, input: Persisted) -> None:
+    def _on_persisted(self, input: Persisted) -> None:
         ctx = self.ctx
         assert ctx.synced <= input.position <= ctx.position
         ctx.synced = input.position
@@ -248,33 +257,34 @@ class Replica(Leadership):
         else:
             self.on_elected(self.election.on_persisted())
 
-    def _checkpoint_done(self, input: CheckpointDone) -> None:
+    def _on_checkpoint_done(self, input: CheckpointDone) -> None:
         self.checkpoint = max(self.checkpoint, input.slot)
         self.applier.checkpoint_done(input.slot)
 
     # --- clients ---------------------------------------------------------------------------
 
-    def _requests(self, input: Requests) -> None:
+    def _on_requests(self, input: Requests) -> None:
         """Queue requests. They are proposed together at the end of this event-loop iteration."""
         if self.frozen:
             return
-        self._clients.add(input.connection)
+        self._client_connections.add(input.connection)
         if self.leader is not None and not self.leads and len(self._early_requests) < EARLY_REQUESTS_MAX:
             self._early_requests.append(input)
             return
         self._serve(input)
         if self.leader is not None:
-            self._flush_deferred = True
+            self._is_flush_deferred = True
 
-    def _cut(self, input: Cut) -> None:
+    def _on_cut(self, input: Cut) -> None:
+        """Log a new audit cut: a numbered marker for a consistent snapshot across all clusters."""
         if self.established and input.number > self.machine.state.audit:
             self.queue.request_audit(input.number)
 
-    def _move(self, input: Move) -> None:
-        """Start to migrate accounts, unless that is refused. The result appears in the applied state."""
+    def _on_move(self, input: Move) -> None:
+        """Request a migration of accounts. Whether it was started or refused shows in the applied state."""
         if self.established:
             self.source.request(input.plan, input.part, input.destination, input.accounts)
 
-    def _disconnected(self, input: Disconnected) -> None:
-        self._clients.discard(input.connection)
+    def _on_disconnected(self, input: Disconnected) -> None:
+        self._client_connections.discard(input.connection)
         self.admission.disconnected(input.connection)

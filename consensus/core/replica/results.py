@@ -1,7 +1,7 @@
 """What the leader does after it has applied an entry.
 
-It replies to clients, sends votes, decisions and acknowledgements, and resumes transactions that were waiting
-for locks.
+It replies to clients and sends two-phase-commit messages (votes, decisions and acknowledgements). It also
+resumes transactions that were waiting for locks.
 """
 
 from __future__ import annotations
@@ -21,50 +21,56 @@ class Results:
         self._replica = replica
 
     def handle(self, batch: Batch, results: list[Result]) -> None:
+        """Act on the ``results`` of applying the log entries in ``batch``."""
         replica = self._replica
         if not replica.established:
-            # A new leader only replies. It resumes two-phase commits and migrations once it is established.
+            # This leader is still taking over, so it only replies to clients. It resumes two-phase commits
+            # and migrations once the takeover is complete.
             for result in results:
                 if type(result) is Applied:
-                    replica.admission.answer(replica.machine.state, result, None)
+                    replica.admission.answer(replica.machine.state, result, items=None)
             return
-        freed: list[AccountId] = []
-        if not replica.waiting.idle():
-            self._unclaim(batch, freed)
+        freed_accounts: list[AccountId] = []
+        if not replica.waiting.idle():  # some account is locked, claimed by a prepare, or waited for
+            self._release_claims(batch, freed_accounts)
         for result in results:
             if type(result) is Applied:
                 has_refusals = bool(result.refused)
                 items = _items_by_number(batch, result.session) if has_refusals else None
                 payers = _payers_by_number(batch, result.session) if has_refusals else {}
                 replica.admission.answer(replica.machine.state, result, items, payers)
-            elif isinstance(result, CrossPrepared):
+            elif isinstance(result, CrossPrepared):  # a prepare at the coordinator
                 for tx in result.prepared:
                     replica.coordinator.on_prepared(tx)
-                for session, item in result.locked:
+                for session, item in result.locked:  # blocked by another transaction's lock
                     replica.admission.requeue(replica.machine.state, session, item)
-            elif isinstance(result, PartPrepared):
+            elif isinstance(result, PartPrepared):  # a prepare at a participant
                 replica.participant.on_prepared(result)
             elif isinstance(result, Decided):
                 replica.coordinator.on_decided(result.decided)
-                freed.extend(result.freed)
+                freed_accounts.extend(result.freed)
             elif isinstance(result, PartDecided):
                 replica.participant.on_decided(result)
-                freed.extend(result.freed)
+                freed_accounts.extend(result.freed)
             elif isinstance(result, BatchStarted):
+                # In this branch and the next two, a batch is a group of migrating accounts, not of entries.
                 replica.source.on_batch_started(result)
             elif isinstance(result, BatchEnded):
                 replica.source.on_batch_ended(result)
-                freed.extend(result.accounts)
+                freed_accounts.extend(result.accounts)
             elif isinstance(result, BatchProgress):
                 replica.destination.on_batch_progress(result)
-        if freed:
-            replica.resume_waiters(freed)
+        if freed_accounts:
+            replica.resume_waiters(freed_accounts)
 
-    def _unclaim(self, batch: Batch, freed: list[AccountId]) -> None:
-        """Release the leader's provisional lock claims for prepare entries that are now applied.
+    def _release_claims(self, batch: Batch, freed_accounts: list[AccountId]) -> None:
+        """Release the claims of the prepare entries in ``batch``, and add the accounts to ``freed_accounts``.
 
-        Any locks that these entries acquired are in the replicated state now. If an entry did not prepare a
-        transaction, the coordinator drops it and cancels it at the participants.
+        A *claim* reserves an account at the leader until the prepare entry is applied. After that, the
+        replicated state holds any locks that the entry acquired.
+
+        If a coordinator's entry failed to prepare a transaction, the coordinator drops the transaction and
+        cancels it at the participants.
         """
         waiting = self._replica.waiting
         coordinator = self._replica.coordinator
@@ -73,16 +79,18 @@ class Results:
             if type(entry) is CrossPrepare:
                 for item in entry.items:
                     tx = TxId(entry.session, item.number)
-                    waiting.unclaim(item.legs[::2], tx)
+                    accounts = item.legs[::2]  # legs is a flat tuple (account, delta, …)
+                    waiting.unclaim(accounts, tx)
                     prepared_tx = prepared.get(tx)
                     if prepared_tx is None or not prepared_tx.coordinates:
                         coordinator.drop(tx)
                         coordinator.cancel(tx, item)
-                    freed.extend(item.legs[::2])
+                    freed_accounts.extend(accounts)
             elif type(entry) is PartPrepare:
                 for row in entry.rows:
-                    waiting.unclaim(row.legs[::2], TxId(row.session, row.number))
-                    freed.extend(row.legs[::2])
+                    accounts = row.legs[::2]
+                    waiting.unclaim(accounts, TxId(row.session, row.number))
+                    freed_accounts.extend(accounts)
 
 
 def _items_by_number(batch: Batch, session: SessionId) -> dict[int, Item]:
@@ -96,7 +104,10 @@ def _items_by_number(batch: Batch, session: SessionId) -> dict[int, Item]:
 
 
 def _payers_by_number(batch: Batch, session: SessionId) -> dict[int, AccountId]:
-    """The paying account of each transaction of ``session`` that a batch resolves, by number."""
+    """The paying accounts that the :class:`Resolve` entries of ``session`` name, by transaction number.
+
+    A Resolve entry aborts the listed transactions, unless they already have an outcome.
+    """
     return {
         number: payer
         for entry in batch.entries

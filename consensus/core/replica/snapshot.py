@@ -1,10 +1,13 @@
 """The state of this cluster just before an audit cut, for a backup of the whole bank.
 
-An audit *cut* is a numbered marker in every cluster's log. The states of several clusters are consistent if
-together they never contain an effect without its cause. Messages between clusters carry the sender's last
-audit cut, and a cluster logs that cut before it handles the message (``core/bank/audit.py``). So if every
-cluster captures its state just before the same cut, these states are consistent. Messages in flight are not
-in the backup; after a restore they are resent, as if the network had lost them.
+An audit *cut* is a numbered marker that every cluster writes to its log. For a backup, every cluster captures
+its state just before the same cut.
+
+Together, these states are consistent: they never contain an effect without its cause. The reason is that each
+message between clusters carries the number of the sender's last cut, and the receiver logs that cut before it
+handles the message (``core/bank/audit.py``).
+
+Messages in flight are not in the backup. After a restore they are resent, as if the network had lost them.
 """
 
 from __future__ import annotations
@@ -25,18 +28,21 @@ class Snapshot:
 
     def __init__(self) -> None:
         self.number = 0
-        """The cut to wait for or to hand out; 0 if there is none."""
+        """Number of the cut that is expected, or whose state has been captured; 0 if there is none."""
         self._expected_since_us = 0
         self._stream: Sending | None = None
 
     def expect(self, number: int, now_us: int) -> None:
-        """Capture the state before audit cut ``number`` (0: none), dropping any earlier capture."""
+        """Drop any earlier capture, and prepare to capture the state before cut ``number`` (0 for none)."""
         self._drop()
         self.number = number
         self._expected_since_us = now_us
 
     def before_slot(self, state: BankState, batch: Batch, now_us: int) -> None:
-        """Called before ``batch`` is applied to ``state``, while :attr:`number` is set."""
+        """Capture ``state`` if ``batch`` holds the expected cut. Give up if the backup was idle for too long.
+
+        Called just before ``batch`` is applied to ``state``, but only while :attr:`number` is not 0.
+        """
         if self._stream is not None:
             if now_us - self._stream.used_us > IDLE_TIMEOUT_US:
                 self._drop()
@@ -46,17 +52,18 @@ class Snapshot:
             self._drop()
 
     def chunk(self, index: int, now_us: int) -> StateChunk | None:
-        """Chunk ``index``, which must be the next chunk or a repeat of the previous one.
+        """Return chunk ``index`` of the captured state, or None if that chunk is not available.
 
-        Returns None if it is not available.
+        Chunks must be read in order. Only the latest chunk can be read again.
         """
         stream = self._stream
         if stream is None:
             return None
         stream.used_us = now_us
-        if stream.chunk is None or stream.chunk.index == index - 1:
+        last_chunk = stream.chunk
+        if last_chunk is None or last_chunk.index == index - 1:
             return stream.next_chunk(index)
-        return stream.chunk if stream.chunk.index == index else None
+        return last_chunk if last_chunk.index == index else None
 
     def _drop(self) -> None:
         if self._stream is not None:

@@ -1,6 +1,7 @@
-"""Trace events of applied slots and their transactions.
+"""Emits the trace events for applied slots and their transactions.
 
-A transaction is traced if it is in the sample, or if its session id marks it as *kept* (always traced).
+A transaction is traced if sampling selects it, or if its session id marks it as always traced. In an event,
+the field ``s`` is the slot.
 """
 
 from __future__ import annotations
@@ -30,11 +31,11 @@ _ENTRY_NAMES: Final[dict[type, str]] = {
     entries.Finish: "finish",
     entries.Audit: "audit",
 }
-"""Names of entries in the trace; every other entry is a ``move``."""
+"""Names of entries in the trace; an entry that is not listed here is named ``move``."""
 
 
 def is_traced(ctx: Context, batch: entries.Batch) -> bool:
-    """Whether a batch holds a transaction that is kept or in the sample."""
+    """Whether a batch holds a traced transaction."""
     for entry in batch.entries:
         if isinstance(entry, (entries.Transact, entries.CrossPrepare)):
             if ctx.traces(entry.session) and ctx.sampled(
@@ -50,27 +51,31 @@ def is_traced(ctx: Context, batch: entries.Batch) -> bool:
 
 
 def trace_applied(replica: Parts, slot: Slot, batch: entries.Batch, results: list[Result]) -> None:
-    """Report the traced transactions of an applied slot, and the slot itself if it is traced or holds one."""
+    """Emit events for the traced transactions of an applied slot.
+
+    An event for the slot itself comes first, if the slot is traced or any of its transactions is.
+    """
     events = replica.ctx.out.events
-    traced = replica.acceptor.traced.applied(slot)
-    first_new = len(events)
+    is_slot_traced = replica.acceptor.traced.applied(slot)
+    first_new_index = len(events)
     for result in results:
         _trace_result(replica, slot, result)
-    if traced or replica.ctx.traces_every_slot() or len(events) > first_new:
-        events.insert(first_new, Event("paxos.applied", {"s": slot, **_contents(batch)}))
+    has_tx_events = len(events) > first_new_index
+    if is_slot_traced or replica.ctx.traces_every_slot() or has_tx_events:
+        events.insert(first_new_index, Event("paxos.applied", {"s": slot, **_slot_fields(batch)}))
 
 
-def _contents(batch: entries.Batch) -> dict[str, Any]:
+def _slot_fields(batch: entries.Batch) -> dict[str, Any]:
     """The trace fields of a slot: the names of its entries (``has``) and its number of transactions."""
     names: dict[str, None] = {}  # an ordered set
-    count = 0
+    tx_count = 0
     for entry in batch.entries:
         names[_ENTRY_NAMES.get(type(entry), "move")] = None
         if isinstance(entry, (entries.Transact, entries.CrossPrepare)):
-            count += len(entry.items)
+            tx_count += len(entry.items)
         elif isinstance(entry, (entries.PartPrepare, entries.Decide, entries.PartDecide)):
-            count += len(entry.rows)
-    return {"has": list(names) or ["no-op"], "count": count}
+            tx_count += len(entry.rows)
+    return {"has": list(names) or ["no-op"], "count": tx_count}
 
 
 def _trace_result(replica: Parts, slot: Slot, result: Result) -> None:
@@ -84,33 +89,33 @@ def _trace_result(replica: Parts, slot: Slot, result: Result) -> None:
             _trace_lock(replica, tx)
     elif isinstance(result, PartPrepared):
         for vote in ctx.traced_rows(result.votes):
-            if not vote.status:
+            if not vote.status:  # a yes vote
                 _trace_lock(replica, TxId(vote.session, vote.number))
     elif isinstance(result, PartDecided):
         ctx.outcomes_applied += len(result.acks)
         for row in ctx.traced_rows(result.acks):
             tx = TxId(row.session, row.number)
-            finished = replica.machine.state.cross.finished.get(tx)
-            outcome = "committed" if finished is not None and finished.commit else "aborted"
+            decision = replica.machine.state.cross.finished.get(tx)
+            outcome = "committed" if decision is not None and decision.commit else "aborted"
             ctx.event("tx.apply", tx=str(tx), s=slot, outcome=outcome)
 
 
 def _trace_outcomes(replica: Parts, slot: Slot, applied: Applied) -> None:
-    """Trace the sampled transactions and every abort. The node's telemetry limits the aborts it sends."""
+    """Trace the sampled transactions and every abort. The node's telemetry later limits the abort events."""
     numbers, outcomes = applied.numbers, applied.outcomes
-    sampled = replica.ctx.sampled(applied.session, numbers)
-    aborted = [i for i, outcome in enumerate(outcomes) if outcome.status]
-    indexes = sorted({*sampled, *aborted}) if aborted else sampled
+    sampled_indexes = replica.ctx.sampled(applied.session, numbers)
+    aborted_indexes = [i for i, outcome in enumerate(outcomes) if outcome.status]  # 0 means committed
+    indexes = sorted({*sampled_indexes, *aborted_indexes}) if aborted_indexes else sampled_indexes
     for i in indexes:
         tx, status = str(TxId(applied.session, numbers[i])), outcomes[i].status
         outcome_name = "aborted" if status else "committed"
-        why = Status(status).name.lower() if status else None
-        replica.ctx.event("tx.apply", tx=tx, s=slot, outcome=outcome_name, why=why)
+        reason = Status(status).name.lower() if status else None
+        replica.ctx.event("tx.apply", tx=tx, s=slot, outcome=outcome_name, why=reason)
 
 
 def _trace_lock(replica: Parts, tx: TxId) -> None:
     """Report the locks of a prepared transaction. Every replica holds them, since they are replicated."""
     prepared = replica.machine.state.cross.prepared.get(tx)
     if prepared is not None:
-        accounts = list(prepared.legs[::2])
+        accounts = list(prepared.legs[::2])  # legs is a flat tuple (account, delta, …)
         replica.ctx.event("tx.lock", tx=str(tx), s=prepared.slot, accounts=accounts)

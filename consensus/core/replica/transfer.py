@@ -1,8 +1,10 @@
 """State transfer: a node receives the whole state, in chunks, if its peers have truncated the slots it needs.
 
-The sender captures its applied state and encodes it as a stream of blocks (u32 length, rows), cut into chunks
-of bounded size. The receiver checks the state's hash before it installs the state. The state does not include
-the Paxos promise, so a transfer never lowers the receiver's promise.
+The sender captures its applied state as rows, and encodes them as a stream of blocks. Each block is a length
+prefix followed by rows. The stream is cut into chunks of bounded size, which the receiver requests in order.
+
+The receiver checks the state's hash before it installs the state. The state does not include the Paxos
+promise, so a transfer never lowers the receiver's promise.
 """
 
 from __future__ import annotations
@@ -17,15 +19,17 @@ BLOCK_ROWS = 500
 LENGTH_BYTES = 4
 """Size of the length prefix of a block."""
 CHUNK_STREAM_BYTES = 48 << 10
+"""Maximum bytes of the stream in one chunk."""
 OUTGOING_TRANSFERS_MAX = 2
 """Maximum transfers that a node sends at a time."""
 SEND_IDLE_US = 5_000_000
+"""An outgoing transfer may be dropped if no chunk was requested for this long."""
 TRIES_MAX = 10
-"""After this many unanswered requests for a chunk the transfer restarts from another node."""
+"""After this many unanswered requests for a chunk, the transfer restarts from another node."""
 
 
 class Sending:
-    """An outgoing transfer. It keeps the last chunk, which may be lost and requested again."""
+    """An outgoing transfer. It keeps its latest ``chunk``, which may get lost and be requested again."""
 
     __slots__ = ("_all_rows_encoded", "_stream", "capture", "chunk", "used_us")
 
@@ -33,11 +37,12 @@ class Sending:
         self.capture = capture
         self.chunk: StateChunk | None = None
         self.used_us = now_us
+        """When the receiver last requested a chunk."""
         self._stream = bytearray()
         self._all_rows_encoded = False
 
     def next_chunk(self, index: int) -> StateChunk:
-        """The next piece of the stream, which becomes ``chunk``."""
+        """Cut the next chunk from the stream, number it ``index``, and keep it in :attr:`chunk`."""
         stream = self._stream
         while len(stream) < CHUNK_STREAM_BYTES and not self._all_rows_encoded:
             rows = self.capture.take(BLOCK_ROWS)
@@ -45,10 +50,10 @@ class Sending:
             if rows:
                 block = encode_rows(rows)
                 stream += len(block).to_bytes(LENGTH_BYTES, "big") + block
-        piece = bytes(stream[:CHUNK_STREAM_BYTES])
+        chunk_bytes = bytes(stream[:CHUNK_STREAM_BYTES])
         del stream[:CHUNK_STREAM_BYTES]
         is_last = self._all_rows_encoded and not stream
-        self.chunk = StateChunk(self.capture.slot, index, is_last, piece)
+        self.chunk = StateChunk(self.capture.slot, index, is_last, chunk_bytes)
         return self.chunk
 
 
@@ -58,6 +63,7 @@ class StateReader:
     def __init__(self) -> None:
         self.rows: list[Row] = []
         self.chunks = 0
+        """Number of chunks added so far."""
         self._stream = bytearray()
 
     def add(self, data: bytes) -> None:
@@ -84,55 +90,60 @@ class StateReader:
 
 
 class Transfer:
-    """Sends and receives states for one node."""
+    """The state transfers of one node, both incoming and outgoing."""
 
     def __init__(self, ctx: Context) -> None:
         self.ctx = ctx
         self.retry_us = 0
-        """When to request the next chunk again; 0 while this node is not receiving a transfer."""
+        """When to repeat the request for the next chunk; 0 while this node is not receiving a transfer."""
         self._outgoing: dict[NodeId, Sending] = {}
         self._source: NodeId = 0
         self._slot: Slot = 0
+        """Slot of the state that is being received; 0 until its first chunk arrives."""
         self._reader = StateReader()
         self._next_index = 0
-        self._unanswered = 0
-        self._restarted = False
+        self._unanswered_requests = 0
+        self._has_restarted = False
 
     # --- receiving -------------------------------------------------------------------
 
     @property
     def active(self) -> bool:
+        """Whether this node is receiving a transfer."""
         return bool(self.retry_us)
 
     def begin(self, source: NodeId) -> None:
         """Start to receive the state of ``source``."""
         self._source = source
-        self._slot = self._next_index = self._unanswered = 0
-        self._restarted = False
-        self.stop()
-        self._ask()
+        self._slot = self._next_index = self._unanswered_requests = 0
+        self._has_restarted = False
+        self.stop()  # drops the chunks of an earlier transfer
+        self._request_chunk()
 
     def on_timer(self) -> None:
-        """Request the chunk again; if the source seems to be down, restart from the next node."""
-        self._unanswered += 1
-        if self._next_index and self._unanswered < TRIES_MAX:
-            self._ask()
+        """Request the missing chunk again, or restart from the next node if the source seems to be down.
+
+        A source that has not even sent the first chunk gets no second request.
+        """
+        self._unanswered_requests += 1
+        if self._next_index and self._unanswered_requests < TRIES_MAX:
+            self._request_chunk()
             return
         others = self.ctx.others
-        index = others.index(self._source) if self._source in others else -1
-        self.begin(others[(index + 1) % len(others)])
+        source_index = others.index(self._source) if self._source in others else -1
+        self.begin(others[(source_index + 1) % len(others)])
 
     def _start_over(self) -> None:
-        """Restart the transfer. A second restart waits first, to avoid a busy loop of refused requests."""
-        if not self._restarted:
+        """Restart the transfer: immediately the first time, then only on the timer, to avoid a busy loop."""
+        if not self._has_restarted:
             self.begin(self._source)
-            self._restarted = True
+            self._has_restarted = True
         else:
             self.stop()
             self._next_index = 0
             self.retry_us = self.ctx.now_us + 2 * self.ctx.resend_us
 
-    def _ask(self) -> None:
+    def _request_chunk(self) -> None:
         self.retry_us = self.ctx.now_us + 2 * self.ctx.resend_us
         self.ctx.send((self._source,), StateRequest(self._slot, self._next_index))
 
@@ -140,17 +151,17 @@ class Transfer:
         """Receive a chunk. Returns the whole state after the last one, else None."""
         if not self.active or sender != self._source or message.index != self._next_index:
             return None
-        # Slot 0 is a refusal. Any other change of slot means that the chunk belongs to a different state.
+        # Slot 0 marks a refusal. A slot that differs from that of the earlier chunks means a different state.
         if message.slot == 0 or (self._next_index and message.slot != self._slot):
             self._start_over()
             return None
         self._slot = message.slot
         self._next_index += 1
-        self._unanswered = 0
+        self._unanswered_requests = 0
         try:
             self._reader.add(message.rows)
             if not message.last:
-                self._ask()
+                self._request_chunk()
                 return None
             state = self._reader.finish()
         except ValueError as error:
@@ -170,12 +181,12 @@ class Transfer:
     def on_request(self, sender: NodeId, message: StateRequest, state: BankState) -> None:
         """Send the requested chunk. A request for slot 0 starts a new transfer.
 
-        A reply with slot 0 is a refusal: the requested state or chunk is not available.
+        If the requested state or chunk is not available, the reply is a refusal: an empty chunk with slot 0.
         """
         now = self.ctx.now_us
-        for node, old in list(self._outgoing.items()):
-            if now - old.used_us > SEND_IDLE_US:
-                old.capture.close()
+        for node, outgoing in list(self._outgoing.items()):
+            if now - outgoing.used_us > SEND_IDLE_US:
+                outgoing.capture.close()
                 del self._outgoing[node]
         sending = self._outgoing.get(sender)
         if message.index == 0 and message.slot == 0:

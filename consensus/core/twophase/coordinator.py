@@ -1,10 +1,12 @@
 """Two-phase commit at the leader of the coordinating cluster: prepares, votes, decisions.
 
-This state is volatile; the log has the durable part (P for prepare, then C for commit or A for abort). A new
-leader rebuilds it from the applied state: it resends unacknowledged decisions, and it restarts the vote on
-undecided transactions with a new deadline.
+The log holds the durable part of a transaction: a prepare entry, then a decision to commit or abort. The
+state in this module is volatile, and a new leader rebuilds it from the applied state. That leader resends the
+unacknowledged decisions, and restarts the vote on undecided transactions with a new deadline.
 
-The *attempt slot*, which is the slot of the P entry, identifies one attempt at a transaction.
+A transaction consists of *legs*, each of which changes the balance of one account. Messages carry one
+*row* per transaction. A transaction may need several attempts, and each attempt is identified by its
+*attempt slot*, the slot of its prepare entry.
 """
 
 from __future__ import annotations
@@ -41,7 +43,11 @@ UNKNOWN_LEG: Final = (-1, -1)
 
 
 class OpenTx:
-    """A transaction that waits for votes. ``prepared`` is set once this cluster's P is applied."""
+    """A transaction that waits for votes.
+
+    ``rows`` has the prepare request to send to each participant. ``prepared`` is None until this cluster's
+    prepare entry is applied.
+    """
 
     __slots__ = ("attempt_slot", "deadline_us", "prepared", "rows", "sent_us", "started_us", "votes")
 
@@ -58,7 +64,7 @@ class OpenTx:
 
 
 class Unacked:
-    """A decision, and the participants that have not acknowledged it."""
+    """A decision (``row``), and the participants that have not acknowledged it yet (``waiting``)."""
 
     __slots__ = ("row", "sent_us", "waiting")
 
@@ -71,8 +77,8 @@ class Unacked:
 class Coordinator:
     """The transactions that this leader is coordinating.
 
-    ``decide`` queues a decision for the log. ``finish`` queues the record that all participants have
-    acknowledged a decision.
+    ``groups`` sends messages to other clusters. ``decide`` queues a decision for the log. ``finish`` queues a
+    log record which says that all participants have acknowledged a decision.
     """
 
     def __init__(
@@ -88,16 +94,20 @@ class Coordinator:
         self._shards = shards
         self._groups = groups
         self._state = state
-        self._decide = decide
-        self._finish = finish
+        self._queue_decision = decide
+        self._queue_finish = finish
         self._vote_timeout_us = int(ctx.topology.timings.twopc_ms * 1000)
         self._open: dict[TxId, OpenTx] = {}
         self._unacked: dict[TxId, Unacked] = {}
         self._due_us = 0
         """No retransmission or abort is due before this time."""
         self._prepares: dict[tuple[ClusterId, bool], list[PrepareRow]] = {}
-        """Rows for :meth:`flush`. Here and in ``_decisions``, the key is (cluster, send to all members?)."""
+        """Prepares that :meth:`flush` will send, keyed by (cluster, to_all_members).
+
+        A first message goes to the cluster's leader only (False). A retry goes to all its members (True).
+        """
         self._decisions: dict[tuple[ClusterId, bool], list[DecisionRow]] = {}
+        """Decisions that :meth:`flush` will send, keyed in the same way."""
 
     def is_open(self, tx: TxId) -> bool:
         return tx in self._open
@@ -105,7 +115,7 @@ class Coordinator:
     # --- phase one -------------------------------------------------------------------
 
     def begin(self, session: SessionId, item: CrossItem, attempt_slot: Slot) -> None:
-        """Send the prepares as soon as this cluster's P is proposed, without waiting until it is chosen."""
+        """Ask the participants to prepare, without waiting until this cluster's prepare entry is chosen."""
         tx = TxId(session, item.number)
         rows = part_rows(session, item, attempt_slot, self._ctx.cluster.id)
         now = self._ctx.now_us
@@ -115,44 +125,47 @@ class Coordinator:
         self._ctx.counters["twopc_coordinator"] += 1
 
     def on_prepared(self, tx: TxId) -> None:
-        """Called when this cluster's P is applied and its locks are held."""
+        """Called when this cluster's prepare entry is applied. From then on, ``tx`` holds its locks."""
         prepared = self._state().cross.prepared.get(tx)
         if prepared is None:
             return
         open_tx = self._open.get(tx)
         if open_tx is None or open_tx.attempt_slot != prepared.attempt_slot:
-            self._adopt(prepared)
+            self._adopt_tx(prepared)
             return
         open_tx.prepared = prepared
         self._due_us = min(self._due_us, open_tx.deadline_us)
         self._maybe_decide(tx, open_tx)
 
     def drop(self, tx: TxId) -> None:
-        """Forget a transaction whose P entry was applied but did not prepare it."""
+        """Forget a transaction that this cluster failed to prepare when it applied the prepare entry."""
         self._open.pop(tx, None)
 
     def cancel(self, tx: TxId, item: CrossItem) -> None:
-        """Send an abort to the participants of an attempt whose P has just been applied without effect.
+        """Send an abort to the participants, because the prepare entry was just applied without effect.
 
         The abort is sent only once. A participant that misses it keeps its locks until it asks for the
-        decision. If applying the P stored a decision, nothing is sent here, because :meth:`on_decided` sends
-        that decision until it is acknowledged.
+        decision.
+
+        Applying the prepare entry may have stored a decision. In that case nothing is sent here, because
+        :meth:`on_decided` sends that decision until it is acknowledged.
         """
         state = self._state()
         attempt_slot = state.slot
         unfinished = state.cross.unfinished.get(tx)
         if unfinished is not None and unfinished.attempt_slot == attempt_slot:
             return
-        for cluster in others_of(item.homes, self._ctx.cluster.id):
+        for cluster in others_of(item.homes, self._ctx.cluster.id):  # homes has the cluster of each leg
             if verdict(state, tx, cluster, attempt_slot) is False:  # aborted; None would mean still open
-                row = DecisionRow(tx.session, tx.number, attempt_slot, False)
+                row = DecisionRow(tx.session, tx.number, attempt_slot, commit=False)
                 self._decisions.setdefault((cluster, False), []).append(row)
 
     def on_votes(self, message: TxVote) -> None:
         for row in message.rows:
             tx = TxId(row.session, row.number)
             if row.status == MOVED:
-                self._shards.update_all(row.legs)  # in a MOVED vote, ``legs`` holds the new owners
+                # An account is migrating or has left. In such a vote, ``legs`` holds the new owners.
+                self._shards.update_all(row.legs)
             open_tx = self._open.get(tx)
             if (
                 open_tx is None
@@ -165,6 +178,7 @@ class Coordinator:
                 self._maybe_decide(tx, open_tx)
 
     def _maybe_decide(self, tx: TxId, open_tx: OpenTx) -> None:
+        """Once this cluster is prepared, abort on any no vote, or commit if all participants voted yes."""
         votes = open_tx.votes
         if open_tx.prepared is None or not votes:
             return
@@ -175,39 +189,41 @@ class Coordinator:
                 )
                 return
         if len(votes) == len(open_tx.rows):
-            parts: list[int] = []  # where each participant logged its prepare
+            prepare_positions: list[int] = []  # where each participant logged its prepare
             votes_by_cluster = sorted(votes.items()) if len(votes) > 1 else votes.items()
             for cluster, vote in votes_by_cluster:
-                parts += (cluster, vote.slot, vote.index, *vote.ballot)
+                prepare_positions += (cluster, vote.slot, vote.index, *vote.ballot)
             legs = _leg_values(open_tx, commit=True)
-            self._propose(tx, DecideRow(tx.session, tx.number, Status.COMMITTED, legs, tuple(parts)))
+            self._propose(
+                tx, DecideRow(tx.session, tx.number, Status.COMMITTED, legs, tuple(prepare_positions))
+            )
 
     def _propose(self, tx: TxId, row: DecideRow) -> None:
         open_tx = self._open.pop(tx)
         self._ctx.counters["twopc_time_ms_count"] += 1
         self._ctx.counters["twopc_time_ms_sum"] += (self._ctx.now_us - open_tx.started_us) / 1000
-        self._decide(row)
+        self._queue_decision(row)
 
     # --- phase two -------------------------------------------------------------------
 
     def on_decided(self, decided: list[tuple[TxId, Unfinished]]) -> None:
-        """Send decisions that have just been applied to the participants."""
-        traced = set(self._ctx.traced_rows([tx for tx, _ in decided]))
-        commits = 0
+        """Send the participants the decisions that this cluster has just applied."""
+        traced_txs = set(self._ctx.traced_rows([tx for tx, _ in decided]))
+        commit_count = 0
         for tx, unfinished in decided:
             self._open.pop(tx, None)
-            commits += unfinished.commit
-            if tx in traced:
+            commit_count += unfinished.commit
+            if tx in traced_txs:
                 outcome = "committed" if unfinished.commit else "aborted"
                 self._ctx.event("tx.decide", tx=str(tx), s=self._state().slot, outcome=outcome)
             self._send_decision(tx, unfinished)
-        self._ctx.counters["twopc_commits"] += commits
-        self._ctx.counters["twopc_aborts"] += len(decided) - commits
+        self._ctx.counters["twopc_commits"] += commit_count
+        self._ctx.counters["twopc_aborts"] += len(decided) - commit_count
 
     def _send_decision(self, tx: TxId, unfinished: Unfinished) -> None:
         row = decision_row(tx, unfinished)
         if not unfinished.participants:
-            self._finish(TxRow(tx.session, tx.number, unfinished.attempt_slot))
+            self._queue_finish(TxRow(tx.session, tx.number, unfinished.attempt_slot))
             return
         self._unacked[tx] = Unacked(row, set(unfinished.participants), self._ctx.now_us)
         for cluster in unfinished.participants:
@@ -218,24 +234,24 @@ class Coordinator:
             tx = TxId(row.session, row.number)
             unacked = self._unacked.get(tx)
             if unacked is None or row.attempt_slot != unacked.row.attempt_slot:
-                # It acknowledges the decision of an earlier attempt at this transaction.
+                # The acknowledgement is a duplicate, or belongs to an earlier attempt at this transaction.
                 continue
             unacked.waiting.discard(message.participant)
             if not unacked.waiting:
                 del self._unacked[tx]
-                self._finish(TxRow(tx.session, tx.number, unacked.row.attempt_slot))
+                self._queue_finish(TxRow(tx.session, tx.number, unacked.row.attempt_slot))
 
-    # --- start of a leadership, timer, end ---------------------------------------------
+    # --- takeover, timer, sending, step-down -------------------------------------------
 
     def adopt(self) -> None:
         """Resume all open transactions of the applied state, as a new leader."""
         for prepared in list(self._state().cross.prepared.values()):
             if prepared.coordinates:
-                self._adopt(prepared)
+                self._adopt_tx(prepared)
         for tx, unfinished in self._state().cross.unfinished.items():
             self._send_decision(tx, unfinished)
 
-    def _adopt(self, prepared: Prepared) -> None:
+    def _adopt_tx(self, prepared: Prepared) -> None:
         item = CrossItem(
             prepared.number, prepared.age_us, prepared.all_legs, prepared.homes, prepared.conditions
         )
@@ -278,25 +294,30 @@ class Coordinator:
 
     @property
     def busy(self) -> bool:
-        """Whether :meth:`on_timer` must be called within the resend time."""
+        """Whether any vote or acknowledgement is outstanding, so that :meth:`on_timer` must be called."""
         return bool(self._open or self._unacked)
 
     def flush(self) -> None:
-        """Send the prepares and decisions of this step, many in each message."""
+        """Send the prepares and decisions that were queued in this step, many in each message."""
         if not self._prepares and not self._decisions:
             return
+        # All attempts below this slot are decided and fully acknowledged.
         finished_below = self._state().cross.own_finished_below(self._state().slot + 1)
-        own = self._ctx.cluster.id
-        audit = self._state().audit
-        for (cluster, everyone), prepares in self._prepares.items():
+        own_cluster = self._ctx.cluster.id
+        audit_number = self._state().audit  # every message carries the number of the last audit snapshot
+        for (cluster, to_all_members), prepares in self._prepares.items():
             for i in range(0, len(prepares), ROWS_MAX):
                 self._groups.send(
-                    cluster, TxPrepare(own, finished_below, prepares[i : i + ROWS_MAX], audit), everyone
+                    cluster,
+                    TxPrepare(own_cluster, finished_below, prepares[i : i + ROWS_MAX], audit_number),
+                    to_all_members,
                 )
-        for (cluster, everyone), decisions in self._decisions.items():
+        for (cluster, to_all_members), decisions in self._decisions.items():
             for i in range(0, len(decisions), ROWS_MAX):
                 self._groups.send(
-                    cluster, TxDecision(own, finished_below, decisions[i : i + ROWS_MAX], audit), everyone
+                    cluster,
+                    TxDecision(own_cluster, finished_below, decisions[i : i + ROWS_MAX], audit_number),
+                    to_all_members,
                 )
         self._prepares = {}
         self._decisions = {}
@@ -309,21 +330,26 @@ class Coordinator:
         self._decisions.clear()
 
 
-def _pairs(flat: tuple[int, ...]) -> list[tuple[int, int]]:
-    return list(zip(flat[::2], flat[1::2], strict=True))
+def _pairs(flat_values: tuple[int, ...]) -> list[tuple[int, int]]:
+    return list(zip(flat_values[::2], flat_values[1::2], strict=True))
 
 
-def _values_before_prepare(legs: tuple[int, ...], after: tuple[int, ...]) -> list[tuple[int, int]]:
-    """(version, balance) of prepared legs as they were before the prepare."""
+def _values_before_prepare(legs: tuple[int, ...], values_after: tuple[int, ...]) -> list[tuple[int, int]]:
+    """The (version, balance) of each leg's account before the prepare.
+
+    Both arguments are flat tuples: ``legs`` is (account, delta, …), and ``values_after`` is
+    (version, balance, …) after a commit. A leg whose delta is 0 does not raise the version.
+    """
     deltas = legs[1::2]
-    pairs = zip(deltas, _pairs(after), strict=True)
+    pairs = zip(deltas, _pairs(values_after), strict=True)
     return [(version - (delta != 0), balance - delta) for delta, (version, balance) in pairs]
 
 
 def _leg_values(open_tx: OpenTx, commit: bool) -> tuple[int, ...]:
-    """Version and balance of every leg, in order: after a commit, or before the prepare for an abort.
+    """The version and balance of every leg's account, as a flat tuple in the order of the legs.
 
-    A leg that no vote has reported gets :data:`UNKNOWN_LEG`.
+    For a commit, these are the values after the transaction. For an abort, they are the values before it. A
+    leg that no vote has reported gets :data:`UNKNOWN_LEG`.
     """
     prepared = open_tx.prepared
     assert prepared is not None
@@ -331,21 +357,21 @@ def _leg_values(open_tx: OpenTx, commit: bool) -> tuple[int, ...]:
         # Fast path for a transfer between two clusters: one leg from each, in leg order.
         (vote,) = open_tx.votes.values()
         if len(prepared.after) == len(vote.legs) == 2:
-            own_leg_first = prepared.homes[0] == prepared.coordinator
-            return prepared.after + vote.legs if own_leg_first else vote.legs + prepared.after
+            is_own_leg_first = prepared.homes[0] == prepared.coordinator
+            return prepared.after + vote.legs if is_own_leg_first else vote.legs + prepared.after
     values_by_cluster: dict[ClusterId, Iterator[tuple[int, int]]] = {}
     for cluster, vote in open_tx.votes.items():
         if vote.status == MOVED:
             continue
         # A yes vote reports the values after a commit; a no vote reports the unchanged values.
-        undo_needed = not vote.status and not commit
+        needs_undo = not vote.status and not commit
         legs = open_tx.rows[cluster].legs
-        pairs = _values_before_prepare(legs, vote.legs) if undo_needed else _pairs(vote.legs)
+        pairs = _values_before_prepare(legs, vote.legs) if needs_undo else _pairs(vote.legs)
         values_by_cluster[cluster] = iter(pairs)
     own_pairs = _pairs(prepared.after) if commit else _values_before_prepare(prepared.legs, prepared.after)
     values_by_cluster[prepared.coordinator] = iter(own_pairs)
-    flat: list[int] = []
+    flat_values: list[int] = []
     for home in prepared.homes:
         values = values_by_cluster.get(home)
-        flat += UNKNOWN_LEG if values is None else next(values, UNKNOWN_LEG)
-    return tuple(flat)
+        flat_values += UNKNOWN_LEG if values is None else next(values, UNKNOWN_LEG)
+    return tuple(flat_values)

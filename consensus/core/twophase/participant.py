@@ -1,9 +1,14 @@
 """Two-phase commit at the leader of a participating cluster: votes, acknowledgements, decision queries.
 
-A yes vote is sent only after its entry is applied, so every later leader gives the same vote. A participant
-never decides by timeout: it asks the coordinating cluster until it gets the decision. A prepared transaction
-without a decision is *in doubt*. An *attempt slot* identifies one attempt at a transaction. Lock conflicts
-follow the wait-die rule: an older transaction waits, and a younger one gets a no vote.
+A yes vote is sent only after its prepare entry is applied, so every later leader gives the same vote. A
+prepared transaction without a decision is *in doubt*. A participant never decides by timeout: it asks the
+coordinating cluster until it gets the decision.
+
+Lock conflicts follow the wait-die rule: an older transaction waits, and a younger one gets a no vote.
+
+A transaction may need several attempts. Each is identified by its *attempt slot*, the slot of the prepare
+entry in the coordinator's log. All attempts below a coordinator's ``finished_below`` slot are decided and
+fully acknowledged. Messages carry one *row* per transaction.
 """
 
 from __future__ import annotations
@@ -34,10 +39,11 @@ from consensus.protocol.messages.txn import (
 from consensus.protocol.types import AccountId, ClusterId, TxId
 
 ROWS_MAX: Final = 512
+"""Maximum rows in one message."""
 
 
 class PartWait:
-    """A prepare that waits for its locks."""
+    """A coordinator's prepare request that waits for its locks at this participant."""
 
     __slots__ = ("coordinator", "row")
 
@@ -60,7 +66,7 @@ class Participant:
         self._ctx = ctx
         self._groups = groups
         self._state = state
-        self._waiting = waiting
+        self._lock_queues = waiting
         self._queue = queue
         self._lock_wait_us = int(ctx.topology.timings.lock_wait_ms * 1000)
         self._decision_timeout_us = int(ctx.topology.timings.twopc_ms * 1000)
@@ -72,6 +78,7 @@ class Participant:
         """When to ask for the decision of each prepared transaction."""
         self._due_us = 0
         """No decision query is due before this time."""
+        # The rows that flush() will send, by coordinator.
         self._votes: dict[ClusterId, list[VoteRow]] = {}
         self._acks: dict[ClusterId, list[TxRow]] = {}
         self._queries: dict[ClusterId, list[TxRow]] = {}
@@ -86,10 +93,13 @@ class Participant:
             tx = TxId(row.session, row.number)
             prepared = cross.prepared.get(tx)
             if prepared is not None and not same_part(prepared, message.coordinator, row):
+                # Accounts have migrated since another attempt was prepared here, so its vote does not hold.
                 self._vote_no(message.coordinator, row, MOVED)
             elif prepared is not None and prepared.attempt_slot == row.attempt_slot:
+                # This attempt is already prepared: repeat the vote.
                 self._votes.setdefault(message.coordinator, []).append(yes_vote(prepared))
             elif prepared is not None:
+                # Another attempt is prepared and holds the locks. Log this attempt only if it is the newest.
                 if row.attempt_slot > prepared.attempt_slot and self._proposed.get(tx, 0) < row.attempt_slot:
                     self._proposed[tx] = row.attempt_slot
                     self._queue.add_part(message.coordinator, row, self._ctx.now_us)
@@ -97,50 +107,55 @@ class Participant:
                 row.attempt_slot < finished_below
                 or cross.is_over(tx, message.coordinator, row.attempt_slot)
                 or self._proposed.get(tx, 0) >= row.attempt_slot
-                or tx in self._waiting.waiters
+                or tx in self._lock_queues.waiters
             ):
-                continue
+                continue  # the attempt is over, or its prepare is already in progress
             else:
                 self._on_new_attempt(message.coordinator, tx, row)
 
     def _on_new_attempt(self, coordinator: ClusterId, tx: TxId, row: PrepareRow) -> None:
         """Handle the first prepare of an attempt: admit it, let it wait for its locks, or vote no."""
         self._ctx.counters["twopc_participant"] += 1
-        accounts = row.legs[::2]
-        if self._waiting.free(accounts):
+        accounts = row.legs[::2]  # legs is a flat tuple (account, delta, …)
+        if self._lock_queues.free(accounts):
             self.admit(coordinator, row)
             return
         age = Age(row.age_us, tx)
-        # Wait-die: vote no if a holder or a waiter is older. The smaller Age is the older one.
-        older_holder = any(other < age for other in self._holder_ages(accounts))
-        if older_holder or any(other < age for other in self._waiting.ahead(accounts)):
+        # Wait-die: vote no if a holder or a waiter is older. An Age is an arrival time, so smaller is older.
+        has_older_holder = any(other_age < age for other_age in self._holder_ages(accounts))
+        if has_older_holder or any(other_age < age for other_age in self._lock_queues.ahead(accounts)):
             self._vote_no(coordinator, row, Status.LOCK_CONFLICT)
             return
-        deadline = self._ctx.now_us + self._lock_wait_us
-        waiter = Waiter(tx, tuple(sorted(accounts)), age, deadline, PartWait(coordinator, row), holds=True)
-        if not self._waiting.enter(waiter):
+        deadline_us = self._ctx.now_us + self._lock_wait_us
+        # holds=True: while it waits here, the transaction holds locks in the coordinating cluster.
+        waiter = Waiter(tx, tuple(sorted(accounts)), age, deadline_us, PartWait(coordinator, row), holds=True)
+        if not self._lock_queues.enter(waiter):  # too many transactions are waiting
             self._vote_no(coordinator, row, Status.LOCK_TIMEOUT)
 
     def _holder_ages(self, accounts: tuple[int, ...]) -> list[Age]:
-        """Ages of the transactions that hold or have claimed locks of ``accounts``."""
+        """Ages of the transactions that hold a lock on any of ``accounts``, or have claimed such a lock."""
         cross = self._state().cross
         ages: list[Age] = []
         for account in accounts:
             tx = cross.locks.get(account)
             if tx is not None:
                 ages.append(Age(cross.prepared[tx].age_us, tx))
-            if account in self._waiting.claims:
-                ages.append(self._waiting.claims[account])
+            if account in self._lock_queues.claims:
+                ages.append(self._lock_queues.claims[account])
         return ages
 
     def admit(self, coordinator: ClusterId, row: PrepareRow) -> None:
-        """Claim the locks, which are free, and queue the prepare entry."""
+        """Claim the accounts, which must be free, and queue the prepare entry.
+
+        A claim reserves an account at this leader until the entry is applied and takes the real lock.
+        """
         tx = TxId(row.session, row.number)
-        self._waiting.claim(row.legs[::2], Age(row.age_us, tx))
+        self._lock_queues.claim(row.legs[::2], Age(row.age_us, tx))
         self._proposed[tx] = row.attempt_slot
         self._queue.add_part(coordinator, row, self._ctx.now_us)
 
     def timed_out(self, wait: PartWait) -> None:
+        """Vote no, because the transaction has waited too long for its locks."""
         self._ctx.counters["locks_timed_out"] += 1
         self._vote_no(wait.coordinator, wait.row, Status.LOCK_TIMEOUT)
 
@@ -157,17 +172,17 @@ class Participant:
     def on_prepared(self, result: PartPrepared) -> None:
         """Send the votes of a prepare entry that has just been applied.
 
-        Rows blocked by a lock are retried.
+        The transactions in ``result.locked`` were blocked by a lock, and are tried again.
         """
-        acquired = 0
-        ask_us = self._ctx.now_us + self._decision_timeout_us
+        yes_count = 0
+        query_at_us = self._ctx.now_us + self._decision_timeout_us
         for vote in result.votes:
             tx = TxId(vote.session, vote.number)
             self._proposed.pop(tx, None)
             if not vote.status:  # a yes vote
-                acquired += 1
-                self._query_at_us[tx] = ask_us
-        self._ctx.counters["locks_acquired"] += acquired
+                yes_count += 1
+                self._query_at_us[tx] = query_at_us
+        self._ctx.counters["locks_acquired"] += yes_count
         for vote in self._ctx.traced_rows(result.votes):
             self._trace_vote(vote)
         if result.votes:
@@ -175,47 +190,48 @@ class Participant:
         for row in result.locked:
             tx = TxId(row.session, row.number)
             self._proposed.pop(tx, None)
-            self._waiting.unclaim(row.legs[::2], tx)
+            self._lock_queues.unclaim(row.legs[::2], tx)
             self._on_new_attempt(result.coordinator, tx, row)
 
     def _trace_vote(self, vote: VoteRow) -> None:
         tx = TxId(vote.session, vote.number)
         if vote.status == MOVED:
-            why = {"why": "moved"}
+            reason_field = {"why": "moved"}
         elif vote.status:
-            why = {"why": Status(vote.status).name.lower()}
+            reason_field = {"why": Status(vote.status).name.lower()}
         else:
-            why = {}
-        slot = {"s": vote.slot} if vote.slot else {}
-        self._ctx.event("tx.vote", tx=str(tx), yes=not vote.status, **slot, **why)
+            reason_field = {}
+        slot_field = {"s": vote.slot} if vote.slot else {}
+        self._ctx.event("tx.vote", tx=str(tx), yes=not vote.status, **slot_field, **reason_field)
 
     # --- decisions -------------------------------------------------------------------
 
     def on_decision(self, message: TxDecision) -> list[AccountId]:
         """Queue decisions that are not applied yet.
 
-        Returns the accounts of transactions that were still waiting for locks.
+        A decided transaction that still waits for locks leaves the lock queues. Returns the accounts of such
+        transactions, since other waiters may now get them.
         """
         cross = self._state().cross
-        released: list[AccountId] = []
+        freed_accounts: list[AccountId] = []
         self._queue.note_finished_below(message.coordinator, message.finished_below)
         for row in message.rows:
             tx = TxId(row.session, row.number)
-            waiter = self._waiting.waiters.get(tx)
+            waiter = self._lock_queues.waiters.get(tx)
             if waiter is not None and isinstance(waiter.payload, PartWait):
-                self._waiting.leave(waiter)
-                released.extend(waiter.accounts)
+                self._lock_queues.leave(waiter)
+                freed_accounts.extend(waiter.accounts)
             if tx in self._deciding:
                 continue
             if tx not in cross.prepared and tx not in self._proposed:
                 finished_below = cross.finished_below.get(message.coordinator, 0)
-                already_applied = tx in cross.finished or row.attempt_slot < finished_below
-                if already_applied:
+                is_already_applied = tx in cross.finished or row.attempt_slot < finished_below
+                if is_already_applied:
                     self._ack(message.coordinator, row)
                     continue
             self._deciding.add(tx)
             self._queue.add_part_decide(message.coordinator, row, self._ctx.now_us)
-        return released
+        return freed_accounts
 
     def _ack(self, coordinator: ClusterId, row: DecisionRow) -> None:
         self._acks.setdefault(coordinator, []).append(TxRow(row.session, row.number, row.attempt_slot))
@@ -233,11 +249,12 @@ class Participant:
             self._proposed.pop(tx, None)
             if tx not in prepared:
                 self._query_at_us.pop(tx, None)
-        if result.stale:  # an empty update would still copy the set
+        if result.stale:  # decisions that were ignored because a later attempt is prepared
+            # The check above saves time: even an empty update would copy the set.
             self._deciding.difference_update(result.stale)
         self._acks.setdefault(result.coordinator, []).extend(result.acks)
 
-    # --- start of a leadership, timer, end ---------------------------------------------
+    # --- takeover, timer, sending, step-down -------------------------------------------
 
     def adopt(self) -> None:
         """As a new leader, treat every prepared transaction of another coordinator as in doubt."""
@@ -253,9 +270,9 @@ class Participant:
         prepared = self._state().cross.prepared
         # Any transaction that is prepared or adopted later will be due after this time.
         due_us = now + min(self._ctx.resend_us, self._decision_timeout_us)
-        for tx, ask_us in self._query_at_us.items():
-            if now < ask_us:
-                due_us = min(due_us, ask_us)
+        for tx, query_at_us in self._query_at_us.items():
+            if now < query_at_us:
+                due_us = min(due_us, query_at_us)
                 continue
             prepared_tx = prepared.get(tx)
             if prepared_tx is None:
@@ -268,24 +285,27 @@ class Participant:
 
     @property
     def busy(self) -> bool:
+        """Whether any transaction is in doubt, so that :meth:`on_timer` must be called."""
         return bool(self._query_at_us)
 
     def flush(self) -> None:
         """Send the votes, acknowledgements and decision queries of this step."""
         if not (self._votes or self._acks or self._queries):
             return
-        own = self._ctx.cluster.id
-        audit = self._state().audit
+        own_cluster = self._ctx.cluster.id
+        audit_number = self._state().audit  # every message carries the number of the last audit snapshot
         for coordinator, votes in self._votes.items():
             for i in range(0, len(votes), ROWS_MAX):
-                self._groups.send(coordinator, TxVote(own, votes[i : i + ROWS_MAX], audit))
+                self._groups.send(coordinator, TxVote(own_cluster, votes[i : i + ROWS_MAX], audit_number))
         for coordinator, acks in self._acks.items():
             for i in range(0, len(acks), ROWS_MAX):
-                self._groups.send(coordinator, TxAck(own, acks[i : i + ROWS_MAX], audit))
+                self._groups.send(coordinator, TxAck(own_cluster, acks[i : i + ROWS_MAX], audit_number))
         for coordinator, queries in self._queries.items():
             for i in range(0, len(queries), ROWS_MAX):
                 self._groups.send(
-                    coordinator, TxResolve(own, queries[i : i + ROWS_MAX], audit), everyone=True
+                    coordinator,
+                    TxResolve(own_cluster, queries[i : i + ROWS_MAX], audit_number),
+                    everyone=True,
                 )
         self._votes = {}
         self._acks = {}
