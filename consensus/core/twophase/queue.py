@@ -1,9 +1,19 @@
 """The leader's queue of entries to propose, and the batches made from it.
 
-A batch is filled in this order: two-phase-commit decisions (they release locks), single-cluster transactions,
-two-phase-commit prepares, and all other entries (*control* entries). Part of each batch is reserved for the
-last two kinds. A queued prepare has already claimed its locks, so it must not be starved by a stream of
-transactions.
+A batch is the list of entries for one log slot. Most entries hold several *rows*, one per transaction. A
+batch has a limit on its rows and on its bytes, and is filled in this order:
+
+1. Decisions of two-phase commit, because they release locks.
+2. Single-cluster transactions.
+3. Prepares of two-phase commit.
+4. *Control* entries: every kind that is not listed here, such as the steps of an account migration.
+5. *Finishes*: rows that let the coordinator delete a decision which all participants have acknowledged.
+
+Part of each batch is reserved for prepares and control entries. A queued prepare has already claimed its
+locks, so it must not be starved by a stream of transactions.
+
+In names, ``cross`` refers to the coordinator's side of a cross-cluster transaction, and ``part`` to a
+participant's side.
 """
 
 from __future__ import annotations
@@ -33,28 +43,32 @@ from consensus.protocol.topology import Limits
 from consensus.protocol.types import ClusterId, SessionId, Slot
 
 CONTROL_MAX: Final = 4_096
-"""Maximum number of queued control entries (entries other than transactions and decisions)."""
+"""Maximum number of queued control entries."""
 
 ROW_BYTES: Final = 32
 INTEGER_BYTES: Final = 9
-"""Upper bounds of the encoded size of a row, and of each of its integers."""
+"""An encoded row needs at most ROW_BYTES, plus INTEGER_BYTES for each of its integers."""
 FINISH_ROW_INTEGERS: Final = 3
 DECIDE_ROW_INTEGERS: Final = 4
 PART_DECIDE_ROW_INTEGERS: Final = 5
-"""The sizes that these rows count as, in integers. A Decide row's ``legs`` and ``parts`` are added."""
+"""The number of integers charged for each kind of row. A Decide row is also charged for its ``legs`` and
+``parts``."""
 RESERVE_DIVISOR: Final = 4
 """1/RESERVE_DIVISOR of a batch is reserved for prepares and control entries, if any are waiting."""
 
 
 def resolve_numbers_max(batch_bytes: int) -> int:
-    """The maximum number of transactions in a Resolve entry. A longer one would not fit into any batch."""
+    """The maximum number of transactions that a Resolve entry can list and still fit into a batch."""
     integers_max = (batch_bytes - ROW_BYTES) // INTEGER_BYTES
     # A Resolve entry counts as 3 integers plus 3 per transaction (see _control_integers).
     return max(1, (integers_max - 3) // 3)
 
 
 class Group:
-    """Consecutive transactions of one session in the queue."""
+    """Consecutive transactions (``items``) of one session in the queue.
+
+    The client has received the outcomes of all its transactions with a number below ``settled_below``.
+    """
 
     __slots__ = ("arrived_us", "items", "session", "settled_below")
 
@@ -75,7 +89,7 @@ class Room:
         self.bytes = limits.batch_bytes
 
     def take(self, numbers: int) -> bool:
-        """Use up room for a row with ``numbers`` integers; False if it does not fit."""
+        """Use up room for a row; ``numbers`` is its count of integers. Returns False if it does not fit."""
         size = ROW_BYTES + INTEGER_BYTES * numbers
         if self.rows <= 0 or self.bytes < size:
             return False
@@ -97,7 +111,10 @@ class Room:
         return count
 
     def set_aside(self, integers: int, limits: Limits) -> Room:
-        """Reserve a share of the batch that fits a row with ``integers`` integers, and return it."""
+        """Split off the share that is reserved for prepares and control entries, and return it.
+
+        If enough bytes remain, the share is large enough for a row whose count of integers is ``integers``.
+        """
         reserved = Room(limits)
         reserved.rows = min(self.rows // 2, max(1, limits.batch_transactions // RESERVE_DIVISOR))
         reserved.bytes = min(
@@ -116,6 +133,7 @@ class ProposalQueue:
         self.queued = 0
         """Number of queued rows: transactions, prepares, decisions."""
         self.oldest_us = 0
+        """When the queued rows began to wait for the next batch; 0 if there are none."""
         self._groups: deque[Group] = deque()
         self._coordinator_prepares: deque[tuple[SessionId, int, CrossItem]] = deque()
         self._participant_prepares: deque[tuple[ClusterId, PrepareRow]] = deque()
@@ -123,23 +141,24 @@ class ProposalQueue:
         self._participant_decisions: deque[tuple[ClusterId, DecisionRow]] = deque()
         self._finishes: deque[TxRow] = deque()
         self._control: dict[bytes, Entry] = {}
-        """Control entries in arrival order. They are keyed by their encoding, so that duplicates collapse."""
+        """Control entries in arrival order, keyed by their encoding so that a duplicate is stored once."""
         self._finished_below: dict[ClusterId, Slot] = {}
         self._audit_cut = 0
+        """The number of the audit cut (a snapshot across clusters) to log next; 0 for none."""
 
     # --- adding --------------------------------------------------------------------
 
-    def _note_queued(self, rows: int, now_us: int) -> None:
+    def _note_queued(self, row_count: int, now_us: int) -> None:
         if not self.queued:
             self.oldest_us = now_us
-        self.queued += rows
+        self.queued += row_count
 
     def add_transactions(self, group: Group) -> None:
         self._note_queued(len(group.items), group.arrived_us)
-        last = self._groups[-1] if self._groups else None
-        if last is not None and last.session == group.session:
-            last.items.extend(group.items)
-            last.settled_below = max(last.settled_below, group.settled_below)
+        last_group = self._groups[-1] if self._groups else None
+        if last_group is not None and last_group.session == group.session:
+            last_group.items.extend(group.items)
+            last_group.settled_below = max(last_group.settled_below, group.settled_below)
         else:
             self._groups.append(group)
 
@@ -160,7 +179,7 @@ class ProposalQueue:
         self._participant_decisions.append((coordinator, row))
 
     def add_finish(self, row: TxRow) -> None:
-        """Queue a fully acknowledged transaction. It joins the next batch, but never triggers one."""
+        """Queue a finish. It is added to the next batch, but does not make the queue :attr:`pending`."""
         self._finishes.append(row)
 
     def add_control(self, entry: Entry) -> bool:
@@ -181,7 +200,11 @@ class ProposalQueue:
         return codec.encode(entry) in self._control
 
     def note_finished_below(self, coordinator: ClusterId, finished_below: Slot) -> None:
-        """Remember a coordinator's ``finished_below``, to be copied into later entries for it."""
+        """Remember a coordinator's ``finished_below``, to be copied into the entries for its transactions.
+
+        All participants have acknowledged the coordinator's decisions on the transactions that it prepared
+        below that slot.
+        """
         if finished_below > self._finished_below.get(coordinator, 0):
             self._finished_below[coordinator] = finished_below
 
@@ -193,7 +216,7 @@ class ProposalQueue:
 
     @property
     def pending(self) -> bool:
-        """Whether an entry is queued that needs a slot. Finished transactions alone do not."""
+        """Whether an entry is queued that needs a slot. Finishes alone do not need one."""
         return bool(self.queued or self._control or self._audit_cut)
 
     @property
@@ -209,7 +232,10 @@ class ProposalQueue:
         return self.queued >= self._limits.batch_transactions
 
     def next_batch(self, now_us: int) -> tuple[list[Entry], list[Group]]:
-        """Remove and return the entries of the next slot, within the limits of a batch."""
+        """Remove the entries of the next slot from the queue, within the limits of a batch.
+
+        Returns the entries, and the groups from which the Transact entries among them were made.
+        """
         room = Room(self._limits)
         entries: list[Entry] = []
         if self._audit_cut:
@@ -217,12 +243,12 @@ class ProposalQueue:
             self._audit_cut = 0
         self._take_decisions(room, entries)
         reserved = (
-            room.set_aside(self._largest_after_transactions(), self._limits)
+            room.set_aside(self._integers_to_reserve(), self._limits)
             if self._coordinator_prepares or self._participant_prepares or self._control
             else None
         )
         groups = self._take_groups(room, entries)
-        if reserved is not None:
+        if reserved is not None:  # the transactions are in the batch, so release the reserved share
             room.rows += reserved.rows
             room.bytes += reserved.bytes
         self._take_prepares(room, entries)
@@ -242,33 +268,33 @@ class ProposalQueue:
         self.oldest_us = now_us if self.queued else 0
         return entries, groups
 
-    def _largest_after_transactions(self) -> int:
-        """Size in integers of the largest entry that is next in line after the transactions."""
+    def _integers_to_reserve(self) -> int:
+        """The size, in integers, of the largest item at the head of the prepare and control queues."""
         sizes = [_control_integers(next(iter(self._control.values())))] if self._control else []
         if self._coordinator_prepares:
             _, _, item = self._coordinator_prepares[0]
-            sizes.append(_cross_integers(item))
+            sizes.append(_coordinator_prepare_integers(item))
         if self._participant_prepares:
             _, row = self._participant_prepares[0]
-            sizes.append(_part_integers(row))
+            sizes.append(_participant_prepare_integers(row))
         return max(sizes)
 
     def _take_decisions(self, room: Room, entries: list[Entry]) -> None:
         decides: list[DecideRow] = []
         while self._coordinator_decisions:
-            first = self._coordinator_decisions[0]
-            if not room.take(DECIDE_ROW_INTEGERS + len(first.legs) + len(first.parts)):
+            decide_row = self._coordinator_decisions[0]
+            if not room.take(DECIDE_ROW_INTEGERS + len(decide_row.legs) + len(decide_row.parts)):
                 break
             decides.append(self._coordinator_decisions.popleft())
         if decides:
             self.queued -= len(decides)
             entries.append(Decide(decides))
-        rows: dict[ClusterId, list[DecisionRow]] = {}
+        by_coordinator: dict[ClusterId, list[DecisionRow]] = {}
         while self._participant_decisions and room.take(PART_DECIDE_ROW_INTEGERS):
             coordinator, row = self._participant_decisions.popleft()
-            rows.setdefault(coordinator, []).append(row)
+            by_coordinator.setdefault(coordinator, []).append(row)
             self.queued -= 1
-        for coordinator, decisions in rows.items():
+        for coordinator, decisions in by_coordinator.items():
             entries.append(PartDecide(coordinator, self._finished_below.get(coordinator, 0), decisions))
 
     def _take_groups(self, room: Room, entries: list[Entry]) -> list[Group]:
@@ -281,7 +307,7 @@ class ProposalQueue:
                 break
             if count == len(items):
                 self._groups.popleft()
-            else:
+            else:  # split the group; the transactions that do not fit stay queued
                 self._groups[0] = Group(group.session, group.settled_below, items[count:], group.arrived_us)
                 group.items = items[:count]
             entries.append(Transact(group.session, group.settled_below, group.items))
@@ -293,7 +319,7 @@ class ProposalQueue:
         by_session: dict[SessionId, tuple[int, list[CrossItem]]] = {}
         while self._coordinator_prepares:
             session, settled_below, item = self._coordinator_prepares[0]
-            if not room.take(_cross_integers(item)):
+            if not room.take(_coordinator_prepare_integers(item)):
                 break
             self._coordinator_prepares.popleft()
             settled_so_far, items = by_session.get(session, (0, []))
@@ -305,7 +331,7 @@ class ProposalQueue:
         by_coordinator: dict[ClusterId, list[PrepareRow]] = {}
         while self._participant_prepares:
             coordinator, row = self._participant_prepares[0]
-            if not room.take(_part_integers(row)):
+            if not room.take(_participant_prepare_integers(row)):
                 break
             self._participant_prepares.popleft()
             by_coordinator.setdefault(coordinator, []).append(row)
@@ -314,7 +340,7 @@ class ProposalQueue:
             entries.append(PartPrepare(coordinator, self._finished_below.get(coordinator, 0), rows))
 
     def clear(self) -> list[tuple[SessionId, list[int]]]:
-        """Empty the queue. Returns the client transactions in it, by session."""
+        """Empty the queue. Returns the dropped client transactions as (session, transaction numbers)."""
         dropped = [(group.session, [item.number for item in group.items]) for group in self._groups]
         dropped.extend((session, [item.number]) for session, _, item in self._coordinator_prepares)
         for queue in (
@@ -335,19 +361,20 @@ class ProposalQueue:
 
 
 def _control_integers(entry: Entry) -> int:
-    """Upper bound of a control entry's size, in integers."""
+    """Upper bound of a control entry's size, in integers: a fixed amount, plus some for each list element."""
     if isinstance(entry, Resolve):
         return 3 + 3 * len(entry.numbers)
     if isinstance(entry, MovePrepare):
         return 6 + len(entry.accounts)
     if isinstance(entry, MoveInstall):
-        return 4 + 5 * len(entry.accounts) + sum(6 + len(s.outcomes) // INTEGER_BYTES for s in entry.sessions)
+        session_integers = sum(6 + len(session.outcomes) // INTEGER_BYTES for session in entry.sessions)
+        return 4 + 5 * len(entry.accounts) + session_integers
     return 4
 
 
-def _cross_integers(item: CrossItem) -> int:
+def _coordinator_prepare_integers(item: CrossItem) -> int:
     return 3 + 2 * len(item.legs) + len(item.conditions)
 
 
-def _part_integers(row: PrepareRow) -> int:
+def _participant_prepare_integers(row: PrepareRow) -> int:
     return 6 + len(row.legs) + len(row.conditions)

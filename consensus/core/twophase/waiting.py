@@ -1,12 +1,18 @@
-"""Lock queues of the leader. They are not replicated, and applying an entry never waits.
+"""The leader's queues of transactions that wait for locks.
 
-An account is locked by a prepared transaction (replicated state), or claimed by a prepare entry that the
-leader has queued or proposed (``claims``). Other transactions wait in a queue per account until all their
-accounts are free and they are first in each queue, or until the lock wait expires.
+Transactions wait before they are proposed, so the queues are not replicated, and applying a log entry never
+has to wait.
 
-Queues are ordered by age: the arrival of a transaction's first attempt. A transaction that another cluster
-coordinates holds locks there while it waits here. To avoid deadlock, it *gives way* (aborts) if it is behind
-an older transaction, which might later wait for it (wait-die; Rosenkrantz, Stearns and Lewis, System Level
+An account is *locked* while a prepared transaction holds it in the replicated state. Before that, while the
+prepare entry is queued or proposed, the account is *claimed*. A transaction that needs a locked or claimed
+account waits in one queue per account. It continues once it is first in all its queues and none of its
+accounts is locked or claimed. It stops waiting if its deadline passes first.
+
+Queues are ordered by age, which counts from the arrival of a transaction's first attempt.
+
+A transaction that another cluster coordinates holds locks in that cluster while it waits in this one. If it
+waited for an older transaction, and the older one later needed those locks, the two would deadlock. So the
+younger one *gives way*: it aborts. This is the wait-die rule (Rosenkrantz, Stearns and Lewis, System Level
 Concurrency Control for Distributed Database Systems, 1978).
 """
 
@@ -23,7 +29,7 @@ WAITERS_MAX: Final = 20_000
 
 
 class Age(NamedTuple):
-    """Age of a transaction: arrival at its coordinator, then TxId. The smaller value is older."""
+    """When a transaction arrived at its coordinator; ``tx`` breaks ties. The smaller Age is older."""
 
     arrived_us: int
     tx: TxId
@@ -35,8 +41,11 @@ _sort_key = attrgetter("place")
 class Waiter:
     """A transaction that waits for locks.
 
-    ``age`` is None for a single-cluster transaction, which holds no locks while it waits. ``holds`` says
-    whether the transaction holds locks in another cluster. ``place`` is its sort key in the queues.
+    Attributes:
+        age: the age of a cross-cluster transaction; None for a single-cluster transaction.
+        place: the sort key in the queues. It is ``age``, or is built from ``arrived_us`` if ``age`` is None.
+        holds: whether the transaction holds locks in another cluster while it waits.
+        payload: what the caller needs to run or abort the transaction after the wait.
     """
 
     __slots__ = ("accounts", "age", "deadline_us", "holds", "payload", "place", "tx")
@@ -61,9 +70,11 @@ class Waiter:
 
 
 class Waiting:
-    """The leader's lock queues. ``locks`` returns the held locks of the applied state.
+    """The leader's lock queues.
 
-    ``on_give_way`` is called with each waiter that leaves because an older transaction got its lock.
+    ``locks`` is a function that returns the locked accounts of the replicated state, each with its holder.
+    ``on_give_way`` is called with each waiter that must abort because an older transaction has claimed one of
+    its accounts.
     """
 
     def __init__(self, locks: Callable[[], Mapping[AccountId, TxId]]) -> None:
@@ -88,28 +99,29 @@ class Waiting:
     def claim(self, accounts: Iterable[AccountId], age: Age) -> None:
         """Claim locks for a prepare entry that is about to be proposed.
 
-        Younger transactions that wait for these locks and hold others elsewhere give way.
+        A younger transaction that waits for one of these accounts gives way if it holds locks in another
+        cluster.
         """
-        younger: dict[TxId, Waiter] = {}
+        younger_waiters: dict[TxId, Waiter] = {}
         for account in accounts:
             assert account not in self.claims
             self.claims[account] = age
             for waiter in self._queues.get(account, ()):
                 if waiter.holds and waiter.place > age:
-                    younger[waiter.tx] = waiter
-        for waiter in younger.values():
+                    younger_waiters[waiter.tx] = waiter
+        for waiter in younger_waiters.values():
             self.leave(waiter)
             self.on_give_way(waiter)
 
     def unclaim(self, accounts: Iterable[AccountId], tx: TxId) -> None:
-        """Drop the claims of an applied prepare entry. Locks that it took are in the state now."""
+        """Drop the claims of an applied prepare entry. Its locks, if any, are now in the replicated state."""
         for account in accounts:
             claim = self.claims.get(account)
             if claim is not None and claim.tx == tx:
                 del self.claims[account]
 
     def enter(self, waiter: Waiter) -> bool:
-        """Add a waiter. Returns False if there are too many, or if one has the same TxId."""
+        """Add a waiter. Returns False if there are too many waiters, or if its transaction already waits."""
         if len(self.waiters) >= WAITERS_MAX or waiter.tx in self.waiters:
             return False
         self.waiters[waiter.tx] = waiter
@@ -118,7 +130,7 @@ class Waiting:
         return True
 
     def ahead(self, accounts: Iterable[AccountId]) -> list[Age]:
-        """Ages of transactions across clusters that wait for ``accounts``."""
+        """The ages of the cross-cluster transactions that are already waiting for ``accounts``."""
         return [
             waiter.age
             for account in accounts
@@ -138,7 +150,10 @@ class Waiting:
                 continue
             waiter = queue[0]
             is_blocked = any(
-                a in locks or a in self.claims or self._queues[a][0] is not waiter for a in waiter.accounts
+                needed_account in locks
+                or needed_account in self.claims
+                or self._queues[needed_account][0] is not waiter
+                for needed_account in waiter.accounts
             )
             if not is_blocked:
                 self.leave(waiter)
@@ -146,7 +161,7 @@ class Waiting:
         return None
 
     def expired(self, now_us: int) -> list[Waiter]:
-        """Remove and return waiters whose lock wait has expired."""
+        """Remove and return the waiters whose deadline has passed."""
         timed_out: list[Waiter] = []
         for waiter in self.waiters.values():
             if waiter.deadline_us > now_us:
@@ -165,7 +180,7 @@ class Waiting:
                 del self._queues[account]
 
     def wake_us(self) -> int:
-        """When the first lock wait expires; 0 if there is no waiter."""
+        """The earliest deadline of a waiter; 0 if there is no waiter."""
         return next(iter(self.waiters.values())).deadline_us if self.waiters else 0
 
     def clear(self) -> list[Waiter]:

@@ -1,6 +1,7 @@
 """Judges one answer of a student's bank program against the answers that a correct bank can give.
 
-Each ``judge_*`` function returns None for an acceptable answer, and a :class:`Wrong` otherwise.
+Each ``judge_*`` function returns None for an acceptable answer, and a :class:`Wrong` otherwise. Its
+``expected`` argument tracks the states in which a correct bank can be.
 """
 
 from __future__ import annotations
@@ -32,9 +33,11 @@ VALUES_SHOWN_MAX: Final = 6
 class Wrong(NamedTuple):
     """A wrong answer.
 
-    ``possible`` describes the correct answers. If the whole answer is too long to show, ``came`` holds only
-    its incorrect part. ``again`` means that the request should be retried, because a correct bank may give
-    this answer temporarily, for example during a leader change.
+    Attributes:
+        possible: a description of the correct answers.
+        again: whether to retry the request. A correct bank may give some wrong answers temporarily, for
+            example during a leader change.
+        came: the incorrect part of an answer that is too long to show in full; otherwise empty.
     """
 
     possible: str
@@ -43,7 +46,10 @@ class Wrong(NamedTuple):
 
 
 def outcome_of(reply: Reply) -> str:
-    """The outcome of a transfer, as its reply reports it; empty if the request was refused."""
+    """The outcome of a transfer, as its reply reports it; empty if the request was refused.
+
+    The outcome is unknown if the answer timed out (``LATE``) or is malformed.
+    """
     if isinstance(reply.value, Transferred):
         return reply.value.result
     return UNKNOWN if reply.error in (LATE, MALFORMED) else ""
@@ -60,16 +66,16 @@ def judge_transfer(expected: Expectations, transfer: Transfer, reply: Reply) -> 
         if outcome == COMMITTED and not (is_noop and accounts_exist):
             return Wrong("not committed: an account does not exist, or the amount is below 0")
         return None
-    no_majority_text = expected.without_majority(accounts)
+    lost_majority_text = expected.describe_lost_majority(accounts)
     states = expected.states
     can_decide = expected.can_decide(accounts)
-    expected.sent(transfer, outcome)
+    expected.record_sent(transfer, outcome)
     if outcome == COMMITTED:
-        if no_majority_text:
-            states.unknown(transfer)
-            return Wrong(f"not committed: {no_majority_text}")
-        possible = f"aborted: {_balance_text(expected, transfer.sender)}"
-        return None if states.committed(transfer) else Wrong(possible)
+        if lost_majority_text:
+            states.unknown(transfer)  # the answer is wrong, so the money may or may not move
+            return Wrong(f"not committed: {lost_majority_text}")
+        correct_answer = f"aborted: {_balance_text(expected, transfer.sender)}"
+        return None if states.committed(transfer) else Wrong(correct_answer)
     if outcome == UNKNOWN:
         states.unknown(transfer)
     if reply.error == MALFORMED:
@@ -78,16 +84,17 @@ def judge_transfer(expected: Expectations, transfer: Transfer, reply: Reply) -> 
 
 
 def _judge_uncommitted(expected: Expectations, transfer: Transfer, reply: Reply) -> Wrong | None:
-    """Judge a transfer that did not commit, although all its clusters were able to decide."""
-    sender_balance = _balance_text(expected, transfer.sender)
-    possible = f"committed: {sender_balance}, and every cluster it needs has a majority"
+    """Judge a transfer that did not commit, although nothing kept its clusters from deciding it."""
+    sender_balance_text = _balance_text(expected, transfer.sender)
+    correct_answer = f"committed: {sender_balance_text}, and every cluster it needs has a majority"
     if isinstance(reply.value, Transferred) and reply.value.result == ABORTED:
         if reply.value.reason == FUNDS:
-            return None if expected.states.aborted_for_funds(transfer) else Wrong(possible)
-        return None if expected.states.may_lack_funds(transfer) else Wrong(possible, again=True)
-    if reply.error in ("", LATE, UNAVAILABLE):
+            return None if expected.states.aborted_for_funds(transfer) else Wrong(correct_answer)
+        # Any other reason is acceptable only if the transfer could also have aborted for lack of funds.
+        return None if expected.states.may_lack_funds(transfer) else Wrong(correct_answer, again=True)
+    if reply.error in ("", LATE, UNAVAILABLE):  # the error is "" if the program answered "unknown"
         return Wrong("committed or aborted: every cluster it needs has a majority", again=True)
-    return Wrong(possible)
+    return Wrong(correct_answer)
 
 
 def judge_balance(expected: Expectations, account: int, reply: Reply) -> Wrong | None:
@@ -98,20 +105,22 @@ def judge_balance(expected: Expectations, account: int, reply: Reply) -> Wrong |
         return Wrong(f"invalid: there is no account {account}") if reply.value else None
     if not expected.can_decide((account,)):
         return None
-    possible = values_text(expected.states.balances(account))
+    correct_answer = values_text(expected.states.balances(account))
     if isinstance(reply.value, Held):
-        return None if expected.states.read(account, reply.value.balance) else Wrong(possible)
-    return Wrong(possible, again=reply.error in (LATE, UNAVAILABLE))
+        return None if expected.states.read(account, reply.value.balance) else Wrong(correct_answer)
+    return Wrong(correct_answer, again=reply.error in (LATE, UNAVAILABLE))
 
 
 def judge_print(expected: Expectations, account: int, reply: Reply) -> Wrong | None:
     """Judge the answer to PrintBalance, which lists the account's balance on each node of its cluster."""
     members = expected.members(account)
-    printed = reply.value.nodes if isinstance(reply.value, Printed) else {}
-    if all(_is_allowed(expected, node, account, printed.get(node)) for node in members):
+    balance_by_node = reply.value.nodes if isinstance(reply.value, Printed) else {}
+    if all(_is_allowed(expected, node, account, balance_by_node.get(node)) for node in members):
         return None
-    allowed = (f"n{node} : {values_text(expected.possible_balances(node, account))}" for node in members)
-    return Wrong(", ".join(allowed), again=True)
+    allowed_texts = (
+        f"n{node} : {values_text(expected.possible_balances(node, account))}" for node in members
+    )
+    return Wrong(", ".join(allowed_texts), again=True)
 
 
 def judge_database(expected: Expectations, accounts: Iterable[int], reply: Reply) -> Wrong | None:
@@ -126,14 +135,14 @@ def judge_database(expected: Expectations, accounts: Iterable[int], reply: Reply
         for node in expected.members(account):
             value = reply.value.nodes.get(node, {}).get(account, expected.topology.initial_balance)
             if not _is_allowed(expected, node, account, value):
-                allowed = values_text(expected.possible_balances(node, account))
-                return Wrong(f"{allowed} for account {account} on n{node}", again=True, came=str(value))
+                allowed_text = values_text(expected.possible_balances(node, account))
+                return Wrong(f"{allowed_text} for account {account} on n{node}", again=True, came=str(value))
     return None
 
 
 def _is_allowed(expected: Expectations, node: int, account: int, value: int | None) -> bool:
-    allowed = expected.possible_balances(node, account)
-    return value is not None and (allowed is None or value in allowed)
+    allowed_balances = expected.possible_balances(node, account)
+    return value is not None and (allowed_balances is None or value in allowed_balances)
 
 
 def _balance_text(expected: Expectations, account: int) -> str:
@@ -141,9 +150,9 @@ def _balance_text(expected: Expectations, account: int) -> str:
 
 
 def values_text(values: set[int] | None) -> str:
-    """Format balances as ``8`` or ``8 or 10``; a long list is truncated."""
+    """Format balances as ``8`` or ``8 or 10``; a long list is truncated, and None allows any balance."""
     if values is None:
         return "any balance"
-    ordered = sorted(values)
-    more = " or another" if len(ordered) > VALUES_SHOWN_MAX else ""
-    return " or ".join(map(str, ordered[:VALUES_SHOWN_MAX])) + more
+    sorted_values = sorted(values)
+    suffix = " or another" if len(sorted_values) > VALUES_SHOWN_MAX else ""
+    return " or ".join(map(str, sorted_values[:VALUES_SHOWN_MAX])) + suffix

@@ -1,7 +1,7 @@
 """Checks a *burst*: a test set whose commands are sent by several clients concurrently.
 
-The answers must be linearizable, that is, match some sequential order.
-:mod:`~consensus.course.judge.burst_run` sends the commands.
+:mod:`~consensus.course.judge.burst_run` sends the commands to a student's bank program. This module checks
+that the program's answers are linearizable.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from consensus.verification.checker.history import (
 )
 from consensus.verification.checker.linearizability import linearizable
 
-OPEN_MAX: Final = 6
+UNKNOWN_OUTCOMES_MAX: Final = 6
 """A burst with more unknown transfer outcomes than this is not judged: the search would take too long."""
 
 
@@ -37,7 +37,8 @@ class Burst(TestSet, frozen=True):
 
     Attributes:
         clients: the commands of each client; together they make up the set.
-        killed, paused: the nodes whose processes are killed and paused during the burst; 0 for none.
+        killed: the id of the node whose process is killed during the burst; 0 for none.
+        paused: the id of the node whose process is paused during the burst; 0 for none.
     """
 
     clients: tuple[tuple[Command, ...], ...] = ()
@@ -50,120 +51,127 @@ class Burst(TestSet, frozen=True):
         return sorted({account for command in self.commands for account in command.accounts})
 
 
-class Answered(msgspec.Struct, frozen=True):
-    """A command with its answer, and the times when it was sent and answered."""
+class Answer(msgspec.Struct, frozen=True):
+    """A command with the program's reply, and the times when it was sent and answered."""
 
     command: Command
     sent_ns: int
-    ended_ns: int
+    answered_ns: int
     reply: Reply
 
     @property
-    def is_open(self) -> bool:
+    def has_unknown_outcome(self) -> bool:
         """Whether this is a transfer with an unknown outcome, which may still run at any time."""
         value = self.reply.value
-        unknown = isinstance(value, Transferred) and value.result == UNKNOWN
-        return self.command.kind == "transfer" and (unknown or self.reply.error in (LATE, MALFORMED))
+        is_reported_unknown = isinstance(value, Transferred) and value.result == UNKNOWN
+        return self.command.kind == "transfer" and (
+            is_reported_unknown or self.reply.error in (LATE, MALFORMED)
+        )
 
 
 class BurstLog:
-    """Collects the answers of a burst on accounts that begin with ``balance``."""
+    """Collects the answers of a burst whose accounts all start with the same ``balance``."""
 
     def __init__(self, accounts: Sequence[int], balance: int) -> None:
-        self._initial_state = {account: Seen(0, balance) for account in accounts}
-        self._answered: list[Answered] = []
+        self._initial_state = {account: Seen(version=0, balance=balance) for account in accounts}
+        self._answers: list[Answer] = []
 
     def add(self, command: Command, sent_ns: int, reply: Reply) -> None:
-        self._answered.append(Answered(command, sent_ns, time.monotonic_ns(), reply))
+        self._answers.append(Answer(command, sent_ns, time.monotonic_ns(), reply))
 
-    def open(self) -> list[Answered]:
-        """The transfers without an outcome."""
-        return [answer for answer in self._answered if answer.is_open]
+    def unknown_transfers(self) -> list[Answer]:
+        """The transfers whose outcome is unknown."""
+        return [answer for answer in self._answers if answer.has_unknown_outcome]
 
     def judge(self) -> Lost | None:
-        """Find the first answer that makes the history non-linearizable; None if there is none.
+        """Find the first answer that makes the history non-linearizable.
 
-        A later answer cannot resolve an earlier contradiction, so binary search works.
+        Returns the mark (point) that this answer loses, or None if all answers are linearizable. A later
+        answer cannot resolve an earlier contradiction, so a binary search works.
         """
-        ended = sorted(self._answered, key=lambda answer: answer.ended_ns)
-        if self._is_linearizable(ended):
+        answers = sorted(self._answers, key=lambda answer: answer.answered_ns)
+        if self._is_linearizable(answers):
             return None
-        low, high = 0, len(ended)  # the first `low` answers are linearizable, the first `high` are not
+        low, high = 0, len(answers)  # the first `low` answers are linearizable, the first `high` are not
         while high - low > 1:
             middle = (low + high) // 2
-            if self._is_linearizable(ended[:middle]):
+            if self._is_linearizable(answers[:middle]):
                 low = middle
             else:
                 high = middle
-        before, wrong = ended[:low], ended[low]
-        answered_at_us = now_us() - (time.monotonic_ns() - wrong.ended_ns) // 1_000  # on the wall clock
+        earlier_answers, wrong_answer = answers[:low], answers[low]
+        elapsed_us = (time.monotonic_ns() - wrong_answer.answered_ns) // 1_000
+        answered_at_us = now_us() - elapsed_us  # on the wall clock
         return Lost(
-            f"answer {high} of {len(ended)}",
-            wrong.command.text,
-            self._possible(before, wrong),
-            str(wrong.reply),
+            f"answer {high} of {len(answers)}",
+            wrong_answer.command.text,
+            self._describe_correct_answers(earlier_answers, wrong_answer),
+            str(wrong_answer.reply),
             answered_at_us,
         )
 
-    def _possible(self, before: list[Answered], wrong: Answered) -> str:
-        """Describe the answers that would have been correct in place of ``wrong``."""
-        if wrong.command.kind == "transfer":
+    def _describe_correct_answers(self, earlier_answers: list[Answer], wrong_answer: Answer) -> str:
+        """Describe the answers that would have been correct in place of ``wrong_answer``."""
+        if wrong_answer.command.kind == "transfer":
             return "aborted: the sender has too little in every order of the operations"
-        account = wrong.command.accounts[0]
+        # The wrong answer is a read. Try every balance that a subset of the transfers can produce.
+        account = wrong_answer.command.accounts[0]
         balances = {self._initial_state[account].balance}
-        for answer in self._answered:
+        for answer in self._answers:
             if _may_take_effect(answer) and account in answer.command.accounts:
                 _, receiver = answer.command.accounts
                 change = answer.command.amount if account == receiver else -answer.command.amount
                 balances |= {balance + change for balance in balances}
         candidates = (
-            msgspec.structs.replace(wrong, reply=Reply(Held(balance))) for balance in sorted(balances)
+            msgspec.structs.replace(wrong_answer, reply=Reply(Held(balance))) for balance in sorted(balances)
         )
-        correct = [str(answer.reply) for answer in candidates if self._is_linearizable([*before, answer])]
-        return f"{' or '.join(correct)}, whatever the order of the concurrent operations"
+        correct_texts = [
+            str(answer.reply) for answer in candidates if self._is_linearizable([*earlier_answers, answer])
+        ]
+        return f"{' or '.join(correct_texts)}, whatever the order of the concurrent operations"
 
-    def _is_linearizable(self, ended: list[Answered]) -> bool:
+    def _is_linearizable(self, answers: list[Answer]) -> bool:
         """Whether these answers are linearizable.
 
-        Transfers that were still in flight may or may not have run.
+        A transfer that was still in flight when the last of them arrived may or may not have run.
         """
-        until_ns = max((answer.ended_ns for answer in ended), default=0)
-        ended_ids = {id(answer) for answer in ended}
-        operations = [operation for answer in ended if (operation := _to_operation(answer)) is not None]
+        last_answer_ns = max((answer.answered_ns for answer in answers), default=0)
+        answer_ids = {id(answer) for answer in answers}
+        operations = [operation for answer in answers if (operation := _to_operation(answer)) is not None]
         operations += [
-            _to_open_transfer(answer)
-            for answer in self._answered
-            if id(answer) not in ended_ids and answer.sent_ns < until_ns and _may_take_effect(answer)
+            _to_unknown_transfer(answer)
+            for answer in self._answers
+            if id(answer) not in answer_ids and answer.sent_ns < last_answer_ns and _may_take_effect(answer)
         ]
         return linearizable(History(self._initial_state, operations))
 
 
-def _may_take_effect(answered: Answered) -> bool:
-    value = answered.reply.value
-    return answered.is_open or (isinstance(value, Transferred) and value.result == COMMITTED)
+def _may_take_effect(answer: Answer) -> bool:
+    value = answer.reply.value
+    return answer.has_unknown_outcome or (isinstance(value, Transferred) and value.result == COMMITTED)
 
 
-def _to_operation(answered: Answered) -> Operation | None:
+def _to_operation(answer: Answer) -> Operation | None:
     """Convert an answer to a history operation; None if it says nothing about the state."""
-    if isinstance(answered.reply.value, Held):
-        (account,) = answered.command.accounts
-        seen = {account: Seen(UNVERSIONED, answered.reply.value.balance)}
-        invoke = Event("", "invoke", READ, "", answered.sent_ns)
-        return Operation(
-            invoke, "ok", answered.ended_ns, Event("", "ok", READ, "", answered.ended_ns, accounts=seen)
-        )
-    if not _may_take_effect(answered):
+    if isinstance(answer.reply.value, Held):  # the answer to a read
+        (account,) = answer.command.accounts
+        accounts = {account: Seen(UNVERSIONED, answer.reply.value.balance)}
+        invoke_event = Event(process="", type="invoke", op=READ, id="", t_ns=answer.sent_ns)
+        ok_event = Event(process="", type="ok", op=READ, id="", t_ns=answer.answered_ns, accounts=accounts)
+        return Operation(invoke_event, outcome="ok", end_ns=answer.answered_ns, answer=ok_event)
+    if not _may_take_effect(answer):
         return None
-    if answered.is_open:
-        return _to_open_transfer(answered)
-    answer = Event("", "ok", TRANSFER, "", answered.ended_ns)
+    if answer.has_unknown_outcome:
+        return _to_unknown_transfer(answer)
+    ok_event = Event(process="", type="ok", op=TRANSFER, id="", t_ns=answer.answered_ns)
     return msgspec.structs.replace(
-        _to_open_transfer(answered), outcome="ok", end_ns=answered.ended_ns, answer=answer
+        _to_unknown_transfer(answer), outcome="ok", end_ns=answer.answered_ns, answer=ok_event
     )
 
 
-def _to_open_transfer(answered: Answered) -> Operation:
+def _to_unknown_transfer(answer: Answer) -> Operation:
     """Convert a transfer to a history operation whose outcome is unknown."""
-    sender, receiver = answered.command.accounts
-    legs = [(sender, -answered.command.amount), (receiver, answered.command.amount)]
-    return Operation(Event("", "invoke", TRANSFER, "", answered.sent_ns, legs=legs), end_ns=FOREVER_NS)
+    sender, receiver = answer.command.accounts
+    legs = [(sender, -answer.command.amount), (receiver, answer.command.amount)]
+    invoke_event = Event(process="", type="invoke", op=TRANSFER, id="", t_ns=answer.sent_ns, legs=legs)
+    return Operation(invoke_event, end_ns=FOREVER_NS)

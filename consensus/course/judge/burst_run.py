@@ -11,7 +11,7 @@ from typing import Final
 import psutil
 
 from consensus.course.judge.answers import Wrong
-from consensus.course.judge.burst import OPEN_MAX, Burst, BurstLog
+from consensus.course.judge.burst import UNKNOWN_OUTCOMES_MAX, Burst, BurstLog
 from consensus.course.judge.marks import AFTERWARDS, Lost, SetMarks
 from consensus.course.judge.program import Program, ProgramError
 from consensus.course.judge.protocol import Held, Printed, Reply, nodes_text
@@ -25,7 +25,7 @@ NODE_PAUSE_S: Final = 1.0
 
 
 class BurstRun:
-    """Executes one burst on a running program; ``marks`` receives the result."""
+    """Executes one burst on a running program; the result is recorded in ``marks``, the score sheet."""
 
     def __init__(self, program: Program, burst: Burst, topology: Topology, marks: SetMarks) -> None:
         self._program = program
@@ -45,7 +45,7 @@ class BurstRun:
         """
         nodes = list(self._topology.nodes)
         pids = await start_bank(self._program, self._topology, nodes, self._marks)
-        injecting = asyncio.create_task(self._inject_faults(pids))
+        fault_task = asyncio.create_task(self._inject_faults(pids))
         try:
             async with asyncio.TaskGroup() as group:
                 for commands in self._burst.clients:
@@ -53,28 +53,30 @@ class BurstRun:
         except* ProgramError as errors:
             raise errors.exceptions[0] from None
         finally:
-            self._faults_due.set()  # in case the clients finished with fewer answers
-            await injecting
+            self._faults_due.set()  # in case there were fewer than ANSWERS_BEFORE_FAULTS answers
+            await fault_task
         balances = await self._read_all()
-        without_outcome = self._log.open()
-        if len(without_outcome) > OPEN_MAX:
-            rule = f"a burst was not judged: more than {OPEN_MAX} of its transfers have no outcome"
-            self._program.remarks.add(rule)
+        unknown_transfers = self._log.unknown_transfers()
+        if len(unknown_transfers) > UNKNOWN_OUTCOMES_MAX:
+            remark = (
+                f"a burst was not judged: more than {UNKNOWN_OUTCOMES_MAX} of its transfers have no outcome"
+            )
+            self._program.remarks.add(remark)
             return
-        lost = await asyncio.to_thread(self._log.judge)
-        if lost is not None:
-            self._marks.lost.append(lost)
+        lost_mark = await asyncio.to_thread(self._log.judge)
+        if lost_mark is not None:
+            self._marks.lost.append(lost_mark)
         else:
-            await self._print_all(balances)
+            await self._check_replicas(balances)
 
     async def _run_client(self, commands: Sequence[Command]) -> None:
         for command in commands:
-            await self._ask(command)
+            await self._send_and_log(command)
             self._answer_count += 1
             if self._answer_count == ANSWERS_BEFORE_FAULTS:
                 self._faults_due.set()
 
-    async def _ask(self, command: Command) -> Reply:
+    async def _send_and_log(self, command: Command) -> Reply:
         sent_ns = time.monotonic_ns()
         if command.kind == "read":
             reply = await self._program.ask("balance", account=command.accounts[0])
@@ -90,61 +92,68 @@ class BurstRun:
         processes = self._program.node_processes(pids, len(self._topology.nodes))
         await self._faults_due.wait()
         if processes:
-            witness = self._program.witness
-            killed, paused = self._burst.killed, self._burst.paused  # node ids, which start at 1
+            witness = self._program.witness  # records the faults
+            killed_id, paused_id = self._burst.killed, self._burst.paused  # node ids, which start at 1
             with contextlib.suppress(psutil.NoSuchProcess):
-                processes[killed - 1].kill()
-                witness.on_process("node.down", killed)
+                processes[killed_id - 1].kill()
+                witness.on_process("node.down", killed_id)
             with contextlib.suppress(psutil.NoSuchProcess):
-                processes[paused - 1].suspend()
-                witness.on_process("node.pause", paused)
+                processes[paused_id - 1].suspend()
+                witness.on_process("node.pause", paused_id)
                 await asyncio.sleep(NODE_PAUSE_S)
-                processes[paused - 1].resume()
-                witness.on_process("node.up", paused)
+                processes[paused_id - 1].resume()
+                witness.on_process("node.up", paused_id)
 
     # --- afterwards -------------------------------------------------------
 
     async def _read_all(self) -> dict[int, int]:
-        """Read the accounts one by one; these reads are part of the history."""
+        """Read the accounts one by one; these reads are also checked for linearizability."""
         balances: dict[int, int] = {}
         for account in self._burst.accounts:
             command = Command(f"({account})", "read", line=0, column=0, accounts=(account,))
 
             async def attempt(command: Command = command) -> tuple[Reply, Wrong | None]:
-                reply = await self._ask(command)
+                reply = await self._send_and_log(command)
                 if isinstance(reply.value, Held):
                     balances[command.accounts[0]] = reply.value.balance
                     return reply, None
                 return reply, Wrong("a balance: every cluster has a majority", again=True)
 
-            wrong = await repeat(attempt, RETRY_TIMEOUT_S)
-            if wrong is not None:
-                self._marks.lost.append(Lost(AFTERWARDS, f"balance of {account}", *wrong))
+            mismatch = await repeat(attempt, RETRY_TIMEOUT_S)
+            if mismatch is not None:
+                expected_text, actual_text = mismatch
+                self._marks.lost.append(Lost(AFTERWARDS, f"balance of {account}", expected_text, actual_text))
         return balances
 
-    async def _print_all(self, balances: dict[int, int]) -> None:
-        """Compare the replicas with the balances read, unless a pending transfer may still change them.
+    async def _check_replicas(self, balances: dict[int, int]) -> None:
+        """Check that PrintBalance shows, on every replica, the ``balances`` that the final reads returned.
 
-        A cluster with a killed node is left out: the program may wait for that node.
+        An account is skipped if a transfer with an unknown outcome may still change it. It is also skipped if
+        its cluster has a killed node, because the program may wait for that node to answer.
         """
-        unsettled = {account for answer in self._log.open() for account in answer.command.accounts}
-        for account in balances.keys() - unsettled:
+        unsettled_accounts = {
+            account for answer in self._log.unknown_transfers() for account in answer.command.accounts
+        }
+        for account in balances.keys() - unsettled_accounts:
             cluster = self._topology.home(account)
             assert cluster is not None
             if self._burst.killed in cluster.members:
                 continue
-            wanted = dict.fromkeys(cluster.members, balances[account])
+            expected_by_node = dict.fromkeys(cluster.members, balances[account])
 
             async def attempt(
-                account: int = account, wanted: dict[int, int] = wanted
+                account: int = account, expected_by_node: dict[int, int] = expected_by_node
             ) -> tuple[Reply, Wrong | None]:
                 reply = await self._program.ask("print_balance", account=account)
-                printed = reply.value.nodes if isinstance(reply.value, Printed) else {}
-                if wanted.items() <= printed.items():
+                printed_by_node = reply.value.nodes if isinstance(reply.value, Printed) else {}
+                if expected_by_node.items() <= printed_by_node.items():
                     return reply, None
-                return reply, Wrong(nodes_text(wanted), again=True)
+                return reply, Wrong(nodes_text(expected_by_node), again=True)
 
-            wrong = await repeat(attempt, RETRY_TIMEOUT_S)
-            if wrong is not None:
-                self._marks.lost.append(Lost(AFTERWARDS, f"PrintBalance({account})", *wrong))
+            mismatch = await repeat(attempt, RETRY_TIMEOUT_S)
+            if mismatch is not None:
+                expected_text, actual_text = mismatch
+                self._marks.lost.append(
+                    Lost(AFTERWARDS, f"PrintBalance({account})", expected_text, actual_text)
+                )
                 return

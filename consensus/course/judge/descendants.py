@@ -17,8 +17,8 @@ KILL_ROUNDS_MAX: Final = 5
 class Descendants:
     """This process's descendants that were started since :meth:`watch`.
 
-    Only one program, or the nodes of one cluster, may run at a time, because an orphaned process cannot be
-    traced to the program that started it.
+    An orphaned process cannot be traced to the program that started it. So only one program may run at a
+    time, or one group of programs that are stopped together, such as the nodes of a cluster.
 
     Attributes:
         reaped_by_asyncio: the PIDs of children that asyncio started; this class must not reap them.
@@ -27,14 +27,15 @@ class Descendants:
     def __init__(self) -> None:
         self.reaped_by_asyncio: set[int] = set()
         self._this_process = psutil.Process()
-        self._earlier_pids = {child.pid for child in self._this_process.children()}
+        self._preexisting_pids = {child.pid for child in self._this_process.children()}
 
     @classmethod
     @contextlib.contextmanager
     def watch(cls) -> Iterator[Descendants]:
         """Track all descendants during the block, and kill any that remain afterwards.
 
-        Outside Linux, this process cannot adopt orphans, so it only finds descendants of live processes.
+        On Linux, this process adopts the descendants whose parent has exited. Other systems do not allow
+        that, so such orphans are not found there.
         """
         with adopting() if ADOPTS else contextlib.nullcontext():
             descendants = cls()
@@ -45,25 +46,27 @@ class Descendants:
 
     def alive(self) -> list[psutil.Process]:
         """The descendants that are still running."""
-        return [process for process in self._all() if _is_running(process)]
+        return [process for process in self._descendants() if _is_running(process)]
 
     def kill(self) -> None:
         """Send SIGKILL to all descendants, including any that start in the meantime."""
         for _ in range(KILL_ROUNDS_MAX):
-            for process in self._all():
+            for process in self._descendants():
                 with contextlib.suppress(psutil.NoSuchProcess):
                     process.kill()
-            to_reap = [child for child in self._children() if child.pid not in self.reaped_by_asyncio]
-            if not to_reap:
+            children_to_reap = [
+                child for child in self._new_children() if child.pid not in self.reaped_by_asyncio
+            ]
+            if not children_to_reap:
                 return
-            psutil.wait_procs(to_reap, timeout=KILL_TIMEOUT_S)
+            psutil.wait_procs(children_to_reap, timeout=KILL_TIMEOUT_S)
 
-    def _children(self) -> list[psutil.Process]:
-        return [child for child in self._this_process.children() if child.pid not in self._earlier_pids]
+    def _new_children(self) -> list[psutil.Process]:
+        return [child for child in self._this_process.children() if child.pid not in self._preexisting_pids]
 
-    def _all(self) -> list[psutil.Process]:
+    def _descendants(self) -> list[psutil.Process]:
         processes: list[psutil.Process] = []
-        for child in self._children():
+        for child in self._new_children():
             with contextlib.suppress(psutil.NoSuchProcess):
                 processes += [child, *child.children(recursive=True)]
         return processes

@@ -1,4 +1,4 @@
-"""Converts a program's marks (its score) to the ``results.json`` that Gradescope reads from an autograder."""
+"""Converts the marks (points) of a student's program to the ``results.json`` file that Gradescope reads."""
 
 from __future__ import annotations
 
@@ -9,7 +9,11 @@ from consensus.course.judge.judging import Judged
 
 
 def results(judged: Judged) -> dict[str, Any]:
-    """Build the document: one test per set, whose output explains each lost mark."""
+    """Build the contents of ``results.json``.
+
+    Each test set becomes one Gradescope test, whose output explains the lost marks. A set's ``marks`` is its
+    score, and ``of`` is its maximum score.
+    """
     return {
         "output": "\n".join(judged.remarks),
         "execution_time": round(sum(set_marks.seconds for set_marks in judged.sets)),

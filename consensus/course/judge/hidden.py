@@ -1,4 +1,4 @@
-"""Random test sets generated from a seed, so that a program cannot be tailored to them."""
+"""Generates the hidden test sets. They are random, so that a student's program cannot be tailored to them."""
 
 from __future__ import annotations
 
@@ -16,29 +16,33 @@ FIRST_NUMBER: Final = 101
 SEQUENTIAL_SETS: Final = 4
 """Number of sets that run one command at a time."""
 BURST_SETS: Final = 4
-"""Number of sets with concurrent operations; processes are killed and paused in every other one."""
+"""Number of bursts: sets with concurrent clients. Every second burst kills one node and pauses another."""
 COMMANDS_PER_SET: Final = 30
 ACCOUNTS_PER_CLUSTER: Final = 3
 AMOUNT_MAX: Final = 8
 CLIENTS_PER_BURST: Final = 6
 OPERATIONS_PER_BURST: Final = 30
-"""The history that is checked is longer, because it includes the reads that follow the burst."""
+"""The operations of all clients together. The judge's final reads after a burst are not counted."""
+READ_PROBABILITY: Final = 0.3
+MAJORITY_LOSS_PROBABILITY: Final = 0.25
 
 
 def hidden_sets(seed: int, topology: Topology) -> list[TestSet]:
-    """Generate the sets for a seed. Each depends on the seed and its own number only."""
-    sequential = [
-        _sequential(number, Random(f"{seed}/{number}"), topology)
+    """Generate the sets for a seed. A set depends only on the seed and the set's number."""
+    sequential_sets = [
+        _generate_sequential_set(number, Random(f"{seed}/{number}"), topology)
         for number in range(FIRST_NUMBER, FIRST_NUMBER + SEQUENTIAL_SETS)
     ]
-    first_burst = FIRST_NUMBER + SEQUENTIAL_SETS
-    return sequential + [
-        _burst(number, Random(f"{seed}/{number}"), topology, with_faults=(number - first_burst) % 2 == 1)
-        for number in range(first_burst, first_burst + BURST_SETS)
+    first_burst_number = FIRST_NUMBER + SEQUENTIAL_SETS
+    return sequential_sets + [
+        _generate_burst(
+            number, Random(f"{seed}/{number}"), topology, with_faults=(number - first_burst_number) % 2 == 1
+        )
+        for number in range(first_burst_number, first_burst_number + BURST_SETS)
     ]
 
 
-def _accounts(random: Random, topology: Topology) -> list[int]:
+def _pick_accounts(random: Random, topology: Topology) -> list[int]:
     return [
         account
         for cluster in topology.clusters
@@ -48,44 +52,45 @@ def _accounts(random: Random, topology: Topology) -> list[int]:
     ]
 
 
-def _sequential(number: int, random: Random, topology: Topology) -> TestSet:
+def _generate_sequential_set(number: int, random: Random, topology: Topology) -> TestSet:
     """Generate transfers and reads on a few accounts, interleaved with node failures and recoveries."""
-    accounts, up = _accounts(random, topology), set(topology.nodes)
+    accounts, live_nodes = _pick_accounts(random, topology), set(topology.nodes)
     commands: list[Command] = []
     while len(commands) < COMMANDS_PER_SET:
-        commands += _operations(random, accounts, random.randint(1, 3))
+        commands += _generate_operations(random, accounts, random.randint(1, 3))
         cluster = random.choice(topology.clusters)
-        for kind, node in _faults(random, cluster, up):
+        for kind, node in _generate_faults(random, cluster, live_nodes):
             letter = "F" if kind == "fail" else "R"
             commands.append(Command(f"{letter}(n{node})", kind, line=0, column=0, node=node))
-    # A generated set has no position in a file.
+    # Lines and columns are 0, because a generated set has no position in a file.
     return TestSet(number, tuple(topology.nodes), commands, line=0, live_column=0)
 
 
-def _faults(random: Random, cluster: Cluster, up: set[int]) -> Iterator[tuple[str, int]]:
-    """Recover the cluster's failed nodes, or fail some if all are up.
+def _generate_faults(random: Random, cluster: Cluster, live_nodes: set[int]) -> Iterator[tuple[str, int]]:
+    """Recover the cluster's failed nodes. If it has none, fail some of its nodes.
 
-    With probability 1/4, enough nodes fail that the cluster loses its majority.
+    Yields (command kind, node) pairs and updates ``live_nodes``. Usually as many nodes fail as the cluster
+    can tolerate. Sometimes one more fails, so that the cluster loses its majority.
     """
-    live = [node for node in cluster.members if node in up]
-    if len(live) < len(cluster.members):
-        for node in set(cluster.members) - set(live):
-            up.add(node)
+    live_members = [node for node in cluster.members if node in live_nodes]
+    if len(live_members) < len(cluster.members):
+        for node in set(cluster.members) - set(live_members):
+            live_nodes.add(node)
             yield "recover", node
         return
-    tolerated = len(live) - majority(len(live))
-    fail_count = tolerated + 1 if random.random() < 0.25 else tolerated
-    for node in random.sample(live, fail_count):
-        up.discard(node)
+    tolerated_failures = len(live_members) - majority(len(live_members))
+    fail_count = tolerated_failures + 1 if random.random() < MAJORITY_LOSS_PROBABILITY else tolerated_failures
+    for node in random.sample(live_members, fail_count):
+        live_nodes.discard(node)
         yield "fail", node
 
 
-def _operations(random: Random, accounts: list[int], count: int) -> list[Command]:
+def _generate_operations(random: Random, accounts: list[int], count: int) -> list[Command]:
     commands = []
     for _ in range(count):
         sender, receiver = random.sample(accounts, 2)
         amount = random.randint(1, AMOUNT_MAX)
-        if random.random() < 0.3:
+        if random.random() < READ_PROBABILITY:
             commands.append(Command(f"({sender})", "read", line=0, column=0, accounts=(sender,)))
         else:
             text = f"({sender}, {receiver}, {amount})"
@@ -95,14 +100,19 @@ def _operations(random: Random, accounts: list[int], count: int) -> list[Command
     return commands
 
 
-def _burst(number: int, random: Random, topology: Topology, with_faults: bool) -> Burst:
+def _generate_burst(number: int, random: Random, topology: Topology, with_faults: bool) -> Burst:
     """Generate operations for several clients. A cluster with a killed or paused node keeps its majority."""
-    accounts = random.sample(_accounts(random, topology), ACCOUNTS_PER_CLUSTER * 2)
-    per_client = OPERATIONS_PER_BURST // CLIENTS_PER_BURST
-    clients = tuple(tuple(_operations(random, accounts, per_client)) for _ in range(CLIENTS_PER_BURST))
+    accounts = random.sample(_pick_accounts(random, topology), ACCOUNTS_PER_CLUSTER * 2)
+    operations_per_client = OPERATIONS_PER_BURST // CLIENTS_PER_BURST
+    clients = tuple(
+        tuple(_generate_operations(random, accounts, operations_per_client)) for _ in range(CLIENTS_PER_BURST)
+    )
     killed = paused = 0  # node ids; 0 means none
+    # The two faults hit different clusters, and a cluster needs three nodes to tolerate one fault.
     if with_faults and len(topology.clusters) > 1 and len(topology.clusters[0].members) > 2:
         killed, paused = (random.choice(cluster.members) for cluster in random.sample(topology.clusters, 2))
     commands = [command for client in clients for command in client]
-    live = tuple(topology.nodes)
-    return Burst(number, live, commands, line=0, live_column=0, clients=clients, killed=killed, paused=paused)
+    live_nodes = tuple(topology.nodes)
+    return Burst(
+        number, live_nodes, commands, line=0, live_column=0, clients=clients, killed=killed, paused=paused
+    )

@@ -1,4 +1,4 @@
-"""Runs a program in a sandbox: as another user, with a private loopback network."""
+"""Runs a student's program in a sandbox: as another user, with a private loopback network."""
 
 from __future__ import annotations
 
@@ -16,27 +16,28 @@ HIDDEN_FOLDERS: Final = ("/home", "/root", "/tmp")
 """Folders that appear empty to the program."""
 
 
-def isolated(command: Sequence[str], own: Path, others: Path | None = None) -> list[str]:
+def isolated(command: Sequence[str], program_path: Path, submissions_folder: Path | None = None) -> list[str]:
     """Wrap the command in a bubblewrap sandbox, where it can write to ``/tmp`` only.
 
     Args:
         command: the program and its arguments.
-        own: the program's file or folder, which stays visible even if it is inside a hidden folder.
-        others: the folder with all students' programs, which is also hidden.
+        program_path: the program's file or folder, which stays visible even if it is inside a hidden folder.
+        submissions_folder: the folder with all students' programs, which is also hidden.
     """
-    working_dir = own if own.is_dir() else own.parent
+    working_dir = program_path if program_path.is_dir() else program_path.parent
     args = ["bwrap", "--unshare-user", "--uid", f"{NOBODY_ID}", "--gid", f"{NOBODY_ID}"]
     if os.geteuid() == 0:  # otherwise the sandboxed user would have root's privileges
         args = ["setpriv", f"--reuid={NOBODY_ID}", f"--regid={NOBODY_ID}", "--clear-groups", *args]
     args += ["--unshare-net", "--unshare-ipc", "--unshare-uts", "--die-with-parent"]
     args += ["--ro-bind", "/", "/", "--dev", "/dev"]
-    hidden = [Path(folder) for folder in HIDDEN_FOLDERS]
-    if others:
-        hidden.append(others)
-    for path in hidden:
+    hidden_paths = [Path(folder) for folder in HIDDEN_FOLDERS]
+    if submissions_folder:
+        hidden_paths.append(submissions_folder)
+    for path in hidden_paths:
         if path.is_dir():
             args += ["--tmpfs", str(path)]
-    return [*args, "--ro-bind", str(own), str(own), "--chdir", str(working_dir), "--", *command]
+    args += ["--ro-bind", str(program_path), str(program_path), "--chdir", str(working_dir)]
+    return [*args, "--", *command]
 
 
 def why_unavailable() -> str:

@@ -1,4 +1,4 @@
-"""Judges (grades) a third-party bank program by running test sets on it, one after the other.
+"""Judges (grades) a student's bank program by running test sets on it, one after the other.
 
 Each set is worth some *marks* (points), and each wrong answer costs one. A *burst* is a set with concurrent
 clients.
@@ -29,13 +29,14 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.topology_file import generate
 
 UNANSWERED_RESETS_MAX: Final = 2
-"""After this many consecutive sets whose reset goes unanswered, the remaining sets are skipped."""
+"""After this many consecutive sets whose opening ``reset`` request is not answered, the rest are skipped."""
 
 
 class Bank(msgspec.Struct, frozen=True):
-    """The default bank.
+    """The bank that the program is asked to run: its default size, number of accounts and initial balance.
 
-    A set that names nodes which this bank lacks runs on a bank of another size, with as many accounts.
+    A set may need another size, for example because it names nodes that the default size lacks. The number of
+    accounts then stays the same, apart from rounding.
     """
 
     size: BankSize
@@ -48,10 +49,10 @@ class Bank(msgspec.Struct, frozen=True):
         return size
 
     def topology(self, size: BankSize) -> Topology:
-        """A bank of this size, with accounts in equal ranges.
+        """The topology for ``size``, with the number of accounts rounded down so that it divides evenly.
 
         Raises:
-            TopologyError: a number is out of range.
+            TopologyError: the size, the number of accounts or the balance is out of range.
         """
         accounts = self.accounts - self.accounts % max(size.clusters, 1)
         return generate(size.clusters, size.nodes, accounts, self.balance)
@@ -60,8 +61,8 @@ class Bank(msgspec.Struct, frozen=True):
 class Judged(msgspec.Struct):
     """The result of judging one program.
 
-    ``marks`` is its score and ``of`` the maximum score. ``remarks`` are about its behaviour and cost no
-    marks.
+    ``marks`` is the program's score, and ``of`` is the maximum score. ``remarks`` point out flaws in the
+    program's behaviour that cost no marks.
     """
 
     program: str
@@ -81,11 +82,12 @@ class Plan(msgspec.Struct, frozen=True):
     """The sets and limits that programs are judged with.
 
     Attributes:
-        again: returns the command line with which a user can rerun one set on a program.
+        again: a function that returns the command line for rerunning a set, given the program's name.
         memory_gb: the memory limit for all of a program's processes combined.
-        minutes: after this time no further set begins.
-        save: saves the recording of a set that lost a mark, given the program's name. It returns the file
-            name to show to the user. If ``save`` is None, nothing is recorded.
+        minutes: the time limit per program. Once it has passed, no further set begins.
+        save: a function that saves the step-by-step recording of a set in which a mark was lost. Its first
+            argument is the program's name, and it returns the file name to show to the user.
+            If ``save`` is None, nothing is recorded.
     """
 
     sets: Sequence[TestSet]
@@ -105,8 +107,9 @@ async def judge(
 ) -> Judged:
     """Run each set on the program.
 
-    The program is restarted after a set that ended early. It is also restarted when the bank size changes.
-    That way the reset to the new size gets the longer timeout of a first reset.
+    The program is restarted after a set that ended early or killed a node. It is also restarted when the bank
+    size changes. The ``reset`` request for the new size is then the program's first, and so it gets the
+    longer timeout of a first reset.
 
     Args:
         name: the program's display name.
@@ -115,30 +118,34 @@ async def judge(
         on_set: called after each set.
         on_line: called with each line that is sent or received.
     """
-    judged, remarks, waiting = Judged(name), Remarks(), deque(plan.sets)
+    judged, remarks = Judged(name), Remarks()
+    remaining_sets = deque(plan.sets)
     unanswered_resets = 0
     skip_reason = ""
     deadline_s = time.monotonic() + 60 * plan.minutes
 
-    def conclude(test_set: TestSet, marks: SetMarks) -> None:
+    def record_result(test_set: TestSet, marks: SetMarks) -> None:
         marks.again = plan.again(name, test_set)
         judged.sets.append(marks)
         on_set(marks)
 
-    while waiting and not skip_reason:
-        size, must_restart = plan.bank.size_for(waiting[0]), False
+    while remaining_sets and not skip_reason:
+        size, must_restart = plan.bank.size_for(remaining_sets[0]), False
         try:
             async with running(command, remarks, on_line) as program, limited(program, plan.memory_gb):
                 while (
-                    waiting and not (must_restart or skip_reason) and plan.bank.size_for(waiting[0]) == size
+                    remaining_sets
+                    and not (must_restart or skip_reason)
+                    and plan.bank.size_for(remaining_sets[0]) == size
                 ):
-                    test_set = waiting.popleft()
+                    test_set = remaining_sets.popleft()
                     marks = await _judge_set(name, program, test_set, plan)
-                    conclude(test_set, marks)
-                    # After a kill the judge restarts the program, which need not replace the killed process.
-                    killed_a_node = isinstance(test_set, Burst) and test_set.killed > 0
-                    must_restart = bool(marks.ended) or killed_a_node
-                    unanswered_resets = 0 if marks.began else unanswered_resets + 1
+                    record_result(test_set, marks)
+                    # A program is not required to replace a killed node process, so it is restarted.
+                    has_killed_node = isinstance(test_set, Burst) and test_set.killed > 0
+                    has_ended_early, was_reset_answered = bool(marks.ended), marks.began
+                    must_restart = has_ended_early or has_killed_node
+                    unanswered_resets = 0 if was_reset_answered else unanswered_resets + 1
                     if unanswered_resets == UNANSWERED_RESETS_MAX:
                         skip_reason = (
                             f"not run, because {UNANSWERED_RESETS_MAX} resets in a row got no answer"
@@ -147,8 +154,9 @@ async def judge(
                         skip_reason = f"not run, because the program has used up its {plan.minutes:g} minutes"
         except ProgramError as error:
             skip_reason = str(error)
-    for test_set in waiting:
-        conclude(test_set, SetMarks(test_set.number, "", max_marks(test_set), ended=skip_reason))
+    for test_set in remaining_sets:
+        skipped_marks = SetMarks(test_set.number, title="", of=max_marks(test_set), ended=skip_reason)
+        record_result(test_set, skipped_marks)
     judged.remarks = remarks.take()
     return judged
 
@@ -159,7 +167,7 @@ async def _judge_set(name: str, program: Program, test_set: TestSet, plan: Plan)
     recording = None
     if plan.save is not None:
         program.witness = recording = SetRecording(name, topology, test_set.live, marks)
-    started = time.monotonic()
+    started_s = time.monotonic()
     try:
         if isinstance(test_set, Burst):
             await BurstRun(program, test_set, topology, marks).run()
@@ -168,7 +176,7 @@ async def _judge_set(name: str, program: Program, test_set: TestSet, plan: Plan)
     except (ProgramError, ControlRequestError) as error:
         marks.ended = str(error)
         marks.errors = program.stderr_tail()
-    marks.seconds = round(time.monotonic() - started, 1)
+    marks.seconds = round(time.monotonic() - started_s, 1)
     marks.count()
     if plan.save is not None and recording is not None and marks.marks < marks.of:
         marks.recording = await asyncio.to_thread(plan.save, name, marks, recording)

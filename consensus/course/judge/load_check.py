@@ -13,18 +13,19 @@ from consensus.course.judge.protocol import LATE, UNAVAILABLE, UNSUPPORTED, Data
 from consensus.protocol.topology import Topology
 
 READ_ALL_TIMEOUT_S: Final = 30.0
-"""Accounts that have not been read within this time are left out."""
+"""Accounts that have not been read within this time are not checked."""
 SETTLE_S: Final = 12.0
 """Timeout for replicas to agree, and for an account to become readable."""
 RETRY_PAUSE_S: Final = 0.2
 ERRORS_DESCRIBED_MAX: Final = 3
 """Maximum number of wrong balances that are described individually."""
-PRINTED_MAX: Final = 200_000
-"""``print_db`` is skipped if it would return more balances than this, because its answer is one line."""
+PRINTED_BALANCES_MAX: Final = 200_000
+"""The ``print_db`` request is skipped if it would return more balances than this. Its answer is a single
+line, and the length of a line is limited."""
 
 
 class LoadCheck:
-    """Compares the program's balances with the ledger of its answers."""
+    """Compares the program's balances with ``ledger``, which adds up the transfers of the benchmark."""
 
     def __init__(self, requests: Requests, topology: Topology, ledger: LoadLedger) -> None:
         self._requests = requests
@@ -32,49 +33,55 @@ class LoadCheck:
         self._ledger = ledger
 
     async def run(self) -> dict[str, Any]:
-        """Return a result like :func:`consensus.benchmark.audit.audit`, with None for unchecked fields.
+        """Run the checks, and return a result in the format of :func:`consensus.benchmark.audit.audit`.
 
-        In addition, ``balances_right`` says whether each balance follows from the answers, and ``notes`` has
-        sentences about what is wrong or was not checked.
+        A field is None if its check could not be made. There are two additional fields. ``balances_right``
+        says whether each balance matches the ledger. ``notes`` lists what is wrong or was not checked.
 
         Raises:
             ProgramError: the program has exited.
         """
-        accounts, initial = self._topology.accounts, self._topology.initial_balance
+        account_count, initial_balance = self._topology.accounts, self._topology.initial_balance
         balances = await self._read_all()
         errors = [error for account in balances if (error := self._ledger.fault(account, balances[account]))]
         notes = [f"{error}." for error in errors[:ERRORS_DESCRIBED_MAX]]
         if len(errors) > ERRORS_DESCRIBED_MAX:
             notes.append(f"{len(errors) - ERRORS_DESCRIBED_MAX:,} more accounts have a wrong balance.")
-        total, expected = sum(balances.values()), len(balances) * initial
-        has_all_used = balances.keys() >= set(self._ledger.used)
-        conserved = (total == expected) if has_all_used else None
-        if len(balances) < accounts:
+        total, expected_total = sum(balances.values()), len(balances) * initial_balance
+        has_read_all_used_accounts = balances.keys() >= set(self._ledger.used)
+        is_conserved = (total == expected_total) if has_read_all_used_accounts else None
+        if len(balances) < account_count:
             notes.append(
-                f"{accounts - len(balances):,} of {accounts:,} accounts could not be read in time"
-                + ("." if conserved is not None else ", so the money was not checked.")
+                f"{account_count - len(balances):,} of {account_count:,} accounts could not be read in time"
+                + ("." if is_conserved is not None else ", so the money was not checked.")
             )
-        agree, why_not = await self._replicas_agree()
-        if why_not:
-            notes.append(f"Replicas were not compared: {why_not}.")
+        replicas_agree, skip_reason = await self._compare_replicas()
+        if skip_reason:
+            notes.append(f"Replicas were not compared: {skip_reason}.")
         return {
-            "conserved": conserved,
-            "replicas_agree": agree,
+            "conserved": is_conserved,
+            "replicas_agree": replicas_agree,
             "balances_right": not errors,
             "notes": notes,
-            "audit": {"total": total, "expected_total": expected, "accounts": len(balances), "clusters": []},
+            "audit": {
+                "total": total,
+                "expected_total": expected_total,
+                "accounts": len(balances),
+                "clusters": [],
+            },
         }
 
     # --- balances ---------------------------------------------------------
 
     async def _read_all(self) -> dict[int, int]:
-        """Read the balances of as many accounts as time allows, starting with those that the load used."""
-        used = self._ledger.used
-        others = sorted(set(range(1, self._topology.accounts + 1)).difference(used))
+        """Read the balances of as many accounts as time allows, starting with those that transfers used."""
+        used_accounts = self._ledger.used
+        other_accounts = sorted(set(range(1, self._topology.accounts + 1)).difference(used_accounts))
         balances: dict[int, int] = {}
         deadline_s = time.monotonic() + READ_ALL_TIMEOUT_S
-        await self._read([*used, *others], balances, deadline_s)
-        # A transfer without an outcome may run between the reads of its two accounts.
+        await self._read_into([*used_accounts, *other_accounts], balances, deadline_s)
+        # A transfer with an unknown outcome may run between the reads of its two accounts, which makes the
+        # total look wrong. So read such accounts again until the total is right or time runs out.
         deadline_s = min(deadline_s, time.monotonic() + SETTLE_S)
         while (
             self._ledger.unsettled
@@ -83,18 +90,18 @@ class LoadCheck:
             if time.monotonic() + RETRY_PAUSE_S > deadline_s:
                 break
             await asyncio.sleep(RETRY_PAUSE_S)
-            await self._read(self._ledger.unsettled, balances, deadline_s)
+            await self._read_into(self._ledger.unsettled, balances, deadline_s)
         return balances
 
-    async def _read(self, accounts: Iterable[int], balances: dict[int, int], deadline_s: float) -> None:
+    async def _read_into(self, accounts: Iterable[int], balances: dict[int, int], deadline_s: float) -> None:
         """Read accounts into ``balances``, with the maximum number of concurrent requests."""
-        unread = iter(accounts)  # shared by all readers
+        unread_accounts = iter(accounts)  # shared by all readers
 
         async def read_remaining() -> None:
-            for account in unread:
+            for account in unread_accounts:
                 if time.monotonic() > deadline_s:
                     return
-                balance = await self._balance(account, deadline_s)
+                balance = await self._read_balance(account, deadline_s)
                 if balance is not None:
                     balances[account] = balance
 
@@ -105,7 +112,7 @@ class LoadCheck:
             for reader in readers:
                 reader.cancel()
 
-    async def _balance(self, account: int, deadline_s: float) -> int | None:
+    async def _read_balance(self, account: int, deadline_s: float) -> int | None:
         """Read an account; None if it is not available in time."""
         deadline_s = min(deadline_s, time.monotonic() + SETTLE_S)
         while time.monotonic() <= deadline_s:
@@ -119,12 +126,15 @@ class LoadCheck:
 
     # --- replicas ---------------------------------------------------------
 
-    async def _replicas_agree(self) -> tuple[bool | None, str]:
-        """Whether all nodes of each cluster print the same balances. If unknown, returns None and why."""
-        used = self._ledger.used
+    async def _compare_replicas(self) -> tuple[bool | None, str]:
+        """Check whether all nodes of each cluster print the same balances.
+
+        Returns ``(True, "")`` or ``(False, "")``, or ``(None, reason)`` if they could not be compared.
+        """
+        used_accounts = self._ledger.used
         cluster_size = len(self._topology.clusters[0].members)
-        if len(used) * cluster_size > PRINTED_MAX:
-            return None, f"{len(used):,} accounts are too many for print_db"
+        if len(used_accounts) * cluster_size > PRINTED_BALANCES_MAX:
+            return None, f"{len(used_accounts):,} accounts are too many for print_db"
         deadline_s = time.monotonic() + SETTLE_S
         while True:
             reply = await self._requests.ask("print_db")
@@ -132,18 +142,20 @@ class LoadCheck:
                 if reply.error == UNSUPPORTED:
                     return None, "the program has no print_db"
                 return None, f"print_db gave {reply}"
-            if self._printed_balances_match(reply.value, used):
+            if self._printed_balances_match(reply.value, used_accounts):
                 return True, ""
             if time.monotonic() > deadline_s:
                 return False, ""
             await asyncio.sleep(RETRY_PAUSE_S)
 
-    def _printed_balances_match(self, printed: Database, used: Sequence[int]) -> bool:
-        initial = self._topology.initial_balance
-        for account in used:
+    def _printed_balances_match(self, database: Database, used_accounts: Sequence[int]) -> bool:
+        initial_balance = self._topology.initial_balance
+        for account in used_accounts:
             cluster = self._topology.home(account)
             assert cluster is not None
-            balances = {printed.nodes.get(node, {}).get(account, initial) for node in cluster.members}
+            balances = {
+                database.nodes.get(node, {}).get(account, initial_balance) for node in cluster.members
+            }
             if len(balances) > 1:
                 return False
         return True

@@ -23,7 +23,7 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import ClusterId
 
 ABORT_REASONS: Final = {FUNDS: "insufficient_funds", "locked": "lock_conflict"}
-"""Maps the program's abort reasons to the names used in this bank's own results."""
+"""Maps the program's abort reasons to the names that benchmark results use for Paxos Bank."""
 
 
 class NoOutcomeError(Exception):
@@ -44,9 +44,10 @@ class ProgramClient(EngineClient):
         """Do nothing: the program is already running."""
 
     async def disconnect(self) -> None:
-        """Do nothing: the engine stops the program."""
+        """Do nothing: ``load_engine`` stops the program when the benchmark is over."""
 
     async def transfer(self, legs: tuple[int, ...], versions: dict[int, int]) -> str | None:
+        """Run a transfer. Returns None if it committed, and otherwise the abort reason."""
         assert not versions, "the judge's protocol has no versions"
         sender, sender_delta, receiver, amount = legs
         assert sender_delta == -amount
@@ -58,25 +59,28 @@ class ProgramClient(EngineClient):
                 return None
             if reply.value.result != UNKNOWN:
                 return ABORT_REASONS.get(reply.value.reason or "", "other")
+        # The program answered "unknown", or did not answer before the timeout (LATE).
         if reply.value is not None or reply.error == LATE:
             self._ledger.unknown(legs)
             raise NoOutcomeError(LATE if reply.error else UNKNOWN)
         raise self._error_for(f"the transfer of {amount} from {sender} to {receiver}", reply)
 
     async def look(self, accounts: tuple[int, ...]) -> dict[int, tuple[int, int]]:
+        """Read one account, and return its (version, balance). The version is always 0."""
         (account,) = accounts
         reply = await self._requests.ask("balance", account=account)
         if isinstance(reply.value, Held):
-            return {account: (0, reply.value.balance)}  # (version, balance); a program has no versions
+            return {account: (0, reply.value.balance)}
         if reply.error == LATE:
             raise NoOutcomeError(LATE)
         raise self._error_for(f"the balance of {account}", reply)
 
     def named(self, failure: Exception) -> str:
+        """The label under which the benchmark's results count this failure."""
         return str(failure)
 
     def _error_for(self, request: str, reply: Reply) -> Exception:
-        """The error for an answer without a result."""
+        """The error to raise for a failed request. Any error but ``UNAVAILABLE`` also kills the program."""
         if reply.error == UNAVAILABLE:
             return RefusedError(UNAVAILABLE)
         return self._requests.kill_for_impossible_answer(request, reply)

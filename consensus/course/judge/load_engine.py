@@ -1,4 +1,4 @@
-"""Runs a third-party program as the system under test in a benchmark."""
+"""Runs a student's program as a benchmark *engine*: a system that is measured in place of the bank."""
 
 from __future__ import annotations
 
@@ -23,6 +23,7 @@ from consensus.course.judge.remarks import Remarks
 from consensus.protocol.topology import Topology
 
 DURABILITY: Final = "the program decides when it answers committed"
+"""What the benchmark's report says about when the program makes a commit durable."""
 
 
 @asynccontextmanager
@@ -37,13 +38,14 @@ async def program_engine(
     """
     loop, task = asyncio.get_running_loop(), asyncio.current_task()
     assert task is not None
+    # SIGTERM cancels this task, so that the program's processes are stopped on the way out.
     loop.add_signal_handler(signal.SIGTERM, task.cancel)
     name, remarks = shlex.join([Path(command[0]).name, *command[1:]]), Remarks()
     stderr_tail: list[str] = []
     try:
         async with running(command, remarks) as program, limited(program, memory_gb):
             try:
-                yield await _engine(program, name, topology, remarks)
+                yield await _reset_and_wrap(program, name, topology, remarks)
             except ProgramError:
                 stderr_tail = program.stderr_tail()
                 raise
@@ -55,7 +57,7 @@ async def program_engine(
         loop.remove_signal_handler(signal.SIGTERM)
 
 
-async def _engine(program: Program, name: str, topology: Topology, remarks: Remarks) -> Engine:
+async def _reset_and_wrap(program: Program, name: str, topology: Topology, remarks: Remarks) -> Engine:
     """Reset a program that has just started, and wrap it as a benchmark engine.
 
     Raises:
@@ -85,4 +87,9 @@ async def _engine(program: Program, name: str, topology: Topology, remarks: Rema
         "servers": len(program.descendants.alive()),
         "durability": DURABILITY,
     }
-    return Engine(lambda _, __: ProgramClient(requests, topology, ledger), audit, description, requests.ended)
+    return Engine(
+        dial=lambda _, __: ProgramClient(requests, topology, ledger),
+        audit=audit,
+        about=description,
+        ended=requests.ended,
+    )

@@ -7,46 +7,46 @@ from collections.abc import Sequence
 
 
 class LoadLedger:
-    """Adds up the transfers of a load on accounts that all begin with ``initial``."""
+    """Adds up a benchmark's transfers for each account. Every account starts with the balance ``initial``."""
 
     def __init__(self, initial: int) -> None:
-        self._initial = initial
-        self._committed: defaultdict[int, int] = defaultdict(int)
-        self._unknown_range: defaultdict[int, list[int]] = defaultdict(lambda: [0, 0])
-        """For each account, the minimum and maximum change from transfers with unknown outcomes."""
+        self._initial_balance = initial
+        self._committed_change: defaultdict[int, int] = defaultdict(int)
+        self._unknown_change_range: defaultdict[int, list[int]] = defaultdict(lambda: [0, 0])
+        """For each account, the [minimum, maximum] change from transfers with unknown outcomes."""
 
     def committed(self, legs: Sequence[int]) -> None:
-        """Record a committed transfer; ``legs`` alternates accounts and deltas."""
+        """Record a committed transfer; ``legs`` is the flat sequence (account, change, account, change)."""
         for account, change in zip(legs[::2], legs[1::2], strict=True):
-            self._committed[account] += change
+            self._committed_change[account] += change
 
     def unknown(self, legs: Sequence[int]) -> None:
         """Record a transfer that may run at any time from now on, or never."""
         for account, change in zip(legs[::2], legs[1::2], strict=True):
-            self._committed[account] += 0  # creates the key, so that `used` lists the account
-            bound = 1 if change > 0 else 0  # a credit raises the maximum, a debit lowers the minimum
-            self._unknown_range[account][bound] += change
+            self._committed_change[account] += 0  # creates the key, so that `used` lists it
+            bound_index = 1 if change > 0 else 0  # a credit raises the maximum, a debit lowers the minimum
+            self._unknown_change_range[account][bound_index] += change
 
     @property
     def used(self) -> list[int]:
         """The accounts that a transfer may have changed."""
-        return sorted(self._committed)
+        return sorted(self._committed_change)
 
     @property
     def unsettled(self) -> list[int]:
-        """The accounts that a transfer may still change."""
-        return sorted(self._unknown_range)
+        """The accounts that a transfer with an unknown outcome may still change."""
+        return sorted(self._unknown_change_range)
 
     def bounds(self, account: int) -> tuple[int, int]:
         """The minimum and maximum balance that the answers allow."""
-        settled = self._initial + self._committed.get(account, 0)
-        lowest, highest = self._unknown_range.get(account, (0, 0))
-        return settled + lowest, settled + highest
+        committed_balance = self._initial_balance + self._committed_change.get(account, 0)
+        min_change, max_change = self._unknown_change_range.get(account, (0, 0))
+        return committed_balance + min_change, committed_balance + max_change
 
     def fault(self, account: int, balance: int) -> str:
         """Why an account cannot have this balance; empty if it can."""
         lowest, highest = self.bounds(account)
         if lowest <= balance <= highest:
             return ""
-        allowed = f"{lowest:,}" if lowest == highest else f"{lowest:,} to {highest:,}"
-        return f"account {account} holds {balance:,}, but its transfers' outcomes imply {allowed}"
+        allowed_text = f"{lowest:,}" if lowest == highest else f"{lowest:,} to {highest:,}"
+        return f"account {account} holds {balance:,}, but its transfers' outcomes imply {allowed_text}"

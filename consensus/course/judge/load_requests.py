@@ -16,7 +16,7 @@ OUTSTANDING_MAX: Final = 64
 class Requests:
     """Sends requests to a program.
 
-    Requests beyond :data:`OUTSTANDING_MAX` wait for a free slot.
+    Requests beyond :data:`OUTSTANDING_MAX` wait until an earlier one has finished.
 
     Attributes:
         outstanding_max: the maximum number of concurrent requests.
@@ -29,7 +29,7 @@ class Requests:
         self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._program = program
         self._free_slots = asyncio.Semaphore(self.outstanding_max)
-        self._last_answer_s = 0.0
+        self._last_answer_at_s = 0.0
 
     async def ask(self, op: str, **fields: Any) -> Reply:
         """Send a request with :meth:`Program.ask` and wait for its answer.
@@ -38,16 +38,17 @@ class Requests:
             ProgramError: the program has exited or stopped responding.
         """
         async with self._free_slots:
-            sent_s = time.monotonic()
+            sent_at_s = time.monotonic()
             try:
                 reply = await self._program.ask(op, **fields)
-                if reply.error == LATE and self._last_answer_s < sent_s:
+                # One timeout (LATE) is fatal only if no other request was answered during the wait.
+                if reply.error == LATE and self._last_answer_at_s < sent_at_s:
                     raise ProgramError(f"it fell silent: {reply.text}; flush standard output after each line")
             except ProgramError as error:
                 self.end(str(error))
                 raise
         if reply.error != LATE:
-            self._last_answer_s = time.monotonic()
+            self._last_answer_at_s = time.monotonic()
         return reply
 
     def kill_for_impossible_answer(self, request: str, reply: Reply) -> ProgramError:
@@ -61,4 +62,4 @@ class Requests:
         self._program.end(cause)
         if not self.ended.done():
             self.ended.set_exception(ProgramError(cause))
-            self.ended.exception()  # mark it as retrieved, so the future need not be awaited
+            self.ended.exception()  # keeps asyncio from logging the error if nobody awaits the future

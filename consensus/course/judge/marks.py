@@ -1,4 +1,4 @@
-"""The marks (points) that a program earns on a test set, with the details of each lost mark."""
+"""The marks (points) that a student's program earns on a test set, with the details of each lost mark."""
 
 from __future__ import annotations
 
@@ -7,19 +7,20 @@ from typing import Any, Final
 import msgspec
 
 MARKS_MAX: Final = 10
+"""The most marks that one set can be worth."""
 AFTERWARDS: Final = "after the set"
-"""The ``Lost.place`` of an answer to the checks that follow the set's commands."""
+"""The ``Lost.place`` of a mark that is lost in the checks which follow the set's commands."""
 
 
 class Lost(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A wrong answer.
+    """A lost mark, described by the wrong answer that caused it.
 
     Attributes:
         place: where in the set it occurred, such as ``command 3`` or ``after the set``.
-        command: the command as written in the file, or the name of the Print function.
+        command: the command as written in the test file, or the name of a check such as ``PrintDB``.
         possible: what a correct bank answers.
         came: what the program answered.
-        at_us: when it arrived, in UTC microseconds; 0 if it is the latest answer.
+        at_us: when the answer arrived, in UTC microseconds. 0 stands for the program's most recent answer.
     """
 
     place: str
@@ -38,15 +39,17 @@ class SetMarks(msgspec.Struct):
     Each wrong answer costs one mark. A program that exits or stops responding loses all marks of the set.
 
     Attributes:
-        number, title: the set's number in the file, and a short description.
-        marks, of: the score and the maximum score.
+        number, title: the set's number in the test file, and a short description.
+        of: the maximum score, as in "7 of 10".
+        marks: the score.
         lost: the wrong answers.
-        began: whether the reset was answered.
+        began: whether the program answered the ``reset`` request that opens the set.
         ended: why the set ended early; empty if it did not.
         errors: the last lines of standard error, if the set ended early.
         balances: what the program printed, as account → node → balance.
         reference: the expected balances, in the same form.
-        views: the elections that the program reported in PrintView.
+        views: the elections that the program reported in answer to the PrintView command.
+        seconds: how long the set ran.
         again: a command that runs this set again.
         recording: a file that shows the set step by step; empty if there is none.
     """
@@ -71,9 +74,9 @@ class SetMarks(msgspec.Struct):
         self.marks = 0 if self.ended else max(0, self.of - len(self.lost))
 
     def sentences(self) -> list[str]:
-        """Why marks were lost, and how to reproduce it; empty for full marks."""
+        """Lines that say why marks were lost and how to rerun the set; none if it earned full marks."""
         recording_hint = f"; step by step in {self.recording}" if self.recording else ""
-        lines = [f"set {self.number}, {lost}{recording_hint}" for lost in self.lost]
+        lines = [f"set {self.number}, {lost_mark}{recording_hint}" for lost_mark in self.lost]
         if self.ended:
             lines.append(f"set {self.number} ended early: {self.ended}{recording_hint}")
             lines += [f"  standard error: {line}" for line in self.errors]

@@ -39,24 +39,30 @@ STRAY_BYTES_MAX: Final = 16 << 20
 STDERR_TAIL_BYTES: Final = 64 << 10
 """Bytes kept from the tail of standard error."""
 EXCERPT_BYTES: Final = 80
+"""How much of an offending output line is quoted in a remark."""
+_RECENT_IDS_MAX: Final = 1_000
 _GRACE_S: Final = 0.1
+"""Extra time after a timeout, in which an answer that has already arrived can still be read."""
 _DRAIN_S: Final = 0.5
 """How long to keep reading output after the process has exited."""
 _POLL_S: Final = 0.05
 
 
 class ProgramError(Exception):
-    """The program cannot answer any more; the text says why, and what to do."""
+    """The program cannot answer any more; the message says why, and how to fix the program."""
 
 
 OnLine = Callable[[str, str], None]
-"""Called with ``>`` or ``<`` and each line that is sent or received."""
+"""Called with a direction and a line: ``>`` for a line sent to the program, ``<`` for a line received."""
 
 
 class Program:
     """Sends requests to a program that :func:`running` has started.
 
-    ``witness`` observes every request and answer, and may be replaced at any time.
+    Attributes:
+        remarks: collects notes for the student on protocol rules that the program has broken.
+        descendants: the program's processes.
+        witness: observes every request and answer; it may be replaced at any time.
     """
 
     def __init__(
@@ -68,16 +74,19 @@ class Program:
         self._process = process
         self._on_line = on_line
         self._ids = itertools.count(1)
-        self._waiting: dict[int, tuple[str, asyncio.Future[Reply]]] = {}
+        self._pending: dict[int, tuple[str, asyncio.Future[Reply]]] = {}
+        """The unanswered requests: request id → (op, future for the answer)."""
         self._answered_ids: dict[int, None] = {}
         self._timed_out_ids: dict[int, None] = {}
-        """Both dicts are ordered sets of recent request ids."""
+        """These two dicts serve as ordered sets of recent request ids."""
         self._stray_lines = self._stray_bytes = 0
         self._stderr_tail = bytearray()
-        self._failure = ""
+        self._failure_reason = ""
         """Why the program can no longer answer; empty while it can."""
         self._was_reset = False
-        self._tasks = [asyncio.create_task(work) for work in (self._read(), self._read_errors())]
+        self._tasks = [
+            asyncio.create_task(coroutine) for coroutine in (self._read_stdout(), self._read_stderr())
+        ]
 
     async def ask(self, op: str, **fields: Any) -> Reply:
         """Send a request and wait for its answer; on a timeout, the reply's error is ``LATE``.
@@ -90,70 +99,84 @@ class Program:
             node_count = fields.get("clusters", 1) * fields.get("nodes", 1)
             timeout_s = RESET_S if self._was_reset else max(FIRST_RESET_S, NODE_START_S * node_count)
             self._was_reset = True
-        if self._failure:
-            raise ProgramError(self._failure)
+        if self._failure_reason:
+            raise ProgramError(self._failure_reason)
         request_id = next(self._ids)
         loop = asyncio.get_running_loop()
-        answer: asyncio.Future[Reply] = loop.create_future()
-        self._waiting[request_id] = op, answer
+        answer_future: asyncio.Future[Reply] = loop.create_future()
+        self._pending[request_id] = op, answer_future
         line, sent_us = msgspec.json.encode({"id": request_id, "op": op, **fields}), now_us()
-        reply = Reply(error=LATE, text=f"no answer to {op}")  # what the witness gets if the wait raises
+        # The witness receives this placeholder if waiting for the answer raises an exception.
+        reply = Reply(error=LATE, text=f"no answer to {op}")
         self._on_line(">", line.decode())
         self._send(line)
 
         def time_out() -> None:
-            if not answer.done():
+            if not answer_future.done():
                 _remember_id(self._timed_out_ids, request_id)
-                answer.set_result(Reply(error=LATE, text=f"no answer to {op} within {timeout_s:g} s"))
+                answer_future.set_result(Reply(error=LATE, text=f"no answer to {op} within {timeout_s:g} s"))
 
-        # If this process stalled, an answer may be waiting unread at the timeout, so add a grace period.
-        timer = loop.call_later(timeout_s, lambda: answer.done() or loop.call_later(_GRACE_S, time_out))
+        def start_grace_period() -> None:
+            # If our own event loop has stalled, an answer may have arrived in time but not been read yet.
+            if not answer_future.done():
+                loop.call_later(_GRACE_S, time_out)
+
+        timer = loop.call_later(timeout_s, start_grace_period)
         try:
-            reply = await answer
+            reply = await answer_future
             return reply
         finally:
             timer.cancel()
             self.witness.on_answer(op, fields, sent_us, reply)
-            self._waiting.pop(request_id, None)
+            self._pending.pop(request_id, None)
 
     def _send(self, line: bytes) -> None:
-        """Write a request. The few pending requests fit in the buffer even if the program does not read."""
+        """Write a request without waiting for the program to read it.
+
+        No flow control is needed, because only a few requests are pending at a time.
+        """
         assert self._process.stdin is not None
         # If the program has just exited, the task that reads its output detects that.
         with contextlib.suppress(ConnectionError, RuntimeError):
             self._process.stdin.write(line + b"\n")
 
     def node_processes(self, pids: Sequence[int], nodes: int) -> list[psutil.Process]:
-        """The nodes' processes, in order.
+        """Look up the processes of the bank's nodes, from the ``pids`` in the program's answer to ``reset``.
 
-        The result is empty unless ``pids`` names one process per node, each started by the program.
+        ``nodes`` is the number of nodes. There must be one process per node, each started by the program.
+        Otherwise this method adds a remark and returns an empty list.
         """
-        descendants = {
+        process_by_pid = {
             process.pid: process for process in self.descendants.alive() if process.pid != self._process.pid
         }
         if not pids:
             self.remarks.add("reset returned no pids, so no node's process was killed or paused")
-        elif len(set(pids)) != nodes or not descendants.keys() >= set(pids):
-            rule = "pids must name a process for each node, started by the program; none was killed or paused"
-            self.remarks.add(rule, f"{pids}")
+        elif len(set(pids)) != nodes or not process_by_pid.keys() >= set(pids):
+            remark = (
+                "pids must name a process for each node, started by the program; none was killed or paused"
+            )
+            self.remarks.add(remark, f"{pids}")
         else:
-            return [descendants[pid] for pid in pids]
+            return [process_by_pid[pid] for pid in pids]
         return []
 
     # --- output -----------------------------------------------------------
 
-    async def _read(self) -> None:
-        """Read answers until EOF, or until the process exits, since its children may keep stdout open."""
-        reading = asyncio.create_task(self._read_lines())
-        exiting = asyncio.create_task(exited(self._process))
+    async def _read_stdout(self) -> None:
+        """Read answers until EOF or until the process exits, and then fail the pending requests.
+
+        EOF alone is not enough, because the process's children may keep stdout open after it has exited.
+        """
+        read_task = asyncio.create_task(self._read_lines())
+        exit_task = asyncio.create_task(exited(self._process))
         try:
-            await asyncio.wait((reading, exiting), return_when=asyncio.FIRST_COMPLETED)
-            await asyncio.wait((reading, exiting), timeout=_DRAIN_S)
-            violation = reading.result() if reading.done() else ""
+            await asyncio.wait((read_task, exit_task), return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait((read_task, exit_task), timeout=_DRAIN_S)
+            violation = read_task.result() if read_task.done() else ""
             self._fail_pending(violation or self._exit_reason())
         finally:
-            reading.cancel()
-            exiting.cancel()
+            read_task.cancel()
+            exit_task.cancel()
 
     async def _read_lines(self) -> str:
         """Handle output lines until EOF or a protocol violation. Returns the violation, or "" at EOF."""
@@ -161,7 +184,7 @@ class Program:
         while True:
             try:
                 line = await self._process.stdout.readline()
-            except ValueError:
+            except ValueError:  # the line exceeds LINE_MAX
                 return f"it wrote a line of more than {LINE_MAX >> 20} MB; each answer is one short line"
             if not line:
                 return ""
@@ -176,38 +199,38 @@ class Program:
         excerpt = line[:EXCERPT_BYTES].decode(errors="replace").strip()
         self._on_line("<", line.decode(errors="replace").rstrip("\r\n"))
         try:
-            head = decode(line, Head)
+            header = decode(line, Head)
         except msgspec.ValidationError as error:
             self._note_stray(line, f"an answer has no valid id and ok: {error}", excerpt)
             return
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
-            rule = (
+            remark = (
                 "a line was not an answer; write only answers to standard output, and logs to standard error"
             )
-            self._note_stray(line, rule, excerpt)
+            self._note_stray(line, remark, excerpt)
             return
-        waiting = self._waiting.pop(head.id, None)
-        if waiting is not None:
-            _remember_id(self._answered_ids, head.id)
-            op, answer = waiting
-            if not answer.done():
-                answer.set_result(read_reply(op, line, head))
-        elif head.id in self._timed_out_ids:
-            del self._timed_out_ids[head.id]
+        pending_request = self._pending.pop(header.id, None)
+        if pending_request is not None:
+            _remember_id(self._answered_ids, header.id)
+            op, answer_future = pending_request
+            if not answer_future.done():
+                answer_future.set_result(read_reply(op, line, header))
+        elif header.id in self._timed_out_ids:
+            del self._timed_out_ids[header.id]
             self.remarks.add("an answer arrived after the timeout and did not count", excerpt)
-        elif head.id in self._answered_ids:
+        elif header.id in self._answered_ids:
             self._note_stray(line, "a request was answered twice; only the first answer counts", excerpt)
         else:
             self._note_stray(
                 line, "an answer has an id that no request had; copy the id of the request", excerpt
             )
 
-    def _note_stray(self, line: bytes, rule: str, excerpt: str) -> None:
+    def _note_stray(self, line: bytes, remark: str, excerpt: str) -> None:
         self._stray_lines += 1
         self._stray_bytes += len(line)
-        self.remarks.add(rule, excerpt)
+        self.remarks.add(remark, excerpt)
 
-    async def _read_errors(self) -> None:
+    async def _read_stderr(self) -> None:
         assert self._process.stderr is not None
         while data := await self._process.stderr.read(1 << 16):
             self._stderr_tail += data
@@ -217,7 +240,7 @@ class Program:
         """The last lines of standard error."""
         return self._stderr_tail.decode(errors="replace").splitlines()[-lines:]
 
-    # --- the end ----------------------------------------------------------
+    # --- shutdown ---------------------------------------------------------
 
     def _exit_reason(self) -> str:
         status = self._process.returncode
@@ -231,28 +254,28 @@ class Program:
         self.descendants.kill()
 
     def _fail_pending(self, cause: str) -> None:
-        if self._failure:
+        if self._failure_reason:
             return
-        self._failure = cause
-        for _, answer in self._waiting.values():
-            if not answer.done():
-                answer.set_exception(ProgramError(cause))
+        self._failure_reason = cause
+        for _, answer_future in self._pending.values():
+            if not answer_future.done():
+                answer_future.set_exception(ProgramError(cause))
 
     async def finish(self) -> None:
-        """Close stdin and wait for all processes to exit; kill any that remain and add a remark."""
+        """Close stdin and wait for all processes to exit; if some do not, kill them and add a remark."""
         assert self._process.stdin is not None
-        has_failed = bool(self._failure)
+        has_failed = bool(self._failure_reason)
         self._process.stdin.close()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(0 if has_failed else ANSWER_S):
                 while self.descendants.alive():  # noqa: ASYNC110  (there is no event to wait for)
                     await asyncio.sleep(_POLL_S)
-        remaining = self.descendants.alive()
-        if remaining and not has_failed:
-            some_pids = ", ".join(sorted({f"{process.pid}" for process in remaining})[:5])
+        survivors = self.descendants.alive()
+        if survivors and not has_failed:
+            some_pids = ", ".join(sorted({f"{process.pid}" for process in survivors})[:5])
             self.remarks.add(
                 f"processes were still running {ANSWER_S:g} s after standard input closed; all must exit",
-                f"{len(remaining)}, with the ids {some_pids}",
+                f"{len(survivors)}, with the ids {some_pids}",
             )
         self.descendants.kill()
         for task in self._tasks:
@@ -279,9 +302,9 @@ def how_ended(status: int) -> str:
 
 
 def _remember_id(ids: dict[int, None], request_id: int) -> None:
-    """Add ``request_id`` to ``ids``, keeping only the latest thousand."""
+    """Add ``request_id`` to ``ids``, and drop the oldest id if there are too many."""
     ids[request_id] = None
-    if len(ids) > 1_000:
+    if len(ids) > _RECENT_IDS_MAX:
         del ids[next(iter(ids))]
 
 
@@ -292,7 +315,7 @@ async def running(
     """Run a program during the block; then close its stdin and stop all its processes.
 
     Raises:
-        ProgramError: it cannot be started.
+        ProgramError: the program cannot be started.
     """
     with Descendants.watch() as descendants:
         try:
