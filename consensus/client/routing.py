@@ -14,18 +14,18 @@ REDIRECTS_MAX: Final = 3
 
 
 class Directory(ShardMap):
-    """The client's shard map.
+    """The client's shard map, which also finds the clusters that a transaction or a read involves.
 
-    An account that does not exist is left out of a transaction's clusters: one of the other clusters then
-    aborts the transaction with ``unknown_account``.
+    An account that does not exist has no cluster, so it is skipped. The request goes to the clusters of the
+    remaining accounts, where a transaction is aborted with ``unknown_account``.
     """
 
     def __init__(self, topology: Topology) -> None:
         super().__init__(topology)
         self._cluster_tuples = {cluster.id: (cluster.id,) for cluster in topology.clusters}
         """A one-element tuple per cluster, so that the common case allocates nothing."""
-        self._fallback = (topology.clusters[0].id,)
-        """The cluster to ask if none of the accounts exists."""
+        self._fallback_clusters = (topology.clusters[0].id,)
+        """Holds the one cluster to ask if none of the accounts exists."""
 
     # Aliases for compatibility with an earlier release.
     learn = ShardMap.update_all
@@ -37,9 +37,10 @@ class Directory(ShardMap):
         self._cluster_tuples[cluster] = (cluster,)
 
     def clusters_of(self, legs: Sequence[int]) -> tuple[ClusterId, ...]:
-        """The clusters that flat ``legs`` (account, delta, …) touch.
+        """The clusters that a transaction touches. ``legs`` is flat: (account, delta, account, delta, …).
 
-        The cluster of the first debited leg comes first: it coordinates. The rest are in leg order.
+        The clusters of debited accounts come first, then the others, each group in leg order. The first
+        cluster coordinates the transaction.
         """
         if len(legs) == 4 and legs[1] < 0:
             # The common case: one account pays another.
@@ -54,17 +55,17 @@ class Directory(ShardMap):
                 is_debit = legs[i + 1] < 0
                 if is_debit is want_debit and (cluster := self.owner(legs[i])) is not None:
                     clusters[cluster] = None
-        return tuple(clusters) if clusters else self._fallback
+        return tuple(clusters) if clusters else self._fallback_clusters
 
     def clusters_of_accounts(self, accounts: Sequence[AccountId]) -> tuple[ClusterId, ...]:
         """The clusters that own any of ``accounts``, in the order of ``accounts``."""
         if len(accounts) == 1:
             owner = self.owner(accounts[0])
-            return self._fallback if owner is None else self._cluster_tuples[owner]
+            return self._fallback_clusters if owner is None else self._cluster_tuples[owner]
         clusters = dict.fromkeys(
             cluster for account in accounts if (cluster := self.owner(account)) is not None
         )
-        return tuple(clusters) if clusters else self._fallback
+        return tuple(clusters) if clusters else self._fallback_clusters
 
 
 class Leadership:
@@ -72,28 +73,28 @@ class Leadership:
 
     Attributes:
         leader: the node to send requests to; 0 if the leader is unknown.
-        ballot: the highest leader ballot reported so far. Reports with a lower ballot are ignored.
+        ballot: the highest leader ballot that a node has reported. Reports with a lower ballot are ignored.
     """
 
-    __slots__ = ("_redirects", "ballot", "cluster", "leader")
+    __slots__ = ("_redirect_count", "ballot", "cluster", "leader")
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
         self.leader: NodeId = cluster.first_leader
         self.ballot: Ballot = BALLOT_NONE
-        self._redirects = 0
+        self._redirect_count = 0
 
     def reset(self) -> None:
         """Start over after a reset of the bank, with the cluster's initial leader."""
         self.leader = self.cluster.first_leader
         self.ballot = BALLOT_NONE
-        self._redirects = 0
+        self._redirect_count = 0
 
     def on_leads(self, sender: NodeId, ballot: Ballot, leader: NodeId) -> bool:
-        """Process a Leads message, in which ``sender`` reports ``leader`` (0 if it has none).
+        """Process a Leads message, in which ``sender`` names the ``leader`` (0 if it knows of none).
 
         Returns True if pending requests must be sent again, because the leader has changed or was re-elected.
-        A re-elected leader has dropped the requests of its earlier term.
+        A re-election counts because the leader has dropped the requests of its earlier term.
         """
         leader_before, ballot_before = self.leader, self.ballot
         if leader and leader in self.cluster.members and ballot >= self.ballot:
@@ -101,26 +102,28 @@ class Leadership:
             self.leader = leader
         elif not leader and sender == self.leader:
             self.leader = 0
-        reelected = ballot_before != BALLOT_NONE and self.ballot > ballot_before
-        return self.leader != leader_before or reelected
+        was_reelected = ballot_before != BALLOT_NONE and self.ballot > ballot_before
+        return self.leader != leader_before or was_reelected
 
     def on_refusal(self, sender: NodeId, hint: NodeId) -> bool:
         """Process a not_leader refusal from ``sender``, which suggests ``hint`` as the leader (0 if none).
 
         Returns whether the node to ask has changed. A hint has no ballot, so two nodes with stale views
-        could redirect the client back and forth. After :data:`REDIRECTS_MAX` in a row, the client therefore
-        ignores hints and asks every node for the leader.
+        could redirect the client back and forth. After :data:`REDIRECTS_MAX` redirects in a row, the client
+        therefore ignores hints and asks every node for the leader.
         """
         if sender != self.leader:
             return False
-        self._redirects += 1
-        follow = hint in self.cluster.members and hint != sender and self._redirects <= REDIRECTS_MAX
-        self.leader = hint if follow else 0
+        self._redirect_count += 1
+        should_follow_hint = (
+            hint in self.cluster.members and hint != sender and self._redirect_count <= REDIRECTS_MAX
+        )
+        self.leader = hint if should_follow_hint else 0
         return True
 
     def on_outcome(self) -> None:
         """Called when the leader has answered. Resets the count of consecutive redirects."""
-        self._redirects = 0
+        self._redirect_count = 0
 
     # Aliases for compatibility with the first release.
     heard_leads, heard_refusal, heard_outcome = on_leads, on_refusal, on_outcome

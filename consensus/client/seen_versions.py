@@ -1,4 +1,8 @@
-"""The account versions that a caller has seen, for read-your-writes."""
+"""The account versions that a caller has seen, for reads at the level read-your-writes.
+
+An account's version counts its committed changes. A read-your-writes read sends the versions recorded here,
+and its answer is at least as new as they are.
+"""
 
 from __future__ import annotations
 
@@ -8,25 +12,28 @@ from typing import Any, Final
 from consensus.protocol.types import AccountId
 
 SEEN_MAX: Final = 100_000
-"""Maximum number of accounts; the least recently seen are dropped first."""
+"""Maximum number of accounts to remember. The least recently seen accounts are dropped first."""
 
 
 class SeenVersions:
-    """The highest version of each account in any answer."""
+    """For each account, the highest version that the bank has returned to the caller."""
 
     def __init__(self) -> None:
         self._versions: dict[AccountId, int] = {}
 
     def note(self, accounts: Mapping[Any, Mapping[str, int]]) -> None:
-        """Record the accounts of a transaction's result, a mapping from id (int or string) to fields."""
-        self.note_versions((int(account), value["version"]) for account, value in accounts.items())
+        """Record the versions in a transaction's result.
+
+        ``accounts`` maps each account id, as an int or a string, to its fields ``version`` and ``balance``.
+        """
+        self.note_versions((int(account), fields["version"]) for account, fields in accounts.items())
 
     def note_versions(self, pairs: Iterable[tuple[AccountId, int]]) -> None:
         """Record the (account, version) pairs of a read's result."""
         for account, version in pairs:
             # Removing and reinserting moves the account to the end, as the most recently seen.
-            before = self._versions.pop(account, 0)
-            self._versions[account] = max(before, version)
+            previous_version = self._versions.pop(account, 0)
+            self._versions[account] = max(previous_version, version)
         while len(self._versions) > SEEN_MAX:
             del self._versions[next(iter(self._versions))]
 
@@ -35,7 +42,7 @@ class SeenVersions:
         return tuple(self._versions.get(account, 0) for account in accounts)
 
     def forget(self, accounts: Iterable[AccountId]) -> None:
-        """Drop accounts whose versions the bank does not have any more."""
+        """Drop ``accounts``. Called when the bank no longer has the versions that are recorded for them."""
         for account in accounts:
             self._versions.pop(account, None)
 

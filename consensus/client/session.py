@@ -1,10 +1,12 @@
 """A client's session: it numbers transactions and tracks which numbers are settled.
 
-A session has an id of 16 random bytes and a counter. Nodes store the outcome of each number until the client
-reports it as settled: every Submit message carries ``settled_below``, and the client has the outcomes of all
-lower numbers. A number is *open* until it is settled. A transaction whose result is ``unknown`` stays open
-until it is resolved. If it were settled, nodes could not distinguish a late copy of it from a new
-transaction.
+A session has an id of 16 random bytes, and numbers its transactions 1, 2, 3, … A number is *open* until the
+client has its outcome; from then on it is *settled*. Every Submit message carries ``settled_below``, the
+lowest open number. Nodes store each outcome until ``settled_below`` has passed its number.
+
+If the client gives up waiting for an answer, the transaction's result is ``unknown``. Its number stays open
+until the client has *resolved* it, that is, obtained its final outcome. If the number were settled earlier,
+nodes could not distinguish a late copy of the transaction from a new one.
 """
 
 from __future__ import annotations
@@ -23,28 +25,29 @@ from consensus.protocol.types import OPEN_NUMBERS_MAX, SESSION_BYTES, ClusterId,
 SPAN_MAX: Final = OPEN_NUMBERS_MAX * 3 // 4
 """The client starts a new session when the next number is this far ahead of ``settled_below``.
 
-This is less than the nodes' limit, because a node's copy of ``settled_below`` lags behind the client's.
+Nodes allow a distance of ``OPEN_NUMBERS_MAX``. The client stays below that limit, because a node's copy of
+``settled_below`` lags behind the client's.
 """
 
 OnDone = Callable[[TxResult], None]
 
 
 class Pending(msgspec.Struct, gc=False, eq=False):
-    """A transaction without an answer.
+    """A transaction that is waiting for an answer.
 
     Attributes:
-        item: the transaction's part of the message, identical in every attempt.
+        item: the transaction as it appears in a Submit message, identical in every attempt.
         session: the session that the transaction belongs to.
         clusters: the clusters of the transaction; the first one coordinates and gets the request.
         on_done: called once, with the result.
-        started_s: when it was submitted, on the monotonic clock.
+        started_s: when the transaction was submitted, on the monotonic clock.
         deadline_s: when the client gives up, on the monotonic clock.
-        sent_to: the node of the last attempt; 0 before the first.
+        sent_to: the node that the last attempt was sent to; 0 before the first attempt.
         resend_s: when the next attempt is due.
-        attempts: number of copies sent.
-        unanswered: number of copies sent and not refused. If above 0, the transaction may have run.
-        refusal: the last refusal; 0 for none.
-        queued: whether it is in its channel's queue or waits for a delay to pass.
+        attempts: the number of times that the transaction was sent.
+        unanswered: the number of attempts that were not refused. If above 0, the transaction may have run.
+        refusal: the reason of the last refusal; 0 if there was none.
+        queued: whether the transaction is waiting to be sent, in its cluster's queue or after a delay.
         done: whether ``on_done`` was called.
     """
 
@@ -64,7 +67,14 @@ class Pending(msgspec.Struct, gc=False, eq=False):
 
 
 class Unsettled(msgspec.Struct, gc=False):
-    """A transaction whose result was ``unknown``: the clusters to ask, and its outcome if that came late."""
+    """A transaction whose result was ``unknown``.
+
+    Attributes:
+        clusters: the clusters to ask for its outcome.
+        legs: its changes to balances, as a flat tuple (account, delta, …).
+        stored: its outcome from the log, if an answer arrived after the client had given up.
+        epoch: from the same late answer, the number of account ownership changes that the node had applied.
+    """
 
     clusters: tuple[ClusterId, ...]
     legs: tuple[int, ...]
@@ -76,15 +86,17 @@ class Session:
     """One session and its open numbers.
 
     Attributes:
-        id: 16 random bytes, which may start with a prefix such as ``types.KEPT_PREFIX``.
+        id: 16 bytes: the ``prefix``, followed by random bytes.
+        prefix: usually empty. It marks the session's transactions, for example as ones to trace.
         next_number: the number of the next transaction; the first is 1.
-        pending: transactions without an answer, ordered by number except for reserved ones.
+        pending: transactions that are waiting for an answer, by number. The keys ascend, except that a number
+            from :meth:`reserve` may be added out of order.
         unknown: unresolved transactions whose result was ``unknown``, by number.
-        opened: clusters that have opened the session.
+        opened: the clusters that have confirmed that they accept transactions of this session.
     """
 
     __slots__ = (
-        "_held",
+        "_reserved_or_unknown",
         "_settled_below_cache",
         "id",
         "next_number",
@@ -103,10 +115,10 @@ class Session:
         self.pending: dict[int, Pending] = {}
         self.unknown: dict[int, Unsettled] = {}
         self.opened: set[ClusterId] = set()
-        # Reserved and unknown numbers. They are open, but `settled_below` cannot find them by looking at the
-        # first key of `pending`.
-        self._held: set[int] = set()
-        # The last computed `settled_below`. It is a lower bound, so `full` rarely has to recompute it.
+        # The lowest open number is usually the first key of `pending`. These open numbers are the exceptions:
+        # they are missing from `pending`, or out of order in it.
+        self._reserved_or_unknown: set[int] = set()
+        # The last computed `settled_below`. It is a lower bound, which is usually enough to decide `full`.
         self._settled_below_cache = 1
 
     def take_number(self) -> int:
@@ -118,40 +130,42 @@ class Session:
     def reserve(self) -> int:
         """Reserve the next number for a later transaction. The number stays open until it is settled."""
         number = self.take_number()
-        self._held.add(number)
+        self._reserved_or_unknown.add(number)
         return number
 
     def is_reserved(self, number: int) -> bool:
         """Whether ``number`` was reserved and is still unused."""
-        return number in self._held and number not in self.pending and number not in self.unknown
+        return (
+            number in self._reserved_or_unknown and number not in self.pending and number not in self.unknown
+        )
 
     def hold_unknown(self, number: int, unsettled: Unsettled) -> None:
         """Keep ``number`` open although the client has given up on it."""
         self.unknown[number] = unsettled
-        self._held.add(number)
+        self._reserved_or_unknown.add(number)
 
     def settle(self, number: int) -> None:
         """Settle ``number``, because the client has its outcome or the transaction will never run."""
         self.unknown.pop(number, None)
-        if self._held:
-            self._held.discard(number)
+        if self._reserved_or_unknown:
+            self._reserved_or_unknown.discard(number)
 
     @property
     def settled_below(self) -> int:
         """The lowest open number."""
         lowest = next(iter(self.pending), self.next_number)
-        if self._held:
-            return min(lowest, *self._held)
+        if self._reserved_or_unknown:
+            return min(lowest, *self._reserved_or_unknown)
         return lowest
 
     @property
     def idle(self) -> bool:
         """Whether no number is open, so that the session can be dropped."""
-        return not self.pending and not self._held
+        return not self.pending and not self._reserved_or_unknown
 
     @property
     def full(self) -> bool:
-        """Whether the next number would be too far above ``settled_below``."""
+        """Whether the session can take no more transactions for now; see :data:`SPAN_MAX`."""
         if self.next_number - self._settled_below_cache < SPAN_MAX:
             return False
         self._settled_below_cache = self.settled_below

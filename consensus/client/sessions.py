@@ -1,7 +1,10 @@
 """The sessions of one client: those in use, and earlier ones that still have unsettled transactions.
 
-A session id may start with a *prefix* that marks its transactions, such as ``types.KEPT_PREFIX`` for those
-that are always traced. A transaction number is *open* until the client has its outcome.
+A session numbers its transactions, and a number is *open* (unsettled) until the client has its outcome.
+
+A session id may start with a *prefix* that marks the session's transactions. For example, transactions with
+``types.KEPT_PREFIX`` are always traced. The client has one session in use for each prefix. The *current*
+session is the one in use for transactions without a prefix.
 """
 
 from __future__ import annotations
@@ -12,7 +15,7 @@ from consensus.protocol.types import SessionId, TxId
 
 
 class Sessions:
-    """Holds the current session (for ids without a prefix), one session per prefix, and earlier sessions."""
+    """Finds sessions by id or by prefix, and starts new ones."""
 
     def __init__(self) -> None:
         self.current = Session()
@@ -38,27 +41,31 @@ class Sessions:
 
     @property
     def outstanding(self) -> int:
-        """The number of pending transactions."""
+        """The number of transactions that are waiting for an answer, in all sessions."""
         return sum(len(session.pending) for session in self._by_id.values())
 
     def begin(self, prefix: bytes, earlier_max: int) -> Session:
         """Replace the session in use for ``prefix`` by a new one.
 
         Earlier sessions are kept while they have open numbers. If more than ``earlier_max`` are left, the
-        oldest ones without a pending transaction are dropped.
+        oldest are dropped, except for those in which a transaction is still waiting for an answer.
         """
         new_session = Session(prefix=prefix)
         if prefix:
             self._by_prefix[prefix] = new_session
         else:
             self.current = new_session
-        prefixed = list(self._by_prefix.values())
-        retained = [session for session in self._by_id.values() if not session.idle or session in prefixed]
-        excess = len(retained) - earlier_max
-        droppable = [session for session in retained if not session.pending and session not in prefixed]
-        for session in droppable[: max(excess, 0)]:
-            retained.remove(session)
-        self._by_id = {session.id: session for session in [*retained, self.current, new_session]}
+        prefixed_in_use = list(self._by_prefix.values())
+        retained_sessions = [
+            session for session in self._by_id.values() if not session.idle or session in prefixed_in_use
+        ]
+        excess_count = len(retained_sessions) - earlier_max
+        droppable_sessions = [
+            session for session in retained_sessions if not session.pending and session not in prefixed_in_use
+        ]
+        for session in droppable_sessions[: max(excess_count, 0)]:
+            retained_sessions.remove(session)
+        self._by_id = {session.id: session for session in [*retained_sessions, self.current, new_session]}
         return new_session
 
     def retire(self, session: Session) -> None:
@@ -67,10 +74,10 @@ class Sessions:
             del self._by_prefix[session.prefix]
 
     def reserved(self, tx_id: TxId) -> tuple[Session, int]:
-        """The session and number of a reserved id.
+        """The session and number of a transaction id that was reserved in advance (``Session.reserve``).
 
         Raises:
-            ClientError: the id was not reserved here, or it was used.
+            ClientError: the id was not reserved by this client, or has already been used.
         """
         session = self._by_id.get(tx_id.session)
         if session is None or not session.is_reserved(tx_id.number):

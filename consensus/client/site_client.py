@@ -20,12 +20,12 @@ from consensus.protocol.types import AccountId, ClusterId, TxId
 T = TypeVar("T")
 
 DEADLINE_MS: Final = 6_000
-"""Default deadline of a call. The site itself gives up after the topology's client deadline, 3 s."""
-RETRY_S: Final = 0.25
+"""Default deadline of a call. It is longer than the 3 s for which the site itself waits for the bank."""
+RETRY_DELAY_S: Final = 0.25
 SERVER_FAILURES: Final = frozenset((500, 502, 504))
-"""HTTP statuses that mean that the site or its proxy failed, possibly after submitting the transaction."""
+"""HTTP statuses that show a failure of the site or its proxy, possibly after submitting the transaction."""
 RESENDABLE_MAX: Final = 10_000
-"""Maximum number of requests that are stored so that they can be resent; the oldest are dropped."""
+"""Maximum number of transactions that are stored for resending. The oldest are dropped first."""
 TOKEN_REFUSED: Final = (
     "the site refuses the token; the URL printed when the bank starts has the right one, and so does the "
     "file 'token' of the data folder"
@@ -38,7 +38,7 @@ async def open_site(url: str, token: str, name: str, timeout_s: float) -> SiteCl
     """Connect to the bank behind a site.
 
     Raises:
-        UnreachableError: no site answers there.
+        UnreachableError: no site answers at ``url``.
         SecretError: the site refuses the token.
     """
     try:
@@ -53,17 +53,17 @@ async def open_site(url: str, token: str, name: str, timeout_s: float) -> SiteCl
     if answer.status == 401:
         raise SecretError(TOKEN_REFUSED)
     if answer.status != 200:
-        raise UnreachableError(f"{api.address}: {_detail(answer)}")
+        raise UnreachableError(f"{api.address}: {_error_detail(answer)}")
     clusters = [
         Cluster(
-            row["id"],
-            tuple(Node(node["id"], node["host"], node["port"]) for node in row["nodes"]),
-            row["first_account"],
-            row["last_account"],
+            cluster["id"],
+            tuple(Node(node["id"], node["host"], node["port"]) for node in cluster["nodes"]),
+            cluster["first_account"],
+            cluster["last_account"],
         )
-        for row in answer.body["results"]
+        for cluster in answer.body["results"]
     ]
-    topology = Topology(tuple(clusters), 0, Timings(client_deadline_ms=DEADLINE_MS))
+    topology = Topology(tuple(clusters), initial_balance=0, timings=Timings(client_deadline_ms=DEADLINE_MS))
     client = SiteClient(api, topology, name=name)
     await client.start()
     return client
@@ -73,20 +73,20 @@ class SiteClient(BankClient):
     """A :class:`BankClient` without connections to nodes.
 
     A transaction is resent until the site answers. Every attempt has the same Idempotency-Key header, so the
-    transaction runs at most once. After an unknown outcome, :meth:`resolve` repeats the request: this runs
-    the transaction if it has not yet run.
+    transaction runs at most once. If the result is ``unknown``, :meth:`resolve` repeats the request, which
+    runs the transaction if it has not run yet.
     """
 
     accounts_per_read = 1
 
     def __init__(self, api: RestApi, topology: Topology, *, name: str = "client") -> None:
-        super().__init__(topology, "", name=name, raises=True)
+        super().__init__(topology, secret="", name=name, raises=True)
         self._api = api
         self._tasks: set[asyncio.Task[Any]] = set()
-        self._resendable: dict[TxId, tuple[int, ...]] = {}
+        self._resendable_legs: dict[TxId, tuple[int, ...]] = {}
         """The legs of the transactions that :meth:`resolve` can send again."""
         for channel in self._channels.values():
-            channel.leadership.leader = 0  # unknown
+            channel.leadership.leader = 0  # 0 means that the leader is unknown
 
     async def start(self, clusters: Iterable[ClusterId] | None = None) -> None:
         """Make the client usable. It keeps no connection open between calls."""
@@ -98,16 +98,16 @@ class SiteClient(BankClient):
         answer, _ = await self._request_with_retries(self.now() + timeout_s, "GET", "health/ready/")
         return isinstance(answer, Answer) and answer.status == 200
 
-    reachable = ready
+    reachable = ready  # the two checks are the same for a client of a site
 
     async def wait_open(
         self, tx_id: TxId, payers: Iterable[AccountId], *, timeout_s: float | None = None
     ) -> bool:
-        """Return True immediately, because the site manages the sessions."""
+        """Return True immediately: there is no session to wait for, because the site manages the sessions."""
         return True
 
     async def close(self) -> None:
-        """Close the client. Pending transactions end as ``unknown``."""
+        """Close the client. Pending transactions get the result ``unknown``."""
         self._running = False
         for task in self._tasks:
             task.cancel()
@@ -129,23 +129,26 @@ class SiteClient(BankClient):
         if conditions:
             raise ClientError("a site does not accept conditions; connect to the bank's data folder instead")
         tx_id = tx_id or self.new_tx_id()
-        self.drop_tx_id(tx_id)  # the id serves only as the Idempotency-Key, so its session need not track it
-        self._resendable[tx_id] = legs
-        if len(self._resendable) > RESENDABLE_MAX:
-            del self._resendable[next(iter(self._resendable))]
-        fallback = TxResult(tx_id, UNKNOWN, "no_answer", (), legs, None, 0, 0.0, "the client was closed")
+        # The id serves only as the Idempotency-Key, so the session that issued it need not track it.
+        self.drop_tx_id(tx_id)
+        self._resendable_legs[tx_id] = legs
+        if len(self._resendable_legs) > RESENDABLE_MAX:
+            oldest_id = next(iter(self._resendable_legs))
+            del self._resendable_legs[oldest_id]
+        fallback = _non_final_result(tx_id, UNKNOWN, "no_answer", "the client was closed", legs)
         self._spawn(self._transact(tx_id, legs, self._absolute_deadline(deadline_s)), on_done, fallback)
         return tx_id
 
     async def _transact(
-        self, tx_id: TxId, legs: tuple[int, ...], until_s: float, was_sent: bool = False
+        self, tx_id: TxId, legs: tuple[int, ...], until_s: float, was_sent_before: bool = False
     ) -> TxResult:
-        """Send a transaction.
+        """Send a transaction, and retry until the time ``until_s``.
 
-        If ``was_sent`` is set, an earlier copy may have run, so errors mean ``unknown``.
+        With ``was_sent_before``, an earlier request may have run the transaction, so any error gives the
+        result ``unknown``.
         """
-        started = self.now()
-        body = {"legs": [legs[at : at + 2] for at in range(0, len(legs), 2)]}
+        started_s = self.now()
+        body = {"legs": [legs[i : i + 2] for i in range(0, len(legs), 2)]}
         answer, maybe_received = await self._request_with_retries(
             until_s, "POST", "transactions/", body, {"Idempotency-Key": str(tx_id)}
         )
@@ -153,28 +156,31 @@ class SiteClient(BankClient):
             return from_json(answer.body, legs)
         outcome, reason, detail = REFUSED, "no_answer", str(answer)
         if isinstance(answer, Answer):
-            reason, detail = _reason(answer), _detail(answer)
-            outcome = ABORTED if answer.status in (400, 422) else REFUSED
+            reason, detail = _error_reason(answer), _error_detail(answer)
+            is_invalid_request = answer.status in (400, 422)
+            outcome = ABORTED if is_invalid_request else REFUSED
             maybe_received = maybe_received or answer.status in SERVER_FAILURES
-        if maybe_received or was_sent:
+        if maybe_received or was_sent_before:
             outcome = UNKNOWN
-        return TxResult(tx_id, outcome, reason, (), legs, None, 0, (self.now() - started) * 1e3, detail)
+        latency_ms = (self.now() - started_s) * 1e3
+        return _non_final_result(tx_id, outcome, reason, detail, legs, latency_ms)
 
     async def _resolve(
         self, tx_id: TxId, cluster: ClusterId | None, payer: AccountId | None, deadline_s: float | None
     ) -> TxResult:
         self.require_running()
-        until = self._absolute_deadline(deadline_s)
-        if tx_id in self._resendable:
-            return await self._transact(tx_id, self._resendable[tx_id], until, was_sent=True)
-        answer, _ = await self._request_with_retries(until, "GET", f"transactions/{tx_id}/")
+        until_s = self._absolute_deadline(deadline_s)
+        if tx_id in self._resendable_legs:
+            return await self._transact(tx_id, self._resendable_legs[tx_id], until_s, was_sent_before=True)
+        answer, _ = await self._request_with_retries(until_s, "GET", f"transactions/{tx_id}/")
         if not isinstance(answer, Answer):
-            return TxResult(tx_id, UNKNOWN, "no_answer", (), (), None, 0, 0.0, str(answer))
+            return _non_final_result(tx_id, UNKNOWN, "no_answer", str(answer))
         if answer.status == 404:
-            raise UnknownTransactionError(_detail(answer))
+            raise UnknownTransactionError(_error_detail(answer))
         if answer.status != 200:
-            return TxResult(tx_id, UNKNOWN, _reason(answer), (), (), None, 0, 0.0, _detail(answer))
-        return from_json(answer.body, tuple(number for leg in answer.body["legs"] for number in leg))
+            return _non_final_result(tx_id, UNKNOWN, _error_reason(answer), _error_detail(answer))
+        flat_legs = tuple(number for leg in answer.body["legs"] for number in leg)
+        return from_json(answer.body, flat_legs)
 
     # --- reads ------------------------------------------------------------
 
@@ -192,24 +198,25 @@ class SiteClient(BankClient):
         if len(accounts) != 1:
             raise ClientError("a site reads one account at a time; use balances() for several")
         (account,) = accounts
-        fallback = ReadValues("refused", "no_answer", 0, 0, {}, 0, 0.0, "the client was closed")
+        fallback = _refused_read("no_answer", "the client was closed")
         query = f"?consistency={level.name.lower()}"
         query += f"&max_age_ms={bound_ms}" if level == Level.BOUNDED and bound_ms else ""
+        # For read-your-writes, this header gives the lowest version that the answer may have.
         headers = {"Session-Position": f"{account}={versions[0]}"} if versions else None
-        work = self._read(
+        coroutine = self._read(
             account, f"accounts/{account}/{query}", headers, self._absolute_deadline(deadline_s)
         )
-        self._spawn(work, on_done, fallback)
+        self._spawn(coroutine, on_done, fallback)
 
     async def _read(
         self, account: AccountId, path: str, headers: dict[str, str] | None, until_s: float
     ) -> ReadValues:
         answer, _ = await self._request_with_retries(until_s, "GET", path, None, headers)
         if not isinstance(answer, Answer):
-            return ReadValues("refused", "no_answer", 0, 0, {}, 0, 0.0, str(answer))
+            return _refused_read("no_answer", str(answer))
         body = answer.body
         if answer.status != 200:
-            return ReadValues("refused", _reason(answer), 0, 0, {}, 0, 0.0, _detail(answer))
+            return _refused_read(_error_reason(answer), _error_detail(answer))
         values = {account: (body["version"], body["balance"])}
         slot = body["position"]["slot"]
         return ReadValues("ok", None, body["cluster"], slot, values, body["epoch"], body["latency_ms"])
@@ -219,18 +226,21 @@ class SiteClient(BankClient):
     def _absolute_deadline(self, deadline_s: float | None) -> float:
         return self.now() + (self._deadline_s if deadline_s is None else deadline_s)
 
-    def _spawn(self, work: Coroutine[Any, Any, T], on_done: Callable[[T], None], fallback: T) -> None:
-        """Call ``on_done`` with the result of ``work``, or with ``fallback`` if it is cancelled or fails."""
+    def _spawn(self, coroutine: Coroutine[Any, Any, T], on_done: Callable[[T], None], fallback: T) -> None:
+        """Run ``coroutine`` in a task, and call ``on_done`` with its result.
 
-        def finish(task: asyncio.Task[T]) -> None:
+        If the task is cancelled or fails, ``on_done`` gets ``fallback`` instead.
+        """
+
+        def on_task_done(task: asyncio.Task[T]) -> None:
             self._tasks.discard(task)
             if not task.cancelled() and task.exception() is not None:
                 _log.error("%s: a request failed", self._name, exc_info=task.exception())
             on_done(fallback if task.cancelled() or task.exception() is not None else task.result())
 
-        task = self.loop.create_task(work)
+        task = self.loop.create_task(coroutine)
         self._tasks.add(task)
-        task.add_done_callback(finish)
+        task.add_done_callback(on_task_done)
 
     async def _request_with_retries(
         self, until_s: float, method: str, path: str, body: Any = None, headers: dict[str, str] | None = None
@@ -243,28 +253,51 @@ class SiteClient(BankClient):
         while True:
             answer: Answer | UnreachableError
             try:
-                left_s = max(until_s - self.now(), RETRY_S)
-                answer = await self._api.ask(method, path, body, headers, timeout_s=left_s)
-                # 409 and 503 mean that the site is busy. But the code "refused" is not retried, because the
-                # site has already retried the request on the bank.
+                timeout_s = max(until_s - self.now(), RETRY_DELAY_S)
+                answer = await self._api.ask(method, path, body, headers, timeout_s=timeout_s)
+                # 409 and 503 mean that the site is busy, so the request is retried. The exception is the code
+                # "refused": the bank refused the request, and the site has already retried it.
                 if answer.status not in (409, 503) or answer.body.get("code") == "refused":
                     return answer, maybe_received
             except UnreachableError as error:
                 answer = error
+                # Only a refused connection proves that the request did not reach the site.
                 maybe_received = maybe_received or not isinstance(error.__cause__, ConnectionRefusedError)
-            if self.now() + RETRY_S >= until_s:
+            if self.now() + RETRY_DELAY_S >= until_s:
                 return answer, maybe_received
-            await asyncio.sleep(RETRY_S)
+            await asyncio.sleep(RETRY_DELAY_S)
 
 
-def _reason(answer: Answer) -> str:
+def _non_final_result(
+    tx_id: TxId, outcome: str, reason: str, detail: str, legs: tuple[int, ...] = (), latency_ms: float = 0.0
+) -> TxResult:
+    """A result that is not backed by an outcome in a cluster's log."""
+    return TxResult(
+        tx_id,
+        outcome,
+        reason,
+        clusters=(),
+        legs=legs,
+        stored=None,
+        epoch=0,
+        latency_ms=latency_ms,
+        detail=detail,
+    )
+
+
+def _refused_read(reason: str, detail: str) -> ReadValues:
+    return ReadValues("refused", reason, cluster=0, slot=0, values={}, epoch=0, latency_ms=0.0, detail=detail)
+
+
+def _error_reason(answer: Answer) -> str:
     if answer.status == 401:
         return WRONG_SECRET
     return str(answer.body.get("reason") or answer.body.get("code") or f"status_{answer.status}")
 
 
-def _detail(answer: Answer) -> str:
+def _error_detail(answer: Answer) -> str:
     if answer.status == 401:
         return TOKEN_REFUSED
     text = str(answer.body.get("detail") or answer.body.get("title") or f"it answered {answer.status}")
-    return text.partition("; nothing was done")[0]  # the exception adds this part again
+    # Cut off this ending, because the client appends it again when it raises an exception for a refusal.
+    return text.partition("; nothing was done")[0]

@@ -20,25 +20,25 @@ T = TypeVar("T")
 class SyncBankClient:
     """:class:`~consensus.client.bank.BankClient` with blocking calls. It is thread-safe.
 
-    :func:`consensus.client.connect` gives a client that raises an exception if a transaction does not commit.
-    A directly constructed client returns every outcome as a result::
+    A client from :func:`consensus.client.connect` raises an exception if a transaction does not commit.
+    A client that is constructed directly returns the result instead, whatever the outcome::
 
         with SyncBankClient(topology, secret) as bank:
             print(bank.transfer(1001, 1002, 5).outcome)
     """
 
     def __init__(self, topology: Topology, secret: str, *, name: str = "sync-client") -> None:
-        async def start() -> BankClient:
+        async def open_client() -> BankClient:
             client = BankClient(topology, secret, name=name)
             await client.start()
             return client
 
-        self._start_thread(start, name)
+        self._start_thread(open_client, name)
 
     @classmethod
     def opened_by(cls, open_client: Callable[[], Coroutine[Any, Any, BankClient]]) -> Self:
-        """Wrap the async client that ``open_client`` returns when it runs on the background event loop."""
-        client = cls.__new__(cls)
+        """Run ``open_client`` on the background event loop, and wrap the async client that it returns."""
+        client = cls.__new__(cls)  # skips __init__, which would open a second async client
         client._start_thread(open_client, "sync-client")
         return client
 
@@ -47,7 +47,7 @@ class SyncBankClient:
         self._thread = threading.Thread(target=self._loop.run_forever, name=name, daemon=True)
         self._thread.start()
         try:
-            self._client = self._run(open_client())
+            self._async_client = self._run_blocking(open_client())
         except BaseException:
             self._stop_thread()
             raise
@@ -58,21 +58,23 @@ class SyncBankClient:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _run(self, work: Coroutine[Any, Any, T]) -> T:
+    def _run_blocking(self, coroutine: Coroutine[Any, Any, T]) -> T:
         if self._loop.is_closed():
-            work.close()
+            coroutine.close()
             raise ClientError("the client is closed; connect again")
-        return asyncio.run_coroutine_threadsafe(work, self._loop).result()
+        return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result()
 
     def ready(self, timeout_s: float = 10.0) -> bool:
         """Wait until the client has a session in every cluster; see :meth:`BankClient.ready`."""
-        return self._run(self._client.ready(timeout_s))
+        return self._run_blocking(self._async_client.ready(timeout_s))
 
     def transfer(
         self, sender: AccountId, receiver: AccountId, amount: int, *, deadline_s: float | None = None
     ) -> TxResult:
         """Move ``amount`` from ``sender`` to ``receiver``; see :meth:`BankClient.transfer`."""
-        return self._run(self._client.transfer(sender, receiver, amount, deadline_s=deadline_s))
+        return self._run_blocking(
+            self._async_client.transfer(sender, receiver, amount, deadline_s=deadline_s)
+        )
 
     def submit(
         self,
@@ -82,7 +84,7 @@ class SyncBankClient:
         deadline_s: float | None = None,
     ) -> TxResult:
         """Run a transaction and return its outcome; see :meth:`BankClient.submit`."""
-        return self._run(self._client.submit(legs, conditions, deadline_s=deadline_s))
+        return self._run_blocking(self._async_client.submit(legs, conditions, deadline_s=deadline_s))
 
     def resolve(
         self,
@@ -92,8 +94,10 @@ class SyncBankClient:
         payer: AccountId | None = None,
         deadline_s: float | None = None,
     ) -> TxResult:
-        """Make the outcome of a transaction final and return it; see :meth:`BankClient.resolve`."""
-        return self._run(self._client.resolve(tx_id, cluster=cluster, payer=payer, deadline_s=deadline_s))
+        """Get the final outcome of a transaction whose result was unknown; see :meth:`BankClient.resolve`."""
+        return self._run_blocking(
+            self._async_client.resolve(tx_id, cluster=cluster, payer=payer, deadline_s=deadline_s)
+        )
 
     def read(
         self,
@@ -105,15 +109,17 @@ class SyncBankClient:
         deadline_s: float | None = None,
     ) -> ReadValues:
         """Read accounts of one cluster; see :meth:`BankClient.read`."""
-        return self._run(
-            self._client.read(accounts, level, bound_ms=bound_ms, versions=versions, deadline_s=deadline_s)
+        return self._run_blocking(
+            self._async_client.read(
+                accounts, level, bound_ms=bound_ms, versions=versions, deadline_s=deadline_s
+            )
         )
 
     def balance(
         self, account: AccountId, level: Level = Level.LINEARIZABLE, *, deadline_s: float | None = None
     ) -> int:
         """The balance of an account; see :meth:`BankClient.balance`."""
-        return self._run(self._client.balance(account, level, deadline_s=deadline_s))
+        return self._run_blocking(self._async_client.balance(account, level, deadline_s=deadline_s))
 
     def balances(
         self,
@@ -123,13 +129,13 @@ class SyncBankClient:
         deadline_s: float | None = None,
     ) -> dict[AccountId, int]:
         """The balances of accounts in any clusters; see :meth:`BankClient.balances`."""
-        return self._run(self._client.balances(accounts, level, deadline_s=deadline_s))
+        return self._run_blocking(self._async_client.balances(accounts, level, deadline_s=deadline_s))
 
     def close(self) -> None:
         """Close the client and stop its thread. A second call does nothing."""
         if self._loop.is_closed():
             return
-        self._run(self._client.close())
+        self._run_blocking(self._async_client.close())
         self._stop_thread()
 
     def _stop_thread(self) -> None:

@@ -1,10 +1,14 @@
 """Inputs and outputs of :meth:`Replica.step`.
 
-Times are microseconds of a monotonic clock (``now_us``). The replica does no I/O. Its caller, which is
-``node`` or ``simulation``, carries out the :class:`Outputs` of each step. It appends the records in
-``persist`` to the journal, and sends ``replies`` to clients. It sends each message in ``sends`` once the
-journal is synced up to that message's ``after`` position. It reports back with the inputs :class:`Persisted`,
-:class:`Wake` and :class:`CheckpointDone`.
+The replica does no I/O. Its caller, the package ``node`` or ``simulation``, passes one input to each step and
+carries out the :class:`Outputs` that the step returns. The caller:
+
+* appends the records in ``persist`` to the *journal*, the node's write-ahead log;
+* sends each message in ``sends`` once the journal is synced up to that message's ``after`` position;
+* sends ``replies`` to clients;
+* reports back with the inputs :class:`Persisted`, :class:`Wake` and :class:`CheckpointDone`.
+
+Times are in microseconds, on a monotonic clock.
 """
 
 from __future__ import annotations
@@ -30,9 +34,9 @@ class Recovered(msgspec.Struct):
 
     incarnation: int
     bootstrap: bool
-    """Whether the incarnation was just created.
+    """Whether the incarnation was just created, so that the node has no history yet.
 
-    If so, the node starts as if it had promised the ballot (1, the cluster's first leader).
+    If so, the node starts as if it had promised the ballot of round 1 to the cluster's initial leader.
     """
     learner: bool
     """Whether synced records may have been lost. The node must then not vote until it has caught up."""
@@ -44,10 +48,11 @@ class Recovered(msgspec.Struct):
 
 
 class Receive(msgspec.Struct, frozen=True, gc=False):
-    """Messages of one frame from another node, in order.
+    """The messages of one network frame from another node, in order.
 
     ``arrived_us`` is their arrival time if they were buffered, or 0 if they have just arrived. ``life`` is
-    the sender's generation number, which increases when it is replaced (``core/paxos/lives.py``).
+    the sender's generation number: a node that replaces a lost machine keeps the node id, but gets the next
+    number (``core/paxos/lives.py``).
     """
 
     sender: NodeId
@@ -57,7 +62,7 @@ class Receive(msgspec.Struct, frozen=True, gc=False):
 
 
 class Requests(msgspec.Struct, frozen=True, gc=False):
-    """Messages of one frame from a client. ``connection`` is the caller's number for the connection."""
+    """The messages of one network frame from a client. ``connection`` is the id of its connection."""
 
     connection: int
     messages: list[Any]
@@ -76,7 +81,7 @@ class Persisted(msgspec.Struct, frozen=True, gc=False):
 
 
 class Wake(msgspec.Struct, frozen=True, gc=False):
-    """The clock has reached ``wake_at_us``."""
+    """The clock has reached the time at which the replica asked to be woken, its ``wake_at_us``."""
 
 
 class CheckpointDone(msgspec.Struct, frozen=True, gc=False):
@@ -86,15 +91,18 @@ class CheckpointDone(msgspec.Struct, frozen=True, gc=False):
 
 
 class Freeze(msgspec.Struct, frozen=True, gc=False):
-    """Fail the node (``F`` in a test set): it ignores messages and timers, and keeps its state."""
+    """Simulate a failure (a test set's command ``F``): ignore messages and timers, but keep the state."""
 
 
 class Thaw(msgspec.Struct, frozen=True, gc=False):
-    """Recover the node (``R`` in a test set). Its timers restart, so it does not campaign immediately."""
+    """Recover from :class:`Freeze` (a test set's command ``R``).
+
+    The node's timers restart, so it does not campaign immediately.
+    """
 
 
 class Hold(msgspec.Struct, frozen=True, gc=False):
-    """Suspend elections for ``span_us``: this node starts none, and a leader does not step down.
+    """Suspend elections for ``span_us``: this node does not campaign and, if it leads, does not step down.
 
     A span of 0 resumes elections, and the node may campaign after a full election timeout.
     """
@@ -103,18 +111,20 @@ class Hold(msgspec.Struct, frozen=True, gc=False):
 
 
 class Cut(msgspec.Struct, frozen=True, gc=False):
-    """Start audit cut ``number``, a consistent snapshot across all clusters.
+    """Start a *cut*: a consistent snapshot across all clusters, on which the bank's money is audited.
 
-    The leader logs the cut, and its later messages carry the number to the other clusters.
+    The leader logs the cut's ``number``. Its later messages carry that number to the other clusters, which
+    then take the same cut.
     """
 
     number: int
 
 
 class Move(msgspec.Struct, frozen=True, gc=False):
-    """Start part ``part`` of a redistribution plan: move ``accounts`` to cluster ``destination``.
+    """Start to move ``accounts`` to the cluster ``destination``. Only a leader acts on this input.
 
-    Only leaders act on it.
+    The move is one step of a plan that redistributes accounts. ``plan`` is the id of that plan, and ``part``
+    is the number of the step.
     """
 
     plan: bytes
@@ -148,17 +158,17 @@ Input = (
 
 
 class Append(msgspec.Struct, frozen=True, gc=False):
-    """A record for the journal. ``slot`` is the slot it belongs to (0 = none)."""
+    """A record for the journal. ``slot`` is the log slot that the record belongs to, or 0 if none."""
 
     record: Record
     slot: Slot
 
 
 class Send(msgspec.Struct, frozen=True, gc=False):
-    """A message to nodes ``to``, to be sent once the journal is synced up to ``after``.
+    """A message for the nodes in ``to``. Send it once the journal is synced up to the position ``after``.
 
-    With ``is_idle``, the message only shows that the sender is alive, so the receiver may defer it until it
-    next wakes up.
+    ``is_idle`` marks a message that only shows that the sender is alive. The receiver need not wake up for
+    such a message, and may handle it later.
     """
 
     to: tuple[NodeId, ...]
@@ -170,8 +180,8 @@ class Send(msgspec.Struct, frozen=True, gc=False):
 class ReplyTo(msgspec.Struct, frozen=True, gc=False):
     """A reply to a client.
 
-    A non-zero ``until_us`` is the end of the lease that covers the reply. The caller must read the clock
-    again after the step, and discard the reply if that time has passed.
+    If ``until_us`` is not 0, the reply relies on the leader's lease, which expires at that time. The caller
+    of the step must then read the clock again afterwards, and discard the reply if the lease has expired.
     """
 
     connection: int
@@ -180,16 +190,17 @@ class ReplyTo(msgspec.Struct, frozen=True, gc=False):
 
 
 class Event(msgspec.Struct, frozen=True, gc=False):
-    """A trace event: kind and fields of the trace schema. The caller adds the node and timestamps."""
+    """An event for the trace, as the trace schema defines it. The caller adds the node id and timestamps."""
 
     kind: str
     fields: dict[str, Any]
 
 
 class Capture(Protocol):
-    """The state at exactly one slot, read in pieces while the replica continues.
+    """A snapshot of the state at one slot. It is read in pieces while the replica keeps running.
 
-    With ``replace``, the rows are the whole state. Otherwise they are the changes since the last checkpoint.
+    If ``replace`` is true, the rows are the whole state. Otherwise they are only the changes since the last
+    checkpoint.
     """
 
     slot: Slot
@@ -197,7 +208,10 @@ class Capture(Protocol):
     replace: bool
 
     def take(self, limit: int) -> list[Row]:
-        """The next rows, at most ``limit``; an empty list ends the capture. Call on the replica's thread."""
+        """Return up to ``limit`` more rows, or an empty list once all rows have been read.
+
+        Call this on the replica's thread.
+        """
         ...
 
 
@@ -209,6 +223,6 @@ class Outputs(msgspec.Struct):
     replies: list[ReplyTo] = []
     events: list[Event] = []
     checkpoint: Capture | None = None
-    """Write this as a checkpoint, then step with :class:`CheckpointDone`."""
+    """Write this as a checkpoint, then pass :class:`CheckpointDone` to the replica."""
     truncate_to: Slot = 0
     """Journal segments that hold only slots up to this one may be deleted."""

@@ -1,9 +1,15 @@
 """Takes a consistent snapshot (a *cut*) of all clusters, to count the bank's money while the bank runs.
 
-Based on Chandy and Lamport, Distributed Snapshots (1985), with log entries as markers. A cluster takes cut
-number k when it applies the log entry AUDIT(k). Messages between clusters carry the sender's k. A cluster
-that receives a higher k than its own logs AUDIT(k) before it handles the message. So a cut never contains an
-effect without its cause, and the clusters' reports suffice to count the money in flight (:func:`total`).
+The algorithm is that of Chandy and Lamport, Distributed Snapshots (1985), with log entries as markers. A
+cluster takes cut number k when it applies the log entry AUDIT(k). Messages between clusters carry the
+sender's latest k. A cluster that receives a higher k than its own logs AUDIT(k) before it handles the
+message. So a cut never contains an effect without its cause.
+
+At its cut, each cluster makes an :class:`AuditReport`. From these reports alone, :func:`total` counts all
+money, including the money in flight between clusters.
+
+A transaction is *prepared* during two-phase commit. Its *deltas* (changes to balances) are then already
+applied, although it may still abort.
 
 A *batch* is a group of accounts that migrates between clusters. The source *flips* the batch when it gives up
 ownership; the destination becomes the owner a little later.
@@ -26,7 +32,10 @@ from consensus.protocol.types import AccountId, ClusterId, Slot
 
 
 class PreparedPart(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A prepared transaction in one cluster at its cut. ``delta`` is its net change to balances there."""
+    """A transaction that is prepared in one cluster at the time of the cut.
+
+    ``tx`` is the transaction's key (its id as bytes). ``delta`` is its net change to that cluster's balances.
+    """
 
     tx: bytes
     coordinator: ClusterId
@@ -34,7 +43,11 @@ class PreparedPart(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class LeavingPart(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A batch that this cluster has flipped, but whose destination may not own it yet."""
+    """A batch that this cluster has flipped, but whose destination may not own it yet.
+
+    ``number`` identifies the batch at its source. ``accounts`` is the count of its accounts, and ``money`` is
+    the sum of their balances.
+    """
 
     number: int
     destination: ClusterId
@@ -50,7 +63,11 @@ class ArrivedPart(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class AuditReport(msgspec.Struct, frozen=True):
-    """One cluster's money at its cut. ``balances`` includes the deltas of prepared transactions."""
+    """One cluster's money at the cut with this ``number``.
+
+    ``accounts`` is the count of the cluster's accounts. ``balances`` is the sum of their balances, including
+    the deltas of prepared transactions.
+    """
 
     number: int
     cluster: ClusterId
@@ -59,7 +76,10 @@ class AuditReport(msgspec.Struct, frozen=True):
     balances: int
     prepared: list[PreparedPart]
     committed: list[bytes]
-    """Transactions committed here as coordinator that some participant has not acknowledged yet."""
+    """Keys of the transactions that this cluster has committed as their coordinator.
+
+    A transaction is listed only until all participants have acknowledged the commit.
+    """
     leaving: list[LeavingPart] = []
     arrived: list[ArrivedPart] = []
 
@@ -69,8 +89,8 @@ class AccountCut:
 
     * ``flat``: (account, balance, version) of each account, flattened and sorted by id.
     * ``held``: for each locked account, the delta and the key of the prepared transaction.
-    * ``arriving``: [source, batch, account, balance, version] of each account that has been copied here but
-      is not owned yet.
+    * ``arriving``: [source, batch number, account, balance, version] of each account that has been copied
+      here but is not owned yet.
     """
 
     __slots__ = ("arriving", "flat", "held")
@@ -80,8 +100,11 @@ class AccountCut:
         for account_id in sorted(state.accounts):
             account = state.accounts[account_id]
             self.flat.extend((account_id, account.balance, account.version))
-        cross = state.cross
-        self.held = {account: (delta, tx_key(cross.locks[account])) for account, delta in cross.undo.items()}
+        two_phase_state = state.cross
+        self.held = {
+            account: (delta, tx_key(two_phase_state.locks[account]))
+            for account, delta in two_phase_state.undo.items()
+        }
         self.arriving = [
             [*batch_id, moved.id, moved.balance, moved.version]
             for batch_id, arriving in sorted(state.moves.incoming.items())
@@ -90,27 +113,35 @@ class AccountCut:
         ]
 
     def rows(self, after: AccountId, limit: int) -> tuple[list[list[Any]], AccountId | None]:
-        """Up to ``limit`` rows ``[account, balance, version, delta, key]``, and the next ``after``."""
-        ids = self.flat[::3]
-        start = bisect_right(ids, after)
+        """One page of the accounts: up to ``limit`` rows, for the ids above ``after``.
+
+        A row is ``[account, balance, version, delta, key]``. The last two describe the prepared transaction
+        that has locked the account, and are 0 and "" if there is none. The second value returned is the
+        ``after`` of the next page, or None on the last page.
+        """
+        account_ids = self.flat[::3]
+        start = bisect_right(account_ids, after)
         rows: list[list[Any]] = []
-        for i in range(start, min(start + limit, len(ids))):
+        for i in range(start, min(start + limit, len(account_ids))):
             account_id, balance, version = self.flat[3 * i : 3 * i + 3]
             delta, key = self.held.get(account_id, (0, b""))
             rows.append([account_id, balance, version, delta, key.hex()])
-        more = start + limit < len(ids)
-        next_after = rows[-1][0] if more else None
+        has_more = start + limit < len(account_ids)
+        next_after = rows[-1][0] if has_more else None
         return rows, next_after
 
 
 def report(state: BankState, own: ClusterId, number: int) -> AuditReport:
-    """The report of audit cut ``number``, made at the state's slot."""
-    cross = state.cross
-    parts = [
+    """The report of the cluster ``own`` for cut ``number``, made from its current ``state``."""
+    two_phase_state = state.cross
+    # Legs are flat (account, delta, account, delta, …), so legs[1::2] are the deltas.
+    prepared_parts = [
         PreparedPart(tx_key(tx), prepared.coordinator, sum(prepared.legs[1::2]))
-        for tx, prepared in sorted(cross.prepared.items())
+        for tx, prepared in sorted(two_phase_state.prepared.items())
     ]
-    committed = [tx_key(tx) for tx, unfinished in sorted(cross.unfinished.items()) if unfinished.commit]
+    committed = [
+        tx_key(tx) for tx, unfinished in sorted(two_phase_state.unfinished.items()) if unfinished.commit
+    ]
     leaving = [
         LeavingPart(batch_number, batch.destination, len(batch.accounts), batch.money)
         for batch_number, batch in sorted(state.moves.batches.items())
@@ -121,57 +152,64 @@ def report(state: BankState, own: ClusterId, number: int) -> AuditReport:
         for batch_id, arriving in sorted(state.moves.incoming.items())
         if arriving.step == Step.ACTIVE
     ]
-    balances = sum([account.balance for account in state.accounts.values()])
+    balance_sum = sum([account.balance for account in state.accounts.values()])
     return AuditReport(
-        number, own, state.slot, len(state.accounts), balances, parts, committed, leaving, arrived
+        number, own, state.slot, len(state.accounts), balance_sum, prepared_parts, committed, leaving, arrived
     )
 
 
 def total(reports: Iterable[AuditReport]) -> tuple[int, int]:
     """The bank's total money and the money in flight, from every cluster's report of the same cut.
 
-    A prepared transaction's deltas are counted only if the coordinator committed it before the coordinator's
-    cut. If the commit comes later, no participant can have applied it before its own cut. A migrating batch
-    is counted at the destination if the destination's cut owns it. If the source has flipped the batch and
-    the destination does not own it yet, it is counted as in flight. The destination remembers an arrived
-    batch for as long as the source reports it, so no batch is counted twice.
+    A prepared transaction's deltas count only if its coordinator committed it before taking the cut.
+    Leaving out a later commit is consistent, because no participant's cut can contain that commit either.
+
+    A migrating batch is counted at the destination if the destination owns it at its cut. If the source has
+    flipped the batch and the destination does not own it yet, it is counted as in flight. The destination
+    reports a batch as arrived for as long as the source reports it as leaving, so no batch is counted twice.
     """
     all_reports = list(reports)
-    committed = commits(all_reports)
-    arrived = {(r.cluster, part.source, part.number) for r in all_reports for part in r.arrived}
+    committed_txs = commits(all_reports)
+    arrived_batches = {
+        (cluster_report.cluster, part.source, part.number)
+        for cluster_report in all_reports
+        for part in cluster_report.arrived
+    }
     money = 0
     in_flight = 0
-    for cut in all_reports:
-        money += cut.balances
-        for part in cut.prepared:
-            if (part.coordinator, part.tx) in committed:
+    for cluster_report in all_reports:
+        money += cluster_report.balances
+        for part in cluster_report.prepared:
+            if (part.coordinator, part.tx) in committed_txs:
                 in_flight += abs(part.delta)
             else:
                 money -= part.delta  # `balances` includes this delta, which does not count yet
-        for batch in cut.leaving:
-            if (batch.destination, cut.cluster, batch.number) not in arrived:
+        for batch in cluster_report.leaving:
+            if (batch.destination, cluster_report.cluster, batch.number) not in arrived_batches:
                 money += batch.money
                 in_flight += batch.money
     return money, in_flight
 
 
 def commits(reports: Iterable[AuditReport]) -> set[tuple[ClusterId, bytes]]:
-    """(coordinator, key) of the transactions that the coordinator had committed at its cut."""
-    return {(r.cluster, tx) for r in reports for tx in r.committed}
+    """(coordinator, transaction key) of each transaction that the ``reports`` list as committed."""
+    return {(cluster_report.cluster, tx) for cluster_report in reports for tx in cluster_report.committed}
 
 
 def counted(
     rows: Iterable[list[Any]], report: AuditReport, committed: set[tuple[ClusterId, bytes]]
 ) -> list[tuple[AccountId, int, int]]:
-    """(account, balance, version) at the cut of ``report``, from rows of :class:`AccountCut`.
+    """(account, balance, version) of a cluster's accounts, as the audit counts them.
 
-    The balances add up to this cluster's share of :func:`total`.
+    ``rows`` come from :meth:`AccountCut.rows`, and ``report`` is the same cluster's report. A prepared
+    transaction counts only if it is in ``committed``, the result of :func:`commits`. The balances add up to
+    this cluster's share of :func:`total`.
     """
-    coordinators = {part.tx: part.coordinator for part in report.prepared}
+    coordinator_by_tx = {part.tx: part.coordinator for part in report.prepared}
     accounts: list[tuple[AccountId, int, int]] = []
     for account_id, balance, version, delta, key in rows:
         tx = bytes.fromhex(key)  # empty unless a prepared transaction has locked the account
-        if tx and (coordinators[tx], tx) not in committed:
+        if tx and (coordinator_by_tx[tx], tx) not in committed:
             balance -= delta
         elif tx and delta:
             version += 1  # the commit increases the version, and it has not been applied here yet
@@ -182,16 +220,22 @@ def counted(
 def under_way(
     arriving: Iterable[list[int]], own: ClusterId, reports: Iterable[AuditReport]
 ) -> list[tuple[AccountId, int, int]]:
-    """(account, balance, version) of accounts that their source had flipped, but ``own`` did not own yet.
+    """(account, balance, version) of the accounts that were in flight to the cluster ``own`` at the cut.
 
-    ``arriving`` comes from the :class:`AccountCut` of the cluster ``own``. It includes every account in
-    flight to that cluster, because accounts are copied to the destination before the source flips them.
+    An account is in flight if its source has flipped it, but its destination does not own it yet.
+    ``arriving`` comes from the destination's :class:`AccountCut`. It includes every such account, because
+    accounts are copied to the destination before the source flips them.
     """
-    flipped = {(r.cluster, batch.number) for r in reports for batch in r.leaving if batch.destination == own}
+    flipped_batches = {
+        (cluster_report.cluster, batch.number)
+        for cluster_report in reports
+        for batch in cluster_report.leaving
+        if batch.destination == own
+    }
     return [
         (account, balance, version)
         for source, number, account, balance, version in arriving
-        if (source, number) in flipped
+        if (source, number) in flipped_batches
     ]
 
 

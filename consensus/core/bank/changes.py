@@ -1,8 +1,8 @@
 """Tracks changed rows of a table whose rows are mostly short-lived.
 
-A transaction across clusters has rows in several tables for a few milliseconds. Hashing and checkpointing
-read the changes at intervals of a thousand slots or more. Rows that were both added and deleted within one
-interval are left out.
+A transaction across clusters has rows in several tables for a few milliseconds. The state hash and the
+checkpoints are updated from the changed rows, but only every thousand log slots or more. A row that is both
+added and deleted between two such updates does not affect them, so it is not reported as changed.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ K = TypeVar("K", bound=Hashable)
 class Changes(Generic[K]):
     """Changed keys of one table since the last :meth:`take`.
 
-    ``added`` holds the added keys, and ``changed`` the updated or deleted keys that existed before. No key is
-    in both.
+    ``added`` holds the keys of new rows. ``changed`` holds the keys of rows that already existed at the last
+    :meth:`take` and have been updated or deleted since. No key is in both sets.
     """
 
     __slots__ = ("added", "changed")
@@ -28,11 +28,11 @@ class Changes(Generic[K]):
 
     def put(self, key: K) -> None:
         """Record that a row was added."""
-        if key not in self.changed:
+        if key not in self.changed:  # a row that was deleted and is added again stays in `changed`
             self.added.add(key)
 
     def update(self, key: K) -> None:
-        """Record that a row was changed."""
+        """Record that a row was updated."""
         if key not in self.added:
             self.changed.add(key)
 
@@ -44,7 +44,7 @@ class Changes(Generic[K]):
             self.changed.add(key)
 
     def take(self) -> set[K]:
-        """Return all changed keys, unordered, and start over."""
+        """Return the keys of both sets, and empty the sets."""
         keys = self.added | self.changed
         self.added.clear()
         self.changed.clear()

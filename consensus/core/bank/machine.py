@@ -1,11 +1,12 @@
 """The replicated state machine: applies chosen batches in slot order, with the same result on every replica.
 
-It uses no clock and no randomness, and never waits: an entry that cannot run now has no effect. The table in
-docs/protocol/log-entries.md has the rules of every entry.
+A *batch* is the list of log entries in one slot. The machine uses no clock and no randomness, and never
+waits: an entry that cannot run now has no effect. docs/protocol/log-entries.md has the rules of every entry.
 
 A transaction's *legs* are a flat tuple (account, delta, account, delta, …). Its *payer* is the first debited
-account; the payer's cluster stores the outcome. If the account migrates, the outcome goes with it. An audit
-*cut* is a consistent snapshot across all clusters.
+account. A transaction that runs gets an *outcome*, committed or aborted, which the payer's cluster stores in
+the client's session. If the payer migrates to another cluster, the outcome migrates too. A transaction that
+cannot run gets a *refusal*, which is not stored.
 """
 
 from __future__ import annotations
@@ -51,8 +52,9 @@ from consensus.protocol.types import (
 )
 
 HASH_EVERY_SLOTS = 1_000
+"""The shortest interval between two hashes of the state. Replicas with equal states have equal hashes."""
 LARGE_ACCOUNTS = 20_000
-"""Large banks hash less often: the interval grows by ``HASH_EVERY_SLOTS`` per this many accounts."""
+"""The hash interval grows by :data:`HASH_EVERY_SLOTS` for each group of this many accounts in the bank."""
 HASH_FACTOR_MAX = 10
 """The hash interval is at most this many times :data:`HASH_EVERY_SLOTS`."""
 HASHES_KEPT = 32
@@ -63,7 +65,11 @@ NO_NUMBER = -1
 
 
 class Applied(NamedTuple):
-    """Result of an entry for one session: the outcomes, and the transactions that were refused."""
+    """Result of an entry for one session.
+
+    ``outcomes[i]`` belongs to the transaction ``numbers[i]``. ``refused`` pairs transaction numbers with
+    their refusals. ``opened`` is true only for a successful OpenSession entry.
+    """
 
     session: SessionId
     numbers: list[int]
@@ -73,11 +79,14 @@ class Applied(NamedTuple):
 
 
 Result = Applied | CrossPrepared | PartPrepared | Decided | PartDecided | MoveResult
-"""Result of an applied entry. The leader acts on it, followers ignore it."""
+"""Result of an applied entry. The leader acts on it; followers ignore it."""
 
 
 class Machine:
-    """State machine of one cluster. Only this class and its rules change ``state``."""
+    """State machine of the cluster whose id is ``own``.
+
+    Only this class and the rule classes that it calls change ``state``.
+    """
 
     def __init__(self, state: BankState, own: ClusterId) -> None:
         self.state = state
@@ -85,9 +94,9 @@ class Machine:
         self.migration = MigrationRules(state, own)
         self.own = own
         self.audits: dict[int, AuditReport] = {}
-        """Reports of the last few cuts."""
+        """Reports of the last few audit *cuts* (consistent snapshots across all clusters), by cut number."""
         self.account_cuts: dict[int, AccountCut] = {}
-        """Accounts at the last few of these cuts."""
+        """Copies of all accounts at the most recent cuts, by cut number."""
         self.hashes: dict[Slot, bytes] = {}
         """State hashes at recent multiples of :data:`HASH_EVERY_SLOTS`; a large bank hashes less often."""
 
@@ -100,7 +109,7 @@ class Machine:
         index = 0  # position of the next transaction within the slot
         for entry in batch.entries:
             if type(entry) is Transact:
-                applied = self._transact(slot, batch.ballot, index, entry)
+                applied = self._apply_transact(slot, batch.ballot, index, entry)
                 index += len(entry.items)
                 results.append(applied)
             else:
@@ -114,25 +123,27 @@ class Machine:
 
     # --- transactions ----------------------------------------------------
 
-    def _transact(self, slot: Slot, ballot: Ballot, index: int, entry: Transact) -> Applied:
+    def _apply_transact(self, slot: Slot, ballot: Ballot, index: int, entry: Transact) -> Applied:
         state = self.state
         session = state.sessions.get(entry.session)
         if session is None:
-            expired = [(item.number, Refusal.SESSION_EXPIRED) for item in entry.items]
-            return Applied(entry.session, [], [], expired, False)
+            refusals = [(item.number, Refusal.SESSION_EXPIRED) for item in entry.items]
+            return Applied(entry.session, [], [], refusals, False)
         session.settle(entry.settled_below)
         self._mark_used(session, slot)
-        outcomes = session.outcomes
-        prepared = state.cross.prepared
+        stored_outcomes = session.outcomes
+        prepared_txs = state.cross.prepared
         numbers: list[int] = []
         outcomes_to_send: list[Outcome] = []
         refused: list[tuple[int, Refusal]] = []
         for item in entry.items:
             number = item.number
-            outcome = outcomes.get(number)
+            outcome = stored_outcomes.get(number)
             if outcome is None:
-                if prepared and (entry.session, number) in prepared:  # a tuple is cheaper than a TxId
-                    # The client used the number twice. The decision of the first transaction is its outcome.
+                # The key is a plain tuple, which equals the TxId and is cheaper to build.
+                if prepared_txs and (entry.session, number) in prepared_txs:
+                    # The client has used this number before, for a transaction that is still in two-phase
+                    # commit. The outcome for this number will be the decision on that transaction.
                     refused.append((number, Refusal.IN_DOUBT))
                     index += 1
                     continue
@@ -149,7 +160,7 @@ class Machine:
                         index += 1
                         continue
                     outcome = run_result
-                outcomes[number] = outcome
+                stored_outcomes[number] = outcome
             numbers.append(number)
             outcomes_to_send.append(outcome)
             index += 1
@@ -179,7 +190,7 @@ class Machine:
             if account is not None:
                 leg_accounts.append(account)
             elif 1 <= account_id <= state.accounts_total:
-                return Refusal.WRONG_OWNER
+                return Refusal.WRONG_OWNER  # the account exists, but in another cluster
             else:
                 has_unknown_account = True
         migrating_ids = state.moves.migrating
@@ -194,28 +205,30 @@ class Machine:
             return Refusal.LOCKED
         status = judge(accounts, leg_accounts, legs, item.conditions)
         if status:  # an abort; COMMITTED is 0
-            unchanged = tuple([x for a in leg_accounts for x in (a.version, a.balance)])
-            return Outcome(status, slot, index, ballot, unchanged, (), payer)
+            old_values = tuple(
+                [value for account in leg_accounts for value in (account.version, account.balance)]
+            )
+            return Outcome(status, slot, index, ballot, old_values, (), payer)
         new_values: list[int] = []
-        touched = state.touched_accounts
-        captures = state.captures
+        touched_accounts = state.touched_accounts
+        captures = state.captures  # snapshots of the state that are still being read
         for account, delta in zip(leg_accounts, legs[1::2], strict=True):
             if delta:
                 if captures:
                     for capture in captures:
-                        capture.keep(account.id)  # a snapshot in progress copies the old row
+                        capture.keep(account.id)  # saves the row as it was before this change
                 account.balance += delta
                 account.version += 1
-                touched.add(account.id)
+                touched_accounts.add(account.id)
             new_values += (account.version, account.balance)
         return Outcome(Status.COMMITTED, slot, index, ballot, tuple(new_values), (), payer)
 
     def _run_simple_transfer(
         self, legs: tuple[int, ...], slot: Slot, index: int, ballot: Ballot
     ) -> Outcome | None:
-        """Fast path of :meth:`_run` for a simple transfer; three times as fast.
+        """Fast path of :meth:`_run` for two legs without conditions; three times as fast.
 
-        Returns None if the transfer cannot commit on this path; :meth:`_run` then finds the reason.
+        Returns None if the transfer cannot commit on this path; :meth:`_run` must then handle it.
         """
         # The names assume that the debit comes first, but the code handles both orders.
         payer_id, debit, payee_id, credit = legs
@@ -224,6 +237,7 @@ class Machine:
         payee = state.accounts.get(payee_id)
         if payer is None or payee is None or state.captures or payer is payee:
             return None
+        # The deltas must cancel out, and the positive one must be a valid amount.
         if debit + credit != 0 or (not 0 < credit <= AMOUNT_MAX and not 0 < debit <= AMOUNT_MAX):
             return None
         locks = state.cross.locks
@@ -245,9 +259,9 @@ class Machine:
         payee.balance = payee_balance
         payer.version += 1
         payee.version += 1
-        touched = state.touched_accounts
-        touched.add(payer_id)
-        touched.add(payee_id)
+        touched_accounts = state.touched_accounts
+        touched_accounts.add(payer_id)
+        touched_accounts.add(payee_id)
         # Status 0 is COMMITTED. The last field is the debited account.
         return Outcome(
             0, slot, index, ballot, (payer.version, payer_balance, payee.version, payee_balance), (),
@@ -267,7 +281,7 @@ class Machine:
             if move_result is not None:
                 results.append(move_result)
         elif isinstance(entry, OpenSession):
-            results.append(self._open(slot, entry.session))
+            results.append(self._open_session(slot, entry.session))
         elif isinstance(entry, Abort):
             results.append(
                 self._abort_undecided(
@@ -289,7 +303,7 @@ class Machine:
         elif isinstance(entry, NewView):
             self.state.add_view(slot, entry)
         elif isinstance(entry, Audit):
-            self._audit(entry.number)
+            self._take_audit_cut(entry.number)
         elif isinstance(entry, EvictSessions):
             for session_id in entry.sessions:
                 if self.state.sessions.pop(session_id, None) is not None:
@@ -308,8 +322,8 @@ class Machine:
             if session is not None:
                 session.settle(entry.settled_below)
                 self._mark_used(session, slot)
-            answer, prepared, aborted = rules.cross_prepare(slot, index, ballot, entry, session)
-            results.append(Applied(*answer, False))
+            applied_fields, prepared, aborted = rules.cross_prepare(slot, index, ballot, entry, session)
+            results.append(Applied(*applied_fields, False))
             results.append(prepared)
             if aborted.decided:  # some transactions were aborted instead of prepared
                 results.append(aborted)
@@ -318,8 +332,8 @@ class Machine:
             results.append(rules.part_prepare(slot, index, ballot, entry))
             return index + len(entry.rows)
         if isinstance(entry, Decide):
-            answers, decided = rules.decide(slot, index, ballot, entry)
-            results.extend(Applied(*answer, False) for answer in answers.values())
+            applied_fields_by_session, decided = rules.decide(slot, index, ballot, entry)
+            results.extend(Applied(*fields, False) for fields in applied_fields_by_session.values())
             results.append(decided)
             return index + len(entry.rows)
         if isinstance(entry, PartDecide):
@@ -328,8 +342,8 @@ class Machine:
             rules.finish(entry)
         return index
 
-    def _audit(self, number: int) -> None:
-        """Make an audit cut, once: a repeated entry has no effect."""
+    def _take_audit_cut(self, number: int) -> None:
+        """Take the audit cut ``number``, unless this cut or a later one has been taken already."""
         if number <= self.state.audit:
             return
         self.state.audit = number
@@ -340,13 +354,13 @@ class Machine:
         if len(self.account_cuts) > ACCOUNT_CUTS_KEPT:
             del self.account_cuts[next(iter(self.account_cuts))]
 
-    def _open(self, slot: Slot, session_id: SessionId) -> Applied:
+    def _open_session(self, slot: Slot, session_id: SessionId) -> Applied:
         sessions = self.state.sessions
         session = sessions.get(session_id)
         if session is None:
             if len(sessions) >= SESSIONS_MAX:
                 return Applied(session_id, [], [], [(NO_NUMBER, Refusal.OVERLOADED)], False)
-            session = sessions[session_id] = Session(session_id, 0, slot)
+            session = sessions[session_id] = Session(session_id, settled_below=0, used_slot=slot)
             self.state.touched_sessions.add(session_id)
         elif not session.opened:
             session.opened = True
@@ -367,16 +381,20 @@ class Machine:
         reason: int,
         payers: tuple[AccountId, ...],
     ) -> Applied:
-        """Store ``aborted(reason)`` for transactions without an outcome; return the outcomes of all."""
+        """Abort each transaction in ``numbers`` with the status ``reason``, unless it has an outcome.
+
+        ``payers`` has the payer of each transaction. The result includes the outcomes that existed already.
+        """
         session = self.state.sessions.get(session_id)
         if session is None:
-            return Applied(session_id, [], [], [(n, Refusal.SESSION_EXPIRED) for n in numbers], False)
+            refusals = [(number, Refusal.SESSION_EXPIRED) for number in numbers]
+            return Applied(session_id, [], [], refusals, False)
         self._mark_used(session, slot)
         outcomes: list[Outcome] = []
         answered_numbers: list[int] = []
         refused: list[tuple[int, Refusal]] = []
         moves = self.state.moves
-        # A payer that the entry does not give counts as 0, which means unknown.
+        # If `payers` is too short, it is padded with 0, which stands for an unknown payer.
         for number, payer in zip_longest(numbers, payers[: len(numbers)], fillvalue=0):
             outcome = session.outcomes.get(number)
             if outcome is None:
@@ -385,7 +403,7 @@ class Machine:
                     refused.append((number, Refusal.MIGRATING))
                     continue
                 if self._is_owned_elsewhere(payer):
-                    # The transaction may commit at the payer's owner.
+                    # The transaction may still commit in the cluster that owns the payer.
                     refused.append((number, Refusal.WRONG_OWNER))
                     continue
                 if TxId(session_id, number) in self.state.cross.prepared:

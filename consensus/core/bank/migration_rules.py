@@ -1,12 +1,18 @@
-"""Effects of the migration entries at the source and at the destination of a batch.
+"""Applies the log entries that migrate accounts from one cluster (the source) to another (the destination).
 
 A *batch* is a group of accounts that migrates together. First the destination reserves the batch and installs
 a copy of its accounts. Then the source logs MoveFlip to give up ownership (the *flip*), or MoveRollback to
-cancel. Whichever entry comes first in the log wins.
+cancel. If it logs both, the first one wins.
 
 The destination takes ownership with MoveActivate, which it logs only after the flip. So an account never has
 two owners. Between flip and activation, no cluster may change the accounts, and an audit counts the balances
 that the source recorded at the flip (``bank.audit``).
+
+A transaction's outcome is stored in its client's session, in the cluster that owns the *payer* (the first
+debited account). Outcomes therefore migrate with their payers. A session's ``settled_below`` migrates too: it
+is the transaction number below which the client has received all outcomes.
+
+The source has *finished* a batch once it has learned that the destination activated or dropped it.
 """
 
 from __future__ import annotations
@@ -31,10 +37,12 @@ from consensus.protocol.messages.migration import MovedAccount, MovedSession, St
 from consensus.protocol.types import SESSIONS_MAX, AccountId, ClusterId, Slot
 
 OUTCOME_BYTES: Final = 64
+"""Upper bound of the encoded size of an outcome, apart from its integer tuples ``legs`` and ``parts``."""
 INTEGER_BYTES: Final = 9
-"""Upper bounds of the encoded size of an outcome without legs, and of each integer in its legs."""
+"""Upper bound of the encoded size of each integer in those tuples."""
 
 NO_OUTCOMES: Final = Session(b"").pack()
+"""The encoding of an empty set of outcomes."""
 EMPTY_SESSION_BYTES: Final = 32
 """Upper bound of the encoded size of a session without outcomes."""
 
@@ -44,7 +52,10 @@ MoveEntry = (
 
 
 class BatchStarted(NamedTuple):
-    """This entry, or an earlier one, created the batch for one part of a redistribution plan."""
+    """Result of MovePrepare, which starts the batch for one numbered *part* (step) of a redistribution plan.
+
+    ``answer`` describes the batch. If the entry is a duplicate, this is the batch that was started earlier.
+    """
 
     plan: bytes
     part: int
@@ -60,7 +71,10 @@ class BatchEnded(NamedTuple):
 
 
 class BatchProgress(NamedTuple):
-    """Progress of a batch at this destination; ``accounts`` are owned here from now on."""
+    """The :class:`Step` that a batch has reached at this destination.
+
+    ``accounts`` is empty unless the entry has activated the batch. It then lists the newly owned accounts.
+    """
 
     source: ClusterId
     number: int
@@ -72,7 +86,7 @@ MoveResult = BatchStarted | BatchEnded | BatchProgress
 
 
 class MigrationRules:
-    """Applies the migration entries (``Move…``) to the state of the cluster ``own``."""
+    """Applies the migration entries (``Move…``) to the state of the cluster whose id is ``own``."""
 
     def __init__(self, state: BankState, own: ClusterId) -> None:
         self.state = state
@@ -105,20 +119,21 @@ class MigrationRules:
     def _prepare(self, slot: Slot, entry: MovePrepare) -> BatchStarted:
         moves = self.state.moves
         part = (entry.plan, entry.part)
-        existing = moves.parts.get(part)
-        if existing is not None:
-            return BatchStarted(*part, existing)
-        movable: list[AccountId] = []
+        earlier_answer = moves.parts.get(part)
+        if earlier_answer is not None:
+            return BatchStarted(*part, earlier_answer)
+        movable_accounts: list[AccountId] = []
         if entry.destination != self.own:
             locks = self.state.cross.locks
-            movable.extend(
+            movable_accounts.extend(
                 account
                 for account in sorted(set(entry.accounts))
                 if account in self.state.accounts and account not in locks and account not in moves.migrating
             )
-        answer = PartAnswer(moves.next_number, tuple(movable), Phase.MIGRATING if movable else 0)
+        phase = Phase.MIGRATING if movable_accounts else 0  # 0: no batch is started
+        answer = PartAnswer(moves.next_number, tuple(movable_accounts), phase)
         moves.answer(part, answer)
-        if movable:
+        if movable_accounts:
             moves.take(answer.number, Leaving(part, entry.destination, answer.taken, slot))
         return BatchStarted(*part, answer)
 
@@ -163,41 +178,43 @@ class MigrationRules:
         moves = self.state.moves
         batch_id = (entry.source, entry.number)
         if moves.step(batch_id) == Step.RESERVED:
-            if entry.accounts:
+            if entry.accounts:  # a batch arrives in chunks, and only the last chunk has the accounts
                 moves.arrive(batch_id, Arriving(Step.INSTALLED, tuple(entry.accounts)))
-            for moved in entry.sessions:
-                self._merge(slot, moved, isinstance(entry, MoveInstallOpen))
+            for moved_session in entry.sessions:
+                self._merge(slot, moved_session, isinstance(entry, MoveInstallOpen))
         return BatchProgress(*batch_id, moves.step(batch_id), ())
 
-    def _merge(self, slot: Slot, moved: MovedSession, opened: bool) -> None:
+    def _merge(self, slot: Slot, moved_session: MovedSession, is_opened: bool) -> None:
         """Merge outcomes from the source into a session, so that their transactions do not run again here.
 
-        If the session is new to this cluster, ``opened`` says whether it may run transactions before its
-        client opens it here.
+        ``is_opened`` applies only if the session is new to this cluster. If it is true, the session accepts
+        transactions immediately; otherwise its client must first open it here. It is true only for
+        MoveInstallOpen, the entry that an earlier release wrote.
         """
         sessions = self.state.sessions
-        session = sessions.get(moved.id)
-        outcomes = unpack(moved.outcomes)
+        session = sessions.get(moved_session.id)
+        outcomes = unpack(moved_session.outcomes)
         if not outcomes:
-            # Only ``settled_below`` was sent. Store it if it is higher, unless that means evicting a session.
-            up_to_date = session is not None and session.settled_below >= moved.settled_below
-            if up_to_date or (session is None and len(sessions) >= SESSIONS_MAX):
+            # Only `settled_below` was sent. Skip it if it is no higher than the stored value, or if storing
+            # it would evict another session.
+            is_up_to_date = session is not None and session.settled_below >= moved_session.settled_below
+            if is_up_to_date or (session is None and len(sessions) >= SESSIONS_MAX):
                 return
         if session is not None:
-            del sessions[moved.id]  # it is reinserted below, as the most recently used
+            del sessions[moved_session.id]  # it is reinserted below, as the most recently used
         else:
             if len(sessions) >= SESSIONS_MAX:
-                evicted = self.state.longest_idle()
-                del sessions[evicted]
-                self.state.touch_session(evicted)
-            session = Session(moved.id, 0, slot, opened)
+                evicted_id = self.state.longest_idle()
+                del sessions[evicted_id]
+                self.state.touch_session(evicted_id)
+            session = Session(moved_session.id, settled_below=0, used_slot=slot, opened=is_opened)
         session.used_slot = slot
-        sessions[moved.id] = session
-        session.settle(moved.settled_below)
+        sessions[moved_session.id] = session
+        session.settle(moved_session.settled_below)
         for number, outcome in outcomes.items():
             if number >= session.settled_below:
                 session.outcomes.setdefault(number, outcome)
-        self.state.touch_session(moved.id)
+        self.state.touch_session(moved_session.id)
 
     def _activate(self, entry: MoveActivate) -> BatchProgress:
         state = self.state
@@ -205,15 +222,19 @@ class MigrationRules:
         arriving = state.moves.incoming.get(batch_id)
         if arriving is None or arriving.step != Step.INSTALLED:
             return BatchProgress(*batch_id, state.moves.step(batch_id), ())
-        for moved in arriving.accounts:
-            assert moved.id not in state.accounts, f"account {moved.id} has two owners"
-            account = Account(moved.id, moved.balance, moved.version, moved.epoch + 1)
+        for moved_account in arriving.accounts:
+            assert moved_account.id not in state.accounts, f"account {moved_account.id} has two owners"
+            account = Account(
+                moved_account.id, moved_account.balance, moved_account.version, moved_account.epoch + 1
+            )
             state.before_change(account)
-            state.accounts[moved.id] = account
-            state.moves.forward(moved.id, None)
+            state.accounts[moved_account.id] = account
+            state.moves.forward(moved_account.id, None)
         state.epoch += 1
         state.moves.arrive(batch_id, Arriving(Step.ACTIVE))
-        return BatchProgress(*batch_id, Step.ACTIVE, tuple([moved.id for moved in arriving.accounts]))
+        return BatchProgress(
+            *batch_id, Step.ACTIVE, tuple([moved_account.id for moved_account in arriving.accounts])
+        )
 
     def _drop(self, entry: MoveDrop) -> BatchProgress:
         """Mark a batch as dropped, even if it is unknown here, so that a late MoveReserve cannot start it."""
@@ -225,28 +246,31 @@ class MigrationRules:
 
 
 def accounts_of(state: BankState, number: int) -> list[MovedAccount]:
-    """Contents of the accounts in batch ``number`` at its source, which must not be flipped yet."""
+    """Copies of the accounts in the outgoing batch ``number``. The batch must not be flipped yet."""
     batch = state.moves.batches[number]
     assert batch.phase == Phase.MIGRATING
-    accounts = [state.accounts[account] for account in batch.accounts]
-    return [MovedAccount(a.id, a.balance, a.version, a.epoch) for a in accounts]
+    accounts = [state.accounts[account_id] for account_id in batch.accounts]
+    return [MovedAccount(account.id, account.balance, account.version, account.epoch) for account in accounts]
 
 
 def sessions_of(state: BankState, number: int, bytes_max: int, since: Slot = 0) -> list[list[MovedSession]]:
-    """Sessions with the outcomes whose payer is in the batch, in chunks of about ``bytes_max``.
+    """The sessions to send along with the outgoing batch ``number``, in chunks of about ``bytes_max``.
 
-    Sessions without such outcomes are included too: the new owner needs their ``settled_below`` to refuse a
-    late duplicate of a settled transaction. Such a session is left out if it was last used before slot
-    ``since``, because the destination has it already.
+    Each session carries only the outcomes whose payer is in the batch. Sessions without such outcomes are
+    sent too, because the destination needs their ``settled_below`` to refuse a late duplicate of an old
+    transaction. Such a session is left out if it was last used before the slot ``since``, because the
+    destination already has it.
 
-    No outcome is added while the batch is migrating, since its accounts refuse transactions and aborts. Some
-    may disappear when clients settle them.
+    While the batch is migrating, it gains no outcomes, because transactions and aborts for its accounts are
+    refused. It may lose outcomes, when clients confirm that they have received them.
     """
     payers = set(state.moves.batches[number].accounts)
     chunks: list[list[MovedSession]] = []
     bytes_left = 0
     for session in state.sessions.values():
-        outcomes = [(n, outcome) for n, outcome in session.outcomes.items() if outcome.payer in payers]
+        outcomes = [
+            (tx_number, outcome) for tx_number, outcome in session.outcomes.items() if outcome.payer in payers
+        ]
         if not outcomes and session.settled_below and session.used_slot >= since:
             if bytes_left <= 0:
                 chunks.append([])
@@ -257,10 +281,10 @@ def sessions_of(state: BankState, number: int, bytes_max: int, since: Slot = 0) 
             if bytes_left <= 0:
                 chunks.append([])
                 bytes_left = bytes_max
-            piece = Session(session.id)  # holds the outcomes that fit into this chunk
+            partial_session = Session(session.id)  # holds the outcomes that fit into this chunk
             while outcomes and bytes_left > 0:
-                n, outcome = outcomes.pop()
-                piece.outcomes[n] = outcome
+                tx_number, outcome = outcomes.pop()
+                partial_session.outcomes[tx_number] = outcome
                 bytes_left -= OUTCOME_BYTES + INTEGER_BYTES * (len(outcome.legs) + len(outcome.parts))
-            chunks[-1].append(MovedSession(session.id, session.settled_below, piece.pack()))
+            chunks[-1].append(MovedSession(session.id, session.settled_below, partial_session.pack()))
     return chunks

@@ -1,8 +1,10 @@
 """The replicated state of migrations: outgoing and incoming batches, and new owners of moved accounts.
 
-A redistribution plan consists of numbered *parts*. Each part becomes a *batch*, a group of accounts that
-migrates together. The source *flips* a batch to hand over ownership, or rolls it back. A *forward* records
-where a flipped account went, and an account's *epoch* counts its changes of owner.
+A plan to redistribute accounts consists of numbered *parts*. Each part becomes a *batch*, a group of accounts
+that migrates together from a source cluster to a destination. The source either *flips* the batch, which
+hands over ownership, or rolls it back. The destination then activates or drops its copy.
+
+The functions at the end convert this state to and from table rows, for checkpoints and the state hash.
 """
 
 from __future__ import annotations
@@ -18,8 +20,12 @@ from consensus.protocol.types import AccountId, ClusterId, Slot
 
 MOVE_TABLES: Final = ("batches", "parts", "incoming", "moves_below", "forwards")
 PARTS_KEPT: Final = 4_096
-"""How many results of plan parts are stored. A planner runs few parts at a time and retries promptly."""
+"""How many answers to parts are stored, so that a repeated request for a part gets the same answer.
+
+This is enough because a plan runs only a few parts at a time, and requests are repeated promptly.
+"""
 NUMBER_BYTES: Final = 8
+"""Size of an integer within the key of a row."""
 Part = tuple[bytes, int]
 """A plan's id, and the number of a part of that plan."""
 BatchId = tuple[ClusterId, int]
@@ -37,7 +43,8 @@ class Phase:
 class Leaving(msgspec.Struct, array_like=True, gc=False):
     """A batch at its source, stored until its destination has activated or dropped it.
 
-    ``money`` is the sum of the balances at the flip, or 0 before the flip.
+    ``slot`` is the log slot in which the batch was started. ``money`` is the sum of the balances at the flip,
+    or 0 before the flip.
     """
 
     part: Part
@@ -49,17 +56,17 @@ class Leaving(msgspec.Struct, array_like=True, gc=False):
 
 
 class Arriving(msgspec.Struct, array_like=True, gc=False):
-    """A batch at its destination. ``accounts`` is empty unless ``step`` is INSTALLED."""
+    """A batch at its destination. ``accounts`` is empty unless ``step`` is ``Step.INSTALLED``."""
 
     step: int
     accounts: tuple[MovedAccount, ...] = ()
 
 
 class PartAnswer(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Result of a part of a plan: the batch's number, the accounts that it migrates, and its phase.
+    """The source's answer to a request to run one part of a plan: the batch's number, accounts and phase.
 
-    ``taken`` lists the accounts; it omits those that were locked, migrating or not owned. ``phase`` is 0 if
-    none of the accounts could migrate.
+    ``taken`` lists the accounts in the batch. It omits requested accounts that were locked, already migrating
+    or not owned by the source. ``phase`` is 0 if no account was left.
     """
 
     number: int
@@ -68,35 +75,40 @@ class PartAnswer(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Forward(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The cluster that an account migrated to, and the account's epoch there."""
+    """The cluster that an account migrated to, and the account's epoch (count of owner changes) there."""
 
     cluster: ClusterId
     epoch: int
 
 
 class MigrationState:
-    """The migrations of one cluster. ``touched`` holds (table, key) of rows changed since the last hash."""
+    """The migrations of one cluster, both as a source and as a destination."""
 
     def __init__(self) -> None:
         self.batches: dict[int, Leaving] = {}
+        """Outgoing batches, by number."""
         self.parts: dict[Part, PartAnswer] = {}
         self.incoming: dict[BatchId, Arriving] = {}
         self.moves_below: dict[ClusterId, int] = {}
         """For each source cluster, the number below which all its batches are finished."""
         self.forwards: dict[AccountId, Forward] = {}
         self.migrating: dict[AccountId, int] = {}
-        """The batch number of each migrating account; these refuse transactions. Derived from ``batches``."""
+        """The batch number of each migrating account. Derived from ``batches``.
+
+        Transactions on these accounts are refused.
+        """
         self.next_number = 1
         """Number of the next outgoing batch.
 
         Derived from ``parts``, which always includes the latest batch.
         """
         self.touched: set[tuple[str, int | bytes]] = set()
+        """(table, key) of the rows that have changed since the state hash was last computed."""
 
     # --- at the source -----------------------------------------------------------------
 
     def take(self, number: int, batch: Leaving) -> None:
-        """Start to migrate a batch. Its accounts refuse transactions from now on."""
+        """Start to migrate a batch. Transactions on its accounts are refused from now on."""
         self.batches[number] = batch
         self.migrating.update(dict.fromkeys(batch.accounts, number))
         self.touched.add(("batches", number))
@@ -106,8 +118,8 @@ class MigrationState:
         batch = self.batches[number]
         assert batch.phase == Phase.MIGRATING
         for account in batch.accounts:
-            held_by = self.migrating.pop(account)
-            assert held_by == number
+            account_batch_number = self.migrating.pop(account)
+            assert account_batch_number == number
         self.batches[number] = msgspec.structs.replace(batch, phase=phase, money=money)
         self.touched.add(("batches", number))
         answer = self.parts.get(batch.part)
@@ -116,32 +128,32 @@ class MigrationState:
             self.touched.add(("parts", part_key(batch.part)))
 
     def finish(self, number: int) -> None:
-        """Forget a batch that was flipped or rolled back."""
+        """Mark a batch as *finished* by deleting it. Does nothing if the batch is still migrating."""
         batch = self.batches.get(number)
         if batch is not None and batch.phase != Phase.MIGRATING:
             del self.batches[number]
             self.touched.add(("batches", number))
 
     def answer(self, part: Part, answer: PartAnswer) -> None:
-        """Store the result of a part; above :data:`PARTS_KEPT`, the oldest result is dropped."""
+        """Store the answer for a part. Only the latest :data:`PARTS_KEPT` answers are kept."""
         assert answer.number == self.next_number
         self.next_number += 1
         self.parts[part] = answer
         self.touched.add(("parts", part_key(part)))
         if len(self.parts) > PARTS_KEPT:
-            oldest = next(iter(self.parts))
-            del self.parts[oldest]
-            self.touched.add(("parts", part_key(oldest)))
+            oldest_part = next(iter(self.parts))
+            del self.parts[oldest_part]
+            self.touched.add(("parts", part_key(oldest_part)))
 
     @property
     def below(self) -> int:
-        """Every batch of this source with a lower number is finished."""
+        """The number of the oldest unfinished outgoing batch, or ``next_number`` if there is none."""
         return min(self.batches, default=self.next_number)
 
     # --- at the destination ---------------------------------------------------------------
 
     def arrive(self, batch: BatchId, arriving: Arriving) -> None:
-        """Store the new state of an incoming batch."""
+        """Store ``arriving`` as the new state of the incoming batch with the id ``batch``."""
         self.incoming[batch] = arriving
         self.touched.add(("incoming", batch_key(batch)))
 
@@ -151,9 +163,14 @@ class MigrationState:
             return
         self.moves_below[source] = below
         self.touched.add(("moves_below", source))
-        for batch in [b for b in self.incoming if b[0] == source and b[1] < below]:
-            del self.incoming[batch]
-            self.touched.add(("incoming", batch_key(batch)))
+        finished_batches = [
+            (batch_source, number)
+            for batch_source, number in self.incoming
+            if batch_source == source and number < below
+        ]
+        for batch_id in finished_batches:
+            del self.incoming[batch_id]
+            self.touched.add(("incoming", batch_key(batch_id)))
 
     def step(self, batch: BatchId) -> int:
         """The :class:`Step` that an incoming batch has reached in this cluster."""
@@ -163,7 +180,7 @@ class MigrationState:
     # --- new owners -------------------------------------------------------------------------
 
     def forward(self, account: AccountId, forward: Forward | None) -> None:
-        """Store the new owner of an account; None if the account has come back."""
+        """Store the new owner of an account. Pass None to delete the record when the account comes back."""
         if forward is None:
             if self.forwards.pop(account, None) is None:
                 return
@@ -175,6 +192,7 @@ class MigrationState:
 
     def index(self) -> None:
         """Rebuild derived attributes, and the order of ``parts``, after all rows are restored."""
+        # Sort the (part, answer) pairs by batch number, so that the oldest part comes first.
         self.parts = dict(sorted(self.parts.items(), key=lambda item: item[1].number))
         self.next_number = 1 + max([answer.number for answer in self.parts.values()], default=0)
         self.migrating = {
@@ -211,7 +229,7 @@ def _parse_batch_key(key: bytes) -> BatchId:
 
 
 def move_keys(moves: MigrationState) -> Iterator[tuple[str, int | bytes]]:
-    """(table, key) of every row. Parts in the order they were made, the rest ascending."""
+    """(table, key) of every row. Parts are listed oldest first, and the other tables by ascending key."""
     yield from (("batches", number) for number in sorted(moves.batches))
     yield from (("parts", part_key(part)) for part in moves.parts)
     yield from (("incoming", batch_key(batch)) for batch in sorted(moves.incoming))
@@ -220,7 +238,7 @@ def move_keys(moves: MigrationState) -> Iterator[tuple[str, int | bytes]]:
 
 
 def move_row(moves: MigrationState, table: str, key: int | bytes) -> Row:
-    """The current row for ``key``; its values are None if it does not exist."""
+    """The row of the migration table ``table`` for ``key``. Its values are None if there is no such row."""
     values: tuple[int | bytes, ...] | None = None
     if isinstance(key, bytes):  # the table is "parts" or "incoming"
         if table == "parts":
@@ -232,9 +250,9 @@ def move_row(moves: MigrationState, table: str, key: int | bytes) -> Row:
     elif table == "batches":
         batch = moves.batches.get(key)
         if batch is not None:
-            accounts = _encoder.encode(batch.accounts)
-            part = part_key(batch.part)
-            values = (part, batch.destination, batch.phase, batch.slot, batch.money, accounts)
+            encoded_accounts = _encoder.encode(batch.accounts)
+            encoded_part = part_key(batch.part)
+            values = (encoded_part, batch.destination, batch.phase, batch.slot, batch.money, encoded_accounts)
     elif table == "moves_below":
         if key in moves.moves_below:
             values = (moves.moves_below[key],)
@@ -247,24 +265,33 @@ def restore_move(moves: MigrationState, row: Row) -> None:
     """Restore a row. Call :meth:`MigrationState.index` after the last row.
 
     Raises:
-        ValueError: the row is not one that :func:`move_row` makes.
+        ValueError: :func:`move_row` could not have produced this row.
     """
     assert row.values is not None
     values = row.values
     if row.table == "batches":
-        part, destination, phase, slot, money, accounts = values
+        encoded_part, destination, phase, slot, money, encoded_accounts = values
         moves.batches[row.key] = Leaving(
-            _parse_part_key(part), destination, _ids_decoder.decode(accounts), slot, phase, money
+            _parse_part_key(encoded_part),
+            destination,
+            _ids_decoder.decode(encoded_accounts),
+            slot,
+            phase,
+            money,
         )
     elif row.table == "parts":
-        number, phase, accounts = values[0], values[1], values[2]
-        moves.parts[_parse_part_key(row.key)] = PartAnswer(number, _ids_decoder.decode(accounts), phase)
+        number, phase, encoded_accounts = values[0], values[1], values[2]
+        moves.parts[_parse_part_key(row.key)] = PartAnswer(
+            number, _ids_decoder.decode(encoded_accounts), phase
+        )
     elif row.table == "incoming":
-        step, accounts = values[0], values[1]
-        moves.incoming[_parse_batch_key(row.key)] = Arriving(step, _moved_accounts_decoder.decode(accounts))
+        step, encoded_accounts = values[0], values[1]
+        moves.incoming[_parse_batch_key(row.key)] = Arriving(
+            step, _moved_accounts_decoder.decode(encoded_accounts)
+        )
     elif row.table == "moves_below":
         moves.moves_below[row.key] = values[0]
-    else:
+    else:  # the table is "forwards"
         moves.forwards[row.key] = Forward(*values)
     if move_row(moves, row.table, row.key) != row:
         raise ValueError("its columns contradict each other")

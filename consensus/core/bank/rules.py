@@ -1,7 +1,8 @@
 """The rules for every transaction: when it is well formed, and when balances and conditions let it commit.
 
-``legs`` is a flat tuple (account, delta, account, delta, …). ``conditions`` is a flat tuple of (account,
-kind, value) triples.
+A *leg* is an account and the change (delta) to its balance. ``legs`` is a flat tuple (account, delta,
+account, delta, …). A *condition* requires a minimum balance or an exact version of an account. ``conditions``
+is flat too: (account, kind, value, account, kind, value, …).
 """
 
 from __future__ import annotations
@@ -18,17 +19,23 @@ from consensus.protocol.types import payer_of as first_debited
 __all__ = ["coordinator_of", "first_debited", "fits", "has_no_effect", "judge", "well_formed"]
 
 ITEM_INTEGERS_MAX: Final = 5 * LEGS_MAX
-"""Integers in the longest well-formed transaction: a leg has two, a condition three."""
+"""The most integers that a well-formed transaction can have.
+
+It has up to ``LEGS_MAX`` legs of two integers each, and as many conditions of three integers each.
+"""
 
 
 def fits(item: Item) -> bool:
-    """Whether a transaction is within the size limit of a well-formed one."""
+    """Whether the transaction ``item`` has no more than :data:`ITEM_INTEGERS_MAX` integers."""
     return len(item.legs) + len(item.conditions) <= ITEM_INTEGERS_MAX
 
 
 def coordinator_of(legs: tuple[int, ...], leg_clusters: tuple[ClusterId, ...]) -> ClusterId:
-    """The cluster of the first debited leg, or else of the first leg."""
-    if len(leg_clusters) == 2:
+    """The cluster that coordinates a transaction, given the cluster of each leg.
+
+    This is the cluster of the first debited leg. If no leg is debited, it is the cluster of the first leg.
+    """
+    if len(leg_clusters) == 2:  # fast path for two legs
         only_second_is_debited = legs[1] >= 0 and legs[3] < 0
         return leg_clusters[1] if only_second_is_debited else leg_clusters[0]
     return next(
@@ -40,26 +47,29 @@ def coordinator_of(legs: tuple[int, ...], leg_clusters: tuple[ClusterId, ...]) -
 def well_formed(legs: tuple[int, ...], conditions: tuple[int, ...]) -> bool:
     """Whether a transaction is well formed, regardless of the state of its accounts.
 
-    It needs 2–16 legs on distinct accounts, with deltas within ±AMOUNT_MAX that sum to zero. Each condition
-    must be a triple of a known kind that refers to one of these accounts.
+    It needs 2–16 legs on distinct accounts, whose deltas sum to zero and are each within ±AMOUNT_MAX. Each
+    condition must be of a known kind, and must refer to the account of a leg.
     """
-    size = len(legs)
-    if size == 4 and not conditions:  # fast path for two legs
+    integer_count = len(legs)
+    if integer_count == 4 and not conditions:  # fast path for two legs
         payer, debit, payee, credit = legs
         return debit + credit == 0 and payer != payee and -AMOUNT_MAX <= debit <= AMOUNT_MAX
-    if size % 2 or not LEGS_MIN <= size // 2 <= LEGS_MAX:
+    if integer_count % 2 or not LEGS_MIN <= integer_count // 2 <= LEGS_MAX:
         return False
-    ids = legs[::2]
+    account_ids = legs[::2]
     deltas = legs[1::2]
-    if sum(deltas) or len(set(ids)) != len(ids) or max(deltas) > AMOUNT_MAX or min(deltas) < -AMOUNT_MAX:
+    if sum(deltas) != 0 or len(set(account_ids)) != len(account_ids):
+        return False
+    if max(deltas) > AMOUNT_MAX or min(deltas) < -AMOUNT_MAX:
         return False
     if conditions:
         if len(conditions) % 3 or len(conditions) > 3 * LEGS_MAX:
             return False
         for i in range(0, len(conditions), 3):
-            if conditions[i] not in ids:
+            account_id, kind = conditions[i], conditions[i + 1]
+            if account_id not in account_ids:
                 return False
-            if conditions[i + 1] not in (Condition.BALANCE_AT_LEAST, Condition.VERSION_EQUALS):
+            if kind not in (Condition.BALANCE_AT_LEAST, Condition.VERSION_EQUALS):
                 return False
     return True
 
@@ -70,21 +80,21 @@ def judge(
     legs: tuple[int, ...],
     conditions: tuple[int, ...],
 ) -> int:
-    """Check the balances and conditions. Returns COMMITTED, or the reason to abort.
+    """Check the balances and conditions. Returns a ``Status``: COMMITTED, or the reason to abort.
 
-    ``held`` has the account of each leg, in leg order.
+    ``accounts`` has all accounts of the cluster. ``held`` has the account of each leg, in leg order.
     """
     if len(held) == 1 and not conditions:
-        # Fast path: one leg of a transfer across clusters.
+        # Fast path for a transfer across clusters, which has only one leg in this cluster.
         new_balance = held[0].balance + legs[1]
         if 0 <= new_balance <= BALANCE_MAX:
             return 0  # Status.COMMITTED
         return Status.INSUFFICIENT_FUNDS if new_balance < 0 else Status.INVALID
     for account, delta in zip(held, legs[1::2], strict=True):
-        balance = account.balance + delta
-        if balance < 0:
+        new_balance = account.balance + delta
+        if new_balance < 0:
             return Status.INSUFFICIENT_FUNDS
-        if balance > BALANCE_MAX:
+        if new_balance > BALANCE_MAX:
             return Status.INVALID
     for i in range(0, len(conditions), 3):
         account = accounts[conditions[i]]

@@ -1,8 +1,11 @@
 """Replicated client sessions. They store outcomes, so that a retried transaction runs once.
 
-A client numbers its transactions, and reports a number ``settled_below`` once it has the outcomes of all
-lower numbers. The session then drops those outcomes and refuses late duplicates (Ongaro, Raft dissertation,
-6.3, but with a low-water mark instead of one request at a time).
+A client numbers its transactions. With its requests it sends ``settled_below``, to confirm that it has the
+outcomes of all lower numbers. Those numbers are then *settled*: the session drops their outcomes and refuses
+late duplicates of them.
+
+The design follows section 6.3 of Ongaro's Raft dissertation. Here, ``settled_below`` lets a client have many
+requests in flight instead of one at a time.
 """
 
 from __future__ import annotations
@@ -19,9 +22,12 @@ _outcomes_decoder = msgspec.msgpack.Decoder(dict[int, Outcome])
 class Session:
     """Outcomes of one client's transactions, by number.
 
-    ``opened`` says whether the client has opened the session in this cluster. A session that only arrived
-    with migrating accounts is not opened, and accepts no transactions. The reason: this cluster may have
-    evicted the same session earlier and forgotten its outcomes, so a retried transaction could run twice.
+    ``used_slot`` is the log slot in which the session was last used.
+
+    ``opened`` says whether the client has opened the session in this cluster. A session can also arrive from
+    another cluster, together with migrating accounts. Such a session accepts no transactions until its client
+    opens it. Otherwise a retried transaction could run twice, because this cluster may have evicted the same
+    session earlier and forgotten its outcomes.
     """
 
     __slots__ = ("id", "opened", "outcomes", "settled_below", "used_slot")
@@ -50,7 +56,7 @@ class Session:
 
     def accepts(self, number: int) -> bool:
         """Whether a transaction with this number may run."""
-        # This repeats `in_window`, to save a call per transaction on every replica.
+        # The test of `in_window` is inlined here, to save a call per transaction on every replica.
         return self.opened and 0 <= number - self.settled_below < OPEN_NUMBERS_MAX
 
     def in_window(self, number: int) -> bool:
@@ -58,11 +64,14 @@ class Session:
         return self.settled_below <= number < self.settled_below + OPEN_NUMBERS_MAX
 
     def pack(self) -> bytes:
-        """The outcomes in canonical form (ascending numbers)."""
+        """Encode the outcomes, sorted by number so that all replicas produce the same bytes."""
         return _encoder.encode(dict(sorted(self.outcomes.items())))
 
     def columns(self) -> tuple[int, int, bytes]:
-        """Values of the session's row. ``used_slot`` is stored negated if the session is not opened."""
+        """The values of the session's row in a checkpoint.
+
+        The row has no column for ``opened``. Instead, ``used_slot`` is negated if the session is not opened.
+        """
         signed_slot = self.used_slot if self.opened else -self.used_slot
         return self.settled_below, signed_slot, self.pack()
 
@@ -73,7 +82,7 @@ class Session:
         Raises:
             msgspec.DecodeError: the bytes are not packed outcomes.
         """
-        session = cls(id, settled_below, abs(used_slot), used_slot >= 0)
+        session = cls(id, settled_below, used_slot=abs(used_slot), opened=used_slot >= 0)
         session.outcomes = unpack(packed)
         return session
 
