@@ -1,8 +1,8 @@
 """The state of one cluster's bank at one slot, its hash, and its conversion to and from rows.
 
-Rows are the format of checkpoints and state transfers. A *capture* is a copy-on-write snapshot: it yields the
-rows as of one slot, piece by piece, while the state continues to change. A *view* is the NEW-VIEW entry with
-which a leader began its term.
+Checkpoints and state transfers store the state as rows of tables. They read the rows from a *capture*, which
+is a copy-on-write snapshot. A capture yields the rows as of one slot, piece by piece, while the state
+continues to change.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from consensus.protocol.types import AccountId, SessionId, Slot
 
 VIEWS_MAX: Final = 1_000
 META: Final = ("slot", "accounts_total", "epoch", "views_total", "audit")
-"""State attributes that are stored as rows of the meta table."""
+"""The attributes of :class:`BankState` that are stored as rows of the table "meta"."""
 _ACCOUNT_LAYOUT = Packing("<4q")  # id, balance, version, epoch
 _encode = msgspec.msgpack.Encoder().encode
 _view_decoder = msgspec.msgpack.Decoder(NewView)
@@ -37,7 +37,7 @@ class StateError(ValueError):
 
 
 class Account(msgspec.Struct, gc=False):
-    """An account. ``version`` counts its committed changes, and ``epoch`` counts its changes of owner."""
+    """An account. ``version`` counts its committed changes, and ``epoch`` its migrations between clusters."""
 
     id: AccountId
     balance: int
@@ -46,7 +46,7 @@ class Account(msgspec.Struct, gc=False):
 
 
 class View(msgspec.Struct, frozen=True):
-    """A chosen NEW-VIEW entry, and its slot."""
+    """A *view*: the NEW-VIEW log entry with which a leader began its term. Views are numbered from 0."""
 
     number: int
     slot: Slot
@@ -59,17 +59,21 @@ class BankState:
     def __init__(self, accounts_total: int) -> None:
         self.slot: Slot = 0
         self.accounts_total = accounts_total
+        """The number of accounts in the whole bank, including those of other clusters."""
         self.epoch = 0
         """The number of account batches that have migrated into or out of this cluster."""
         self.accounts: dict[AccountId, Account] = {}
         self.sessions: dict[SessionId, Session] = {}
-        """The sessions, from the least to the most recently used."""
+        """The client sessions, from the least to the most recently used."""
         self.views: deque[View] = deque(maxlen=VIEWS_MAX)
         self.views_total = 0
+        """The number of views so far, including those that ``views`` has dropped."""
         self.audit = 0
         """Number of the last audit cut, a consistent snapshot across all clusters."""
         self.cross = TwoPhaseState()
+        """The state of cross-cluster transactions."""
         self.moves = MigrationState()
+        """The state of account migrations."""
         # "Touched" means changed since the last hash.
         self.touched_accounts: set[AccountId] = set()
         self.touched_sessions: set[SessionId] = set()
@@ -80,21 +84,22 @@ class BankState:
         self.dirty_rows: set[tuple[str, int | bytes]] = set()
         """(table, key) of changed rows in the two-phase-commit and migration tables."""
         self.captures: list[StateCapture] = []
+        """The captures that still have accounts to copy."""
         self._hash = StateHash()
 
     @classmethod
     def genesis(cls, accounts_total: int, first: AccountId, last: AccountId, balance: int) -> BankState:
         """The initial state, at slot 0: the accounts ``first..last``, each with ``balance``."""
         state = cls(accounts_total)
-        for account in range(first, last + 1):
-            state.accounts[account] = Account(account, balance)
+        for account_id in range(first, last + 1):
+            state.accounts[account_id] = Account(account_id, balance)
         state.touched_accounts.update(state.accounts)
         return state
 
     # --- changing ----------------------------------------------------------
 
     def before_change(self, account: Account) -> None:
-        """Call this before ``account`` changes: captures copy its row, and the next hash includes it."""
+        """Call this before ``account`` changes. Lets the captures copy its row, and marks it as touched."""
         for capture in self.captures:
             capture.keep(account.id)
         self.touched_accounts.add(account.id)
@@ -103,53 +108,55 @@ class BankState:
         self.touched_sessions.add(session)
 
     def committed_balance(self, account: Account) -> int:
-        """The balance without the delta of a prepared transaction."""
+        """The balance without the provisional change that a prepared transaction may have made."""
         return account.balance - self.cross.undo.get(account.id, 0)
 
     # --- hash ------------------------------------------------------------
 
     def digest(self) -> bytes:
-        """16-byte hash of the whole state."""
-        put = self._hash.put
-        # A leaf is a group of neighbouring accounts that share a digest. In the names of the hashed parts,
-        # "a" stands for accounts, "s" for a session, and "v" (in `add_view`) for a view.
-        for leaf in {account >> LEAF_BITS for account in self.touched_accounts}:
-            put(("a", leaf), self._leaf_bytes(leaf))
+        """Update and return the 16-byte hash of the whole state. Whatever was touched becomes dirty."""
+        hash_part = self._hash.put
+        # The state is hashed in named parts; a value of None removes a part. In the names, "a" stands for
+        # a leaf (a group of accounts with neighbouring ids), "s" for a session, and "v" for a view.
+        for leaf in {account_id >> LEAF_BITS for account_id in self.touched_accounts}:
+            hash_part(("a", leaf), self._leaf_bytes(leaf))
         for session_id in self.touched_sessions:
             session = self.sessions.get(session_id)
-            put(("s", session_id), None if session is None else _encode(_session_row(session)))
+            hash_part(("s", session_id), None if session is None else _encode(_session_row(session)))
         migration_rows = [move_row(self.moves, table, key) for table, key in self.moves.touched]
         for row in chain(changed_rows(self.cross), migration_rows):
-            name = (row.table, row.key)
-            put(name, None if row.values is None else _encode(row))
-            self.dirty_rows.add(name)
+            row_id = (row.table, row.key)
+            hash_part(row_id, None if row.values is None else _encode(row))
+            self.dirty_rows.add(row_id)
         self.moves.touched.clear()
         self.dirty_accounts |= self.touched_accounts
         self.dirty_sessions |= self.touched_sessions
         self.touched_accounts.clear()
         self.touched_sessions.clear()
-        put("meta", _encode(self._meta()))
+        hash_part("meta", _encode(self._meta_items()))
         return self._hash.digest()
 
     def _leaf_bytes(self, leaf: int) -> bytes | None:
-        first = leaf << LEAF_BITS
-        accounts = filter(None, map(self.accounts.get, range(first, first + (1 << LEAF_BITS))))
+        """The packed accounts of a leaf; None if this cluster has none of them."""
+        first_id = leaf << LEAF_BITS
+        account_ids = range(first_id, first_id + (1 << LEAF_BITS))
+        accounts = filter(None, map(self.accounts.get, account_ids))
         return b"".join([_ACCOUNT_LAYOUT.pack(a.id, a.balance, a.version, a.epoch) for a in accounts]) or None
 
-    def _table_row(self, table: str, key: int | bytes) -> Row:
+    def _cross_or_move_row(self, table: str, key: int | bytes) -> Row:
         if table in CROSS_TABLES:
             return cross_row(self.cross, table, key)
         return move_row(self.moves, table, key)
 
-    def _table_keys(self) -> Iterator[tuple[str, int | bytes]]:
+    def _cross_and_move_keys(self) -> Iterator[tuple[str, int | bytes]]:
         yield from cross_keys(self.cross)
         yield from move_keys(self.moves)
 
-    def _meta(self) -> list[tuple[str, int]]:
+    def _meta_items(self) -> list[tuple[str, int]]:
         return [(name, getattr(self, name)) for name in META]
 
     def add_view(self, slot: Slot, body: NewView) -> None:
-        """Store a NEW-VIEW entry; above :data:`VIEWS_MAX`, the oldest is dropped."""
+        """Store a NEW-VIEW entry. If :data:`VIEWS_MAX` views are stored already, the oldest is dropped."""
         if len(self.views) == VIEWS_MAX:
             self._hash.put(("v", self.views[0].number), None)
         view = View(self.views_total, slot, body)
@@ -159,19 +166,23 @@ class BankState:
         self._hash.put(("v", view.number), _encode(_view_row(view)))
 
     def longest_idle(self) -> SessionId:
-        """The session to evict next: the least recently used one, by slot.
+        """The session to evict next: the one whose last use is in the lowest slot.
 
         The lowest id breaks a tie, because the order of use within a slot is not stored.
         """
         sessions = iter(self.sessions.values())
-        first = next(sessions)
-        equally_idle = takewhile(lambda session: session.used_slot == first.used_slot, sessions)
-        return min([first.id, *[session.id for session in equally_idle]])
+        oldest = next(sessions)
+        equally_idle = takewhile(lambda session: session.used_slot == oldest.used_slot, sessions)
+        return min([oldest.id, *[session.id for session in equally_idle]])
 
     # --- rows ------------------------------------------------------------
 
     def capture(self, everything: bool) -> StateCapture:
-        """Capture the rows at this slot: all, or those changed since the last incremental capture."""
+        """Capture the rows at this slot.
+
+        Without ``everything``, the capture is incremental: it has only the rows that have changed since the
+        last incremental capture.
+        """
         return StateCapture(self, everything)
 
     @classmethod
@@ -202,6 +213,7 @@ class BankState:
             raise StateError(f"the meta row {error} is missing") from error
         state.views = deque(sorted(state.views, key=lambda view: view.number), maxlen=VIEWS_MAX)
         state.sessions = dict(sorted(state.sessions.items(), key=lambda item: item[1].used_slot))
+        # Mark everything as touched, so that digest() hashes the whole state.
         state.touched_accounts.update(state.accounts)
         state.touched_sessions.update(state.sessions)
         state.cross.index()
@@ -220,8 +232,8 @@ class BankState:
 class StateCapture:
     """Rows of a state at exactly one slot, read while the state continues to change.
 
-    An account's row is copied when it is read, or just before the account changes (:meth:`keep`), whichever
-    is first. All other rows are copied when the capture is created.
+    An account's row is copied when it is read or just before the account changes, whichever happens first.
+    All other rows are copied when the capture is created.
     """
 
     def __init__(self, state: BankState, everything: bool) -> None:
@@ -229,61 +241,63 @@ class StateCapture:
         self.slot = state.slot
         self.replace = everything
         """Whether the rows replace all stored rows, rather than update them."""
-        sessions: Iterable[SessionId] = state.sessions if everything else sorted(state.dirty_sessions)
+        session_ids: Iterable[SessionId] = state.sessions if everything else sorted(state.dirty_sessions)
         views = list(state.views) if everything else state.dirty_views
-        meta: list[tuple[str, int | bytes]] = [*state._meta(), ("hash", self.state_hash)]
+        meta: list[tuple[str, int | bytes]] = [*state._meta_items(), ("hash", self.state_hash)]
         self._rows: list[Row] = [Row("meta", key, (value,)) for key, value in meta]
-        for session_id in sessions:
+        for session_id in session_ids:
             session = state.sessions.get(session_id)
             self._rows.append(Row("sessions", session_id, None) if session is None else _session_row(session))
-        table_keys = state._table_keys() if everything else sorted(state.dirty_rows, key=repr)
+        table_keys = state._cross_and_move_keys() if everything else sorted(state.dirty_rows, key=repr)
         for table, key in table_keys:
-            self._rows.append(state._table_row(table, key))
+            self._rows.append(state._cross_or_move_row(table, key))
         self._rows.extend(_view_row(view) for view in views)
         if not everything and views:
-            # Each new view may have pushed out an old one; delete the rows of those.
-            oldest = state.views[0].number
-            self._rows.extend(Row("views", n, None) for n in range(max(0, oldest - len(views)), oldest))
-        self._uncopied = dict.fromkeys(state.accounts if everything else sorted(state.dirty_accounts))
+            # Each new view may have pushed out an old one. Add rows without values, to delete the old views.
+            oldest_number = state.views[0].number
+            dropped_numbers = range(max(0, oldest_number - len(views)), oldest_number)
+            self._rows.extend(Row("views", number, None) for number in dropped_numbers)
+        self._uncopied_ids = dict.fromkeys(state.accounts if everything else sorted(state.dirty_accounts))
+        """The accounts whose rows have not been copied yet, as an ordered set."""
         self._state = state
         if not everything:
             state.dirty_accounts = set()
             state.dirty_sessions = set()
             state.dirty_views = []
             state.dirty_rows = set()
-        if self._uncopied:
+        if self._uncopied_ids:
             state.captures.append(self)
 
     def keep(self, account: AccountId) -> None:
         """Copy an account's row before its first change since the capture."""
-        if account in self._uncopied:
-            del self._uncopied[account]
-            self._rows.append(self._row(account))
+        if account in self._uncopied_ids:
+            del self._uncopied_ids[account]
+            self._rows.append(self._account_row(account))
 
     def take(self, limit: int) -> list[Row]:
-        """The next rows, at most ``limit``; empty at the end."""
-        room = limit - len(self._rows)
-        if room > 0 and self._uncopied:
-            next_accounts = list(islice(self._uncopied, room))
-            for account in next_accounts:
-                del self._uncopied[account]
-                self._rows.append(self._row(account))
-        if not self._uncopied and self in self._state.captures:
+        """The next rows, at most ``limit``. The list is empty once all rows have been read."""
+        rows_needed = limit - len(self._rows)
+        if rows_needed > 0 and self._uncopied_ids:
+            next_ids = list(islice(self._uncopied_ids, rows_needed))
+            for account_id in next_ids:
+                del self._uncopied_ids[account_id]
+                self._rows.append(self._account_row(account_id))
+        if not self._uncopied_ids and self in self._state.captures:
             self._state.captures.remove(self)
         rows, self._rows = self._rows[:limit], self._rows[limit:]
         return rows
 
     def close(self) -> None:
         """Abandon the capture."""
-        self._uncopied.clear()
+        self._uncopied_ids.clear()
         self._rows.clear()
         if self in self._state.captures:
             self._state.captures.remove(self)
 
-    def _row(self, account: AccountId) -> Row:
-        stored = self._state.accounts.get(account)
-        values = None if stored is None else (stored.balance, stored.version, stored.epoch)
-        return Row("accounts", account, values)
+    def _account_row(self, account_id: AccountId) -> Row:
+        account = self._state.accounts.get(account_id)
+        values = None if account is None else (account.balance, account.version, account.epoch)
+        return Row("accounts", account_id, values)
 
 
 def all_rows(capture: StateCapture) -> Iterator[Row]:
@@ -301,7 +315,7 @@ def _view_row(view: View) -> Row:
 
 
 def _check_column_types(row: Row) -> None:
-    """Check that key and values have their columns' types, and that integers fit 64 bits."""
+    """Check that the key and the values have their columns' types, and that integers fit in 64 bits."""
     assert row.values is not None
     for value, column_type in zip((row.key, *row.values), _COLUMN_TYPES[row.table], strict=True):
         if column_type is not object and type(value) is not column_type:
@@ -344,9 +358,9 @@ _PYTHON_TYPES: Final[dict[str, type]] = {"INTEGER": int, "BLOB": bytes, "TEXT": 
 
 
 def _python_type(declaration: str) -> type:
-    """The type of a column that is declared like ``id INTEGER PRIMARY KEY``; ``object`` if it has none."""
-    words = declaration.split()
-    return _PYTHON_TYPES.get(words[1], object) if len(words) > 1 else object
+    """The Python type for an SQL column such as ``id INTEGER PRIMARY KEY``; ``object`` if it is untyped."""
+    tokens = declaration.split()
+    return _PYTHON_TYPES.get(tokens[1], object) if len(tokens) > 1 else object
 
 
 _COLUMN_TYPES = {table: tuple(map(_python_type, columns)) for table, columns in TABLES.items()}

@@ -1,15 +1,21 @@
-"""Effects of the two-phase-commit entries at coordinator and participant: P (prepare), C (commit), A (abort).
+"""Applies the log entries of two-phase commit (prepare, commit, abort) at coordinator and participant.
 
 Each cluster acts as one reliable process, because its steps are log entries (Gray and Lamport, Consensus on
 Transaction Commit, 2006, section 3). Votes, decisions and acknowledgements are sent only after their entry is
 applied.
 
-A transaction may need several *attempts*; each is identified by the slot of its P entry at the coordinator.
-The *payer* is the first debited account, and its cluster coordinates. ``homes`` lists the cluster of each
-leg. If an account is migrating, the status ``MOVED`` cancels the attempt without aborting the transaction.
+A transaction consists of *legs*, each of which adds a delta to the balance of one account. The first debited
+account is the *payer*, and the payer's cluster coordinates. If an account is migrating, the status ``MOVED``
+cancels the current *attempt* without aborting the transaction, and the client tries again. An attempt is
+identified by the slot of the coordinator's prepare entry.
 
-``legs`` is a flat tuple (account, delta, account, delta, …), so ``legs[::2]`` holds the accounts. A status of
-0 means committed, or a yes vote. ``state.cross`` is the two-phase-commit state.
+Conventions in this module:
+
+* ``legs`` is a flat tuple (account, delta, account, delta, …), so ``legs[::2]`` holds the accounts.
+* ``homes`` lists the cluster of each leg.
+* ``index`` is the position of a transaction within its slot.
+* A status of 0 means committed, or a yes vote.
+* ``state.cross`` is the state of cross-cluster transactions.
 """
 
 from __future__ import annotations
@@ -50,7 +56,7 @@ from consensus.protocol.types import (
 
 
 class TwoPhase:
-    """Applies the two-phase-commit entries to the state of the cluster ``own``."""
+    """Applies the two-phase-commit entries to the state of this cluster, whose id is ``own``."""
 
     def __init__(self, state: BankState, own: ClusterId) -> None:
         self.state = state
@@ -61,7 +67,11 @@ class TwoPhase:
     def cross_prepare(
         self, slot: Slot, index: int, ballot: Ballot, entry: CrossPrepare, session: Session | None
     ) -> tuple[CrossAnswer, CrossPrepared, Decided]:
-        """Apply P at the coordinator. ``session`` is None if it does not exist (any more)."""
+        """Apply a prepare entry at the coordinator. ``session`` is None if it is unknown or has expired.
+
+        Returns the answer for the client, the transactions that are now prepared or blocked by a lock, and
+        the aborts to send to participants.
+        """
         answer = CrossAnswer(entry.session, [], [], [])
         result = CrossPrepared([], [])
         aborted = Decided([], [])
@@ -72,11 +82,12 @@ class TwoPhase:
             elif (outcome := session.outcomes.get(item.number)) is not None:
                 answer.numbers.append(item.number)
                 answer.outcomes.append(outcome)
-            elif (existing := self.state.cross.prepared.get(tx)) is not None:
-                if existing.coordinates:
+            elif (prepared := self.state.cross.prepared.get(tx)) is not None:
+                if prepared.coordinates:
                     result.prepared.append(tx)
                 else:
-                    # The payer has migrated here, and its previous cluster's attempt is about to end.
+                    # The payer has migrated here. This cluster is still a participant in the attempt that
+                    # the payer's previous cluster coordinates, which is about to be decided.
                     answer.refused.append((item.number, Refusal.MIGRATING))
             elif not session.accepts(item.number):
                 answer.refused.append((item.number, Refusal.SESSION_EXPIRED))
@@ -100,42 +111,42 @@ class TwoPhase:
         result: CrossPrepared,
         aborted: Decided,
     ) -> None:
+        """Prepare one transaction if possible. Reports in ``answer``, ``result`` and ``aborted``."""
         state = self.state
         legs, conditions = local_part(item, self.own)
         is_valid = well_formed(item.legs, item.conditions) and len(item.homes) == len(item.legs) // 2
-        after_commit = self._apply_single_leg(legs, conditions) if is_valid else None
-        if after_commit is None:
+        after_commit = self._try_prepare_single_leg(legs, conditions) if is_valid else None
+        if after_commit is None:  # the fast path did not apply
             status: int = Status.INVALID
             leg_accounts: list[Account] = []
             if is_valid:
-                owned = self._accounts_of(legs)
+                owned_accounts = self._find_leg_accounts(legs)
                 migrating_ids = state.moves.migrating
-                if owned is None or (
-                    migrating_ids and any(account in migrating_ids for account in legs[::2])
+                if owned_accounts is None or (
+                    migrating_ids and any(account_id in migrating_ids for account_id in legs[::2])
                 ):
-                    # The payer migrated after this entry was proposed. Participants have their prepares
-                    # already, so cancel the attempt there; the client tries again.
-                    reason = Refusal.WRONG_OWNER if owned is None else Refusal.MIGRATING
+                    # The payer migrated after this entry was proposed. The participants have already
+                    # been asked to prepare, so the attempt must be cancelled. The client will try again.
+                    reason = Refusal.WRONG_OWNER if owned_accounts is None else Refusal.MIGRATING
                     answer.refused.append((item.number, reason))
-                    self._cancel(slot, tx, item, aborted)
+                    self._cancel_attempt(slot, tx, item, aborted)
                     return
-                leg_accounts = owned
+                leg_accounts = owned_accounts
                 if len(leg_accounts) < len(legs) // 2:
                     status = Status.UNKNOWN_ACCOUNT
-                elif _any_in(state.cross.locks, leg_accounts):
+                elif _contains_any(state.cross.locks, leg_accounts):
                     result.locked.append((tx.session, item))
                     return
                 else:
                     status = judge(state.accounts, leg_accounts, legs, conditions)
-            if status:
+            if status:  # a reason to abort
                 payer = 0 if status == Status.INVALID else first_debited(item.legs)
-                outcome = Outcome(
-                    status, slot, index, ballot, self._leg_values(item, leg_accounts), (), payer
-                )
+                leg_values = self._leg_values(item, leg_accounts)
+                outcome = Outcome(status, slot, index, ballot, leg_values, payer=payer)
                 session.outcomes[item.number] = outcome
                 answer.numbers.append(item.number)
                 answer.outcomes.append(outcome)
-                self._cancel(slot, tx, item, aborted)
+                self._cancel_attempt(slot, tx, item, aborted)
                 return
             after_commit = self._apply_legs(leg_accounts, legs)
         # At the coordinator, the attempt slot is the slot of this entry.
@@ -146,9 +157,9 @@ class TwoPhase:
         state.cross.hold(tx, prepared)
         result.prepared.append(tx)
 
-    def _cancel(self, slot: Slot, tx: TxId, item: CrossItem, aborted: Decided) -> None:
+    def _cancel_attempt(self, slot: Slot, tx: TxId, item: CrossItem, aborted: Decided) -> None:
         """Cancel the attempt that this slot starts, without preparing it. Its participants get an abort."""
-        unfinished = Unfinished(slot, False, others_of(item.homes, self.own))
+        unfinished = Unfinished(slot, commit=False, participants=others_of(item.homes, self.own))
         self.state.cross.decided(tx, unfinished)
         self.state.cross.coordinate(tx, slot)
         aborted.decided.append((tx, unfinished))
@@ -158,19 +169,19 @@ class TwoPhase:
         if not leg_accounts:
             return ()
         local_accounts = iter(leg_accounts)
-        flat: list[int] = []
+        values: list[int] = []
         for home in item.homes:
             account = next(local_accounts) if home == self.own else None
-            flat += (-1, -1) if account is None else (account.version, account.balance)
-        return tuple(flat)
+            values += (-1, -1) if account is None else (account.version, account.balance)
+        return tuple(values)
 
     def decide(
         self, slot: Slot, index: int, ballot: Ballot, entry: Decide
     ) -> tuple[dict[SessionId, CrossAnswer], Decided]:
-        """Apply C or A at the coordinator. Only the first decision for a transaction counts."""
+        """Apply commits and aborts at the coordinator. Only the first decision for a transaction counts."""
         answers: dict[SessionId, CrossAnswer] = {}
         result = Decided([], [])
-        add_freed = result.freed.extend
+        add_unlocked_accounts = result.freed.extend
         cross = self.state.cross
         session: Session | None = None
         answer: CrossAnswer | None = None
@@ -180,11 +191,10 @@ class TwoPhase:
             if prepared is None or not prepared.homes:  # only the coordinator stores ``homes``
                 index += 1
                 continue
-            self._settle(tx, prepared, commit=not row.status)
-            add_freed(prepared.legs[::2])
-            unfinished = Unfinished(
-                prepared.attempt_slot, not row.status, others_of(prepared.homes, self.own)
-            )
+            is_commit = not row.status
+            self._settle(tx, prepared, commit=is_commit)
+            add_unlocked_accounts(prepared.legs[::2])
+            unfinished = Unfinished(prepared.attempt_slot, is_commit, others_of(prepared.homes, self.own))
             cross.decided(tx, unfinished)
             result.decided.append((tx, unfinished))
             # Consecutive rows often belong to one session, which is then looked up only once.
@@ -210,15 +220,17 @@ class TwoPhase:
         return answers, result
 
     def finish(self, entry: Finish) -> None:
+        """Forget the decisions that all participants have acknowledged."""
         for row in entry.rows:
             self.state.cross.finish(TxId(row.session, row.number))
 
     # --- participant -------------------------------------------------------------------
 
     def part_prepare(self, slot: Slot, index: int, ballot: Ballot, entry: PartPrepare) -> PartPrepared:
-        """Apply P at a participant. Only this entry produces a yes vote; a no vote changes nothing."""
+        """Apply a prepare entry at a participant. A yes vote needs this entry; a no vote changes no state."""
         cross = self.state.cross
         coordinator = entry.coordinator
+        # The coordinator has finished all attempts in slots below ``finished_below``.
         cross.pass_below(coordinator, entry.finished_below)
         finished_below = cross.finished_below.get(coordinator, 0)
         result = PartPrepared(coordinator, [], [])
@@ -226,6 +238,7 @@ class TwoPhase:
             tx = TxId(row.session, row.number)
             prepared = cross.prepared.get(tx)
             if prepared is not None and not same_part(prepared, coordinator, row):
+                # Accounts have migrated since the earlier attempt, which is still prepared here.
                 result.votes.append(moved_vote(self.state, row))
             elif prepared is not None:
                 if row.attempt_slot > prepared.attempt_slot:
@@ -247,9 +260,9 @@ class TwoPhase:
         row: PrepareRow,
         result: PartPrepared,
     ) -> None:
-        after_commit = self._apply_single_leg(row.legs, row.conditions)
+        after_commit = self._try_prepare_single_leg(row.legs, row.conditions)
         if after_commit is None:
-            after_commit = self._judge_row(slot, index, ballot, row, result)
+            after_commit = self._prepare_by_general_rules(slot, index, ballot, row, result)
             if after_commit is None:
                 return
         prepared = Prepared(
@@ -267,29 +280,32 @@ class TwoPhase:
         self.state.cross.hold(tx, prepared)
         result.votes.append(yes_vote(prepared))
 
-    def _judge_row(
+    def _prepare_by_general_rules(
         self, slot: Slot, index: int, ballot: Ballot, row: PrepareRow, result: PartPrepared
     ) -> tuple[int, ...] | None:
-        """Prepare a row by the general rules, or vote no.
+        """Check a row without the fast path, and apply its deltas provisionally.
 
-        Returns version and balance of each local account after a commit; None if the row is not prepared.
+        Returns the version and balance that each local account will have after a commit. Returns None if the
+        row gets a no vote or is blocked by a lock; ``result`` then holds the vote or the blocked row.
         """
         state = self.state
-        leg_accounts = self._accounts_of(row.legs)
+        leg_accounts = self._find_leg_accounts(row.legs)
         migrating_ids = state.moves.migrating
-        if leg_accounts is None or (migrating_ids and _any_in(migrating_ids, leg_accounts)):
+        if leg_accounts is None or (migrating_ids and _contains_any(migrating_ids, leg_accounts)):
             result.votes.append(moved_vote(state, row))
             return None
         status: int = Status.COMMITTED
         if len(leg_accounts) < len(row.legs) // 2:
             status = Status.UNKNOWN_ACCOUNT
-        elif _any_in(state.cross.locks, leg_accounts):
+        elif _contains_any(state.cross.locks, leg_accounts):
             result.locked.append(row)
             return None
         else:
             status = judge(state.accounts, leg_accounts, row.legs, row.conditions)
-        if status:
-            values = tuple([n for account in leg_accounts for n in (account.version, account.balance)])
+        if status:  # a reason to abort
+            values = tuple(
+                [value for account in leg_accounts for value in (account.version, account.balance)]
+            )
             result.votes.append(
                 VoteRow(row.session, row.number, row.attempt_slot, status, slot, index, ballot, values)
             )
@@ -297,7 +313,7 @@ class TwoPhase:
         return self._apply_legs(leg_accounts, row.legs)
 
     def part_decide(self, entry: PartDecide) -> PartDecided:
-        """Apply C or A at a participant. A repeated decision is only acknowledged again."""
+        """Apply commits and aborts at a participant. A repeated decision is only acknowledged again."""
         cross = self.state.cross
         cross.pass_below(entry.coordinator, entry.finished_below)
         result = PartDecided(entry.coordinator, [], [], [])
@@ -316,16 +332,16 @@ class TwoPhase:
             result.acks.append(TxRow(row.session, row.number, row.attempt_slot))
         return result
 
-    # --- both ----------------------------------------------------------------------------
+    # --- coordinator and participant -----------------------------------------------------
 
-    def _accounts_of(self, legs: tuple[int, ...]) -> list[Account] | None:
+    def _find_leg_accounts(self, legs: tuple[int, ...]) -> list[Account] | None:
         """The accounts of the legs.
 
-        Returns None if one belongs to another cluster, [] if one does not exist.
+        Returns None if any of them belongs to another cluster. Otherwise returns [] if any does not exist.
         """
         state = self.state
         leg_accounts: list[Account] = []
-        missing = False
+        has_unknown_account = False
         for account_id in legs[::2]:
             account = state.accounts.get(account_id)
             if account is not None:
@@ -333,11 +349,13 @@ class TwoPhase:
             elif 1 <= account_id <= state.accounts_total:
                 return None
             else:
-                missing = True
-        return [] if missing else leg_accounts
+                has_unknown_account = True
+        return [] if has_unknown_account else leg_accounts
 
-    def _apply_single_leg(self, legs: tuple[int, ...], conditions: tuple[int, ...]) -> tuple[int, ...] | None:
-        """Fast path of a prepare with one local leg, without conditions.
+    def _try_prepare_single_leg(
+        self, legs: tuple[int, ...], conditions: tuple[int, ...]
+    ) -> tuple[int, ...] | None:
+        """Fast path: apply the delta provisionally if there is one local leg and no condition.
 
         Returns the account's version and balance after a commit, or None if the general rules must decide.
         """
@@ -367,6 +385,7 @@ class TwoPhase:
             if delta:
                 self.state.before_change(account)
                 account.balance += delta
+            # A commit increments the version only if the balance changes.
             after_commit += (account.version + (delta != 0), account.balance)
         return tuple(after_commit)
 
@@ -380,7 +399,7 @@ class TwoPhase:
             if not delta:
                 continue
             account = state.accounts[account_id]
-            if state.captures:
+            if state.captures:  # snapshots in progress must copy the old row first
                 state.before_change(account)
             else:
                 state.touched_accounts.add(account_id)
@@ -391,7 +410,7 @@ class TwoPhase:
         state.cross.release(tx, prepared)
 
 
-def _any_in(account_ids: Container[AccountId], leg_accounts: list[Account]) -> bool:
+def _contains_any(account_ids: Container[AccountId], leg_accounts: list[Account]) -> bool:
     for account in leg_accounts:  # noqa: SIM110  (faster than a generator for the usual single account)
         if account.id in account_ids:
             return True

@@ -1,4 +1,15 @@
-"""Converts the two-phase-commit state (``cross``) to and from the rows of checkpoints and state transfers."""
+"""Converts the two-phase-commit state to and from the rows of checkpoints and state transfers.
+
+In names, ``cross`` (for cross-cluster transactions) stands for this state. It has five tables:
+
+* ``prepared``: the transactions that wait for a decision.
+* ``undo``: for each locked account, the transaction that holds the lock, and the delta that an abort undoes.
+* ``unfinished``: this cluster's decisions as coordinator, until all participants have acknowledged them.
+* ``finished``: the decisions that this cluster has applied as a participant.
+* ``finished_below``: for each coordinator, the slot below which all its decisions are acknowledged.
+
+``attempt_slot`` is the slot of a transaction's prepare entry in the coordinator's log.
+"""
 
 from __future__ import annotations
 
@@ -33,20 +44,20 @@ def cross_keys(cross: TwoPhaseState) -> Iterator[tuple[str, int | bytes]]:
 
 
 def cross_row(cross: TwoPhaseState, table: str, key: int | bytes) -> Row:
-    """The current row for ``key``; its values are None if it does not exist."""
-    if isinstance(key, int):
+    """The current row for ``key``; its ``values`` is None if the table has no such key."""
+    if isinstance(key, int):  # an account id or a cluster id; other keys are encoded transaction ids
         return _undo_row(cross, key) if table == "undo" else _finished_below_row(cross, key)
     return _ROW_BUILDERS[table](cross, tx_of_key(key))
 
 
 def changed_rows(cross: TwoPhaseState) -> Iterator[Row]:
     """The current row for each key that has changed since the last call."""
-    changed = cross.take_changes()
-    yield from [_prepared_row(cross, tx) for tx in changed.prepared]
-    yield from [_undo_row(cross, account) for account in changed.undo]
-    yield from [_unfinished_row(cross, tx) for tx in changed.unfinished]
-    yield from [_finished_row(cross, tx) for tx in changed.finished]
-    yield from [_finished_below_row(cross, cluster) for cluster in changed.finished_below]
+    changed_keys = cross.take_changes()
+    yield from [_prepared_row(cross, tx) for tx in changed_keys.prepared]
+    yield from [_undo_row(cross, account) for account in changed_keys.undo]
+    yield from [_unfinished_row(cross, tx) for tx in changed_keys.unfinished]
+    yield from [_finished_row(cross, tx) for tx in changed_keys.finished]
+    yield from [_finished_below_row(cross, cluster) for cluster in changed_keys.finished_below]
 
 
 def _prepared_row(cross: TwoPhaseState, tx: TxId) -> Row:
@@ -79,24 +90,26 @@ def _finished_row(cross: TwoPhaseState, tx: TxId) -> Row:
 
 
 def _finished_below_row(cross: TwoPhaseState, cluster: ClusterId) -> Row:
-    below = cross.finished_below.get(cluster)
-    return Row("finished_below", cluster, None if below is None else (below,))
+    slot = cross.finished_below.get(cluster)
+    return Row("finished_below", cluster, None if slot is None else (slot,))
 
 
 def restore_cross(cross: TwoPhaseState, row: Row) -> None:
-    """Restore a row. Call :meth:`TwoPhaseState.index` after the last row.
+    """Restore a row. After the last row, call :meth:`TwoPhaseState.index` to rebuild derived attributes.
 
     Raises:
-        ValueError: the row is not one that :func:`cross_row` makes.
+        ValueError: :func:`cross_row` does not reproduce the row from the restored state.
     """
     assert row.values is not None
     if row.table == "prepared":
-        encoded = row.values[3]  # the first three columns repeat some of its fields
-        prepared = _prepared_decoder.decode(encoded)
+        # The first three columns only repeat information from the fourth.
+        encoded_prepared = row.values[3]
+        prepared = _prepared_decoder.decode(encoded_prepared)
         cross.prepared[prepared.tx] = prepared
     elif row.table == "undo":
-        cross.locks[row.key] = tx_of_key(row.values[0])
-        cross.undo[row.key] = row.values[1]
+        holder_key, delta = row.values[0], row.values[1]
+        cross.locks[row.key] = tx_of_key(holder_key)
+        cross.undo[row.key] = delta
     elif row.table == "unfinished":
         attempt_slot, commit, participants = row.values
         clusters = tuple(int(cluster) for cluster in participants.split(",") if cluster)
@@ -104,7 +117,7 @@ def restore_cross(cross: TwoPhaseState, row: Row) -> None:
     elif row.table == "finished":
         coordinator, attempt_slot, commit = row.values
         cross.finished[tx_of_key(row.key)] = FinishedTx(coordinator, attempt_slot, bool(commit))
-    else:
+    else:  # "finished_below"
         cross.finished_below[row.key] = row.values[0]
     if cross_row(cross, row.table, row.key) != row:
         raise ValueError("its columns contradict each other")

@@ -4,9 +4,12 @@ Every locked account has exactly one undo record. The lock identifies the prepar
 record holds the delta that this transaction added to the balance. An abort subtracts the delta, so it cannot
 overwrite other changes.
 
-An *attempt slot* identifies one attempt at a transaction: it is the slot of the prepare entry in the
-coordinator's log. A decision is *unfinished* until all participants have acknowledged it. A coordinator has
-finished all attempts with a slot less than its ``finished_below``.
+A transaction may need several attempts. Each is identified by its *attempt slot*, the slot of the prepare
+entry in the coordinator's log.
+
+The coordinator stores a decision as *unfinished* until all participants have acknowledged it. It reports its
+progress as ``finished_below``: all attempts in lower slots are decided and acknowledged. Participants can
+then forget these attempts.
 """
 
 from __future__ import annotations
@@ -20,9 +23,10 @@ from consensus.core.bank.changes import Changes
 from consensus.protocol.types import AccountId, Ballot, ClusterId, Slot, TxId
 
 NUMBER_BYTES = 8
+"""The length of the transaction number at the end of a :func:`tx_key`."""
 
 HEAP_CLEANUP_SIZE_MIN: Final = 1_024
-"""The heap of coordinated transactions is cleaned up when it has at least this many entries."""
+"""The heap of the transactions coordinated here is not cleaned up while it has fewer entries than this."""
 
 
 def tx_key(tx: TxId) -> bytes:
@@ -35,7 +39,7 @@ def tx_of_key(key: bytes) -> TxId:
 
 
 def others_of(homes: tuple[ClusterId, ...], own: ClusterId) -> tuple[ClusterId, ...]:
-    """Clusters of ``homes`` other than ``own``, ascending."""
+    """The cluster ids in ``homes`` except ``own`` (this cluster), sorted and without duplicates."""
     if len(homes) == 2 and own in homes and homes[0] != homes[1]:
         return (homes[0] + homes[1] - own,)  # fast path: whichever of the two is not ``own``
     return tuple(sorted(set(homes) - {own}))
@@ -44,8 +48,17 @@ def others_of(homes: tuple[ClusterId, ...], own: ClusterId) -> tuple[ClusterId, 
 class Prepared(msgspec.Struct, array_like=True, gc=False):
     """A transaction between its prepare entry and its decision, in one of its clusters.
 
-    ``legs`` holds the legs in this cluster as (account, delta, …). ``after`` holds (version, balance, …) of
-    these accounts after a commit.
+    * ``session``, ``number``: the transaction's id.
+    * ``age_us``: when the transaction first arrived at a coordinator. The older one wins a lock conflict.
+    * ``legs``: the balance changes in this cluster, as a flat tuple (account, delta, …).
+    * ``after``: the values of these accounts after a commit, as a flat tuple (version, balance, …).
+    * ``slot``, ``index``, ``ballot``: where the prepare entry is in this cluster's log.
+
+    Only the coordinator stores the remaining fields:
+
+    * ``all_legs``: the legs in all clusters, in the order of the request.
+    * ``homes``: the cluster of each of these legs.
+    * ``conditions``: the conditions of the whole transaction.
     """
 
     session: bytes
@@ -59,7 +72,6 @@ class Prepared(msgspec.Struct, array_like=True, gc=False):
     index: int
     ballot: Ballot
     all_legs: tuple[int, ...] = ()
-    """At the coordinator: all legs, in the order of the request; ``homes`` has the cluster of each."""
     homes: tuple[ClusterId, ...] = ()
     conditions: tuple[int, ...] = ()
 
@@ -82,7 +94,7 @@ class Unfinished(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class FinishedTx(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A decision that this participant has applied, stored until all participants have acknowledged it."""
+    """A decision that this participant has applied. It is stored until the coordinator has finished it."""
 
     coordinator: ClusterId
     attempt_slot: Slot
@@ -109,20 +121,24 @@ class TwoPhaseState:
         self.prepared: dict[TxId, Prepared] = {}
         self.locks: dict[AccountId, TxId] = {}
         self.undo: dict[AccountId, int] = {}
+        """For each locked account, the delta that an abort subtracts."""
         self.unfinished: dict[TxId, Unfinished] = {}
+        """Decisions that this cluster has made as the coordinator."""
         self.finished: dict[TxId, FinishedTx] = {}
+        """Decisions that this cluster has applied as a participant."""
         self.finished_below: dict[ClusterId, Slot] = {}
+        """The highest ``finished_below`` that each coordinator has reported."""
         self.prepared_changes: Changes[TxId] = Changes()
         self.unfinished_changes: Changes[TxId] = Changes()
         self.finished_changes: Changes[TxId] = Changes()
         self.finished_below_changes: Changes[ClusterId] = Changes()
-        self._undo_changes: set[AccountId] = set()
+        self._changed_undo_accounts: set[AccountId] = set()
         """Accounts whose undo record was deleted. Added undo records are found via ``prepared_changes``."""
         self._finished_heaps: dict[ClusterId, list[tuple[Slot, TxId]]] = {}
         """For each coordinator, a heap of the transactions in ``finished``, by attempt slot."""
         self._coordinating: list[tuple[Slot, TxId]] = []
         """Heap of the transactions coordinated here, by attempt slot. Finished ones are removed lazily."""
-        self._cleanup_size = HEAP_CLEANUP_SIZE_MIN
+        self._next_cleanup_size = HEAP_CLEANUP_SIZE_MIN
 
     # --- prepared ------------------------------------------------------------------
 
@@ -144,9 +160,10 @@ class TwoPhaseState:
         """Delete a decided transaction with its locks and undo records."""
         del self.prepared[tx]
         accounts = prepared.legs[::2]
-        # ``added`` has the rows added since the last take_changes(). No hash or checkpoint includes them yet.
+        # If the transaction was prepared after the last take_changes(), no hash or checkpoint includes its
+        # undo records, so their deletion need not be recorded.
         if tx not in self.prepared_changes.added:
-            self._undo_changes.update(accounts)
+            self._changed_undo_accounts.update(accounts)
         self.prepared_changes.drop(tx)
         for account in accounts:
             holder = self.locks.pop(account)
@@ -164,14 +181,17 @@ class TwoPhaseState:
         self.unfinished[tx] = unfinished
 
     def coordinate(self, tx: TxId, attempt_slot: Slot) -> None:
-        """Add ``tx`` to the open transactions, once it is prepared or was decided without a prepare."""
+        """Add ``tx`` to the heap of *open* transactions: those that are prepared or unfinished.
+
+        Called when ``tx`` is prepared, or when it is aborted without having been prepared.
+        """
         open_txs = self._coordinating
         heappush(open_txs, (attempt_slot, tx))
-        if len(open_txs) >= self._cleanup_size:
-            # Only a leader calls own_finished_below, which prunes the heap, so followers must prune it here.
-            open_txs[:] = [entry for entry in open_txs if self._is_open(entry[1])]
+        if len(open_txs) >= self._next_cleanup_size:
+            # own_finished_below() prunes the heap, but only a leader calls it. Followers prune the heap here.
+            open_txs[:] = [entry for entry in open_txs if self._is_open(tx=entry[1])]
             heapify(open_txs)
-            self._cleanup_size = max(HEAP_CLEANUP_SIZE_MIN, 2 * len(open_txs))
+            self._next_cleanup_size = max(HEAP_CLEANUP_SIZE_MIN, 2 * len(open_txs))
 
     def _is_open(self, tx: TxId) -> bool:
         return tx in self.unfinished or tx in self.prepared
@@ -182,7 +202,10 @@ class TwoPhaseState:
             self.unfinished_changes.drop(tx)
 
     def own_finished_below(self, next_slot: Slot) -> Slot:
-        """The lowest attempt slot of an open transaction; ``next_slot`` if none is open."""
+        """The ``finished_below`` that this cluster reports as a coordinator.
+
+        It is the lowest attempt slot of an open transaction, or ``next_slot`` if none is open.
+        """
         open_txs = self._coordinating
         while open_txs and not self._is_open(open_txs[0][1]):
             heappop(open_txs)
@@ -194,14 +217,16 @@ class TwoPhaseState:
         """Whether this attempt, or a later one by the same coordinator, was decided here.
 
         A transaction can have several coordinators over time, since its paying account may migrate. Slots of
-        different coordinators cannot be compared. A commit ends all attempts, including those of other
-        coordinators and those to which a deposed leader gave a higher slot.
+        different coordinators cannot be compared, so an abort counts only for its own coordinator.
+
+        A commit counts for every attempt. That includes attempts of other coordinators, and attempts to which
+        a deposed leader gave a higher slot.
         """
-        finished = self.finished.get(tx)
-        if finished is None:
+        decision = self.finished.get(tx)
+        if decision is None:
             return False
-        return finished.commit or (
-            finished.coordinator == coordinator and finished.attempt_slot >= attempt_slot
+        return decision.commit or (
+            decision.coordinator == coordinator and decision.attempt_slot >= attempt_slot
         )
 
     def remember(self, tx: TxId, finished: FinishedTx) -> None:
@@ -216,33 +241,33 @@ class TwoPhaseState:
         heappush(self._finished_heaps.setdefault(finished.coordinator, []), (finished.attempt_slot, tx))
 
     def pass_below(self, coordinator: ClusterId, below: Slot) -> None:
-        """Drop the decisions with attempt slots less than ``below``; their coordinator has finished them."""
+        """Raise the coordinator's ``finished_below`` to ``below``, and drop its decisions in lower slots."""
         if below <= self.finished_below.get(coordinator, 0):
             return
         self.finished_below[coordinator] = below
         self.finished_below_changes.update(coordinator)
         heap = self._finished_heaps.get(coordinator, [])
         while heap and heap[0][0] < below:
-            tx = heappop(heap)[1]
-            finished = self.finished.get(tx)
+            _, tx = heappop(heap)
+            decision = self.finished.get(tx)
             # The decision stored now may belong to a later attempt.
-            if finished is not None and finished.coordinator == coordinator and finished.attempt_slot < below:
+            if decision is not None and decision.coordinator == coordinator and decision.attempt_slot < below:
                 del self.finished[tx]
                 self.finished_changes.drop(tx)
 
     # --- hash and checkpoint -------------------------------------------------------------
 
     def take_changes(self) -> Changed:
-        """Rows that may have changed since the last call."""
+        """The keys of the rows that may have changed since the last call."""
         changed_txs = self.prepared_changes.take()
-        accounts, self._undo_changes = self._undo_changes, set()
+        changed_accounts, self._changed_undo_accounts = self._changed_undo_accounts, set()
         for tx in changed_txs:
-            stored = self.prepared.get(tx)
-            if stored is not None:
-                accounts.update(stored.legs[::2])
+            prepared = self.prepared.get(tx)
+            if prepared is not None:
+                changed_accounts.update(prepared.legs[::2])
         return Changed(
             changed_txs,
-            accounts,
+            changed_accounts,
             self.unfinished_changes.take(),
             self.finished_changes.take(),
             self.finished_below_changes.take(),
@@ -253,13 +278,13 @@ class TwoPhaseState:
     def index(self) -> None:
         """Rebuild derived attributes after all rows are restored. All rows count as changed."""
         self.prepared_changes.changed.update(self.prepared)
-        self._undo_changes.update(self.undo)
+        self._changed_undo_accounts.update(self.undo)
         self.unfinished_changes.changed.update(self.unfinished)
         self.finished_changes.changed.update(self.finished)
         self.finished_below_changes.changed.update(self.finished_below)
         self._coordinating = sorted(
-            [(p.attempt_slot, tx) for tx, p in self.prepared.items() if p.coordinates]
-            + [(u.attempt_slot, tx) for tx, u in self.unfinished.items()]
+            [(prepared.attempt_slot, tx) for tx, prepared in self.prepared.items() if prepared.coordinates]
+            + [(decision.attempt_slot, tx) for tx, decision in self.unfinished.items()]
         )
         for tx, finished in self.finished.items():
             heappush(self._finished_heaps.setdefault(finished.coordinator, []), (finished.attempt_slot, tx))

@@ -1,9 +1,16 @@
-"""Migration at the leader of the destination cluster: logs the source's messages and reports progress.
+"""Account migration at the destination cluster's leader: logs the source's messages and reports progress.
 
-A *batch* is a group of accounts that migrates together. The destination reserves it, then installs a copy,
-which arrives in chunks. The source then decides. If it hands over ownership (the *flip*), the destination
-activates the copy. If it rolls back, the destination drops the copy. The destination queries the source when
-the decision is overdue.
+A *batch* is a group of accounts that migrates together. It goes through these steps:
+
+1. The destination reserves the batch.
+2. The destination installs a copy of the batch, which arrives in chunks.
+3. The source decides: it either hands over ownership (the *flip*) or rolls back.
+4. The destination activates the copy after a flip, or drops it after a rollback.
+
+If the decision is overdue, the destination asks the source for it.
+
+Messages carry two more numbers. ``below`` means that the source has finished all batches with lower numbers.
+``audit`` is the number of the sender's last audit cut, a consistent snapshot across all clusters.
 """
 
 from __future__ import annotations
@@ -35,12 +42,14 @@ from consensus.protocol.types import ClusterId
 
 NO_CHUNK: Final = -1
 OPEN_STEPS: Final = (Step.RESERVED, Step.INSTALLED)
+"""The steps in which a batch is *open*: it still waits for the source's decision."""
 
 
 class Destination:
     """The incoming batches during one leader's term.
 
-    ``propose`` queues a log entry, or returns False if it cannot.
+    ``groups`` sends messages to other clusters. ``state`` returns the bank state, whose ``moves`` attribute
+    holds the replicated state of migrations. ``propose`` queues a log entry, or returns False if it cannot.
     """
 
     def __init__(
@@ -57,14 +66,17 @@ class Destination:
         self._shards = shards
         self._propose = propose
         self._decision_timeout_us = int(ctx.topology.timings.twopc_ms * 1000)
-        self._in_flight: dict[BatchId, int] = {}
-        """For each batch with a log entry queued or in flight, the chunk number in that entry."""
-        self._early_chunks: dict[BatchId, int] = {}
-        """The number of each batch's first chunk, if it was queued while the MoveReserve was in flight."""
-        self._query_at_us: dict[BatchId, int] = {}
-        """When to ask the source about each batch that is neither active nor dropped."""
+        self._proposed_chunks: dict[BatchId, int] = {}
+        """For each batch with an entry that is proposed but not yet applied, the entry's chunk number.
 
-    # --- messages of the source ---------------------------------------------------------------
+        It is ``NO_CHUNK`` unless the entry installs a chunk.
+        """
+        self._early_chunks: dict[BatchId, int] = {}
+        """For each batch whose first chunk was proposed right behind the reservation, the chunk number."""
+        self._query_at_us: dict[BatchId, int] = {}
+        """When to ask the source about each open batch."""
+
+    # --- messages from the source -------------------------------------------------------------
 
     def on_reserve(self, message: MoveReserve) -> None:
         batch = (message.source, message.number)
@@ -80,9 +92,9 @@ class Destination:
         entry = InstallEntry(*batch, message.accounts, message.sessions)
         if step == Step.RESERVED:
             self._propose_entry(batch, entry, message.chunk)
-        elif step == Step.UNKNOWN and batch in self._in_flight:
-            # The MoveReserve is in flight. Queuing the chunk now is safe: if the MoveReserve is lost, the
-            # chunk has no effect.
+        elif step == Step.UNKNOWN and batch in self._proposed_chunks:
+            # The reservation is proposed but not yet applied. Proposing the chunk now is safe: if the
+            # reservation is lost, the chunk has no effect.
             if batch not in self._early_chunks and self._propose(entry):
                 self._early_chunks[batch] = message.chunk
         else:
@@ -110,75 +122,80 @@ class Destination:
         return number < self._state().moves.moves_below.get(source, 0)
 
     def _propose_entry(self, batch: BatchId, entry: Entry, chunk: int = NO_CHUNK) -> None:
-        """Propose one entry per batch at a time. Other messages are dropped; the source resends them."""
-        if batch not in self._in_flight and self._propose(entry):
-            self._in_flight[batch] = chunk
+        """Propose ``entry``, unless an earlier entry of the batch has not been applied yet.
+
+        Skipping the entry is harmless, because the source resends its message.
+        """
+        if batch not in self._proposed_chunks and self._propose(entry):
+            self._proposed_chunks[batch] = chunk
 
     # --- applied entries ---------------------------------------------------------------------------
 
     def on_batch_progress(self, progress: BatchProgress) -> None:
+        """Called when an entry of a batch has been applied. Reports the batch's step to the source."""
         batch = (progress.source, progress.number)
-        chunk = self._in_flight.pop(batch, NO_CHUNK)
+        chunk = self._proposed_chunks.pop(batch, NO_CHUNK)
         if batch in self._early_chunks:
-            self._in_flight[batch] = self._early_chunks.pop(batch)
+            self._proposed_chunks[batch] = self._early_chunks.pop(batch)
         if progress.step in OPEN_STEPS:
             self._query_at_us[batch] = self._ctx.now_us + self._decision_timeout_us
         else:
             self._query_at_us.pop(batch, None)
         if progress.accounts:
-            own = self._ctx.cluster.id
+            # This cluster owns these accounts now. An account's epoch counts its migrations.
+            cluster_id = self._ctx.cluster.id
             accounts = self._state().accounts
-            epochs = [accounts[account].epoch for account in progress.accounts]
-            for account, epoch in zip(progress.accounts, epochs, strict=True):
-                self._shards.update(account, own, epoch)
-            moved = {"accounts": list(progress.accounts), "epochs": epochs}
-            self._ctx.event("map.epoch", epoch=self._state().epoch, **moved)
+            epochs = [accounts[account_id].epoch for account_id in progress.accounts]
+            for account_id, epoch in zip(progress.accounts, epochs, strict=True):
+                self._shards.update(account_id, cluster_id, epoch)
+            event_fields = {"accounts": list(progress.accounts), "epochs": epochs}
+            self._ctx.event("map.epoch", epoch=self._state().epoch, **event_fields)
         if progress.step == Step.ACTIVE:
             self._report_activated(batch)
         else:
             self._reply(batch, progress.step, chunk)
 
-    # --- start of a leadership, timer, end -----------------------------------------------------------
+    # --- timer; start and end of a term --------------------------------------------------------------
 
     def on_timer(self) -> None:
         """Ask the source about overdue batches."""
-        now = self._ctx.now_us
-        overdue: dict[ClusterId, list[int]] = {}
-        step_of = self._state().moves.step
-        for batch, ask_us in list(self._query_at_us.items()):
-            if step_of(batch) not in OPEN_STEPS:
+        now_us = self._ctx.now_us
+        overdue_by_source: dict[ClusterId, list[int]] = {}
+        get_step = self._state().moves.step
+        for batch, query_at_us in list(self._query_at_us.items()):
+            if get_step(batch) not in OPEN_STEPS:
                 del self._query_at_us[batch]
-            elif now >= ask_us:
-                self._query_at_us[batch] = now + self._ctx.resend_us
+            elif now_us >= query_at_us:
+                self._query_at_us[batch] = now_us + self._ctx.resend_us
                 source, number = batch
-                overdue.setdefault(source, []).append(number)
-        own = self._ctx.cluster.id
-        for source, numbers in overdue.items():
-            message = MoveResolve(own, source, numbers, self._state().audit)
+                overdue_by_source.setdefault(source, []).append(number)
+        cluster_id = self._ctx.cluster.id
+        for source, numbers in overdue_by_source.items():
+            message = MoveResolve(cluster_id, source, numbers, self._state().audit)
             self._groups.send(source, message, everyone=True)
 
     def adopt(self) -> None:
-        """As a new leader, add moved accounts to the shard map, and ask about open batches."""
-        own = self._ctx.cluster.id
+        """As a new leader, add migrated accounts to the shard map, and schedule queries for open batches."""
+        cluster_id = self._ctx.cluster.id
         state = self._state()
         for account in state.accounts.values():
-            if account.epoch:
-                self._shards.update(account.id, own, account.epoch)
-        for batch, arriving in state.moves.incoming.items():
-            if arriving.step in OPEN_STEPS:
+            if account.epoch:  # the account has migrated at least once
+                self._shards.update(account.id, cluster_id, account.epoch)
+        for batch, incoming_batch in state.moves.incoming.items():
+            if incoming_batch.step in OPEN_STEPS:
                 self._query_at_us[batch] = self._ctx.now_us + self._ctx.resend_us
 
     def clear(self) -> None:
-        self._in_flight.clear()
+        self._proposed_chunks.clear()
         self._early_chunks.clear()
         self._query_at_us.clear()
 
     # --- sending ----------------------------------------------------------------------------------------
 
     def _reply(self, batch: BatchId, step: int, chunk: int = NO_CHUNK) -> None:
-        own = self._ctx.cluster.id
+        cluster_id = self._ctx.cluster.id
         source, number = batch
-        self._groups.send(source, MoveReply(own, source, number, step, self._state().audit, chunk))
+        self._groups.send(source, MoveReply(cluster_id, source, number, step, self._state().audit, chunk))
 
     def _report_activated(self, batch: BatchId) -> None:
         source, number = batch

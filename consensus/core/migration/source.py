@@ -1,11 +1,14 @@
-"""Migration at the leader of the source cluster.
+"""Account migration at the leader of the source cluster.
 
-Each *part* of a redistribution plan becomes a *batch* of accounts. The source asks the destination to reserve
-the batch and to install a copy, which is sent in chunks. Then it logs the *flip*, which hands over ownership.
-After a timeout it logs a rollback instead.
+A redistribution plan says which accounts move to which cluster. It is divided into numbered *parts*, and the
+accounts of one part migrate together as a *batch*.
 
-This state is volatile; decisions are in the log. A new leader restarts undecided batches with a new deadline,
-and sends flips and rollbacks to the destination again.
+The source asks the destination to reserve the batch and to install a copy. The copy is sent in chunks. It
+holds the accounts, and the client sessions with their transaction outcomes. The source then logs the *flip*,
+which hands over ownership. If the copy is not installed in time, the source logs a rollback instead.
+
+The state in this module is volatile; only the log holds the decisions. A new leader restarts undecided
+batches with a new deadline, and sends flips and rollbacks to the destination again.
 """
 
 from __future__ import annotations
@@ -49,21 +52,21 @@ FLIP_WITHIN_US: Final = 300_000
 
 Chunk = tuple[list[MovedAccount], list[MovedSession]]
 CHUNKS_PER_BATCH_MAX: Final = 1 << 12
-NODE_IDS: Final = 1 << 16
-"""Upper bounds on chunks per batch and on node ids. They make chunk numbers unique across leaders' terms."""
+NODE_ID_LIMIT: Final = 1 << 16
+"""With these two upper bounds, each ballot gets a separate range of chunk numbers."""
 
 
 class OutgoingBatch:
-    """A batch that is being migrated. ``chunk`` is the next chunk that the destination has to apply."""
+    """The leader's progress with a batch that is being migrated."""
 
     __slots__ = (
-        "chunk",
+        "chunk_index",
         "chunks",
         "deadline_us",
         "deciding",
         "destination",
+        "is_reserved",
         "phase",
-        "reserved",
         "sent_us",
         "sessions_copied_slot",
     )
@@ -74,18 +77,21 @@ class OutgoingBatch:
         self.deadline_us = deadline_us
         self.deciding = False
         """Whether a flip or rollback has been proposed."""
-        self.reserved = False
+        self.is_reserved = False
         self.chunks: list[Chunk] = []
         self.sessions_copied_slot = 0
         """The slot at which the sessions in ``chunks`` were copied."""
-        self.chunk = 0
+        self.chunk_index = 0
+        """The index in ``chunks`` of the next chunk that the destination has to apply."""
         self.sent_us = 0
+        """When the last message about this batch was sent."""
 
 
 class Source:
     """The outgoing batches during one leader's term.
 
-    ``propose`` queues a log entry, or returns False if it cannot.
+    ``groups`` sends messages to other clusters. ``state`` returns the bank state, whose ``moves`` attribute
+    holds the replicated state of migrations. ``propose`` queues a log entry, or returns False if it cannot.
     """
 
     def __init__(
@@ -101,25 +107,27 @@ class Source:
         self._state = state
         self._shards = shards
         self._propose = propose
-        self._requested: set[Part] = set()
+        self._proposed_parts: set[Part] = set()
+        """The parts whose MovePrepare entry is proposed but not yet applied."""
         self._outgoing: dict[int, OutgoingBatch] = {}
+        """The unfinished batches, by batch number."""
         self._chunk_number_base = 0
         """Added to a chunk's index to give its number in messages. It differs for each ballot."""
-        self._sessions_sent: dict[ClusterId, Slot] = {}
-        """For each destination, the slot at which the last sessions that it installed were copied."""
+        self._sessions_installed_slot: dict[ClusterId, Slot] = {}
+        """For each destination, the highest ``sessions_copied_slot`` of a batch that it has installed."""
         self._migrating_since_us: dict[int, int] = {}
         self.unavailable_ms: dict[int, float] = {}
-        """How long the accounts of the last batches were unavailable, until activation or rollback."""
+        """For each recent batch, how long its accounts were unavailable until activation or rollback."""
 
     def refusal(self, plan: bytes, part: int, destination: ClusterId, count: int) -> str | None:
-        """The reason why a part of a plan cannot start now, or None if it can."""
-        if self._is_known((plan, part)):
+        """The reason why a part with ``count`` accounts cannot start now, or None if it can."""
+        if self._is_started((plan, part)):
             return None
         if destination not in self._ctx.topology.cluster_by_id or destination == self._ctx.cluster.id:
             return f"cluster {destination} is not another cluster of this bank"
         if not 0 < count <= ACCOUNTS_MAX:
             return f"a batch has 1–{ACCOUNTS_MAX} accounts, not {count}"
-        if len(self._requested) + len(self._outgoing) >= OPEN_BATCHES_MAX:
+        if len(self._proposed_parts) + len(self._outgoing) >= OPEN_BATCHES_MAX:
             return f"{OPEN_BATCHES_MAX} batches are migrating from this cluster; ask again later"
         return None
 
@@ -127,43 +135,45 @@ class Source:
         self, plan: bytes, part: int, destination: ClusterId, accounts: tuple[AccountId, ...]
     ) -> None:
         """Start a part of a plan, unless it was started before. Its progress appears in ``moves.parts``."""
-        if self._is_known((plan, part)) or self.refusal(plan, part, destination, len(accounts)) is not None:
+        if self._is_started((plan, part)) or self.refusal(plan, part, destination, len(accounts)) is not None:
             return
         if self._propose(MovePrepare(plan, part, destination, accounts)):
-            self._requested.add((plan, part))
+            self._proposed_parts.add((plan, part))
 
-    def _is_known(self, part: Part) -> bool:
-        return part in self._state().moves.parts or part in self._requested
+    def _is_started(self, part: Part) -> bool:
+        return part in self._state().moves.parts or part in self._proposed_parts
 
     # --- applied entries -----------------------------------------------------------------
 
     def on_batch_started(self, started: BatchStarted) -> None:
-        self._requested.discard((started.plan, started.part))
+        self._proposed_parts.discard((started.plan, started.part))
         number = started.answer.number
         if number in self._outgoing or number not in self._state().moves.batches:
             return
-        self._event("mig.start", number)
+        self._emit_event("mig.start", number)
         self._migrating_since_us[number] = self._ctx.now_us
-        self._begin(number)
+        self._start_sending(number)
 
     def on_batch_ended(self, ended: BatchEnded) -> None:
         """Report a flip or rollback to the destination, repeatedly until it confirms."""
-        flipped = ended.phase == Phase.FLIPPED
-        self._event("mig.flip" if flipped else "mig.abort", ended.number)
-        if flipped:
+        is_flipped = ended.phase == Phase.FLIPPED
+        self._emit_event("mig.flip" if is_flipped else "mig.abort", ended.number)
+        if is_flipped:
             self._announce_new_owners(ended.accounts)
         else:
             self._record_unavailability(ended.number)
-        self._begin(ended.number)
+        self._start_sending(ended.number)
 
-    def _begin(self, number: int) -> None:
+    def _start_sending(self, number: int) -> None:
+        """Send the first message of the batch's current phase: the copy, the flip or the rollback."""
         batch = self._state().moves.batches.get(number)
         if batch is None:
             return
-        now = self._ctx.now_us
-        outgoing = OutgoingBatch(batch.destination, batch.phase, now + FLIP_WITHIN_US)
+        now_us = self._ctx.now_us
+        outgoing = OutgoingBatch(batch.destination, batch.phase, now_us + FLIP_WITHIN_US)
         if batch.phase == Phase.MIGRATING:
-            outgoing.chunks = self._split_into_chunks(number, self._sessions_sent.get(batch.destination, 0))
+            installed_slot = self._sessions_installed_slot.get(batch.destination, 0)
+            outgoing.chunks = self._split_into_chunks(number, installed_slot)
             outgoing.sessions_copied_slot = self._state().slot
         self._outgoing[number] = outgoing
         self._send(number, outgoing)
@@ -171,23 +181,24 @@ class Source:
     def _announce_new_owners(self, accounts: tuple[AccountId, ...]) -> None:
         """Send the new owners to every node of the other clusters.
 
-        A node that misses the message learns them from the old owner's refusals.
+        A node that misses the message learns the new owners when the old owner refuses a request.
         """
+        # A *forward* holds a departed account's new cluster, and its epoch (the count of its migrations).
         forwards = self._state().moves.forwards
-        rows: list[int] = []
+        owner_triples: list[int] = []
         for account in accounts:
             forward = forwards[account]
             self._shards.update(account, forward.cluster, forward.epoch)
-            rows += (account, forward.cluster, forward.epoch)
+            owner_triples += (account, forward.cluster, forward.epoch)
         nodes = tuple(
             node
             for cluster in self._ctx.topology.clusters
             if cluster.id != self._ctx.cluster.id
             for node in cluster.members
         )
-        self._ctx.send(nodes, MapNews(self._ctx.cluster.id, tuple(rows)))
+        self._ctx.send(nodes, MapNews(self._ctx.cluster.id, tuple(owner_triples)))
 
-    # --- messages of the destination ------------------------------------------------------------
+    # --- messages from the destination ----------------------------------------------------------
 
     def on_reply(self, message: MoveReply) -> None:
         outgoing = self._outgoing.get(message.number)
@@ -200,28 +211,33 @@ class Source:
             self._advance(message.number, outgoing, message)
 
     def _advance(self, number: int, outgoing: OutgoingBatch, message: MoveReply) -> None:
+        """React to the destination's progress with an undecided batch: decide, or send the next chunk."""
         if message.step == Step.INSTALLED:
-            sent = self._sessions_sent.get(outgoing.destination, 0)
-            self._sessions_sent[outgoing.destination] = max(sent, outgoing.sessions_copied_slot)
+            destination = outgoing.destination
+            previous_slot = self._sessions_installed_slot.get(destination, 0)
+            self._sessions_installed_slot[destination] = max(previous_slot, outgoing.sessions_copied_slot)
             outgoing.deciding = self._propose(FlipEntry(number))
         elif message.step == Step.DROPPED:
             outgoing.deciding = self._propose(RollbackEntry(number))
         elif message.step == Step.RESERVED:
-            if not outgoing.reserved:
-                outgoing.reserved = True
-                if len(outgoing.chunks) > 1:
+            if not outgoing.is_reserved:
+                outgoing.is_reserved = True
+                if len(outgoing.chunks) > 1:  # a sole chunk was already sent with the MoveReserve
                     self._send(number, outgoing)
-            elif message.chunk == self._chunk_number_base + outgoing.chunk:
-                has_next_chunk = outgoing.chunk + 1 < len(outgoing.chunks)
+            elif message.chunk == self._chunk_number_base + outgoing.chunk_index:
+                has_next_chunk = outgoing.chunk_index + 1 < len(outgoing.chunks)
                 if has_next_chunk:
-                    outgoing.chunk += 1
+                    outgoing.chunk_index += 1
                     self._send(number, outgoing)
 
-    def _split_into_chunks(self, number: int, since: Slot) -> list[Chunk]:
-        """Split the batch into chunks of sessions; the last (usually the only) one also has the accounts."""
+    def _split_into_chunks(self, number: int, since_slot: Slot) -> list[Chunk]:
+        """Split the batch's sessions into chunks, usually just one. The last chunk also has the accounts.
+
+        The destination already has a copy of the sessions as of ``since_slot``, so some can be left out.
+        """
         state = self._state()
         chunk_bytes = self._ctx.limits.batch_bytes // 4
-        session_lists = sessions_of(state, number, chunk_bytes, since) or [[]]
+        session_lists = sessions_of(state, number, chunk_bytes, since_slot) or [[]]
         chunks: list[Chunk] = [([], sessions) for sessions in session_lists[:-1]]
         chunks.append((accounts_of(state, number), session_lists[-1]))
         return chunks
@@ -230,7 +246,7 @@ class Source:
         outgoing = self._outgoing.get(message.number)
         if outgoing is None or outgoing.destination != message.destination or outgoing.phase != Phase.FLIPPED:
             return
-        self._event("mig.done", message.number)
+        self._emit_event("mig.done", message.number)
         self._record_unavailability(message.number)
         self._finish(message.number)
 
@@ -239,7 +255,8 @@ class Source:
         if since_us is not None:
             self.unavailable_ms[number] = (self._ctx.now_us - since_us) / 1_000
             if len(self.unavailable_ms) > UNAVAILABLE_HISTORY_MAX:
-                del self.unavailable_ms[next(iter(self.unavailable_ms))]
+                oldest_number = next(iter(self.unavailable_ms))
+                del self.unavailable_ms[oldest_number]
 
     def _finish(self, number: int) -> None:
         if self._propose(MoveFinish([number])):
@@ -248,9 +265,11 @@ class Source:
     def on_resolve(self, message: MoveResolve) -> None:
         """Answer a destination that asks for the decision on batches.
 
-        If a batch has already finished here, the answer is a rollback. If the batch is not in this node's log
-        yet, there is no answer: this node has been deposed, and its successor has started the batch and may
-        have flipped it.
+        If a batch has already finished here, the answer is a rollback. That is safe, because a flipped batch
+        finishes only after the destination has activated it.
+
+        If the batch is not in this node's log yet, there is no answer. In that case this node has been
+        deposed. Its successor has started the batch and may have flipped it.
         """
         moves = self._state().moves
         for number in message.numbers:
@@ -261,35 +280,37 @@ class Source:
                 rollback = MoveRollback(self._ctx.cluster.id, number, self._below, self._state().audit)
                 self._groups.send(message.destination, rollback)
 
-    # --- start of a leadership, timer, end ----------------------------------------------------------
+    # --- timer; start and end of a term -------------------------------------------------------------
 
     def on_timer(self) -> None:
         """Repeat unanswered messages, and roll back batches whose deadline has passed."""
-        now = self._ctx.now_us
+        now_us = self._ctx.now_us
         batches = self._state().moves.batches
         for number, outgoing in list(self._outgoing.items()):
             if number not in batches:
                 # An earlier leader of this cluster proposed the batch's MoveFinish.
                 del self._outgoing[number]
-            elif outgoing.phase == Phase.MIGRATING and now >= outgoing.deadline_us and not outgoing.deciding:
+            elif (
+                outgoing.phase == Phase.MIGRATING and now_us >= outgoing.deadline_us and not outgoing.deciding
+            ):
                 outgoing.deciding = self._propose(RollbackEntry(number))
-            elif now - outgoing.sent_us >= self._ctx.resend_us:
-                self._send(number, outgoing, again=True)
+            elif now_us - outgoing.sent_us >= self._ctx.resend_us:
+                self._send(number, outgoing, is_retry=True)
 
     def adopt(self, ballot: Ballot) -> None:
-        """As a new leader, add moved accounts to the shard map, and resume open batches."""
+        """As a new leader, add migrated accounts to the shard map, and resume open batches."""
         moves = self._state().moves
         # Replies to an earlier leader's chunks must not match the chunks of this one.
-        self._chunk_number_base = (ballot.round * NODE_IDS + ballot.node) * CHUNKS_PER_BATCH_MAX
+        self._chunk_number_base = (ballot.round * NODE_ID_LIMIT + ballot.node) * CHUNKS_PER_BATCH_MAX
         for account, forward in moves.forwards.items():
             self._shards.update(account, forward.cluster, forward.epoch)
         for number in moves.batches:
-            self._begin(number)
+            self._start_sending(number)
 
     def clear(self) -> None:
-        self._requested.clear()
+        self._proposed_parts.clear()
         self._outgoing.clear()
-        self._sessions_sent.clear()
+        self._sessions_installed_slot.clear()
         self._migrating_since_us.clear()
 
     # --- sending ------------------------------------------------------------------------------------
@@ -299,7 +320,7 @@ class Source:
         """Every batch of this source with a lower number is finished."""
         return self._state().moves.below
 
-    def _event(self, kind: str, number: int) -> None:
+    def _emit_event(self, kind: str, number: int) -> None:
         batch = self._state().moves.batches.get(number)
         if batch is not None:
             plan, part = batch.part
@@ -309,24 +330,24 @@ class Source:
                 fields["epochs"] = [forwards[account].epoch for account in batch.accounts]
             self._ctx.event(kind, **fields, accounts=list(batch.accounts))
 
-    def _send(self, number: int, outgoing: OutgoingBatch, again: bool = False) -> None:
-        """Send the batch's next message. A retry (``again``) goes to all nodes of the destination."""
-        own = self._ctx.cluster.id
-        audit = self._state().audit
+    def _send(self, number: int, outgoing: OutgoingBatch, is_retry: bool = False) -> None:
+        """Send the batch's next message. A retry goes to all nodes of the destination."""
+        cluster_id = self._ctx.cluster.id
+        audit = self._state().audit  # the number of the last audit cut, a snapshot across all clusters
         outgoing.sent_us = self._ctx.now_us
         message: MoveInstall | MoveFlip | MoveRollback
         if outgoing.phase == Phase.FLIPPED:
-            message = MoveFlip(own, number, self._below, audit)
+            message = MoveFlip(cluster_id, number, self._below, audit)
         elif outgoing.phase == Phase.ROLLED_BACK:
-            message = MoveRollback(own, number, self._below, audit)
+            message = MoveRollback(cluster_id, number, self._below, audit)
         else:
-            accounts, sessions = outgoing.chunks[outgoing.chunk]
-            chunk = self._chunk_number_base + outgoing.chunk
-            message = MoveInstall(own, number, self._below, accounts, sessions, audit, chunk)
-            if not outgoing.reserved:
-                count = len(self._state().moves.batches[number].accounts)
-                reserve = MoveReserve(own, number, self._below, count, audit)
-                self._groups.send(outgoing.destination, reserve, everyone=again)
+            accounts, sessions = outgoing.chunks[outgoing.chunk_index]
+            chunk_number = self._chunk_number_base + outgoing.chunk_index
+            message = MoveInstall(cluster_id, number, self._below, accounts, sessions, audit, chunk_number)
+            if not outgoing.is_reserved:
+                account_count = len(self._state().moves.batches[number].accounts)
+                reserve = MoveReserve(cluster_id, number, self._below, account_count, audit)
+                self._groups.send(outgoing.destination, reserve, everyone=is_retry)
                 if len(outgoing.chunks) > 1:
-                    return  # only a single chunk is sent without waiting for the reservation
-        self._groups.send(outgoing.destination, message, everyone=again)
+                    return  # a batch with several chunks waits until the reservation is confirmed
+        self._groups.send(outgoing.destination, message, everyone=is_retry)

@@ -1,13 +1,15 @@
 """The acceptor: promises, accepted values, and the watermark of chosen slots.
 
-It follows Lamport, Paxos Made Simple (2001), 2.2 and 3. The *watermark* is the slot up to which the log is
-complete and chosen. A *learner* is a node that may have lost its disk and does not vote yet. Two rules make
-the acceptor safe:
+It follows Lamport, Paxos Made Simple (2001), sections 2.2 and 3. Two rules make the acceptor safe:
 
-* After promising ballot b it accepts nothing below b. So from the promises of a majority, the leader of b
-  learns every value that can ever be chosen in a lower ballot.
+* After promising ballot b it accepts nothing below b. The promises of a majority therefore show the leader
+  of b every value that can ever be chosen in a lower ballot.
 * A promise or an acceptance is synced to disk before its message is sent, so a crash cannot lose a vote that
   another node has counted.
+
+The log is complete and chosen up to its *watermark*. The slots up to its *floor* have been truncated. The
+*journal* is the write-ahead log on disk. A *learner* is a node that may have lost its disk and therefore does
+not vote yet.
 """
 
 from __future__ import annotations
@@ -39,26 +41,28 @@ class Acceptor:
         self.leader: NodeId = 0
         """The leader that this node follows; 0 if there is none."""
         self.proposed: dict[Slot, tuple[Ballot, bytes]] = {}
-        """Values proposed to this node while it is a learner. It stores them in the log only once chosen."""
+        """Values proposed to this node while it is a learner. They enter the log only when chosen."""
         self.durable_watermark: Slot = log.watermark
         """The watermark to write to the journal. It does not advance while :attr:`installing` is set."""
         self.installing = False
-        """Whether a state received from another node is in use but not yet in a durable checkpoint."""
+        """Whether this node has received a state transfer and has not yet saved it in a checkpoint."""
         self.no_promise_before_us = 0
         """With leases, the acceptor gives no promise before this time (:meth:`defer_promises`)."""
         self._recorded_watermark = log.watermark
         self.traced = TracedSlots()
+        """The slots for which trace events are emitted."""
 
     # --- promises ----------------------------------------------------------
 
     def promise(self, ballot: Ballot, **why: Any) -> Position:
         """Promise ``ballot``. Returns the journal position that must be synced before the promise is sent.
 
-        ``why`` holds extra fields for the trace event, which give the reason.
+        ``why`` holds the reason for the promise, as extra fields for the trace event.
         """
         assert ballot > self.promised, f"promise {ballot} after {self.promised}"
         self.promised = ballot
         self.leader = 0
+        # In trace events, ``b`` is the ballot and ``s`` the slot.
         self.ctx.event("paxos.ballot", b=list(ballot), **why)
         return self.ctx.persist(Promised(ballot))
 
@@ -66,7 +70,7 @@ class Acceptor:
         """With leases, give no promise for the minimum election timeout from now.
 
         Called when this node acknowledges a heartbeat, because the leader's lease relies on that delay. Also
-        called at startup, since the previous process may have acknowledged a heartbeat just before it exited.
+        called at startup, since this node may have acknowledged a heartbeat just before it was restarted.
         """
         if self.ctx.lease_us:
             self.no_promise_before_us = self.ctx.now_us + self.ctx.election_min_us
@@ -75,9 +79,8 @@ class Acceptor:
         """Phase 1b. Returns whether this node has promised the ballot."""
         if self.learner:
             return False
-        if message.ballot < self.promised or (
-            message.ballot == self.promised and sender != self.promised.node
-        ):
+        is_promised_to_another_node = message.ballot == self.promised and sender != self.promised.node
+        if message.ballot < self.promised or is_promised_to_another_node:
             self.ctx.send((sender,), Nack(self.promised))
             return False
         if message.ballot > self.promised and self.ctx.now_us < self.no_promise_before_us:
@@ -90,11 +93,11 @@ class Acceptor:
         return True
 
     def promise_parts(self, above: Slot) -> list[Promise]:
-        """The Promise message for the current ballot, in parts of about half a frame.
+        """The Promise message for the current ballot, split into parts of about half a network frame.
 
-        It carries every accepted value above this node's watermark. It also carries the chosen values between
-        ``above`` and the watermark, if the log still holds them and they fit into one frame; the candidate
-        fetches the rest.
+        ``above`` is the candidate's watermark. The message carries every accepted value above this node's
+        watermark. It also carries the chosen values between the two watermarks, as far as the log still holds
+        them and they fit in one frame. The candidate fetches the rest.
         """
         log = self.log
         parts: list[list[SlotValue]] = [[]]
@@ -111,13 +114,13 @@ class Acceptor:
             if part_bytes + len(entry.value) > CHUNK_BYTES // 2 and parts[-1]:
                 parts.append([])
                 part_bytes = 0
-            part_bytes += len(entry.value) + 32  # allows for the other fields of a SlotValue
+            part_bytes += len(entry.value) + 32  # 32 bytes for the other fields of a SlotValue
             parts[-1].append(SlotValue(slot, entry.ballot, entry.chosen, entry.value))
-        # The random id keeps the parts of this answer apart from those of an answer to a resent Prepare.
+        # A resent Prepare gets a second answer. The random id shows which parts belong to the same answer.
         answer_id = self.ctx.draw() if len(parts) > 1 else 0
         return [
-            Promise(self.promised, part, len(parts), log.watermark, log.floor, entries, answer_id)
-            for part, entries in enumerate(parts)
+            Promise(self.promised, part_index, len(parts), log.watermark, log.floor, entries, answer_id)
+            for part_index, entries in enumerate(parts)
         ]
 
     # --- acceptances ---------------------------------------------------------
@@ -136,12 +139,13 @@ class Acceptor:
             return True
         if slot > log.watermark + AHEAD_SLOTS_MAX:
             if ballot > self.promised:
-                # The slot is too far ahead to accept. Promise anyway: this node will fetch values chosen in
-                # this ballot, so it must reject lower ballots.
+                # The slot is too far ahead to accept. Promise the ballot anyway: this node will fetch values
+                # that were chosen in this ballot, so it must reject lower ballots.
                 self.promise(ballot)
             return True
         if slot <= log.floor:
-            # The slot is chosen and truncated: any later leader proposes the same value for it.
+            # The slot is chosen and truncated. Any later leader proposes the chosen value again, so this
+            # node can acknowledge the proposal without storing it.
             sync_position = self.promise(ballot) if ballot > self.promised else self.ctx.position
         else:
             sync_position = self.accept(ballot, slot, message.value, message.traced)
@@ -155,18 +159,19 @@ class Acceptor:
         """
         assert ballot >= self.promised and not self.learner
         log = self.log
-        existing = log.get(slot)
-        if existing is not None and existing.ballot == ballot and self.promised == ballot:
-            assert existing.value == value, f"two values in ballot {ballot} slot {slot}"
+        existing_entry = log.get(slot)
+        if existing_entry is not None and existing_entry.ballot == ballot and self.promised == ballot:
+            assert existing_entry.value == value, f"two values in ballot {ballot} slot {slot}"
             return self.ctx.position
         if ballot > self.promised:
             self.promised = ballot
             self.ctx.event("paxos.ballot", b=list(ballot))
         log.accept(slot, ballot, value)
-        self._recorded_watermark = self.durable_watermark
+        self._recorded_watermark = self.durable_watermark  # the AcceptedValue record below carries it
         if traced or self.ctx.traces_every_slot():
             self.traced.note(slot)
-            # Sessions whose id starts with KEPT_PREFIX are always traced; search the encoded value for one.
+            # A session whose id starts with KEPT_PREFIX is always traced. The value is still encoded, so
+            # search its bytes for the prefix.
             always_traced = (traced and KEPT_PREFIX in value) or None
             self.ctx.event(
                 "paxos.accepted", s=slot, b=list(ballot), traced=traced or None, keep=always_traced
@@ -176,10 +181,11 @@ class Acceptor:
     # --- chosen values ---------------------------------------------------------
 
     def on_watermark(self, ballot: Ballot, watermark: Slot) -> bool:
-        """Handle the watermark of ``ballot``'s leader. Returns whether the log has every value up to it.
+        """Mark slots as chosen up to the leader's ``watermark``. Returns whether the log has all of them.
 
-        A value counts as chosen only if it was accepted in this ballot. A value from a lower ballot may not
-        be the chosen one, because this node may have missed a later Accept. Such a slot must be fetched.
+        A value counts as chosen only if it was accepted in ``ballot``, the leader's ballot. A value from a
+        lower ballot might not be the chosen one, because this node may have missed a later Accept. Such a
+        slot must be fetched.
         """
         log = self.log
         slot = log.watermark + 1
@@ -188,7 +194,8 @@ class Acceptor:
             if entry is not None and (entry.chosen or entry.ballot == ballot):
                 entry.chosen = True
             elif (proposal := self.proposed.get(slot)) is not None and proposal[0] == ballot:
-                self.learn(slot, ballot, proposal[1])
+                _, proposed_value = proposal
+                self.learn(slot, ballot, proposed_value)
             else:
                 break
             slot += 1
@@ -207,7 +214,9 @@ class Acceptor:
         if self.traced.chosen(log.watermark) or self.ctx.traces_every_slot():
             self.ctx.event("paxos.chosen", s=log.watermark, b=list(self.promised))
         if self.proposed:
-            self.proposed = {slot: value for slot, value in self.proposed.items() if slot > log.watermark}
+            self.proposed = {
+                slot: proposal for slot, proposal in self.proposed.items() if slot > log.watermark
+            }
         if self.installing:
             return
         self.durable_watermark = log.watermark
