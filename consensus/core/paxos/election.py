@@ -1,8 +1,14 @@
 """Elections: pre-vote, prepare, and recovery of values that may have been chosen.
 
-A pre-vote (Ongaro, Raft dissertation, 9.6) asks the other members whether they would promise a ballot,
-without changing any promise. So a node that has merely lost its own connection to the leader cannot depose
-that leader. The *watermark* is the slot up to which a node's log is complete and chosen.
+A *campaign*, one attempt to become leader, has three phases:
+
+1. Pre-vote (Ongaro, Raft dissertation, 9.6). The candidate asks the other members whether they would promise
+   its ballot. This changes no promise, so a node that is merely cut off from the leader cannot depose it.
+2. Prepare. The candidate collects promises from a majority.
+3. Recover. The candidate catches up to the highest watermark in these promises. A node's *watermark* is the
+   slot up to which its log is complete and chosen.
+
+The methods that can complete a campaign return :class:`Elected` when it is won, and otherwise None.
 """
 
 from __future__ import annotations
@@ -22,14 +28,15 @@ class Phase(Enum):
     PREVOTE = "prevote"
     PREPARE = "prepare"
     RECOVER = "recover"
-    """A majority promised; the candidate catches up to the highest watermark among them."""
+    """A majority has promised, and the candidate is catching up."""
 
 
 class Elected(NamedTuple):
     """The result of a won election: a majority promised ``ballot``, and the candidate has caught up.
 
-    ``values`` has the values to propose again, by slot. It covers the slots above the watermark for which a
-    promise contained a value. Each is the chosen value if known, or else the value with the highest ballot.
+    ``values`` maps slots to the values that the new leader must propose again. It covers each slot above the
+    watermark for which some promise contained a value. If a promise reports a value as chosen, that value is
+    used. Otherwise, the value with the highest ballot is used.
     """
 
     ballot: Ballot
@@ -45,26 +52,36 @@ class Election:
         self.ctx = ctx
         self.acceptor = acceptor
         self.quorum = QuorumCheck(ctx)
+        """Tracks whether this node can reach a majority at all."""
         self.phase = Phase.IDLE
         self.deadline_us = 0
+        """When the next campaign starts, unless the timer is restarted first."""
         self._timeout_us = ctx.election_timeout_us()
         self._held_until_us = 0
+        """Elections are suspended until this time; see :meth:`hold`."""
         self.leader_seen_us = -(1 << 62)
-        """When the last valid message of another leader arrived; far in the past if none has."""
+        """When the last valid message from a leader arrived; far in the past if none has arrived."""
         self._last_leader: NodeId = 0
         self._silent_since_us = self.leader_seen_us
         """When this node last heard from a leader, or stepped down. Used only in the trace."""
         self.target: Slot = 0
-        """The watermark that a candidate must reach before it leads; ``source`` has every slot up to it."""
+        """The watermark that a candidate must reach before it leads."""
         self.source: NodeId = 0
+        """The node that reported ``target``. The candidate fetches its missing slots from that node."""
         self._ballot = Ballot(0, 0)
         self._highest_round_seen = 0
-        self._votes: set[NodeId] = set()
+        self._prevotes: set[NodeId] = set()
         """The nodes that granted the pre-vote."""
         self._own_promise_position: Position = 0
+        """The journal position of the promise that this node gave to its own ballot."""
         self._promise_parts: dict[tuple[NodeId, int], dict[int, Promise]] = {}
-        """Parts of promises, by (sender, answer id). A node answers twice if its Prepare was resent."""
+        """The promise parts received so far, by (sender, answer id) and then by part number.
+
+        A large promise is split into several messages. The answer id keeps two promises of one sender apart:
+        a node that receives the Prepare twice also answers twice.
+        """
         self._promises: dict[NodeId, list[Promise]] = {}
+        """The complete promises by sender, each as the list of its parts."""
 
     # --- timers --------------------------------------------------------------
 
@@ -91,8 +108,9 @@ class Election:
         return self.ctx.now_us < self._held_until_us
 
     def on_leader_message(self, leader: NodeId) -> None:
-        """Restart the election timer after a valid message of the leader."""
+        """Restart the election timer after a valid message from the leader."""
         ctx = self.ctx
+        # The message may have waited in a buffer. The timeout counts from its arrival.
         arrived_us = max(ctx.now_us - ctx.buffered_us, self.leader_seen_us)
         late_us = arrived_us - self.leader_seen_us - ctx.heartbeat_us
         if late_us > 0 and leader == self._last_leader:
@@ -113,15 +131,15 @@ class Election:
         self.phase = Phase.PREVOTE
         self.deadline_us = ctx.now_us + ctx.election_timeout_us()
         self._ballot = Ballot(max(self.acceptor.promised.round, self._highest_round_seen) + 1, ctx.me)
-        self._votes = {ctx.me}
+        self._prevotes = {ctx.me}
         ctx.counters["elections_started"] += 1
         ctx.event("timer.fire", name="election", **self._trace_fields())
         ctx.send(ctx.others, PreVote(self._ballot, self.acceptor.log.watermark))
-        return self._prepare() if len(self._votes) >= ctx.majority else None
+        return self._prepare() if len(self._prevotes) >= ctx.majority else None
 
     def _trace_fields(self) -> dict[str, Any]:
-        """Fields for the trace: for how long there was no leader, and which other node led before."""
-        if self._silent_since_us < 0:
+        """Fields for the trace: how long this node has had no leader, and which leader fell silent."""
+        if self._silent_since_us < 0:  # this node has neither heard from a leader nor been one
             return {}
         silent_leader = {"silent": self._last_leader} if self._last_leader else {}
         return {"since_ms": (self.ctx.now_us - self._silent_since_us) / 1000, **silent_leader}
@@ -133,23 +151,24 @@ class Election:
         if self.acceptor.learner:
             return
         ctx = self.ctx
-        granted = (
+        is_granted = (
             message.ballot > self.acceptor.promised
             and ctx.now_us - self.leader_seen_us >= ctx.election_min_us
-            and ctx.now_us >= self.acceptor.no_promise_before_us
+            and ctx.now_us >= self.acceptor.no_promise_before_us  # until then, a leader may hold a lease
         )
-        ctx.send((sender,), PreVoteReply(message.ballot, granted, self.acceptor.promised))
+        ctx.send((sender,), PreVoteReply(message.ballot, is_granted, self.acceptor.promised))
 
     def on_prevote_reply(self, sender: NodeId, message: PreVoteReply) -> Elected | None:
         self._highest_round_seen = max(self._highest_round_seen, message.promised.round)
         if self.phase is not Phase.PREVOTE or message.ballot != self._ballot or not message.granted:
             return None
-        self._votes.add(sender)
-        return self._prepare() if len(self._votes) >= self.ctx.majority else None
+        self._prevotes.add(sender)
+        return self._prepare() if len(self._prevotes) >= self.ctx.majority else None
 
     # --- prepare -----------------------------------------------------------------
 
     def _prepare(self) -> Elected | None:
+        """Promise this node's own ballot and send the Prepare. Give up if the promise is not allowed."""
         ctx = self.ctx
         if self._ballot <= self.acceptor.promised or ctx.now_us < self.acceptor.no_promise_before_us:
             self.restart_timer()
@@ -181,19 +200,20 @@ class Election:
         parts = self._promise_parts.setdefault((sender, message.answer), {})
         parts[message.part] = message
         if len(parts) == message.parts and sender not in self._promises:
-            self._promises[sender] = [parts[part] for part in range(message.parts)]
+            self._promises[sender] = [parts[part_number] for part_number in range(message.parts)]
             return self._count_promises()
         return None
 
     def _count_promises(self) -> Elected | None:
+        """Enter the recover phase if a majority, including this node, has promised."""
         if len(self._promises) < self.ctx.majority or self.ctx.me not in self._promises:
             return None
         self.phase = Phase.RECOVER
         for parts in self._promises.values():
             for part in parts:
-                for value in part.entries:
-                    if value.chosen:
-                        self.acceptor.learn(value.slot, value.ballot, value.value)
+                for entry in part.entries:
+                    if entry.chosen:
+                        self.acceptor.learn(entry.slot, entry.ballot, entry.value)
         if self.acceptor.log.advance():
             self.acceptor.on_watermark_moved()
         self.target, self.source = max(
@@ -216,12 +236,13 @@ class Election:
         values: dict[Slot, SlotValue] = {}
         for parts in self._promises.values():
             for part in parts:
-                for value in part.entries:
-                    if value.slot <= log.watermark:
+                for entry in part.entries:
+                    if entry.slot <= log.watermark:
                         continue
-                    best = values.get(value.slot)
-                    if best is None or (value.chosen, value.ballot) > (best.chosen, best.ballot):
-                        values[value.slot] = value
+                    best = values.get(entry.slot)
+                    # A chosen value wins. Among the other values, the highest ballot wins.
+                    if best is None or (entry.chosen, entry.ballot) > (best.chosen, best.ballot):
+                        values[entry.slot] = entry
         self.phase = Phase.IDLE
         quorum = tuple(sorted(self._promises))
         self._promises = {}
@@ -240,5 +261,5 @@ class Election:
             self.restart_timer()
 
     def note_ballot(self, ballot: Ballot) -> None:
-        """Note a higher ballot that an acceptor reported, for the round of the next campaign."""
+        """Record a ballot that an acceptor reported, so that the next campaign uses a higher round."""
         self._highest_round_seen = max(self._highest_round_seen, ballot.round)

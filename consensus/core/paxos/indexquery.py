@@ -1,11 +1,15 @@
 """Index queries: how a follower answers linearizable reads.
 
-The follower asks its leader for the *index*, the slot that it must have applied before it answers. The leader
-handles the query like a read (:mod:`consensus.core.paxos.readindex`), but answers with the slot instead of
-values. One query is outstanding at a time; reads that arrive after it was sent wait for the next one. Since a
-query covers only reads that arrived before it was sent, even a late or duplicated reply is recent enough for
-them. Each query has a nonce that is unique across restarts, so a reply to an earlier query is never mistaken
-for the current one.
+The follower asks its leader for the *index*, the slot that the follower must have applied before it answers a
+read. The leader handles the query like one of its own reads (:mod:`consensus.core.paxos.readindex`), but
+replies with the slot instead of account values.
+
+Only one query is outstanding at a time. It covers the reads that arrived before it was first sent; later
+reads wait for the next query. So even if the reply is late or duplicated, its index is recent enough for the
+reads that the query covers.
+
+Each query has a nonce that is unique across restarts. A reply to an earlier query is therefore never mistaken
+for the reply to the current query.
 """
 
 from __future__ import annotations
@@ -29,7 +33,7 @@ class PendingRead(NamedTuple):
 
 
 class IndexQueries:
-    """Reads of one follower that wait for an index, or until it is applied."""
+    """A follower's waiting reads. Each waits first for its index, and then until that slot is applied."""
 
     def __init__(self, ctx: Context) -> None:
         self._ctx = ctx
@@ -38,88 +42,104 @@ class IndexQueries:
         self._next_nonce = ctx.first_nonce + 1
         self._nonce = 0
         """Nonce of the outstanding query; 0 if there is none."""
-        self._sent_us = 0
-        self._not_queried: list[PendingRead] = []
-        """Reads that wait for the next query; ``_queried`` has those of the outstanding one."""
-        self._queried: list[PendingRead] = []
-        self._indexed: deque[tuple[Slot, list[PendingRead]]] = deque()
-        """Reads whose index has arrived, grouped by that index."""
+        self._query_sent_us = 0
+        self._awaiting_query: list[PendingRead] = []
+        """Reads that wait for the next query."""
+        self._awaiting_reply: list[PendingRead] = []
+        """Reads that the outstanding query covers."""
+        self._awaiting_apply: deque[tuple[Slot, list[PendingRead]]] = deque()
+        """Reads whose index has arrived, in groups of (index, reads)."""
         self._first_expiry_us = FAR_US
-        """Lower bound of the time at which the first read expires."""
+        """No read expires before this time."""
 
     def add(self, read: Any, until_us: int) -> None:
-        """Add a read. Call :meth:`send_query` afterwards."""
+        """Add a read that expires at ``until_us``. Call :meth:`send_query` afterwards."""
         self.count += 1
-        self._not_queried.append(PendingRead(until_us, read))
+        self._awaiting_query.append(PendingRead(until_us, read))
         self._first_expiry_us = min(self._first_expiry_us, until_us)
 
     def send_query(self, leader: NodeId) -> None:
         """Send a query for waiting reads, or resend the outstanding query if it has timed out."""
         ctx = self._ctx
         if self._nonce:
-            if not self._queried:
+            if not self._awaiting_reply:
                 self._nonce = 0  # all its reads have expired
-            elif ctx.now_us - self._sent_us < ctx.resend_us:
+            elif ctx.now_us - self._query_sent_us < ctx.resend_us:
                 return
         if not self._nonce:
-            if not self._not_queried:
+            if not self._awaiting_query:
                 return
             self._nonce = self._next_nonce
             self._next_nonce += 1
-            self._queried, self._not_queried = self._not_queried, []
-        self._sent_us = ctx.now_us
+            self._awaiting_reply, self._awaiting_query = self._awaiting_query, []
+        self._query_sent_us = ctx.now_us
         if leader and leader != ctx.me:
             ctx.send((leader,), IndexQuery(self._nonce))
 
     def on_reply(self, message: IndexReply) -> bool:
-        """Returns whether the reply belongs to the outstanding query."""
+        """Store the index for the waiting reads. Returns whether the reply matches the outstanding query."""
         if message.nonce != self._nonce or not self._nonce:
             return False
         self._nonce = 0
-        self._indexed.append((message.index, self._queried))
-        self._queried = []
+        self._awaiting_apply.append((message.index, self._awaiting_reply))
+        self._awaiting_reply = []
         return True
 
     def ready(self, applied: Slot) -> list[Any]:
-        """Reads whose index is applied."""
-        done: list[Any] = []
-        while self._indexed and self._indexed[0][0] <= applied:
-            _, reads = self._indexed.popleft()
-            done.extend(pending.read for pending in reads)
-        self.count -= len(done)
-        return done
+        """Remove and return the reads whose index is at or below the slot ``applied``."""
+        ready_reads: list[Any] = []
+        while self._awaiting_apply:
+            index, reads = self._awaiting_apply[0]
+            if index > applied:
+                break
+            self._awaiting_apply.popleft()
+            ready_reads.extend(pending.read for pending in reads)
+        self.count -= len(ready_reads)
+        return ready_reads
 
     def expired(self) -> list[Any]:
         """Remove and return reads that have expired."""
-        now = self._ctx.now_us
-        if now < self._first_expiry_us:
+        now_us = self._ctx.now_us
+        if now_us < self._first_expiry_us:
             return []
         expired_reads: list[Any] = []
-        read_lists = (self._not_queried, self._queried, *(reads for _, reads in self._indexed))
+        read_lists = (
+            self._awaiting_query,
+            self._awaiting_reply,
+            *(reads for _, reads in self._awaiting_apply),
+        )
         for reads in read_lists:
-            expired_reads.extend(pending.read for pending in reads if pending.until_us <= now)
-            reads[:] = [pending for pending in reads if pending.until_us > now]
-        self._indexed = deque((index, reads) for index, reads in self._indexed if reads)
+            expired_reads.extend(pending.read for pending in reads if pending.until_us <= now_us)
+            reads[:] = [pending for pending in reads if pending.until_us > now_us]
+        self._awaiting_apply = deque((index, reads) for index, reads in self._awaiting_apply if reads)
         self.count -= len(expired_reads)
-        remaining = [self._not_queried, self._queried, *(reads for _, reads in self._indexed)]
+        remaining_lists = [
+            self._awaiting_query,
+            self._awaiting_reply,
+            *(reads for _, reads in self._awaiting_apply),
+        ]
         self._first_expiry_us = min(
-            (pending.until_us for reads in remaining for pending in reads), default=FAR_US
+            (pending.until_us for reads in remaining_lists for pending in reads), default=FAR_US
         )
         return expired_reads
 
     def drain(self) -> list[Any]:
         """Remove and return all reads."""
-        read_lists = [*(reads for _, reads in self._indexed), self._queried, self._not_queried]
-        drained = [pending.read for reads in read_lists for pending in reads]
+        read_lists = [
+            *(reads for _, reads in self._awaiting_apply),
+            self._awaiting_reply,
+            self._awaiting_query,
+        ]
+        all_reads = [pending.read for reads in read_lists for pending in reads]
         self.count = 0
-        self._indexed.clear()
-        self._queried, self._not_queried = [], []
+        self._awaiting_apply.clear()
+        self._awaiting_reply, self._awaiting_query = [], []
         self._nonce = 0
         self._first_expiry_us = FAR_US
-        return drained
+        return all_reads
 
     def wake_us(self) -> int:
         """When the next expiry or retransmission is due."""
         if not self._nonce:
             return self._first_expiry_us
-        return min(self._first_expiry_us, self._sent_us + self._ctx.resend_us)
+        return min(self._first_expiry_us, self._query_sent_us + self._ctx.resend_us)

@@ -1,10 +1,13 @@
-"""The leader of one ballot: proposes values, counts acceptances, announces the chosen watermark.
+"""The leader of one ballot: proposes values, counts acceptances, and announces which slots are chosen.
 
 A ballot never proposes two values for one slot, because each ballot has its own :class:`Leader` object and
-only :meth:`Leader.propose` assigns slots. A slot is chosen when a majority of the *configured* members have
-synced its acceptance. The leader's own acceptance counts once it is synced, too. The *watermark* is the slot
-up to which the log is complete and chosen. Each heartbeat starts a numbered *round*, which is *confirmed*
-when a majority has acknowledged it.
+only :meth:`Leader.propose` assigns slots. A slot is chosen when a majority of all members, whether up or
+down, have synced their acceptance to disk. The leader's own acceptance also counts only once it is synced.
+The leader announces chosen slots by sending its *watermark*, the slot up to which its log is complete and
+chosen.
+
+Each heartbeat starts a numbered *round* (unrelated to the round of a ballot). A round is *confirmed* when a
+majority has acknowledged it, which proves that this node was still the leader when it sent the heartbeat.
 """
 
 from __future__ import annotations
@@ -23,11 +26,11 @@ HEARTBEATS_PER_ACK_REQUEST: Final = 3
 If no majority has responded for this many heartbeat intervals, every heartbeat requests them.
 """
 UNCONFIRMED_ROUNDS_MAX: Final = 512
-"""Maximum unconfirmed rounds kept; a leader without a majority steps down long before reaching it."""
+"""How many unconfirmed rounds are remembered. A leader steps down long before it has this many."""
 
 
 class Proposal:
-    """A slot in flight. ``work`` is the proposer's own data, returned when the slot is applied."""
+    """A proposed value that is not applied yet. :meth:`Leader.propose` explains ``work`` and ``traced``."""
 
     __slots__ = ("accepted_by", "proposed_us", "sent_us", "traced", "value", "work")
 
@@ -38,6 +41,7 @@ class Proposal:
         self.accepted_by: set[NodeId] = set()
         self.proposed_us = now_us
         self.sent_us = now_us
+        """When the Accept was last sent."""
 
 
 class Peer:
@@ -47,8 +51,11 @@ class Peer:
 
     def __init__(self, now_us: int) -> None:
         self.seen_us = now_us
+        """When the follower's last message arrived."""
         self.mark = 0
+        """The sequence number that the follower put on its newest heartbeat acknowledgement."""
         self.round = 0
+        """The highest round that the follower has acknowledged."""
         self.watermark: Slot = 0
         self.applied: Slot = 0
 
@@ -65,25 +72,29 @@ class Leader:
         self.in_flight: dict[Slot, Proposal] = {}
         self.peers = {node: Peer(ctx.now_us) for node in ctx.others}
         self.round = 0
+        """The round of the last heartbeat that was sent."""
         self.confirmed = 0
         """Highest heartbeat round that a majority acknowledged."""
         self.confirmed_us: int | None = None
-        """When that round was sent; ``confirmed_slot`` is the watermark at that time."""
+        """When that round was sent."""
         self.confirmed_slot: Slot = 0
+        """The watermark when that round was sent."""
         self.next_heartbeat_us = ctx.now_us
-        """When the next heartbeat is due. ``ctx.heartbeat_us``, by contrast, is the heartbeat interval."""
-        self._upkeep_us = ctx.now_us
-        """Deadline for the next check of the majority and the disk, and for resending lost Accepts."""
-        self._step_down_deferred = False
+        """When the next heartbeat is due."""
+        self._next_upkeep_us = ctx.now_us
+        """When the next *upkeep* is due. An upkeep checks whether to step down, and resends Accepts."""
+        self._is_step_down_deferred = False
         self.commit_due_us = 0
-        """When to send the watermark to followers; 0 if they have it."""
+        """When to send a Commit with the new watermark; 0 if the followers already have the watermark."""
         self.view_slot: Slot = 0
-        """The slot of the NEW-VIEW entry that opens this term. Requests are served once it is applied."""
+        """The slot of NEW-VIEW, the log entry that opens this term. Requests wait until it is applied."""
         self._unsynced: deque[tuple[Position, Slot, int]] = deque()
         """This node's unsynced acceptances, each as (journal position, slot, time of the proposal)."""
         self._unconfirmed_rounds: deque[tuple[int, int, Slot]] = deque(maxlen=UNCONFIRMED_ROUNDS_MAX)
         """Unconfirmed rounds, each as (number, time when it was sent, watermark at that time)."""
-        self._ask_every_us = (1 if ctx.lease_us else HEARTBEATS_PER_ACK_REQUEST) * ctx.heartbeat_us
+        # Acknowledgements renew the lease, so with leases every heartbeat requests them.
+        heartbeats_per_request = 1 if ctx.lease_us else HEARTBEATS_PER_ACK_REQUEST
+        self._ack_request_interval_us = heartbeats_per_request * ctx.heartbeat_us
         self._ask_us = ctx.now_us
         """When the next heartbeat that asks for acknowledgements is due."""
         self._announced_watermark: Slot = acceptor.log.watermark
@@ -92,13 +103,14 @@ class Leader:
     # --- proposing ---------------------------------------------------------------
 
     def announce(self, first: Slot, last: Slot) -> None:
-        """Tell the followers this ballot, and that the slots ``first..last`` will be proposed again."""
+        """Send the followers this ballot and the range ``first..last`` of slots to be proposed again."""
         notice = NewViewNotice(self.ballot, self.acceptor.log.watermark, first, last)
         self.ctx.send(self.ctx.others, notice)
 
     def propose(self, value: bytes, work: Any = None, traced: bool = False) -> Slot:
-        """Propose ``value`` for the next slot. :meth:`pop_proposal` returns ``work`` when it is applied.
+        """Propose ``value`` for the next slot.
 
+        ``work`` is any data that the caller wants back from :meth:`pop_proposal` when the slot is applied.
         ``traced`` means that the value holds a traced transaction, so all nodes trace the slot.
         """
         ctx = self.ctx
@@ -130,19 +142,23 @@ class Leader:
     def on_persisted(self) -> bool:
         """Count this node's synced acceptances. Returns whether the watermark advanced."""
         unsynced = self._unsynced
-        synced = self.ctx.synced
-        while unsynced and unsynced[0][0] <= synced:
-            _, slot, _ = unsynced.popleft()
+        synced_position = self.ctx.synced
+        while unsynced:
+            position, slot, _ = unsynced[0]
+            if position > synced_position:
+                break
+            unsynced.popleft()
             self._count_acceptance(slot, self.ctx.me)
-        return self._advance()
+        return self._advance_watermark()
 
     def on_accepted(self, sender: NodeId, message: Accepted) -> bool:
+        """Count a follower's acceptance. Returns whether the watermark advanced."""
         peer = self.peers.get(sender)
         if peer is None or message.ballot != self.ballot:
             return False
         peer.seen_us = self.ctx.now_us
         self._count_acceptance(message.slot, sender)
-        return self._advance()
+        return self._advance_watermark()
 
     def _count_acceptance(self, slot: Slot, node: NodeId) -> None:
         proposal = self.in_flight.get(slot)
@@ -156,7 +172,7 @@ class Leader:
                 entry.chosen = True
                 self.ctx.counters["proposals_accepted"] += 1
 
-    def _advance(self) -> bool:
+    def _advance_watermark(self) -> bool:
         if not self.acceptor.log.advance():
             return False
         self.acceptor.on_watermark_moved()
@@ -167,10 +183,15 @@ class Leader:
     # --- heartbeats ----------------------------------------------------------------
 
     def beat(self, ask: bool = True, urgent: bool = True) -> int:
-        """Send a heartbeat and return its round. Followers acknowledge it only if ``ask`` is set."""
+        """Send a heartbeat and return its round.
+
+        Followers acknowledge it only if ``ask`` is set. ``urgent`` means that reads depend on the
+        acknowledgements, so these must not be deferred.
+        """
         ctx = self.ctx
         self.round += 1
         watermark = self.acceptor.log.watermark
+        # An idle heartbeat only shows that the leader is alive, so its receiver may handle it later.
         is_idle = not ask and watermark == self._announced_watermark
         self._announced_watermark = watermark
         self.commit_due_us = 0
@@ -179,47 +200,58 @@ class Leader:
         self.next_heartbeat_us = (ctx.now_us // ctx.heartbeat_us + 1) * ctx.heartbeat_us
         if ask:
             interval_start_us = self.next_heartbeat_us - ctx.heartbeat_us
-            self._ask_us = interval_start_us + self._ask_every_us
+            self._ask_us = interval_start_us + self._ack_request_interval_us
             self._unconfirmed_rounds.append((self.round, ctx.now_us, watermark))
         if ctx.others:
-            last = self.next_slot - 1
-            echoes = self._echoes()
-            beat = Heartbeat(self.ballot, self.round, self.confirmed, watermark, last, ask, echoes, urgent)
-            ctx.send(ctx.others, beat, is_idle=is_idle)
+            last_slot = self.next_slot - 1
+            echoes = self._marks_to_echo()
+            heartbeat = Heartbeat(
+                self.ballot, self.round, self.confirmed, watermark, last_slot, ask, echoes, urgent
+            )
+            ctx.send(ctx.others, heartbeat, is_idle=is_idle)
         if ctx.majority == 1:
             self._confirm(self.round)
         return self.round
 
-    def _echoes(self) -> tuple[int, ...]:
-        """The sequence number (mark) of each member's newest acknowledgement, for bounded reads.
+    def _marks_to_echo(self) -> tuple[int, ...]:
+        """The newest :attr:`Peer.mark` of each member, which the heartbeat echoes.
 
-        :mod:`consensus.core.paxos.freshness` explains their use. The result is empty until this leader's
-        NEW-VIEW entry is chosen. Before that, values chosen under an earlier leader may lie above the
-        watermark, and followers would mistake an old state for a recent one.
+        A follower uses the echo to bound the age of its state (:mod:`consensus.core.paxos.freshness`).
+
+        The result is empty until this leader's NEW-VIEW entry is chosen. Before that, values chosen under an
+        earlier leader may lie above the watermark, and followers would mistake an old state for a recent one.
         """
         if self.acceptor.log.watermark < self.view_slot:
             return ()
         peers = self.peers
         return tuple([peers[member].mark if member in peers else 0 for member in self.ctx.members])
 
-    def _confirm(self, round: int) -> None:
-        """Record that a majority acknowledged ``round``, which proves that this node led when it was sent."""
-        self.confirmed = round
+    def _confirm(self, confirmed_round: int) -> None:
+        """Record that a majority has acknowledged this round."""
+        self.confirmed = confirmed_round
         rounds = self._unconfirmed_rounds
-        while rounds and rounds[0][0] <= round:
-            _, self.confirmed_us, self.confirmed_slot = rounds.popleft()
+        while rounds:
+            round_number, sent_us, watermark = rounds[0]
+            if round_number > confirmed_round:
+                break
+            rounds.popleft()
+            self.confirmed_us, self.confirmed_slot = sent_us, watermark
 
     def on_heartbeat_ack(self, sender: NodeId, message: HeartbeatAck) -> bool:
-        """Returns whether a majority has now acknowledged a further round."""
+        """Count an acknowledgement. Returns whether it confirms a new round."""
         peer = self.peers.get(sender)
         if peer is None or message.ballot != self.ballot or message.round > self.round:
             return False
-        previous_us = min(peer.seen_us, self.ctx.now_us)  # may be in the future: see wait_for_others
-        seen_us = max(self.ctx.now_us - self.ctx.buffered_us, previous_us)
-        late_us = seen_us - previous_us - (HEARTBEATS_PER_ACK_REQUEST + 1) * self.ctx.heartbeat_us
+        # wait_for_others() may have set ``seen_us`` to a time in the future.
+        previous_arrival_us = min(peer.seen_us, self.ctx.now_us)
+        arrival_us = max(self.ctx.now_us - self.ctx.buffered_us, previous_arrival_us)
+        expected_gap_us = (
+            HEARTBEATS_PER_ACK_REQUEST + 1
+        ) * self.ctx.heartbeat_us  # with one interval of slack
+        late_us = arrival_us - previous_arrival_us - expected_gap_us
         if late_us > 0:
             self.ctx.patience.note(self.ctx.now_us, late_us)  # late acknowledgements extend future timeouts
-        peer.seen_us = seen_us
+        peer.seen_us = arrival_us
         peer.watermark = message.watermark
         peer.applied = message.applied
         if message.round <= peer.round:
@@ -227,11 +259,11 @@ class Leader:
         peer.round = message.round
         peer.mark = message.mark
         peer_rounds = sorted((p.round for p in self.peers.values()), reverse=True)
-        # This node and the first majority - 1 peers form a majority; take the round of the last of them.
-        confirmed = peer_rounds[self.ctx.majority - 2]
-        if confirmed <= self.confirmed:
+        peers_needed = self.ctx.majority - 1  # this node completes the majority
+        confirmed_round = peer_rounds[peers_needed - 1]
+        if confirmed_round <= self.confirmed:
             return False
-        self._confirm(confirmed)
+        self._confirm(confirmed_round)
         return True
 
     # --- age of the state, leases ----------------------------------------------------
@@ -244,7 +276,7 @@ class Leader:
 
     @property
     def lease_until_us(self) -> int:
-        """The end of the lease by this node's clock, or 0. No other leader can be elected before then.
+        """When the lease ends by this node's clock; 0 without a lease. Until then, no other node can lead.
 
         After acknowledging a heartbeat, a follower gives no promise for the minimum election timeout. The
         lease ends before that: it is shorter, and it starts earlier, when the heartbeat was sent.
@@ -256,49 +288,50 @@ class Leader:
     def on_timer(self, is_late: bool = False) -> bool:
         """Send what is due. Returns False if this leader must step down.
 
-        ``is_late`` means that this process was stalled. Answers may be waiting in its socket buffers, so it
-        does not step down before the next timer.
+        ``is_late`` means that this process was stalled. Answers may then be waiting in its socket buffers, so
+        the decision to step down is deferred to the next upkeep. It is never deferred twice in a row.
         """
         ctx = self.ctx
-        now = ctx.now_us
-        # Upkeep has its own deadline: reads and proposals postpone the next heartbeat.
-        upkeep_due = now >= self._upkeep_us or now >= self.next_heartbeat_us
-        if upkeep_due:
-            self._upkeep_us = now + HEARTBEATS_PER_ACK_REQUEST * ctx.heartbeat_us
-            self._step_down_deferred = is_late and not self._step_down_deferred
-            if not self._step_down_deferred and (reason := self._reason_to_step_down()):
+        now_us = ctx.now_us
+        # Upkeep has its own deadline, because reads and proposals postpone the next heartbeat.
+        is_upkeep_due = now_us >= self._next_upkeep_us or now_us >= self.next_heartbeat_us
+        if is_upkeep_due:
+            self._next_upkeep_us = now_us + HEARTBEATS_PER_ACK_REQUEST * ctx.heartbeat_us
+            self._is_step_down_deferred = is_late and not self._is_step_down_deferred
+            if not self._is_step_down_deferred and (reason := self._reason_to_step_down()):
                 ctx.event("timer.fire", name=reason)
                 return False
-        if now >= self.next_heartbeat_us:
-            ask_due = now >= self._ask_us
-            ask = ask_due or not self._majority_seen_within(HEARTBEATS_PER_ACK_REQUEST * ctx.heartbeat_us)
-            self.beat(ask, urgent=bool(ctx.lease_us))
-        elif self.commit_due_us and now >= self.commit_due_us:
+        if now_us >= self.next_heartbeat_us:
+            is_ack_request_due = now_us >= self._ask_us
+            silence_max_us = HEARTBEATS_PER_ACK_REQUEST * ctx.heartbeat_us
+            should_ask = is_ack_request_due or not self._majority_seen_within(silence_max_us)
+            self.beat(should_ask, urgent=bool(ctx.lease_us))
+        elif self.commit_due_us and now_us >= self.commit_due_us:
             self.commit_due_us = 0
             watermark = self.acceptor.log.watermark
             if ctx.others and watermark > self._announced_watermark:
                 self._announced_watermark = watermark
                 ctx.send(ctx.others, Commit(self.ballot, watermark))
-        if upkeep_due:
+        if is_upkeep_due:
             self._resend()
         return True
 
     def _reason_to_step_down(self) -> str:
         """Why this leader must step down, as a name for the trace; empty if it may continue."""
-        now = self.ctx.now_us
-        timeout_us = self.ctx.election_max_us + self.ctx.patience.extra_us(now)
+        now_us = self.ctx.now_us
+        timeout_us = self.ctx.election_max_us + self.ctx.patience.extra_us(now_us)
         if not self._majority_seen_within(timeout_us):
             return "majority_lost"
         if not self._unsynced:
             return ""
         _, _, oldest_unsynced_us = self._unsynced[0]
-        return "disk_stalled" if now - oldest_unsynced_us > timeout_us else ""
+        return "disk_stalled" if now_us - oldest_unsynced_us > timeout_us else ""
 
     def _majority_seen_within(self, span_us: int) -> bool:
-        """Whether messages of a majority, this node included, arrived within ``span_us``."""
-        since = self.ctx.now_us - span_us
-        recent = sum([1 for peer in self.peers.values() if peer.seen_us >= since])
-        return recent + 1 >= self.ctx.majority
+        """Whether the peers heard from in the last ``span_us`` form a majority with this node."""
+        cutoff_us = self.ctx.now_us - span_us
+        recent_peer_count = sum([1 for peer in self.peers.values() if peer.seen_us >= cutoff_us])
+        return recent_peer_count + 1 >= self.ctx.majority
 
     def _resend(self) -> None:
         """Send unanswered Accepts again."""
@@ -307,17 +340,17 @@ class Leader:
         for slot, proposal in self.in_flight.items():
             if proposal.sent_us <= cutoff_us:
                 proposal.sent_us = ctx.now_us
-                silent = tuple(node for node in ctx.others if node not in proposal.accepted_by)
-                if silent:
+                silent_nodes = tuple(node for node in ctx.others if node not in proposal.accepted_by)
+                if silent_nodes:
                     watermark = self.acceptor.log.watermark
                     accept = Accept(self.ballot, slot, watermark, proposal.value, proposal.traced)
-                    ctx.send(silent, accept)
+                    ctx.send(silent_nodes, accept)
 
     def restart_timers(self) -> None:
         """Restart all timeouts after this process was paused or elections were suspended."""
         for peer in self.peers.values():
             peer.seen_us = self.ctx.now_us
-        self.next_heartbeat_us = self._upkeep_us = self.ctx.now_us
+        self.next_heartbeat_us = self._next_upkeep_us = self.ctx.now_us
 
     def wait_for_others(self, span_us: int) -> None:
         """Give the other members a grace period of ``span_us`` before they can count as silent."""
@@ -325,5 +358,6 @@ class Leader:
             peer.seen_us = self.ctx.now_us + span_us
 
     def wake_us(self) -> int:
-        soonest = min(self.next_heartbeat_us, self._upkeep_us)
-        return min(soonest, self.commit_due_us) if self.commit_due_us else soonest
+        """When :meth:`on_timer` must be called next."""
+        soonest_us = min(self.next_heartbeat_us, self._next_upkeep_us)
+        return min(soonest_us, self.commit_due_us) if self.commit_due_us else soonest_us

@@ -1,10 +1,13 @@
-"""Member lives (generation numbers), which fence off the old process after a member is replaced.
+"""Fences off the old process after a member is replaced.
 
-A permanently lost machine is replaced by an empty node with the same id and a higher *life*. The replacement
-joins as a non-voting *learner*. The old process may still run, or return later with its disk, and its votes
-must not count in addition to those of the replacement. So each member writes the new life to disk before it
-answers the learner, and from then on ignores messages with a lower life. A learner votes only after every
-other member has answered it (see ``learner``), so none of them counts the old process by then.
+Each member has a generation number, called its *life*. A permanently lost machine is replaced by an empty
+node with the same id and a higher life. The old process may still run, or return later with its disk. Its
+votes must not count in addition to those of the replacement.
+
+The replacement therefore starts as a non-voting *learner* and queries the other members (see
+:mod:`consensus.core.paxos.learner`). Each member writes the new life to disk before it answers, and from then
+on ignores messages from lower lives. The replacement votes only after every other member has answered. By
+then, no member counts the votes of the old process.
 """
 
 from __future__ import annotations
@@ -17,7 +20,7 @@ from consensus.protocol.types import NodeId
 
 
 class Lives:
-    """The highest known life of each member, including this node. A member that was never replaced has 0."""
+    """The highest known life of each member, including this node. Every member starts with life 0."""
 
     def __init__(self, ctx: Context, known: Mapping[NodeId, int]) -> None:
         self.ctx = ctx
@@ -25,10 +28,14 @@ class Lives:
 
     @property
     def own(self) -> int:
+        """The life of this node."""
         return self.known.get(self.ctx.me, 0)
 
     def admits(self, sender: NodeId, life: int) -> bool:
-        """Whether to accept messages from this life of ``sender``. A new highest life is recorded."""
+        """Whether to accept messages from this life of ``sender``.
+
+        If ``life`` is the sender's highest so far, it is also written to disk.
+        """
         highest_life = self.known.get(sender, 0)
         if life > highest_life:
             self.known[sender] = life
@@ -36,9 +43,11 @@ class Lives:
         return life >= highest_life
 
     def adopt(self, others: Mapping[NodeId, int]) -> bool:
-        """Merge the lives reported by another member. Returns False if this node has been replaced."""
-        own = self.own
-        if others.get(self.ctx.me, 0) > own:
+        """Merge ``others``, the lives that another member reported, into the known lives.
+
+        Returns False, and merges nothing, if they show that this node has been replaced.
+        """
+        if others.get(self.ctx.me, 0) > self.own:
             return False
         for node, life in others.items():
             if node != self.ctx.me:

@@ -1,8 +1,11 @@
 """One node's copy of the replicated log: accepted and chosen values by slot.
 
 Slots up to the ``floor`` have been truncated. The ``watermark`` is the slot up to which the log is complete
-and chosen. Invariants: every slot in ``floor < slot <= watermark`` is present and chosen; a chosen value
-never changes; ``watermark`` and ``floor`` never decrease.
+and chosen. The invariants are:
+
+* Every slot in ``floor < slot <= watermark`` is present and chosen.
+* A chosen value never changes.
+* ``watermark`` and ``floor`` never decrease.
 """
 
 from __future__ import annotations
@@ -22,12 +25,12 @@ class LogEntry:
 
 
 class Log:
-    """Slots above ``floor``. Lower ones are truncated: only the checkpointed state has their effects."""
+    """The slots above ``floor``. The effects of truncated slots survive only in the checkpointed state."""
 
     def __init__(self, floor: Slot) -> None:
         self.floor = floor
         self.watermark = floor
-        """The highest slot up to which the log has every chosen value."""
+        """The slot up to which the log is complete and chosen."""
         self.last = floor
         """Highest slot with a value."""
         self.size_bytes = 0
@@ -40,7 +43,7 @@ class Log:
         """Store ``value`` as accepted in ``ballot``. A chosen slot keeps its value."""
         entry = self._entries.get(slot)
         if entry is None:
-            self._put(slot, LogEntry(ballot, value, False))
+            self._insert(slot, LogEntry(ballot, value, False))
         elif entry.chosen:
             assert entry.value == value, f"slot {slot}: a second value accepted over the chosen one"
             entry.ballot = max(entry.ballot, ballot)
@@ -54,7 +57,7 @@ class Log:
         if entry is None:
             if slot <= self.floor:
                 return False
-            self._put(slot, LogEntry(ballot, value, True))
+            self._insert(slot, LogEntry(ballot, value, True))
             return True
         if entry.chosen:
             assert entry.value == value, f"slot {slot}: two values chosen"
@@ -65,21 +68,24 @@ class Log:
 
     def advance(self) -> bool:
         """Advance the watermark over the chosen slots that follow it. Returns whether it changed."""
-        before = self.watermark
+        old_watermark = self.watermark
         entries = self._entries
         while (entry := entries.get(self.watermark + 1)) is not None and entry.chosen:
             self.watermark += 1
-        return self.watermark != before
+        return self.watermark != old_watermark
 
     def missing_from(self, first: Slot, last: Slot) -> Slot:
-        """Last slot of the gap that starts at ``first``; at most ``last``."""
-        end = first
-        while end < last:
-            entry = self._entries.get(end + 1)
+        """The last slot of the gap that starts at ``first``, but at most ``last``.
+
+        A gap is a run of slots for which the log has no chosen value.
+        """
+        gap_end = first
+        while gap_end < last:
+            entry = self._entries.get(gap_end + 1)
             if entry is not None and entry.chosen:
                 break
-            end += 1
-        return end
+            gap_end += 1
+        return gap_end
 
     def truncate(self, floor: Slot) -> None:
         """Drop slots up to ``floor``, which a durable checkpoint covers."""
@@ -92,17 +98,17 @@ class Log:
     def retained_from(self, slot: Slot, slots_max: int, bytes_max: int) -> Slot:
         """The floor to truncate to after a checkpoint at ``slot``.
 
-        Between that floor and ``slot`` there are at most ``slots_max`` slots and ``bytes_max`` bytes.
+        Of the slots up to ``slot``, the log then retains at most ``slots_max`` slots and ``bytes_max`` bytes.
         """
-        floor = slot
-        size = 0
-        while floor > self.floor and slot - floor < slots_max:
-            entry = self._entries.get(floor)
-            size += len(entry.value) if entry is not None else 0
-            if size > bytes_max:
+        new_floor = slot
+        retained_bytes = 0
+        while new_floor > self.floor and slot - new_floor < slots_max:
+            entry = self._entries.get(new_floor)
+            retained_bytes += len(entry.value) if entry is not None else 0
+            if retained_bytes > bytes_max:
                 break
-            floor -= 1
-        return floor
+            new_floor -= 1
+        return new_floor
 
     def jump(self, slot: Slot) -> None:
         """Skip ahead to ``slot``, because this node has received the state at that slot from another node."""
@@ -112,7 +118,7 @@ class Log:
         self.last = max(self.last, slot)
         self.advance()
 
-    def _put(self, slot: Slot, entry: LogEntry) -> None:
+    def _insert(self, slot: Slot, entry: LogEntry) -> None:
         assert slot > self.floor, f"slot {slot} is at or below the floor {self.floor}"
         self._entries[slot] = entry
         self.size_bytes += len(entry.value)

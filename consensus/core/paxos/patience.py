@@ -1,8 +1,8 @@
-"""Adaptive timeouts, which grow while the machine is busy. *Patience* is the extra time.
+"""Extends timeouts while the machine is busy, so that a leader that only waits for CPU time is not replaced.
 
-A follower expects a message from the leader every heartbeat interval. How late these messages are shows how
-slow the machine or the network currently is. Timeouts grow by twice the longest delay of the last minute, so
-a leader that is only waiting for CPU time is not replaced. On a quiet machine they stay as configured.
+A follower expects a message from the leader every heartbeat interval. The delay of these messages shows how
+slow the machine or the network currently is. Timeouts are extended by twice the longest delay of the last 30
+to 60 seconds. This extra time is called *patience*. Without delays, timeouts stay as configured.
 """
 
 from __future__ import annotations
@@ -14,8 +14,9 @@ DELAY_FACTOR: Final = 2
 WINDOW_US: Final = 30_000_000
 """Length of a measurement window. A delay affects the current window and the next one."""
 EXTENSION_TIMEOUTS_MAX: Final = 3
-"""Cap on the extra time, as a multiple of the maximum election timeout. A longer delay is an outage, and is
-ignored.
+"""Cap on the extra time, as a multiple of the maximum election timeout.
+
+A delay longer than the cap counts as an outage, and is ignored.
 """
 
 
@@ -27,8 +28,9 @@ class Patience:
     def __init__(self, election_max_us: int) -> None:
         self._cap_us = EXTENSION_TIMEOUTS_MAX * election_max_us
         self._current_max_us = 0
-        """Longest delay in the current window; ``_previous_max_us`` is the longest in the previous one."""
+        """Longest delay in the current window."""
         self._previous_max_us = 0
+        """Longest delay in the previous window."""
         self._extra_us = 0
         self._window_end_us = 0
 
@@ -39,17 +41,18 @@ class Patience:
         self.extra_us(now_us)  # starts a new window if one is due
         if late_us > self._current_max_us:
             self._current_max_us = late_us
-            self._update()
+            self._recompute_extra_time()
 
     def extra_us(self, now_us: int) -> int:
         """The time to add to a timeout at ``now_us``."""
         if now_us >= self._window_end_us:
-            in_next_window = now_us < self._window_end_us + WINDOW_US
-            self._previous_max_us = self._current_max_us if in_next_window else 0
+            # Start a new window. If the old one ended a whole window ago or more, forget all delays.
+            is_in_next_window = now_us < self._window_end_us + WINDOW_US
+            self._previous_max_us = self._current_max_us if is_in_next_window else 0
             self._current_max_us = 0
-            self._window_end_us = (self._window_end_us if in_next_window else now_us) + WINDOW_US
-            self._update()
+            self._window_end_us = (self._window_end_us if is_in_next_window else now_us) + WINDOW_US
+            self._recompute_extra_time()
         return self._extra_us
 
-    def _update(self) -> None:
+    def _recompute_extra_time(self) -> None:
         self._extra_us = min(DELAY_FACTOR * max(self._current_max_us, self._previous_max_us), self._cap_us)

@@ -1,9 +1,14 @@
 """Linearizable reads without a log entry (Ongaro, Raft dissertation, 6.4).
 
-When a read arrives, its *index* is the leader's watermark, the slot up to which the log is chosen. The read
-then joins a heartbeat round that starts *after* its arrival. It is answered once a majority has acknowledged
-that round or a later one, and the index is applied. Then this node has applied everything that any leader had
-chosen before the round started.
+When a read arrives, the leader notes the read's *index*: the slot up to which the log is complete and chosen.
+The read then joins a *round*, a numbered heartbeat, that is sent after the read's arrival. The leader answers
+the read once two conditions hold:
+
+* The round is *confirmed*: a majority has acknowledged it or a later round. This proves that no newer leader
+  had chosen anything when the read arrived.
+* The leader has applied the log up to the index.
+
+The answer therefore reflects every write that was completed before the read arrived.
 """
 
 from __future__ import annotations
@@ -31,7 +36,7 @@ class ReadIndex:
 
     @property
     def round_open(self) -> bool:
-        """Whether a round with reads is outstanding. New reads wait for the next one."""
+        """Whether reads still wait in an earlier round. If so, new reads wait for the next round."""
         return bool(self._rounds)
 
     def start(self, number: int) -> None:
@@ -41,22 +46,25 @@ class ReadIndex:
             self.waiting = []
 
     def ready(self, confirmed: int, applied: Slot) -> list[Any]:
-        """Remove and return reads whose round is confirmed and whose index is applied."""
-        done: list[Any] = []
+        """Remove and return the reads that can be answered.
+
+        ``confirmed`` is the highest confirmed round, and ``applied`` is the highest applied slot.
+        """
+        ready_reads: list[Any] = []
         rounds = self._rounds
         while rounds:
-            number, reads = rounds[0]
+            round_number, reads = rounds[0]
             highest_index, _ = reads[-1]
-            if number > confirmed or highest_index > applied:
+            if round_number > confirmed or highest_index > applied:
                 break
             rounds.popleft()
-            done.extend(read for _, read in reads)
-        return done
+            ready_reads.extend(read for _, read in reads)
+        return ready_reads
 
     def drain(self) -> list[Any]:
-        """Remove and return all reads, when the leadership ends."""
-        drained = [read for _, reads in self._rounds for _, read in reads]
-        drained.extend(read for _, read in self.waiting)
+        """Remove and return all reads. Called when the leader steps down."""
+        all_reads = [read for _, reads in self._rounds for _, read in reads]
+        all_reads.extend(read for _, read in self.waiting)
         self._rounds.clear()
         self.waiting = []
-        return drained
+        return all_reads

@@ -1,4 +1,7 @@
-"""Remembers which slots produce trace events, from when they are accepted until they are applied."""
+"""Remembers which log slots are *traced*, meaning that the node reports their progress as trace events.
+
+A slot is remembered from when it is accepted until it is applied.
+"""
 
 from __future__ import annotations
 
@@ -7,11 +10,15 @@ from typing import Final
 from consensus.protocol.types import Slot
 
 TRACED_MAX: Final = 256
-"""The size at which the set is cleared. Otherwise, slots skipped by a state transfer would stay forever."""
+"""When this many slots are remembered, all of them are forgotten.
+
+Without this limit, slots would pile up, because a node that installs a snapshot never applies the slots that
+the snapshot covers.
+"""
 
 
 class TracedSlots:
-    """Traced slots of one replica. They affect trace events only."""
+    """The traced slots of one replica. Tracing has no effect on the protocol."""
 
     def __init__(self) -> None:
         self._slots: set[Slot] = set()
@@ -26,7 +33,10 @@ class TracedSlots:
         self._highest_unchosen = max(self._highest_unchosen, slot)
 
     def chosen(self, watermark: Slot) -> bool:
-        """Whether a traced slot may have become chosen, now that the watermark has advanced."""
+        """Record that every slot up to ``watermark`` is now chosen.
+
+        Returns whether a traced slot may be among the newly chosen slots.
+        """
         had_unchosen = self._highest_unchosen > 0
         if watermark >= self._highest_unchosen:
             self._highest_unchosen = 0

@@ -1,12 +1,13 @@
-"""Admission of client requests at the leader: detects duplicates, checks owners and locks, queues entries.
+"""Admits client requests at the leader: detects duplicates, checks owners and locks, and queues log entries.
 
-Only an applied entry gives a transaction its outcome. A refusal has no effect and is not stored, so the
-client may retry under the same TxId.
+A transaction is identified by its session and its *number* in that session. It is *open* while it waits for
+locks, is queued or is proposed. It gets its outcome only when its log entry is applied. A refusal is not an
+outcome: it has no effect and is not stored, so the client may retry under the same number.
 
-A transaction is identified by its session and its *number*. A number is *open* here while it is waiting,
-queued or proposed. A transaction's *payer* is its first debited account, and its *homes* are the clusters of
-its legs. ``legs`` is a flat tuple (account, delta, …). The client has the outcomes of all numbers less than
-``settled_below``.
+A transaction's ``legs`` are a flat tuple (account, delta, account, delta, …), so ``legs[::2]`` are its
+accounts. Its *payer* is the first account that it debits.
+
+With ``settled_below``, a client confirms that it has received the outcomes of all lower numbers.
 """
 
 from __future__ import annotations
@@ -50,14 +51,17 @@ RETRY_MS: Final = {Refusal.OVERLOADED: 20, Refusal.MIGRATING: 5, Refusal.WRONG_O
 """Retry delay sent with each kind of refusal, in ms. A migration takes a few milliseconds."""
 
 NUMBER_MAX = 10**18
-"""Upper bound of transaction numbers; fits the integers of the state's tables."""
+"""Upper bound of transaction numbers, so that they fit into the integer columns of the stored state."""
 NO_PAYERS: Final[Mapping[int, AccountId]] = {}
 RESOLVE_MAX = 1_000
 """Maximum transactions in one Resolve entry, and in one reply to it."""
 
 
 class ItemWait:
-    """A client transaction that waits for locks. ``cross`` is None if it touches this cluster only."""
+    """A client transaction (``item``) that may have to wait for locks.
+
+    ``cross`` is the same transaction in its cross-cluster form, or None if it touches only this cluster.
+    """
 
     __slots__ = ("arrived_us", "cross", "item", "settled_below")
 
@@ -68,27 +72,28 @@ class ItemWait:
         self.arrived_us = arrived_us
 
 
-def _is_local(owned: Mapping[AccountId, object], item: Item) -> bool:
-    """Whether a transaction has a valid size and some effect, and uses only accounts in ``owned``."""
+def _is_local(local_accounts: Mapping[AccountId, object], item: Item) -> bool:
+    """Whether a transaction has a valid size and some effect, and uses only ``local_accounts``."""
     legs = item.legs
     if len(legs) == 4 and legs[1] and not item.conditions:  # two legs: a simple transfer
-        return legs[0] in owned and legs[2] in owned
-    return fits(item) and not has_no_effect(legs, item.conditions) and owned.keys() >= set(legs[::2])
+        return legs[0] in local_accounts and legs[2] in local_accounts
+    return fits(item) and not has_no_effect(legs, item.conditions) and local_accounts.keys() >= set(legs[::2])
 
 
 class Admission:
-    """The leader's open requests. They are cleared when it steps down."""
+    """Tracks the leader's open transactions, and the client connections to which their replies go."""
 
     def __init__(self, ctx: Context, queue: ProposalQueue, waiting: Waiting, shards: ShardMap) -> None:
         self.ctx = ctx
         self.shards = shards
         self.queue = queue
         self.waiting = waiting
+        """The lock queues."""
         self._lock_wait_us = int(ctx.topology.timings.lock_wait_ms * 1000)
-        self._open: dict[SessionId, set[int]] = {}
-        """Transaction numbers that are waiting, queued or in flight. Duplicates are not proposed."""
-        self._connections: dict[SessionId, int] = {}
-        self._sessions_of: dict[int, set[SessionId]] = {}
+        self._open_by_session: dict[SessionId, set[int]] = {}
+        """The numbers of the open transactions. A duplicate of one of these is not proposed again."""
+        self._connection_by_session: dict[SessionId, int] = {}
+        self._sessions_by_connection: dict[int, set[SessionId]] = {}
 
     # --- requests ------------------------------------------------------------------
 
@@ -98,150 +103,156 @@ class Admission:
             self._refuse(connection, message.session, [i.number for i in message.items], Refusal.UNSUPPORTED)
             return
         self.attach(connection, message.session)
-        if self._is_full(len(message.items)):
+        if self._would_overflow(len(message.items)):
             self._refuse(connection, message.session, [i.number for i in message.items], Refusal.OVERLOADED)
             return
-        open_numbers = self._open.setdefault(message.session, set())
-        runnable: list[Item] = []
-        with_outcome: list[int] = []
-        refused: dict[Refusal, list[int]] = {}
+        open_numbers = self._open_by_session.setdefault(message.session, set())
+        ready_items: list[Item] = []
+        decided_numbers: list[int] = []
+        numbers_by_refusal: dict[Refusal, list[int]] = {}
         wrong_owner_accounts: list[AccountId] = []
-        # Propose transactions even if their session is unknown here. This node may have been deposed without
-        # noticing, and the new leader may have opened the session. Only the log can tell.
+        # Propose transactions even if their session is unknown here: this node may have been deposed without
+        # noticing, and the new leader may have opened the session. The session is checked at apply time.
         session = state.sessions.get(message.session)
         outcomes = session.outcomes if session is not None else {}
         settled_below = max(message.settled_below, session.settled_below if session is not None else 0)
         accounts = state.accounts
-        prepared = state.cross.prepared
-        no_locks = self.waiting.idle()
+        prepared_txs = state.cross.prepared
+        is_all_unlocked = self.waiting.idle()
         for item in message.items:
             number = item.number
             if number in open_numbers:
                 continue
             if number in outcomes:
-                with_outcome.append(number)
+                decided_numbers.append(number)
             elif not settled_below <= number < settled_below + OPEN_NUMBERS_MAX:
                 reason = Refusal.SESSION_EXPIRED if number < settled_below else Refusal.OVERLOADED
-                refused.setdefault(reason, []).append(number)
+                numbers_by_refusal.setdefault(reason, []).append(number)
             elif (
-                prepared
-                and (prepared_tx := prepared.get(TxId(message.session, number)))
+                prepared_txs
+                and (prepared_tx := prepared_txs.get(TxId(message.session, number)))
                 and prepared_tx.coordinates
             ):
-                # An earlier leader prepared it. The client is answered when it is decided; propose nothing.
+                # An earlier leader prepared this transaction. Propose nothing; reply when it is decided.
                 open_numbers.add(number)
-            elif no_locks and _is_local(accounts, item):  # fast path: there is nothing to wait for
+            elif is_all_unlocked and _is_local(accounts, item):  # fast path: there is nothing to wait for
                 open_numbers.add(number)
-                runnable.append(item)
+                ready_items.append(item)
             else:
-                refusal = self._enqueue(state, message, item, runnable)
+                refusal = self._route(state, message, item, ready_items)
                 if refusal is None:
                     open_numbers.add(number)
-                    no_locks = no_locks and self.waiting.idle()
+                    is_all_unlocked = is_all_unlocked and self.waiting.idle()
                 else:
-                    refused.setdefault(refusal, []).append(number)
+                    numbers_by_refusal.setdefault(refusal, []).append(number)
                     if refusal == Refusal.WRONG_OWNER:
                         wrong_owner_accounts += item.legs[::2]
-        if runnable:
-            self._queue_runnable(message, runnable)
-        if with_outcome:
-            self._reply(
-                connection,
-                Replies(message.session, with_outcome, [outcomes[n] for n in with_outcome], state.epoch),
-            )
-        for reason, numbers in refused.items():
-            hints = self.shards.hints(wrong_owner_accounts) if reason == Refusal.WRONG_OWNER else ()
-            self._refuse(connection, message.session, numbers, reason, owners=hints)
+        if ready_items:
+            self._queue_and_trace(message, ready_items)
+        if decided_numbers:
+            stored_outcomes = [outcomes[number] for number in decided_numbers]
+            self._reply(connection, Replies(message.session, decided_numbers, stored_outcomes, state.epoch))
+        for reason, numbers in numbers_by_refusal.items():
+            owner_hints = self.shards.hints(wrong_owner_accounts) if reason == Refusal.WRONG_OWNER else ()
+            self._refuse(connection, message.session, numbers, reason, owners=owner_hints)
 
-    def _is_full(self, count: int) -> bool:
+    def _would_overflow(self, count: int) -> bool:
         """Whether ``count`` further transactions would exceed the queue's limit."""
         backlog = self.queue.queued + len(self.waiting.waiters)
         return backlog + count > self.ctx.limits.queue_transactions
 
-    def _queue_runnable(self, message: Submit, items: list[Item]) -> None:
-        """Queue transactions of this cluster that need no lock, and trace those in the sample."""
+    def _queue_and_trace(self, message: Submit, items: list[Item]) -> None:
+        """Queue single-cluster transactions that need not wait, and trace those that are sampled."""
         self.queue.add_transactions(Group(message.session, message.settled_below, items, self.ctx.now_us))
         if self.ctx.traces(message.session):
             for index in self.ctx.sampled(message.session, [item.number for item in items]):
                 self._trace(message.session, items[index])
 
-    def _enqueue(self, state: BankState, message: Submit, item: Item, runnable: list[Item]) -> Refusal | None:
+    def _route(
+        self, state: BankState, message: Submit, item: Item, ready_items: list[Item]
+    ) -> Refusal | None:
         """Route a transaction into the proposal queue or a lock queue. Returns a refusal, or None.
 
-        A single-cluster transaction that needs no wait is added to ``runnable``, which the caller queues.
+        A single-cluster transaction that need not wait is added to ``ready_items`` for the caller to queue.
         """
         is_noop = has_no_effect(item.legs, item.conditions)
         if is_noop or not well_formed(item.legs, item.conditions):
-            # The applied entry gives the outcome ``invalid``, as for a transaction without legs.
-            runnable.append(item if fits(item) and not is_noop else Item(item.number, ()))
+            # Log it anyway, so that it gets the outcome ``invalid``. If it is too large or has no effect, log
+            # a stand-in without legs, which gets the same outcome.
+            ready_items.append(item if fits(item) and not is_noop else Item(item.number, ()))
             return None
         tx = TxId(message.session, item.number)
-        cross: CrossItem | None = None
+        cross_item: CrossItem | None = None
         accounts = item.legs[::2]
-        homes = self._homes(state, item)
-        own = self.ctx.cluster.id
-        if homes.count(own) < len(homes):
-            if coordinator_of(item.legs, homes) != own:
+        leg_clusters = self._leg_clusters(state, item)
+        this_cluster = self.ctx.cluster.id
+        if leg_clusters.count(this_cluster) < len(leg_clusters):  # another cluster is involved
+            if coordinator_of(item.legs, leg_clusters) != this_cluster:
                 return Refusal.WRONG_OWNER
-            age_us = item.age_us or (self.ctx.now_us + self.ctx.wall_offset_us)  # time of the first attempt
-            cross = CrossItem(item.number, age_us, item.legs, homes, item.conditions)
-            accounts = tuple([a for a, home in zip(accounts, homes, strict=False) if home == own])
+            # Despite its name, ``age_us`` is a timestamp: the wall-clock time of the first attempt.
+            first_attempt_us = item.age_us or (self.ctx.now_us + self.ctx.wall_offset_us)
+            cross_item = CrossItem(item.number, first_attempt_us, item.legs, leg_clusters, item.conditions)
+            # Keep only this cluster's accounts, since only those are locked here.
+            accounts = tuple(
+                [a for a, owner in zip(accounts, leg_clusters, strict=False) if owner == this_cluster]
+            )
             if not state.moves.migrating.keys().isdisjoint(accounts):
-                # Refuse now. Applying the entry would refuse it too, but after the participants had prepared.
+                # Refuse early. At apply time, the other clusters would already have prepared in vain.
                 return Refusal.MIGRATING
             self._trace_if_sampled(message.session, item)
-        wait = ItemWait(item, cross, message.settled_below, self.ctx.now_us)
+        item_wait = ItemWait(item, cross_item, message.settled_below, self.ctx.now_us)
         if self.waiting.free(accounts):
-            if cross is None:
-                runnable.append(item)
+            if cross_item is None:
+                ready_items.append(item)
             else:
-                self._admit(tx, accounts, wait)
+                self._admit(tx, accounts, item_wait)
             return None
-        age = Age(cross.age_us, tx) if cross is not None else None
-        deadline = self.ctx.now_us + self._lock_wait_us
-        arrived_us = self.ctx.now_us + self.ctx.wall_offset_us
-        waiter = Waiter(tx, tuple(sorted(set(accounts))), age, deadline, wait, arrived_us)
-        if cross is None:
+        age = Age(cross_item.age_us, tx) if cross_item is not None else None
+        deadline_us = self.ctx.now_us + self._lock_wait_us
+        arrived_wall_us = self.ctx.now_us + self.ctx.wall_offset_us
+        waiter = Waiter(tx, tuple(sorted(set(accounts))), age, deadline_us, item_wait, arrived_wall_us)
+        if cross_item is None:
             self._trace_if_sampled(message.session, item)
         return None if self.waiting.enter(waiter) else Refusal.OVERLOADED
 
-    def _homes(self, state: BankState, item: Item) -> tuple[int, ...]:
-        """The cluster of each leg. An unknown account counts as local; applying the entry then aborts."""
-        own = self.ctx.cluster.id
-        homes: list[int] = []
+    def _leg_clusters(self, state: BankState, item: Item) -> tuple[int, ...]:
+        """The cluster of each leg. An unknown account counts as local, and aborts the transaction later."""
+        this_cluster = self.ctx.cluster.id
+        leg_clusters: list[int] = []
         for account in item.legs[::2]:
             if account in state.accounts:
-                homes.append(own)
+                leg_clusters.append(this_cluster)
             else:
-                home = self.shards.owner(account)
-                homes.append(own if home is None else home)
-        return tuple(homes)
+                owner = self.shards.owner(account)
+                leg_clusters.append(this_cluster if owner is None else owner)
+        return tuple(leg_clusters)
 
-    def _admit(self, tx: TxId, accounts: tuple[AccountId, ...], wait: ItemWait) -> None:
+    def _admit(self, tx: TxId, accounts: tuple[AccountId, ...], item_wait: ItemWait) -> None:
         """Queue a transaction whose accounts are free; claim their locks if it spans clusters."""
-        if wait.cross is None:
-            group = Group(tx.session, wait.settled_below, [wait.item], wait.arrived_us)
+        if item_wait.cross is None:
+            group = Group(tx.session, item_wait.settled_below, [item_wait.item], item_wait.arrived_us)
             self.queue.add_transactions(group)
             return
-        self.waiting.claim(accounts, Age(wait.cross.age_us, tx))
+        self.waiting.claim(accounts, Age(item_wait.cross.age_us, tx))
         self.ctx.counters["locks_acquired"] += 1
-        self.queue.add_cross(tx.session, wait.settled_below, wait.cross, self.ctx.now_us)
+        self.queue.add_cross(tx.session, item_wait.settled_below, item_wait.cross, self.ctx.now_us)
 
     def resume(self, waiter: Waiter) -> None:
         """Continue with a client transaction that waited for locks."""
         self._admit(waiter.tx, waiter.accounts, waiter.payload)
 
     def timed_out(self, waiter: Waiter) -> None:
-        """Abort a transaction through the log, because its lock wait has expired."""
+        """Abort a transaction because it has waited too long for its locks."""
         self._abort_lock_wait(waiter.tx, waiter.payload.item)
 
     def _abort_lock_wait(self, tx: TxId, item: Item) -> None:
+        """Queue an Abort entry for the transaction. If the queue is full, refuse the transaction."""
         self.ctx.counters["locks_timed_out"] += 1
         session, number = tx
         if self.queue.add_control(Abort(session, number, Status.LOCK_TIMEOUT, first_debited(item.legs))):
             return
-        self._open.get(session, set()).discard(number)
-        connection = self._connections.get(session)
+        self._open_by_session.get(session, set()).discard(number)
+        connection = self._connection_by_session.get(session)
         if connection is not None:
             self._refuse(connection, session, [number], Refusal.OVERLOADED)
 
@@ -249,14 +260,15 @@ class Admission:
         """Requeue a transaction whose entry was blocked by a lock and had no effect."""
         if isinstance(item, CrossItem):
             item = Item(item.number, item.legs, item.conditions, item.age_us)
-        runnable: list[Item] = []
-        message = Submit(session, 0, [])
-        if self._enqueue(state, message, item, runnable) is not None:
+        ready_items: list[Item] = []
+        message = Submit(session, settled_below=0, items=[])  # only passes the session to _route()
+        if self._route(state, message, item, ready_items) is not None:
             self._abort_lock_wait(TxId(session, item.number), item)
-        elif runnable:
-            self.queue.add_transactions(Group(session, 0, runnable, self.ctx.now_us))
+        elif ready_items:
+            self.queue.add_transactions(Group(session, 0, ready_items, self.ctx.now_us))
 
     def open(self, state: BankState, connection: int, message: Open) -> None:
+        """Queue the entry that opens a client's session, or reply if the session is already open."""
         if len(message.session) != SESSION_BYTES:
             self._refuse(connection, message.session[:SESSION_BYTES], [], Refusal.UNSUPPORTED)
             return
@@ -268,6 +280,7 @@ class Admission:
         entry = OpenSession(message.session)
         if self.queue.has_control(entry):
             return
+        # ``queue.control`` counts the queued control entries, each of which may open another session.
         if session is None and state.sessions and len(state.sessions) + self.queue.control >= SESSIONS_MAX:
             self.queue.add_control(EvictSessions([state.longest_idle()]))
         if not self.queue.add_control(entry):
@@ -283,28 +296,27 @@ class Admission:
             self._refuse(connection, message.session, message.numbers, Refusal.UNSUPPORTED)
             return
         self.attach(connection, message.session)
-        per_entry = min(RESOLVE_MAX, resolve_numbers_max(self.ctx.limits.batch_bytes))
-        for first in range(0, len(message.numbers), per_entry):
-            numbers = message.numbers[first : first + per_entry]
-            payers = message.payers[first : first + per_entry]
+        chunk_size = min(RESOLVE_MAX, resolve_numbers_max(self.ctx.limits.batch_bytes))
+        for start in range(0, len(message.numbers), chunk_size):
+            numbers = message.numbers[start : start + chunk_size]
+            payers = message.payers[start : start + chunk_size]
             payer_by_number = dict(zip_longest(numbers, payers, fillvalue=0))
-            self._resolve(state, connection, message.session, payer_by_number)
+            self._resolve_chunk(state, connection, message.session, payer_by_number)
 
-    def _resolve(
+    def _resolve_chunk(
         self, state: BankState, connection: int, session_id: SessionId, payers: dict[int, AccountId]
     ) -> None:
-        """Resolve one chunk. ``payers`` maps each transaction number to its payer, or to 0 if unknown."""
-        open_numbers = self._open.get(session_id, set())
+        """``payers`` maps each transaction number in the chunk to its payer, or to 0 if that is unknown."""
+        open_numbers = self._open_by_session.get(session_id, set())
         session = state.sessions.get(session_id)
         outcomes = session.outcomes if session is not None else {}
-        with_outcome = [n for n in payers if n in outcomes]
+        decided_numbers = [n for n in payers if n in outcomes]
         to_abort = [n for n in payers if n not in outcomes and n not in open_numbers]
         in_doubt = [n for n in payers if n not in outcomes and n in open_numbers]
-        if with_outcome:
-            self._reply(
-                connection,
-                Replies(session_id, with_outcome, [outcomes[n] for n in with_outcome], state.epoch),
-            )
+        if decided_numbers:
+            stored_outcomes = [outcomes[number] for number in decided_numbers]
+            self._reply(connection, Replies(session_id, decided_numbers, stored_outcomes, state.epoch))
+        # If the queue has no room for the abort, these transactions stay in doubt too.
         if to_abort and not self.queue.add_control(
             Resolve(session_id, to_abort, tuple([payers[n] for n in to_abort]))
         ):
@@ -317,33 +329,33 @@ class Admission:
             self._trace(session, item)
 
     def _trace(self, session: SessionId, item: Item) -> None:
-        """Trace a submitted transaction: its first payer, its first payee, and the sum of all debits."""
-        pairs = list(zip(item.legs[::2], item.legs[1::2], strict=False))
-        payer = next((account for account, delta in pairs if delta < 0), None)
-        payee = next((account for account, delta in pairs if delta > 0), None)
+        """Trace a submitted transaction: its payer, its first payee, and the sum of all debits."""
+        leg_pairs = list(zip(item.legs[::2], item.legs[1::2], strict=False))
+        payer = next((account for account, delta in leg_pairs if delta < 0), None)
+        payee = next((account for account, delta in leg_pairs if delta > 0), None)
         if payer is None or payee is None:
             return
-        paid = -sum(delta for _, delta in pairs if delta < 0)
-        parties = {"from": payer, "to": payee, "amt": paid}
+        amount = -sum(delta for _, delta in leg_pairs if delta < 0)
+        transfer_fields = {"from": payer, "to": payee, "amt": amount}
         tx = str(TxId(session, item.number))
-        keep = session.startswith(KEPT_PREFIX) or None
-        self.ctx.event("tx.submit", tx=tx, legs=list(item.legs), keep=keep, **parties)
+        keep = session.startswith(KEPT_PREFIX) or None  # marks a session that is always traced in full
+        self.ctx.event("tx.submit", tx=tx, legs=list(item.legs), keep=keep, **transfer_fields)
 
     # --- connections ---------------------------------------------------------------
 
     def attach(self, connection: int, session: SessionId) -> None:
         """Send replies for ``session`` to this connection from now on."""
-        previous = self._connections.get(session)
-        if previous == connection:
+        previous_connection = self._connection_by_session.get(session)
+        if previous_connection == connection:
             return
-        if previous is not None:
-            self._sessions_of[previous].discard(session)
-        self._connections[session] = connection
-        self._sessions_of.setdefault(connection, set()).add(session)
+        if previous_connection is not None:
+            self._sessions_by_connection[previous_connection].discard(session)
+        self._connection_by_session[session] = connection
+        self._sessions_by_connection.setdefault(connection, set()).add(session)
 
     def disconnected(self, connection: int) -> None:
-        for session in self._sessions_of.pop(connection, ()):
-            del self._connections[session]
+        for session in self._sessions_by_connection.pop(connection, ()):
+            del self._connection_by_session[session]
 
     # --- answers ---------------------------------------------------------------------
 
@@ -356,12 +368,12 @@ class Admission:
     ) -> None:
         """Reply to the client with an applied entry's outcomes and refusals.
 
-        ``items`` has the entry's transactions by number, if available; those blocked by a lock are requeued.
+        ``items`` has the entry's transactions by number, if available. Any blocked by a lock are requeued.
         ``payers`` has the payers of the transactions in a Resolve entry.
         """
         session = applied.session
-        connection = self._connections.get(session)
-        open_numbers = self._open.get(session)
+        connection = self._connection_by_session.get(session)
+        open_numbers = self._open_by_session.get(session)
         numbers = applied.numbers
         if numbers:
             if open_numbers is not None:
@@ -376,43 +388,43 @@ class Admission:
             if open_numbers is not None:
                 open_numbers.discard(number)
             if connection is not None:
-                hints: tuple[int, ...] = ()
+                owner_hints: tuple[int, ...] = ()  # tell the client to which clusters accounts have moved
                 if reason == Refusal.WRONG_OWNER and items is not None:
                     if (item := items.get(number)) is not None:
-                        hints = self.shards.hints(item.legs[::2])
+                        owner_hints = self.shards.hints(item.legs[::2])
                     else:
-                        # A Resolve may name thousands of transactions: keep each refusal short.
-                        hints = self.shards.hints((payers.get(number, 0),), further=0)
+                        # A Resolve may name thousands of transactions, so report only the payer's owner.
+                        owner_hints = self.shards.hints((payers.get(number, 0),), further=0)
                 self._refuse(
-                    connection, session, [] if number == NO_NUMBER else [number], reason, owners=hints
+                    connection, session, [] if number == NO_NUMBER else [number], reason, owners=owner_hints
                 )
         opened_session = state.sessions.get(session) if applied.opened else None
         if opened_session is not None and connection is not None:
             # If a later entry of the same slot evicted the session, its client opens it again.
             self._reply(connection, Opened(session, self.ctx.cluster.id, opened_session.settled_below))
         if open_numbers is not None and not open_numbers:
-            del self._open[session]
+            del self._open_by_session[session]
 
     def _count_outcomes(self, applied: Applied) -> None:
         counters = self.ctx.counters
-        failed = sum([1 for outcome in applied.outcomes if outcome.status])
+        failed_count = sum([1 for outcome in applied.outcomes if outcome.status])  # status 0 is "committed"
         counters["transactions_total"] += len(applied.numbers)
-        counters["transactions_failed"] += failed
-        counters["transactions_committed"] += len(applied.numbers) - failed
+        counters["transactions_failed"] += failed_count
+        counters["transactions_committed"] += len(applied.numbers) - failed_count
 
     def clear(self, leader: NodeId) -> None:
-        """Refuse the requests that were not proposed, on step-down. The next leader answers the others."""
-        unproposed = self.queue.clear()
-        unproposed.extend(
+        """On step-down, refuse the requests that were not proposed. The next leader answers the others."""
+        unproposed_requests = self.queue.clear()
+        unproposed_requests.extend(
             (waiter.tx.session, [waiter.tx.number])
             for waiter in self.waiting.clear()
             if isinstance(waiter.payload, ItemWait)
         )
-        for session, numbers in unproposed:
-            connection = self._connections.get(session)
+        for session, numbers in unproposed_requests:
+            connection = self._connection_by_session.get(session)
             if connection is not None:
                 self._refuse(connection, session, numbers, Refusal.NOT_LEADER, leader)
-        self._open.clear()
+        self._open_by_session.clear()
 
     def _reply(self, connection: int, message: Message) -> None:
         self.ctx.out.replies.append(ReplyTo(connection, message))

@@ -1,8 +1,11 @@
 """Routes messages from other nodes to the parts of the replica.
 
-The *watermark* is the slot up to which a log is complete and chosen. A *learner* is a node that may have lost
-its disk and does not vote yet. A leader is *established* once it has applied NEW-VIEW, the log entry that
-opens its term.
+:class:`Dispatch` handles the Paxos messages within a cluster. :class:`TwoPhaseDispatch` and
+:class:`MigrationDispatch` handle the messages between clusters. The handlers use these terms:
+
+* The *watermark* is the slot up to which a log is complete and chosen.
+* A *learner* is a node that may have lost its disk and does not vote yet.
+* A leader is *established* once it has applied NEW-VIEW, the log entry that opens its term.
 """
 
 from __future__ import annotations
@@ -133,13 +136,13 @@ class Dispatch:
             replica.learner.on_heartbeat(message)
             replica.applier.renew()  # replaces a damaged checkpoint once the learner has caught up
             return
-        freshness = replica.reads.freshness
+        freshness = replica.reads.freshness  # tracks how stale this follower's state can be
         freshness.on_heartbeat(message)
-        if message.ask:
+        if message.ask:  # the leader wants an acknowledgement
             log = replica.acceptor.log
-            applied = replica.machine.state.slot
-            replica.acceptor.defer_promises()
-            ack = HeartbeatAck(message.ballot, message.round, log.watermark, applied, freshness.mark())
+            applied_slot = replica.machine.state.slot
+            replica.acceptor.defer_promises()  # the leader's lease relies on this
+            ack = HeartbeatAck(message.ballot, message.round, log.watermark, applied_slot, freshness.mark())
             replica.ctx.send((sender,), ack, is_idle=not message.urgent)
 
     def on_commit(self, sender: NodeId, message: Commit) -> None:
@@ -151,7 +154,10 @@ class Dispatch:
             self._on_leader_watermark(sender, message.ballot, message.watermark)
 
     def _follow_or_nack(self, sender: NodeId, ballot: Ballot) -> bool:
-        """Follow the leader of ``ballot`` and return True, or send a Nack if a higher ballot is promised."""
+        """Follow ``sender`` as the leader of ``ballot``. Returns whether this node did so.
+
+        If this node has promised a higher ballot, it sends a Nack instead.
+        """
         replica = self._replica
         if ballot.node != sender:
             return False
@@ -164,13 +170,15 @@ class Dispatch:
         return True
 
     def _on_leader_watermark(self, sender: NodeId, ballot: Ballot, watermark: Slot) -> None:
+        """Mark the slots up to the leader's watermark as chosen, and fetch any values that are missing."""
         replica = self._replica
         if watermark <= replica.acceptor.log.watermark:
             return
-        if replica.acceptor.on_watermark(ballot, watermark):
+        has_all_values = replica.acceptor.on_watermark(ballot, watermark)
+        if has_all_values:
             replica.catchup.settled()
             self._after_progress()
-        elif not replica.transfer.active:
+        elif not replica.transfer.active:  # no state transfer is in progress
             replica.catchup.need(watermark, sender)
 
     # --- to a leader -------------------------------------------------------------------
@@ -199,6 +207,7 @@ class Dispatch:
     # --- follower reads ----------------------------------------------------------------
 
     def on_index_query(self, sender: NodeId, message: IndexQuery) -> None:
+        """A follower asks which slot it must have applied before it answers its linearizable reads."""
         replica = self._replica
         if replica.leads:
             replica.reads.on_query(sender, message, replica.acceptor.log.watermark)
@@ -233,7 +242,7 @@ class Dispatch:
             self._catch_up_as_candidate()
 
     def _catch_up_as_candidate(self) -> None:
-        """Fetch the chosen values that a candidate lacks: it must catch up with its quorum first."""
+        """Fetch the chosen values that a candidate lacks. It must have them all before it leads."""
         replica = self._replica
         log = replica.acceptor.log
         if replica.leader is None and replica.election.target > log.watermark and not replica.transfer.active:
@@ -277,7 +286,7 @@ class Dispatch:
         """Continue reads, the election and a learner's recovery after the watermark has advanced."""
         replica = self._replica
         if replica.reads.pending and replica.leader is None:
-            replica.reads.answer(replica.machine.state, confirmed=0)
+            replica.reads.answer(replica.machine.state, confirmed=0)  # only leaders confirm heartbeats
         if replica.leader is None:
             replica.on_elected(replica.election.on_progress())
         if replica.acceptor.learner:
@@ -285,7 +294,7 @@ class Dispatch:
 
 
 class GroupDispatch:
-    """Messages addressed to a cluster: its leader handles them, other nodes forward them to the leader."""
+    """Base class for messages from other clusters. The leader handles them; other nodes forward them."""
 
     def __init__(self, replica: Leadership) -> None:
         self._replica = replica
@@ -293,22 +302,27 @@ class GroupDispatch:
     def _is_handled_here(
         self, sender: NodeId, cluster: ClusterId, message: TxnMessage | MigrationMessage
     ) -> bool:
-        """Whether this node handles the message. If not, forward it to the leader (one hop at most)."""
+        """Whether this node must handle a message from ``cluster``, which only an established leader does.
+
+        Any other node forwards the message to its leader. A message is forwarded at most once.
+        """
         replica = self._replica
         if replica.established:
             replica.groups.note_leader(cluster, sender)
             if message.audit > replica.machine.state.audit:
-                # The sender has logged a newer audit cut. Log it here too, before the message has any effect.
+                # An audit takes a consistent snapshot of all clusters, and the sender has logged a newer one.
+                # Log that audit here too, before the message has any effect.
                 replica.queue.request_audit(message.audit)
             return True
         leader = replica.acceptor.leader
+        # A sender within this cluster means that the message was already forwarded.
         if leader and leader != replica.ctx.me and sender not in replica.ctx.others:
             replica.ctx.send((leader,), message)
         return False
 
 
 class MigrationDispatch(GroupDispatch):
-    """Routes the source's messages to :class:`Destination`, and the destination's to :class:`Source`."""
+    """Handlers of the messages that move accounts from a source cluster to a destination cluster."""
 
     def on_reserve(self, sender: NodeId, message: MoveReserve) -> None:
         if self._is_handled_here(sender, message.source, message):
@@ -344,7 +358,7 @@ class MigrationDispatch(GroupDispatch):
 
 
 class TwoPhaseDispatch(GroupDispatch):
-    """Two-phase commit between coordinator and participants."""
+    """Handlers of the two-phase commit messages between a coordinator and its participants."""
 
     def on_prepare(self, sender: NodeId, message: TxPrepare) -> None:
         if self._is_handled_here(sender, message.coordinator, message):
@@ -352,9 +366,9 @@ class TwoPhaseDispatch(GroupDispatch):
 
     def on_decision(self, sender: NodeId, message: TxDecision) -> None:
         if self._is_handled_here(sender, message.coordinator, message):
-            released = self._replica.participant.on_decision(message)
-            if released:
-                self._replica.resume_waiters(released)
+            released_accounts = self._replica.participant.on_decision(message)
+            if released_accounts:
+                self._replica.resume_waiters(released_accounts)
 
     def on_votes(self, sender: NodeId, message: TxVote) -> None:
         if self._is_handled_here(sender, message.participant, message):
@@ -365,11 +379,14 @@ class TwoPhaseDispatch(GroupDispatch):
             self._replica.coordinator.on_acks(message)
 
     def on_pending(self, sender: NodeId, message: TxPending) -> None:
-        """Only record that the sender leads its cluster. The participant's timer will repeat the query."""
+        """The coordinator has not decided a transaction that this cluster asked about.
+
+        Only record that the sender leads its cluster. A timer will repeat the question.
+        """
         if self._replica.established:
             self._replica.groups.note_leader(message.coordinator, sender)
 
     def on_resolve(self, sender: NodeId, message: TxResolve) -> None:
-        """Answer a participant that is in doubt."""
+        """Answer a participant that has prepared a transaction and asks for the decision."""
         if self._is_handled_here(sender, message.participant, message):
             self._replica.doubts.on_resolve(message)

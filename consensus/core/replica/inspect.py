@@ -1,4 +1,4 @@
-"""Read-only views of a replica as JSON-like data, for operators and pages."""
+"""Read-only views of a replica as JSON-like data, for operator commands and the site's pages."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from consensus.protocol.types import AccountId, Slot, parse_tx_id
 if TYPE_CHECKING:
     from consensus.core.replica.replica import Replica
 
+# Limits on the number of accounts, log slots and outcomes in one answer.
 ACCOUNTS_MAX: Final = 10_000
 LOG_MAX: Final = 500
 OUTCOMES_MAX: Final = 500
@@ -31,7 +32,8 @@ def status(replica: Replica) -> dict[str, Any]:
         role = "leader"
     else:
         role = "follower" if acceptor.leader else "candidate"
-    hash_slot = max(replica.machine.hashes, default=0)
+    # ``hashes`` holds the stored state hashes by slot.
+    newest_hash_slot = max(replica.machine.hashes, default=0)
     return {
         "node": replica.ctx.me,
         "cluster": replica.ctx.cluster.id,
@@ -51,7 +53,7 @@ def status(replica: Replica) -> dict[str, Any]:
         "sessions": len(state.sessions),
         "epoch": state.epoch,
         "counters": dict(replica.ctx.counters),
-        "hash": {"slot": hash_slot, "hash": replica.machine.hashes.get(hash_slot, b"").hex()},
+        "hash": {"slot": newest_hash_slot, "hash": replica.machine.hashes.get(newest_hash_slot, b"").hex()},
         "note": replica.learner.reason or replica.damage,
     }
 
@@ -65,14 +67,20 @@ def accounts(
 ) -> dict[str, Any]:
     """Rows ``[id, balance, version, epoch]`` of this replica's applied state.
 
-    With ``ids``, returns these accounts, skipping missing ones. Otherwise returns up to ``limit`` accounts
-    above ``after``, ascending; ``changed`` leaves out those with version 0. ``next`` is the ``after`` of the
-    following page, or None.
+    ``version`` counts an account's committed changes, and ``epoch`` counts its moves between clusters.
+
+    With ``ids``, returns these accounts and skips missing ones. Otherwise, returns one page: up to ``limit``
+    accounts with ids above ``after``, in ascending order. If ``changed`` is set, the page omits accounts with
+    version 0. To get the next page, pass the result's ``next`` as ``after``; it is None on the last page.
     """
     state = replica.machine.state
     if ids is not None:
-        accounts_found = [a for a in map(state.accounts.get, ids[:ACCOUNTS_MAX]) if a is not None]
-        return {"applied": state.slot, "accounts": [_row(state, a) for a in accounts_found], "next": None}
+        existing_accounts = [a for a in map(state.accounts.get, ids[:ACCOUNTS_MAX]) if a is not None]
+        return {
+            "applied": state.slot,
+            "accounts": [_account_row(state, a) for a in existing_accounts],
+            "next": None,
+        }
     limit = max(1, min(limit, ACCOUNTS_MAX))
     if changed:
         sorted_ids = sorted(a.id for a in state.accounts.values() if a.version and a.id > after)
@@ -80,13 +88,13 @@ def accounts(
     else:
         sorted_ids = sorted(state.accounts)
         start = bisect_right(sorted_ids, after)
-    page = sorted_ids[start : start + limit]
+    page_ids = sorted_ids[start : start + limit]
     has_more = len(sorted_ids) > start + limit
-    rows = [_row(state, state.accounts[account]) for account in page]
-    return {"applied": state.slot, "accounts": rows, "next": page[-1] if has_more else None}
+    rows = [_account_row(state, state.accounts[account]) for account in page_ids]
+    return {"applied": state.slot, "accounts": rows, "next": page_ids[-1] if has_more else None}
 
 
-def _row(state: BankState, account: Account) -> list[int]:
+def _account_row(state: BankState, account: Account) -> list[int]:
     return [account.id, state.committed_balance(account), account.version, account.epoch]
 
 
@@ -104,7 +112,7 @@ def summary(replica: Replica, first: AccountId, last: AccountId) -> dict[str, An
 
 
 def log(replica: Replica, after: Slot = 0, limit: int = 100) -> dict[str, Any]:
-    """Slots above ``after`` that the log still holds, with their decoded entries."""
+    """Up to ``limit`` slots above ``after`` that the log still holds, each with its decoded commands."""
     paxos_log = replica.acceptor.log
     limit = max(1, min(limit, LOG_MAX))
     rows: list[dict[str, Any]] = []
@@ -115,18 +123,19 @@ def log(replica: Replica, after: Slot = 0, limit: int = 100) -> dict[str, Any]:
         if entry is None:
             continue
         if slot <= replica.machine.state.slot:
-            state = "applied"
+            slot_state = "applied"
         elif entry.chosen:
-            state = "chosen"
+            slot_state = "chosen"
         else:
-            state = "accepted"
+            slot_state = "accepted"
         rows.append(
-            {"slot": slot, "ballot": list(entry.ballot), "state": state, **_batch_fields(entry.value)}
+            {"slot": slot, "ballot": list(entry.ballot), "state": slot_state, **_batch_fields(entry.value)}
         )
     return {"floor": paxos_log.floor, "entries": rows, "next": slot if slot < paxos_log.last else None}
 
 
 def _batch_fields(value: bytes) -> dict[str, Any]:
+    """Describe the value of a slot, which is an encoded batch of commands."""
     try:
         batch = decode_batch(value)
     except CodecError as error:
@@ -139,7 +148,10 @@ def _batch_fields(value: bytes) -> dict[str, Any]:
 
 
 def views(replica: Replica) -> dict[str, Any]:
-    """The last 1,000 NEW-VIEW entries since the bank was last reset."""
+    """The last 1,000 views (leader terms) since the bank was last reset.
+
+    Each comes from a NEW-VIEW entry, with which a new leader lists the slots that it proposes again.
+    """
     return {
         "views": [
             {
@@ -164,7 +176,10 @@ def views(replica: Replica) -> dict[str, Any]:
 
 
 def hash_at(replica: Replica, slot: Slot = 0) -> dict[str, Any]:
-    """The state hash at ``slot``, or at the applied slot if ``slot`` is 0. It is None if not stored."""
+    """The state hash at ``slot``, or at the applied slot if ``slot`` is 0.
+
+    The result's ``hash`` is None if no hash is stored for ``slot``.
+    """
     if slot:
         digest = replica.machine.hashes.get(slot)
         return {"slot": slot, "hash": None if digest is None else digest.hex()}
@@ -173,30 +188,35 @@ def hash_at(replica: Replica, slot: Slot = 0) -> dict[str, Any]:
 
 def locks(replica: Replica) -> dict[str, Any]:
     """Held locks, and the transactions that wait for one. Only the leader has lock queues."""
-    cross = replica.machine.state.cross
-    held = [
-        {"account": account, "tx": str(tx), "coordinator": cross.prepared[tx].coordinator}
-        for account, tx in sorted(cross.locks.items())
+    cross_state = replica.machine.state.cross
+    held_locks = [
+        {"account": account, "tx": str(tx), "coordinator": cross_state.prepared[tx].coordinator}
+        for account, tx in sorted(cross_state.locks.items())
     ]
-    waiting = [
+    waiting_txs = [
         {"tx": str(waiter.tx), "accounts": list(waiter.accounts)}
         for waiter in replica.waiting.waiters.values()
     ]
-    return {"locks": held, "waiting": waiting}
+    return {"locks": held_locks, "waiting": waiting_txs}
 
 
 def wal(replica: Replica) -> dict[str, Any]:
-    """The undo log: for each locked account, the delta that an abort would reverse."""
-    cross = replica.machine.state.cross
+    """The state of two-phase commit. Despite the name, this is not the node's journal on disk.
+
+    * ``records``: the undo log. For each locked account, it has the delta that an abort would reverse.
+    * ``unfinished``: this cluster's decisions that some participant has not acknowledged yet. ``number`` is
+      the slot of the transaction's prepare entry.
+    """
+    cross_state = replica.machine.state.cross
     return {
         "records": [
             {
                 "account": account,
                 "delta": delta,
-                "tx": str(cross.locks[account]),
-                "prepared_in": cross.prepared[cross.locks[account]].slot,
+                "tx": str(cross_state.locks[account]),
+                "prepared_in": cross_state.prepared[cross_state.locks[account]].slot,
             }
-            for account, delta in sorted(cross.undo.items())
+            for account, delta in sorted(cross_state.undo.items())
         ],
         "unfinished": [
             {
@@ -205,7 +225,7 @@ def wal(replica: Replica) -> dict[str, Any]:
                 "commit": decision.commit,
                 "participants": list(decision.participants),
             }
-            for tx, decision in cross.unfinished.items()
+            for tx, decision in cross_state.unfinished.items()
         ],
     }
 
@@ -213,24 +233,29 @@ def wal(replica: Replica) -> dict[str, Any]:
 def ends(replica: Replica, txs: list[str]) -> dict[str, Any]:
     """Outcomes of cross-cluster transactions in this replica's applied state.
 
-    * ``finished``: transactions in which this cluster was a participant, newest first, if still stored.
-    * ``known``: the transactions in ``txs`` that this cluster coordinated and decided. Their ``number`` is
-      the slot of the prepare entry, or None once all participants have acknowledged the decision.
+    * ``finished``: the stored outcomes of transactions in which this cluster was a participant, newest first.
+    * ``known``: the transactions in ``txs`` that this cluster coordinated and decided.
+
+    A row's ``number`` is the slot of the prepare entry in the coordinator's log. In ``known``, it is None
+    once all participants have acknowledged the decision.
     """
     state = replica.machine.state
-    cross = state.cross
-    finished = [
+    cross_state = state.cross
+    participant_rows = [
         {"tx": str(tx), "coordinator": row.coordinator, "number": row.attempt_slot, "commit": row.commit}
-        for tx, row in islice(reversed(cross.finished.items()), OUTCOMES_MAX)
+        for tx, row in islice(reversed(cross_state.finished.items()), OUTCOMES_MAX)
     ]
-    known = []
-    for text in txs[:OUTCOMES_MAX]:
-        tx = parse_tx_id(text)
-        unfinished = cross.unfinished.get(tx)
+    coordinator_rows = []
+    for tx_text in txs[:OUTCOMES_MAX]:
+        tx = parse_tx_id(tx_text)
+        decision = cross_state.unfinished.get(tx)
         session = state.sessions.get(tx.session)
         outcome = None if session is None else session.outcomes.get(tx.number)
-        if unfinished is not None:
-            known.append({"tx": text, "number": unfinished.attempt_slot, "commit": unfinished.commit})
+        if decision is not None:
+            coordinator_rows.append(
+                {"tx": tx_text, "number": decision.attempt_slot, "commit": decision.commit}
+            )
         elif outcome is not None:
-            known.append({"tx": text, "number": None, "commit": not outcome.status})
-    return {"applied": state.slot, "finished": finished, "known": known}
+            is_committed = not outcome.status
+            coordinator_rows.append({"tx": tx_text, "number": None, "commit": is_committed})
+    return {"applied": state.slot, "finished": participant_rows, "known": coordinator_rows}

@@ -1,7 +1,7 @@
 """Read-only views of a replica's migrations, as JSON-like data.
 
-Each *part* of a redistribution plan becomes a *batch* of accounts that migrate together. A batch's phase is
-``taken`` while it migrates, and ``flipped`` once the source has handed over ownership.
+A migration moves a *batch* of accounts from a source cluster to a destination cluster. Migrations carry out a
+redistribution plan: the plan has numbered *parts*, and each part becomes one batch.
 """
 
 from __future__ import annotations
@@ -20,57 +20,67 @@ PHASES: Final = {
     Phase.FLIPPED: "flipped",
     Phase.ROLLED_BACK: "rolled_back",
 }
+"""The reported name of each phase of a batch at its source.
+
+A batch is "taken" while it migrates, and "flipped" once the source has handed over ownership. The phase is
+"nothing_taken" if none of the part's accounts could migrate.
+"""
 STEPS: Final = {
     Step.RESERVED: "reserved",
     Step.INSTALLED: "installed",
     Step.ACTIVE: "active",
     Step.DROPPED: "dropped",
 }
+"""The reported name of each step of a batch at its destination."""
 MAP_MAX: Final = 2_000
 """Maximum rows of the shard map in one answer."""
 
 
 def part(replica: Replica, plan: bytes, number: int) -> dict[str, Any]:
-    """Progress of one part of a plan at this source, according to the applied state.
+    """The progress of part ``number`` of a plan, according to the applied state of its source cluster.
 
-    ``phase`` is "unknown" before its entry is applied. ``over`` says whether the destination has activated or
-    dropped the batch. ``out_ms`` is how long its accounts were unavailable, or None if another leader started
-    the batch.
+    * ``phase``: a name from :data:`PHASES`, or "unknown" until the part's log entry is applied.
+    * ``taken``: the accounts in the batch.
+    * ``over``: whether the destination has activated or dropped the batch.
+    * ``out_ms``: how long the accounts were unavailable. It is None if another leader started the batch.
     """
     moves = replica.machine.state.moves
     progress = moves.parts.get((plan, number))
     if progress is None:
         return {"batch": None, "phase": "unknown", "taken": [], "over": False, "out_ms": None}
-    over = progress.number not in moves.batches
+    batch_number = progress.number
+    is_over = batch_number not in moves.batches
     return {
-        "batch": progress.number,
+        "batch": batch_number,
         "phase": PHASES[progress.phase],
         "taken": list(progress.taken),
-        "over": over,
-        "out_ms": replica.source.unavailable_ms.get(progress.number),
+        "over": is_over,
+        "out_ms": replica.source.unavailable_ms.get(batch_number),
     }
 
 
 def batches(replica: Replica) -> dict[str, Any]:
     """Batches that leave this cluster and batches that arrive, with their phases."""
     moves = replica.machine.state.moves
-    leaving = [
-        {
-            "batch": number,
-            "plan": batch.part[0].hex(),
-            "part": batch.part[1],
-            "to": batch.destination,
-            "phase": PHASES[batch.phase],
-            "accounts": list(batch.accounts),
-        }
-        for number, batch in sorted(moves.batches.items())
-    ]
+    leaving = []
+    for number, leaving_batch in sorted(moves.batches.items()):
+        plan_id, part_number = leaving_batch.part
+        leaving.append(
+            {
+                "batch": number,
+                "plan": plan_id.hex(),
+                "part": part_number,
+                "to": leaving_batch.destination,
+                "phase": PHASES[leaving_batch.phase],
+                "accounts": list(leaving_batch.accounts),
+            }
+        )
     arriving = [
         {
             "from": source,
             "batch": number,
             "step": STEPS[batch.step],
-            "accounts": [moved.id for moved in batch.accounts],
+            "accounts": [account.id for account in batch.accounts],
         }
         for (source, number), batch in sorted(moves.incoming.items())
     ]
@@ -78,10 +88,11 @@ def batches(replica: Replica) -> dict[str, Any]:
 
 
 def shard_map(replica: Replica, after: int, limit: int) -> dict[str, Any]:
-    """A page of this node's shard map as (account, cluster, epoch) rows.
+    """One page of the accounts that this node knows to have moved, as (account, cluster, epoch) rows.
 
-    To get the next page, pass the result's ``next`` as ``after``.
+    ``epoch`` counts an account's moves. The result's ``moved`` is the number of rows on all pages. To get the
+    next page, pass the result's ``next`` as ``after``.
     """
     rows = replica.shards.rows(after, limit)
-    next_after = rows[-1][0] if len(rows) == limit else None
+    next_after = rows[-1][0] if len(rows) == limit else None  # the last account on a full page
     return {"moved": len(replica.shards), "rows": [list(row) for row in rows], "next": next_after}
