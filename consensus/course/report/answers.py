@@ -1,6 +1,8 @@
 """The result of one case of the course's report form, and the check that it is complete.
 
-PrintBalance, PrintDB, PrintView and PrintReshard are the course's names for outputs that the form requests.
+The form lists test cases. Each case runs either a test set (a series of commands) or benchmarks, and the form
+asks for some of its outputs, called *parts*. The course names four of the parts PrintBalance, PrintDB,
+PrintView and PrintReshard.
 """
 
 from __future__ import annotations
@@ -16,23 +18,24 @@ from consensus.course.report.reasons import Reasons
 
 
 class Filled(msgspec.Struct):
-    """The result of a case.
+    """One filled-in case of the form.
 
     Attributes:
         case, title: number and name of the case.
         ok: whether the case has everything that the form asks for, and no error.
-        wrong: a sentence for each error and each missing part.
-        inputs: the commands and live nodes of a set, or the options of each benchmark.
+        wrong: the error messages, a sentence for each error or missing part.
+        inputs: the commands and live nodes of the test set, or the options of each benchmark.
         sets: the reports of its test sets, in the format of ``manage.py testset --json``.
         benches: the results of its benchmarks, in the format of ``manage.py bench --json``.
         reshard: the account moves that PrintReshard lists, and the balances of some moved accounts
             afterwards.
         seconds: how long the case took.
         asks: the parts that the form asks for.
-        bank: the clusters and nodes of its bank.
+        bank: the size of the bank that it ran on, such as "3 clusters of 3".
         notes: remarks about the run.
-        tables: PrintBalance for each cluster, or PrintDB.
-        views: each new leader's NEW-VIEW message with all its parameters, and its cause in ``why``.
+        tables: the tables of balances: one from PrintBalance for each cluster, or one from PrintDB.
+        views: the output of PrintView, which is the NEW-VIEW message of each new leader. The key ``why``
+            holds the cause of the leader change.
         reasons: explanations for the outcome of each command and each balance.
         levels: the comparison of two consistency levels.
     """
@@ -56,14 +59,18 @@ class Filled(msgspec.Struct):
 
 
 def conclude(case: Case, filled: Filled, seconds: float) -> None:
-    """Record the duration and any missing parts of the form, and set ``ok`` if nothing is wrong."""
+    """Record the duration of a case and set ``ok``.
+
+    If the case has no error yet, each missing part is recorded as an error.
+    """
+    has_complete_tables = bool(filled.tables) and all(map(_is_complete, filled.tables))
     is_present = {
-        Part.BALANCES: bool(filled.tables) and all(map(_is_complete, filled.tables)),
-        Part.DATABASE: bool(filled.tables) and all(map(_is_complete, filled.tables)),
+        Part.BALANCES: has_complete_tables,
+        Part.DATABASE: has_complete_tables,
         Part.VIEWS: filled.views is not None,
         Part.REASONS: filled.reasons is not None,
         Part.RESHARD: filled.reshard is not None and bool(filled.reshard["balances"]),
-        Part.PERFORMANCE: _is_measured(filled),
+        Part.PERFORMANCE: _has_performance_figures(filled),
         Part.LEVELS: filled.levels is not None,
     }
     if not filled.wrong:
@@ -75,12 +82,12 @@ def conclude(case: Case, filled: Filled, seconds: float) -> None:
 
 
 def _is_complete(table: Table) -> bool:
-    """Whether the table has accounts, and each has a balance on some node."""
+    """Whether the table has accounts, and each account has a balance on some node."""
     return bool(table.accounts) and all(
         any(row.balances[i] is not None for row in table.rows) for i in range(len(table.accounts))
     )
 
 
-def _is_measured(filled: Filled) -> bool:
-    metrics = [result["performance"] for result in filled.sets] + filled.benches
-    return bool(metrics) and all(result["throughput_tps"] > 0 for result in metrics)
+def _has_performance_figures(filled: Filled) -> bool:
+    measurements = [set_report["performance"] for set_report in filled.sets] + filled.benches
+    return bool(measurements) and all(measurement["throughput_tps"] > 0 for measurement in measurements)

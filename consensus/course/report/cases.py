@@ -1,4 +1,8 @@
-"""The fifteen cases of the course's report form: each with its input and the parts to fill in."""
+"""The fifteen test cases of the course's report form.
+
+Each case runs either a test set from the course's file or a benchmark load. The form asks for some outputs of
+the run, which are called the *parts* of the case.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +16,10 @@ from consensus.benchmark.options import BenchOptions
 
 
 class Part(StrEnum):
-    """A part of a case that the form asks for; the value is its name in a sentence."""
+    """An output that the form asks for. The value is the text that names the output in messages.
+
+    PrintBalance, PrintDB, PrintView, PrintReshard and Performance are the course's own names.
+    """
 
     BALANCES = "PrintBalance"
     DATABASE = "PrintDB"
@@ -26,13 +33,12 @@ class Part(StrEnum):
 class Case(msgspec.Struct, frozen=True):
     """One case of the form.
 
-    If it has no ``load``, it runs the test set with the same number.
-
     Attributes:
         number: its number on the form.
         title: a short description.
         parts: the parts that the form asks for.
-        load: the operations to measure, with the count and mix that the form specifies.
+        load: the benchmark to run, with the number and mix of operations that the form specifies. If this is
+            None, the case runs the test set that has the same number as the case.
     """
 
     number: int
@@ -42,7 +48,7 @@ class Case(msgspec.Struct, frozen=True):
 
     @property
     def asks(self) -> str:
-        """The parts as a list in a sentence."""
+        """The parts that the form asks for, as comma-separated text."""
         return ", ".join(self.parts)
 
     @property
@@ -51,48 +57,48 @@ class Case(msgspec.Struct, frozen=True):
         return Part.PERFORMANCE in self.parts or Part.LEVELS in self.parts
 
 
-def _set_case(number: int, *parts: Part) -> Case:
+def _test_set_case(number: int, *parts: Part) -> Case:
     return Case(number, f"Test set {number} of the file", parts)
 
 
-def _load(transactions: int, read_pct: int, cross_pct: int, **more: Any) -> BenchOptions:
-    return BenchOptions(transactions=transactions, read_pct=read_pct, cross_pct=cross_pct, **more)
+def _bench_options(transactions: int, read_pct: int, cross_pct: int, **other_options: Any) -> BenchOptions:
+    return BenchOptions(transactions=transactions, read_pct=read_pct, cross_pct=cross_pct, **other_options)
 
 
 CASES: Final = (
-    _set_case(1, Part.BALANCES),
-    _set_case(2, Part.DATABASE),
-    _set_case(3, Part.BALANCES, Part.VIEWS),
-    _set_case(4, Part.BALANCES, Part.REASONS),
-    _set_case(5, Part.BALANCES),
-    _set_case(6, Part.BALANCES, Part.REASONS),
-    _set_case(7, Part.BALANCES, Part.VIEWS, Part.REASONS),
-    _set_case(8, Part.BALANCES, Part.VIEWS, Part.REASONS),
-    _set_case(9, Part.BALANCES, Part.RESHARD, Part.REASONS),
-    _set_case(10, Part.PERFORMANCE),
+    _test_set_case(1, Part.BALANCES),
+    _test_set_case(2, Part.DATABASE),
+    _test_set_case(3, Part.BALANCES, Part.VIEWS),
+    _test_set_case(4, Part.BALANCES, Part.REASONS),
+    _test_set_case(5, Part.BALANCES),
+    _test_set_case(6, Part.BALANCES, Part.REASONS),
+    _test_set_case(7, Part.BALANCES, Part.VIEWS, Part.REASONS),
+    _test_set_case(8, Part.BALANCES, Part.VIEWS, Part.REASONS),
+    _test_set_case(9, Part.BALANCES, Part.RESHARD, Part.REASONS),
+    _test_set_case(10, Part.PERFORMANCE),
     Case(
         11,
         "200 transactions, 80 % read-write, 20 % of them across clusters, uniform",
         (Part.PERFORMANCE,),
-        _load(200, read_pct=20, cross_pct=20),
+        _bench_options(200, read_pct=20, cross_pct=20),
     ),
     Case(
         12,
         "One client, 90 % reads, at two consistency levels",
         (Part.LEVELS,),
-        _load(300, read_pct=90, cross_pct=0, clients=1, warmup_s=0.5),
+        _bench_options(300, read_pct=90, cross_pct=0, clients=1, warmup_s=0.5),
     ),
     Case(
         13,
         "2,000 transactions, 90 % read-write, 20 % of them across clusters, highly skewed",
         (Part.PERFORMANCE, Part.RESHARD),
-        _load(2_000, read_pct=10, cross_pct=20, distribution=ZIPF, skewness=1.5),
+        _bench_options(2_000, read_pct=10, cross_pct=20, distribution=ZIPF, skewness=1.5),
     ),
     Case(
         14,
         "30,000 transactions, all read-write, none across clusters, uniform",
         (Part.PERFORMANCE,),
-        _load(30_000, read_pct=0, cross_pct=0),
+        _bench_options(30_000, read_pct=0, cross_pct=0),
     ),
-    _set_case(15, Part.BALANCES),
+    _test_set_case(15, Part.BALANCES),
 )

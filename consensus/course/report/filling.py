@@ -1,4 +1,8 @@
-"""Runs one case of the course's report form on a bank, and collects the outputs that the form asks for."""
+"""Runs one case of the course's report form on a bank, and collects the outputs that the form asks for.
+
+A case runs either a test set (:func:`fill_set`) or a benchmark load (:func:`fill_load`). Both functions write
+the outputs into the case's result, ``filled``, and add their error messages to ``filled.wrong``.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +41,9 @@ DEADLINE_S: Final = 2.0
 
 
 async def fill_set(case: Case, test_set: TestSet, bank: LocalBank, filled: Filled) -> None:
-    """Run a case's test set, collect the outputs that the form asks for, and compare them with the oracle.
+    """Run a case's test set, and collect the outputs that the form asks for.
+
+    The results are compared with those that the oracle, a reference model of the bank, predicts.
 
     Raises:
         OperatorError, TimeoutError, ConnectionError: a node does not answer an admin command.
@@ -55,10 +61,11 @@ async def fill_set(case: Case, test_set: TestSet, bank: LocalBank, filled: Fille
     filled.sets.append(report.to_json())
     cluster_size = len(topology.clusters[0].members)
     oracle = Oracle(len(topology.clusters), cluster_size, topology.accounts, topology.initial_balance)
-    # A set may name nodes that this bank does not have. That changes no result, so it is only a remark.
+    # A set may name nodes that this bank does not have. That changes no result, so it is not an error.
     unknown_nodes = [node for node in test_set.live if node not in topology.nodes]
     remarks = [f"this bank has no {nodes_text(unknown_nodes)}"] if unknown_nodes else []
     filled.notes += remarks
+    # The set's report has the same remark in its notes, and differences() returns those notes too.
     filled.wrong += (
         difference for difference in differences(report, test_set, oracle) if difference not in remarks
     )
@@ -75,12 +82,12 @@ async def fill_set(case: Case, test_set: TestSet, bank: LocalBank, filled: Fille
         balances = report.balances | _printed_balances(filled.tables)
         filled.reasons = explain(test_set, report.commands, balances, topology)
         if Part.RESHARD in case.parts:
-            filled.reshard, wrong = await print_reshard(admin, report.transactions)
-            filled.wrong += wrong
+            filled.reshard, reshard_errors = await print_reshard(admin, report.transactions)
+            filled.wrong += reshard_errors
 
 
 def _printed_balances(tables: Iterable[Table]) -> dict[str, dict[str, int]]:
-    """The balances in the tables, nested as in a set's report: account, then node, then balance."""
+    """The balances in the tables, as account → node → balance. A set's report has the same shape."""
     balances: dict[str, dict[str, int]] = {}
     for table in tables:
         for row in table.rows:
@@ -113,33 +120,35 @@ async def fill_load(case: Case, load: BenchOptions, bank: LocalBank, filled: Fil
         filled.inputs += ({"bench": bench_arguments(bench["parameters"])} for bench in filled.benches)
         if Part.RESHARD in case.parts:
             transactions = await logged_transactions(admin)
-            filled.reshard, wrong = await print_reshard(admin, transactions)
-            filled.wrong += wrong
+            filled.reshard, reshard_errors = await print_reshard(admin, transactions)
+            filled.wrong += reshard_errors
 
 
 def summary(test_set: TestSet, topology: Topology) -> str:
     """Describe a set in one line: ``6 transfers across clusters; n3 is not live``."""
-    counts = {"within clusters": 0, "across clusters": 0}
+    transfer_counts = {"within clusters": 0, "across clusters": 0}
     for command in test_set.commands:
         if command.kind == "transfer":
-            homes = {topology.home(account) for account in command.accounts}
-            counts["within clusters" if len(homes) == 1 else "across clusters"] += 1
-    parts = [f"{n} transfer{'s' * (n > 1)} {where}" for where, n in counts.items() if n]
-    phrases = [" and ".join(parts) or "no transfers"]
-    not_live = [node for node in topology.nodes if node not in test_set.live]
-    if not_live:
-        phrases.append(f"{node_names(not_live)} {'is' if len(not_live) == 1 else 'are'} not live")
+            clusters = {topology.home(account) for account in command.accounts}
+            transfer_counts["within clusters" if len(clusters) == 1 else "across clusters"] += 1
+    transfer_phrases = [
+        f"{count} transfer{'s' * (count > 1)} {where}" for where, count in transfer_counts.items() if count
+    ]
+    phrases = [" and ".join(transfer_phrases) or "no transfers"]
+    down_nodes = [node for node in topology.nodes if node not in test_set.live]
+    if down_nodes:
+        phrases.append(f"{node_names(down_nodes)} {'is' if len(down_nodes) == 1 else 'are'} not live")
     fail_targets = [command.node for command in test_set.commands if command.kind == "fail"]
-    failing = list(dict.fromkeys(node for node in fail_targets if node))
+    failing_nodes = list(dict.fromkeys(node for node in fail_targets if node))
     if 0 in fail_targets:  # node 0 stands for the leader
         phrases.append("the leader fails")
-    if failing:
-        phrases.append(f"{node_names(failing)} {'fails' if len(failing) == 1 else 'fail'}")
+    if failing_nodes:
+        phrases.append(f"{node_names(failing_nodes)} {'fails' if len(failing_nodes) == 1 else 'fail'}")
     return "; ".join(phrases)
 
 
 def _parameters(bank: LocalBank, options: BenchOptions) -> dict[str, Any]:
-    """The parameters in the format of ``manage.py bench --json``."""
+    """The parameters of a benchmark run, in the format of ``manage.py bench --json``."""
     topology = bank.topology
     return {
         "clusters": len(topology.clusters),
@@ -151,7 +160,7 @@ def _parameters(bank: LocalBank, options: BenchOptions) -> dict[str, Any]:
 
 
 def bench_arguments(parameters: dict[str, Any]) -> str:
-    """The options of ``manage.py bench`` that repeat a load."""
+    """The options of ``manage.py bench`` that repeat a run with these parameters."""
     parameter_by_option = {
         "transactions": "transactions",
         "read-only": "read_pct",
@@ -167,10 +176,14 @@ def bench_arguments(parameters: dict[str, Any]) -> str:
     return " ".join(options)
 
 
-def _load_errors(result: dict[str, Any], wanted: int) -> list[str]:
-    """Check the result of a load; returns a sentence for each error."""
-    ended = result["committed"] + result["reads"] + sum(result["aborted"].values()) + result["unknown"]
-    errors = [f"{ended:,} of {wanted:,} operations ended"] if ended != wanted else []
+def _load_errors(result: dict[str, Any], expected_count: int) -> list[str]:
+    """Check the result of a load, and return a sentence for each error."""
+    finished_count = (
+        result["committed"] + result["reads"] + sum(result["aborted"].values()) + result["unknown"]
+    )
+    errors = []
+    if finished_count != expected_count:
+        errors.append(f"{finished_count:,} of {expected_count:,} operations ended")
     if result["unknown"]:
         errors.append(f"{result['unknown']} operations have an unknown outcome")
     if not result["conserved"]:

@@ -11,7 +11,7 @@ import msgspec
 from consensus.benchmark.options import BenchOptions
 
 ROUNDS: Final = 6
-"""If both levels were equally fast, the chance that either wins all six rounds would be 1 in 32."""
+"""If the levels are equally fast, the chance that one of them wins all six rounds is only 1 in 32."""
 LEVEL_DESCRIPTIONS: Final = {
     "linearizable": "The leader answers once a majority of its cluster has acknowledged it after the read "
     "arrived, and everything chosen by then is applied: the read sees every transfer that was answered "
@@ -31,7 +31,14 @@ class Round(msgspec.Struct, frozen=True):
 
 
 class Comparison(msgspec.Struct, frozen=True):
-    """The result. ``differs`` is whether one level was faster in every round; ``text`` is the conclusion."""
+    """The result of comparing two levels.
+
+    Attributes:
+        differs: whether the same level was faster in every round.
+        text: the conclusion, as a sentence.
+        rounds: the measurements of each level, by the name of the level.
+        how: how the bank implements each level, by the name of the level.
+    """
 
     differs: bool
     text: str
@@ -42,38 +49,45 @@ class Comparison(msgspec.Struct, frozen=True):
 async def compare(
     load: BenchOptions, measure: Callable[[BenchOptions], Awaitable[dict[str, Any]]]
 ) -> tuple[Comparison, list[dict[str, Any]]]:
-    """Measure both levels in turn; returns the comparison, and the result of each run.
+    """Measure both levels in turn. Returns the comparison and the result of each run.
 
     ``measure`` runs a load and returns its metrics.
     """
     rounds: dict[str, list[Round]] = {level: [] for level in LEVEL_DESCRIPTIONS}
     results = []
-    for number in range(ROUNDS):
+    for round_index in range(ROUNDS):
         # Alternate the order, since a run may slow down the next one (for example by filling disk buffers).
-        order = list(LEVEL_DESCRIPTIONS) if number % 2 else list(reversed(LEVEL_DESCRIPTIONS))
+        order = list(LEVEL_DESCRIPTIONS) if round_index % 2 else list(reversed(LEVEL_DESCRIPTIONS))
         for level in order:
-            options = msgspec.structs.replace(load, consistency=level, seed=number + 1)
+            options = msgspec.structs.replace(load, consistency=level, seed=round_index + 1)
             result = await measure(options)
-            reads = result["by_kind"]["read"]["latency_ms"]
-            rounds[level].append(Round(result["throughput_tps"], reads["p50"], reads["p99"]))
+            read_latency_ms = result["by_kind"]["read"]["latency_ms"]
+            rounds[level].append(
+                Round(result["throughput_tps"], read_latency_ms["p50"], read_latency_ms["p99"])
+            )
             results.append(result)
     return judged(rounds), results
 
 
 def judged(rounds: dict[str, list[Round]]) -> Comparison:
-    """Draw the conclusion from the rounds."""
-    (first, first_runs), (second, second_runs) = rounds.items()
-    pairs = list(zip(first_runs, second_runs, strict=True))
-    first_wins = sum(one.p50_ms < other.p50_ms for one, other in pairs)
-    second_wins = sum(one.p50_ms > other.p50_ms for one, other in pairs)
+    """Decide whether one level is faster. A level wins a round if its median read latency is lower."""
+    (first_level, first_runs), (second_level, second_runs) = rounds.items()
+    run_pairs = list(zip(first_runs, second_runs, strict=True))
+    first_wins = sum(first_run.p50_ms < second_run.p50_ms for first_run, second_run in run_pairs)
+    second_wins = sum(first_run.p50_ms > second_run.p50_ms for first_run, second_run in run_pairs)
     medians_ms = {level: median(run.p50_ms for run in runs) for level, runs in rounds.items()}
-    figures = " and ".join(f"{ms:.2f} ms at {level}" for level, ms in medians_ms.items())
-    if len(pairs) in (first_wins, second_wins):
-        level = first if first_wins else second
-        text = f"Reads at {level} were faster in each of {len(pairs)} rounds; the median read took {figures}."
-        return Comparison(True, text, rounds, LEVEL_DESCRIPTIONS)
+    medians_text = " and ".join(f"{ms:.2f} ms at {level}" for level, ms in medians_ms.items())
+    round_count = len(run_pairs)
+    if first_wins == round_count or second_wins == round_count:
+        faster_level = first_level if first_wins else second_level
+        text = (
+            f"Reads at {faster_level} were faster in each of {round_count} rounds; "
+            f"the median read took {medians_text}."
+        )
+        return Comparison(differs=True, text=text, rounds=rounds, how=LEVEL_DESCRIPTIONS)
     text = (
-        f"No difference that {len(pairs)} rounds show: reads at {first} were faster in {first_wins} of them, "
-        f"at {second} in {second_wins}; the median read took {figures}."
+        f"No difference that {round_count} rounds show: "
+        f"reads at {first_level} were faster in {first_wins} of them, at {second_level} in {second_wins}; "
+        f"the median read took {medians_text}."
     )
-    return Comparison(False, text, rounds, LEVEL_DESCRIPTIONS)
+    return Comparison(differs=False, text=text, rounds=rounds, how=LEVEL_DESCRIPTIONS)

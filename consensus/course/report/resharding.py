@@ -17,40 +17,47 @@ from consensus.course.testset.settling import SETTLE_TIMEOUT_S, settle
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId
 from consensus.redistribution.reshard import reshard, with_majority
-from consensus.trace.balances import names
+from consensus.trace.balances import names as node_names
 
-MOVES_SHOWN: Final = 50
-BALANCES_SHOWN: Final = 5
+MOVES_SHOWN_MAX: Final = 50
+BALANCES_SHOWN_MAX: Final = 5
 
 
 async def print_reshard(
     admin: AdminClient, transactions: Sequence[Sequence[AccountId]]
 ) -> tuple[dict[str, Any], list[str]]:
-    """Move accounts so that fewer of ``transactions`` cross clusters. Each is a list of accounts.
+    """Move accounts so that fewer of ``transactions`` cross clusters.
 
-    Returns the entry for the form, and a list of errors.
+    Each transaction is given as the list of its accounts. Returns the JSON entry for the form, and a list of
+    error messages.
 
     Raises:
-        PlanError: no plan could be made.
+        PlanError: the moves could not be planned.
         OperatorError: a node refused.
     """
     result = await reshard(admin, transactions=transactions)
-    document: dict[str, Any] = msgspec.to_builtins(result)
-    document |= {"moved": len(result.moves), "moves": document["moves"][:MOVES_SHOWN], "balances": []}
+    entry: dict[str, Any] = msgspec.to_builtins(result)
+    entry |= {"moved": len(result.moves), "moves": entry["moves"][:MOVES_SHOWN_MAX], "balances": []}
     if not result.moves:
-        return document, [f"PrintReshard moved nothing: {result.reason or result.status}"]
+        return entry, [f"PrintReshard moved nothing: {result.reason or result.status}"]
     errors = await _wait_for_moves(admin)
-    new_homes = {account: target for account, _, target in result.moves}
-    for account, _, target in result.moves[:BALANCES_SHOWN]:
-        table = await print_balances(admin, admin.topology.cluster_by_id[target].members, [account])
+    new_cluster_by_account = {
+        account: target_cluster for account, _source_cluster, target_cluster in result.moves
+    }
+    for account, _source_cluster, target_cluster in result.moves[:BALANCES_SHOWN_MAX]:
+        table = await print_balances(admin, admin.topology.cluster_by_id[target_cluster].members, [account])
+        # The table has a single column, for this account.
         balances = [row.balances[0] for row in table.rows if row.balances[0] is not None]
         if not balances:
-            errors.append(f"account {account} moved to cluster {target}, but no node there holds it")
+            errors.append(f"account {account} moved to cluster {target_cluster}, but no node there holds it")
             continue
-        document.setdefault("balance_of_moved", {"account": account, "balance": balances[0]})
-        why = f"{why_moved(transactions, account, new_homes, admin.topology)}{_missed_move_note(table.rows)}"
-        document["balances"].append({"account": account, "table": msgspec.to_builtins(table), "why": why})
-    return document, errors
+        entry.setdefault("balance_of_moved", {"account": account, "balance": balances[0]})
+        explanation = why_moved(transactions, account, new_cluster_by_account, admin.topology)
+        explanation += _missed_move_note(table.rows)
+        entry["balances"].append(
+            {"account": account, "table": msgspec.to_builtins(table), "why": explanation}
+        )
+    return entry, errors
 
 
 async def _wait_for_moves(admin: AdminClient) -> list[str]:
@@ -58,10 +65,10 @@ async def _wait_for_moves(admin: AdminClient) -> list[str]:
 
     Returns a list with an error message on timeout, and an empty list otherwise.
     """
-    majority_clusters, live = await with_majority(admin)
-    clusters = [cluster for cluster in admin.topology.clusters if cluster.id in majority_clusters]
+    majority_cluster_ids, live_nodes = await with_majority(admin)
+    clusters = [cluster for cluster in admin.topology.clusters if cluster.id in majority_cluster_ids]
     try:
-        await settle(admin, clusters, live, answered=set(), timeout_s=SETTLE_TIMEOUT_S)
+        await settle(admin, clusters, live_nodes, answered=set(), timeout_s=SETTLE_TIMEOUT_S)
     except TimeoutError:
         return [f"after {SETTLE_TIMEOUT_S:g} s not every live replica had applied the moves"]
     return []
@@ -70,26 +77,28 @@ async def _wait_for_moves(admin: AdminClient) -> list[str]:
 def why_moved(
     transactions: Iterable[Sequence[AccountId]],
     account: AccountId,
-    moved: Mapping[AccountId, ClusterId],
+    new_cluster_by_account: Mapping[AccountId, ClusterId],
     topology: Topology,
 ) -> str:
     """Say how many of an account's transactions crossed clusters before the moves, and how many would now."""
-    homes_per_transaction = [
-        {member: cluster.id for member in accounts if (cluster := topology.home(member)) is not None}
+    # For each transaction of the account, map all of its accounts to their clusters before the moves.
+    old_placements = [
+        {party: cluster.id for party in accounts if (cluster := topology.home(party)) is not None}
         for accounts in transactions
         if account in accounts
     ]
-    before = sum(len(set(homes.values())) > 1 for homes in homes_per_transaction)
-    after = sum(
-        len({moved.get(member, home) for member, home in homes.items()}) > 1
-        for homes in homes_per_transaction
+    crossing_before = sum(len(set(placement.values())) > 1 for placement in old_placements)
+    crossing_after = sum(
+        len({new_cluster_by_account.get(party, old_cluster) for party, old_cluster in placement.items()}) > 1
+        for placement in old_placements
     )
     return (
-        f"of its {len(homes_per_transaction)} transfers {before} went across clusters, and {after} would now"
+        f"of its {len(old_placements)} transfers {crossing_before} went across clusters, "
+        f"and {crossing_after} would now"
     )
 
 
 def _missed_move_note(rows: Iterable[Row]) -> str:
     """Name the nodes of the new cluster that lack the account because they are down."""
     down_nodes = [row.node for row in rows if row.balances[0] is None and row.down]
-    return f"; {names(down_nodes)} missed the move while down" if down_nodes else ""
+    return f"; {node_names(down_nodes)} missed the move while down" if down_nodes else ""

@@ -1,6 +1,7 @@
 """Runs the cases of the course's report form on temporary banks.
 
-Cases that only run a test set run in parallel. Cases whose performance is measured run alone.
+A case runs either a test set or a benchmark load. Cases whose performance is measured run one at a time. The
+other cases run in parallel.
 """
 
 from __future__ import annotations
@@ -28,12 +29,16 @@ from consensus.supervisor.ports import PortBusyError
 from consensus.supervisor.temporary_bank import to_stderr, topology_of
 
 ACCOUNTS: Final = 9_000
-SIZE: Final = BankSize(3, 3)
-BALANCE: Final = 10
+DEFAULT_BANK_SIZE: Final = BankSize(3, 3)
+TEST_SET_BALANCE: Final = 10
+"""Initial balance of each account for test sets."""
 LOAD_BALANCE: Final = 100_000
-"""Initial balance for loads, so that no transfer aborts for lack of money."""
+"""Initial balance of each account for benchmark loads, so that no transfer aborts for lack of money."""
 PARALLEL_BANKS: Final = 2
-"""Number of banks that run concurrently. While one waits for a deadline, the other can use the CPU."""
+"""Number of banks that run concurrently.
+
+While one waits for a command's deadline, the other can use the CPU.
+"""
 
 _CASE_ERRORS: Final = (
     StartError, FolderError, PortBusyError, OperatorError, ClientError, GeneratorError, PlanError,
@@ -57,7 +62,7 @@ class Shape(NamedTuple):
 
 
 class Stage(NamedTuple):
-    """A group of cases that may run concurrently, on ``banks`` banks of the same shape."""
+    """A group of cases that run on banks of the same shape. ``banks`` is how many banks run concurrently."""
 
     shape: Shape
     banks: int
@@ -75,86 +80,93 @@ async def fill(
     Raises:
         TopologyError: a bank cannot have this many accounts.
     """
-    form = _Form({test_set.number: test_set for test_set in sets}, accounts, listener)
-    runnable = [case for case in cases if form.can_run(case)]
-    planned = stages(runnable, form.sets)
-    for stage in planned:
-        generate(*stage.shape.size, accounts, stage.shape.balance)  # only to validate the size
-    compiling = asyncio.create_task(_compile_partitioner(runnable))
+    form_runner = _FormRunner({test_set.number: test_set for test_set in sets}, accounts, listener)
+    runnable_cases = [case for case in cases if form_runner.can_run(case)]
+    planned_stages = stages(runnable_cases, form_runner.sets)
+    for stage in planned_stages:
+        generate(*stage.shape.size, accounts, stage.shape.balance)  # raises if the size is invalid
+    compile_task = asyncio.create_task(_compile_partitioner(runnable_cases))
     try:
-        for stage in planned:
+        for stage in planned_stages:
             if any(case.measured for case in stage.cases):
-                await compiling
-            await form.run_stage(stage)
+                await compile_task  # compiling must not slow down a measurement
+            await form_runner.run_stage(stage)
     finally:
-        compiling.cancel()
-    return [form.filled[case.number] for case in cases]
+        compile_task.cancel()
+    return [form_runner.result_by_case_number[case.number] for case in cases]
 
 
 async def _compile_partitioner(cases: Sequence[Case]) -> None:
-    """Compile the partitioner in the background if a load needs it. The result is cached on disk."""
+    """Compile the partitioner, which plans the moves of accounts, if a benchmark case reshards.
+
+    The compiled code is cached on disk.
+    """
     if any(case.load is not None and Part.RESHARD in case.parts for case in cases):
-        with suppress(PlanError):  # the first plan fails for the same reason and reports it
+        # If compiling fails, the case that reshards fails for the same reason and reports the error.
+        with suppress(PlanError):
             await compile_first(to_stderr)
 
 
 def stages(cases: Iterable[Case], sets: dict[int, TestSet]) -> list[Stage]:
-    """Order the cases: first the sets, grouped by the size of their bank, then each measured case alone."""
-    together: dict[Shape, list[Case]] = {}
-    alone: dict[Shape, list[Case]] = {}
+    """Group the cases into stages by the shape of their bank. The stages of measured cases come last."""
+    parallel_cases: dict[Shape, list[Case]] = {}
+    measured_cases: dict[Shape, list[Case]] = {}
     for case in cases:
-        shape = Shape(SIZE, LOAD_BALANCE)
+        shape = Shape(DEFAULT_BANK_SIZE, LOAD_BALANCE)
         if case.load is None:
-            size, _remark = bank_for(sets[case.number], SIZE)
-            shape = Shape(size, BALANCE)
-        (alone if case.measured else together).setdefault(shape, []).append(case)
+            size, _remark = bank_for(sets[case.number], DEFAULT_BANK_SIZE)
+            shape = Shape(size, TEST_SET_BALANCE)
+        cases_by_shape = measured_cases if case.measured else parallel_cases
+        cases_by_shape.setdefault(shape, []).append(case)
     return [
-        *(Stage(shape, min(PARALLEL_BANKS, len(group)), group) for shape, group in together.items()),
-        *(Stage(shape, 1, group) for shape, group in alone.items()),
+        *(Stage(shape, min(PARALLEL_BANKS, len(group)), group) for shape, group in parallel_cases.items()),
+        *(Stage(shape, 1, group) for shape, group in measured_cases.items()),
     ]
 
 
-class _Form:
-    """Runs the cases and collects the filled-in ones."""
+class _FormRunner:
+    """Runs the cases and collects their results."""
 
     def __init__(self, sets: dict[int, TestSet], accounts: int, listener: Listener) -> None:
         self.sets = sets
-        self.filled: dict[int, Filled] = {}
+        self.result_by_case_number: dict[int, Filled] = {}
         self._accounts = accounts
         self._listener = listener
 
     def can_run(self, case: Case) -> bool:
-        """Whether the file has the set that a case needs; if not, the case is filled in as failed."""
+        """Whether the case has a load or a test set to run. If not, the case is recorded as failed."""
         if case.load is not None or case.number in self.sets:
             return True
         set_numbers = ", ".join(map(str, self.sets))
-        self._fail(case, f"the file has no set {case.number}; it has {set_numbers}", time.monotonic())
+        self._record_failure(
+            case, f"the file has no set {case.number}; it has {set_numbers}", time.monotonic()
+        )
         return False
 
     async def run_stage(self, stage: Stage) -> None:
-        """Run the cases of a stage; each of its banks takes the next waiting case."""
-        waiting = deque(stage.cases)
+        """Run the cases of a stage; whenever one of its banks is free, that bank runs the next case."""
+        waiting_cases = deque(stage.cases)
         async with asyncio.TaskGroup() as group:
             for _ in range(stage.banks):
-                group.create_task(self._run_cases(waiting, stage.shape))
+                group.create_task(self._run_cases(waiting_cases, stage.shape))
 
-    async def _run_cases(self, waiting: deque[Case], shape: Shape) -> None:
-        while waiting:  # after an error, a new bank takes the next case
-            case, began = None, time.monotonic()
+    async def _run_cases(self, waiting_cases: deque[Case], shape: Shape) -> None:
+        while waiting_cases:  # after an error, a new bank is started for the remaining cases
+            case, started_at = None, time.monotonic()
             try:
                 async with running(shape, self._accounts) as bank:
-                    while waiting:
-                        case, began = waiting.popleft(), time.monotonic()
-                        await self._fill(case, bank, began)
+                    while waiting_cases:
+                        case, started_at = waiting_cases.popleft(), time.monotonic()
+                        await self._run_case(case, bank, started_at)
                         case = None
             except _CASE_ERRORS as error:
                 _raise_if_cancelled()
-                if case is None and waiting:  # the bank did not start, so the next case takes the error
-                    case = waiting.popleft()
+                if case is None and waiting_cases:  # the bank did not start, so fail the next case
+                    case = waiting_cases.popleft()
                 if case is not None:
-                    self._fail(case, str(error) or type(error).__name__, began)
+                    self._record_failure(case, str(error) or type(error).__name__, started_at)
 
-    async def _fill(self, case: Case, bank: LocalBank, began: float) -> None:
+    async def _run_case(self, case: Case, bank: LocalBank, started_at: float) -> None:
         self._listener.begins(case)
         filled = Filled(case.number, case.title, asks=list(case.parts))
         clusters = bank.topology.clusters
@@ -163,18 +175,20 @@ class _Form:
             await fill_load(case, case.load, bank, filled)
         else:
             test_set = self.sets[case.number]
-            _size, remark = bank_for(test_set, SIZE)
+            _size, remark = bank_for(test_set, DEFAULT_BANK_SIZE)
             if remark:
                 filled.notes.append(remark)
             await fill_set(case, test_set, bank, filled)
-        self._end(case, filled, began)
+        self._record_result(case, filled, started_at)
 
-    def _fail(self, case: Case, cause: str, began: float) -> None:
-        self._end(case, Filled(case.number, case.title, wrong=[cause], asks=list(case.parts)), began)
+    def _record_failure(self, case: Case, cause: str, started_at: float) -> None:
+        self._record_result(
+            case, Filled(case.number, case.title, wrong=[cause], asks=list(case.parts)), started_at
+        )
 
-    def _end(self, case: Case, filled: Filled, began: float) -> None:
-        conclude(case, filled, time.monotonic() - began)
-        self.filled[case.number] = filled
+    def _record_result(self, case: Case, filled: Filled, started_at: float) -> None:
+        conclude(case, filled, time.monotonic() - started_at)
+        self.result_by_case_number[case.number] = filled
         self._listener.ends(filled)
 
 
@@ -187,10 +201,10 @@ def _raise_if_cancelled() -> None:
 
 @asynccontextmanager
 async def running(shape: Shape, accounts: int) -> AsyncIterator[LocalBank]:
-    """Start a bank in a temporary folder; it is stopped and deleted at the end.
+    """Start a bank in a temporary folder; on exit, stop the bank and delete the folder.
 
     Raises:
-        StartError, PortBusyError, FolderError, OSError: the bank did not start; the text says why.
+        StartError, PortBusyError, FolderError, OSError: the bank did not start; the error message says why.
     """
     topology = topology_of(*shape.size, accounts, shape.balance)
     with tempfile.TemporaryDirectory(prefix="paxos-bank-", ignore_cleanup_errors=True) as folder:

@@ -1,62 +1,74 @@
-"""Explains each leader change in a test set: the previous leader failed, was not live, or was too slow.
+"""Explains the leader changes during a test set, and finds those that should have happened but did not.
 
-A *view* is one leader's term. It begins with that leader's NEW-VIEW message.
+A *view* is one leader's term. It begins with that leader's NEW-VIEW message. The term of a cluster's initial
+leader is not listed, so each view here stands for a leader change.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
-from consensus.course.testset.parser import TestSet
+from consensus.course.testset.parser import Command, TestSet
 from consensus.course.testset.report import CommandResult
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import majority
 
 
 def with_causes(
-    views: list[dict[str, Any]], test_set: TestSet, rows: list[CommandResult], topology: Topology
+    views: list[dict[str, Any]], test_set: TestSet, results: list[CommandResult], topology: Topology
 ) -> list[dict[str, Any]]:
-    """Add the cause to each view, as ``why``."""
-    failed = {row.node or command.node for command, row in _faults(test_set, rows)}
-    leaders = {cluster.id: cluster.first_leader for cluster in topology.clusters}
-    explained = []
+    """Copy the views, and add the cause of each leader change under the key ``why``.
+
+    The cause is that the previous leader failed, was not live at the start, or was too slow.
+    """
+    failed_nodes = {result.node or command.node for command, result in _successful_faults(test_set, results)}
+    leader_by_cluster = {cluster.id: cluster.first_leader for cluster in topology.clusters}
+    explained_views = []
     for view in views:
-        previous, new_leader = leaders[view["cluster"]], view["leader"]
-        if previous not in test_set.live:
-            cause = f"n{previous}, the initial leader, is not live in this set"
-        elif previous in failed:
-            cause = f"n{previous}, which led before, failed"
+        previous_leader, new_leader = leader_by_cluster[view["cluster"]], view["leader"]
+        if previous_leader not in test_set.live:
+            cause = f"n{previous_leader}, the initial leader, is not live in this set"
+        elif previous_leader in failed_nodes:
+            cause = f"n{previous_leader}, which led before, failed"
         else:
-            cause = f"n{previous} led before and did not fail: its heartbeats came late on a busy machine"
-        leaders[view["cluster"]] = new_leader
-        explained.append({**view, "why": cause})
-    return explained
+            cause = (
+                f"n{previous_leader} led before and did not fail: its heartbeats came late on a busy machine"
+            )
+        leader_by_cluster[view["cluster"]] = new_leader
+        explained_views.append({**view, "why": cause})
+    return explained_views
 
 
 def missing(
-    views: list[dict[str, Any]], test_set: TestSet, rows: list[CommandResult], topology: Topology
+    views: list[dict[str, Any]], test_set: TestSet, results: list[CommandResult], topology: Topology
 ) -> list[str]:
-    """Describe each cluster that lacks a NEW-VIEW although its leader failed and a majority was left."""
-    # The clusters that have a NEW-VIEW, or whose error is already listed.
-    accounted_for = {view["cluster"] for view in views}
-    up, errors = set(test_set.live), []
+    """Return an error for each cluster that lost its leader and kept a majority, but has no NEW-VIEW."""
+    # Skip a cluster if it has a NEW-VIEW, or if its error is already listed.
+    skipped_clusters = {view["cluster"] for view in views}
+    live_nodes = set(test_set.live)
+    errors = []
+    # The first leader of a cluster is taken to be its live node with the lowest id.
     first_leaders = {
-        cluster.id: min(up.intersection(cluster.members), default=0) for cluster in topology.clusters
+        cluster.id: min(live_nodes.intersection(cluster.members), default=0) for cluster in topology.clusters
     }
-    for command, row in _faults(test_set, rows):
-        node = row.node or command.node
-        up = up - {node} if command.kind == "fail" else up | {node}
+    for command, result in _successful_faults(test_set, results):
+        node = result.node or command.node
+        live_nodes = live_nodes - {node} if command.kind == "fail" else live_nodes | {node}
         cluster = topology.cluster_by_node.get(node)
-        if cluster is None or cluster.id in accounted_for:
+        if cluster is None or cluster.id in skipped_clusters:
             continue
-        leader_failed = node == first_leaders[cluster.id] and node not in up
-        has_majority = sum(member in up for member in cluster.members) >= majority(len(cluster.members))
-        if leader_failed and has_majority:
+        has_leader_failed = node == first_leaders[cluster.id] and node not in live_nodes
+        live_count = sum(member in live_nodes for member in cluster.members)
+        has_majority = live_count >= majority(len(cluster.members))
+        if has_leader_failed and has_majority:
             errors.append(f"n{node}, which led cluster {cluster.id}, failed, but no other node took over")
-            accounted_for.add(cluster.id)
+            skipped_clusters.add(cluster.id)
     return errors
 
 
-def _faults(test_set: TestSet, rows: list[CommandResult]) -> list[tuple[Any, CommandResult]]:
-    pairs = zip(test_set.commands, rows, strict=True)
-    return [(command, row) for command, row in pairs if command.is_fault and row.outcome == "ok"]
+def _successful_faults(
+    test_set: TestSet, results: list[CommandResult]
+) -> list[tuple[Command, CommandResult]]:
+    """The commands that did fail or recover a node, each with its result."""
+    pairs = zip(test_set.commands, results, strict=True)
+    return [(command, result) for command, result in pairs if command.is_fault and result.outcome == "ok"]

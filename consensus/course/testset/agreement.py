@@ -14,7 +14,7 @@ FITS = {
 }
 """For each outcome that the oracle expects, the outcomes that a client may see.
 
-The oracle's ``none`` means that the command does not commit.
+The oracle's ``none`` means that the command cannot succeed, for example because a cluster has no majority.
 """
 
 
@@ -26,33 +26,42 @@ def for_oracle(command: Command) -> tuple[str, tuple[int, ...]]:
 
 
 def differences(report: SetReport, test_set: TestSet, oracle: Oracle | None = None) -> list[str]:
-    """Describe each difference from the expected outcomes, reads and balances, and add the report's notes."""
-    # A command that fails the leader names no node, so take the node from its result.
+    """Return a message for each outcome, read or balance that differs from what the oracle expects.
+
+    The report's notes are appended to the messages.
+    """
+    # The command "fail the leader" names no node, so take the node from the result of the command.
     commands = [
-        ("fail", (row.node,)) if command.is_fault and not command.node else for_oracle(command)
-        for command, row in zip(test_set.commands, report.commands, strict=True)
+        ("fail", (result.node,)) if command.is_fault and not command.node else for_oracle(command)
+        for command, result in zip(test_set.commands, report.commands, strict=True)
     ]
     expected = (oracle or Oracle()).run(test_set.live, commands)
     messages = []
-    for row, outcome, balance in zip(report.commands, expected.outcomes, expected.reads, strict=True):
-        if not _is_as_expected(row, outcome):
-            messages.append(f"{row.command}: {row.outcome} ({row.resolved}, {row.reason}), not {outcome}")
-        if row.balance != balance:
-            messages.append(f"{row.command}: read {row.balance}, not {balance}")
-    balances = {
+    for result, expected_outcome, expected_balance in zip(
+        report.commands, expected.outcomes, expected.reads, strict=True
+    ):
+        if not _is_as_expected(result, expected_outcome):
+            actual_outcome = f"{result.outcome} ({result.resolved}, {result.reason})"
+            messages.append(f"{result.command}: {actual_outcome}, not {expected_outcome}")
+        if result.balance != expected_balance:
+            messages.append(f"{result.command}: read {result.balance}, not {expected_balance}")
+    actual_balances = {
         int(account): {int(node): balance for node, balance in by_node.items()}
         for account, by_node in report.balances.items()
     }
     messages += [
-        f"{account}: {balances.get(account)}, not {expected.balances.get(account)}"
-        for account in sorted(balances.keys() | expected.balances.keys())
-        if balances.get(account) != expected.balances.get(account)
+        f"{account}: {actual_balances.get(account)}, not {expected.balances.get(account)}"
+        for account in sorted(actual_balances.keys() | expected.balances.keys())
+        if actual_balances.get(account) != expected.balances.get(account)
     ]
     return messages + report.notes
 
 
-def _is_as_expected(row: CommandResult, expected: str) -> bool:
-    allowed_outcomes = FITS[expected]
-    if row.outcome not in allowed_outcomes or row.resolved == "committed":
+def _is_as_expected(result: CommandResult, expected_outcome: str) -> bool:
+    if result.outcome not in FITS[expected_outcome]:
         return False
-    return expected != "aborted" or row.reason == "insufficient_funds"
+    if result.resolved == "committed":  # the outcome was unknown at first, but the transfer committed later
+        return False
+    if expected_outcome == "aborted":  # the oracle expects an abort only for lack of money
+        return result.reason == "insufficient_funds"
+    return True

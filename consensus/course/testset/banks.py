@@ -28,36 +28,43 @@ _CANDIDATE_SIZES: Final = [
 ]
 
 
-def bank_for(test_set: TestSet, chosen: BankSize) -> tuple[BankSize, str]:
+def bank_for(test_set: TestSet, default_size: BankSize) -> tuple[BankSize, str]:
     """Choose the bank size for a set.
 
-    Returns the size and a remark for the user. The remark is empty if the size is ``chosen``, the default.
+    Returns the size and a remark for the user. The remark is empty if the size is ``default_size``.
 
-    A set *fits* a bank if the bank has all nodes that the set mentions, and the live nodes give every cluster
-    a majority. A set that does not fit ``chosen`` runs on the smallest bank that it fits, among those with
-    three or more clusters of three or five nodes. If it fits none of them, for example because it
-    deliberately leaves a cluster without a majority, it runs on ``chosen``.
+    A set *fits* a bank if the bank has all nodes that the set mentions, and the set's live nodes give every
+    cluster a majority. The first rule that applies decides:
 
-    A set that is written for one cluster runs on a cluster of five nodes, or a larger one if it mentions more
-    nodes.
+    1. If the set fits ``default_size``, it runs on that size.
+    2. If it fits some candidate sizes, it runs on the smallest of them. The candidates have three or more
+       clusters of three or five nodes.
+    3. If it fits no candidate, it runs on ``default_size`` after all. The set may deliberately leave a
+       cluster without a majority.
+
+    A set that is written for one cluster is an exception. It runs on ``default_size`` if that is a single
+    cluster with enough nodes. Otherwise it runs on a cluster of five nodes, or on a larger one if it mentions
+    more nodes.
     """
     highest_node = max((*test_set.live, *(command.node for command in test_set.commands)), default=0)
     if test_set.one_cluster:
-        if chosen.clusters == 1 and highest_node <= chosen.nodes:
-            return chosen, ""
-        odd_size = highest_node if highest_node % 2 else highest_node + 1
-        best = BankSize(1, max(FIRST_PROJECT_NODES, odd_size))
-        if best.nodes > NODES_MAX:
-            return chosen, ""
-        return best, f"runs on {best}, for which its file is written"
-    if _fits(test_set, highest_node, chosen):
-        return chosen, ""
-    fitting = [size for size in _CANDIDATE_SIZES if _fits(test_set, highest_node, size)]
-    if not fitting:
-        return chosen, ""
+        if default_size.clusters == 1 and highest_node <= default_size.nodes:
+            return default_size, ""
+        odd_node_count = highest_node if highest_node % 2 else highest_node + 1
+        best_size = BankSize(1, max(FIRST_PROJECT_NODES, odd_node_count))
+        if best_size.nodes > NODES_MAX:
+            return default_size, ""
+        return best_size, f"runs on {best_size}, for which its file is written"
+    if _fits(test_set, highest_node, default_size):
+        return default_size, ""
+    fitting_sizes = [size for size in _CANDIDATE_SIZES if _fits(test_set, highest_node, size)]
+    if not fitting_sizes:
+        return default_size, ""
     # Among banks with equally many nodes, prefer the default cluster size.
-    best = min(fitting, key=lambda size: (size.clusters * size.nodes, size.nodes != chosen.nodes))
-    return best, f"runs on {best}, because its live nodes do not fit {chosen}"
+    best_size = min(
+        fitting_sizes, key=lambda size: (size.clusters * size.nodes, size.nodes != default_size.nodes)
+    )
+    return best_size, f"runs on {best_size}, because its live nodes do not fit {default_size}"
 
 
 def _fits(test_set: TestSet, highest_node: int, size: BankSize) -> bool:
@@ -65,5 +72,6 @@ def _fits(test_set: TestSet, highest_node: int, size: BankSize) -> bool:
     if highest_node > size.clusters * size.nodes:
         return False
     for node in test_set.live:
-        live_per_cluster[(node - 1) // size.nodes] += 1
+        cluster_index = (node - 1) // size.nodes
+        live_per_cluster[cluster_index] += 1
     return min(live_per_cluster) >= majority(size.nodes)

@@ -1,4 +1,8 @@
-"""Finds which columns of a test set file hold the set numbers, the commands and the live nodes."""
+"""Finds which columns of a test set file hold the set numbers, the commands and the live nodes.
+
+The file is a table that people write by hand. Its columns may come in any order, and their headings may be
+unusual or missing.
+"""
 
 from __future__ import annotations
 
@@ -10,24 +14,24 @@ from consensus.course.testset.errors import FaultError, Row, fault
 from consensus.spreadsheets import whole_number
 
 COLUMNS: Final = ("set number", "transactions", "live nodes")
-NUMBER, COMMANDS, LIVE = COLUMNS
-HEADER: Final = "Set Number,Transactions,Live Nodes"
+SET_NUMBER_COLUMN, COMMANDS_COLUMN, LIVE_NODES_COLUMN = COLUMNS
+STANDARD_HEADER: Final = "Set Number,Transactions,Live Nodes"
 TITLE_ROWS_MAX: Final = 100
 """The header must be within this many rows of the top."""
 SAMPLE_ROWS: Final = 300
 """The number of rows sampled to identify a column by its content."""
 HEAD_ROWS: Final = TITLE_ROWS_MAX + SAMPLE_ROWS
-"""The number of rows that are needed to find the columns."""
+"""The number of rows, from the top of the file, that are needed to find the columns."""
 
 _NODE_WORD: Final = r"(nodes?|servers?|replicas?|process(es)?|machines?|sites?)"
 _NAME_PATTERNS: Final = {
-    NUMBER: re.compile(r"(tests?)?(sets?|cases?|scenarios?)?(numbers?|num|nr|no|id|index)?"),
-    COMMANDS: re.compile(
+    SET_NUMBER_COLUMN: re.compile(r"(tests?)?(sets?|cases?|scenarios?)?(numbers?|num|nr|no|id|index)?"),
+    COMMANDS_COLUMN: re.compile(
         r"(listof|client|test|set)*"
         r"(transactions?|transfers?|commands?|operations?|ops|requests?|txn?s?|actions?|events?|instructions?)"
         r"(list)?"
     ),
-    LIVE: re.compile(
+    LIVE_NODES_COLUMN: re.compile(
         r"(listof|initial(ly)?)*"
         rf"((a?live|active|available|running|online|up|working){_NODE_WORD}?"
         rf"|{_NODE_WORD}(a?live|active|up)?)(list)?"
@@ -35,11 +39,14 @@ _NAME_PATTERNS: Final = {
 }
 """The usual names of the columns, in lower case and without spaces or punctuation."""
 _COMMAND: Final = re.compile(r"[\[{]?\s*(\(|(F|R|FAIL|RECOVER)\s*\(|LF\b|-\s*\d)", re.IGNORECASE)
+"""Matches the start of a command such as ``(1, 2, 3)`` or ``F(n3)``."""
 _NODE_LIST: Final = re.compile(
     r"[\[{]\s*(['\"]?(node|server|replica|n|s)?[\s_-]*\d+\b|[\]}])|(node|server|replica|n|s)[\s_-]*\d+\b",
     re.IGNORECASE,
 )
+"""Matches the start of a list of nodes such as ``[n1, n2]``."""
 _LETTER_ACCOUNT: Final = re.compile(r"[\[{]?\s*\(\s*[A-J]\s*[,)]", re.IGNORECASE)
+"""Matches the start of a command whose first account is a letter, such as ``(A, B, 3)``."""
 _DOWN_COLUMN_NAME: Final = re.compile(
     r"(fail(ed|ing|ures?)?|down|dead|crash(ed|es)?|offline|disconnected|inactive|stopped|faulty|killed)"
     rf"{_NODE_WORD}?(list)?"
@@ -53,7 +60,7 @@ class Columns(NamedTuple):
     """The columns of the test sets in a table.
 
     Attributes:
-        indexes: indexes of the set number, command and live node columns.
+        indexes: the indexes of the three columns: set number, commands, live nodes.
         width: the table's width, ignoring unnamed columns at the end.
         first: index of the first row below the header.
     """
@@ -64,30 +71,31 @@ class Columns(NamedTuple):
 
 
 def find_columns(table: list[Row]) -> Columns:
-    """Find the columns of a table that begins with these rows.
+    """Find the three columns, given the first rows of a table.
 
-    They are found by their names or, if a name is missing or unusual, by their content. Rows above the header
-    are titles.
+    A column is found by its name or, if the name is missing or unusual, by its content. Rows above the header
+    are titles, and are skipped.
 
     Raises:
         FaultError: a column is missing or ambiguous, or the file is about Byzantine faults.
     """
-    first_title: Row | None = None
+    first_title_row: Row | None = None
     for row_index, row in enumerate(table[:TITLE_ROWS_MAX]):
-        names = _indexes_by_name(row)
-        if len(names) >= 2:
+        index_by_column = _find_named_columns(row)
+        if len(index_by_column) >= 2:  # this row is the header
             _refuse_byzantine(row)
-            places = _all_indexes(names, table[row_index + 1 :][:SAMPLE_ROWS], row)
-            headed = [i for i, cell in enumerate(row) if cell.text.strip()]
-            width = max(*headed, *places) + 1
-            return Columns(places, width, row_index + 1)
+            indexes = _complete_indexes(index_by_column, table[row_index + 1 :][:SAMPLE_ROWS], row)
+            indexes_with_heading = [i for i, cell in enumerate(row) if cell.text.strip()]
+            width = max(*indexes_with_heading, *indexes) + 1
+            return Columns(indexes, width, row_index + 1)
         texts = [tidy(cell).text for cell in row]
         if any(_COMMAND.match(text) or _NODE_LIST.match(text) for text in texts):
-            places = _all_indexes({}, table[row_index:][:SAMPLE_ROWS], first_title or row)
-            return Columns(places, max(places) + 1, row_index)
-        if first_title is None and any(texts):
-            first_title = row
-    raise _missing_column_error(NUMBER, first_title or table[0])
+            # The data begins in this row, and no header was recognized above it.
+            indexes = _complete_indexes({}, table[row_index:][:SAMPLE_ROWS], first_title_row or row)
+            return Columns(indexes, max(indexes) + 1, row_index)
+        if first_title_row is None and any(texts):
+            first_title_row = row
+    raise _missing_column_error(SET_NUMBER_COLUMN, first_title_row or table[0])
 
 
 def is_list(text: str) -> bool:
@@ -97,90 +105,131 @@ def is_list(text: str) -> bool:
 
 def is_decoration(row: Row) -> bool:
     """Whether a row below the header is a comment, a horizontal rule, or a repeated header."""
-    first, *others = [text for cell in row if (text := tidy(cell).text)] or [""]
+    first_text, *other_texts = [text for cell in row if (text := tidy(cell).text)] or [""]
+    is_comment = COMMENT.match(first_text) is not None and not any(map(_COMMAND.match, other_texts))
     return (
-        (COMMENT.match(first) is not None and not any(_COMMAND.match(text) for text in others))
+        is_comment
         or all(_HORIZONTAL_RULE.fullmatch(cell.text) for cell in row)
-        or len(_indexes_by_name(row)) == len(COLUMNS)
+        or len(_find_named_columns(row)) == len(COLUMNS)
     )
 
 
-def _indexes_by_name(row: Row) -> dict[str, int]:
-    """Map the column names in a row to indexes. The first match wins, but "Set" is preferred to "Index"."""
+def _find_named_columns(row: Row) -> dict[str, int]:
+    """Treat a row as a header, and return the index of each column that it names.
+
+    If several headings match the same column, the first one wins. But a heading that contains "set", such as
+    "Set Number", is preferred to one that does not, such as "Index".
+    """
     indexes: dict[str, int] = {}
     for i, cell in enumerate(row):
-        name = _normalized(cell.text)
+        name = _normalize_heading(cell.text)
         for column, pattern in _NAME_PATTERNS.items():
             if name and pattern.fullmatch(name):
                 if column not in indexes or (
-                    "set" in name and "set" not in _normalized(row[indexes[column]].text)
+                    "set" in name and "set" not in _normalize_heading(row[indexes[column]].text)
                 ):
                     indexes[column] = i
                 break
     return indexes
 
 
-def _normalized(name: str) -> str:
+def _normalize_heading(name: str) -> str:
+    """Reduce a heading to lower-case letters. "#" becomes "number", and text in parentheses is dropped."""
     return re.sub(r"\(.*?\)|[^a-z]", "", name.lower().replace("#", "number"))
 
 
-def _all_indexes(names: dict[str, int], sample: list[Row], header: Row) -> tuple[int, int, int]:
-    """The indexes of all three columns. A column missing from ``names`` is identified by its sample cells."""
+def _complete_indexes(
+    index_by_column: dict[str, int], sample: list[Row], header: Row
+) -> tuple[int, int, int]:
+    """Return the indexes of all three columns.
+
+    ``index_by_column`` has the columns that were found by name. The other columns are identified by their
+    cells in the ``sample`` rows.
+    """
     width = max(map(len, [header, *sample]))
-    headed = [i for i, cell in enumerate(header) if names and cell.text.strip()]
-    texts = [[tidy(row[i]).text for row in sample if i < len(row)] for i in range(width)]
-    values = [[text for text in column if text] for column in texts]
-    unassigned = [i for i in range(width) if i not in names.values() and values[i]]
-    if COMMANDS not in names:
-        command_columns = [i for i in unassigned if _is_mostly_commands(values[i])]
-        names = names | {COMMANDS: _single_index(command_columns, COMMANDS, header)}
-    down_columns = [
-        i for i, cell in enumerate(header) if names and _DOWN_COLUMN_NAME.fullmatch(_normalized(cell.text))
-    ]
-    list_columns = [
+    indexes_with_heading = [i for i, cell in enumerate(header) if index_by_column and cell.text.strip()]
+    texts_by_index = [[tidy(row[i]).text for row in sample if i < len(row)] for i in range(width)]
+    nonempty_texts = [[text for text in texts if text] for texts in texts_by_index]
+    unassigned_indexes = [i for i in range(width) if i not in index_by_column.values() and nonempty_texts[i]]
+    if COMMANDS_COLUMN not in index_by_column:
+        command_columns = [i for i in unassigned_indexes if _is_mostly_commands(nonempty_texts[i])]
+        index_by_column = index_by_column | {
+            COMMANDS_COLUMN: _single_index(command_columns, COMMANDS_COLUMN, header)
+        }
+    down_node_columns = [
         i
-        for i in unassigned
-        if i not in (*names.values(), *down_columns) and all(map(_NODE_LIST.match, values[i]))
+        for i, cell in enumerate(header)
+        if index_by_column and _DOWN_COLUMN_NAME.fullmatch(_normalize_heading(cell.text))
     ]
-    if LIVE not in names:
-        if down_columns:
-            heading = header[down_columns[0]]
+    node_list_columns = [
+        i
+        for i in unassigned_indexes
+        if i not in (*index_by_column.values(), *down_node_columns)
+        and all(map(_NODE_LIST.match, nonempty_texts[i]))
+    ]
+    if LIVE_NODES_COLUMN not in index_by_column:
+        if down_node_columns:
+            heading = header[down_node_columns[0]]
             cause = f"{heading.text.strip()!r:.40} lists nodes that are down; name those that are live"
-            raise fault(heading, f"{cause}: {HEADER}")
-        if not list_columns:
-            raise _missing_column_error(LIVE, header)
+            raise fault(heading, f"{cause}: {STANDARD_HEADER}")
+        if not node_list_columns:
+            raise _missing_column_error(LIVE_NODES_COLUMN, header)
         # If two columns list nodes, the shorter lists name the leaders and the longer ones the live nodes.
-        names = names | {LIVE: max(list_columns, key=lambda i: sum(map(len, values[i])))}
-    extra_list_columns = [i for i in list_columns if i != names[LIVE] and i not in headed]
-    # Letters as accounts, together with a second list of nodes without a heading, are taken for a PBFT file.
-    if extra_list_columns and any(map(_LETTER_ACCOUNT.match, values[names[COMMANDS]])):
+        index_by_column = index_by_column | {
+            LIVE_NODES_COLUMN: max(node_list_columns, key=lambda i: sum(map(len, nonempty_texts[i])))
+        }
+    extra_list_columns = [
+        i
+        for i in node_list_columns
+        if i != index_by_column[LIVE_NODES_COLUMN] and i not in indexes_with_heading
+    ]
+    # A file is taken to test Byzantine faults if its accounts are letters and it has a second column of node
+    # lists that has no heading.
+    if extra_list_columns and any(
+        map(_LETTER_ACCOUNT.match, nonempty_texts[index_by_column[COMMANDS_COLUMN]])
+    ):
         raise _byzantine_error(sample[0])
-    if NUMBER not in names:
-        assigned = names.values()
+    if SET_NUMBER_COLUMN not in index_by_column:
+        assigned_indexes = index_by_column.values()
         number_columns = [
-            i for i in unassigned if i not in assigned and whole_number(values[i][0]) is not None
+            i
+            for i in unassigned_indexes
+            if i not in assigned_indexes and whole_number(nonempty_texts[i][0]) is not None
         ]
-        names = names | {NUMBER: _single_index(number_columns, NUMBER, header)}
-    return names[NUMBER], names[COMMANDS], names[LIVE]
+        index_by_column = index_by_column | {
+            SET_NUMBER_COLUMN: _single_index(number_columns, SET_NUMBER_COLUMN, header)
+        }
+    return (
+        index_by_column[SET_NUMBER_COLUMN],
+        index_by_column[COMMANDS_COLUMN],
+        index_by_column[LIVE_NODES_COLUMN],
+    )
 
 
 def _is_mostly_commands(texts: list[str]) -> bool:
     return 2 * sum(_COMMAND.match(text) is not None for text in texts) > len(texts)
 
 
-def _single_index(places: list[int], column: str, header: Row) -> int:
-    if not places:
+def _single_index(indexes: list[int], column: str, header: Row) -> int:
+    """Return the only one of the candidate ``indexes`` for a column; raise if there are none or several."""
+    if not indexes:
         raise _missing_column_error(column, header)
-    if len(places) > 1:
-        numbers = " and ".join(str(place + 1) for place in places[:2])
-        cause = f"columns {numbers} may both be the {column!r}; name the columns in a first line {HEADER}"
+    if len(indexes) > 1:
+        numbers = " and ".join(str(index + 1) for index in indexes[:2])
+        cause = (
+            f"columns {numbers} may both be the {column!r}; "
+            f"name the columns in a first line {STANDARD_HEADER}"
+        )
         raise FaultError(header[0].line, 1, cause)
-    return places[0]
+    return indexes[0]
 
 
 def _missing_column_error(column: str, header: Row) -> FaultError:
-    found = ", ".join(cell.text.strip() for cell in header)
-    cause = f"the header lacks the column {column!r}; this line has {found!r:.60}; the columns are {HEADER}"
+    line_text = ", ".join(cell.text.strip() for cell in header)
+    cause = (
+        f"the header lacks the column {column!r}; this line has {line_text!r:.60}; "
+        f"the columns are {STANDARD_HEADER}"
+    )
     return FaultError(header[0].line, 1, cause)
 
 

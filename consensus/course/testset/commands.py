@@ -3,10 +3,10 @@
 * ``(s, r, amt)`` transfers ``amt`` from account ``s`` to account ``r``. ``(s)`` or ``(s,)`` reads the balance
   of ``s``. Both accept a consistency level as a last field: ``(s, eventual)``.
 * ``-1002`` means the same as ``(1002)``, because spreadsheets turn the parentheses into a minus sign.
-* ``F(n3)``, ``R(n3)``: node 3 fails or recovers. ``LF``: the leader fails
-  (:mod:`~consensus.course.testset.failures`).
+* ``F(n3)`` makes node 3 fail, and ``R(n3)`` makes it recover. ``LF`` makes the leader fail. See
+  :mod:`~consensus.course.testset.failures`.
 
-Accounts are numbers, or the letters A to J for the first ten. ``#`` and ``//`` begin a comment.
+Accounts are numbers, or the letters A to J for the first ten accounts. ``#`` and ``//`` begin a comment.
 """
 
 from __future__ import annotations
@@ -39,27 +39,33 @@ _LEVELS_WITH_SYNONYMS: Final = LEVELS | {
 COMMAND_FORMS: Final = "(s, r, amt), (s), F(n3), R(n3), LF"
 
 USUAL: Final = r"\( *(\d{1,18})(?: *, *(\d{1,18}) *, *(\d{1,18}))? *(?:, *([a-z]+) *)?\)"
-"""Matches the common form of a transfer or a read, for the fast path. Other forms take longer to parse."""
+"""Matches the usual form of a transfer or a read, which is parsed on a fast path.
+
+The groups are the first account, the second account, the amount and the name of the level.
+"""
 _USUAL_COMMAND: Final = re.compile(USUAL)
 _USUAL_FAILURE: Final = re.compile(r"([FR])\(n([1-9]\d?)\)")
 _ONE_COMMAND: Final = re.compile(
     rf"{FAILURE}|(?:[a-z]+\s*)?\([^()]*\)|-\s*\d+(?:[.,]\d+)*(?:E\+?\d+)?", re.IGNORECASE
 )
+"""Matches one command in a cell that may hold several."""
 _VERB: Final = re.compile(r"(?:(transfer|send|pay|tx|t)|balance|getbalance|read|b)\s*(?=\()", re.IGNORECASE)
 """A word before the parentheses, as in ``transfer(1, 2, 3)``. Group 1 is set if it means a transfer."""
 _BARE_TRANSFER: Final = re.compile(r"[\[{<]?\s*\d{1,18}\s*([,;])\s*\d{1,18}\s*\1\s*\d{1,18}\s*[\]}>]?")
-"""A transfer without brackets, or with brackets of another kind."""
+"""A transfer without parentheses, such as ``1, 2, 3`` or ``[1, 2, 3]``."""
 _PRINT_FUNCTION: Final = re.compile(r"print\s*(balance|db|view|log|reshard)|performance", re.IGNORECASE)
-_NOTHING: Final = re.compile(r"-+|n/?a|none|null|nil", re.IGNORECASE)
+"""The course's output functions, such as PrintBalance. They are not allowed in a file."""
+_NO_COMMAND: Final = re.compile(r"-+|n/?a|none|null|nil", re.IGNORECASE)
 """Cells that stand for no command."""
 _SEPARATORS: Final = re.compile(r"[\s,;]*")
 _FIELD: Final = re.compile(r"[^,;]*")
 _LEVEL_FIELD: Final = re.compile(
     r"(?:(?:level|consistency)\s*[=:])?\s*([a-z][a-z _-]*)", re.IGNORECASE | re.ASCII
 )
-_LETTER: Final = re.compile(r"[A-J]|S_?\d{1,2}", re.IGNORECASE)
+_LETTER_ACCOUNT: Final = re.compile(r"[A-J]|S_?\d{1,2}", re.IGNORECASE)
+"""An account that is written as a letter, or as ``S3`` or ``S_3`` for account 3."""
 _FIRST_ACCOUNT_IS_LETTER: Final = re.compile(
-    rf"[^(]*\(\s*['\"]?({_LETTER.pattern})['\"]?\s*[,;)]", re.IGNORECASE
+    rf"[^(]*\(\s*['\"]?({_LETTER_ACCOUNT.pattern})['\"]?\s*[,;)]", re.IGNORECASE
 )
 
 
@@ -87,7 +93,7 @@ class Command(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def is_fault(self) -> bool:
-        """Whether the command fails or recovers a node.
+        """Whether the command makes a node fail or recover.
 
         Such a command never runs concurrently with another.
         """
@@ -98,6 +104,7 @@ class Command(msgspec.Struct, frozen=True, gc=False):
         """Whether the command implies a bank of one cluster: it is LF, or its accounts are letters."""
         if self.is_fault:
             return not self.node
+        # A command that begins like "(1" has a numeric account, so the regex need not run.
         return not self.text[1:2].isdecimal() and _FIRST_ACCOUNT_IS_LETTER.match(self.text) is not None
 
 
@@ -117,38 +124,47 @@ def read_commands(cell: Cell) -> list[Command]:
         kind = "fail" if failure[1] == "F" else "recover"
         return [Command(text, kind, line, column, node=int(failure[2]))]
     if "#" in text or "//" in text:
+        # Replace comments with spaces, so that the commands keep their positions.
         text = COMMENT.sub(lambda comment: " " * len(comment[0]), text).rstrip()
         cell = Cell(text, line, column)
-    if _NOTHING.fullmatch(text):
+    if _NO_COMMAND.fullmatch(text):
         return []
     if _BARE_TRANSFER.fullmatch(text):
-        return [_transfer_or_read(cell)]
+        return [_parse_transfer_or_read(cell)]
     is_bracketed_list = text[:1] + text[-1:] in ("[]", "{}")
     offset, end = (1, len(text) - 1) if is_bracketed_list else (0, len(text))
     commands: list[Command] = []
     while (offset := _skip_separators(text, offset, end)) < end:
         command_match = _ONE_COMMAND.match(text, offset, end)
         command_end = command_match.end() if command_match else end
-        commands += _commands(part(cell, offset, command_end))
+        commands += _parse_item(part(cell, offset, command_end))
         offset = command_end
     return commands
 
 
 def usual_command(
-    text: str, line: int, column: int, first: str, second: str | None, amount: str | None, name: str | None
+    text: str,
+    line: int,
+    column: int,
+    first_account: str,
+    second_account: str | None,
+    amount: str | None,
+    level_name: str | None,
 ) -> Command | None:
-    """Make a command from the groups of :data:`USUAL`; None if ``name`` is not the plain name of a level."""
-    level = Level.LINEARIZABLE if name is None else _LEVELS_WITH_SYNONYMS.get(name)
+    """Make a command from the groups of :data:`USUAL`. Returns None if ``level_name`` is not a known name."""
+    level = Level.LINEARIZABLE if level_name is None else _LEVELS_WITH_SYNONYMS.get(level_name)
     if level is None:
         return None
-    if second is None or amount is None:
-        return Command(text, "read", line, column, (int(first),), level=level)
-    return Command(text, "transfer", line, column, (int(first), int(second)), int(amount), level=level)
+    if second_account is None or amount is None:
+        return Command(text, "read", line, column, (int(first_account),), level=level)
+    return Command(
+        text, "transfer", line, column, (int(first_account), int(second_account)), int(amount), level=level
+    )
 
 
-def _skip_separators(text: str, at: int, end: int) -> int:
-    match = _SEPARATORS.match(text, at, end)
-    return at if match is None else match.end()
+def _skip_separators(text: str, offset: int, end: int) -> int:
+    match = _SEPARATORS.match(text, offset, end)
+    return offset if match is None else match.end()
 
 
 def parse_command(cell: Cell) -> Command:
@@ -157,23 +173,22 @@ def parse_command(cell: Cell) -> Command:
     Raises:
         FaultError: the cell has no command, or several; the column points to the invalid field.
     """
-    commands = _commands(cell)
+    commands = _parse_item(cell)
     if len(commands) != 1:
         raise fault(cell, f"{cell.text!r:.40} is more than one command")
     return commands[0]
 
 
-def _commands(cell: Cell) -> list[Command]:
-    """Parse text without separators; ``F(n1, n2)`` is one command for each node."""
+def _parse_item(cell: Cell) -> list[Command]:
+    """Parse one item of a list of commands. ``F(n1, n2)`` yields a command for each node."""
     text, line, column = cell
     node_commands = failures(cell)
     if node_commands is None:
-        return [_transfer_or_read(cell)]
+        return [_parse_transfer_or_read(cell)]
     return [Command(text, kind, line, column, node=node) for kind, node in node_commands]
 
 
-def _transfer_or_read(cell: Cell) -> Command:
-    """Parse a transfer or a read."""
+def _parse_transfer_or_read(cell: Cell) -> Command:
     text, line, column = cell
     if text.startswith("-"):
         account = whole_number(text[1:].strip())
@@ -183,34 +198,36 @@ def _transfer_or_read(cell: Cell) -> Command:
     if _PRINT_FUNCTION.match(text):
         raise fault(cell, f"{text!r:.40} is used after a set has run, not in its file; remove it")
     verb = _VERB.match(text)
-    inner = part(cell, verb.end() if verb else 0, len(text))
-    if not (_BARE_TRANSFER.fullmatch(text) or (inner.text.startswith("(") and inner.text.endswith(")"))):
+    arguments = part(cell, verb.end() if verb else 0, len(text))
+    has_parentheses = arguments.text.startswith("(") and arguments.text.endswith(")")
+    if not (has_parentheses or _BARE_TRANSFER.fullmatch(text)):
         raise fault(cell, f"not a command: {text!r:.40}; the commands are {COMMAND_FORMS}")
-    fields = _fields(inner)
+    fields = _split_fields(arguments)
     level = _pop_level(fields)
+    # "transfer(...)" must have three fields, and "read(...)" must not.
     contradicts_verb = verb is not None and (len(fields) == 3) != bool(verb[1])
     if len(fields) not in (1, 3) or contradicts_verb:
         raise fault(cell, f"(s, r, amt) has three numbers and (s) one, not {len(fields)}")
-    accounts = tuple(_account(field) for field in fields[:2])
+    accounts = tuple(_parse_account(field) for field in fields[:2])
     if len(fields) == 1:
         return Command(text, "read", line, column, accounts, level=level)
-    if _is_letter(fields[0].text) != _is_letter(fields[1].text):
+    if _is_letter_account(fields[0].text) != _is_letter_account(fields[1].text):
         raise fault(fields[1], f"one account is a letter, the other a number: {text!r:.40}")
-    return Command(text, "transfer", line, column, accounts, _integer(fields[2], "amount"), level=level)
+    return Command(text, "transfer", line, column, accounts, _parse_integer(fields[2], "amount"), level=level)
 
 
-def _fields(cell: Cell) -> list[Cell]:
+def _split_fields(cell: Cell) -> list[Cell]:
     """The fields between the brackets, without an empty one at the end, as in ``(44,)``."""
     fields: list[Cell] = []
     text = cell.text
     # Skip the opening and the closing bracket, where there is one.
-    at = 0 if text[0].isdecimal() else 1
+    offset = 0 if text[0].isdecimal() else 1
     end = len(text) if text[-1].isdecimal() else len(text) - 1
-    while at <= end:
-        match = _FIELD.match(text, at, end)
+    while offset <= end:
+        match = _FIELD.match(text, offset, end)
         assert match is not None  # the pattern also matches the empty text
-        fields.append(tidy(part(cell, at, match.end())))
-        at = match.end() + 1
+        fields.append(tidy(part(cell, offset, match.end())))
+        offset = match.end() + 1
     if len(fields) > 1 and not fields[-1].text:
         fields.pop()
     return fields
@@ -218,34 +235,38 @@ def _fields(cell: Cell) -> list[Cell]:
 
 def _pop_level(fields: list[Cell]) -> Level:
     """Remove the last field if it is a consistency level, and return that level (default: linearizable)."""
-    last = fields[-1]
-    match = _LEVEL_FIELD.fullmatch(last.text)
+    last_field = fields[-1]
+    match = _LEVEL_FIELD.fullmatch(last_field.text)
     if len(fields) == 1 or match is None:
         return Level.LINEARIZABLE
+    # Reduce "eventual consistency" or "strong read" to the bare name of the level.
     name = re.sub(r"[^a-z]|consisten(cy|t)|reads?$", "", match[1].lower())
     if name in _LEVELS_WITH_SYNONYMS:
         fields.pop()
         return _LEVELS_WITH_SYNONYMS[name]
-    if len(fields) in (2, 4) and not _is_letter(last.text):
-        raise fault(last, f"no such level: {last.text!r:.40}; levels are {', '.join(LEVELS)}")
+    # A read has one field and a transfer three, so a second or fourth field must have been meant as a level.
+    if len(fields) in (2, 4) and not _is_letter_account(last_field.text):
+        raise fault(last_field, f"no such level: {last_field.text!r:.40}; levels are {', '.join(LEVELS)}")
     return Level.LINEARIZABLE
 
 
-def _is_letter(text: str) -> bool:
-    return _LETTER.fullmatch(text.strip()) is not None
+def _is_letter_account(text: str) -> bool:
+    return _LETTER_ACCOUNT.fullmatch(text.strip()) is not None
 
 
-def _account(field: Cell) -> AccountId:
-    if _is_letter(field.text):
-        first = field.text[0].upper()
-        if first == "S":  # S3 or S_3 is account 3
+def _parse_account(field: Cell) -> AccountId:
+    if _is_letter_account(field.text):
+        first_letter = field.text[0].upper()
+        if first_letter == "S":  # S3 or S_3 is account 3
             return int(field.text.lstrip("sS_"))
-        return ord(first) - ord("A") + 1
-    return _integer(field, "account")
+        return ord(first_letter) - ord("A") + 1
+    return _parse_integer(field, "account")
 
 
-def _integer(field: Cell, what: str) -> int:
+def _parse_integer(field: Cell, field_name: str) -> int:
     number = whole_number(field.text)
     if number is None:
-        raise fault(field, f"the {what} must be a whole number of at most 18 digits, not {field.text!r:.40}")
+        raise fault(
+            field, f"the {field_name} must be a whole number of at most 18 digits, not {field.text!r:.40}"
+        )
     return number

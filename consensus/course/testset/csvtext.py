@@ -1,4 +1,4 @@
-"""Parses CSV text with the line and column of every cell, which the standard reader does not provide."""
+"""Parses CSV text and records the line and column of each cell, which the ``csv`` module cannot do."""
 
 from __future__ import annotations
 
@@ -18,22 +18,26 @@ def rows(text: str) -> list[Row]:
 
 
 class Table:
-    """Iterates over the rows of RFC 4180 text with any line ends; the last line end may be missing.
+    """Iterates over the rows of CSV text (RFC 4180). Lines may end in LF, CRLF or CR.
 
     :func:`~consensus.course.testset.dialect.dialect_of` finds the separator. In a cell without quotes, a
     separator between brackets is part of the cell: ``1,(1, 2, 3),[n1, n2]`` has three cells.
-    ``next`` raises :class:`FaultError` for a quote that never closes, and for text around a quoted cell.
+
+    The last line needs no line end. Iteration raises :class:`FaultError` if a quote is never closed, or if
+    text follows the closing quote of a cell.
 
     Attributes:
         text: the text with LF line ends.
-        at, line: offset and line of the next row. Code that reads ``text`` directly must update them.
+        at: the offset of the next row in ``text``.
+        line: the line number of the next row. Code that reads rows directly from ``text`` must update both
+            ``at`` and ``line``.
     """
 
     def __init__(self, text: str) -> None:
         self.text = text.replace("\r\n", "\n").replace("\r", "\n")
         self.separator, self.at = dialect_of(self.text)
         self.line = 2 if self.at else 1  # a first line like "sep=;" is skipped
-        self._find_cells = _pattern(self.separator).finditer
+        self._find_cells = _cell_pattern(self.separator).finditer
 
     def __iter__(self) -> Iterator[Row]:
         return self
@@ -44,39 +48,40 @@ class Table:
             raise StopIteration
         row: Row = []
         for match in self._find_cells(text, line_start):
-            quoted, plain, terminator = match.groups()
-            if quoted is not None:
-                row.append(Cell(quoted.replace('""', '"'), line, match.start(1) - line_start + 1))
-                if "\n" in quoted:
-                    line += quoted.count("\n")
+            quoted_text, unquoted_text, terminator = match.groups()
+            if quoted_text is not None:
+                row.append(Cell(quoted_text.replace('""', '"'), line, match.start(1) - line_start + 1))
+                if "\n" in quoted_text:
+                    line += quoted_text.count("\n")
                     line_start = text.rindex("\n", 0, match.end(1)) + 1
-            elif '"' in plain and plain.lstrip().startswith('"'):
-                raise _misquoted(text, text.index('"', match.start()), line, line_start)
+            elif '"' in unquoted_text and unquoted_text.lstrip().startswith('"'):
+                raise _quoting_error(text, text.index('"', match.start()), line, line_start)
             else:
-                row.append(Cell(plain, line, match.start() - line_start + 1))
+                row.append(Cell(unquoted_text, line, match.start() - line_start + 1))
             if terminator != self.separator:
                 self.at, self.line = match.end(), line + 1
                 break
         return row
 
 
-def _pattern(separator: str) -> re.Pattern[str]:
+def _cell_pattern(separator: str) -> re.Pattern[str]:
     """Matches one cell, with or without quotes, and the separator or line end after it."""
-    escaped, blank = re.escape(separator), " \t".replace(separator, "")
+    delimiter = re.escape(separator)
+    blanks = " \t".replace(separator, "")  # a tab is not a blank if it is the separator
     return re.compile(
         # Group 1: the text between quotes, in which "" stands for one quote.
-        rf'(?:[{blank}]*+"([^"]*+(?:""[^"]*+)*+)"[{blank}]*+(?=[{escaped}\n]|\Z)'
+        rf'(?:[{blanks}]*+"([^"]*+(?:""[^"]*+)*+)"[{blanks}]*+(?=[{delimiter}\n]|\Z)'
         # Group 2: unquoted text, which may have separators inside (...) or [...]. Group 3: the terminator.
-        rf'|((?:[^{escaped}\n(\[]++|\([^()\n"]*+\)|\[[^\[\]\n"]*+\]|[(\[])*+))([{escaped}\n]|\Z)'
+        rf'|((?:[^{delimiter}\n(\[]++|\([^()\n"]*+\)|\[[^\[\]\n"]*+\]|[(\[])*+))([{delimiter}\n]|\Z)'
     )
 
 
-def _misquoted(text: str, quote: int, line: int, line_start: int) -> FaultError:
-    """The error of a malformed quoted cell that begins at ``quote``."""
-    closing = re.compile(r'"[^"]*+(?:""[^"]*+)*+"[ \t]*+').match(text, quote)
-    if closing is None:
-        return FaultError(line, quote - line_start + 1, "the quote that begins here is never closed")
-    end = closing.end()
-    if newlines := text.count("\n", quote, end):
-        line, line_start = line + newlines, text.rindex("\n", 0, end) + 1
+def _quoting_error(text: str, quote_offset: int, line: int, line_start: int) -> FaultError:
+    """Build the error for a malformed quoted cell that begins at ``quote_offset``."""
+    quoted_cell = re.compile(r'"[^"]*+(?:""[^"]*+)*+"[ \t]*+').match(text, quote_offset)
+    if quoted_cell is None:
+        return FaultError(line, quote_offset - line_start + 1, "the quote that begins here is never closed")
+    end = quoted_cell.end()
+    if newline_count := text.count("\n", quote_offset, end):
+        line, line_start = line + newline_count, text.rindex("\n", 0, end) + 1
     return FaultError(line, end - line_start + 1, "text after the closing quote of a cell")

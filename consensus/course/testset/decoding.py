@@ -1,4 +1,4 @@
-"""Decodes an uploaded file, in any of the encodings that common programs write."""
+"""Decodes a file of test sets in any encoding that common programs write, and cleans up its cells."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from consensus.course.testset.errors import Cell, FaultError, part
 from consensus.spreadsheets import COMPRESSED_MAGICS, NoTextError, check_text, encoding_of
 
 BYTES_MAX: Final = 16 << 20
-"""The largest file that is accepted."""
+"""The maximum size of a file: 16 MiB."""
 
 _LOOK_ALIKES: Final = str.maketrans(
     {
@@ -20,17 +20,21 @@ _LOOK_ALIKES: Final = str.maketrans(
         "\udca0": " ",
     }
 )
-"""Maps typographic characters from word processors and web pages, and their cp1252 bytes, to ASCII."""
+"""Maps the typographic dashes, quotes and spaces of word processors and web pages to ASCII.
+
+Zero-width characters are removed. The keys from U+DC80 to U+DCFF are surrogate escapes: they stand for the
+same characters in a file that was saved in the Windows encoding cp1252.
+"""
 COMMENT: Final = re.compile(r"(#(?![A-Z0-9/]+[!?]|N/A)|//)[^\n]*")
-"""A comment, but not ``#REF!`` and the like, which spreadsheets write for a failed formula."""
+"""Matches a comment. Spreadsheet errors such as ``#REF!`` and ``#N/A`` do not count as comments."""
 _SPACES_AND_QUOTES: Final = " \t\n\r\f\v\"'`"
 
 
 def decode(data: bytes) -> str:
     """Decode a file in UTF-8, or in UTF-16 or UTF-32 as written by spreadsheets.
 
-    A byte that is not UTF-8 becomes a surrogate escape. It is ignored in comments; elsewhere
-    :func:`~consensus.course.testset.errors.fault` reports it.
+    A byte that is not valid UTF-8 becomes a surrogate escape. Such a byte does no harm in a comment. If it
+    makes a cell invalid, :func:`~consensus.course.testset.errors.fault` reports the wrong encoding.
 
     Raises:
         FaultError: the file is too large, or not text.
@@ -49,8 +53,11 @@ def decode(data: bytes) -> str:
     try:
         return data.decode(encoding)
     except UnicodeDecodeError as error:
-        name = encoding[:6].upper()  # UTF-16 or UTF-32, without a byte order
-        cause = f"not {name} text, though it begins like it ({error.reason}); save the file as CSV in UTF-8"
+        encoding_name = encoding[: len("utf-16")].upper()  # UTF-16 or UTF-32, without the byte order
+        cause = (
+            f"not {encoding_name} text, though it begins like it ({error.reason}); "
+            "save the file as CSV in UTF-8"
+        )
         raise FaultError(1, 1, cause) from error
 
 
@@ -62,8 +69,8 @@ def tidy(cell: Cell) -> Cell:
     if not text.isascii():
         text = unicodedata.normalize("NFKC", text.translate(_LOOK_ALIKES))
         cell = Cell(text, cell.line, cell.column)
-    inner = text.strip(_SPACES_AND_QUOTES)
-    if inner == text:
+    stripped_text = text.strip(_SPACES_AND_QUOTES)
+    if stripped_text == text:
         return cell
     start = len(text) - len(text.lstrip(_SPACES_AND_QUOTES))
-    return part(cell, start, start + len(inner))
+    return part(cell, start, start + len(stripped_text))

@@ -17,9 +17,11 @@ _QUOTED_OR_BRACKETED: Final = re.compile(r'"[^"]*"|\([^()\n]*\)|\[[^\[\]\n]*\]')
 
 
 def dialect_of(text: str) -> tuple[str, int]:
-    """The separator, and the offset of the first row: after a line like ``sep=;``, otherwise 0.
+    """Return the separator, and the offset at which the first row begins.
 
-    Unless the file states it, the separator is the one that splits the most lines into three or more cells.
+    A file may state its separator in a first line like ``sep=;``. The rows then begin after that line.
+    Otherwise the offset is 0, and the separator is the character that splits the most lines into three or
+    more cells. On a tie, the more frequent character wins.
     """
     sample = text[:SAMPLE_CHARACTERS]
     first_line = sample.partition("\n")[0]
@@ -29,7 +31,8 @@ def dialect_of(text: str) -> tuple[str, int]:
     lines = _QUOTED_OR_BRACKETED.sub("", sample).split("\n")
 
     def score(candidate: str) -> tuple[int, int]:
-        counts = [line.count(candidate) for line in lines]
-        return sum(count >= 2 for count in counts), sum(counts)
+        counts_per_line = [line.count(candidate) for line in lines]
+        lines_with_three_cells = sum(count >= 2 for count in counts_per_line)
+        return lines_with_three_cells, sum(counts_per_line)
 
     return max((*SEPARATORS, BAR), key=score), 0

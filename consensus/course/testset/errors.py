@@ -5,16 +5,16 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-_UNDECODED: Final = re.compile("[\udc80-\udcff]")
+_UNDECODABLE_BYTE: Final = re.compile("[\udc80-\udcff]")
 """The surrogate escapes that stand for bytes which are not valid UTF-8."""
 
 
 class FaultError(ValueError):
-    """The file is malformed.
+    """The file of test sets is malformed.
 
     Attributes:
-        line: the line, from 1.
-        column: the character in the line, from 1.
+        line: the line number, counted from 1.
+        column: the position of the character in the line, counted from 1.
         cause: the reason, without the position.
     """
 
@@ -37,16 +37,17 @@ Row = list[Cell]
 
 
 def part(cell: Cell, start: int, end: int) -> Cell:
-    """The characters ``start`` to ``end`` of a cell, with their position."""
+    """Return ``cell.text[start:end]`` as a new cell, with the position of that text in the file."""
     text = cell.text
     newlines_before = text.count("\n", 0, start)
+    # In a cell of several lines, a column on a later line counts from the preceding newline.
     column = start - text.rfind("\n", 0, start) if newlines_before else cell.column + start
     return Cell(text[start:end], cell.line + newlines_before, column)
 
 
 def fault(cell: Cell, cause: str) -> FaultError:
     """Build the error for a cell. If the cell has an undecodable byte, report that instead of ``cause``."""
-    undecoded = _UNDECODED.search(cell.text)
-    if undecoded is not None:
-        cell, cause = part(cell, *undecoded.span()), "not UTF-8 text; save the file as CSV in UTF-8"
+    bad_byte = _UNDECODABLE_BYTE.search(cell.text)
+    if bad_byte is not None:
+        cell, cause = part(cell, *bad_byte.span()), "not UTF-8 text; save the file as CSV in UTF-8"
     return FaultError(cell.line, cell.column, cause)

@@ -1,4 +1,8 @@
-"""Parses commands that fail and recover nodes: F(n3), R(n3), LF, and other words for them."""
+"""Parses the commands of a test set that make nodes fail or recover.
+
+``F(n3)`` makes node 3 fail, ``R(n3)`` makes it recover, and ``LF`` makes the leader fail. Synonyms such as
+``crash(n3)`` or ``restart n3`` are accepted too.
+"""
 
 from __future__ import annotations
 
@@ -18,13 +22,13 @@ FAILURE: Final = (
     rf"(?:{_LEADER_FAILS})(?![^\W_])"  # not followed by a letter or digit
     rf"|(?:{_FAIL_WORDS}|{_RECOVER_WORDS})\s*:?\s*(?:\([^()]*\)|\[[^\[\]]*\]|\{{[^{{}}]*\}}|{NODE})"
 )
-"""Matches one of these commands; to be compiled with ``re.IGNORECASE``."""
+"""Matches any command that makes nodes fail or recover. Compile it with ``re.IGNORECASE``."""
 
 _LEADER_FAILS_PATTERN: Final = re.compile(_LEADER_FAILS, re.IGNORECASE)
 _VERB_BEFORE_NODES: Final = re.compile(
     rf"(?:({_FAIL_WORDS})|{_RECOVER_WORDS})\s*:?\s*(?=[(\[{{]|{NODE})", re.IGNORECASE
 )
-"""Group 1 is set if the verb means "fail"."""
+"""Matches the verb in front of the nodes. Group 1 is set if the verb means "fail"."""
 
 
 def failures(cell: Cell) -> list[tuple[str, NodeId]] | None:
@@ -33,15 +37,17 @@ def failures(cell: Cell) -> list[tuple[str, NodeId]] | None:
     Returns None if the cell holds another kind of command.
 
     Raises:
-        FaultError: its arguments are not nodes.
+        FaultError: the arguments of the command are not nodes.
     """
     text = cell.text
     if _LEADER_FAILS_PATTERN.fullmatch(text):
         return [("fail", 0)]
-    match = _VERB_BEFORE_NODES.match(text)
-    if match is None:
+    verb = _VERB_BEFORE_NODES.match(text)
+    if verb is None:
         return None
-    nodes = node_list(part(cell, match.end(), len(text)))
-    if len(nodes) > 1 and not re.search("[a-z]", text[match.end() :], re.IGNORECASE):
+    nodes = node_list(part(cell, verb.end(), len(text)))
+    # Several numbers without a prefix such as "n", as in R(1, 2, 3), might be the fields of a transfer.
+    if len(nodes) > 1 and not re.search("[a-z]", text[verb.end() :], re.IGNORECASE):
         raise fault(cell, f"{text!r:.40} may be nodes or accounts; write F(n1, n2) or (s, r, amt)")
-    return [("fail" if match[1] else "recover", node) for node in nodes]
+    kind = "fail" if verb[1] else "recover"
+    return [(kind, node) for node in nodes]

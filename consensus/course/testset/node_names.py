@@ -1,4 +1,7 @@
-"""Parses names of nodes: n3, N3, n_3, S3, P3, server 3, 3."""
+"""Parses the lists of nodes in a test set.
+
+Node 3 may be written as ``n3``, ``N3``, ``n_3``, ``S3``, ``P3``, ``server 3``, or just ``3``.
+"""
 
 from __future__ import annotations
 
@@ -11,13 +14,14 @@ from consensus.protocol.types import NodeId
 NODE: Final = r"(?:(?:node|server|replica|process|n|s|p|r)[\s_-]*)?(0*[1-9]\d{0,4})(?![^\W_])"
 """Matches one node name, if compiled with ``re.IGNORECASE``. The group is the node's number, from 1."""
 
-_NODE: Final = re.compile(NODE, re.IGNORECASE)
+_NODE_PATTERN: Final = re.compile(NODE, re.IGNORECASE)
 _RANGE_END: Final = re.compile(rf"\s*(?:-|\.\.\.?|to\b)\s*{NODE}", re.IGNORECASE)
-RANGE_MAX: Final = 1_000
+"""Matches the second half of a range, such as the ``-n9`` in ``n1-n9``."""
+RANGE_NODES_MAX: Final = 1_000
 UNPREFIXED_MAX: Final = 99
-"""A number above this without a prefix such as "n" is rejected.
+"""The highest node number that is accepted without a prefix such as "n".
 
-It is probably an account, or several nodes written without separators.
+A higher number is probably an account, or several nodes written without separators.
 """
 _SEPARATORS: Final = re.compile(r"(?:[\s,;'\"|/+&\[\](){}]|and\b)*", re.IGNORECASE)
 _REST_OF_ITEM: Final = re.compile(r"[^,;)}\]]*")
@@ -36,29 +40,33 @@ def node_list(cell: Cell) -> tuple[NodeId, ...]:
     if any(text.count(opening) != text.count(closing) for opening, closing in _BRACKETS):
         raise fault(cell, f"a bracket is missing in {text!r:.40}; live nodes are written [n1, n2, …]")
     offset, end = 0, len(text)
-    nodes: dict[NodeId, None] = {}
+    nodes: dict[NodeId, None] = {}  # used as an ordered set
     while (offset := _end_of_match(_SEPARATORS, text, offset, end)) < end:
-        match = _NODE.match(text, offset, end)
+        match = _NODE_PATTERN.match(text, offset, end)
         if match is None:
-            item = part(cell, offset, max(_end_of_match(_REST_OF_ITEM, text, offset, end), offset + 1))
-            raise fault(item, f"not a node: {item.text!r:.40}; live nodes are written [n1, n2, …]")
-        first = last = int(match[1])
+            item_end = max(_end_of_match(_REST_OF_ITEM, text, offset, end), offset + 1)
+            invalid_item = part(cell, offset, item_end)
+            raise fault(
+                invalid_item, f"not a node: {invalid_item.text!r:.40}; live nodes are written [n1, n2, …]"
+            )
+        first_node = last_node = int(match[1])
         if range_end := _RANGE_END.match(text, match.end(), end):
-            match, last = range_end, int(range_end[1])
-        cell_part = part(cell, offset, match.end())
+            match, last_node = range_end, int(range_end[1])
+        item = part(cell, offset, match.end())
         is_bare_number = match.start(1) == offset
-        if is_bare_number and last > UNPREFIXED_MAX:
-            raise fault(cell_part, f"{cell_part.text!r:.40} is not a node; nodes are written n1, n2, …")
-        if not first <= last < first + RANGE_MAX:
-            raise fault(cell_part, f"{cell_part.text!r:.40} is not a range of at most {RANGE_MAX} nodes")
-        for node in range(first, last + 1):
+        if is_bare_number and last_node > UNPREFIXED_MAX:
+            raise fault(item, f"{item.text!r:.40} is not a node; nodes are written n1, n2, …")
+        # A single node counts as a range of one.
+        if not first_node <= last_node < first_node + RANGE_NODES_MAX:
+            raise fault(item, f"{item.text!r:.40} is not a range of at most {RANGE_NODES_MAX} nodes")
+        for node in range(first_node, last_node + 1):
             if node in nodes:
-                raise fault(cell_part, f"node {node} occurs twice")
+                raise fault(item, f"node {node} occurs twice")
             nodes[node] = None
         offset = match.end()
     return tuple(nodes)
 
 
-def _end_of_match(pattern: re.Pattern[str], text: str, at: int, end: int) -> int:
-    match = pattern.match(text, at, end)
-    return at if match is None else match.end()
+def _end_of_match(pattern: re.Pattern[str], text: str, offset: int, end: int) -> int:
+    match = pattern.match(text, offset, end)
+    return offset if match is None else match.end()

@@ -1,9 +1,9 @@
-"""Computes the expected results of a test set from the course's rule, without using the bank's code.
+"""Computes the expected results of a test set from the course's rules, without using the bank's code.
 
-A transfer commits exactly when each cluster that it touches has a majority and the sender has enough money. A
-command that moves no money from one account to another is not a transfer and has no effect. A failed node
-keeps the balances that it had. A live node has applied every committed transfer, provided that its cluster
-has a majority.
+* A transfer commits exactly when each cluster that it touches has a majority and the sender has enough money.
+* A transfer has no effect if its amount is less than 1, or if the sender is also the receiver.
+* A failed node keeps the balances that it had.
+* A live node has applied every committed transfer, provided that its cluster has a majority.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ class Expected:
 
     Attributes:
         outcomes: for each command, ``committed``, ``aborted`` (not enough money), ``ok`` or ``none``.
-            ``none`` means that the command cannot succeed, because a cluster has no majority, an account
-            does not exist, or the transfer moves no money. The client may then see an abort, a refusal or an
-            unknown outcome.
-        reads: for each command the balance read; None if no node may answer.
-        balances: account → node → balance, for each account that a command names and the bank has.
+            ``ok`` is the outcome of a successful command that is not a transfer. ``none`` means that the
+            command cannot succeed, because a cluster has no majority, an account does not exist, or the
+            transfer moves no money. The client may then see an abort, a refusal or an unknown outcome.
+        reads: for each command, the balance that it reads; None unless it is a successful read.
+        balances: account → node → balance, for each existing account that a command names.
     """
 
     outcomes: list[str] = field(default_factory=list)
@@ -31,27 +31,34 @@ class Expected:
 
 
 class Oracle:
-    """Predicts results for clusters of ``size`` nodes, with consecutive ids and ranges of accounts.
+    """Predicts the results for a bank whose clusters have ``size`` nodes each.
 
-    Each cluster owns ``range`` accounts, and the first clusters one more each if some are left over.
-    Every account starts with ``balance``.
+    Each cluster has consecutive node ids and owns consecutive accounts. If the accounts do not divide evenly,
+    the first clusters own one extra account each. Every account starts with ``balance``.
     """
 
     def __init__(self, clusters: int = 3, size: int = 3, accounts: int = 9_000, balance: int = 10) -> None:
         self.size = size
-        self.range, self._larger_clusters = divmod(accounts, clusters)
+        self._accounts_per_cluster, self._larger_cluster_count = divmod(accounts, clusters)
         self.balance = balance
         # Clusters are numbered from 0 here; nodes and accounts from 1.
-        self.members = {c: range(c * size + 1, c * size + size + 1) for c in range(clusters)}
+        self.members = {
+            cluster: range(cluster * size + 1, cluster * size + size + 1) for cluster in range(clusters)
+        }
 
     def cluster(self, account: int) -> int:
-        """The cluster of ``account``; a number that is not in :attr:`members` if there is no such account."""
-        in_larger_clusters = self._larger_clusters * (self.range + 1)
-        if account <= in_larger_clusters:
-            return (account - 1) // (self.range + 1)
-        if not self.range:
+        """The cluster that owns ``account``.
+
+        If there is no such account, the result is not a key of :attr:`members`.
+        """
+        accounts_per_larger_cluster = self._accounts_per_cluster + 1
+        accounts_in_larger_clusters = self._larger_cluster_count * accounts_per_larger_cluster
+        if account <= accounts_in_larger_clusters:
+            return (account - 1) // accounts_per_larger_cluster
+        if not self._accounts_per_cluster:  # the remaining clusters own no accounts
             return len(self.members)
-        return self._larger_clusters + (account - in_larger_clusters - 1) // self.range
+        index_among_remaining = account - accounts_in_larger_clusters - 1
+        return self._larger_cluster_count + index_among_remaining // self._accounts_per_cluster
 
     def run(self, live: Iterable[int], commands: Iterable[tuple[str, tuple[int, ...]]]) -> Expected:
         """Predict the results of ``commands``, starting with the nodes ``live``.
@@ -59,46 +66,50 @@ class Oracle:
         A command is ("transfer", (sender, receiver, amount)), ("read", (account,)), ("fail", (node,)) or
         ("recover", (node,)).
         """
-        up = set(live)
+        live_nodes = set(live)
         expected = Expected()
+        # Both node_balances and cluster_balances hold only the accounts that a transfer has changed.
         node_balances: dict[int, dict[int, int]] = {
             node: {} for nodes in self.members.values() for node in nodes
         }
+        cluster_balances: dict[int, dict[int, int]] = {cluster: {} for cluster in self.members}
         used_accounts: set[int] = set()
 
         def has_majority(cluster: int) -> bool:
-            return 2 * sum(node in up for node in self.members[cluster]) > self.size
+            return 2 * sum(node in live_nodes for node in self.members[cluster]) > self.size
 
-        cluster_balances: dict[int, dict[int, int]] = {cluster: {} for cluster in self.members}
-        for kind, fields in commands:
-            read: int | None = None
+        for kind, arguments in commands:
+            balance_read: int | None = None
             if kind == "fail":
-                up.discard(fields[0])
+                live_nodes.discard(arguments[0])
                 outcome = "ok"
             elif kind == "recover":
-                up.add(fields[0])
+                live_nodes.add(arguments[0])
                 outcome = "ok"
             else:
-                accounts = fields[:2]  # a transfer's third field is its amount
-                existing = [account for account in accounts if self.cluster(account) in self.members]
-                used_accounts.update(existing)
-                touched = [self.cluster(account) for account in accounts]
-                moves_no_money = kind == "transfer" and (fields[2] < 1 or fields[0] == fields[1])
-                if moves_no_money or len(existing) < len(accounts) or not all(map(has_majority, touched)):
+                accounts = arguments[:2]  # a transfer's third argument is its amount
+                existing_accounts = [account for account in accounts if self.cluster(account) in self.members]
+                used_accounts.update(existing_accounts)
+                touched_clusters = [self.cluster(account) for account in accounts]
+                moves_no_money = kind == "transfer" and _moves_no_money(*arguments)
+                has_unknown_account = len(existing_accounts) < len(accounts)
+                if moves_no_money or has_unknown_account or not all(map(has_majority, touched_clusters)):
                     outcome = "none"
                 elif kind == "read":
-                    outcome, read = "ok", cluster_balances[touched[0]].get(fields[0], self.balance)
+                    outcome = "ok"
+                    balance_read = cluster_balances[touched_clusters[0]].get(accounts[0], self.balance)
                 else:
-                    outcome = self._transfer(
-                        cluster_balances[touched[0]], cluster_balances[touched[1]], *fields
+                    sender_cluster, receiver_cluster = touched_clusters
+                    outcome = self._apply_transfer(
+                        cluster_balances[sender_cluster], cluster_balances[receiver_cluster], *arguments
                     )
             expected.outcomes.append(outcome)
-            expected.reads.append(read)
+            expected.reads.append(balance_read)
             # The live nodes of each cluster with a majority catch up.
             for cluster in self.members:
                 if has_majority(cluster):
                     for node in self.members[cluster]:
-                        if node in up:
+                        if node in live_nodes:
                             node_balances[node] = dict(cluster_balances[cluster])
         for account in sorted(used_accounts):
             nodes = self.members[self.cluster(account)]
@@ -107,7 +118,7 @@ class Oracle:
             }
         return expected
 
-    def _transfer(
+    def _apply_transfer(
         self,
         sender_balances: dict[int, int],
         receiver_balances: dict[int, int],
@@ -120,3 +131,7 @@ class Oracle:
         sender_balances[sender] = sender_balances.get(sender, self.balance) - amount
         receiver_balances[receiver] = receiver_balances.get(receiver, self.balance) + amount
         return "committed"
+
+
+def _moves_no_money(sender: int, receiver: int, amount: int) -> bool:
+    return amount < 1 or sender == receiver

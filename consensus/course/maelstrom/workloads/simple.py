@@ -1,4 +1,4 @@
-"""The workloads ``echo`` and ``unique-ids``, whose answers can be judged as soon as they arrive."""
+"""The Maelstrom workloads ``echo`` and ``unique-ids``. Each answer is checked as soon as it arrives."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class GenerateOk(msgspec.Struct):
 
 
 class Echo(Workload):
-    """A node answers with the value that it was sent."""
+    """Checks that a node answers with the value that it received."""
 
     replies: ClassVar = {"echo": EchoOk}
 
@@ -34,25 +34,27 @@ class Echo(Workload):
 
 
 class UniqueIds(Workload):
-    """A node answers with an id that no node has returned before."""
+    """Checks that a node answers with an id that no node has returned before."""
 
     replies: ClassVar = {"generate": GenerateOk}
 
     def __init__(self, rng: random.Random, concurrency: int) -> None:
         super().__init__(rng, concurrency)
         self._node_by_digest: dict[bytes, str] = {}
-        """The node that returned each id, by a digest of the id."""
+        """Maps the digest of each id to the node that returned the id."""
 
     def request(self) -> Body:
         return {"type": "generate"}
 
     def answered(self, operation: Operation) -> None:
-        value = operation.reply["id"]
-        digest = blake2b(msgspec.json.encode(value, order="sorted"), digest_size=16).digest()
+        generated_id = operation.reply["id"]
+        # An id may be any JSON value. With sorted keys, equal objects have the same digest.
+        digest = blake2b(msgspec.json.encode(generated_id, order="sorted"), digest_size=16).digest()
         earlier_node = self._node_by_digest.get(digest)
         if earlier_node is not None:
-            text = (
-                f"{operation.node} returned the id {short(value)}, which {earlier_node} had returned before"
+            message = (
+                f"{operation.node} returned the id {short(generated_id)}, "
+                f"which {earlier_node} had returned before"
             )
-            self.findings.add("duplicate_id", text, operation)
+            self.findings.add("duplicate_id", message, operation)
         self._node_by_digest[digest] = operation.node

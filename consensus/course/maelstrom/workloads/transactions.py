@@ -1,4 +1,8 @@
-"""The workload ``txn-list-append``: transactions that read lists and append to them."""
+"""The Maelstrom workload ``txn-list-append``: transactions that read lists and append to them.
+
+Each key holds a list. A transaction is a series of steps, each either ``["r", key, None]`` (a read) or
+``["append", key, value]``. The reply repeats the steps, with the list that was read in place of each None.
+"""
 
 from __future__ import annotations
 
@@ -12,9 +16,11 @@ from consensus.course.maelstrom.workloads.base import Workload
 from consensus.course.maelstrom.workloads.list_order import STRICT, Model, judge
 
 ACTIVE_KEYS: Final = 5
+"""The number of keys that are in use at any time."""
 APPENDS_MAX: Final = 16
 """A key is replaced by a new one after this many appends."""
 STEPS_MAX: Final = 4
+"""The maximum number of steps in a transaction."""
 
 
 class TxnOk(msgspec.Struct):
@@ -22,32 +28,36 @@ class TxnOk(msgspec.Struct):
 
 
 class Transactions(Workload):
-    """Each value is appended to a list at most once, so that the lists show the order of the transactions."""
+    """Generates random transactions, and checks their history against the consistency model ``model``.
+
+    Each value is appended to a list at most once, so that the lists show the order of the transactions.
+    """
 
     replies: ClassVar = {"txn": TxnOk}
     model: Model = STRICT
 
     def __init__(self, rng: random.Random, concurrency: int) -> None:
         super().__init__(rng, concurrency)
-        self._keys = list(range(ACTIVE_KEYS))
+        self._active_keys = list(range(ACTIVE_KEYS))
         self._keys_created = ACTIVE_KEYS
-        self._append_counts = dict.fromkeys(self._keys, 0)
+        self._append_counts = dict.fromkeys(self._active_keys, 0)
         self._operations: list[Operation] = []
 
     def request(self) -> Body:
-        return {"type": "txn", "txn": [self._step() for _ in range(self.rng.randint(1, STEPS_MAX))]}
+        return {"type": "txn", "txn": [self._random_step() for _ in range(self.rng.randint(1, STEPS_MAX))]}
 
-    def _step(self) -> list[Any]:
+    def _random_step(self) -> list[Any]:
         index = self.rng.randrange(ACTIVE_KEYS)
-        key = self._keys[index]
+        key = self._active_keys[index]
         if self.rng.random() < 0.5:
             return ["r", key, None]
         self._append_counts[key] += 1
         step = ["append", key, self._append_counts[key]]
         if self._append_counts[key] == APPENDS_MAX:
+            new_key = self._keys_created
             del self._append_counts[key]
-            self._keys[index] = self._keys_created
-            self._append_counts[self._keys_created] = 0
+            self._active_keys[index] = new_key
+            self._append_counts[new_key] = 0
             self._keys_created += 1
         return step
 
@@ -55,9 +65,9 @@ class Transactions(Workload):
         if _reply_matches_request(operation):
             self._operations.append(operation)
             return
-        text = f"{operation.node} returned a different transaction from the one it was sent"
-        self.findings.add("malformed_reply", text, operation)
-        operation.outcome = "info"
+        message = f"{operation.node} returned a different transaction from the one it was sent"
+        self.findings.add("malformed_reply", message, operation)
+        operation.outcome = "info"  # Maelstrom's term for an unknown outcome
         self._operations.append(operation)
 
     def unanswered(self, operation: Operation) -> None:
@@ -68,16 +78,16 @@ class Transactions(Workload):
 
 
 def _reply_matches_request(operation: Operation) -> bool:
-    """Whether the answer is the transaction that was sent, with a list for each read."""
-    requested, replied = operation.request["txn"], operation.reply["txn"]
-    if len(requested) != len(replied):
+    """Whether the reply repeats the steps of the request, with a list or None as the result of each read."""
+    requested_steps, returned_steps = operation.request["txn"], operation.reply["txn"]
+    if len(requested_steps) != len(returned_steps):
         return False
-    for (function, key, value), (returned_function, returned_key, returned_value) in zip(
-        requested, replied, strict=True
+    for (action, key, value), (returned_action, returned_key, returned_value) in zip(
+        requested_steps, returned_steps, strict=True
     ):
-        if (function, key) != (returned_function, returned_key):
+        if (action, key) != (returned_action, returned_key):
             return False
-        if function == "r":
+        if action == "r":
             is_valid = returned_value is None or isinstance(returned_value, list)
         else:
             is_valid = returned_value == value
