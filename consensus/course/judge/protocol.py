@@ -1,7 +1,7 @@
 """The answer formats and timeouts of the protocol between the judge (autograder) and a student's program.
 
 Requests and answers are JSON objects, one per line. A request has ``id`` and ``op``, and its answer has the
-same ``id``. Unknown fields are ignored.
+same ``id``. Unknown fields are ignored. The first request is a ``reset``, which starts a new bank.
 """
 
 from __future__ import annotations
@@ -15,25 +15,28 @@ FIRST_RESET_S: Final = 60.0
 NODE_START_S: Final = 7.0
 """For a large bank, the first reset gets this much time per node, since each node may start a runtime."""
 RESET_S: Final = 15.0
+"""Timeout for every later reset."""
 ANSWER_S: Final = 5.0
 """Timeout for every request other than a reset, and for the program to exit after its stdin is closed."""
 
+# The outcomes of a transfer.
 COMMITTED: Final = "committed"
 ABORTED: Final = "aborted"
 UNKNOWN: Final = "unknown"
 
+# Errors. The program reports the first two, and the judge detects the other two.
 UNAVAILABLE: Final = "unavailable"
 UNSUPPORTED: Final = "unsupported"
 LATE: Final = "late"
 """The value of :attr:`Reply.error` if no answer arrived before the timeout."""
 MALFORMED: Final = "malformed"
-"""The value of :attr:`Reply.error` if the answer lacks a field, or has one of a wrong type."""
+"""The value of :attr:`Reply.error` if a field of the answer is missing or has the wrong type."""
 TEXT_MAX: Final = 200
 """Text from a program is truncated to this many characters."""
 
 
 class Head(msgspec.Struct):
-    """The fields of every answer."""
+    """The fields of every answer. If ``ok`` is false, ``error`` names the error and ``text`` explains it."""
 
     id: int
     ok: bool
@@ -42,17 +45,17 @@ class Head(msgspec.Struct):
 
 
 class Done(msgspec.Struct):
-    """Answer to ``fail`` and ``recover``."""
+    """Answer to ``fail`` and ``recover``, which take a node down and bring it back."""
 
 
 class Started(msgspec.Struct):
-    """Answer to ``reset``; ``pids`` has each node's PID, in order, or is empty."""
+    """Answer to ``reset``; ``pids`` lists the PID of each node in order, but may be left empty."""
 
     pids: list[int] = []
 
 
 class Transferred(msgspec.Struct):
-    """Answer to ``transfer``; if it aborted, ``reason`` is ``funds`` or ``locked``."""
+    """Answer to ``transfer``; if it aborted, ``reason`` is ``funds`` (too little money) or ``locked``."""
 
     result: Literal["committed", "aborted", "unknown"]
     reason: str | None = None
@@ -65,7 +68,7 @@ class Held(msgspec.Struct):
 
 
 class Printed(msgspec.Struct):
-    """Answer to ``print_balance``: node → balance."""
+    """Answer to ``print_balance``: one account's balance on each node, as node → balance."""
 
     nodes: dict[int, int]
 
@@ -77,7 +80,7 @@ class Database(msgspec.Struct):
 
 
 class View(msgspec.Struct):
-    """A leader that a cluster has elected since the reset."""
+    """One election since the last reset: the cluster, and the ballot and leader that won."""
 
     cluster: int
     ballot: Any
@@ -108,7 +111,8 @@ class Reply(msgspec.Struct, frozen=True):
 
     Attributes:
         value: the answer, of the type in ``ANSWERS``; None unless it was ``ok`` and well-formed.
-        error: if there is no value: ``unavailable``, ``unsupported``, ``invalid``, ``LATE`` or ``MALFORMED``.
+        error: why there is no value. It is either the program's own error (``unavailable``, ``unsupported``
+            or ``invalid``), or ``LATE`` or ``MALFORMED``.
         text: the explanation of an error.
     """
 
@@ -131,17 +135,18 @@ class Reply(msgspec.Struct, frozen=True):
 
 _Answer = TypeVar("_Answer", bound=msgspec.Struct)
 _EMPTY_FOR_NULL: Final[dict[str, Any]] = {"pids": [], "nodes": {}, "views": []}
+"""The empty value that replaces null in these fields. In any other field, null counts as missing."""
 
 
 def decode(line: bytes, answer_type: type[_Answer]) -> _Answer:
-    """Decode an answer, tolerating 8.0 for 8, and null for an empty or missing value.
+    """Decode an answer leniently: 8.0 may stand for 8, and null for an empty or missing value.
 
     Raises:
-        msgspec.DecodeError: it is not JSON, lacks a field, or has one of a wrong type.
+        msgspec.DecodeError: the line is not JSON, a field is missing, or a field has the wrong type.
     """
     try:
         return msgspec.json.decode(line, type=answer_type)
-    except msgspec.ValidationError:
+    except msgspec.ValidationError:  # strict decoding failed, so normalize the fields and try again
         try:
             fields = _whole_floats_to_ints(msgspec.json.decode(line))
         except (msgspec.DecodeError, RecursionError):
@@ -150,9 +155,9 @@ def decode(line: bytes, answer_type: type[_Answer]) -> _Answer:
             raise
     fields = {name: _EMPTY_FOR_NULL.get(name) if value is None else value for name, value in fields.items()}
     if isinstance(nodes := fields.get("nodes"), dict):
-        fields["nodes"] = {node: {} if stored is None else stored for node, stored in nodes.items()}
-    non_null = {name: value for name, value in fields.items() if value is not None}
-    return msgspec.convert(non_null, answer_type, str_keys=True)
+        fields["nodes"] = {node: {} if balances is None else balances for node, balances in nodes.items()}
+    non_null_fields = {name: value for name, value in fields.items() if value is not None}
+    return msgspec.convert(non_null_fields, answer_type, str_keys=True)
 
 
 def _whole_floats_to_ints(value: Any) -> Any:
@@ -164,7 +169,7 @@ def _whole_floats_to_ints(value: Any) -> Any:
 
 
 def read_reply(op: str, line: bytes, head: Head) -> Reply:
-    """The reply in ``line``, whose common fields are ``head``."""
+    """Turn the answer to ``op`` into a :class:`Reply`. ``head`` has already been decoded from ``line``."""
     if not head.ok:
         return Reply(error=head.error[:TEXT_MAX] or UNAVAILABLE, text=head.text[:TEXT_MAX])
     try:
@@ -173,6 +178,6 @@ def read_reply(op: str, line: bytes, head: Head) -> Reply:
         return Reply(error=MALFORMED, text=f"{error}, in the answer to {op}")
 
 
-def nodes_text(values: dict[int, int]) -> str:
-    """Format balances as the course prints them: ``n4 : 8, n5 : 8``."""
-    return ", ".join(f"n{node} : {value}" for node, value in sorted(values.items()))
+def nodes_text(balance_by_node: dict[int, int]) -> str:
+    """Format balances by node in the notation of the course assignment: ``n4 : 8, n5 : 8``."""
+    return ", ".join(f"n{node} : {balance}" for node, balance in sorted(balance_by_node.items()))

@@ -1,4 +1,4 @@
-"""Remarks on a program's behaviour that cost no marks; each is listed once, with a count."""
+"""The autograder's remarks on a student's program: flaws that are worth reporting but cost no points."""
 
 from __future__ import annotations
 
@@ -8,25 +8,26 @@ RULES_MAX: Final = 20
 
 
 class Remarks:
-    """Collects remarks.
+    """Collects remarks, and lists each one once with a count.
 
-    A remark's ``rule`` says what the program should do; its first ``example`` is kept.
+    A remark consists of a ``rule``, which says what the program should do, and an optional ``example`` of how
+    the program broke it. Only the first example of each rule is kept.
     """
 
     def __init__(self) -> None:
-        self._by_rule: dict[str, tuple[str, int]] = {}
+        self._example_and_count_by_rule: dict[str, tuple[str, int]] = {}
 
     def add(self, rule: str, example: str = "") -> None:
         """Count a remark; at most ``RULES_MAX`` distinct rules are kept."""
-        first_example, count = self._by_rule.get(rule, (example, 0))
-        if count or len(self._by_rule) < RULES_MAX:
-            self._by_rule[rule] = first_example, count + 1
+        first_example, count = self._example_and_count_by_rule.get(rule, (example, 0))
+        if count or len(self._example_and_count_by_rule) < RULES_MAX:
+            self._example_and_count_by_rule[rule] = first_example, count + 1
 
     def take(self) -> list[str]:
         """Return the remarks so far as sentences, and clear them."""
         sentences = [
             rule + (f" (first: {example})" if example else "") + (f"; {count} times" if count > 1 else "")
-            for rule, (example, count) in self._by_rule.items()
+            for rule, (example, count) in self._example_and_count_by_rule.items()
         ]
-        self._by_rule.clear()
+        self._example_and_count_by_rule.clear()
         return sentences

@@ -1,7 +1,9 @@
 """Runs one test set on a student's program: a reset, the commands, then a check of the balances.
 
-Each wrong answer costs one of the set's marks (points). PrintBalance and PrintDB are the course's names for
-the requests that show each node's stored balances.
+Each wrong answer costs one of the set's marks (points).
+
+The final check uses two requests that the course assignment calls PrintBalance and PrintDB. PrintBalance
+shows what each node has stored for one account, and PrintDB shows all changed accounts on each node.
 """
 
 from __future__ import annotations
@@ -42,59 +44,63 @@ from consensus.course.testset.parser import Command, TestSet
 from consensus.protocol.topology import Topology
 
 RETRY_TIMEOUT_S: Final = 12.0
-"""How long to retry a request whose wrong answer may be temporary, as after the loss of a leader."""
+"""How long to retry a request whose wrong answer may be temporary, for example during a leader election."""
 SHORT_RETRY_TIMEOUT_S: Final = 3.0
 """Replaces ``RETRY_TIMEOUT_S`` once the set has lost a mark."""
 TRIES_MIN: Final = 3
-"""Minimum number of attempts before a retryable wrong answer counts, even on a slow machine."""
+"""Minimum number of attempts before a retryable wrong answer costs a mark, even after the timeout."""
 PAUSE_S: Final = 0.05
+"""The pause before the first retry. It doubles with each retry, up to ``PAUSE_MAX_S``."""
 PAUSE_MAX_S: Final = 1.0
-"""The first and the longest pause before a request is repeated."""
 ACCOUNTS_MAX: Final = 40
-"""Maximum accounts read and printed after a set; if there are more, they are sampled evenly."""
+"""Maximum number of accounts that are checked after a set. If the set uses more, they are sampled evenly."""
 VIEWS_MAX: Final = 100
 """Maximum number of entries that are kept from ``print_view``, which lists the elected leaders."""
 
+_Mismatch = tuple[str, str]
+"""The expected answer and the actual answer, both as text."""
+
 
 class ControlRequestError(Exception):
-    """The program failed an essential request (reset, fail or recover); the message says which."""
+    """The program did not carry out a ``reset``, ``fail`` or ``recover`` request, so the set cannot go on."""
 
 
 class SetRun:
-    """Executes one set on a running program that acts as a bank with this topology.
+    """Runs one test set on a program that has already been started.
 
-    The result is stored in ``marks``.
+    ``topology`` describes the bank that the program is told to create. The result is stored in ``marks``.
     """
 
     def __init__(self, program: Program, test_set: TestSet, topology: Topology, marks: SetMarks) -> None:
         self._program = program
-        self._set = test_set
+        self._test_set = test_set
         self._topology = topology
-        self._live = [node for node in test_set.live if node in topology.nodes]
-        self._expected = Expectations(topology, self._live)
+        self._initially_live_nodes = [node for node in test_set.live if node in topology.nodes]
+        self._expectations = Expectations(topology, self._initially_live_nodes)
         self._marks = marks
-        self._executed: list[tuple[str, tuple[int, ...]]] = []
-        """The commands run so far, in the oracle's format."""
+        self._executed_commands: list[tuple[str, tuple[int, ...]]] = []
+        """The commands run so far, in the format of :class:`Oracle`, the reference model of a bank."""
 
     async def run(self) -> None:
         """Run the set, stopping early once all its marks are lost.
 
         Raises:
             ProgramError: the program has exited.
-            ControlRequestError: it did not carry out a reset, fail or recover request.
+            ControlRequestError: the program did not carry out a ``reset``, ``fail`` or ``recover`` request.
         """
-        await start_bank(self._program, self._topology, self._live, self._marks)
-        for position, command in enumerate(self._set.commands, 1):
+        await start_bank(self._program, self._topology, self._initially_live_nodes, self._marks)
+        for position, command in enumerate(self._test_set.commands, 1):
             if self._all_marks_lost:
                 return
-            wrong = await self._run_command(command)
-            if wrong is not None:
-                self._marks.lost.append(Lost(f"command {position}", command.text, *wrong))
-        await self._print_all()
+            mismatch = await self._run_command(command)
+            if mismatch is not None:
+                self._marks.lost.append(Lost(f"command {position}", command.text, *mismatch))
+        await self._check_final_balances()
 
     @property
     def _all_marks_lost(self) -> bool:
-        return len(self._marks.lost) >= self._marks.of
+        full_score = self._marks.of
+        return len(self._marks.lost) >= full_score
 
     @property
     def _retry_timeout_s(self) -> float:
@@ -102,49 +108,52 @@ class SetRun:
 
     # --- commands ---------------------------------------------------------
 
-    async def _run_command(self, command: Command) -> tuple[str, str] | None:
+    async def _run_command(self, command: Command) -> _Mismatch | None:
         """Run a command; if the answer is wrong, return the expected and the actual answer."""
         if command.is_fault:
             await self._fail_or_recover(command)
             return None
         if command.kind == "read":
-            self._executed.append(("read", command.accounts))
-            return await self._read(command.accounts[0])
+            self._executed_commands.append(("read", command.accounts))
+            return await self._check_read(command.accounts[0])
         transfer = transfer_of(command)
-        self._executed.append(("transfer", transfer))
-        return await self._transfer(transfer)
+        self._executed_commands.append(("transfer", transfer))
+        return await self._check_transfer(transfer)
 
     async def _fail_or_recover(self, command: Command) -> None:
-        node = command.node or await self._leader()  # node 0 stands for the leader
+        node = command.node or await self._find_leader()  # node 0 stands for the leader
         if node not in self._topology.nodes:
-            self._program.remarks.add(f"the bank of set {self._set.number} has no node n{node}")
+            self._program.remarks.add(f"the bank of set {self._test_set.number} has no node n{node}")
             return
-        self._executed.append((command.kind, (node,)))
+        self._executed_commands.append((command.kind, (node,)))
         reply = await self._program.ask(command.kind, node=node)
         if reply.error:
             raise ControlRequestError(f"{command.kind} of n{node} was answered with {reply}")
         if command.kind == "fail":
-            self._expected.fail(node)
+            self._expectations.fail(node)
         else:
-            self._expected.recover(node)
+            self._expectations.recover(node)
 
-    async def _leader(self) -> int:
-        """The leader of a single-cluster bank, from ``print_view``; by default the lowest live node."""
+    async def _find_leader(self) -> int:
+        """Find the leader of a single-cluster bank.
+
+        This is the last leader that ``print_view`` lists. If it lists none, the lowest live node is assumed.
+        """
         reply = await self._program.ask("print_view")
         leaders = [view.leader for view in reply.value.views] if isinstance(reply.value, Views) else []
-        return leaders[-1] if leaders else min(self._expected.live, default=0)
+        return leaders[-1] if leaders else min(self._expectations.live, default=0)
 
-    async def _transfer(self, transfer: Transfer) -> tuple[str, str] | None:
-        """Send a transfer.
+    async def _check_transfer(self, transfer: Transfer) -> _Mismatch | None:
+        """Send a transfer and judge the answer.
 
-        If its outcome is unknown although the clusters have majorities, send a transfer of 1 between the same
-        accounts, to see whether the clusters can decide.
+        The outcome should not be unknown while each cluster involved has a majority of live nodes. If it is,
+        the retries transfer an amount of 1 between the same accounts, to see whether the clusters can decide.
         """
 
         async def attempt() -> tuple[Reply, Wrong | None]:
             nonlocal transfer
             reply = await send(self._program, transfer)
-            wrong = judge_transfer(self._expected, transfer, reply)
+            wrong = judge_transfer(self._expectations, transfer, reply)
             if wrong is not None and outcome_of(reply) == UNKNOWN:
                 transfer = transfer._replace(amount=1)
                 text = "the outcome of a transfer was unknown although its clusters had a majority"
@@ -153,79 +162,82 @@ class SetRun:
 
         return await repeat(attempt, self._retry_timeout_s)
 
-    async def _read(self, account: int) -> tuple[str, str] | None:
+    async def _check_read(self, account: int) -> _Mismatch | None:
         async def attempt() -> tuple[Reply, Wrong | None]:
             reply = await self._program.ask("balance", account=account)
-            return reply, judge_balance(self._expected, account, reply)
+            return reply, judge_balance(self._expectations, account, reply)
 
         return await repeat(attempt, self._retry_timeout_s)
 
     # --- after the set ----------------------------------------------------
 
-    async def _print_all(self) -> None:
-        """Read and print the accounts that the set uses.
+    async def _check_final_balances(self) -> None:
+        """Send a read and a PrintBalance for each account that the set uses, and then one PrintDB.
 
-        Each account can cost at most one mark.
-
-        PrintDB shows the same balances, so it is judged only if no mark has been lost.
+        Each account can cost at most one mark. PrintDB would repeat the same mistakes, so it is judged only
+        if no mark has been lost. Finally, the elections that the program reports are stored in the result.
         """
-        accounts = sorted({account for command in self._set.commands for account in command.accounts})
-        accounts = [account for account in accounts if self._expected.members(account)]
-        self._marks.reference = self._reference(accounts)
+        named_accounts = {account for command in self._test_set.commands for account in command.accounts}
+        # A set may name an account that does not exist. Such an account has no cluster members.
+        accounts = [account for account in sorted(named_accounts) if self._expectations.members(account)]
+        self._marks.reference = self._reference_balances(accounts)
         for account in _sample_evenly(accounts):
             if self._all_marks_lost:
                 return
-            wrong = await self._read(account) if self._expected.can_decide((account,)) else None
-            if wrong is not None:
-                self._marks.lost.append(Lost(AFTERWARDS, f"balance of {account}", *wrong))
-                await self._ask_print(account)
+            must_be_readable = self._expectations.can_decide((account,))
+            mismatch = await self._check_read(account) if must_be_readable else None
+            if mismatch is not None:
+                self._marks.lost.append(Lost(AFTERWARDS, f"balance of {account}", *mismatch))
+                await self._ask_print_balance(account)  # for the report only; the answer is not judged
                 continue
-            wrong = await self._print(account)
-            if wrong is not None:
-                self._marks.lost.append(Lost(AFTERWARDS, f"PrintBalance({account})", *wrong))
-        await self._print_database(accounts)
+            mismatch = await self._check_print_balance(account)
+            if mismatch is not None:
+                self._marks.lost.append(Lost(AFTERWARDS, f"PrintBalance({account})", *mismatch))
+        await self._check_print_db(accounts)
         reply = await self._program.ask("print_view")
         if isinstance(reply.value, Views):
             self._marks.views = [msgspec.to_builtins(view) for view in reply.value.views[-VIEWS_MAX:]]
 
-    def _reference(self, accounts: Sequence[int]) -> dict[int, dict[int, int]]:
-        """The expected balances of ``accounts``, according to the test sets' reference model."""
-        clusters, account_count = self._topology.clusters, self._topology.accounts
-        oracle = Oracle(
-            len(clusters), len(clusters[0].members), account_count, self._topology.initial_balance
-        )
-        balances = oracle.run(self._live, self._executed).balances
+    def _reference_balances(self, accounts: Sequence[int]) -> dict[int, dict[int, int]]:
+        """The expected balances of ``accounts`` according to the reference model, by account and node."""
+        topology = self._topology
+        cluster_count, nodes_per_cluster = len(topology.clusters), len(topology.clusters[0].members)
+        oracle = Oracle(cluster_count, nodes_per_cluster, topology.accounts, topology.initial_balance)
+        balances = oracle.run(self._initially_live_nodes, self._executed_commands).balances
         return {account: balances[account] for account in accounts}
 
-    async def _print(self, account: int) -> tuple[str, str] | None:
+    async def _check_print_balance(self, account: int) -> _Mismatch | None:
         async def attempt() -> tuple[Reply, Wrong | None]:
-            reply = await self._ask_print(account)
-            return reply, judge_print(self._expected, account, reply)
+            reply = await self._ask_print_balance(account)
+            return reply, judge_print(self._expectations, account, reply)
 
         return await repeat(attempt, self._retry_timeout_s)
 
-    async def _ask_print(self, account: int) -> Reply:
+    async def _ask_print_balance(self, account: int) -> Reply:
+        """Send PrintBalance, and store the balances from the answer in the set's result."""
         reply = await self._program.ask("print_balance", account=account)
         if isinstance(reply.value, Printed):
-            printed, members = reply.value.nodes, self._expected.members(account)
-            self._marks.balances[account] = {node: printed[node] for node in members if node in printed}
+            balance_by_node, members = reply.value.nodes, self._expectations.members(account)
+            self._marks.balances[account] = {
+                node: balance_by_node[node] for node in members if node in balance_by_node
+            }
         return reply
 
-    async def _print_database(self, accounts: Sequence[int]) -> None:
+    async def _check_print_db(self, accounts: Sequence[int]) -> None:
         async def attempt() -> tuple[Reply, Wrong | None]:
             reply = await self._program.ask("print_db")
             if reply.error == UNSUPPORTED:
                 self._program.remarks.add("print_db is unsupported and was not judged")
                 return reply, None
-            return reply, judge_database(self._expected, accounts, reply)
+            return reply, judge_database(self._expectations, accounts, reply)
 
-        wrong = None if self._marks.lost else await repeat(attempt, self._retry_timeout_s)
-        if wrong is not None:
-            self._marks.lost.append(Lost(AFTERWARDS, "PrintDB", *wrong))
+        mismatch = None if self._marks.lost else await repeat(attempt, self._retry_timeout_s)
+        if mismatch is not None:
+            self._marks.lost.append(Lost(AFTERWARDS, "PrintDB", *mismatch))
 
 
 async def start_bank(program: Program, topology: Topology, live: Sequence[int], marks: SetMarks) -> list[int]:
-    """Reset the program to a new bank; returns the nodes' PIDs, if the program reports them.
+    """Reset the program to a new bank. Return the nodes' PIDs, if the program reports them.
 
     Raises:
         ProgramError: the program has exited.
@@ -240,7 +252,7 @@ async def start_bank(program: Program, topology: Topology, live: Sequence[int], 
         balance=topology.initial_balance,
         live=live,
     )
-    marks.began = reply.error != LATE
+    marks.began = reply.error != LATE  # a set counts as begun once the reset is answered
     if not isinstance(reply.value, Started):
         raise ControlRequestError(f"reset to {size} was answered with {reply}")
     return reply.value.pids
@@ -260,20 +272,23 @@ async def send(program: Program, transfer: Transfer) -> Reply:
 
 async def repeat(
     attempt: Callable[[], Awaitable[tuple[Reply, Wrong | None]]], timeout_s: float
-) -> tuple[str, str] | None:
+) -> _Mismatch | None:
     """Repeat a request while its answer is wrong and may still become right.
 
-    If the answer stays wrong, returns the expected and the actual answer.
+    ``attempt`` sends the request once, and returns the reply and what is wrong with it, if anything. The
+    result is None as soon as an answer is right. Otherwise it is the expected and the actual answer.
     """
-    began, pause_s, tries = time.monotonic(), PAUSE_S, 0
+    began_s, pause_s, attempt_count = time.monotonic(), PAUSE_S, 0
     while True:
         reply, wrong = await attempt()
         if wrong is None:
             return None
-        tries += 1
-        waited_s = time.monotonic() - began
-        if not wrong.again or (waited_s >= timeout_s and tries >= TRIES_MIN):
-            return wrong.possible, (wrong.came or str(reply))[:TEXT_MAX]
+        attempt_count += 1
+        waited_s = time.monotonic() - began_s
+        may_become_right = wrong.again
+        if not may_become_right or (waited_s >= timeout_s and attempt_count >= TRIES_MIN):
+            expected_text, actual_text = wrong.possible, wrong.came or str(reply)
+            return expected_text, actual_text[:TEXT_MAX]
         await asyncio.sleep(pause_s)
         pause_s = min(2 * pause_s, PAUSE_MAX_S)
 

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 PROGRAM: Final = "my-bank"
+"""The name that the executable must have if a submission is a folder."""
 
 
 class Submission(NamedTuple):
@@ -18,14 +19,19 @@ class Submission(NamedTuple):
 
 
 def submissions(folder: Path) -> list[Submission]:
-    """Each executable file in ``folder``, and the program ``my-bank`` in each of its subfolders."""
-    result = []
+    """List the submissions in ``folder``, sorted by name.
+
+    A submission is either an executable file, or a subfolder that should contain the executable ``my-bank``.
+    """
+    submission_list = []
     for entry in sorted(folder.iterdir()):
         if entry.name.startswith("."):
             continue
         program = entry / PROGRAM if entry.is_dir() else entry
         if program.is_file() and os.access(program, os.X_OK):
-            result.append(Submission(entry.name, program))
+            submission_list.append(Submission(entry.name, program))
         elif entry.is_dir():
-            result.append(Submission(entry.name, None, f"its folder has no executable file {PROGRAM}"))
-    return result
+            submission_list.append(
+                Submission(entry.name, None, f"its folder has no executable file {PROGRAM}")
+            )
+    return submission_list

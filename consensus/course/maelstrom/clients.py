@@ -21,42 +21,45 @@ STRAY_MAX: Final = 100_000
 
 
 class Client:
-    """Sends one request at a time and waits for the message with its ``msg_id`` in ``in_reply_to``."""
+    """Sends requests to nodes and waits for the answers.
+
+    An answer is matched to its request by ``in_reply_to``, which must equal the request's ``msg_id``.
+    """
 
     def __init__(self, name: str, network: Network, remarks: Remarks) -> None:
         self.name = name
         self._network = network
         self._remarks = remarks
         self._last_msg_id = 0
-        self._waiting: dict[int, asyncio.Future[Body]] = {}
+        self._pending_answers: dict[int, asyncio.Future[Body]] = {}
         self._stray_count = 0
         network.join(name, self._receive, is_client=True)
 
     async def ask(self, node: str, body: Body, timeout_s: float) -> Body | None:
-        """Send a request and return the answer's body, which may be an error; None on a timeout."""
+        """Send a request. Return the body of the answer (which may be an error), or None on a timeout."""
         self._last_msg_id += 1
         msg_id = self._last_msg_id
         answer: asyncio.Future[Body] = asyncio.get_running_loop().create_future()
-        self._waiting[msg_id] = answer
+        self._pending_answers[msg_id] = answer
         encoded_body = msgspec.json.encode({**body, "msg_id": msg_id})
         self._network.send(Message(self.name, node, msgspec.Raw(encoded_body)))
         try:
             await asyncio.wait((answer,), timeout=timeout_s)
             return answer.result() if answer.done() else None
         finally:
-            del self._waiting[msg_id]
+            del self._pending_answers[msg_id]
 
     def _receive(self, message: Message) -> None:
-        head = msgspec.json.decode(message.body, type=Head)
-        request_id = head.in_reply_to
-        answer = self._waiting.get(request_id) if type(request_id) is int else None
+        request_id = msgspec.json.decode(message.body, type=Head).in_reply_to
+        answer = self._pending_answers.get(request_id) if type(request_id) is int else None
         if answer is not None and not answer.done():
             answer.set_result(msgspec.json.decode(message.body))
             return
         self._stray_count += 1
         if self._stray_count > STRAY_MAX:
             raise MessageError(f"{STRAY_MAX:,} messages to {self.name} were late, duplicate or unsolicited")
-        if type(request_id) is not int or not 0 < request_id <= self._last_msg_id:
+        is_late_or_duplicate = type(request_id) is int and 0 < request_id <= self._last_msg_id
+        if not is_late_or_duplicate:
             rule = "a message to a client answers no request; copy the msg_id of the request to in_reply_to"
             self._remarks.add(rule, f"{message.src}: {short(msgspec.json.decode(message.body))}")
 
@@ -66,44 +69,53 @@ class Load:
 
     Args:
         clock_ns: returns the time since the start of the run.
+        remarks: collects timeouts and error answers, which are reported but do not count as anomalies.
     """
 
     def __init__(
         self, workload: Workload, rng: random.Random, clock_ns: Callable[[], int], remarks: Remarks
     ) -> None:
         self.counts: dict[str, dict[str, int]] = {}
-        """Number of requests by type and outcome."""
+        """Number of requests by type and outcome: ``ok``, ``fail``, or ``info`` for an unknown outcome."""
         self._workload = workload
         self._rng = rng
         self._clock_ns = clock_ns
         self._remarks = remarks
-        self._next_request_s = 0.0
+        self._next_request_at_s = 0.0
 
     async def run(self, clients: Sequence[Client], nodes: Sequence[str], rate: float, seconds: float) -> None:
-        """Send ``rate`` requests per second in total; each client always uses the same node."""
+        """Send requests for the given number of seconds.
+
+        All clients together send ``rate`` requests per second. Each client always uses the same node.
+        """
         end_s = time.monotonic() + seconds
         if not rate:
             await asyncio.sleep(seconds)
             return
-        self._next_request_s = time.monotonic()
-        pairs = zip(clients, itertools.cycle(nodes), strict=False)
-        await asyncio.gather(*(self._run_client(client, node, rate, end_s) for client, node in pairs))
+        self._next_request_at_s = time.monotonic()
+        client_node_pairs = zip(clients, itertools.cycle(nodes), strict=False)
+        await asyncio.gather(
+            *(self._run_client(client, node, rate, end_s) for client, node in client_node_pairs)
+        )
 
     async def _run_client(self, client: Client, node: str, rate: float, end_s: float) -> None:
         while True:
-            # All clients share one schedule, whose gaps average 1 / rate.
+            # Reserve the next slot in the schedule that all clients share. Its gaps average 1 / rate.
             gap_s = self._rng.uniform(0, 2 / rate)
-            self._next_request_s = max(self._next_request_s, time.monotonic()) + gap_s
-            begin_s = self._next_request_s
-            if begin_s >= end_s:
+            self._next_request_at_s = max(self._next_request_at_s, time.monotonic()) + gap_s
+            send_at_s = self._next_request_at_s
+            if send_at_s >= end_s:
                 return
-            await asyncio.sleep(begin_s - time.monotonic())
-            await self.operate(client, node, self._workload.request())
+            await asyncio.sleep(send_at_s - time.monotonic())
+            await self.perform_request(client, node, self._workload.request())
 
-    async def operate(
+    async def perform_request(
         self, client: Client, node: str, request: Body, *, is_repeated: bool = False
     ) -> Operation:
-        """Send a request and let the workload check it. With ``is_repeated``, leave it out of ``counts``."""
+        """Send a request, wait for its outcome, and pass both to the workload for checking.
+
+        ``is_repeated`` marks a retry of an earlier request, which is left out of ``counts``.
+        """
         operation = Operation(client.name, node, request, self._clock_ns())
         reply = await client.ask(node, request, self._workload.timeout_s)
         if reply is None:
@@ -114,6 +126,6 @@ class Load:
                 self._remarks.add(f"error {reply.get('code')}", short(reply))
         self._workload.record(operation)
         if not is_repeated:
-            counts = self.counts.setdefault(operation.kind, {"ok": 0, "fail": 0, "info": 0})
-            counts[operation.outcome] += 1
+            count_by_outcome = self.counts.setdefault(operation.kind, {"ok": 0, "fail": 0, "info": 0})
+            count_by_outcome[operation.outcome] += 1
         return operation

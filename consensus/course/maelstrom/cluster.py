@@ -1,4 +1,9 @@
-"""Starts a Maelstrom run's node processes, forwards their messages, and kills them and their children."""
+"""Runs the node processes of a Maelstrom test.
+
+Each node writes messages to its standard output and receives messages on its standard input. This module
+starts the processes and connects those pipes to the simulated network. At the end, it kills the processes and
+their children.
+"""
 
 from __future__ import annotations
 
@@ -25,21 +30,24 @@ LOG_MAX: Final = 64 << 20
 """Maximum bytes of standard error that are written to the log of a node."""
 STDERR_LINES_SHOWN: Final = 8
 EXCERPT_MAX: Final = 120
+"""A node's output line is cut to this length when it is quoted in an error message."""
 _DRAIN_S: Final = 0.5
+"""How long to wait for a pipe to empty or close, or for a node to exit once its output has ended."""
 
 OnLog = Callable[[str, str], None]
 """Called with the name of a node and a line of its standard error."""
 
 
 class NodeError(Exception):
-    """A node broke a rule or exited; the message says which node, and what to do."""
+    """A node violated the protocol or exited. The message names the node and says how to fix it."""
 
 
 class Cluster:
-    """The running nodes.
+    """The state that all running nodes share.
 
     Attributes:
-        failure: a future that fails with the first :class:`NodeError`.
+        descendants: tracks the nodes' processes and all their child processes.
+        failure: a future whose exception is set to the first :class:`NodeError`. That stops the run.
     """
 
     def __init__(self, network: Network, descendants: Descendants) -> None:
@@ -48,12 +56,12 @@ class Cluster:
         self.failure: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     def fail(self, text: str) -> None:
-        """End the run, unless another node has failed before."""
+        """Stop the run with the error message ``text``. Only the first failure is reported."""
         if not self.failure.done():
             self.failure.set_exception(NodeError(text))
 
     def end(self, cause: str) -> None:
-        """End the run because the nodes together exceeded a limit."""
+        """Stop the run because the nodes together exceeded the limit on memory or processes."""
         self.fail(f"the cluster was stopped: {cause}")
 
 
@@ -71,8 +79,8 @@ class NodeProcess:
         self._log = log
         self._on_log = on_log
         self._stderr_tail: deque[str] = deque(maxlen=STDERR_LINES_SHOWN)
-        cluster.network.join(name, self._receive)
-        self._tasks = [asyncio.create_task(work) for work in (self._run(), self._read_errors())]
+        cluster.network.join(name, self._write_to_stdin)
+        self._tasks = [asyncio.create_task(self._supervise()), asyncio.create_task(self._log_stderr())]
 
     def _fail(self, text: str) -> None:
         tail = "".join(f"\n  {line}" for line in self._stderr_tail)
@@ -80,35 +88,40 @@ class NodeProcess:
             f"{self.name} {text}" + (f"\nThe end of its standard error:{tail}" if tail else "")
         )
 
-    def _receive(self, message: Message) -> None:
-        """Write a message to the node's standard input."""
+    def _write_to_stdin(self, message: Message) -> None:
         if self._stdin.transport.get_write_buffer_size() > UNREAD_MAX:
-            backlog = (
+            backlog_text = (
                 f"{UNREAD_MAX >> 20} MB are waiting on its standard input, most recently from {message.src}"
             )
-            self._fail(f"reads less than it is sent: {backlog}")
+            self._fail(f"reads less than it is sent: {backlog_text}")
             return
-        # If the node has just exited, the task that reads its output detects that.
+        # The write fails if the node has just exited. `_supervise` reports the exit.
         with contextlib.suppress(ConnectionError, RuntimeError):
             self._stdin.write(msgspec.json.encode(message) + b"\n")
 
-    async def _run(self) -> None:
-        """Forward the node's output until it exits; waiting for EOF could hang if a child holds stdout."""
-        reading, exiting = asyncio.create_task(self._read()), asyncio.create_task(exited(self.process))
+    async def _supervise(self) -> None:
+        """Forward the node's output, and fail the run if the node exits or violates the protocol.
+
+        The exit is awaited separately, because EOF never comes while a child process keeps stdout open.
+        """
+        stdout_task = asyncio.create_task(self._forward_stdout())
+        exit_task = asyncio.create_task(exited(self.process))
         try:
-            await asyncio.wait((reading, exiting), return_when=asyncio.FIRST_COMPLETED)
-            await asyncio.wait((reading, exiting), timeout=_DRAIN_S)
-            if reading.done() and reading.result():
-                self._fail(reading.result())
+            await asyncio.wait((stdout_task, exit_task), return_when=asyncio.FIRST_COMPLETED)
+            # One task is done. Give the other a moment, so that the right cause is reported.
+            await asyncio.wait((stdout_task, exit_task), timeout=_DRAIN_S)
+            violation = stdout_task.result() if stdout_task.done() else ""
+            if violation:
+                self._fail(violation)
             elif self.process.returncode is None:
                 self._fail("closed its standard output; a node runs until it is stopped")
             else:
                 self._fail(f"{how_ended(self.process.returncode)}; a node runs until it is stopped")
         finally:
-            reading.cancel()
-            exiting.cancel()
+            stdout_task.cancel()
+            exit_task.cancel()
 
-    async def _read(self) -> str:
+    async def _forward_stdout(self) -> str:
         """Forward output lines until EOF or a protocol violation. Returns the violation, or "" at EOF."""
         partial_line = bytearray()
         while chunk := await self._stdout.read(CHUNK_BYTES):
@@ -137,14 +150,14 @@ class NodeProcess:
             return f"wrote a line that is not a message ({error}): {excerpt}\n{rule}"
         return ""
 
-    async def _read_errors(self) -> None:
-        written = 0
+    async def _log_stderr(self) -> None:
+        stderr_bytes = 0
         partial_line = b""
         while chunk := await self._stderr.read(CHUNK_BYTES):
-            if written < LOG_MAX:
+            if stderr_bytes < LOG_MAX:
                 self._log.write(chunk)
                 self._log.flush()
-            written += len(chunk)
+            stderr_bytes += len(chunk)
             *lines, partial_line = (partial_line + chunk).split(b"\n")
             partial_line = partial_line[-CHUNK_BYTES:]
             for line in lines:
@@ -153,16 +166,17 @@ class NodeProcess:
                 self._on_log(self.name, text)
 
     async def finish(self) -> None:
-        """Release the pipes of the node, whose process has been killed."""
+        """Close the node's pipes and its log. The process must have been killed already."""
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         self._stdin.close()
-        with contextlib.suppress(ConnectionError, TimeoutError):  # the last write may not have arrived
+        with contextlib.suppress(ConnectionError, TimeoutError):  # unread input may be left in the pipe
             async with asyncio.timeout(_DRAIN_S):
                 await self._stdin.wait_closed()
         for stream in (self._stdout, self._stderr):
-            with contextlib.suppress(TimeoutError):  # asyncio closes a pipe once it is read to its end
+            # Discard the remaining output, because asyncio closes a pipe once it has been read to EOF.
+            with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_DRAIN_S):
                     while await stream.read(LINE_MAX):
                         pass
@@ -174,7 +188,7 @@ class NodeProcess:
 async def running(
     command: Sequence[str], names: Sequence[str], network: Network, logs: Path, on_log: OnLog
 ) -> AsyncIterator[Cluster]:
-    """Run a node for each name within the block. Afterwards no process is left.
+    """Start one node per name, and kill all their processes when the ``async with`` block is left.
 
     Raises:
         NodeError: the program cannot be started.
@@ -188,7 +202,7 @@ async def running(
             for name in names:
                 log = (logs / f"{name}.log").open("wb")
                 try:
-                    process = await _start(command)
+                    process = await _start_process(command)
                 except OSError as error:
                     log.close()
                     raise NodeError(f"{command[0]} cannot be started: {error.strerror}") from error
@@ -199,12 +213,12 @@ async def running(
             descendants.kill()
             await asyncio.gather(*(node.finish() for node in nodes))
             if cluster.failure.done():
-                cluster.failure.exception()  # otherwise asyncio reports it as never retrieved
+                cluster.failure.exception()  # retrieve the exception, or asyncio logs a warning about it
             else:
                 cluster.failure.cancel()
 
 
-async def _start(command: Sequence[str]) -> asyncio.subprocess.Process:
+async def _start_process(command: Sequence[str]) -> asyncio.subprocess.Process:
     return await asyncio.create_subprocess_exec(
         *command,
         stdin=asyncio.subprocess.PIPE,

@@ -1,4 +1,8 @@
-"""Routes a Maelstrom run's messages between nodes, services and clients, with delays, loss and partitions."""
+"""The simulated network of a Maelstrom run, with delays, message loss and partitions.
+
+It connects three kinds of participants: the nodes under test, the clients, and built-in services such as
+key-value stores.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +19,7 @@ from consensus.protocol.faults import LinkFault
 
 IN_FLIGHT_BYTES_MAX: Final = 64 << 20
 """Maximum bytes in flight to one receiver."""
+# The distributions from which delays can be drawn.
 CONSTANT, UNIFORM, EXPONENTIAL = "constant", "uniform", "exponential"
 
 
@@ -23,7 +28,7 @@ class MessageError(Exception):
 
 
 class Message(msgspec.Struct):
-    """A line of standard input or output. ``id`` is assigned by the network."""
+    """One JSON line on a node's standard input or output. ``id`` is assigned by the network."""
 
     src: str
     dest: str
@@ -32,7 +37,7 @@ class Message(msgspec.Struct):
 
 
 class Head(msgspec.Struct):
-    """The fields of a body that the network reads."""
+    """The two fields of a message body that are decoded in transit. All other fields are skipped."""
 
     type: Any = None
     in_reply_to: Any = None
@@ -55,7 +60,10 @@ class Conditions(msgspec.Struct, frozen=True):
 
 
 class Observer(Protocol):
-    """Notified of each message, and of each link that is cut or healed."""
+    """An observer is notified of each message, and of each link that is cut or healed.
+
+    ``kind`` is the ``type`` field of the message's body.
+    """
 
     def sent(self, message: Message, kind: str) -> None: ...
 
@@ -74,67 +82,69 @@ class Network:
     Losses and partitions affect only messages between nodes. Messages from or to a client are not delayed.
 
     Attributes:
-        between_nodes: number of messages that nodes have sent to other nodes.
+        inter_node_message_count: number of messages that nodes have sent to other nodes.
     """
 
     def __init__(
         self, nodes: Sequence[str], conditions: Conditions, rng: random.Random, observer: Observer | None
     ) -> None:
-        self.between_nodes = 0
+        self.inter_node_message_count = 0
         self._node_indexes = {name: index for index, name in enumerate(nodes)}
         self._conditions = conditions
         self._rng = rng
         self._observer = observer
         self._receivers: dict[str, Callable[[Message], None]] = {}
-        self._clients: set[str] = set()
+        self._client_names: set[str] = set()
         self._bytes_in_flight: dict[str, int] = {}
         self._message_ids = itertools.count()
-        self._faults = {name: Faults() for name in nodes}
-        self._held: dict[str, list[tuple[Message, str]]] = {name: [] for name in nodes}
-        """Node-to-node messages held back because the receiver has not answered ``init`` yet."""
-        self._cuts: set[tuple[str, str]] = set()
-        self.partition([nodes])
+        self._faults_by_sender = {name: Faults() for name in nodes}
+        self._held_messages: dict[str, list[tuple[Message, str]]] = {name: [] for name in nodes}
+        """Messages from other nodes wait here, with their types, until the receiver answers ``init``."""
+        self._cut_links: set[tuple[str, str]] = set()
+        self.partition([nodes])  # connect all nodes
 
     def join(self, name: str, receive: Callable[[Message], None], *, is_client: bool = False) -> None:
+        """Register a participant. ``receive`` is called with each message that is delivered to it."""
         self._receivers[name] = receive
         if is_client:
-            self._clients.add(name)
+            self._client_names.add(name)
 
     def partition(self, groups: Sequence[Sequence[str]]) -> None:
         """Allow messages only between nodes that share a group. One group of all nodes ends the partition."""
-        connected = {(source, target) for group in groups for source in group for target in group}
+        connected_pairs = {(source, target) for group in groups for source in group for target in group}
         for source, target in itertools.permutations(self._node_indexes, 2):
-            is_cut = (source, target) not in connected
-            self._faults[source].set_link(
+            is_cut = (source, target) not in connected_pairs
+            self._faults_by_sender[source].set_link(
                 self._node_indexes[target], LinkFault(cut=is_cut, loss=0 if is_cut else self._conditions.loss)
             )
-            was_cut = (source, target) in self._cuts
+            was_cut = (source, target) in self._cut_links
             if is_cut and not was_cut:
-                self._cuts.add((source, target))
+                self._cut_links.add((source, target))
                 if self._observer is not None:
                     self._observer.cut(source, target)
             elif was_cut and not is_cut:
-                self._cuts.remove((source, target))
+                self._cut_links.remove((source, target))
                 if self._observer is not None:
                     self._observer.healed(source, target)
 
     def send(self, message: Message) -> None:
-        """Deliver a message now or later, or lose it.
+        """Deliver a message now or after a delay, or drop it.
 
         Raises:
-            MessageError: the sender or receiver does not exist, or too much is in flight to the receiver.
-            msgspec.MsgspecError: the body is not an object.
+            MessageError: the sender or receiver does not exist, or ``IN_FLIGHT_BYTES_MAX`` is exceeded.
+            msgspec.MsgspecError: the body is not a JSON object.
         """
         kind = str(msgspec.json.decode(message.body, type=Head).type)
         if message.dest not in self._receivers or message.src not in self._receivers:
-            missing = message.src if message.dest in self._receivers else message.dest
-            raise MessageError(f"there is no node {missing!r}, only {', '.join(self._node_indexes)}")
+            unknown_name = message.src if message.dest in self._receivers else message.dest
+            raise MessageError(f"there is no node {unknown_name!r}, only {', '.join(self._node_indexes)}")
         message.id = next(self._message_ids)
         # Each of these is None if that end of the message is a client or a service.
-        sender_faults, target_index = self._faults.get(message.src), self._node_indexes.get(message.dest)
-        why_lost = ""
+        sender_faults = self._faults_by_sender.get(message.src)
+        target_index = self._node_indexes.get(message.dest)
+        why_lost = ""  # stays empty unless the message is lost
         if sender_faults is not None and target_index is not None and message.src != message.dest:
-            self.between_nodes += 1
+            self.inter_node_message_count += 1
             why_lost, _ = sender_faults.decide(target_index, len(message.body))
         if self._observer is not None:
             if why_lost:
@@ -143,29 +153,30 @@ class Network:
                 self._observer.sent(message, kind)
         if why_lost:
             return
-        involves_client = message.src in self._clients or message.dest in self._clients
+        involves_client = message.src in self._client_names or message.dest in self._client_names
         delay_s = 0.0 if involves_client else self._conditions.delay_s(self._rng)
-        is_held = message.dest in self._held and sender_faults is not None and message.src != message.dest
-        if not delay_s and not is_held:
+        is_from_other_node = sender_faults is not None and message.src != message.dest
+        must_hold = is_from_other_node and message.dest in self._held_messages
+        if not delay_s and not must_hold:
             self._deliver(message, kind)
             return
-        in_flight = self._bytes_in_flight.get(message.dest, 0) + len(message.body)
-        if in_flight > IN_FLIGHT_BYTES_MAX:
+        in_flight_bytes = self._bytes_in_flight.get(message.dest, 0) + len(message.body)
+        if in_flight_bytes > IN_FLIGHT_BYTES_MAX:
             raise MessageError(
-                f"{in_flight >> 20} MB are on their way to {message.dest}; send less at a time"
+                f"{in_flight_bytes >> 20} MB are on their way to {message.dest}; send less at a time"
             )
-        self._bytes_in_flight[message.dest] = in_flight
-        if is_held:
-            self._held[message.dest].append((message, kind))
+        self._bytes_in_flight[message.dest] = in_flight_bytes
+        if must_hold:
+            self._held_messages[message.dest].append((message, kind))
             return
-        asyncio.get_running_loop().call_later(delay_s, self._arrive, message, kind)
+        asyncio.get_running_loop().call_later(delay_s, self._deliver_delayed, message, kind)
 
     def release(self, node: str) -> None:
-        """Deliver the messages held until ``node`` answered ``init``, and stop holding new ones."""
-        for message, kind in self._held.pop(node, []):
-            self._arrive(message, kind)
+        """Deliver the messages that were held back for ``node``. Call this once it has answered ``init``."""
+        for message, kind in self._held_messages.pop(node, []):
+            self._deliver_delayed(message, kind)
 
-    def _arrive(self, message: Message, kind: str) -> None:
+    def _deliver_delayed(self, message: Message, kind: str) -> None:
         self._bytes_in_flight[message.dest] -= len(message.body)
         self._deliver(message, kind)
 

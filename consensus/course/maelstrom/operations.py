@@ -1,4 +1,8 @@
-"""The requests of Maelstrom clients with their outcomes, and the anomalies that are found in them."""
+"""The history of a Maelstrom run, and what the checks find in it.
+
+An :class:`Operation` is one client request with its outcome. :class:`Findings` collects the anomalies, which
+are the ways in which the answers violate the guarantees under test.
+"""
 
 from __future__ import annotations
 
@@ -14,9 +18,9 @@ Body = dict[str, Any]
 """The body of a message: ``type`` and further fields."""
 TEXT_MAX: Final = 200
 DESCRIBED_PER_KIND: Final = 3
-"""How many findings of each kind are described; the rest are only counted."""
+"""How many anomalies of each kind are described; the rest are only counted."""
 DEFINITE_ERROR_CODES: Final = frozenset((1, 10, 11, 12, 14, 20, 21, 22, 30))
-"""Error codes that mean that a request has had no effect and never will."""
+"""Maelstrom's error codes for a request that has had no effect and never will have one."""
 KEY_MISSING: Final = 20
 """Error code for a key that does not exist."""
 
@@ -25,7 +29,9 @@ class Operation(msgspec.Struct, eq=False):
     """A request and its outcome. Times are nanoseconds since the start of the run.
 
     Attributes:
-        outcome: ``ok``, ``fail`` (it had no effect) or ``info`` (it may take effect at any time, or never).
+        end_ns: when the outcome became known; ``FOREVER_NS`` while it is unknown.
+        outcome: ``ok`` (it succeeded), ``fail`` (it had no effect) or ``info``. As in Jepsen, ``info`` means
+            that the outcome is unknown: the request may take effect at any time, or never.
         reply: the body of the answer, which may be an error; empty if there was no answer.
     """
 
@@ -42,8 +48,8 @@ class Operation(msgspec.Struct, eq=False):
         return str(self.request["type"])
 
     @property
-    def last_ns(self) -> int:
-        """The time of its answer, or else of its request."""
+    def latest_event_ns(self) -> int:
+        """When the outcome became known or, if it never did, when the request was sent."""
         return self.begin_ns if self.end_ns == FOREVER_NS else self.end_ns
 
     def answer(self, reply: Body, now_ns: int) -> None:
@@ -56,25 +62,28 @@ class Operation(msgspec.Struct, eq=False):
 
     def describe(self) -> str:
         """Describe the operation in one line, for the evidence of an anomaly."""
-        end = "no outcome" if self.end_ns == FOREVER_NS else f"{self.end_ns / 1e9:.3f} s"
+        end_text = "no outcome" if self.end_ns == FOREVER_NS else f"{self.end_ns / 1e9:.3f} s"
         request = short(self.request)
         reply = short(self.reply) if self.reply else "nothing"
-        return f"{self.client} to {self.node}, {self.begin_ns / 1e9:.3f} s to {end}: {request} → {reply}"
+        period = f"{self.begin_ns / 1e9:.3f} s to {end_text}"
+        return f"{self.client} to {self.node}, {period}: {request} → {reply}"
 
 
 def short(value: Any) -> str:
-    """A JSON value on one line, without message ids, truncated to ``TEXT_MAX``."""
+    """Format a JSON value for a report: on one line, without message ids, and cut off at ``TEXT_MAX``."""
     if isinstance(value, dict):
-        value = {name: part for name, part in value.items() if name not in ("msg_id", "in_reply_to")}
+        value = {
+            name: field_value for name, field_value in value.items() if name not in ("msg_id", "in_reply_to")
+        }
     text = msgspec.json.encode(value).decode()
     return text if len(text) <= TEXT_MAX else f"{text[:TEXT_MAX]}…"
 
 
 class Evidence(Protocol):
-    """An operation, optionally with an explanation."""
+    """Evidence for an anomaly: an :class:`Operation`, or a wrapper that adds an explanation to one."""
 
     @property
-    def last_ns(self) -> int:
+    def latest_event_ns(self) -> int:
         """The time of the operation's latest event."""
 
     def describe(self) -> str:
@@ -85,7 +94,9 @@ class Findings:
     """Collects anomalies, keeping the first few of each kind with their evidence.
 
     Attributes:
-        times_ns: for each anomaly, the time of the last operation in its evidence; 0 if it has none.
+        anomalies: the anomalies that are kept.
+        times_ns: for each of those, the time of the latest event in its evidence; 0 if it has no evidence.
+        counts: the number of anomalies of each kind, including those that are not kept.
     """
 
     def __init__(self) -> None:
@@ -97,10 +108,10 @@ class Findings:
         self.counts[kind] += 1
         if self.counts[kind] <= DESCRIBED_PER_KIND:
             self.anomalies.append(Anomaly(kind, text, tuple(item.describe() for item in evidence)))
-            self.times_ns.append(max((item.last_ns for item in evidence), default=0))
+            self.times_ns.append(max((item.latest_event_ns for item in evidence), default=0))
 
-    def take(self, others: Findings) -> None:
-        """Add all of ``others``."""
-        self.anomalies += others.anomalies
-        self.times_ns += others.times_ns
-        self.counts += others.counts
+    def merge(self, other: Findings) -> None:
+        """Add the anomalies and counts of another collection to this one."""
+        self.anomalies += other.anomalies
+        self.times_ns += other.times_ns
+        self.counts += other.counts

@@ -1,7 +1,8 @@
-"""Records the messages of a Maelstrom run in the bank's trace format, so that the site can play them.
+"""Records the messages of a Maelstrom run as a trace (docs/trace.md), which the site can play back.
 
-Trace events identify participants by number: n0 is 0, n1 is 1, and so on. Services and clients have higher
-numbers. The topology in the header maps the numbers to names.
+Trace events identify participants by number: node n0 is 0, node n1 is 1, and so on. Services and clients have
+higher numbers. The topology in the trace's header maps the numbers to names. An event of kind ``mark`` is a
+caption that is shown during playback.
 """
 
 from __future__ import annotations
@@ -26,95 +27,108 @@ PARTICIPANTS_MAX: Final = 120
 EVENTS_MAX: Final = 150_000
 """Messages after this many events are not recorded."""
 KIND_MAX: Final = 40
+"""Maximum number of characters recorded of a message's type."""
 BODY_MAX: Final = 300
+"""Maximum number of bytes recorded of a message's body."""
 
 
 class Recording:
     """Collects the events of a run.
 
     Args:
-        title: what was run; the recording is named after it.
-        nodes, others: names of the nodes, and of services and clients.
+        title: the name of the recording, which says what was run.
+        nodes: the names of the nodes.
+        others: the names of the services and clients.
         clock_ns: returns the time since the start of the run.
     """
 
     def __init__(
         self, title: str, nodes: Sequence[str], others: Sequence[str], clock_ns: Callable[[], int]
     ) -> None:
-        self._numbers = {name: index for index, name in enumerate(nodes)}
+        self._number_by_name = {name: index for index, name in enumerate(nodes)}
         recorded_others = others[: max(0, PARTICIPANTS_MAX - len(nodes))]
-        self._numbers |= {name: FIRST_NON_NODE_NUMBER + index for index, name in enumerate(recorded_others)}
+        self._number_by_name |= {
+            name: FIRST_NON_NODE_NUMBER + index for index, name in enumerate(recorded_others)
+        }
         self._clock_ns = clock_ns
         self._t0_us = time.time_ns() // 1_000
-        members = list(self._numbers.values())
-        names = {str(number): name for name, number in self._numbers.items()}
+        members = list(self._number_by_name.values())
+        names = {str(number): name for name, number in self._number_by_name.items()}
+        # A trace needs a topology, so all participants form one cluster with a dummy account range.
         topology = {"clusters": [{"id": 1, "nodes": members, "first": 0, "last": 0, "names": names}]}
         self._header = trace.header(run=title, source=trace.JUDGED, t0=self._t0_us, topology=topology)
-        self._lines: list[bytes] = []
-        """Events without their sequence numbers, sorted by time."""
-        self._times: list[int] = []
+        self._encoded_events: list[bytes] = []
+        """The events as JSON, sorted by time. They get their sequence numbers only in :meth:`write`."""
+        self._event_times_us: list[int] = []
         for name in nodes:
-            self._add("node.up", n=self._numbers[name])
+            self._add_event("node.up", n=self._number_by_name[name])
 
-    def _add(self, kind: str, **fields: Any) -> None:
-        self._insert({"k": kind, **fields}, self._clock_ns())
+    def _add_event(self, kind: str, **fields: Any) -> None:
+        self._insert_event({"k": kind, **fields}, self._clock_ns())
 
-    def _insert(self, event: trace.TraceEvent, at_ns: int) -> None:
+    def _insert_event(self, event: trace.TraceEvent, at_ns: int) -> None:
         ts = self._t0_us + at_ns // 1_000
-        index = bisect_right(self._times, ts)
-        self._times.insert(index, ts)
-        self._lines.insert(index, msgspec.json.encode({**event, "ts": ts}))
+        index = bisect_right(self._event_times_us, ts)
+        self._event_times_us.insert(index, ts)
+        self._encoded_events.insert(index, msgspec.json.encode({**event, "ts": ts}))
 
-    def _message(self, event: str, message: Message, kind: str, **fields: Any) -> None:
-        source, target = self._numbers.get(message.src), self._numbers.get(message.dest)
-        if source is None or target is None or len(self._lines) > EVENTS_MAX:
+    def _add_message(self, event_kind: str, message: Message, message_type: str, **fields: Any) -> None:
+        source, target = self._number_by_name.get(message.src), self._number_by_name.get(message.dest)
+        if source is None or target is None or len(self._encoded_events) > EVENTS_MAX:
             return
-        if len(self._lines) == EVENTS_MAX:
-            self._add("mark", text="The messages from here on are not in this recording.")
+        if len(self._encoded_events) == EVENTS_MAX:
+            self._add_event("mark", text="The messages from here on are not in this recording.")
             return
         body = message.body
-        text = bytes(body)[:BODY_MAX].decode(errors="replace") + ("…" if len(body) > BODY_MAX else "")
-        fields |= {"m": printable(kind)[:KIND_MAX], "mid": str(message.id), "bytes": len(body), "body": text}
-        self._add(event, n=source, to=target, **fields)
+        ellipsis = "…" if len(body) > BODY_MAX else ""
+        body_text = bytes(body)[:BODY_MAX].decode(errors="replace") + ellipsis
+        type_text = printable(message_type)[:KIND_MAX]
+        fields |= {"m": type_text, "mid": str(message.id), "bytes": len(body), "body": body_text}
+        self._add_event(event_kind, n=source, to=target, **fields)
 
-    # --- the network's observer ----------------------------------------------------------------
+    # --- callbacks from the network ------------------------------------------------------------
 
     def sent(self, message: Message, kind: str) -> None:
-        self._message("msg.send", message, kind)
+        self._add_message("msg.send", message, kind)
 
     def received(self, message: Message, kind: str) -> None:
-        self._message("msg.recv", message, kind)
+        self._add_message("msg.recv", message, kind)
 
     def lost(self, message: Message, kind: str, why: str) -> None:
-        self._message("msg.drop", message, kind, why=why)
+        self._add_message("msg.drop", message, kind, why=why)
 
     def cut(self, source: str, target: str) -> None:
-        self._add("link.cut", a=self._numbers[source], b=self._numbers[target])
+        self._add_event("link.cut", a=self._number_by_name[source], b=self._number_by_name[target])
 
     def healed(self, source: str, target: str) -> None:
-        self._add("link.heal", a=self._numbers[source], b=self._numbers[target])
+        self._add_event("link.heal", a=self._number_by_name[source], b=self._number_by_name[target])
 
-    # --- the end -------------------------------------------------------------------------------
+    # --- after the run -------------------------------------------------------------------------
 
     def judged(self, findings: Sequence[tuple[str, int]]) -> None:
-        """Add a caption for each (text, time) finding; time 0 means now. Playback starts at the first one."""
+        """Add the verdict on the run: one caption for each finding. Playback starts at the first caption.
+
+        A finding is a text and a time in nanoseconds since the start of the run. A time of 0 means now.
+        """
         for text, at_ns in findings or [("Nothing wrong was found.", 0)]:
-            self._insert({"k": "mark", "text": text}, at_ns or self._clock_ns())
+            self._insert_event({"k": "mark", "text": text}, at_ns or self._clock_ns())
 
     def write(self, path: Path) -> None:
-        """Write a file that the Recordings page reads.
+        """Write the trace to a gzipped file, which the site's Recordings page can open.
 
         Raises:
-            OSError: it cannot be written.
+            OSError: the file cannot be written.
         """
         # Insert the sequence number "q" as the first field of each encoded event, right after its "{".
-        events = (b'{"q":%d,%b\n' % (sequence, line[1:]) for sequence, line in enumerate(self._lines, 1))
+        events = (
+            b'{"q":%d,%b\n' % (sequence, line[1:]) for sequence, line in enumerate(self._encoded_events, 1)
+        )
         with path.open("wb") as file:
-            # `members` is a generator that writes gzip members as it is consumed.
+            # `blocks.members` compresses and writes block by block, but only as it is iterated over.
             for _ in blocks.members(chain([msgspec.json.encode(self._header) + b"\n"], events), file):
                 pass
 
 
 def printable(text: str) -> str:
-    """``text`` without control characters."""
+    """``text`` with a space in place of each unprintable character."""
     return "".join(char if char.isprintable() else " " for char in text)

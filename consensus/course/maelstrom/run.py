@@ -43,8 +43,9 @@ WORKLOADS: Final[dict[str, type[Workload]]] = {
 START_S: Final = 30.0
 """Timeout for the answers to ``init`` and ``topology``."""
 RECOVERY_S: Final = 10.0
-"""Time allowed after the load for all nodes to converge, plus ``RECOVERY_DELAYS`` network delays."""
+"""Time that the nodes get to converge after the load has stopped."""
 RECOVERY_DELAYS: Final = 20
+"""On a network with latency, ``RECOVERY_S`` is extended by this many mean message delays."""
 FINAL_READ_INTERVAL_S: Final = 0.25
 PARTITION_INTERVALS_MIN: Final = 4
 """The partition interval is shortened if necessary, so that a run lasts at least this many intervals."""
@@ -54,7 +55,9 @@ class Plan(msgspec.Struct, frozen=True):
     """What to run.
 
     Attributes:
+        command: the command line that starts one node.
         rate: requests per second of all clients together.
+        topology: which neighbours the ``broadcast`` workload suggests to each node; a key of ``TOPOLOGIES``.
         availability: the share of requests that must succeed.
         partition_s: the mean duration of a partition; 0 for none.
         logs: the folder for the standard error of the nodes.
@@ -80,9 +83,9 @@ class Result(msgspec.Struct):
     """The outcome of a run.
 
     Attributes:
-        failure: why the run was stopped; "" if it was not.
-        counts: number of requests by type and outcome.
-        figures: further results by name.
+        failure: why the run was stopped early; "" if it was not.
+        counts: number of requests by type and outcome (``ok``, ``fail``, or ``info`` for unknown).
+        figures: statistics for the report, as label → formatted value.
         remarks: observations that are not violations.
     """
 
@@ -104,17 +107,23 @@ class Result(msgspec.Struct):
         """Number of requests, or of requests with the given outcome."""
         return sum(
             count
-            for by_outcome in self.counts.values()
-            for name, count in by_outcome.items()
-            if outcome in ("", name)
+            for count_by_outcome in self.counts.values()
+            for counted_outcome, count in count_by_outcome.items()
+            if not outcome or counted_outcome == outcome
         )
 
 
 class Run:
     """The network, clients and services of one run.
 
-    ``setup_client`` initializes the nodes and makes the first round of final reads. ``services`` maps the
-    names of the services to their request handlers.
+    After the load, some workloads read from every node until the nodes have converged. These are the "final
+    reads".
+
+    Attributes:
+        clients: the clients that send the load.
+        setup_client: initializes the nodes, and sends the first round of final reads.
+        retry_client: sends the later rounds of final reads. Its messages are not recorded.
+        services: the request handler of each built-in service, such as a key-value store, by name.
     """
 
     def __init__(self, plan: Plan, workload: Workload, rng: random.Random) -> None:
@@ -125,7 +134,7 @@ class Run:
         self.nodes = [f"n{index}" for index in range(plan.nodes)]
         self._begin_ns = time.monotonic_ns()
         self.services = services(rng)
-        client_names = [f"c{index}" for index in range(plan.clients + 1)]
+        client_names = [f"c{index}" for index in range(plan.clients + 1)]  # c0 is the setup client
         self.recording: Recording | None = None
         if plan.recorded:
             title = f"Maelstrom {plan.workload}, {plan.nodes} node{'s' if plan.nodes > 1 else ''}"
@@ -133,15 +142,14 @@ class Run:
         self.network = Network(self.nodes, plan.conditions, rng, self.recording)
         self.setup_client, *self.clients = (Client(name, self.network, self.remarks) for name in client_names)
         self.retry_client = Client("c", self.network, self.remarks)
-        """The client that repeats the final reads; its messages are not recorded."""
         self.load = Load(workload, rng, self.clock_ns, self.remarks)
 
     def clock_ns(self) -> int:
         """The time since the start of the run."""
         return time.monotonic_ns() - self._begin_ns
 
-    async def play(self, cluster: Cluster) -> None:
-        """Initialize the nodes, send the load, and check their final values."""
+    async def execute(self, cluster: Cluster) -> None:
+        """Initialize the nodes, send the load, and check the nodes' final values."""
         for name, handler in self.services.items():
             self.network.join(name, partial(self._serve, cluster, handler))
         await self._send_to_all(
@@ -150,20 +158,19 @@ class Run:
         if self.plan.workload == "broadcast":
             neighbours = TOPOLOGIES[self.plan.topology](self.nodes)
             await self._send_to_all("topology", {node: {"topology": neighbours} for node in self.nodes})
-        plan = self.plan
-        partitioning = None
-        if plan.partition_s:
-            interval_s = min(plan.partition_s, plan.seconds / PARTITION_INTERVALS_MIN)
-            partitioning = asyncio.create_task(
+        partition_task = None
+        if self.plan.partition_s:
+            interval_s = min(self.plan.partition_s, self.plan.seconds / PARTITION_INTERVALS_MIN)
+            partition_task = asyncio.create_task(
                 keep_partitioning(self.network, self.nodes, interval_s, self.rng)
             )
         try:
-            await self.load.run(self.clients, self.nodes, plan.rate, plan.seconds)
+            await self.load.run(self.clients, self.nodes, self.plan.rate, self.plan.seconds)
         finally:
-            if partitioning is not None:
-                partitioning.cancel()
-                await asyncio.gather(partitioning, return_exceptions=True)
-        await self._settle()
+            if partition_task is not None:
+                partition_task.cancel()
+                await asyncio.gather(partition_task, return_exceptions=True)
+        await self._await_convergence()
 
     def _serve(self, cluster: Cluster, handler: Any, message: Message) -> None:
         """Answer a request to a service."""
@@ -179,7 +186,7 @@ class Run:
             )
 
     async def _send_to_all(self, kind: str, bodies: dict[str, Body]) -> None:
-        """Send each node its message and wait for all answers.
+        """Send each node a request of type ``kind`` with its entry of ``bodies``, and wait for all answers.
 
         Raises:
             NodeError: a node did not answer, or answered incorrectly.
@@ -187,7 +194,7 @@ class Run:
 
         async def send_one(node: str, body: Body) -> Body | None:
             reply = await self.setup_client.ask(node, {"type": kind, **body}, START_S)
-            self.network.release(node)
+            self.network.release(node)  # from now on, the node also gets messages from other nodes
             return reply
 
         requests = [send_one(node, body) for node, body in bodies.items()]
@@ -198,19 +205,19 @@ class Run:
             if reply.get("type") != f"{kind}_ok":
                 raise NodeError(f"{node} answered {kind} with {msgspec.json.encode(reply).decode()[:200]}")
 
-    async def _settle(self) -> None:
+    async def _await_convergence(self) -> None:
         """Read from every node until all return correct values or the recovery time expires."""
         final_request = self.workload.final_request
         if final_request is None:
             return
         delay_s = self.plan.conditions.latency_ms / 1e3
         end_s = time.monotonic() + RECOVERY_S + RECOVERY_DELAYS * delay_s
-        reader = self.setup_client
+        reading_client = self.setup_client
         while True:
-            is_repeated = reader is self.retry_client
+            is_repeated = reading_client is self.retry_client
             reads = await asyncio.gather(
                 *(
-                    self.load.operate(reader, node, final_request, is_repeated=is_repeated)
+                    self.load.perform_request(reading_client, node, final_request, is_repeated=is_repeated)
                     for node in self.nodes
                 )
             )
@@ -218,16 +225,16 @@ class Run:
             if not findings.anomalies or time.monotonic() >= end_s:
                 break
             await asyncio.sleep(FINAL_READ_INTERVAL_S)
-            reader = self.retry_client
-        self.workload.findings.take(findings)
+            reading_client = self.retry_client
+        self.workload.findings.merge(findings)
 
 
 async def play(
     plan: Plan, workload: Workload, rng: random.Random, on_log: OnLog
 ) -> tuple[Result, Recording | None]:
-    """Run a plan.
+    """Run the test that ``plan`` describes. ``on_log`` receives each line of the nodes' standard error.
 
-    Returns the result, and the recording if the plan requests one.
+    Returns the result and the recording. The recording is None unless the plan asks for one.
 
     Raises:
         OSError: a log cannot be written.
@@ -239,33 +246,35 @@ async def play(
             running(plan.command, run.nodes, run.network, plan.logs, on_log) as cluster,
             limited(cluster, plan.memory_gb),
         ):
-            playing = asyncio.create_task(run.play(cluster))
+            run_task = asyncio.create_task(run.execute(cluster))
             try:
-                await asyncio.wait((playing, cluster.failure), return_when=asyncio.FIRST_COMPLETED)
-                await (cluster.failure if cluster.failure.done() else playing)
+                await asyncio.wait((run_task, cluster.failure), return_when=asyncio.FIRST_COMPLETED)
+                # Re-raise a node's failure if there is one, and otherwise any exception of the run itself.
+                await (cluster.failure if cluster.failure.done() else run_task)
             finally:
-                playing.cancel()
-                await asyncio.gather(playing, return_exceptions=True)
+                run_task.cancel()
+                await asyncio.gather(run_task, return_exceptions=True)
     except NodeError as error:
         failure = str(error)
-    return await asyncio.to_thread(_judged, run, failure), run.recording
+    return await asyncio.to_thread(_judge_run, run, failure), run.recording
 
 
-def _judged(run: Run, failure: str) -> Result:
-    """The result of a run that has ended; ``failure`` says why it was stopped."""
+def _judge_run(run: Run, failure: str) -> Result:
+    """Check a finished run and build its result. ``failure`` says why it was stopped early, or is empty."""
     run.workload.check()
     findings = run.workload.findings
     result = Result(run.plan.workload, run.plan.nodes, failure, counts=run.load.counts)
-    total, succeeded = result.total(), result.total("ok")
-    required = run.plan.availability
-    if required is not None and succeeded < required * total:
-        text = f"{succeeded:,} of {total:,} requests succeeded; at least {required:.1%} should have"
+    request_count, success_count = result.total(), result.total("ok")
+    required_share = run.plan.availability
+    if required_share is not None and success_count < required_share * request_count:
+        text = f"{success_count:,} of {request_count:,} requests succeeded"
+        text += f"; at least {required_share:.1%} should have"
         findings.add("unavailable", text)
     result.anomalies, result.found = findings.anomalies, dict(findings.counts)
-    node_messages = run.network.between_nodes
-    if total and node_messages:
+    node_message_count = run.network.inter_node_message_count
+    if request_count and node_message_count:
         result.figures["messages between nodes"] = (
-            f"{node_messages:,}, {node_messages / total:.1f} for each request"
+            f"{node_message_count:,}, {node_message_count / request_count:.1f} for each request"
         )
     result.figures |= run.workload.figures()
     result.remarks = run.remarks.take()
@@ -274,5 +283,7 @@ def _judged(run: Run, failure: str) -> Result:
             (anomaly.text, at_ns)
             for anomaly, at_ns in zip(findings.anomalies, findings.times_ns, strict=True)
         ]
-        run.recording.judged([(failure, 0), *captions] if failure else captions)
+        if failure:
+            captions.insert(0, (failure, 0))  # a time of 0 means now
+        run.recording.judged(captions)
     return result

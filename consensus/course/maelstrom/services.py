@@ -1,11 +1,14 @@
-"""The services that nodes can use: key-value stores at three consistency levels, and a timestamp oracle."""
+"""The built-in services to which the nodes of a Maelstrom run can send requests.
+
+There are three key-value stores with different consistency levels, and a timestamp oracle.
+"""
 
 from __future__ import annotations
 
 import random
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -17,13 +20,16 @@ NOT_SUPPORTED: Final = 10
 MALFORMED: Final = 12
 
 VERSIONS_KEPT: Final = 32
-"""``seq-kv`` may answer from any of this many most recent versions of the store."""
+"""The sequentially consistent store may answer from a state that is up to this many changes old."""
 REPLICAS: Final = 5
-"""Number of replicas of ``lww-kv``."""
+"""Number of replicas of the last-write-wins store."""
 
 
 class Request(msgspec.Struct, rename={"expected": "from"}):
-    """A request to a key-value store; which fields it needs depends on its type."""
+    """A request to a key-value store. Its ``type`` is ``read``, ``write`` or ``cas`` (compare-and-set).
+
+    A ``write`` sets the key to ``value``. A ``cas`` sets it to ``to``, provided that it holds ``expected``.
+    """
 
     type: str = ""
     key: Any = None
@@ -34,7 +40,14 @@ class Request(msgspec.Struct, rename={"expected": "from"}):
 
 
 class Refused(Exception):
-    """A request had no effect; the arguments are the code and the text of the error."""
+    """A request was refused and had no effect. The exception's arguments are the error code and its text."""
+
+
+class _Entry(NamedTuple):
+    """A value with the logical time of its write: a version of the store, or a replica's clock."""
+
+    written_at: int
+    value: bytes | None
 
 
 def _canonical(value: Any) -> bytes:
@@ -42,20 +55,20 @@ def _canonical(value: Any) -> bytes:
     return msgspec.json.encode(value, order="sorted")
 
 
-def change(request: Request, stored: bytes | None) -> bytes | None:
-    """The key's value after applying a request to ``stored``; None means no value.
+def change(request: Request, stored_value: bytes | None) -> bytes | None:
+    """The key's value after a request, given its value before. None means that the key does not exist.
 
     Raises:
         Refused: the key does not exist, or a ``cas`` expects a different value.
     """
     if request.type == "write":
         return _canonical(request.value)
-    if stored is None and not (request.type == "cas" and request.create_if_not_exists):
+    if stored_value is None and not (request.type == "cas" and request.create_if_not_exists):
         raise Refused(KEY_MISSING, "key does not exist")
     if request.type == "read":
-        return stored
-    if stored is not None and stored != _canonical(request.expected):
-        raise Refused(PRECONDITION_FAILED, f"the value is {stored[:80].decode(errors='replace')}")
+        return stored_value
+    if stored_value is not None and stored_value != _canonical(request.expected):
+        raise Refused(PRECONDITION_FAILED, f"the value is {stored_value[:80].decode(errors='replace')}")
     return _canonical(request.to)
 
 
@@ -63,7 +76,7 @@ class Store(ABC):
     """A key-value store."""
 
     def answer(self, client: str, body: Body) -> Body:
-        """The answer to a request, without ``in_reply_to``."""
+        """Carry out a request and return the body of the answer. The caller adds ``in_reply_to``."""
         try:
             request = msgspec.convert(body, Request)
             if request.type not in ("read", "write", "cas"):
@@ -79,7 +92,7 @@ class Store(ABC):
 
     @abstractmethod
     def apply(self, client: str, request: Request, key: bytes) -> bytes | None:
-        """Carry out a request and return the value after it; raises :class:`Refused`."""
+        """Carry out a request and return the key's value after it, or raise :class:`Refused`."""
 
 
 class LinearizableStore(Store):
@@ -94,43 +107,47 @@ class LinearizableStore(Store):
 
 
 class SequentialStore(Store):
-    """``seq-kv``: requests that change nothing may see an earlier state, but no client goes back in time."""
+    """``seq-kv``: a request that changes nothing may see a stale state.
+
+    However, no client sees an older state than it has seen before.
+    """
 
     def __init__(self, rng: random.Random) -> None:
         self._rng = rng
         self._latest_version = 0
         """The version of the whole store, which is the number of changes so far."""
-        self._values: dict[bytes, list[tuple[int, bytes | None]]] = {}
-        """The last values of each key, as (version that wrote it, value)."""
+        self._history_by_key: dict[bytes, list[_Entry]] = {}
+        """The recent values of each key, oldest first."""
         self._version_seen_by: dict[str, int] = {}
 
     def apply(self, client: str, request: Request, key: bytes) -> bytes | None:
-        oldest = max(self._version_seen_by.get(client, 0), self._latest_version - VERSIONS_KEPT)
-        version = self._rng.randint(oldest, self._latest_version)
-        stored = self._value_at(key, version)
+        # First try the request on a random version that this client is allowed to see.
+        oldest_version = max(self._version_seen_by.get(client, 0), self._latest_version - VERSIONS_KEPT)
+        version = self._rng.randint(oldest_version, self._latest_version)
+        stored_value = self._value_at(key, version)
         self._version_seen_by[client] = version
-        value = change(request, stored)
-        if value == stored:
+        value = change(request, stored_value)
+        if value == stored_value:
             return value
         # The request changes the value, so it must run on the latest version instead.
         self._version_seen_by[client] = self._latest_version
-        newest = self._value_at(key, self._latest_version)
-        value = change(request, newest)
-        if value != newest:
+        latest_value = self._value_at(key, self._latest_version)
+        value = change(request, latest_value)
+        if value != latest_value:
             self._latest_version += 1
             self._version_seen_by[client] = self._latest_version
-            values = self._values.setdefault(key, [])
-            values.append((self._latest_version, value))
-            # Drop the oldest value once no readable version has it.
-            while len(values) > 1 and values[1][0] <= self._latest_version - VERSIONS_KEPT:
-                del values[0]
+            history = self._history_by_key.setdefault(key, [])
+            history.append(_Entry(self._latest_version, value))
+            # Drop the oldest value if it was overwritten so long ago that no client can read it any more.
+            while len(history) > 1 and history[1].written_at <= self._latest_version - VERSIONS_KEPT:
+                del history[0]
         return value
 
     def _value_at(self, key: bytes, version: int) -> bytes | None:
-        return next(
-            (value for written_at, value in reversed(self._values.get(key, [])) if written_at <= version),
-            None,
-        )
+        for entry in reversed(self._history_by_key.get(key, [])):
+            if entry.written_at <= version:
+                return entry.value
+        return None
 
 
 class LastWriteWinsStore(Store):
@@ -139,26 +156,27 @@ class LastWriteWinsStore(Store):
     def __init__(self, rng: random.Random) -> None:
         self._rng = rng
         self._clocks = [0] * REPLICAS
-        self._replicas: list[dict[bytes, tuple[int, bytes | None]]] = [{} for _ in range(REPLICAS)]
-        """For each replica: key → (timestamp, value)."""
+        self._replicas: list[dict[bytes, _Entry]] = [{} for _ in range(REPLICAS)]
+        """The contents of each replica. ``_clocks`` holds the logical clock of each."""
 
     def apply(self, client: str, request: Request, key: bytes) -> bytes | None:
         self._gossip()
         index = self._rng.randrange(REPLICAS)
         replica = self._replicas[index]
-        stored = replica[key][1] if key in replica else None
-        value = change(request, stored)
+        stored_value = replica[key].value if key in replica else None
+        value = change(request, stored_value)
         if request.type != "read":
             self._clocks[index] += 1
-            replica[key] = self._clocks[index], value
+            replica[key] = _Entry(self._clocks[index], value)
         return value
 
     def _gossip(self) -> None:
+        """Copy the newer entries of one random replica to another."""
         source, target = self._rng.randrange(REPLICAS), self._rng.randrange(REPLICAS)
         self._clocks[target] = max(self._clocks[target], self._clocks[source])
         replica = self._replicas[target]
         for key, entry in self._replicas[source].items():
-            if key not in replica or replica[key][0] < entry[0]:
+            if key not in replica or replica[key].written_at < entry.written_at:
                 replica[key] = entry
 
 
@@ -166,17 +184,17 @@ class TimestampOracle:
     """``lin-tso``: returns consecutive integers, starting at 0."""
 
     def __init__(self) -> None:
-        self._next = 0
+        self._next_timestamp = 0
 
     def answer(self, client: str, body: Body) -> Body:
         if body.get("type") != "ts":
             return {"type": "error", "code": NOT_SUPPORTED, "text": "the only request is ts"}
-        self._next += 1
-        return {"type": "ts_ok", "ts": self._next - 1}
+        self._next_timestamp += 1
+        return {"type": "ts_ok", "ts": self._next_timestamp - 1}
 
 
 def services(rng: random.Random) -> dict[str, Callable[[str, Body], Body]]:
-    """The services by the name that nodes send their requests to."""
+    """Create the services. Return the request handler of each, keyed by its address on the network."""
     return {
         "lin-kv": LinearizableStore().answer,
         "seq-kv": SequentialStore(rng).answer,

@@ -1,4 +1,7 @@
-"""The neighbours that ``topology`` messages suggest to the nodes of a broadcast."""
+"""The network shapes for Maelstrom's broadcast workload.
+
+Before the load starts, each node gets a ``topology`` message that suggests which nodes should be neighbours.
+"""
 
 from __future__ import annotations
 
@@ -10,33 +13,44 @@ from typing import Final
 Neighbours = dict[str, list[str]]
 
 
-def _linked(nodes: Sequence[str], are_linked: Callable[[int, int], bool]) -> Neighbours:
+def _build_neighbours(nodes: Sequence[str], are_linked: Callable[[int, int], bool]) -> Neighbours:
     """Build the neighbour lists; ``are_linked`` takes two node indexes, the lower one first."""
     indexes = range(len(nodes))
     return {
-        nodes[one]: [nodes[other] for other in indexes if other != one and are_linked(*sorted((one, other)))]
-        for one in indexes
+        nodes[index]: [
+            nodes[other_index]
+            for other_index in indexes
+            if other_index != index and are_linked(*sorted((index, other_index)))
+        ]
+        for index in indexes
     }
 
 
 def grid(nodes: Sequence[str]) -> Neighbours:
     """Arrange the nodes in a square grid, row by row."""
-    side = math.ceil(math.sqrt(len(nodes)))
-    return _linked(nodes, lambda low, high: high == low + side or (high == low + 1 and high % side != 0))
+    row_length = math.ceil(math.sqrt(len(nodes)))
+
+    def are_linked(low: int, high: int) -> bool:
+        is_below = high == low + row_length
+        is_next_in_row = high == low + 1 and high % row_length != 0
+        return is_below or is_next_in_row
+
+    return _build_neighbours(nodes, are_linked)
 
 
 def line(nodes: Sequence[str]) -> Neighbours:
-    return _linked(nodes, lambda low, high: high == low + 1)
+    """Link each node to the next, in a chain."""
+    return _build_neighbours(nodes, lambda low, high: high == low + 1)
 
 
 def total(nodes: Sequence[str]) -> Neighbours:
     """Link every node to every other."""
-    return _linked(nodes, lambda low, high: True)
+    return _build_neighbours(nodes, lambda low, high: True)
 
 
 def tree(branches: int, nodes: Sequence[str]) -> Neighbours:
-    """Link each node to its parent in a tree that is numbered level by level, like a heap."""
-    return _linked(nodes, lambda low, high: (high - 1) // branches == low)
+    """Arrange the nodes level by level, like a heap, in a tree with ``branches`` children per node."""
+    return _build_neighbours(nodes, lambda low, high: (high - 1) // branches == low)
 
 
 TOPOLOGIES: Final[dict[str, Callable[[Sequence[str]], Neighbours]]] = {

@@ -1,17 +1,19 @@
-"""Connects your bank to the judge.
+"""Connects your bank to the judge (the autograder).
 
-Save this file next to your bank.py, and judge 'python3 wrapper.py'.
+Save this file next to your bank.py, and run: paxos-bank judge 'python3 wrapper.py'
 
-bank.py defines a function for each entry of OPERATIONS; a missing one counts as unsupported. The functions
-transfer and balance are called from many threads concurrently. The return values are:
+Your bank.py should define one function for each entry of OPERATIONS below. If a function is missing, its
+operation is reported as unsupported. The functions transfer() and balance() are called from many threads
+concurrently. The return values are:
 
-* transfer: "committed", "funds" or "locked" (aborted for that reason), or "unknown"
+* transfer: "committed", "unknown", or the reason for an abort, which is "funds" or "locked"
+* balance: the balance of the account
 * print_balance: the balance on each node, such as {1: 8, 2: 8, 3: 10}
 * print_db: the changed accounts on each node, such as {1: {21: 8, 700: 12}}
 * print_view: the elections, such as [{"cluster": 1, "ballot": 2, "leader": 2}]
 * reset: the process id of each node, or None
 
-If bank.py defines stop, it is called at the end and should terminate your processes.
+If bank.py defines stop(), that function is called at the end. It should terminate your processes.
 """
 
 import importlib
@@ -34,6 +36,7 @@ OPERATIONS = {  # for each operation: its arguments, and the answer field that h
 
 
 def perform(bank: Any, request: dict[str, Any]) -> dict[str, Any]:
+    """Call the bank's function for a request, and return the fields of the answer."""
     argument_names, result_field = OPERATIONS.get(request["op"], ([], ""))
     if not result_field or not hasattr(bank, request["op"]):
         return {"ok": False, "error": "unsupported"}
@@ -43,23 +46,24 @@ def perform(bank: Any, request: dict[str, Any]) -> dict[str, Any]:
         traceback.print_exc()
         if request["op"] != "transfer":
             return {"ok": False, "error": "unavailable"}
-        result = "unknown"  # it may have run
+        result = "unknown"  # the transfer may have been committed despite the exception
     if result in ("funds", "locked"):
         return {"ok": True, "result": "aborted", "reason": result}
     return {"ok": True, result_field: result}
 
 
 def main() -> None:
-    requests, answers_fd = os.fdopen(os.dup(0)), os.dup(1)  # private copies of stdin and stdout
+    # Talk to the judge over private copies of stdin (0) and stdout (1), then redirect the originals.
+    requests, answers_fd = os.fdopen(os.dup(0)), os.dup(1)
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)  # the bank's processes must not read requests
     os.dup2(2, 1)  # whatever the bank prints goes to standard error
     bank = importlib.import_module("bank")
 
-    def answer(request: dict[str, Any]) -> None:
+    def answer_request(request: dict[str, Any]) -> None:
         os.write(answers_fd, json.dumps({"id": request["id"], **perform(bank, request)}).encode() + b"\n")
 
     for line in requests:
-        threading.Thread(target=answer, args=[json.loads(line)], daemon=True).start()
+        threading.Thread(target=answer_request, args=[json.loads(line)], daemon=True).start()
     if hasattr(bank, "stop"):
         bank.stop()
 

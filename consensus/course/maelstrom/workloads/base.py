@@ -1,4 +1,4 @@
-"""The base class of all workloads."""
+"""The base class of all Maelstrom workloads."""
 
 from __future__ import annotations
 
@@ -15,13 +15,14 @@ from consensus.course.maelstrom.operations import Body, Findings, Operation
 class Workload(ABC):
     """Generates the requests of a run and judges the answers.
 
-    Memory use is proportional to the number of requests.
+    A workload's memory use is proportional to the number of requests.
 
     Attributes:
-        replies: the fields that the answer to each request must have.
+        replies: for each type of request, a struct with the fields that its answer must have.
         timeout_s: the request timeout, after which the outcome is unknown.
-        final_request: an optional final request, sent to every node until :meth:`check_final_reads` finds
-            no anomaly.
+        final_request: an optional read that is sent to every node after the load. It is repeated until
+            :meth:`check_final_reads` finds no anomaly, or the time for the nodes to converge is up.
+        concurrency: the number of clients.
         findings: the anomalies found so far.
     """
 
@@ -36,10 +37,10 @@ class Workload(ABC):
 
     @abstractmethod
     def request(self) -> Body:
-        """The next request, without ``msg_id``."""
+        """Generate the body of the next request. The client adds ``msg_id``."""
 
     def record(self, operation: Operation) -> None:
-        """Judge an operation, or remember it for :meth:`check`; called once per operation."""
+        """Judge an operation now, or store it for :meth:`check`. Called after its answer or its timeout."""
         if operation.outcome == "ok" and self._check_reply_format(operation):
             self.answered(operation)
         else:
@@ -50,7 +51,7 @@ class Workload(ABC):
         """Handle a successful, well-formed answer."""
 
     def unanswered(self, operation: Operation) -> None:  # noqa: B027  (many workloads do not need this)
-        """Handle an error, a malformed answer or a timeout."""
+        """Handle an operation without a usable answer: an error, a malformed answer or a timeout."""
 
     def check_final_reads(self, reads: Sequence[Operation]) -> Findings:
         """Find anomalies in the answers of all nodes to :attr:`final_request`."""
@@ -60,11 +61,11 @@ class Workload(ABC):
         """Run the checks that need the whole history; called once, after the last operation."""
 
     def figures(self) -> dict[str, str]:
-        """Additional metrics by name."""
+        """Statistics for the report, as label → formatted value."""
         return {}
 
     def _check_reply_format(self, operation: Operation) -> bool:
-        """Whether an answer has the fields of its type; adds a finding if not."""
+        """Whether the answer has the expected type and fields. If not, add an anomaly."""
         expected_type = f"{operation.kind}_ok"
         try:
             if operation.reply.get("type") != expected_type:
@@ -73,6 +74,6 @@ class Workload(ABC):
         except msgspec.ValidationError as error:
             text = f"{operation.node} answered {operation.kind} with a malformed message: {error}"
             self.findings.add("malformed_reply", text, operation)
-            operation.outcome = "info"
+            operation.outcome = "info"  # Maelstrom's word for an unknown outcome
             return False
         return True

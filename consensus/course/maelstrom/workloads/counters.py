@@ -1,4 +1,7 @@
-"""The workloads ``g-counter`` and ``pn-counter``: every node must eventually return the sum of all deltas."""
+"""Maelstrom's counter workloads, ``g-counter`` (grow-only) and ``pn-counter`` (positive and negative).
+
+Clients add deltas to a replicated counter, and every node must eventually return the sum of all deltas.
+"""
 
 from __future__ import annotations
 
@@ -13,24 +16,26 @@ from consensus.course.maelstrom.workloads.base import Workload
 from consensus.course.maelstrom.workloads.sets import Done
 
 
-class Count(msgspec.Struct):
+class CounterRead(msgspec.Struct):
+    """The answer to a read."""
+
     value: int
 
 
 class Counter(Workload):
     """A counter that grows and shrinks."""
 
-    replies: ClassVar = {"add": Done, "read": Count}
-    final_request: ClassVar = {"type": "read"}  # the final request to every node
+    replies: ClassVar = {"add": Done, "read": CounterRead}
+    final_request: ClassVar = {"type": "read"}  # sent to every node after the load
     deltas = range(-5, 6)
 
     def __init__(self, rng: random.Random, concurrency: int) -> None:
         super().__init__(rng, concurrency)
         self._acknowledged_sum = 0
         self._unknown_deltas: list[int] = []
-        """Deltas that may have been added, or may be added later."""
+        """The deltas of requests with an unknown outcome (``info``). Each may take effect late, or never."""
         self._lower_bound = self._upper_bound = 0
-        """Lower and upper bounds on any value that the counter can have had."""
+        """The sums of all negative and of all positive deltas sent so far. Reads must lie between them."""
 
     def request(self) -> Body:
         if self.rng.random() < 0.5:
@@ -53,8 +58,9 @@ class Counter(Workload):
 
     def check_final_reads(self, reads: Sequence[Operation]) -> Findings:
         findings = Findings()
-        # Any subset of the unknown deltas may have been added. `subset_sums` is a bit set of their possible
-        # sums, in which bit `zero_bit + s` stands for the sum s. The offset makes room for negative sums.
+        # A correct value is the acknowledged sum plus the sum of any subset of the unknown deltas.
+        # `subset_sums` is a bit set: bit `zero_bit + s` is set if some subset has the sum s.
+        # The offset `zero_bit` makes room for negative sums.
         zero_bit = sum(-delta for delta in self._unknown_deltas if delta < 0)
         subset_sums = 1 << zero_bit  # the empty subset
         for delta in self._unknown_deltas:
@@ -63,8 +69,10 @@ class Counter(Workload):
             if read.outcome != "ok":
                 findings.add("no_last_read", f"{read.node} did not answer the final read", read)
                 continue
-            bit = zero_bit + read.reply["value"] - self._acknowledged_sum
-            if bit < 0 or not (subset_sums >> bit) & 1:
+            unexplained_sum = read.reply["value"] - self._acknowledged_sum
+            bit = zero_bit + unexplained_sum
+            is_possible = bit >= 0 and (subset_sums >> bit) & 1
+            if not is_possible:
                 text = (
                     f"{read.node} returned {read.reply['value']}; {self._acknowledged_sum} was acknowledged"
                 )

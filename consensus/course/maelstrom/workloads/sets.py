@@ -1,4 +1,7 @@
-"""The workloads ``broadcast`` and ``g-set``: every added value must eventually be in every node's set."""
+"""Maelstrom's workloads ``g-set`` (grow-only set) and ``broadcast``.
+
+In both, clients add values and read them back. Every added value must eventually be in every node's set.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ LISTED_MAX: Final = 8
 
 
 class Done(msgspec.Struct):
-    """An answer without further fields."""
+    """An answer that has no fields besides its type."""
 
 
 class BroadcastRead(msgspec.Struct):
@@ -31,14 +34,18 @@ class GrowOnlySet(Workload):
     """A set that only grows. Values are consecutive integers, starting at 0."""
 
     replies: ClassVar[Mapping[str, type[msgspec.Struct]]] = {"add": Done, "read": SetRead}
-    final_request: ClassVar = {"type": "read"}  # the final request to every node
-    add_type, add_field, read_field = "add", "element", "value"
-    """The type of the add request, its value field, and the read reply's field that lists all values."""
+    final_request: ClassVar = {"type": "read"}  # sent to every node after the load
+    add_type = "add"
+    """The type of the request that adds a value."""
+    add_field = "element"
+    """The field of that request that holds the value."""
+    read_field = "value"
+    """The field in the answer to a read that lists all values."""
 
     def __init__(self, rng: random.Random, concurrency: int) -> None:
         super().__init__(rng, concurrency)
         self._next_value = 0
-        self._refused: set[int] = set()
+        self._refused_values: set[int] = set()
         self._present_since_ns: dict[int, int] = {}
         """Values that are in the set, with the first time at which that was certain."""
         self._last_missed_ns: dict[int, int] = {}
@@ -52,30 +59,38 @@ class GrowOnlySet(Workload):
 
     def unanswered(self, operation: Operation) -> None:
         if operation.outcome == "fail" and operation.kind == self.add_type:
-            self._refused.add(operation.request[self.add_field])
+            self._refused_values.add(operation.request[self.add_field])
 
     def answered(self, operation: Operation) -> None:
         if operation.kind == self.add_type:
             self._present_since_ns.setdefault(operation.request[self.add_field], operation.end_ns)
             return
-        listed = operation.reply[self.read_field]
-        valid = self._valid_values(operation)
-        invented = [value for value in listed if type(value) is not int or not 0 <= value < self._next_value]
-        for kind, wrong_values, clause in (
-            ("invented_value", invented, "which no client sent"),
-            ("refused_value", sorted(valid & self._refused), "whose request was answered with an error"),
+        returned_values = operation.reply[self.read_field]
+        valid_values = self._valid_values(operation)
+        invented_values = [
+            value for value in returned_values if type(value) is not int or not 0 <= value < self._next_value
+        ]
+        refused_values = sorted(valid_values & self._refused_values)
+        for kind, wrong_values, explanation in (
+            ("invented_value", invented_values, "which no client sent"),
+            ("refused_value", refused_values, "whose request was answered with an error"),
         ):
             if wrong_values:
-                self.findings.add(kind, f"{operation.node} returned {_values_text(wrong_values)}, {clause}")
-        if len(listed) > len(valid) + len(invented):
+                self.findings.add(
+                    kind, f"{operation.node} returned {_values_text(wrong_values)}, {explanation}"
+                )
+        # `valid_values` is a set, so it counts a repeated value only once.
+        if len(returned_values) > len(valid_values) + len(invented_values):
             self.findings.add("duplicate_value", f"{operation.node} returned a value twice", operation)
-        for value in valid - self._present_since_ns.keys():
+        for value in valid_values - self._present_since_ns.keys():
             self._present_since_ns[value] = operation.end_ns
-        for value in self._present_since_ns.keys() - valid:
+        # A read has missed a value only if the value was in the set before the read began.
+        for value in self._present_since_ns.keys() - valid_values:
             if self._present_since_ns[value] < operation.begin_ns:
                 self._last_missed_ns[value] = max(operation.begin_ns, self._last_missed_ns.get(value, 0))
 
     def _valid_values(self, read: Operation) -> set[int]:
+        """The values that a read returned, except those that no client has sent."""
         return {
             value
             for value in read.reply[self.read_field]
@@ -88,21 +103,23 @@ class GrowOnlySet(Workload):
             if read.outcome != "ok":
                 findings.add("no_last_read", f"{read.node} did not answer the final read", read)
                 continue
-            lost = sorted(self._present_since_ns.keys() - self._valid_values(read))
-            if lost:
-                total = len(self._present_since_ns)
-                text = f"{read.node} lacks {len(lost):,} of {total:,} values: {_values_text(lost)}"
+            lost_values = sorted(self._present_since_ns.keys() - self._valid_values(read))
+            if lost_values:
+                value_count = len(self._present_since_ns)
+                lost_text = _values_text(lost_values)
+                text = f"{read.node} lacks {len(lost_values):,} of {value_count:,} values: {lost_text}"
                 findings.add("lost_value", text)
         return findings
 
     def figures(self) -> dict[str, str]:
         if not self._present_since_ns:
             return {}
-        delays = sorted(
-            max(0, self._last_missed_ns.get(value, 0) - since)
-            for value, since in self._present_since_ns.items()
+        # A value's delay lasts from when it was known to be in the set until the last read that missed it.
+        delays_ns = sorted(
+            max(0, self._last_missed_ns.get(value, 0) - present_since_ns)
+            for value, present_since_ns in self._present_since_ns.items()
         )
-        median_ms, longest_ms = delays[len(delays) // 2] / 1e6, delays[-1] / 1e6
+        median_ms, longest_ms = delays_ns[len(delays_ns) // 2] / 1e6, delays_ns[-1] / 1e6
         return {"returned by every read after": f"{median_ms:.0f} ms (median), {longest_ms:.0f} ms (longest)"}
 
 
@@ -114,5 +131,7 @@ class Broadcast(GrowOnlySet):
 
 
 def _values_text(values: Sequence[Any]) -> str:
-    more = f" and {len(values) - LISTED_MAX:,} more" if len(values) > LISTED_MAX else ""
-    return ", ".join(msgspec.json.encode(value).decode()[:40] for value in values[:LISTED_MAX]) + more
+    remainder_text = f" and {len(values) - LISTED_MAX:,} more" if len(values) > LISTED_MAX else ""
+    return (
+        ", ".join(msgspec.json.encode(value).decode()[:40] for value in values[:LISTED_MAX]) + remainder_text
+    )
