@@ -1,4 +1,4 @@
-"""Close codes of the connections between nodes, clients and the site."""
+"""Websocket close codes of the connections between nodes, clients and the Django site."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ GOING_AWAY: Final = 1001
 TOO_LARGE: Final = 1009
 MALFORMED: Final = 4400
 UNKNOWN_VERSION: Final = 4401
+"""The first message has an unsupported protocol version or role, or names a node that is not a peer."""
 DISAGREES: Final = 4402
-"""A setting that all members of a cluster must share differs between the two nodes."""
+"""The two nodes disagree on a setting that must be the same throughout their cluster."""
 REPLACED: Final = 4403
-"""The node was replaced: another process with a higher life (generation number) has its id now."""
+"""The connecting node was replaced: a process with a higher generation number now has its node id."""
 OVERLOADED: Final = 4408
 """The queue of unsent messages is full, because the other end reads too slowly."""

@@ -1,8 +1,8 @@
 """The connection that a node opens to the site, for commands and telemetry.
 
-The site is the Django process. It acts as an operator, but the connection goes the other way: the node
-connects to the site, sends a ``Hello``, and then executes the site's commands. Nodes do not depend on the
-site; they work while it is down.
+The site is the Django process. It acts as an *operator*, that is, it sends admin commands to nodes. Other
+operators connect to the node, but here the node connects to the site. The node sends a ``Hello`` message, and
+then executes the site's commands. Nodes do not depend on the site; they work while it is down.
 """
 
 from __future__ import annotations
@@ -28,13 +28,14 @@ from consensus.protocol.types import NodeId
 BACK_OFF_S: Final = (0.1, 0.5)
 """The minimum and the maximum time between two attempts to connect."""
 WORKER_PATH: Final = "/ws/worker/"
-"""The path of a site's control socket."""
+"""The URL path of the site's websocket for these connections, the *control socket*."""
 
 
 class ControlOwner(Protocol):
     """The interface that the site connection needs from the node."""
 
     incarnation: int
+    """A number that increases with each reset of the bank."""
 
     def operator_frame(self, wire: Wire, messages: list[Any]) -> None:
         """Called when commands have arrived on ``wire``."""
@@ -44,11 +45,11 @@ class ControlOwner(Protocol):
 
 
 def parse_url(url: str, certificates: str = "") -> Target:
-    """Parse ``ws://host:port/path`` (or ``wss``). ``certificates`` is the TLS folder, if any.
+    """Parse ``ws://host:port/path`` (or ``wss``). ``certificates`` is the folder of TLS files, if any.
 
     Raises:
-        ValueError: the URL is invalid; the text says why.
-        CertificateError: the authority's certificate cannot be used.
+        ValueError: the URL is invalid; the message says why.
+        CertificateError: the CA certificate cannot be used.
     """
     try:
         parts = urlsplit(url)
@@ -70,12 +71,20 @@ def site_target(url: str, certificates: str = "") -> Target:
 
 
 class Control:
-    """Keeps the connection to the site open."""
+    """Keeps the connection to the site open.
+
+    Args:
+        target: the site's address.
+        secret: the cluster secret.
+        me: the id of this node.
+        owner: the node, which executes the commands.
+        place: this node's generation number and address, if it replaces an earlier node with the same id.
+    """
 
     def __init__(
         self, target: Target, secret: str, me: NodeId, owner: ControlOwner, place: Place | None = None
     ) -> None:
-        self._me = me
+        self._node_id = me
         self._place = place
         self._owner = owner
         self._connection = Reconnecting(
@@ -89,23 +98,24 @@ class Control:
         await self._connection.stop()
 
     def set_incarnation(self, incarnation: int) -> None:
-        """Stamp later frames with ``incarnation``, the number that increases with each reset of the bank."""
+        """Stamp all frames from now on with ``incarnation``. Call it when the bank has been reset."""
         if self._connection.wire is not None:
             self._connection.wire.incarnation = incarnation
 
     def check_alive(self) -> None:
+        """Ping the site if it is silent, and abort the connection if it stays silent."""
         if self._connection.wire is not None:
             self._connection.wire.check_alive()
 
     def _on_up(self, wire: Wire) -> None:
-        wire.allowed = frozenset((Command, Welcome))
+        wire.allowed = frozenset((Command, Welcome))  # the message types that the site may send
         wire.incarnation = self._owner.incarnation
         hello = Hello(
             PROTOCOL_VERSION,
             Role.OPERATOR,
-            self._me,
+            self._node_id,
             wire.incarnation,
-            name=f"node-{self._me}",
+            name=f"node-{self._node_id}",
             place=self._place,
             feature_level=FEATURE_LEVEL,
         )
@@ -113,9 +123,8 @@ class Control:
         wire.flush()  # a hello must be alone in its frame
 
     def _on_frame(self, incarnation: int, messages: list[Any]) -> None:
-        self._connection.accepted()
+        self._connection.accepted()  # any frame shows that the site has accepted the hello
         wire = self._connection.wire
         if wire is not None:
-            self._owner.operator_frame(
-                wire, [message for message in messages if isinstance(message, Command)]
-            )
+            commands = [message for message in messages if isinstance(message, Command)]
+            self._owner.operator_frame(wire, commands)

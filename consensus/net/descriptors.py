@@ -14,17 +14,16 @@ _UNLIMITED: Final = 1 << 30
 def raise_limit() -> int:
     """Raise the soft limit of this process to the hard limit. Call it when the process starts.
 
-    Programs often start with a soft limit of 1,024, which they may raise to the hard one. Child processes
-    inherit it.
+    Programs often start with a soft limit of only 1,024. Child processes inherit the raised limit.
 
     Returns:
         The new limit.
     """
-    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    for new_limit in (hard, _MACOS_MAX):
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    for new_limit in (hard_limit, _MACOS_MAX):
         if new_limit != resource.RLIM_INFINITY and new_limit > limit():
             try:
-                resource.setrlimit(resource.RLIMIT_NOFILE, (new_limit, hard))
+                resource.setrlimit(resource.RLIMIT_NOFILE, (new_limit, hard_limit))
             except (OSError, ValueError):
                 continue  # the kernel's maximum is lower: try the next value, or keep the present limit
     return limit()
@@ -32,5 +31,5 @@ def raise_limit() -> int:
 
 def limit() -> int:
     """The maximum number of descriptors of this process."""
-    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return _UNLIMITED if soft == resource.RLIM_INFINITY else soft
+    soft_limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    return _UNLIMITED if soft_limit == resource.RLIM_INFINITY else soft_limit

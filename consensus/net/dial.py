@@ -1,4 +1,4 @@
-"""Opening a websocket connection to a node or the site."""
+"""Opens a websocket connection to a node or to the Django site."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from consensus.protocol import codec
 from consensus.protocol.messages.control import Role
 
 ROLE_HEADER: Final = "Paxos-Bank-Role"
-"""The handshake header that carries the role, so that a node at its client limit can accept other roles."""
+"""The HTTP header in which the caller states its role: client, peer or operator."""
 _protocol_log = logging.getLogger("consensus.net.wire.protocol")
 _protocol_log.setLevel(logging.WARNING)
 
@@ -41,11 +41,12 @@ async def dial(
 ) -> Wire:
     """Connect to a node or the site, and perform the websocket handshake.
 
-    ``role`` must match the role in the ``Hello`` message that the caller sends next. It is also sent in the
-    handshake, because a node with too many clients still accepts peers and operators.
+    ``role`` must match the role in the ``Hello`` message that the caller sends next. The node needs the role
+    as early as the handshake: when it has too many connections, it refuses clients but still accepts peers
+    and operators.
 
-    ``on_lost`` is not called before this function has returned. There is no timeout; wrap the call in
-    ``asyncio.timeout``.
+    ``on_frame`` is called for each received frame. ``on_lost`` is called when the connection closes, but only
+    after this function has returned. There is no timeout; wrap the call in ``asyncio.timeout``.
 
     Raises:
         OSError: the address refuses connections, or the connection broke.
@@ -61,50 +62,51 @@ async def dial(
     request.headers[ROLE_HEADER] = role
     protocol.send_request(request)
     loop = asyncio.get_running_loop()
-    opened: asyncio.Future[None] = loop.create_future()
+    handshake: asyncio.Future[None] = loop.create_future()
 
     lost_reason = ""
-    handed_over = False  # whether the caller has received the connection
+    has_returned = False  # whether dial() has returned the connection to its caller
 
     def handle_lost(reason: str) -> None:
         nonlocal lost_reason
-        if handed_over:
+        if has_returned:
             on_lost(reason)
-        elif not opened.done():
-            failure = protocol.handshake_exc
-            if failure is None and tls is None:
+        elif not handshake.done():  # lost during the handshake
+            handshake_error = protocol.handshake_exc
+            if handshake_error is None and tls is None:
                 reason += " without an answer; if it uses TLS, this host needs the same topology file"
-            opened.set_exception(ConnectionError(reason) if failure is None else _dial_error(failure))
+            error = ConnectionError(reason) if handshake_error is None else _dial_error(handshake_error)
+            handshake.set_exception(error)
         else:  # lost after the handshake, but before dial() could return
             lost_reason = reason
 
     def on_open() -> None:
-        if not opened.done():
-            opened.set_result(None)
+        if not handshake.done():
+            handshake.set_result(None)
 
     wire = Wire(protocol, on_frame, handle_lost, queue_bytes_max=queue_bytes_max)
     wire.on_open = on_open
     sock = await sockets.connect(host, port)
     try:
         await loop.create_connection(lambda: wire, sock=sock, ssl=tls, server_hostname=host if tls else None)
-        await opened
+        await handshake
     except ssl.SSLError as error:
-        opened.cancel()
+        handshake.cancel()
         raise DialError(explain(error, host)) from error
     except BaseException:
-        opened.cancel()
+        handshake.cancel()
         wire.abort("given up")
         raise
     if lost_reason:
         raise ConnectionError(lost_reason)
-    handed_over = True
+    has_returned = True
     return wire
 
 
-def _dial_error(failure: Exception) -> Exception:
+def _dial_error(handshake_error: Exception) -> Exception:
     """The exception for a failed handshake."""
-    if isinstance(failure, InvalidStatus):
-        status = failure.response.status_code
-        text = bytes(failure.response.body or b"").decode(errors="replace").strip()
+    if isinstance(handshake_error, InvalidStatus):
+        status = handshake_error.response.status_code
+        text = bytes(handshake_error.response.body or b"").decode(errors="replace").strip()
         return DialError(f"refused with status {status}: {text[:200]}")
-    return DialError(str(failure))
+    return DialError(str(handshake_error))

@@ -1,8 +1,8 @@
-"""A fast path for the common case of websocket framing (RFC 6455, 5.2): whole binary frames.
+"""A fast path for the common case of websocket framing (RFC 6455, 5.2): unfragmented binary frames.
 
-Nearly all frames are whole binary frames. The generator-based parser of ``websockets`` takes 4 µs for one,
-which is most of the cost of a message. So this module parses and builds them. ``websockets`` handles the
-rest: handshakes, control frames, fragments and errors.
+Nearly all frames are of this kind. The generator-based parser of the ``websockets`` library takes 4 µs per
+frame, which is most of the cost of a message. So this module parses and builds these frames itself. The
+library handles the rest: handshakes, control frames, fragments and errors.
 """
 
 from __future__ import annotations
@@ -16,18 +16,22 @@ except ImportError:  # a platform without the C extension
     from websockets.utils import apply_mask
 
 BINARY: Final = 0x82
-"""First byte of a whole binary frame: FIN, no extension bits, opcode 2."""
+"""First byte of an unfragmented binary frame: FIN, no extension bits, opcode 2."""
 PONG: Final = 0x8A
-"""First byte of an unsolicited pong, which "serves as a unidirectional heartbeat" (RFC 6455, 5.5.3)."""
+"""First byte of a pong. An unsolicited pong "serves as a unidirectional heartbeat" (RFC 6455, 5.5.3)."""
 CONTROL_BYTES_MAX: Final = 125
 """Maximum payload of a control frame."""
-_MASKED: Final = 0x80
+_MASK_BIT: Final = 0x80
 """The bit in a frame's second byte that marks a masked payload. The other seven bits are the length."""
-_KEYS_PER_BATCH: Final = 1_024
+_MASK_KEYS_PER_BATCH: Final = 1_024
 
 
 FrameBounds = tuple[int, int, int]
-"""A frame's first byte, and the start and end offsets of its payload. A mask key precedes the payload."""
+"""The value of a frame's first byte, and the start and end offsets of its payload.
+
+In a masked frame, the four bytes before the payload are the mask key. A negative first value marks the two
+special results below.
+"""
 INCOMPLETE: Final[FrameBounds] = (-2, 0, 0)
 """The buffer does not contain the whole frame yet."""
 INVALID: Final[FrameBounds] = (-1, 0, 0)
@@ -35,24 +39,28 @@ INVALID: Final[FrameBounds] = (-1, 0, 0)
 
 
 def find_frame(data: bytes, offset: int, masked: bool, length_max: int) -> FrameBounds:
-    """Find the frame that starts at ``offset``. A payload above ``length_max`` is invalid."""
-    available = len(data) - offset
-    if available < 2:
+    """Find the bounds of the frame that starts at ``offset``.
+
+    ``masked`` says whether frames must be masked or unmasked. A frame of the other kind is :data:`INVALID`,
+    and so is a frame whose payload is longer than ``length_max`` bytes.
+    """
+    available_bytes = len(data) - offset
+    if available_bytes < 2:
         return INCOMPLETE
     second_byte = data[offset + 1]
     length = second_byte & 0x7F
     start = offset + 2
     if length == 126:  # the actual length follows in 2 bytes
-        if available < 4:
+        if available_bytes < 4:
             return INCOMPLETE
         length = data[start] << 8 | data[start + 1]
         start += 2
     elif length == 127:  # the actual length follows in 8 bytes
-        if available < 10:
+        if available_bytes < 10:
             return INCOMPLETE
         length = int.from_bytes(data[start : start + 8], "big")
         start += 8
-    has_mask = second_byte >= _MASKED
+    has_mask = second_byte >= _MASK_BIT
     if has_mask is not masked or length > length_max:
         return INVALID
     if masked:
@@ -62,7 +70,7 @@ def find_frame(data: bytes, offset: int, masked: bool, length_max: int) -> Frame
 
 
 def unmask(data: bytes, start: int, end: int) -> bytes:
-    """The payload of a masked frame."""
+    """Unmask the payload ``data[start:end]`` with the four-byte key that precedes it."""
     return apply_mask(data[start:end], data[start - 4 : start])
 
 
@@ -70,23 +78,24 @@ def binary_header(length: int) -> bytes:
     """The header of an unmasked binary frame."""
     if length < 126:
         return bytes((BINARY, length))
+    # The values 126 and 127 announce that the actual length follows in 2 and in 8 bytes, respectively.
     if length < 1 << 16:
         return bytes((BINARY, 126, length >> 8, length & 0xFF))
     return bytes((BINARY, 127)) + length.to_bytes(8, "big")
 
 
 class Masker:
-    """Masks frames, as a client must. It generates the random keys in batches."""
+    """Builds masked frames, which a websocket client must send. It generates random keys in batches."""
 
     def __init__(self) -> None:
-        self._keys = b""
+        self._unused_keys = b""
 
     def frame(self, payload: bytes, first: int = BINARY) -> bytes:
         """Build a masked frame. ``first`` is its first byte: :data:`BINARY` or :data:`PONG`."""
-        if not self._keys:
-            self._keys = os.urandom(4 * _KEYS_PER_BATCH)
-        key, self._keys = self._keys[-4:], self._keys[:-4]
+        if not self._unused_keys:
+            self._unused_keys = os.urandom(4 * _MASK_KEYS_PER_BATCH)
+        key, self._unused_keys = self._unused_keys[-4:], self._unused_keys[:-4]
         header = bytearray(binary_header(len(payload)))
         header[0] = first
-        header[1] |= _MASKED
+        header[1] |= _MASK_BIT
         return bytes(header) + key + apply_mask(payload, key)

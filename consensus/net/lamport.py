@@ -17,6 +17,6 @@ class LamportClock:
         return self.now
 
     def advance(self, sent: int) -> None:
-        """Advance to the time of a received frame."""
+        """Advance the clock to ``sent``, the timestamp of a received frame, if that is later."""
         if sent > self.now:
             self.now = sent

@@ -2,10 +2,11 @@
 
 Each node dials every other node and sends only on these connections. It receives on the connections that the
 other nodes dialled (server.py). A message to a node that is not connected is dropped; the protocols
-retransmit.
+retransmit. Each connection is a :class:`Wire`. This node first sends a ``Hello`` on it, and the peer answers
+with a ``Welcome``.
 
-An *incarnation* is the period between two resets of the bank. A node's *life* is its generation number, which
-increases when its machine is replaced. A ``Place`` holds a node's life and address.
+Frames carry the bank's *incarnation*, a number that increases with each reset of the bank. A node's *life*
+is a number that increases when its machine is replaced. A ``Place`` holds a node's life and address.
 """
 
 from __future__ import annotations
@@ -28,8 +29,9 @@ from consensus.protocol.types import NodeId
 BACK_OFF_S: Final = (0.02, 0.25)
 """The minimum and the maximum time between two attempts to connect to a peer."""
 DIALS_PER_S: Final = 100
-"""Maximum rate of attempts to connect, summed over all unreachable peers. With many peers, the maximum
-back-off is raised to stay within this rate.
+"""Maximum rate of attempts to connect, summed over all unreachable peers.
+
+With many peers, the maximum back-off is raised to stay within this rate.
 """
 
 
@@ -59,13 +61,13 @@ class Peers:
     """The dialled connections, by node.
 
     Args:
-        me: this node.
+        me: the id of this node.
         others: the nodes to dial.
         secret: the cluster secret.
-        owner: the node.
+        owner: the node object that receives the callbacks.
         counters: used to count ``connections_overloaded``.
         queue_bytes_max: limit of the bytes that wait to be sent to one peer.
-        lease: whether this node uses leases; sent in the hello.
+        lease: whether this node uses leader leases; sent in the ``Hello``.
         place: the life and address of this node, if it is a replacement.
     """
 
@@ -80,15 +82,15 @@ class Peers:
         lease: bool = False,
         place: Place | None = None,
     ) -> None:
-        self._me = me
+        self._node_id = me
         self._place = place
-        self._lease = lease
+        self._uses_leases = lease
         self._owner = owner
         self._counters = counters
-        self._started_ms = time.time_ns() // 1_000_000
+        self._started_at_ms = time.time_ns() // 1_000_000
         self._connection_count = 0
         self._wires: dict[NodeId, Wire] = {}
-        self._names: dict[NodeId, str] = {}
+        self._connection_names: dict[NodeId, str] = {}
         nodes = list(others)
         min_s, max_s = BACK_OFF_S
         self._back_off_s = min_s, max(max_s, len(nodes) / DIALS_PER_S)
@@ -105,7 +107,7 @@ class Peers:
     @property
     def connections(self) -> dict[NodeId, tuple[str, Wire]]:
         """The open connections with their names."""
-        return {node: (self._names[node], wire) for node, wire in self._wires.items()}
+        return {node: (self._connection_names[node], wire) for node, wire in self._wires.items()}
 
     @property
     def wires(self) -> dict[NodeId, Wire]:
@@ -119,13 +121,13 @@ class Peers:
             wire.send(message)
 
     def send_urgent(self, to: NodeId, message: bytes) -> None:
-        """Send an encoded message ahead of those that are queued because ``to`` reads too slowly."""
+        """Like :meth:`send`, but overtake any messages that are queued for a slow receiver."""
         wire = self._wires.get(to)
         if wire is not None:
             wire.send_urgent(message)
 
     def set_incarnation(self, incarnation: int) -> None:
-        """Stamp later frames with ``incarnation``, and drop the unsent messages of the old incarnation."""
+        """Drop the unsent messages of the old incarnation, and stamp future frames with the new one."""
         for wire in self._wires.values():
             wire.discard()
             wire.incarnation = incarnation
@@ -140,32 +142,33 @@ class Peers:
         self._dialers[place.node].move(place.host, place.port)
 
     def check_alive(self) -> None:
+        """Ping silent connections, and abort those that stay silent."""
         for wire in list(self._wires.values()):
             wire.check_alive()
 
     def _make_dialer(self, node: Node, secret: str, queue_bytes_max: int) -> Reconnecting:
         def on_up(wire: Wire) -> None:
-            wire.allowed = frozenset((Welcome,))
+            wire.allowed = frozenset((Welcome,))  # the only message type that the peer may send back
             wire.incarnation = self._owner.incarnation
             self._connection_count += 1
-            name = f"{self._started_ms:x}.{self._connection_count}"
-            incarnation = wire.incarnation
+            # The start time keeps the names distinct across restarts of this node.
+            name = f"{self._started_at_ms:x}.{self._connection_count}"
             hello = Hello(
                 PROTOCOL_VERSION,
                 Role.PEER,
-                self._me,
-                incarnation,
-                name,
-                self._lease,
-                self._place,
-                FEATURE_LEVEL,
+                self._node_id,
+                wire.incarnation,
+                name=name,
+                lease=self._uses_leases,
+                place=self._place,
+                feature_level=FEATURE_LEVEL,
             )
             wire.send(codec.encode(hello))
             wire.flush()  # a hello must be alone in its frame
             wire.clock = self._owner.clock
             wire.on_dirty = self._owner.wire_dirty
             self._wires[node.id] = wire
-            self._names[node.id] = name
+            self._connection_names[node.id] = name
             self._owner.peer_connected(node.id, name, wire)
 
         def on_down(wire: Wire) -> None:
@@ -176,9 +179,10 @@ class Peers:
                 self._owner.was_replaced(wire.close_reason)
 
         def on_frame(incarnation: int, messages: list[Any]) -> None:
-            dialer.accepted()
+            dialer.accepted()  # any frame shows that the peer has accepted the hello
             for welcome in messages:
                 if dialer.wire is not None:
+                    # Whether the peer accepts heartbeats inside websocket pongs.
                     dialer.wire.takes_pongs = welcome.takes_pongs
                 self._owner.learn_places(welcome.places)
                 self._owner.peer_incarnation(node.id, welcome.incarnation)

@@ -17,7 +17,10 @@ from consensus.protocol.messages.control import Role
 
 DIAL_TIMEOUT_S: Final = 1.0
 REFUSED_WAIT_S: Final = 1.0
-"""Minimum wait after a refused handshake or hello: an operator has to change a setting first."""
+"""Minimum back-off after a refused handshake or ``Hello``.
+
+A quick retry would fail too, because an operator has to change a setting first.
+"""
 _log = logging.getLogger(__name__)
 
 
@@ -37,10 +40,11 @@ class Reconnecting:
 
     Args:
         target: the address to dial.
-        secret: sent with every handshake.
+        secret: the cluster secret, which is sent with every handshake.
         on_up: called when the handshake is done; it must send the ``Hello`` message immediately.
-        on_frame: called with each frame (incarnation, messages).
-        on_down: called when the connection has ended; the next attempt follows.
+        on_frame: called for each received frame with two arguments: the bank's incarnation (a number that
+            increases with each reset) and the frame's messages.
+        on_down: called when the connection has closed, before the next attempt to connect.
         back_off_s: minimum and maximum time from the start of one attempt to the start of the next.
         queue_bytes_max: limit of the bytes that wait to be sent.
         role: the role in the ``Hello`` that ``on_up`` sends.
@@ -50,7 +54,7 @@ class Reconnecting:
 
     Attributes:
         wire: the connection, or None while disconnected.
-        failure: why the last attempt failed or the last connection ended; empty until the first failure.
+        failure: why the last attempt failed or the last connection closed; empty until the first failure.
     """
 
     def __init__(
@@ -84,15 +88,16 @@ class Reconnecting:
         self._disconnected: asyncio.Event = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
         self._logged_failure = ""
-        self._hello_accepted = False
-        self._refused = False
+        """The failure that was logged last, so that repeats are not logged. Empty after a recovery."""
+        self._was_hello_accepted = False
+        self._was_refused = False
         """Whether the other end refused the last handshake or hello."""
 
     def start(self) -> None:
         """Start dialling; the first attempt is made immediately. A second call does nothing."""
         if self._task is None:
             loop = asyncio.get_running_loop()
-            self._task = loop.create_task(self._run(), name=f"dial {self._target.name}")
+            self._task = loop.create_task(self._keep_connected(), name=f"dial {self._target.name}")
 
     async def stop(self, wait_s: float = 0.0) -> None:
         """Stop dialling and close the connection; wait up to ``wait_s`` for it to close."""
@@ -118,34 +123,34 @@ class Reconnecting:
 
     def accepted(self) -> None:
         """Record that the other end accepted the hello, which resets the back-off to its minimum."""
-        self._hello_accepted = True
+        self._was_hello_accepted = True
         if self._logged_failure:
             _log.log(self._log_level, "connected to %s", self._target.name)
             self._logged_failure = ""
 
-    async def _run(self) -> None:
+    async def _keep_connected(self) -> None:
         min_s, max_s = self._back_off_s
         back_off_s = min_s
         loop = asyncio.get_running_loop()
         while True:
-            started = loop.time()
+            started_at = loop.time()
             await self._connect_once()
-            if self._hello_accepted:
-                self._hello_accepted = False
+            if self._was_hello_accepted:
+                self._was_hello_accepted = False
                 back_off_s = min_s
             if self.failure != self._logged_failure:
                 self._logged_failure = self.failure
                 _log.log(self._log_level, "no connection to %s: %s", self._target.name, self.failure)
-            # The attempt's duration counts towards the back-off: after a timeout, there is no wait.
-            interval_s = max(back_off_s, REFUSED_WAIT_S) if self._refused else back_off_s
-            next_attempt = started + interval_s * random.uniform(0.5, 1.0)
-            await asyncio.sleep(next_attempt - loop.time())
+            interval_s = max(back_off_s, REFUSED_WAIT_S) if self._was_refused else back_off_s
+            # The interval counts from the start of the attempt, so a slow attempt is repeated without a wait.
+            next_attempt_at = started_at + interval_s * random.uniform(0.5, 1.0)  # with jitter
+            await asyncio.sleep(next_attempt_at - loop.time())
             back_off_s = min(back_off_s * 2, max_s)
 
     async def _connect_once(self) -> None:
-        """Make one attempt; if it succeeds, return when the connection has ended. Sets :attr:`failure`."""
+        """Make one attempt; if it succeeds, return once the connection has closed. Sets :attr:`failure`."""
         self._disconnected.clear()
-        self._refused = False
+        self._was_refused = False
         timeout_s = DIAL_TIMEOUT_S if self._dial_timeout_s is None else self._dial_timeout_s
         try:
             async with asyncio.timeout(timeout_s):
@@ -153,19 +158,19 @@ class Reconnecting:
         except TimeoutError:
             self.failure = f"no answer within {timeout_s:g} s"
         except (OSError, DialError) as error:
-            self._refused = isinstance(error, DialError)
+            self._was_refused = isinstance(error, DialError)
             self.failure = str(error)
         else:
             self.wire = wire
             self._on_up(wire)
             await self._disconnected.wait()
-            self._refused = wire.close_code in (UNKNOWN_VERSION, DISAGREES, REPLACED)
+            self._was_refused = wire.close_code in (UNKNOWN_VERSION, DISAGREES, REPLACED)
             return
         if self._on_failure is not None:
             self._on_failure()
 
     async def _dial(self) -> Wire:
-        def lost(reason: str) -> None:
+        def on_lost(reason: str) -> None:
             self.failure = reason
             self.wire = None
             self._on_down(wire)
@@ -176,7 +181,7 @@ class Reconnecting:
             self._target.port,
             self._secret,
             self._on_frame,
-            lost,
+            on_lost,
             path=self._target.path,
             tls=self._target.tls,
             queue_bytes_max=self._queue_bytes_max,

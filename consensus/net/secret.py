@@ -1,4 +1,4 @@
-"""The secret that nodes, sites and clients of a bank share."""
+"""Finds the cluster secret, the password that a bank's nodes, clients and Django site share."""
 
 from __future__ import annotations
 
@@ -8,22 +8,22 @@ from typing import Final
 
 SECRET_VARIABLE: Final = "PAXOS_BANK_SECRET"
 SECRET_FILE: Final = "secret"
-"""Name of the secret file next to the topology file; used unless the environment variable is set."""
+"""Name of the secret file next to the topology file. The environment variable takes precedence."""
 
 
 class SecretMissingError(Exception):
-    """There is no secret; the text says where one is expected."""
+    """There is no secret; the message says where one is expected."""
 
 
 def shared_secret(topology: Path) -> str:
     """The secret of the bank whose topology file is ``topology``.
 
     Raises:
-        SecretMissingError: there is none, or it cannot be read.
+        SecretMissingError: no secret is configured, or the secret file cannot be read.
     """
-    from_environment = os.environ.get(SECRET_VARIABLE, "")
-    if from_environment:
-        return from_environment
+    environment_secret = os.environ.get(SECRET_VARIABLE, "")
+    if environment_secret:
+        return environment_secret
     path = topology.absolute().parent / SECRET_FILE
     try:
         secret = path.read_text(encoding="utf-8").strip()

@@ -1,11 +1,11 @@
-"""The node's listening port, for peers, clients and operators.
+"""The node's websocket server, for peers (other nodes), clients and operators (senders of admin commands).
 
 The HTTP handshake must carry the cluster secret and no ``Origin`` header. Browsers always send that header,
-and web pages must not reach a node. The first frame is a ``Hello`` message, which states the sender's role.
-From then on, the node accepts only messages of that role.
+so web pages cannot reach a node. The first frame is a ``Hello`` message, which states the sender's
+role. The node answers with a ``Welcome``, and from then on accepts only the message types of that role.
 
-An *incarnation* is the period between two resets of the bank. A node's *life* is its generation number, which
-increases when its machine is replaced. A ``Place`` holds a node's life and address.
+Frames carry the bank's *incarnation*, a number that increases with each reset of the bank. A node's *life*
+is a number that increases when its machine is replaced. A ``Place`` holds a node's life and address.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ CONNECTIONS_MAX: Final = 10_000
 RESERVED_DESCRIPTORS: Final = 192
 """Descriptors reserved for the journal, checkpoints, logs, and connections that are being accepted."""
 PEER_DESCRIPTORS: Final = 8
-"""Descriptors reserved per peer: both directions, and parallel attempts to connect."""
+"""Descriptors reserved per peer: a connection in each direction, and parallel attempts to connect."""
 OPERATORS_MAX: Final = 16
 """Connections reserved for operators, in addition to those of clients."""
 HELLO_TIMEOUT_S: Final = 5.0
@@ -61,13 +61,15 @@ TLS_TIMEOUT_S: Final = 4.0
 """Timeout of a TLS handshake. It is shorter than ``HELLO_TIMEOUT_S``, so that it expires first."""
 _MALFORMED_CODES: Final = frozenset((MALFORMED, UNKNOWN_VERSION, TOO_LARGE, 1002, 1007))
 """Close codes that count as malformed frames. In RFC 6455, 1002 is a protocol error, 1007 invalid data."""
+# The message types that each kind of sender may send. A member is a node of this node's cluster.
 _ALLOWED_FROM_OTHER_CLUSTER: Final = frozenset((*get_args(TxnMessage), *get_args(MigrationMessage)))
 _ALLOWED_FROM_MEMBER: Final = frozenset(get_args(PaxosMessage)) | _ALLOWED_FROM_OTHER_CLUSTER
 _ALLOWED_BY_ROLE: Final = {
     Role.CLIENT: frozenset(get_args(ClientRequest)),
     Role.OPERATOR: frozenset((Command,)),
 }
-_HELLO_ONLY: Final = frozenset((Hello,))
+_ALLOWED_IN_FIRST_FRAME: Final = frozenset((Hello,))
+_HELLO_TAG: Final = 120  # the first field of an encoded Hello, which identifies the type
 _PRIORITY_ROLES: Final = frozenset((Role.PEER, Role.OPERATOR))
 """Roles that the node accepts even when it has too many clients."""
 
@@ -112,17 +114,17 @@ class Server:
 
     Args:
         me: this node.
-        topology: its nodes are the peers; only members of this node's cluster may send Paxos messages.
+        topology: the bank's nodes and clusters. Only members of this node's cluster may send Paxos messages.
         secret: the cluster secret.
-        owner: the node.
+        owner: the node object that receives the callbacks.
         counters: used to count ``connections_refused``, ``connections_overloaded`` and ``frames_malformed``.
         queue_bytes_max: limit of the bytes that wait to be sent on one connection.
 
     Attributes:
         clients: client connections by number. The dict is updated in place, so callers may keep a reference.
-        peers: connections that other nodes dialled, each with the name from its hello.
-        silent: whether the node simulates a disconnection. Then it answers no hello of a peer or client
-            until :meth:`resume`.
+        peers: connections that other nodes dialled, each as (connection name from its hello, wire).
+        silent: whether the node simulates a disconnection. If so, the hellos of peers and clients stay
+            unanswered until :meth:`resume` is called.
     """
 
     def __init__(
@@ -141,12 +143,13 @@ class Server:
         self._me = me
         self._cluster = topology.cluster_by_node[me.id]
         self._nodes = topology.nodes
+        # Announced in each Welcome, since a client's topology may lack the clusters that were added later.
         self._added_clusters = {
             cluster.id: tuple(Place(node.id, node.life, node.host, node.port) for node in cluster.nodes)
             for cluster in topology.clusters
             if cluster.begins_empty
         }
-        self._lease = topology.lease
+        self._uses_leases = topology.lease
         self._authorization = f"Bearer {secret}".encode()
         self._owner = owner
         self._counters = counters
@@ -165,7 +168,7 @@ class Server:
         self._certificate = ServerCertificate(me.tls) if me.tls else None
 
     async def start(self) -> int:
-        """Listen; returns the port.
+        """Start listening, and return the port.
 
         Raises:
             OSError: the address does not belong to this machine, or the port is in use.
@@ -198,8 +201,8 @@ class Server:
     def resume(self) -> None:
         """Clear :attr:`silent`, and answer the hellos that arrived while it was set."""
         self.silent = False
-        pending, self._unanswered_hellos = self._unanswered_hellos, {}
-        for wire, hello in pending.items():
+        hellos, self._unanswered_hellos = self._unanswered_hellos, {}
+        for wire, hello in hellos.items():
             self._accept_hello(wire, hello)
 
     def discard(self) -> None:
@@ -254,22 +257,22 @@ class Server:
         )
         wire = Wire(
             protocol,
-            _ignore,
+            _ignore,  # on_frame and on_lost are set below, because they need the wire
             _ignore,
             queue_bytes_max=self._queue_bytes_max,
             on_request=lambda wire, request: self._answer_handshake(protocol, wire, request),
         )
         self._wires.add(wire)
         wire.on_frame = partial(self._on_hello, wire)
-        wire.on_lost = partial(self._lost, wire)
-        wire.on_undecodable = partial(self._undecodable_hello, wire)
-        wire.allowed = _HELLO_ONLY
+        wire.on_lost = partial(self._on_lost, wire)
+        wire.on_undecodable = partial(self._on_undecodable_hello, wire)
+        wire.allowed = _ALLOWED_IN_FIRST_FRAME
         loop = asyncio.get_running_loop()
-        self._hello_timers[wire] = loop.call_later(HELLO_TIMEOUT_S, self._hello_timed_out, wire)
+        self._hello_timers[wire] = loop.call_later(HELLO_TIMEOUT_S, self._on_hello_timeout, wire)
         return wire
 
     def _answer_handshake(self, protocol: ServerProtocol, wire: Wire, request: Request) -> Response:
-        """The response to a handshake: 403, 401, 404 or 503, or the result of websockets' own checks."""
+        """Refuse the HTTP request, or pass it to the ``websockets`` library for the standard checks."""
         headers = request.headers
         if headers.get_all("Origin"):
             return self._refuse(protocol, wire, http.HTTPStatus.FORBIDDEN, "browsers talk to the site")
@@ -290,28 +293,28 @@ class Server:
         _log.warning("refused a connection from %s: %s", wire.peer, reason)
         return protocol.reject(status, reason + "\n")
 
-    def _hello_timed_out(self, wire: Wire) -> None:
+    def _on_hello_timeout(self, wire: Wire) -> None:
         self._counters["connections_refused"] += 1
         del self._hello_timers[wire]
         if not wire.connected:  # the TLS handshake has failed
             self._wires.discard(wire)
-        elif wire.open:
+        elif wire.open:  # the websocket handshake is done
             wire.refuse(f"no hello within {HELLO_TIMEOUT_S:g} s")
         else:
             wire.abort("no handshake in time")
 
     # --- hello -------------------------------------------------------------------
 
-    def _undecodable_hello(self, wire: Wire, data: bytes, error: codec.CodecError) -> None:
-        """Refuse a first frame that cannot be decoded. It may be the hello of another version."""
+    def _on_undecodable_hello(self, wire: Wire, data: bytes, error: codec.CodecError) -> None:
+        """Refuse a first frame that cannot be decoded. It may be a hello of another protocol version."""
         try:
-            _, [first, *_] = msgspec.msgpack.decode(data)
-            tag, version, role = first[:3]
+            _incarnation, [first_message, *_] = msgspec.msgpack.decode(data)
+            tag, version, role = first_message[:3]
         except (msgspec.DecodeError, ValueError, TypeError, LookupError, RecursionError, OverflowError):
             wire.refuse(str(error))
             return
-        # 120 is the tag of Hello. The roles are searched in a list because ``role`` may be unhashable.
-        if tag == 120 and (version != PROTOCOL_VERSION or role not in list(Role)):
+        # The roles are searched in a list because ``role`` may be unhashable.
+        if tag == _HELLO_TAG and (version != PROTOCOL_VERSION or role not in list(Role)):
             wire.refuse(f"version {version!r} or role {role!r} is not supported", UNKNOWN_VERSION)
         else:
             wire.refuse(str(error))
@@ -327,10 +330,9 @@ class Server:
             wire.refuse(f"node {hello.node} is not a peer of node {self._me.id}", UNKNOWN_VERSION)
         elif self._lease_differs(hello):
             self._counters["connections_refused"] += 1
-            here, there = ("on", "off") if self._lease else ("off", "on")
-            wire.refuse(
-                f"leases are {there} at node {hello.node} and {here} at node {self._me.id}", DISAGREES
-            )
+            our_state, peer_state = ("on", "off") if self._uses_leases else ("off", "on")
+            reason = f"leases are {peer_state} at node {hello.node} and {our_state} at node {self._me.id}"
+            wire.refuse(reason, DISAGREES)
         elif hello.role is Role.PEER and self._sender_life(hello) < self._owner.life_of(hello.node):
             self._counters["connections_refused"] += 1
             wire.refuse(f"node {hello.node} was replaced: another process has its id now", REPLACED)
@@ -340,14 +342,14 @@ class Server:
             if self.silent and hello.role is not Role.OPERATOR:
                 self._unanswered_hellos[wire] = hello
                 wire.on_frame = _ignore
-                wire.allowed = None
+                wire.allowed = None  # permits every message type; the frames are ignored anyway
             else:
                 self._accept_hello(wire, hello)
 
     def _lease_differs(self, hello: Hello) -> bool:
         """Whether the sender is a member of this cluster whose lease setting differs from this node's."""
         is_member = hello.role is Role.PEER and hello.node in self._cluster.members
-        return is_member and hello.lease is not None and hello.lease is not self._lease
+        return is_member and hello.lease is not None and hello.lease is not self._uses_leases
 
     @staticmethod
     def _sender_life(hello: Hello) -> int:
@@ -365,9 +367,9 @@ class Server:
                 self._owner.learn_places([hello.place])
             self._owner.peer_incarnation(hello.node, hello.incarnation)
             wire.life = self._sender_life(hello)
-            previous = self.peers.get(hello.node)
-            if previous is not None:
-                _, old_wire = previous
+            previous_connection = self.peers.get(hello.node)
+            if previous_connection is not None:
+                _, old_wire = previous_connection
                 if old_wire.life != wire.life:
                     old_wire.on_frame = _ignore  # ignore further frames from the replaced process
                 old_wire.close(NORMAL, "there is a newer connection")
@@ -377,14 +379,14 @@ class Server:
         elif role is Role.CLIENT:
             wire.allowed = _ALLOWED_BY_ROLE[role]
             self._last_client_number += 1
-            number = self._last_client_number
-            self.clients[number] = wire
-            wire.on_frame = partial(self._owner.client_frame, number)
-            wire.on_lost = partial(self._client_lost, wire, number)
+            client_number = self._last_client_number
+            self.clients[client_number] = wire
+            wire.on_frame = partial(self._owner.client_frame, client_number)
+            wire.on_lost = partial(self._on_client_lost, wire, client_number)
         else:
             wire.allowed = _ALLOWED_BY_ROLE[role]
-            wire.on_frame = partial(self._operator_frame, wire)
-            wire.on_lost = partial(self._operator_lost, wire)
+            wire.on_frame = partial(self._on_operator_frame, wire)
+            wire.on_lost = partial(self._on_operator_lost, wire)
         wire.incarnation = self._owner.incarnation
         wire.send(self._welcome())
 
@@ -403,24 +405,24 @@ class Server:
 
     # --- after the hello ---------------------------------------------------------
 
-    def _operator_frame(self, wire: Wire, incarnation: int, messages: list[Any]) -> None:
+    def _on_operator_frame(self, wire: Wire, incarnation: int, messages: list[Any]) -> None:
         self._owner.operator_frame(wire, messages)
 
-    def _client_lost(self, wire: Wire, number: int, reason: str) -> None:
-        del self.clients[number]
-        self._lost(wire, reason)
-        self._owner.client_lost(number)
+    def _on_client_lost(self, wire: Wire, client_number: int, reason: str) -> None:
+        del self.clients[client_number]
+        self._on_lost(wire, reason)
+        self._owner.client_lost(client_number)
 
-    def _operator_lost(self, wire: Wire, reason: str) -> None:
-        self._lost(wire, reason)
+    def _on_operator_lost(self, wire: Wire, reason: str) -> None:
+        self._on_lost(wire, reason)
         self._owner.operator_lost(wire)
 
-    def _lost(self, wire: Wire, reason: str) -> None:
+    def _on_lost(self, wire: Wire, reason: str) -> None:
         self._wires.discard(wire)
         self._unanswered_hellos.pop(wire, None)
-        deadline = self._hello_timers.pop(wire, None)
-        if deadline is not None:
-            deadline.cancel()
+        hello_timer = self._hello_timers.pop(wire, None)
+        if hello_timer is not None:
+            hello_timer.cancel()
         for node, (_, peer_wire) in list(self.peers.items()):
             if peer_wire is wire:
                 del self.peers[node]
@@ -431,7 +433,7 @@ class Server:
 
 
 class _RejectedConnection(asyncio.Protocol):
-    """A connection beyond the total limit for all roles. It is closed before anything is read from it."""
+    """A connection that exceeds the total limit on connections. It is closed before anything is read."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         cast("asyncio.Transport", transport).abort()

@@ -2,8 +2,8 @@
 
 TCP doubles its timeout before each retransmission. After an outage, an existing connection therefore stays
 stuck for about as long as the outage lasted, and an attempt to connect that began during the outage is
-delayed too. To avoid that, :func:`connect` makes parallel attempts, and :func:`unanswered` detects stuck
-connections.
+delayed too. To avoid these delays, :func:`connect` makes parallel attempts, and :func:`unanswered` detects
+stuck connections.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from functools import partial
 from typing import Any, Final
 
 CONNECT_EVERY_S: Final = 0.2
-"""Time without an answer after which a parallel attempt starts."""
+"""While no attempt to connect has finished, a further parallel attempt starts at this interval."""
 LOOKUP_TIMEOUT_S: Final = 0.25
 """How long to wait for a DNS lookup before falling back to the cached result, if there is one."""
 UNANSWERED_MS: Final = 1_000
@@ -26,10 +26,13 @@ Addresses = list[tuple[Any, ...]]
 """The result of ``socket.getaddrinfo``."""
 
 _cached_addresses: dict[tuple[str, int], Addresses] = {}
-"""The last result for each host name, since lookups often fail while the network is down."""
+"""The last successful lookup of each (host, port). Lookups often fail while the network is down."""
 _pending_lookups: set[tuple[str, int]] = set()
-"""The names that are being looked up. Each lookup blocks a thread, so there is at most one per name."""
-_TCP_INFO_OPTION: Final[int | None] = getattr(socket, "TCP_INFO", None)  # Linux
+"""Each (host, port) that is being looked up.
+
+A lookup blocks a thread. So while one is pending, further callers use the cached result if there is one.
+"""
+_TCP_INFO_OPTION: Final[int | None] = getattr(socket, "TCP_INFO", None)  # the option exists on Linux
 _TCP_INFO_LAYOUT: Final = struct.Struct("=2xBB52xI")
 """The fields ``tcpi_retransmits``, ``tcpi_probes`` and ``tcpi_last_ack_recv`` of ``struct tcp_info``."""
 
@@ -42,71 +45,75 @@ async def connect(host: str, port: int) -> socket.socket:
     """
     loop = asyncio.get_running_loop()
     attempts: list[asyncio.Task[socket.socket]] = []
-    winner: asyncio.Task[socket.socket] | None = None
+    first_finished: asyncio.Task[socket.socket] | None = None
     try:
-        while winner is None:
+        while first_finished is None:
             attempts.append(loop.create_task(_attempt(host, port, len(attempts))))
-            done, _ = await asyncio.wait(
+            finished_attempts, _ = await asyncio.wait(
                 attempts, timeout=CONNECT_EVERY_S, return_when=asyncio.FIRST_COMPLETED
             )
-            winner = done.pop() if done else None
-        return winner.result()
+            first_finished = finished_attempts.pop() if finished_attempts else None
+        return first_finished.result()
     finally:
+        # Cancel the remaining attempts, and close the sockets of those that also connected.
         for attempt in attempts:
-            finished = not attempt.cancel()  # cancel() returns False if the task is done already
-            if finished and attempt is not winner and attempt.exception() is None:
+            was_done = not attempt.cancel()  # cancel() returns False if the task is done already
+            if was_done and attempt is not first_finished and attempt.exception() is None:
                 attempt.result().close()
 
 
 async def _attempt(host: str, port: int, attempt_number: int) -> socket.socket:
-    """Try the addresses in turn. Each attempt starts at a different one, as some may be unreachable."""
+    """Try the host's addresses in turn.
+
+    Each attempt starts at a different address, so that an unreachable address does not block all attempts.
+    """
     loop = asyncio.get_running_loop()
     addresses = await _look_up(host, port)
-    first = attempt_number % len(addresses)
-    failure: OSError | None = None
-    for family, kind, protocol, _, address in addresses[first:] + addresses[:first]:
-        sock = socket.socket(family, kind, protocol)
+    start_index = attempt_number % len(addresses)
+    last_error: OSError | None = None
+    for family, socket_type, protocol, _, address in addresses[start_index:] + addresses[:start_index]:
+        sock = socket.socket(family, socket_type, protocol)
         try:
             sock.setblocking(False)
             await loop.sock_connect(sock, address)
         except OSError as error:
             sock.close()
-            failure = error
+            last_error = error
         except BaseException:
             sock.close()
             raise
         else:
             return sock
-    assert failure is not None
-    raise failure
+    assert last_error is not None
+    raise last_error
 
 
 async def _look_up(host: str, port: int) -> Addresses:
     with suppress(socket.gaierror):  # a numeric address needs no DNS lookup, so this call does not block
         return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
-    loop, name = asyncio.get_running_loop(), (host, port)
-    cached = _cached_addresses.get(name)
-    if cached is not None and name in _pending_lookups:
-        return cached
-    _pending_lookups.add(name)
+    loop, cache_key = asyncio.get_running_loop(), (host, port)
+    cached_result = _cached_addresses.get(cache_key)
+    if cached_result is not None and cache_key in _pending_lookups:
+        return cached_result
+    _pending_lookups.add(cache_key)
     lookup = loop.create_task(loop.getaddrinfo(host, port, type=socket.SOCK_STREAM))
-    lookup.add_done_callback(partial(_looked_up, name))
-    await asyncio.wait([lookup], timeout=None if cached is None else LOOKUP_TIMEOUT_S)
-    # If the lookup has succeeded, _looked_up has refreshed the cache.
-    return _cached_addresses[name] if cached is not None else lookup.result()
+    lookup.add_done_callback(partial(_on_lookup_done, cache_key))
+    await asyncio.wait([lookup], timeout=None if cached_result is None else LOOKUP_TIMEOUT_S)
+    # If the lookup has succeeded, _on_lookup_done has refreshed the cache. If not, the old entry is used.
+    return _cached_addresses[cache_key] if cached_result is not None else lookup.result()
 
 
-def _looked_up(name: tuple[str, int], lookup: asyncio.Task[Addresses]) -> None:
-    _pending_lookups.discard(name)
+def _on_lookup_done(cache_key: tuple[str, int], lookup: asyncio.Task[Addresses]) -> None:
+    _pending_lookups.discard(cache_key)
     if not lookup.cancelled() and lookup.exception() is None:
-        _cached_addresses[name] = lookup.result()
+        _cached_addresses[cache_key] = lookup.result()
 
 
 def is_local(host: str) -> bool:
     """Whether ``host`` is an address of this machine."""
     try:
-        family, kind, protocol, _, address = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)[0]
-        with socket.socket(family, kind, protocol) as sock:
+        family, socket_type, protocol, _, address = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)[0]
+        with socket.socket(family, socket_type, protocol) as sock:
             sock.bind(address)
     except OSError:
         return False
@@ -127,7 +134,8 @@ def unanswered(sock: Any) -> bool:
     if _TCP_INFO_OPTION is None:
         return False
     info = sock.getsockopt(socket.IPPROTO_TCP, _TCP_INFO_OPTION, _TCP_INFO_LAYOUT.size)
-    if len(info) < _TCP_INFO_LAYOUT.size:  # some sandboxes implement only a part of it
+    if len(info) < _TCP_INFO_LAYOUT.size:  # some sandboxes return only a part of the struct
         return False
     retransmits, probes, since_last_ack_ms = _TCP_INFO_LAYOUT.unpack(info)
-    return bool(retransmits + probes >= 2 and since_last_ack_ms >= UNANSWERED_MS)
+    unanswered_packets = retransmits + probes
+    return bool(unanswered_packets >= 2 and since_last_ack_ms >= UNANSWERED_MS)

@@ -1,8 +1,8 @@
 """TLS between the hosts of a bank, with certificates from the bank's own CA.
 
 The server proves its identity with a certificate. The client verifies it and then sends the
-shared secret, so the secret travels only inside TLS, and only to hosts of this bank. ``paxos-bank
-certificates`` makes the files.
+shared secret, so the secret travels only inside TLS, and only to hosts of this bank. The command
+``paxos-bank certificates`` creates the certificates and keys.
 """
 
 from __future__ import annotations
@@ -21,19 +21,20 @@ KEY_FILE: Final = "host.key"
 MAKE_CERTIFICATES: Final = f"`{project.command('certificates')}`"
 """The command that creates the certificates, quoted for use in error messages."""
 # OpenSSL's certificate verification codes (X509_V_ERR_*).
-_EXPIRED: Final = 10
-_NOT_YET_VALID: Final = 9
-_UNTRUSTED_CHAIN: Final = frozenset((2, 18, 19, 20, 21, 24))
+_EXPIRED_CODE: Final = 10
+_NOT_YET_VALID_CODE: Final = 9
+_UNTRUSTED_CHAIN_CODES: Final = frozenset((2, 18, 19, 20, 21, 24))
 """The codes for a certificate chain that does not lead to the bank's CA."""
-_HOST_MISMATCH: Final = frozenset((62, 64))
+_HOST_MISMATCH_CODES: Final = frozenset((62, 64))
+"""The codes for a certificate that was issued for another host name or IP address."""
 
 
 class CertificateError(OSError):
-    """The certificates cannot be used; the text says what to do."""
+    """The certificates cannot be used; the message says what to do."""
 
 
 class ServerCertificate:
-    """The TLS context of a listening node, which uses renewed files without a restart.
+    """Holds the TLS context of a listening node. :meth:`refresh` loads renewed files without a restart.
 
     Raises:
         CertificateError: a file is missing, cannot be read, or does not match the others.
@@ -47,15 +48,19 @@ class ServerCertificate:
         self.refresh()
 
     def refresh(self) -> bool:
-        """Reload the files if they have changed, and return whether they had. May raise CertificateError."""
-        certificate, key = self._folder / CERTIFICATE_FILE, self._folder / KEY_FILE
-        mtime_ns = max(_modified_ns(certificate), _modified_ns(key))
+        """Reload the certificate and key if their files have changed. Returns whether it reloaded them.
+
+        Raises:
+            CertificateError: the files cannot be used.
+        """
+        certificate_path, key_path = self._folder / CERTIFICATE_FILE, self._folder / KEY_FILE
+        mtime_ns = max(_mtime_ns(certificate_path), _mtime_ns(key_path))
         if mtime_ns == self._loaded_mtime_ns:
             return False
         try:
-            self.context.load_cert_chain(certificate, key)
+            self.context.load_cert_chain(certificate_path, key_path)
         except (OSError, ValueError) as error:
-            raise _unusable(certificate, error) from error
+            raise _certificate_error(certificate_path, error) from error
         self._loaded_mtime_ns = mtime_ns
         return True
 
@@ -64,75 +69,79 @@ def client_context(folder: str) -> ssl.SSLContext:
     """The context for dialling a host of the bank whose certificates are in ``folder``.
 
     Raises:
-        CertificateError: the authority's certificate is missing or damaged.
+        CertificateError: the CA certificate is missing or damaged.
     """
     path = Path(folder) / CA_FILE
-    return _client_context(path, _modified_ns(path))
+    return _cached_client_context(path, _mtime_ns(path))
 
 
 @lru_cache(maxsize=16)
-def _client_context(path: Path, modified_ns: int) -> ssl.SSLContext:
-    """``modified_ns`` is only a part of the cache key, so that a renewed file is loaded again."""
+def _cached_client_context(path: Path, mtime_ns: int) -> ssl.SSLContext:
+    """Build the context. ``mtime_ns`` only extends the cache key, so that a renewed file is loaded again."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     try:
         context.load_verify_locations(path)
     except (OSError, ValueError) as error:
-        raise _unusable(path, error) from error
+        raise _certificate_error(path, error) from error
     return context
 
 
 def site_context(folder: str) -> ssl.SSLContext:
-    """The context for dialling a site. It also trusts public CAs, since the site may be behind a proxy."""
+    """The context for dialling the Django site.
+
+    It trusts the public CAs, since the site may be behind a proxy. If ``folder`` is not empty, it also trusts
+    the bank's CA, whose certificate is in that folder.
+    """
     context = ssl.create_default_context()
     if folder:
         path = Path(folder) / CA_FILE
-        _modified_ns(path)  # raises CertificateError if the file is missing
+        _mtime_ns(path)  # raises CertificateError if the file is missing
         try:
             context.load_verify_locations(path)
         except (OSError, ValueError) as error:
-            raise _unusable(path, error) from error
+            raise _certificate_error(path, error) from error
     return context
 
 
 def explain(error: ssl.SSLError, host: str) -> str:
-    """Why a TLS connection to ``host`` failed, and what to do."""
+    """Build a message that says why a TLS connection to ``host`` failed, and what to do."""
     if not isinstance(error, ssl.SSLCertVerificationError):
         if error.reason in ("WRONG_VERSION_NUMBER", "HTTP_REQUEST", "PACKET_LENGTH_TOO_LONG"):
             return f"{host} uses plain sockets; give every host the same topology file and restart its nodes"
         return f"TLS with {host} failed: {error.reason or error}"
     remedy = f"run {MAKE_CERTIFICATES} again and copy the new files to {host}"
     code = error.verify_code
-    if code == _EXPIRED:
+    if code == _EXPIRED_CODE:
         return f"the certificate of {host} has expired; {remedy}"
-    if code == _NOT_YET_VALID:
+    if code == _NOT_YET_VALID_CODE:
         return f"the certificate of {host} is not valid yet; set the clocks of both hosts"
-    if code in _UNTRUSTED_CHAIN:
+    if code in _UNTRUSTED_CHAIN_CODES:
         return (
             f"the certificate of {host} is not from this bank's authority; copy the files that "
             f"{MAKE_CERTIFICATES} has made for {host} there, and those for this host here"
         )
-    if code in _HOST_MISMATCH:
+    if code in _HOST_MISMATCH_CODES:
         return f"the certificate that {host} shows is for another host; copy the files made for {host} there"
     return f"the certificate of {host} is refused ({error.verify_message}); {remedy}"
 
 
-def _modified_ns(path: Path) -> int:
+def _mtime_ns(path: Path) -> int:
     try:
         return path.stat().st_mtime_ns
     except OSError as error:
-        raise _unusable(path, error) from error
+        raise _certificate_error(path, error) from error
 
 
-def _unusable(path: Path, error: Exception) -> CertificateError:
+def _certificate_error(path: Path, error: Exception) -> CertificateError:
     if isinstance(error, FileNotFoundError):
-        text = (
+        message = (
             f"there is no {path}; make the certificates with {MAKE_CERTIFICATES}, "
             "and copy the files for this host here"
         )
     elif isinstance(error, PermissionError):
-        text = f"{path.parent}: this user may not read the certificates; change their owner (chown)"
+        message = f"{path.parent}: this user may not read the certificates; change their owner (chown)"
     else:
         reason = error.reason if isinstance(error, ssl.SSLError) else str(error)
-        text = f"{path} cannot be used ({reason}); copy the files for this host here again"
-    return CertificateError(errno.EINVAL, text)
+        message = f"{path} cannot be used ({reason}); copy the files for this host here again"
+    return CertificateError(errno.EINVAL, message)

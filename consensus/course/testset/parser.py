@@ -1,8 +1,13 @@
-"""Parses test sets: tables with set numbers, commands and live nodes, under any column names.
+"""Parses a CSV file of test sets.
 
-A set's number and live nodes appear in its first row, and may be repeated in its other rows.
+A test set lists transfers, reads, and the commands F (fail a node), R (recover a node) and LF (fail the
+leader). Its *live* nodes are those that are up at its start.
+
+The file has three columns, under any names: set number, commands and live nodes. A set's number and live
+nodes appear in its first row, and may be repeated in its other rows.
+
 :mod:`~consensus.course.testset.columns` finds the columns, and :mod:`~consensus.course.testset.commands`
-parses the commands.
+parses the commands. For speed, a row with one plain transfer or read takes a *fast path*, :class:`UsualRows`.
 """
 
 from __future__ import annotations
@@ -28,7 +33,8 @@ __all__ = ["COLUMNS", "COMMANDS_MAX", "LEVELS", "Command", "TestSet", "parse", "
 COMMANDS_MAX: Final = 100_000
 TOO_MANY_MESSAGE: Final = f"more than {COMMANDS_MAX:,} commands; split the file"
 
-_BEFORE_NUMBER: Final = re.compile(r"(?:test)?\s*(?:set|case)?\s*#?\s*", re.IGNORECASE)
+_SET_NUMBER_PREFIX: Final = re.compile(r"(?:test)?\s*(?:set|case)?\s*#?\s*", re.IGNORECASE)
+"""Matches the text that may precede a set's number, as in ``Test case #3``."""
 
 
 class TestSet(msgspec.Struct, frozen=True):
@@ -49,7 +55,7 @@ class TestSet(msgspec.Struct, frozen=True):
 
 
 def parse(data: bytes) -> list[TestSet]:
-    """Parse a file; returns its sets in their order.
+    """Parse a file; returns its sets in file order.
 
     Raises:
         FaultError: the first error, with its line and column.
@@ -58,27 +64,32 @@ def parse(data: bytes) -> list[TestSet]:
     if not text.strip():
         raise FaultError(1, 1, "the file is empty")
     table = Table(text)
-    head = list(islice(table, HEAD_ROWS))
-    if all(len(row) == 1 for row in head):
+    first_rows = list(islice(table, HEAD_ROWS))
+    if all(len(row) == 1 for row in first_rows):
         # If a spreadsheet opened the file with the wrong separator and saved it, each row is one quoted cell.
         # Parse the contents of these cells as the real rows.
-        padding = "\n" * (head[0][0].line - 1)  # keeps the line numbers in errors right
-        table = Table(padding + "\n".join(row[0].text for row in chain(head, table)))
-        head = list(islice(table, HEAD_ROWS))
-    columns = find_columns(head)
+        padding = "\n" * (first_rows[0][0].line - 1)  # keeps the line numbers in errors right
+        table = Table(padding + "\n".join(row[0].text for row in chain(first_rows, table)))
+        first_rows = list(islice(table, HEAD_ROWS))
+    columns = find_columns(first_rows)
     reader = _Reader(columns)
-    for row in head[columns.first :]:
+    for row in first_rows[columns.first :]:  # the rows below the header
         reader.read(row)
     fast_path = UsualRows(table, columns)
-    reader.refuse_too_many(fast_path)
+    reader.check_command_count(fast_path)
+    # The loop and the fast path share the table's position, so the loop gets only the remaining rows.
     for row in table:
         reader.read(row)
-        reader.read_usual(fast_path)
+        reader.read_fast_path(fast_path)
     return _mark_one_cluster(reader.sets)
 
 
 def _mark_one_cluster(sets: list[TestSet]) -> list[TestSet]:
-    """Mark the sets if they are for one cluster, and check that accounts are all letters or all numbers."""
+    """Set ``one_cluster`` on every set if any command is LF or names its accounts by letters.
+
+    Raises:
+        FaultError: the file names some accounts by letters and others by numbers.
+    """
     commands = [command for test_set in sets for command in test_set.commands]
     one_cluster_commands = [command for command in commands if command.one_cluster]
     if not one_cluster_commands:
@@ -91,8 +102,8 @@ def _mark_one_cluster(sets: list[TestSet]) -> list[TestSet]:
     return [msgspec.structs.replace(test_set, one_cluster=True) for test_set in sets]
 
 
-def _set_number(cell: Cell) -> int | None:
-    number = whole_number(_BEFORE_NUMBER.sub("", cell.text, count=1))
+def _parse_set_number(cell: Cell) -> int | None:
+    number = whole_number(_SET_NUMBER_PREFIX.sub("", cell.text, count=1))
     return number if number is not None and 0 <= number < 10**9 else None
 
 
@@ -104,23 +115,25 @@ class _Reader:
         self._columns = columns
         self._set_numbers: set[int] = set()
         self._command_count = 0
-        self._number_text = self._live_text = ""
-        self._up: set[NodeId] | None = set()
-        """The nodes that are up after the last row.
+        # The set number and the live nodes, as written in the first row of the current set.
+        self._set_number_text = self._live_text = ""
+        self._up_nodes: set[NodeId] | None = set()
+        """The nodes that are up after the most recently read row.
 
         It is None after LF (the leader fails), because the parser cannot know which node that is.
         """
 
     def read(self, row: Row) -> None:
-        number, commands_cell, live = self._cells(row)
-        if number.text and number.text != self._number_text:
-            if _set_number(number) is None and is_decoration(row):
-                return
-            self._begin_set(number, live)
-        elif not self.sets and (commands_cell.text or live.text):
-            cell, what = (commands_cell, "a command") if commands_cell.text else (live, "live nodes")
-            raise fault(cell, f"{what} before the first set number")
-        up_before = self._up
+        number_cell, commands_cell, live_cell = self._pick_cells(row)
+        if number_cell.text and number_cell.text != self._set_number_text:
+            if _parse_set_number(number_cell) is None and is_decoration(row):
+                return  # a comment, a horizontal rule, or a repeated header
+            self._begin_set(number_cell, live_cell)
+        elif not self.sets and (commands_cell.text or live_cell.text):
+            if commands_cell.text:
+                raise fault(commands_cell, "a command before the first set number")
+            raise fault(live_cell, "live nodes before the first set number")
+        up_before = self._up_nodes
         if commands_cell.text:
             commands = read_commands(commands_cell)
             self._command_count += len(commands)
@@ -130,72 +143,76 @@ class _Reader:
             for command in commands:
                 if command.kind == "fail" or command.kind == "recover":
                     self._track_live_nodes(command)
-        if live.text and live.text != self._live_text:
-            self._check_live_nodes(live, up_before)
+        if live_cell.text and live_cell.text != self._live_text:
+            self._check_live_nodes(live_cell, up_before)
 
-    def refuse_too_many(self, rows: UsualRows) -> None:
+    def check_command_count(self, fast_path: UsualRows) -> None:
         """Reject a file with too many commands early, by counting its fast-path rows without parsing them."""
-        place = rows.line_and_column_of(COMMANDS_MAX - self._command_count + 1)
-        if place is not None:
-            raise FaultError(*place, TOO_MANY_MESSAGE)
+        commands_left = COMMANDS_MAX - self._command_count
+        excess_position = fast_path.line_and_column_of(commands_left + 1)
+        if excess_position is not None:
+            raise FaultError(*excess_position, TOO_MANY_MESSAGE)
 
-    def read_usual(self, rows: UsualRows) -> None:
-        """Read rows on the fast path, for as long as they have the common form and belong to the same set."""
+    def read_fast_path(self, fast_path: UsualRows) -> None:
+        """Read further rows of the current set, for as long as the fast path can parse them."""
         if not self.sets:
             return
         commands = self.sets[-1].commands
-        for command in rows.take(self._number_text, self._live_text):
+        for command in fast_path.take(self._set_number_text, self._live_text):
             self._command_count += 1
             if self._command_count > COMMANDS_MAX:
                 raise FaultError(command.line, command.column, TOO_MANY_MESSAGE)
             commands.append(command)
 
-    def _cells(self, row: Row) -> tuple[Cell, Cell, Cell]:
+    def _pick_cells(self, row: Row) -> tuple[Cell, Cell, Cell]:
         """The row's cells for the set number, the commands and the live nodes. A short row is padded."""
         table_width = self._columns.width
         for cell in row[table_width:]:
             text = tidy(cell).text
-            if text and not is_list(text):
+            if text and not is_list(text):  # an extra list of nodes, such as the leaders, is ignored
                 cause = f"more than {table_width} columns; put commas into quotes or brackets"
                 raise fault(tidy(cell), f"{cause}, and give comment columns a heading")
         indexes = self._columns.indexes
         if len(row) <= max(indexes):
-            end = row[-1]
-            row = row + [Cell("", end.line, end.column + len(end.text))] * table_width
+            last_cell = row[-1]
+            row = row + [Cell("", last_cell.line, last_cell.column + len(last_cell.text))] * table_width
         number_index, commands_index, live_index = indexes
         return tidy(row[number_index]), tidy(row[commands_index]), tidy(row[live_index])
 
-    def _begin_set(self, cell: Cell, live: Cell) -> None:
-        """Begin the set with this number, unless it is the current one."""
-        number = _set_number(cell)
+    def _begin_set(self, number_cell: Cell, live_cell: Cell) -> None:
+        """Begin a new set, unless ``number_cell`` holds the number of the current set."""
+        number = _parse_set_number(number_cell)
         if number is None:
-            raise fault(cell, f"the set number must be a whole number, not {cell.text!r:.40}")
+            raise fault(number_cell, f"the set number must be a whole number, not {number_cell.text!r:.40}")
         if self.sets and number == self.sets[-1].number:
             return
         if number in self._set_numbers:
-            raise fault(cell, f"set {number} occurs twice, with other sets between; give each its own number")
-        nodes = node_list(live)
+            raise fault(
+                number_cell, f"set {number} occurs twice, with other sets between; give each its own number"
+            )
+        nodes = node_list(live_cell)
         self._set_numbers.add(number)
-        self._number_text = cell.text
-        self.sets.append(TestSet(number, nodes, [], live.line, live.column))
-        self._live_text, self._up = live.text, set(nodes)
+        self._set_number_text = number_cell.text
+        self.sets.append(TestSet(number, nodes, [], live_cell.line, live_cell.column))
+        self._live_text, self._up_nodes = live_cell.text, set(nodes)
 
     def _track_live_nodes(self, command: Command) -> None:
-        if self._up is None:
+        if self._up_nodes is None:
             return
         if command.kind == "recover":
-            self._up = self._up | {command.node}
+            self._up_nodes = self._up_nodes | {command.node}
         elif command.node:
-            self._up = self._up - {command.node}
-        else:  # LF
-            self._up = None
+            self._up_nodes = self._up_nodes - {command.node}
+        else:  # LF: the failed node is unknown
+            self._up_nodes = None
 
-    def _check_live_nodes(self, live: Cell, up_before: set[NodeId] | None) -> None:
+    def _check_live_nodes(self, live_cell: Cell, up_before: set[NodeId] | None) -> None:
         """Check a list of live nodes in a later row of a set.
 
         It must match the nodes that are live at the start of the set, just before this row, or just after it.
         """
-        nodes = set(node_list(live))
-        if self._up is not None and nodes not in (set(self.sets[-1].live), up_before, self._up):
+        listed_nodes = set(node_list(live_cell))
+        up_after = self._up_nodes
+        if up_after is not None and listed_nodes not in (set(self.sets[-1].live), up_before, up_after):
             cause = f"the live nodes of set {self.sets[-1].number} change here without F or R"
-            raise fault(live, f"{cause}; write F(n3) where a node fails, or begin a new set")
+            raise fault(live_cell, f"{cause}; write F(n3) where a node fails, or begin a new set")

@@ -1,8 +1,8 @@
 """Parses a file of test sets in a separate process: ``python -m consensus.course.testset.parser_process``.
 
-The process reads the file from stdin and writes its sets to stdout, in frames of a few hundred commands. That
-lets the caller decode them without blocking its event loop for long. Frames are length-prefixed; length 0
-marks the end.
+The process reads the file from stdin and writes its sets to stdout, in frames of a few hundred commands.
+Small frames let the caller decode the result without blocking its event loop for long. Each frame is
+preceded by its length, and a length of 0 marks the end.
 """
 
 from __future__ import annotations
@@ -22,9 +22,12 @@ LENGTH_BYTES: Final = 4
 
 
 class Frame(msgspec.Struct, array_like=True):
-    """One piece of the result: new sets without commands, more commands of the last set, or an error.
+    """One piece of the parser's result.
 
-    ``fault`` is the error's (line, column, cause).
+    Attributes:
+        sets: the sets that begin in this frame, each with an empty list of commands.
+        commands: commands to append to the most recent set, which may have begun in an earlier frame.
+        fault: the (line, column, cause) of the error, if the file is invalid.
     """
 
     sets: list[TestSet] = []
@@ -37,14 +40,14 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 
 
 def main() -> None:
-    gc.disable()  # the process exits soon
-    for frame in _frames(sys.stdin.buffer.read()):
+    gc.disable()  # collecting garbage would waste time, since the process exits soon
+    for frame in _parse_into_frames(sys.stdin.buffer.read()):
         body = _encode(frame)
         sys.stdout.buffer.write(len(body).to_bytes(LENGTH_BYTES) + body)
-    sys.stdout.buffer.write(bytes(LENGTH_BYTES))
+    sys.stdout.buffer.write(bytes(LENGTH_BYTES))  # the end marker: a length of 0
 
 
-def _frames(data: bytes) -> Iterable[Frame]:
+def _parse_into_frames(data: bytes) -> Iterable[Frame]:
     try:
         return frames_of(parse(data))
     except FaultError as error:
@@ -52,21 +55,22 @@ def _frames(data: bytes) -> Iterable[Frame]:
 
 
 def frames_of(sets: Iterable[TestSet]) -> Iterator[Frame]:
-    """Split sets into frames that each take little time to encode and to decode; :func:`join` joins them."""
+    """Split sets into frames that are quick to encode and decode. :func:`join` reassembles the sets."""
     unsent_sets: list[TestSet] = []
     for test_set in sets:
         unsent_sets.append(msgspec.structs.replace(test_set, commands=[]))
         commands = test_set.commands
+        # A set with commands ends the frame. So does a long series of sets without commands.
         if commands or len(unsent_sets) == COMMANDS_PER_FRAME:
             yield Frame(unsent_sets, commands[:COMMANDS_PER_FRAME])
             unsent_sets = []
-            for first in range(COMMANDS_PER_FRAME, len(commands), COMMANDS_PER_FRAME):
-                yield Frame([], commands[first : first + COMMANDS_PER_FRAME])
+            for start in range(COMMANDS_PER_FRAME, len(commands), COMMANDS_PER_FRAME):
+                yield Frame([], commands[start : start + COMMANDS_PER_FRAME])
     yield Frame(unsent_sets)
 
 
 def join(sets: list[TestSet], frame: Frame) -> None:
-    """Add the next frame to ``sets``."""
+    """Append the sets and commands of the next frame to ``sets``, in place."""
     sets += frame.sets
     if frame.commands:
         sets[-1].commands.extend(frame.commands)

@@ -1,4 +1,7 @@
-"""The report of a test set: results of commands, balances per node, views, performance."""
+"""The report of a test set: the results of its commands, the balances, leader changes and performance.
+
+A test set is a list of transfers, reads, and commands that fail or recover a node.
+"""
 
 from __future__ import annotations
 
@@ -13,13 +16,14 @@ class CommandResult(msgspec.Struct):
     """The result of one command.
 
     Attributes:
-        command: its text in the file.
-        level: the requested consistency level; None for F and R.
+        command: the command's text in the test set file.
+        level: the requested consistency level; None if the command fails or recovers a node.
         kind: ``transfer``, ``read``, ``fail`` or ``recover``.
-        outcome: the result at the client's deadline: ``committed``, ``aborted``, ``unknown``, ``ok``, or
-            ``refused`` (it had no effect).
+        outcome: the result as known by the client's deadline. It is ``committed`` or ``aborted`` for a
+            decided transfer, and ``ok`` for any other command that succeeded. It is ``unknown`` without a
+            final answer, and ``refused`` if the command was rejected and had no effect.
         resolved: the final outcome of an unknown transfer, if a majority could decide it later; else None.
-        reason: why it did not commit or got no answer.
+        reason: why the command did not commit or got no answer.
         balance: the balance that a read returned.
         latency_ms: the time from the request to the answer or the deadline.
         answered: whether the bank gave a final answer; such commands count towards the metrics.
@@ -40,7 +44,7 @@ class CommandResult(msgspec.Struct):
     accounts: tuple[AccountId, ...] = ()
 
     def to_json(self) -> dict[str, Any]:
-        """The result in the JSON document of a test set."""
+        """The result as an element of ``commands`` in the set's JSON report."""
         body: dict[str, Any] = msgspec.to_builtins(self)
         del body["answered"], body["node"], body["accounts"]
         if self.latency_ms is not None:
@@ -49,7 +53,17 @@ class CommandResult(msgspec.Struct):
 
 
 class SetReport(msgspec.Struct, frozen=True):
-    """The report of one set. ``notes`` has remarks, for example about waits that timed out."""
+    """The report of one set.
+
+    Attributes:
+        set: the set's number.
+        live: the nodes that were up at the start.
+        commands: the results, in file order.
+        balances: the final balances, by account and then by node.
+        views: the NEW-VIEW messages, with which new leaders announced themselves during the set.
+        performance: throughput and latency, as returned by :func:`performance`.
+        notes: remarks, for example about waits that timed out.
+    """
 
     set: int
     live: list[int]
@@ -63,16 +77,16 @@ class SetReport(msgspec.Struct, frozen=True):
     def transactions(self) -> list[tuple[AccountId, ...]]:
         """The accounts of each committed transfer.
 
-        PrintReshard uses them to decide which accounts to move.
+        The course's PrintReshard function uses them to decide which accounts to move to another cluster.
         """
         return [
-            row.accounts
-            for row in self.commands
-            if row.kind == "transfer" and "committed" in (row.outcome, row.resolved)
+            result.accounts
+            for result in self.commands
+            if result.kind == "transfer" and "committed" in (result.outcome, result.resolved)
         ]
 
     def to_json(self) -> dict[str, Any]:
-        """The set in the JSON document of a run, an element of ``sets``."""
+        """The report as an element of ``sets`` in the JSON document of a run."""
         return {
             "set": self.set,
             "live": self.live,
@@ -85,26 +99,34 @@ class SetReport(msgspec.Struct, frozen=True):
 
 
 def performance(commands: list[CommandResult], busy_s: float) -> dict[str, Any]:
-    """Committed transfers and answered reads per second of busy time, and latencies.
+    """Compute the throughput and latency of a set.
+
+    The throughput counts committed transfers and successful reads. The latency covers all answered commands.
 
     Args:
         commands: the results of one set.
         busy_s: the time during which transfers or reads were in progress.
     """
-    answered = [command for command in commands if command.answered]
-    succeeded = sum(command.outcome in ("committed", "ok") for command in answered)
-    latencies = sorted(command.latency_ms for command in answered if command.latency_ms is not None)
+    answered_commands = [command for command in commands if command.answered]
+    success_count = sum(command.outcome in ("committed", "ok") for command in answered_commands)
+    sorted_latencies_ms = sorted(
+        command.latency_ms for command in answered_commands if command.latency_ms is not None
+    )
     latency_ms: dict[str, float | None] = {"mean": None, "p50": None, "p99": None}
-    if latencies:
+    if sorted_latencies_ms:
         latency_ms = {
-            "mean": round(sum(latencies) / len(latencies), 3),
-            "p50": round(percentile(latencies, 50), 3),
-            "p99": round(percentile(latencies, 99), 3),
+            "mean": round(sum(sorted_latencies_ms) / len(sorted_latencies_ms), 3),
+            "p50": round(percentile(sorted_latencies_ms, 50), 3),
+            "p99": round(percentile(sorted_latencies_ms, 99), 3),
         }
-    return {"throughput_tps": round(succeeded / busy_s, 1) if busy_s > 0 else 0.0, "latency_ms": latency_ms}
+    throughput_tps = round(success_count / busy_s, 1) if busy_s > 0 else 0.0
+    return {"throughput_tps": throughput_tps, "latency_ms": latency_ms}
 
 
 def percentile(ordered: list[float], percent: int) -> float:
-    """The percentile by nearest rank: the smallest value that at least ``percent`` of them do not exceed."""
-    rank = -(-len(ordered) * percent // 100)  # rounded up; the smallest value has rank 1
+    """The nearest-rank percentile of ``ordered``, which must be sorted in ascending order.
+
+    It is the smallest value that is greater than or equal to at least ``percent`` % of the values.
+    """
+    rank = -(-len(ordered) * percent // 100)  # division that rounds up; the smallest value has rank 1
     return ordered[max(rank, 1) - 1]

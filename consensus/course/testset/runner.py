@@ -2,6 +2,9 @@
 
 A test set lists transfers, reads, and the commands F (fail a node), R (recover a node) and LF (fail the
 leader). Its *live* nodes are those that are up at its start. A *view* is one leader's term.
+
+A transaction is *answered* once its client has a final outcome. A transfer that is not answered by its
+deadline is *unknown*. The runner tries to *resolve* it later, by asking the bank for the final outcome.
 """
 
 from __future__ import annotations
@@ -31,27 +34,27 @@ from consensus.protocol.types import AccountId, ClusterId, NodeId, majority, tra
 DEADLINE_S: Final = 5.0
 """The longest time that a command waits for its outcome."""
 NO_MAJORITY_DEADLINE_S: Final = 0.5
-"""The deadline for a read that needs a majority when its cluster has none, so no answer is expected."""
+"""A shorter deadline for reads that expect no answer, because they need a majority and there is none."""
 LEADER_TIMEOUT_S: Final = 5.0
 """Timeout, at the start of a set, for each cluster with a majority to get its leader."""
 HOLD_S: Final = 60.0
 """Maximum time for which elections are suspended at the start of a set.
 
-The runner normally resumes them before the first command. This limit applies if it exits before that.
+The runner normally resumes them before the first command. The limit matters only if the runner exits earlier.
 """
 ACCOUNTS_MAX: Final = 5_000
-"""The most accounts in one request to a node."""
+"""Maximum number of accounts whose balances are requested from a node at a time."""
 CONCURRENT_MAX: Final = 1_000
 """Maximum number of concurrent commands."""
 
 
 def check(sets: Iterable[TestSet], topology: Topology) -> None:
-    """Check that every node named in the sets exists. Callers use this to reject such a file up front.
+    """Check that every node named in the sets exists, so that callers can reject a file before running it.
 
     :class:`SetRunner` itself skips missing nodes and notes them in the report.
 
     Raises:
-        FaultError: the first node that does not exist.
+        FaultError: a node does not exist. The error locates the first such node in the file.
     """
     for test_set in sets:
         for node in test_set.live:
@@ -71,7 +74,7 @@ class SetRunner:
 
     Args:
         topology: the bank; every node must be running.
-        secret: its cluster secret.
+        secret: the bank's cluster secret.
         deadline_s: how long a command waits for its outcome.
         on_progress: called after each command with the number of finished commands.
     """
@@ -125,38 +128,38 @@ class _Run:
         self._topology = admin.topology
         self._admin = admin
         self._client = client
-        self._set = test_set
+        self._test_set = test_set
         self._deadline_s = deadline_s
         self._initially_live = [node for node in test_set.live if node in self._topology.nodes]
-        self._live = set(self._initially_live)
-        self._answered: set[str] = set()  # transactions with a final outcome
-        self._unresolved: list[tuple[CommandResult, TxResult]] = []
-        missing = [node for node in test_set.live if node not in self._topology.nodes]
-        self._notes = [f"this bank has no {nodes_text(missing)}"] if missing else []
-        self._seen = SeenVersions()
-        self._free_slots = asyncio.Semaphore(CONCURRENT_MAX)
+        self._live_nodes = set(self._initially_live)
+        self._answered_tx_ids: set[str] = set()
+        self._unresolved_transfers: list[tuple[CommandResult, TxResult]] = []
+        missing_nodes = [node for node in test_set.live if node not in self._topology.nodes]
+        self._notes = [f"this bank has no {nodes_text(missing_nodes)}"] if missing_nodes else []
+        self._seen_versions = SeenVersions()
+        self._concurrency_limit = asyncio.Semaphore(CONCURRENT_MAX)
 
     async def run(self) -> SetReport:
-        await self._begin()
+        await self._set_up_nodes()
         results: list[CommandResult] = []
-        busy_s = 0.0
-        for segment in segments(self._set.commands):
-            first = segment[0]
-            if first.is_fault:
-                results.append(await self._fail_or_recover(first))
+        busy_s = 0.0  # the time during which transfers or reads were in progress
+        for segment in segments(self._test_set.commands):
+            first_command = segment[0]
+            if first_command.is_fault:  # F, R or LF, which is alone in its segment
+                results.append(await self._fail_or_recover(first_command))
                 self._report_progress()
                 continue
-            started = time.perf_counter()
+            started_at = time.perf_counter()
             results += await self._run_concurrently(segment)
-            busy_s += time.perf_counter() - started
-        await self._settle("the end")
-        await self._resolve()
+            busy_s += time.perf_counter() - started_at
+        await self._wait_for_replicas("the end")
+        await self._resolve_transfers()
         return SetReport(
-            set=self._set.number,
+            set=self._test_set.number,
             live=self._initially_live,
             commands=results,
-            balances=await self._balances(),
-            views=await self._views(),
+            balances=await self._read_balances(),
+            views=await self._read_views(),
             performance=performance(results, busy_s),
             notes=self._notes,
         )
@@ -167,26 +170,28 @@ class _Run:
 
     # --- nodes ------------------------------------------------------------
 
-    async def _begin(self) -> None:
+    async def _set_up_nodes(self) -> None:
         """Fail the nodes that are not live, and make the first live node of each cluster its leader.
 
         Elections are suspended from the reset to the first command, so that a late heartbeat does not change
         the leader.
         """
         await self._client.ready(LEADER_TIMEOUT_S)
-        down = [node for node in self._topology.nodes if node not in self._live]
-        await asyncio.gather(*(self._admin.call(node, "fail") for node in down))
-        leaders = {
-            cluster: min(self._live.intersection(self._topology.cluster_by_id[cluster].members))
+        down_nodes = [node for node in self._topology.nodes if node not in self._live_nodes]
+        await asyncio.gather(*(self._admin.call(node, "fail") for node in down_nodes))
+        leader_by_cluster = {
+            cluster: min(self._live_nodes.intersection(self._topology.cluster_by_id[cluster].members))
             for cluster in self._clusters_with_majority()
         }
         default_leaders = {cluster.first_leader for cluster in self._topology.clusters}
-        # Lift the suspension only for the intended new leaders, so that they win the elections.
-        await self._admin.hold([node for node in leaders.values() if node not in default_leaders], span_s=0)
+        # A default leader needs no election. Lift the suspension only for the other intended leaders,
+        # so that they win their elections.
+        candidates = [node for node in leader_by_cluster.values() if node not in default_leaders]
+        await self._admin.hold(candidates, span_s=0)
         try:
-            await self._admin.wait_led_by(leaders, LEADER_TIMEOUT_S)
+            await self._admin.wait_led_by(leader_by_cluster, LEADER_TIMEOUT_S)
         except TimeoutError:
-            nodes = nodes_text(sorted(leaders.values()))
+            nodes = nodes_text(sorted(leader_by_cluster.values()))
             self._notes.append(f"{nodes} did not all lead {LEADER_TIMEOUT_S:g} s after the start")
         await self._admin.hold(self._topology.nodes, span_s=0)
 
@@ -194,54 +199,54 @@ class _Run:
         return {
             cluster.id
             for cluster in self._topology.clusters
-            if sum(node in self._live for node in cluster.members) >= majority(len(cluster.members))
+            if sum(node in self._live_nodes for node in cluster.members) >= majority(len(cluster.members))
         }
 
     async def _fail_or_recover(self, command: Command) -> CommandResult:
-        """Run F or R as a barrier: after all earlier commands have finished and before later ones begin."""
-        await self._settle(command.text)
-        started = time.perf_counter()
-        node = command.node or await self._leader()
+        """Run F, R or LF as a barrier: after all earlier commands have finished, before later ones begin."""
+        await self._wait_for_replicas(command.text)
+        started_at = time.perf_counter()
+        node = command.node or await self._find_leader()  # LF names no node
         if node not in self._topology.nodes:
             cause = f"this bank has no n{node}" if node else "LF needs a bank of one cluster with a leader"
             return CommandResult(command.text, None, command.kind, REFUSED, reason=cause)
         if command.kind == "fail":
             await self._admin.call(node, "fail")
-            self._live.discard(node)
+            self._live_nodes.discard(node)
         else:
-            # Settle unknown outcomes first. Otherwise a transfer that is waiting for this node's cluster
+            # Resolve unknown outcomes first. Otherwise a transfer that is waiting for this node's cluster
             # could commit once the node is back.
-            if self._unresolved:
-                await self._resolve()
+            if self._unresolved_transfers:
+                await self._resolve_transfers()
             await self._admin.call(node, "recover")
-            self._live.add(node)
-            await self._resolve()
-        latency_ms = (time.perf_counter() - started) * 1e3
+            self._live_nodes.add(node)
+            await self._resolve_transfers()
+        latency_ms = (time.perf_counter() - started_at) * 1e3
         reason = None if command.node else f"n{node} was the leader"
         return CommandResult(
             command.text, None, command.kind, "ok", reason=reason, latency_ms=latency_ms, node=node
         )
 
-    async def _leader(self) -> NodeId:
-        """The leader of a bank of one cluster; 0 if there is none, or more than one."""
+    async def _find_leader(self) -> NodeId:
+        """The leader of the bank's only cluster; 0 if it has no leader, or if there are several clusters."""
         if len(self._topology.clusters) > 1:
             return 0
         leaders = leaders_in(await self._admin.statuses())
         return next(iter(leaders.values()), 0)
 
-    async def _settle(self, before: str) -> None:
+    async def _wait_for_replicas(self, next_step: str) -> None:
         """Wait until the live replicas of clusters with a majority have applied all answered transactions.
 
-        ``before`` names the next step, for the note about a timeout.
+        ``next_step`` is named in the report's note if the wait times out.
         """
         clusters = [
             self._topology.cluster_by_id[cluster] for cluster in sorted(self._clusters_with_majority())
         ]
         try:
-            await settle(self._admin, clusters, self._live, self._answered, SETTLE_TIMEOUT_S)
+            await settle(self._admin, clusters, self._live_nodes, self._answered_tx_ids, SETTLE_TIMEOUT_S)
         except TimeoutError:
             self._notes.append(
-                f"before {before}: not every live replica applied all answered decisions within "
+                f"before {next_step}: not every live replica applied all answered decisions within "
                 f"{SETTLE_TIMEOUT_S:g} s"
             )
 
@@ -249,15 +254,19 @@ class _Run:
 
     async def _run_concurrently(self, commands: Sequence[Command]) -> list[CommandResult]:
         """Run transfers and reads: in file order if they share an account, otherwise at the same time."""
-        last_task: dict[AccountId, asyncio.Task[CommandResult]] = {}
+        last_task_by_account: dict[AccountId, asyncio.Task[CommandResult]] = {}
         tasks: list[asyncio.Task[CommandResult]] = []
         async with asyncio.TaskGroup() as group:
             for command in commands:
-                await self._free_slots.acquire()
-                predecessors = {last_task[account] for account in command.accounts if account in last_task}
+                await self._concurrency_limit.acquire()
+                predecessors = {
+                    last_task_by_account[account]
+                    for account in command.accounts
+                    if account in last_task_by_account
+                }
                 task = group.create_task(self._execute_after(predecessors, command))
                 for account in command.accounts:
-                    last_task[account] = task
+                    last_task_by_account[account] = task
                 tasks.append(task)
         return [task.result() for task in tasks]
 
@@ -267,131 +276,143 @@ class _Run:
         try:
             if predecessors:
                 await asyncio.wait(predecessors)
-            no_majority_reason = self._without_majority(command)
-            result = await self._execute(command, no_majority_reason is not None)
+            no_majority_reason = self._no_majority_reason(command)
+            result = await self._execute(command, lacks_majority=no_majority_reason is not None)
             if no_majority_reason is not None and not result.answered:
                 result.reason = no_majority_reason
             self._report_progress()
             return result
         finally:
-            self._free_slots.release()
+            self._concurrency_limit.release()
 
-    def _without_majority(self, command: Command) -> str | None:
-        """Name a cluster without a majority that the command touches; None if there is none."""
+    def _no_majority_reason(self, command: Command) -> str | None:
+        """If the command touches a cluster without a majority, return a text that says so; else None."""
         for account in command.accounts:
             cluster = self._topology.cluster_by_id.get(self._client.directory.cluster_of(account) or 0)
             if cluster is None:
                 continue
-            live = [node for node in cluster.members if node in self._live]
-            if len(live) < majority(len(cluster.members)):
-                members = f"n{cluster.members[0]}-n{cluster.members[-1]}"
-                return f"cluster {cluster.id} has no majority ({nodes_text(live) or 'none'} of {members})"
+            live_members = [node for node in cluster.members if node in self._live_nodes]
+            if len(live_members) < majority(len(cluster.members)):
+                member_range = f"n{cluster.members[0]}-n{cluster.members[-1]}"
+                live_text = nodes_text(live_members) or "none"
+                return f"cluster {cluster.id} has no majority ({live_text} of {member_range})"
         return None
 
     async def _execute(self, command: Command, lacks_majority: bool) -> CommandResult:
-        level = command.level.name.lower()
+        level_name = command.level.name.lower()
         expects_no_answer = lacks_majority and command.level in (Level.LINEARIZABLE, Level.LEASE)
         try:
             if command.kind == "read":
                 deadline_s = self._deadline_s
                 if expects_no_answer:
                     deadline_s = min(deadline_s, NO_MAJORITY_DEADLINE_S)
-                read = await self._client.read(
+                is_ryw = command.level == Level.RYW  # read your writes
+                read_values = await self._client.read(
                     command.accounts,
                     command.level,
                     bound_ms=BOUND_MS_DEFAULT if command.level == Level.BOUNDED else 0,
-                    versions=self._seen.versions(command.accounts) if command.level == Level.RYW else (),
+                    versions=self._seen_versions.versions(command.accounts) if is_ryw else (),
                     deadline_s=deadline_s,
                 )
-                self._seen.note_versions((account, version) for account, (version, _) in read.values.items())
-                return self._read_result(command, level, read)
+                # Later RYW reads must see at least these versions.
+                self._seen_versions.note_versions(
+                    (account, version) for account, (version, _) in read_values.values.items()
+                )
+                return self._read_result(command, level_name, read_values)
             sender, receiver = command.accounts
             legs = transfer_legs(sender, receiver, command.amount)
-            result = await submit_until(self._client, legs, self._deadline_s)
-            self._seen.note(result.accounts)
+            tx_result = await submit_until(self._client, legs, self._deadline_s)
+            self._seen_versions.note(tx_result.accounts)
         except (ClientError, ValueError) as error:
             reason = str(error)
             return CommandResult(
-                command.text, level, command.kind, REFUSED, reason=reason, accounts=command.accounts
+                command.text, level_name, command.kind, REFUSED, reason=reason, accounts=command.accounts
             )
-        return self._transfer_result(command, level, result)
+        return self._transfer_result(command, level_name, tx_result)
 
-    def _transfer_result(self, command: Command, level: str, result: TxResult) -> CommandResult:
-        self._note_if_final(result)
-        row = CommandResult(
+    def _transfer_result(self, command: Command, level_name: str, tx_result: TxResult) -> CommandResult:
+        self._record_if_answered(tx_result)
+        command_result = CommandResult(
             command.text,
-            level,
+            level_name,
             command.kind,
-            result.outcome,
-            reason=result.detail or result.reason,
-            latency_ms=result.latency_ms,
-            answered=result.final,
+            tx_result.outcome,
+            reason=tx_result.detail or tx_result.reason,
+            latency_ms=tx_result.latency_ms,
+            answered=tx_result.final,
             accounts=command.accounts,
         )
-        if result.outcome == UNKNOWN:
-            self._unresolved.append((row, result))
-        return row
+        if tx_result.outcome == UNKNOWN:
+            self._unresolved_transfers.append((command_result, tx_result))
+        return command_result
 
-    def _read_result(self, command: Command, level: str, read: ReadValues) -> CommandResult:
+    def _read_result(self, command: Command, level_name: str, read_values: ReadValues) -> CommandResult:
         balance = None
-        if read.outcome == "ok":
-            _version, balance = read.values[command.accounts[0]]
+        if read_values.outcome == "ok":
+            _version, balance = read_values.values[command.accounts[0]]
         return CommandResult(
             command.text,
-            level,
+            level_name,
             command.kind,
-            read.outcome,
-            reason=read.detail or read.reason,
+            read_values.outcome,
+            reason=read_values.detail or read_values.reason,
             balance=balance,
-            latency_ms=read.latency_ms,
-            answered=read.outcome == "ok",
+            latency_ms=read_values.latency_ms,
+            answered=read_values.outcome == "ok",
             accounts=command.accounts,
         )
 
-    def _note_if_final(self, result: TxResult) -> None:
-        if result.final:
-            self._answered.add(str(result.id))
+    def _record_if_answered(self, tx_result: TxResult) -> None:
+        if tx_result.final:
+            self._answered_tx_ids.add(str(tx_result.id))
 
-    async def _resolve(self) -> None:
+    async def _resolve_transfers(self) -> None:
         """Get a final outcome for each unknown transfer whose coordinating cluster has a majority."""
         majority_clusters = self._clusters_with_majority()
-        pending = [
-            (row, result) for row, result in self._unresolved if result.clusters[0] in majority_clusters
+        resolvable_transfers = [
+            (command_result, tx_result)
+            for command_result, tx_result in self._unresolved_transfers
+            if tx_result.clusters[0] in majority_clusters  # the first cluster is the coordinator
         ]
         deadline_s = max(self._deadline_s, DEADLINE_S)
         answers = await asyncio.gather(
-            *(self._client.resolve(result.id, deadline_s=deadline_s) for _, result in pending)
+            *(
+                self._client.resolve(tx_result.id, deadline_s=deadline_s)
+                for _, tx_result in resolvable_transfers
+            )
         )
-        for (row, result), answer in zip(pending, answers, strict=True):
+        for (command_result, tx_result), answer in zip(resolvable_transfers, answers, strict=True):
             if answer.final:
-                row.resolved = answer.outcome
-                row.reason = answer.reason
-                self._note_if_final(answer)
-                self._unresolved.remove((row, result))
-        await self._settle("the balances")
+                command_result.resolved = answer.outcome
+                command_result.reason = answer.reason
+                self._record_if_answered(answer)
+                self._unresolved_transfers.remove((command_result, tx_result))
+        await self._wait_for_replicas("the balances")
 
-    # --- what is printed --------------------------------------------------
+    # --- the report -------------------------------------------------------
 
-    async def _balances(self) -> dict[str, dict[str, int]]:
+    async def _read_balances(self) -> dict[str, dict[str, int]]:
         """Read every account of the set on every node of its cluster, including failed nodes."""
-        used = sorted({account for command in self._set.commands for account in command.accounts})
-        by_cluster: dict[ClusterId, list[AccountId]] = {}
-        for account in used:
+        used_accounts = sorted(
+            {account for command in self._test_set.commands for account in command.accounts}
+        )
+        accounts_by_cluster: dict[ClusterId, list[AccountId]] = {}
+        for account in used_accounts:
             cluster = self._client.directory.cluster_of(account)
             if cluster is not None:
-                by_cluster.setdefault(cluster, []).append(account)
+                accounts_by_cluster.setdefault(cluster, []).append(account)
         balances: dict[AccountId, dict[str, int]] = {}
-        for cluster, accounts in by_cluster.items():
+        for cluster, accounts in accounts_by_cluster.items():
             members = self._topology.cluster_by_id[cluster].members
-            for first in range(0, len(accounts), ACCOUNTS_MAX):
-                ids = accounts[first : first + ACCOUNTS_MAX]
-                for node, body in (await self._admin.ask(members, "accounts", ids=ids)).items():
-                    for account, balance, *_ in body["accounts"]:
+            for start in range(0, len(accounts), ACCOUNTS_MAX):
+                ids = accounts[start : start + ACCOUNTS_MAX]
+                for node, reply in (await self._admin.ask(members, "accounts", ids=ids)).items():
+                    for account, balance, *_ in reply["accounts"]:
                         balances.setdefault(account, {})[str(node)] = balance
         return {str(account): balances[account] for account in sorted(balances)}
 
-    async def _views(self) -> list[dict[str, Any]]:
-        """The NEW-VIEW messages since the set began, from the replica in each cluster that has the most."""
+    async def _read_views(self) -> list[dict[str, Any]]:
+        """The set's NEW-VIEW messages. For each cluster, use the replica that has recorded the most."""
         replies = await self._admin.ask(self._topology.nodes, "views")
         views: list[dict[str, Any]] = []
         for cluster in self._topology.clusters:
@@ -404,10 +425,11 @@ class _Run:
 
 
 def segments(commands: Sequence[Command]) -> list[list[Command]]:
-    """Split the commands at F and R, which run alone; those between may run at the same time."""
+    """Split the commands into groups that may run concurrently. Each F, R or LF is alone in its group."""
     groups: list[list[Command]] = []
     for command in commands:
-        if command.is_fault or not groups or groups[-1][0].is_fault:
+        follows_fault = bool(groups) and groups[-1][0].is_fault
+        if not groups or command.is_fault or follows_fault:
             groups.append([command])
         else:
             groups[-1].append(command)

@@ -1,4 +1,4 @@
-"""Waits until every answered transaction is applied on all live replicas."""
+"""Waits until all live replicas have applied each transaction whose client has a final answer."""
 
 from __future__ import annotations
 
@@ -19,41 +19,43 @@ ASK_TIMEOUT_S: Final = 1.0
 async def settle(
     fleet: AdminClient, clusters: Iterable[Cluster], live: set[NodeId], answered: set[str], timeout_s: float
 ) -> None:
-    """Wait until each decision in ``answered`` is applied on all ``live`` replicas of ``clusters``.
+    """Wait until all ``live`` replicas of ``clusters`` have applied the ``answered`` transactions.
 
-    Waiting for the log positions in each answer would not be enough. For a participant in two-phase commit,
-    the answer gives only the slot of its Prepare entry, not the later slot of the decision. So two conditions
-    are checked, in this order.
+    The client's answer names log slots, but waiting for those slots would not be enough. For a participant in
+    two-phase commit, the answer gives only the slot of its Prepare entry, not the later slot of the decision.
+    So two conditions are checked, in this order.
 
-    First, each cluster has an established leader with nothing in flight, and all its live replicas have
-    applied the same slots. Then they have applied the Prepare of every answered transaction: the cluster
-    voted after its Prepare was chosen, and an established leader has all chosen slots.
+    First, each cluster has an *established* leader, one that has finished taking over. That leader has no
+    proposal in flight, and all live replicas have applied the same slots. A cluster votes only after its
+    Prepare entry is chosen, and an established leader has all chosen slots. So the replicas have applied the
+    Prepare entry of every answered transaction.
 
     Second, no replica holds a lock of an answered transaction. Only the decision releases the locks of a
     prepared transaction, so the decision is applied too.
 
     Args:
-        fleet: the operator connections to the nodes.
+        fleet: the admin client that queries the nodes.
         clusters: the clusters with a majority among ``live``.
-        answered: the TxIds of transactions with a final outcome, as text.
+        live: the nodes that are up.
+        answered: the ids of the transactions with a final outcome, as text.
 
     Raises:
-        TimeoutError: a replica did not apply them in time.
-        OperatorError: a node refused.
+        TimeoutError: a replica did not apply the transactions within ``timeout_s``.
+        OperatorError: a node refused a query.
     """
     live_by_cluster = [[node for node in cluster.members if node in live] for cluster in clusters]
     nodes = [node for members in live_by_cluster for node in members]
     async with asyncio.timeout(timeout_s):
         while True:
             statuses = await fleet.statuses(nodes, timeout_s=ASK_TIMEOUT_S)
-            caught_up = all(_is_caught_up(statuses, members) for members in live_by_cluster)
-            if caught_up and not await _holds_lock(fleet, nodes, answered):
+            are_all_caught_up = all(_is_caught_up(statuses, members) for members in live_by_cluster)
+            if are_all_caught_up and not await _may_hold_lock(fleet, nodes, answered):
                 return
             await asyncio.sleep(POLL_S)
 
 
 def _is_caught_up(statuses: dict[NodeId, Status], members: list[NodeId]) -> bool:
-    """Whether a leader among ``members`` has nothing in flight, and all have applied the same slots."""
+    """Whether one of ``members`` is an idle leader, and all members match its ballot and applied slot."""
     if any(node not in statuses for node in members):
         return False
     member_statuses = [statuses[node] for node in members]
@@ -62,6 +64,7 @@ def _is_caught_up(statuses: dict[NodeId, Status], members: list[NodeId]) -> bool
         for status in member_statuses
         if status["role"] == "leader"
         and status["established"]
+        # Every proposed slot is chosen (the watermark) and applied.
         and status["proposed"] == status["watermark"] == status["applied"]
         and not status["queue"]
     ]
@@ -74,9 +77,9 @@ def _is_caught_up(statuses: dict[NodeId, Status], members: list[NodeId]) -> bool
     )
 
 
-async def _holds_lock(admin: AdminClient, nodes: list[NodeId], answered: set[str]) -> bool:
-    """Whether a node holds a lock of an answered transaction, or does not answer."""
+async def _may_hold_lock(admin: AdminClient, nodes: list[NodeId], answered_tx_ids: set[str]) -> bool:
+    """Whether any node holds a lock of one of these transactions, or fails to reply."""
     replies = await admin.ask(nodes, "locks", timeout_s=ASK_TIMEOUT_S)
     if len(replies) < len(nodes):
         return True
-    return any(lock["tx"] in answered for reply in replies.values() for lock in reply["locks"])
+    return any(lock["tx"] in answered_tx_ids for reply in replies.values() for lock in reply["locks"])
