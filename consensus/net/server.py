@@ -268,7 +268,7 @@ class Server:
         wire.on_undecodable = partial(self._on_undecodable_hello, wire)
         wire.allowed = _ALLOWED_IN_FIRST_FRAME
         loop = asyncio.get_running_loop()
-        self._hello_timers[wire] = loop.call_later(HELLO_TIMEOUT_S, self._on_hello_timeout, wire)
+        self._hello_timers[wire] = loop.call_later(HELLO_TIMEOUT_S, self._hello_timed_out, wire)
         return wire
 
     def _answer_handshake(self, protocol: ServerProtocol, wire: Wire, request: Request) -> Response:
@@ -293,7 +293,7 @@ class Server:
         _log.warning("refused a connection from %s: %s", wire.peer, reason)
         return protocol.reject(status, reason + "\n")
 
-    def _on_hello_timeout(self, wire: Wire) -> None:
+    def _hello_timed_out(self, wire: Wire) -> None:
         self._counters["connections_refused"] += 1
         del self._hello_timers[wire]
         if not wire.connected:  # the TLS handshake has failed
