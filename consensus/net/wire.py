@@ -1,9 +1,9 @@
 """A websocket connection for messages of :mod:`consensus.protocol.codec`.
 
-:class:`Wire` is an ``asyncio.Protocol`` around the sans-I/O protocol of ``websockets``. ``data_received``
-passes messages to a callback. All messages that are sent in one iteration of the event loop go into one
-frame. There is no task or future per message, which halves the CPU time of a round trip compared with
-``websockets.asyncio``. After the handshake, whole binary frames take a faster path (framing.py).
+:class:`Wire` is an ``asyncio.Protocol`` around the sans-I/O protocol of ``websockets``. It passes incoming
+messages to a callback, and sends all outgoing messages of one event-loop iteration in one frame. It needs no
+task or future per message, so a round trip costs half as much CPU time as with ``websockets.asyncio``.
+After the handshake, unfragmented binary frames take the *fast path*: framing.py parses them directly.
 
 *Idle messages* are the heartbeats and acknowledgements of a cluster without traffic. They are sent inside
 websocket pongs, and the receiver buffers them to process several together (:meth:`Wire.process_idle`).
@@ -30,17 +30,17 @@ from consensus.net.framing import Masker
 from consensus.net.lamport import LamportClock
 from consensus.protocol import codec
 
-QUEUE_BYTES_MAX: Final = 8 << 20
+QUEUE_BYTES_MAX: Final = 8 << 20  # a connection with more unsent bytes is closed
 REASON_BYTES_MAX: Final = 100
 """Maximum size of a close reason; a control frame has room for 123 bytes."""
 _HIGH_WATER_BYTES: Final = 1 << 18
-"""Size limit of the transport's buffer. The rest waits in :class:`Wire`, where urgent messages go first."""
-ALIVE_CHECK_S: Final = 10.0
+"""Size limit of the transport's buffer. Further messages wait in :class:`Wire`, urgent ones first."""
+ALIVE_CHECK_S: Final = 10.0  # interval between calls of Wire.check_alive
 _SILENT_CHECKS_MAX: Final = 3  # consecutive calls of Wire.check_alive with nothing received in between
 NETWORK_CHECK_S: Final = 0.5
 """Interval between checks for TCP acknowledgements while messages are being sent."""
-_QUIET_CHECKS_MAX: Final = 10
-"""Checking stops after this many checks with nothing sent, since no acknowledgement is outstanding."""
+_CHECKS_AFTER_SEND_MAX: Final = 10
+"""The checks stop this many intervals after the last send, since no acknowledgement is outstanding."""
 _CLOSE_TIMEOUT_S: Final = 1.0
 _TLS_HELLO: Final = b"\x16\x03"
 """The first bytes of a TLS connection. No HTTP request or response starts with them."""
@@ -48,10 +48,11 @@ _IDLE_MESSAGES_MAX: Final = 64
 """Maximum number of buffered idle messages; further ones are dropped."""
 
 OnFrame = Callable[[int, list[Any]], None]
-"""Called with the incarnation and the messages of one frame."""
+"""Called with a frame's incarnation (a number that increases with each reset of the bank) and messages."""
 OnLost = Callable[[str], None]
 """Called once when the connection ends, with the reason."""
 OnRequest = Callable[["Wire", Request], Response]
+"""Called on the listening side to answer the HTTP request that opens the websocket handshake."""
 
 _log = logging.getLogger(__name__)
 
@@ -60,12 +61,12 @@ class Wire(asyncio.Protocol):
     """One end of a connection, on the dialling or the listening side.
 
     Attributes:
-        incarnation: stamped on outgoing frames. The number increases with each reset of the bank.
+        incarnation: the incarnation that is written into outgoing frames.
         on_frame: called with every frame; may be replaced at any time.
         on_lost: called when the connection has ended.
         on_open: called when the websocket handshake is done.
-        allowed: the types of messages that the other end may send; None for all. Others count as malformed.
-        sent, received: numbers of messages since the start.
+        allowed: the message types that the other end may send; None for all. Any other type is malformed.
+        sent, received: the numbers of messages sent and received on this connection.
         close_code: the websocket close code once the connection is closing; 0 before.
     """
 
@@ -85,13 +86,11 @@ class Wire(asyncio.Protocol):
         self.on_lost = on_lost
         self.on_open: Callable[[], None] | None = None
         self.on_sent: Callable[[list[bytes], int], None] | None = None
-        """Called for each outgoing frame, with its encoded messages and the number sent before them."""
+        """Called for each outgoing frame, with its encoded messages and the count of all earlier messages."""
         self.on_dirty: Callable[[Wire], None] | None = None
-        """Called when the first message is queued. It must schedule :meth:`flush` for the end of this
-        event-loop iteration.
-        """
+        """Called when a flush is needed. Must schedule :meth:`flush` for the end of this loop iteration."""
         self.on_undecodable: Callable[[bytes, codec.CodecError], None] | None = None
-        """Called with a frame that cannot be decoded, instead of :meth:`refuse`."""
+        """Called with any undecodable frame. Without this callback, such a frame closes the connection."""
         self.allowed: frozenset[type] | None = None
         self.life = 0
         """The generation number of the node at the other end; it increases when that node is replaced."""
@@ -101,7 +100,7 @@ class Wire(asyncio.Protocol):
         self.received = 0
         self.close_code = 0
         self.close_reason = ""
-        self._received_data = False
+        self._has_new_data = False  # since the last call of check_alive
         self._silent_checks = 0
         self._protocol = protocol
         self._on_request = on_request
@@ -109,14 +108,14 @@ class Wire(asyncio.Protocol):
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport | None = None
         self._queue: list[bytes] = []
-        self._urgent: list[bytes] = []
+        self._urgent_queue: list[bytes] = []
         self._queued_bytes = 0
-        self._flush_due = False
-        self._paused = False
+        self._is_flush_scheduled = False
+        self._is_paused = False  # True while the transport's buffer is full
         self._masker = Masker() if isinstance(protocol, ClientProtocol) else None
         """Set only on the dialling side: a websocket client masks its frames, and a server does not."""
-        self._fast_path = False
-        self._buffer = b""
+        self._uses_fast_path = False
+        self._partial_frame = b""
         self._fragments: list[bytes] = []
         self._idle_messages: list[tuple[bytes, int, int, float]] = []
         """Unprocessed idle messages, each as (received bytes, payload start, payload end, arrival time)."""
@@ -125,12 +124,12 @@ class Wire(asyncio.Protocol):
         self._abort_timer: asyncio.TimerHandle | None = None
         self._network_check: asyncio.TimerHandle | None = None
         self._socket: Any = None
-        self._lost = False
+        self._is_lost = False
 
     @property
     def open(self) -> bool:
         """Whether messages can be exchanged."""
-        return self._protocol.state is OPEN and not self._lost
+        return self._protocol.state is OPEN and not self._is_lost
 
     @property
     def connected(self) -> bool:
@@ -143,7 +142,7 @@ class Wire(asyncio.Protocol):
         address = self._transport and self._transport.get_extra_info("peername")
         return f"{address[0]}:{address[1]}" if isinstance(address, tuple) else "unknown"
 
-    # --- out -------------------------------------------------------------------
+    # --- sending and closing ---------------------------------------------------
 
     def send(self, message: bytes) -> None:
         """Send one encoded message, in one frame with the other messages of this event-loop iteration.
@@ -153,8 +152,8 @@ class Wire(asyncio.Protocol):
         """
         self._queue.append(message)
         self._queued_bytes += len(message)
-        if not self._flush_due:
-            self._flush_due = True
+        if not self._is_flush_scheduled:
+            self._is_flush_scheduled = True
             if self.on_dirty is not None:
                 self.on_dirty(self)
             else:
@@ -164,19 +163,18 @@ class Wire(asyncio.Protocol):
 
     def send_urgent(self, message: bytes) -> None:
         """Send an encoded message ahead of those that are queued because the other end reads too slowly."""
-        if not self._paused:
+        if not self._is_paused:
             self.send(message)
             return
-        self._urgent.append(message)
+        self._urgent_queue.append(message)
         self._queued_bytes += len(message)
 
     def send_idle(self, message: bytes) -> None:
-        """Send a message that the other end may process late, see :meth:`process_idle`.
+        """Send a message that the other end may process late (see :meth:`process_idle`).
 
-        It is sent immediately in a pong, unless other messages are queued or the other end does not read
-        pongs.
+        The dialling side sends it immediately in a pong, if the other end reads pongs and nothing is queued.
         """
-        if not self.takes_pongs or self._masker is None or not self.open or self._queue or self._paused:
+        if not self.takes_pongs or self._masker is None or not self.open or self._queue or self._is_paused:
             self.send_urgent(message)
             return
         payload = self._next_frame([message])
@@ -187,27 +185,27 @@ class Wire(asyncio.Protocol):
     def discard(self) -> None:
         """Drop the unsent messages."""
         self._queue = []
-        self._urgent = []
+        self._urgent_queue = []
         self._queued_bytes = 0
 
     def flush(self) -> None:
         """Write the queued messages to the transport now."""
-        self._flush_due = False
+        self._is_flush_scheduled = False
         protocol = self._protocol
-        if protocol.state is not OPEN or self._lost:
+        if protocol.state is not OPEN or self._is_lost:
             if protocol.state is not State.CONNECTING:
                 self.discard()
             return
-        if self._urgent:
-            self._queue[:0] = self._urgent
-            self._urgent = []
-        while (queue := self._queue) and not self._paused:
+        if self._urgent_queue:
+            self._queue[:0] = self._urgent_queue
+            self._urgent_queue = []
+        while (messages := self._queue) and not self._is_paused:
             if self._queued_bytes <= codec.CHUNK_BYTES:
                 self._queue = []
                 self._queued_bytes = 0
             else:
-                queue = self._take_chunk()
-            self._send_frame(self._next_frame(queue))
+                messages = self._take_chunk()
+            self._send_frame(self._next_frame(messages))
         if self._network_check is None and self._socket is not None:
             self._schedule_network_check()
 
@@ -229,46 +227,46 @@ class Wire(asyncio.Protocol):
             transport.write(framing.binary_header(len(payload)) + payload)
 
     def _take_chunk(self) -> list[bytes]:
-        """Remove as many messages as fit one frame from the queue, at least one."""
-        size = count = 0
+        """Dequeue as many messages as fit into one frame, but at least one."""
+        size_bytes = count = 0
         for message in self._queue:
-            size += len(message)
-            if count and size > codec.CHUNK_BYTES:
-                size -= len(message)
+            size_bytes += len(message)
+            if count and size_bytes > codec.CHUNK_BYTES:
+                size_bytes -= len(message)
                 break
             count += 1
         chunk = self._queue[:count]
         del self._queue[:count]
-        self._queued_bytes -= size
+        self._queued_bytes -= size_bytes
         return chunk
 
     def check_alive(self) -> None:
         """Ping a silent connection, and abort it if it stays silent. Call every :data:`ALIVE_CHECK_S`."""
         if not self.open:
             return
-        self._silent_checks = 0 if self._received_data else self._silent_checks + 1
+        self._silent_checks = 0 if self._has_new_data else self._silent_checks + 1
         if self._silent_checks > _SILENT_CHECKS_MAX:
             self.abort(f"silent for {_SILENT_CHECKS_MAX * ALIVE_CHECK_S:.0f} s")
-        elif not self._received_data:
+        elif not self._has_new_data:
             self._protocol.send_ping(b"")
             self._write_protocol_data()
-        self._received_data = False
+        self._has_new_data = False
 
     def close(self, code: int = NORMAL, reason: str = "") -> None:
-        """Send the queued messages (unless overloaded), then close; the other end has a second to respond."""
-        if self.close_code or self._lost:
+        """Flush the queue, unless ``code`` is OVERLOADED, and close. The other end has 1 s to respond."""
+        if self.close_code or self._is_lost:
             return
         if self.open:
             if code == OVERLOADED:
                 self.discard()
-            self._paused = False
+            self._is_paused = False
             self.flush()
             self._protocol.send_close(code, reason)
             self._write_protocol_data()
         elif self._transport is not None and self._protocol.state is State.CONNECTING:
             self._transport.abort()
         self.close_code, self.close_reason = code, reason
-        self._fast_path = False
+        self._uses_fast_path = False
         self._schedule_abort()
 
     def abort(self, reason: str) -> None:
@@ -287,7 +285,7 @@ class Wire(asyncio.Protocol):
                 transport.close()
 
     def _schedule_abort(self) -> None:
-        if self._abort_timer is None and self._transport is not None and not self._lost:
+        if self._abort_timer is None and self._transport is not None and not self._is_lost:
             self._abort_timer = self._loop.call_later(_CLOSE_TIMEOUT_S, self._transport.abort)
 
     # --- asyncio.Protocol ----------------------------------------------------------
@@ -299,14 +297,14 @@ class Wire(asyncio.Protocol):
             self._write_protocol_data()
         self._socket = transport.get_extra_info("socket")
 
-    def _schedule_network_check(self, quiet: int = 0) -> None:
-        """Schedule a check for TCP acknowledgements. ``quiet`` counts the checks since the last send."""
+    def _schedule_network_check(self, checks_since_send: int = 0) -> None:
+        """Schedule a check that the other end acknowledges the sent data at the TCP level."""
         self._network_check = self._loop.call_later(
-            NETWORK_CHECK_S, self._check_network, self.sent, self.received, quiet
+            NETWORK_CHECK_S, self._check_network, self.sent, self.received, checks_since_send
         )
 
-    def _check_network(self, sent_before: int, received_before: int, quiet: int) -> None:
-        """Abort the connection if the network is down, so that a new one opens as soon as it is back."""
+    def _check_network(self, sent_before: int, received_before: int, checks_since_send: int) -> None:
+        """Abort the connection if the network is down, so that a new one opens once the network recovers."""
         self._network_check = None
         assert self._transport is not None
         if self._transport.is_closing():
@@ -314,37 +312,37 @@ class Wire(asyncio.Protocol):
         if self.received == received_before and sockets.unanswered(self._socket):
             self.abort(f"nothing was acknowledged for {sockets.UNANSWERED_MS / 1e3:g} s")
             return
-        quiet = quiet + 1 if self.sent == sent_before else 0
-        if quiet < _QUIET_CHECKS_MAX:
-            self._schedule_network_check(quiet)
+        checks_since_send = checks_since_send + 1 if self.sent == sent_before else 0
+        if checks_since_send < _CHECKS_AFTER_SEND_MAX:
+            self._schedule_network_check(checks_since_send)
 
     def data_received(self, data: bytes) -> None:
-        self._received_data = True
-        if self._buffer:
-            data = self._buffer + data
-            self._buffer = b""
-        masked = self._masker is None  # the listening side receives masked frames
+        self._has_new_data = True
+        if self._partial_frame:
+            data = self._partial_frame + data
+            self._partial_frame = b""
+        is_masked = self._masker is None  # the listening side receives masked frames
         offset = 0
-        while self._fast_path:
-            first_byte, start, end = framing.find_frame(data, offset, masked, codec.FRAME_BYTES_MAX)
+        while self._uses_fast_path:
+            first_byte, start, end = framing.find_frame(data, offset, is_masked, codec.FRAME_BYTES_MAX)
             if first_byte == framing.BINARY and not self._fragments:
                 if self._idle_messages:
                     self.process_idle()
-                self._handle_message(framing.unmask(data, start, end) if masked else data[start:end])
+                self._handle_message(framing.unmask(data, start, end) if is_masked else data[start:end])
             elif first_byte == framing.PONG and end > start and self._can_buffer_idle():
                 self._idle_messages.append((data, start, end, time.monotonic()))
-            elif first_byte >= 0:  # any other complete frame
-                self._feed(data[offset:end])
+            elif first_byte >= 0:  # any other complete frame; negative values mean INCOMPLETE or INVALID
+                self._feed_protocol(data[offset:end])
             elif first_byte == framing.INCOMPLETE[0]:
-                self._buffer = data[offset:] if offset else data
+                self._partial_frame = data[offset:] if offset else data
                 return
             else:  # framing.INVALID
-                self._fast_path = False
+                self._uses_fast_path = False
                 break
             offset = end
             if offset == len(data):
                 return
-        self._feed(data[offset:] if offset else data)
+        self._feed_protocol(data[offset:] if offset else data)
 
     def _can_buffer_idle(self) -> bool:
         """Whether to buffer a pong as an idle message. Only the dialling node sends idle messages."""
@@ -353,22 +351,22 @@ class Wire(asyncio.Protocol):
         )
 
     def process_idle(self) -> bool:
-        """Process the idle messages that have arrived. Returns whether there were any.
+        """Process the buffered idle messages. Returns whether there were any.
 
-        They are deferred until the next message arrives or this method is called. A process wakes up with
-        cold CPU caches, so handling several in one wakeup saves most of an idle cluster's CPU time.
+        They wait until an ordinary message arrives or this method is called. A process wakes up with cold
+        CPU caches, so handling several messages per wakeup saves most of an idle cluster's CPU time.
         """
         if not self._idle_messages:
             return False
-        buffered, self._idle_messages = self._idle_messages, []
-        for data, start, end, arrived_s in buffered:
+        idle_messages, self._idle_messages = self._idle_messages, []
+        for data, start, end, arrived_s in idle_messages:
             self.idle_arrived_s = arrived_s
             self._handle_message(framing.unmask(data, start, end))
         self.idle_arrived_s = 0.0
         return True
 
-    def _feed(self, data: bytes) -> None:
-        """Pass data to ``websockets``: handshakes, control frames, fragments and errors."""
+    def _feed_protocol(self, data: bytes) -> None:
+        """Pass data to ``websockets``, which handles handshakes, control frames, fragments and errors."""
         protocol = self._protocol
         if protocol.state is State.CONNECTING and data.startswith(_TLS_HELLO):
             self._refuse_tls()
@@ -376,16 +374,16 @@ class Wire(asyncio.Protocol):
         protocol.receive_data(data)
         for event in protocol.events_received():
             if isinstance(event, Frame):
-                if not self.close_code:
+                if not self.close_code:  # the connection is not closing
                     self._handle_frame(event)
             else:
                 self._handle_handshake(event)
-                # The fast path starts now, unless frame data follows the blank line that ends the handshake.
-                self._fast_path = self.open and data.find(b"\r\n\r\n") == len(data) - 4
+                # Use the fast path, unless frame data follows the blank line that ends the handshake.
+                self._uses_fast_path = self.open and data.find(b"\r\n\r\n") == len(data) - 4
         if protocol.writes:
             self._write_protocol_data()
         if protocol.close_expected():
-            self._fast_path = False
+            self._uses_fast_path = False
             self._on_closing()
 
     def _refuse_tls(self) -> None:
@@ -411,7 +409,7 @@ class Wire(asyncio.Protocol):
             self.refuse("a text frame; messages are binary")
 
     def _handle_message(self, data: bytes) -> None:
-        """Process a whole websocket message: one frame of the codec."""
+        """Decode a complete websocket message, and pass the codec messages in it to ``on_frame``."""
         try:
             incarnation, messages, lamport = codec.decode_stamped(data)
         except codec.CodecError as error:
@@ -420,8 +418,8 @@ class Wire(asyncio.Protocol):
             else:
                 self.refuse(str(error))
             return
-        allowed = self.allowed
-        if allowed is not None and not allowed.issuperset(map(type, messages)):
+        allowed_types = self.allowed
+        if allowed_types is not None and not allowed_types.issuperset(map(type, messages)):
             self.refuse("a message that the role of this connection does not allow")
             return
         self.received += len(messages)
@@ -448,37 +446,37 @@ class Wire(asyncio.Protocol):
     def _on_closing(self) -> None:
         """Called when either side has started the closing handshake."""
         if not self.close_code:
-            close = self._protocol.close_rcvd or self._protocol.close_sent
-            if close is not None:
-                self.close_code, self.close_reason = int(close.code), close.reason
+            close_frame = self._protocol.close_rcvd or self._protocol.close_sent
+            if close_frame is not None:
+                self.close_code, self.close_reason = int(close_frame.code), close_frame.reason
                 if self._protocol.parser_exc is not None:
-                    _log.warning("closing the connection with %s: %s", self.peer, close.reason)
+                    _log.warning("closing the connection with %s: %s", self.peer, close_frame.reason)
         self._schedule_abort()
 
     def pause_writing(self) -> None:
-        self._paused = True
+        self._is_paused = True
 
     def resume_writing(self) -> None:
-        self._paused = False
+        self._is_paused = False
         self.flush()
 
     def connection_lost(self, error: Exception | None) -> None:
-        self._lost = True
+        self._is_lost = True
         for timer in (self._abort_timer, self._network_check):
             if timer is not None:
                 timer.cancel()
         self.discard()
-        failure = self._protocol.handshake_exc
+        handshake_error = self._protocol.handshake_exc
         reason = self.close_reason or (str(error) if error else "")
-        if failure is not None and not reason:
-            reason = str(failure)
+        if handshake_error is not None and not reason:
+            reason = str(handshake_error)
         if self.close_code:
             reason = f"closed with {self.close_code} {reason}".rstrip()
         self.on_lost(reason or "the other end closed the connection")
 
 
 def __getattr__(name: str) -> Any:
-    """Export ``dial`` as in the first release; lazily, as :mod:`consensus.net.dial` imports this module."""
+    """Re-export ``dial`` for older programs. The import is lazy because it would be circular."""
     if name == "dial":
         return import_module("consensus.net.dial").dial
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -1,7 +1,10 @@
 """``python -m consensus.node --node 1 --config FILE --data DIR``: runs one node until SIGTERM or SIGINT.
 
-``paxos-bank node`` does the same. The cluster secret comes from the environment variable
-``PAXOS_BANK_SECRET``, or from the file ``secret`` next to the topology file.
+``paxos-bank node`` does the same. FILE is the topology file, which lists the bank's clusters and nodes.
+The shared secret comes from the environment variable ``PAXOS_BANK_SECRET``, or from the file ``secret`` next
+to the topology file.
+
+A *site* is a Django process that serves the bank's web pages. The node connects to every configured site.
 
 Exit status: 0 stopped on request, 2 wrong configuration, 3 disk failure, 1 any other error. The node logs
 JSON lines to stderr. If it cannot start, it prints the reason as one line of plain text.
@@ -52,13 +55,13 @@ class ConfigError(Exception):
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run a node; returns the exit status."""
-    return run(_parse(arguments))
+    return run(_parse_arguments(arguments))
 
 
 def run(args: argparse.Namespace) -> int:
     """Run a node with the parsed options of :func:`add_arguments`; returns the exit status."""
     try:
-        topology, secret, sites = _configuration(args)
+        topology, secret, sites = _load_configuration(args)
     except ConfigError as error:
         return _report_failure(EXIT_CONFIG, str(error))
     logs.configure(args.node, args.log_level)
@@ -67,7 +70,7 @@ def run(args: argparse.Namespace) -> int:
 
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     try:
-        return uvloop.run(_run(args.node, topology, Path(args.data), args.bootstrap, secret, sites))
+        return uvloop.run(_run_node(args.node, topology, Path(args.data), args.bootstrap, secret, sites))
     except FolderInUse as error:
         return _report_failure(EXIT_OTHER, str(error))
     except FolderOutdated as error:
@@ -75,24 +78,27 @@ def run(args: argparse.Namespace) -> int:
     except StorageError as error:
         return _report_failure(EXIT_DISK, str(error))
     except OSError as error:
-        me = topology.nodes[args.node]
+        node = topology.nodes[args.node]
         if error.errno and not isinstance(error, socket.gaierror):  # DNS error codes are not errno values
             reason = os.strerror(error.errno).lower()
         else:
             reason = error.strerror or str(error)
-        return _report_failure(EXIT_OTHER, f"node {me.id} cannot listen on {me.bind}:{me.port}: {reason}")
+        return _report_failure(
+            EXIT_OTHER, f"node {node.id} cannot listen on {node.bind}:{node.port}: {reason}"
+        )
 
 
-async def _run(
-    me: NodeId, topology: Topology, data: Path, bootstrap: bool, secret: str, sites: list[Target]
+async def _run_node(
+    node_id: NodeId, topology: Topology, data_dir: Path, bootstrap: bool, secret: str, sites: list[Target]
 ) -> int:
     import asyncio
 
-    first_ballot = Ballot(1, topology.cluster_by_node[me].first_leader)
+    first_ballot = Ballot(1, topology.cluster_by_node[node_id].first_leader)
+    # NEMESIS_VARIABLE is an environment variable that enables simulated disk faults.
     files = BreakableFiles() if os.environ.get(NEMESIS_VARIABLE) else Files()
-    folder = NodeFolder(data, me, first_ballot, topology.limits.segment_bytes, files)
+    folder = NodeFolder(data_dir, node_id, first_ballot, topology.limits.segment_bytes, files)
     try:
-        node = Node(me, topology, folder, bootstrap, secret, sites)
+        node = Node(node_id, topology, folder, bootstrap, secret, sites)
         loop = asyncio.get_running_loop()
         for signal_number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(signal_number, node.stop)
@@ -101,14 +107,14 @@ async def _run(
         folder.close()
 
 
-def _parse(arguments: Sequence[str] | None) -> argparse.Namespace:
+def _parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m consensus.node", description="Run one node of the bank.")
     add_arguments(parser)
     return parser.parse_args(arguments)
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the options of a node."""
+    """Add a node's command-line options to ``parser``."""
     parser.add_argument("--node", type=int, required=True, help="id of the node in the topology")
     parser.add_argument(
         "--topology", "--config", dest="config", required=True, metavar="FILE", help="the topology (YAML)"
@@ -136,14 +142,15 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--log-level", default="INFO", choices=("DEBUG", "INFO", "WARNING", "ERROR"))
 
 
-def _configuration(args: argparse.Namespace) -> tuple[Topology, str, list[Target]]:
+def _load_configuration(args: argparse.Namespace) -> tuple[Topology, str, list[Target]]:
+    """Load and check the topology, the shared secret and the addresses of the sites."""
     try:
         topology = topology_file.load(Path(args.config))
     except topology_file.TopologyError as error:
         raise ConfigError(str(error)) from error
     if args.node not in topology.nodes:
-        known = ", ".join(map(str, topology.nodes))
-        raise ConfigError(f"--node {args.node}: {args.config} has the nodes {known}")
+        node_ids = ", ".join(map(str, topology.nodes))
+        raise ConfigError(f"--node {args.node}: {args.config} has the nodes {node_ids}")
     try:
         secret = shared_secret(Path(args.config))
         sites = [control.parse_url(url, topology.tls) for url in args.control]
@@ -165,6 +172,7 @@ def _configuration(args: argparse.Namespace) -> tuple[Topology, str, list[Target
 
 
 def _report_failure(status: int, reason: str) -> int:
+    """Print ``reason`` as one line on stderr, and return the exit status ``status``."""
     # If stderr is a file on a full disk, the write fails. The exit status still reports the kind of failure.
     with contextlib.suppress(OSError):
         sys.stderr.write(reason.replace("\n", " ") + "\n")

@@ -1,12 +1,15 @@
-"""Records which accounts are used together, as input for the partitioner.
+"""Records which accounts are used together.
+
+The redistribution *planner* uses these records to decide which accounts to move to another cluster.
 
 Ring buffers hold this node's most recent transactions and reads, without sampling. Their size is fixed, so
-heavier traffic means a shorter history. A transaction is recorded by the leader that receives it (for a
-cross-cluster transaction, the coordinator's leader). A retry counts as another transaction. The data stays on
-the node until a planner requests it.
+heavier traffic means a shorter history. The data stays on the node until the planner requests it.
+
+A transaction is recorded by the leader that receives it from the client. For a cross-cluster transaction,
+that is the leader of the coordinating cluster. A retry counts as another transaction.
 
 A *pair* is a transaction with two accounts, and a *set* is one with more. Entries have no timestamps.
-Instead, a *mark* periodically records the time and the write position of each buffer.
+Instead, the node periodically stores a *mark*: the current time and the write position of each buffer.
 """
 
 from __future__ import annotations
@@ -23,21 +26,21 @@ from consensus.protocol.messages.entries import Item
 from consensus.protocol.types import LEGS_MAX
 
 PAIRS: Final = 1 << 17
-"""Capacity for transactions with two legs: 1 MiB."""
+"""Number of pairs that are stored; they take 1 MiB."""
 SETS: Final = 1 << 12
-"""Capacity for transactions with more legs."""
+"""Number of sets that are stored."""
 READS: Final = 1 << 17
-"""Capacity for the accounts of reads."""
+"""Number of account ids that are stored for reads."""
 MARK_INTERVAL_US: Final = 250_000
-"""Time between two marks, which is the precision with which the age of an entry is known."""
+"""Time between two marks. An entry's age is known only to this precision."""
 MARKS_MAX: Final = 2_048
 ROWS_MAX: Final = 8_192
-"""Maximum number of entries of one kind in a reply."""
+"""Maximum number of entries of each kind (pairs, sets, reads) in one reply to the planner."""
 ACCOUNT_BITS: Final = 32
 """A pair is packed into one integer as ``payer << ACCOUNT_BITS | payee``."""
 
 Position = tuple[int, int, int]
-"""Counts since startup: (two-leg transactions, transactions with more legs, reads)."""
+"""The write positions of the three buffers: the numbers of (pairs, sets, read accounts) added so far."""
 
 
 class Ring:
@@ -55,7 +58,7 @@ class Ring:
         self.position = 0
 
     def add(self, values: Iterable[int]) -> None:
-        """Append ``values``. Those that do not fit the array's type are skipped: they are not accounts."""
+        """Append ``values``. A value that overflows the array's type is not an account id, and is skipped."""
         buffer, position, mask = self._values, self.position, self._capacity - 1
         for value in values:
             try:
@@ -66,19 +69,22 @@ class Ring:
         self.position = position
 
     def since(self, position: int, limit: int) -> tuple[int, bytes]:
-        """Read up to ``limit`` integers from ``position`` on. Returns the actual start and the bytes."""
-        first = max(position, self.position - self._capacity)  # older values have been overwritten
-        stop = min(self.position, first + limit)
-        if first >= stop:
+        """Read up to ``limit`` integers, starting at ``position``.
+
+        Returns the position of the first integer that was read, and the integers as bytes.
+        """
+        start = max(position, self.position - self._capacity)  # older values have been overwritten
+        stop = min(self.position, start + limit)
+        if start >= stop:
             return self.position, b""
         mask = self._capacity - 1
-        start_index, stop_index = first & mask, stop & mask
+        start_index, stop_index = start & mask, stop & mask
         buffer = self._values
         if start_index < stop_index:
-            part = buffer[start_index:stop_index]
+            values = buffer[start_index:stop_index]
         else:  # the range wraps around
-            part = buffer[start_index:] + buffer[:stop_index]
-        return first, part.tobytes()
+            values = buffer[start_index:] + buffer[:stop_index]
+        return start, values.tobytes()
 
 
 class AccessCounts:
@@ -89,7 +95,7 @@ class AccessCounts:
         self._pairs = Ring("Q", PAIRS)
         self._reads = Ring("I", READS)
         self._sets: deque[tuple[int, ...]] = deque(maxlen=SETS)
-        self._sets_total = 0
+        self._sets_position = 0
         self._marks: deque[tuple[int, int, int, int]] = deque(maxlen=MARKS_MAX)
         """Each mark is a time followed by the positions of pairs, sets and reads."""
         self._next_mark_us = 0
@@ -97,77 +103,83 @@ class AccessCounts:
     def submitted(self, items: list[Item], now_us: int) -> None:
         """Record transactions that arrived at this leader."""
         if now_us >= self._next_mark_us:
-            self._mark(now_us)
+            self._add_mark(now_us)
         pairs: list[int] = []
         for item in items:
-            legs = item.legs
-            if len(legs) == 4:  # two legs, flattened as account, delta, account, delta
+            legs = item.legs  # a flat sequence with two values per account: its id and its balance change
+            if len(legs) == 4:  # two accounts
                 payer, _, payee, _ = legs
-                if not payee >> ACCOUNT_BITS:  # the payee fits into the lower half
+                if not payee >> ACCOUNT_BITS:  # the payee's id fits into the lower 32 bits
                     pairs.append(payer << ACCOUNT_BITS | payee)
             elif 4 < len(legs) <= 2 * LEGS_MAX:
                 self._sets.append(tuple(legs[::2]))
-                self._sets_total += 1
+                self._sets_position += 1
         self._pairs.add(pairs)
 
     def read(self, items: list[ReadItem], now_us: int) -> None:
         """Record reads that arrived at this node."""
         if now_us >= self._next_mark_us:
-            self._mark(now_us)
+            self._add_mark(now_us)
         self._reads.add([account for item in items for account in item.accounts])
 
-    def _mark(self, now_us: int) -> None:
+    def _add_mark(self, now_us: int) -> None:
         self._next_mark_us = now_us + MARK_INTERVAL_US
         now_ms = time.time_ns() // 1_000_000
-        self._marks.append((now_ms, self._pairs.position, self._sets_total, self._reads.position))
+        self._marks.append((now_ms, self._pairs.position, self._sets_position, self._reads.position))
 
     @property
     def position(self) -> Position:
-        return self._pairs.position, self._sets_total, self._reads.position
+        return self._pairs.position, self._sets_position, self._reads.position
 
     def count(self, uses: Counter[int], since: Position) -> Position:
-        """Add the accounts of all recorded accesses after ``since`` to ``uses``; returns the new position."""
-        pairs, sets, reads = since
-        # Read as 32-bit integers, each packed pair yields its two accounts.
-        for _, data in (self._pairs.since(pairs, PAIRS), self._reads.since(reads, READS)):
+        """Add to ``uses`` how often each account was accessed after ``since``. Returns the new position."""
+        pair_position, set_position, read_position = since
+        # Casting to 32-bit integers splits each packed pair into its two accounts.
+        for _, data in (self._pairs.since(pair_position, PAIRS), self._reads.since(read_position, READS)):
             uses.update(memoryview(data).cast("I"))
-        new_sets = min(self._sets_total - sets, len(self._sets))
-        for accounts in islice(reversed(self._sets), new_sets):
+        new_set_count = min(self._sets_position - set_position, len(self._sets))
+        for accounts in islice(reversed(self._sets), new_set_count):
             uses.update(accounts)
         return self.position
 
     def document(self, pairs: int, sets: int, reads: int, limit: int) -> dict[str, Any]:
-        """The recorded accesses from these positions on, oldest first, at most ``limit`` of each kind.
+        """The reply to the planner: the recorded accesses, oldest first, at most ``limit`` of each kind.
+
+        ``pairs``, ``sets`` and ``reads`` are the positions at which to start in each buffer. For each buffer,
+        the reply has three positions: of the first returned entry (``first``), of the entry to request next
+        (``next``), and of the buffer's end (``total``). The entries themselves are in these fields:
 
         * ``pairs.data``: 64-bit integers with the payer's account in the upper half and the payee's in the
           lower one;
-        * ``reads.data``: accounts as 32-bit integers;
-        * ``marks``: rows of a time and the positions at that time.
+        * ``sets.rows``: the accounts of each set;
+        * ``reads.data``: accounts as 32-bit integers.
+
+        Each row of ``marks`` holds a time, followed by the write positions of the buffers at that time.
         """
         first_pair, pair_data = self._pairs.since(pairs, limit)
         first_read, read_data = self._reads.since(reads, limit)
-        oldest_set = self._sets_total - len(self._sets)
-        first_set = max(sets, oldest_set)
-        skip = first_set - oldest_set
-        rows = [list(row) for row in list(self._sets)[skip : skip + limit]]
+        oldest_set_position = self._sets_position - len(self._sets)
+        first_set = max(sets, oldest_set_position)
+        skipped_sets = first_set - oldest_set_position
+        set_rows = [list(row) for row in list(self._sets)[skipped_sets : skipped_sets + limit]]
         return {
             "started_ms": self.started_ms,
             "now_ms": time.time_ns() // 1_000_000,
             "pairs": {
                 "first": first_pair,
-                "next": first_pair + len(pair_data) // 8,
+                "next": first_pair + len(pair_data) // 8,  # 8 bytes per pair
                 "total": self._pairs.position,
                 "data": pair_data,
             },
             "sets": {
                 "first": first_set,
-                "next": first_set + len(rows),
-                "total": self._sets_total,
-                "rows": rows,
+                "next": first_set + len(set_rows),
+                "total": self._sets_position,
+                "rows": set_rows,
             },
             "reads": {
                 "first": first_read,
-                "next": first_read + len(read_data) // 4,
+                "next": first_read + len(read_data) // 4,  # 4 bytes per account
                 "total": self._reads.position,
                 "data": read_data,
             },

@@ -1,8 +1,11 @@
 """The clock for leases and timeouts. It includes the time that the machine was suspended.
 
-On Linux, ``time.monotonic`` excludes that time. After a suspension, a leader would consider its lease valid
-although another node leads by now, and a follower would consider its state fresh. The event loop's timers use
-``time.monotonic`` and so fire late after a suspension; therefore every step reads this clock again.
+On Linux, ``time.monotonic`` excludes that time. With that clock, a leader that resumes from a suspension
+would consider its lease valid even if another node had been elected meanwhile. Likewise, a follower would
+consider its state up to date.
+
+The event loop's timers do use ``time.monotonic``, so they fire late after a suspension. The node therefore
+does not infer the time from its timers, but reads this clock whenever it processes an input.
 """
 
 from __future__ import annotations
@@ -13,20 +16,20 @@ from typing import Final
 
 def _choose_clock() -> int:
     """The id of the system clock to read."""
-    boot_clock: int | None = getattr(time, "CLOCK_BOOTTIME", None)
-    if boot_clock is not None:
+    boot_clock_id: int | None = getattr(time, "CLOCK_BOOTTIME", None)
+    if boot_clock_id is not None:
         try:
-            time.clock_gettime_ns(boot_clock)
+            time.clock_gettime_ns(boot_clock_id)
         except OSError:  # some sandboxes do not provide this clock
             pass
         else:
-            return boot_clock
-    return time.CLOCK_MONOTONIC  # on macOS it includes suspensions
+            return boot_clock_id
+    return time.CLOCK_MONOTONIC  # on macOS, this clock includes the time spent suspended
 
 
-_CLOCK: Final = _choose_clock()
+_CLOCK_ID: Final = _choose_clock()
 
 
 def read_us() -> int:
     """Microseconds since an unspecified moment before the process started."""
-    return time.clock_gettime_ns(_CLOCK) // 1_000
+    return time.clock_gettime_ns(_CLOCK_ID) // 1_000

@@ -3,9 +3,9 @@
 An engine lasts for one *incarnation*, the period between two resets of the bank. A *turn* is one iteration of
 the event loop. All messages that arrive in a turn become one input of :meth:`Replica.step`.
 
-The engine executes the outputs immediately: it appends records to the journal, sends messages to peers, and
-sends replies to clients. A message that depends on an unsynced record waits in the :class:`Gate` until the
-journal is synced. This is the hot path of every message, so the engine does no other work.
+The engine executes the replica's outputs immediately: it appends records to the journal, sends messages to
+peers, and sends replies to clients. A message that depends on an unsynced record waits in the :class:`Gate`
+until the journal is synced. Every message passes through this code, so the engine does no other work.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ from consensus.storage.journal import Journal
 STOP_TIMEOUT_S: Final = 5.0
 _NEVER: Final = float("inf")
 _NO_DEADLINE_US: Final = 1 << 61
-"""A replica whose next deadline is later than this needs no timer."""
+"""The *deadline* is the time of the replica's next timeout. A deadline later than this needs no timer."""
 _REARM_WITHIN_US: Final = 80_000
-"""An outdated timer is re-armed when it is this close to firing.
+"""If the replica postpones its deadline, the timer is not re-armed until it is this close to firing.
 
-A follower hears from its leader more often than this, so its timer is normally re-armed before it fires.
+A leader's messages arrive at shorter intervals, so a follower normally re-arms its timer before it fires.
 """
 _URGENT_TYPES: Final = frozenset((Heartbeat, HeartbeatAck))
 
@@ -50,14 +50,20 @@ class Host(Protocol):
     def transmit(
         self, to: tuple[NodeId, ...], data: bytes, urgent: bool = False, is_idle: bool = False
     ) -> None:
-        """Send an encoded message to other nodes. An ``urgent`` one skips the queue for a slow peer."""
+        """Send an encoded message to other nodes.
+
+        An ``urgent`` message overtakes those that are queued for a slow peer. ``is_idle`` marks an *idle
+        message*: a heartbeat or acknowledgement in a cluster without traffic, which the receiver may buffer.
+        """
 
     def process_idle(self) -> None:
-        """Enqueue the idle messages (heartbeats and acknowledgements) that the connections have buffered."""
+        """Pass the idle messages that the connections have buffered to :meth:`Engine.enqueue`."""
 
-    def reply(self, replies: list[ReplyTo], now_us: int) -> None: ...
+    def reply(self, replies: list[ReplyTo], now_us: int) -> None:
+        """Send replies to clients."""
 
-    def record(self, events: list[Event]) -> None: ...
+    def record(self, events: list[Event]) -> None:
+        """Record the replica's trace events."""
 
     def end_turn_soon(self) -> None:
         """Schedule :meth:`end_turn` for the end of this turn."""
@@ -73,17 +79,17 @@ class Host(Protocol):
 
 
 class Engine:
-    """Runs the incarnation in ``opened`` until :meth:`close`.
+    """Runs the replica of one incarnation until :meth:`close`.
 
-    Attributes:
-        replica, journal: for reading their state only.
+    ``opened`` holds the incarnation's files and the state that was recovered from them. Other code may read
+    the attributes ``replica`` and ``journal``, but must not change their state.
     """
 
     def __init__(self, me: NodeId, topology: Topology, files: Files, opened: Opened, host: Host) -> None:
         self._host = host
         self._gate = Gate()
-        self._closed = False
-        self._queued: list[Input] = []
+        self._is_closed = False
+        self._queued_inputs: list[Input] = []
         """The inputs of this turn."""
         self._timer: asyncio.TimerHandle | None = None
         self._timer_due_us: float = _NEVER
@@ -96,93 +102,94 @@ class Engine:
             topology.limits.segment_bytes,
             post_to_loop,
             self._on_synced,
-            self._disk_failed,
+            self._on_disk_failed,
             self._loop.call_soon,
         )
         self._checkpoints = CheckpointWriter(
-            opened.checkpoint_path, post_to_loop, self._checkpoint_done, self._disk_failed
+            opened.checkpoint_path, post_to_loop, self._on_checkpoint_done, self._on_disk_failed
         )
         seed = int.from_bytes(os.urandom(8), "big")
         self.replica = Replica(me, topology, opened.recovered, seed, wall_offset_us())
-        for loss in filter(None, (opened.loss, self.replica.damage)):
-            _log.error("this node does not vote until it has caught up: %s", loss)
+        for data_loss in filter(None, (opened.loss, self.replica.damage)):
+            _log.error("this node does not vote until it has caught up: %s", data_loss)
 
     def enqueue(self, input: Input) -> None:
         """Queue an input for the end of this turn."""
-        self._queued.append(input)
-        if len(self._queued) == 1:
+        self._queued_inputs.append(input)
+        if len(self._queued_inputs) == 1:
             self._host.end_turn_soon()
 
     def process_queued(self) -> None:
         """Step the replica with all queued inputs together."""
-        queued, self._queued = self._queued, []
-        if queued:
-            self._execute(InputGroup(queued))
+        inputs, self._queued_inputs = self._queued_inputs, []
+        if inputs:
+            self._step_or_fail(InputGroup(inputs))
 
     def step(self, input: Input) -> None:
         """Step the replica immediately, with all queued inputs followed by ``input``."""
-        queued, self._queued = self._queued, []
-        self._execute(InputGroup([*queued, input]) if queued else input)
+        inputs, self._queued_inputs = self._queued_inputs, []
+        self._step_or_fail(InputGroup([*inputs, input]) if inputs else input)
 
-    def _execute(self, input: Input) -> None:
-        """Step the replica and execute its outputs.
+    def _step_or_fail(self, input: Input) -> None:
+        """Step the replica and execute its outputs. Report any exception to the host.
 
         After an exception, the replica's state is undefined, so it is never stepped again.
         """
-        if self._closed:
+        if self._is_closed:
             return
         try:
-            self._step(input)
+            self._step_and_execute(input)
         except Exception:
             _log.critical("the replica failed on %.500r", input, exc_info=True)
-            self._closed = True
+            self._is_closed = True
             self._gate.clear()
             self._host.replica_failed()
 
-    def _step(self, input: Input) -> None:
+    def _step_and_execute(self, input: Input) -> None:
         now_us = read_us()
         replica = self.replica
-        out = replica.step(now_us, input)
+        outputs = replica.step(now_us, input)
         host = self._host
-        if out.persist:
+        if outputs.persist:
             append = self.journal.append
-            for appended in out.persist:
-                append(appended.record, appended.slot)
+            for journal_write in outputs.persist:
+                append(journal_write.record, journal_write.slot)
             host.end_turn_soon()
-        if out.sends:
-            synced = self.journal.synced
+        if outputs.sends:
+            synced_position = self.journal.synced
             transmit = host.transmit
-            for send in out.sends:
+            for send in outputs.sends:
                 to, message = send.to, send.message
                 data = encode(message)
-                if send.after > synced:
+                if send.after > synced_position:  # the message depends on an unsynced record
                     self._gate.hold(send.after, to, data)
                 elif type(message) in _URGENT_TYPES:
                     transmit(to, data, urgent=True, is_idle=send.is_idle)
                 else:
                     transmit(to, data)
-        if out.events:
-            host.record(out.events)
-        if out.replies:
-            host.reply(out.replies, now_us)
-        if out.checkpoint is not None:
-            self._checkpoints.begin(out.checkpoint)
-        if out.truncate_to:
-            self.journal.drop_below(out.truncate_to)
-        wake_us = replica.wake_at_us
-        if wake_us <= now_us:
+        if outputs.events:
+            host.record(outputs.events)
+        if outputs.replies:
+            host.reply(outputs.replies, now_us)
+        if outputs.checkpoint is not None:
+            self._checkpoints.begin(outputs.checkpoint)
+        if outputs.truncate_to:
+            self.journal.drop_below(outputs.truncate_to)
+        deadline_us = replica.wake_at_us
+        if deadline_us <= now_us:
             host.end_turn_soon()
-        elif wake_us < self._timer_due_us or self._timer_is_stale(wake_us, now_us):
-            self._arm_timer(wake_us, now_us)
+        elif deadline_us < self._timer_due_us or self._timer_is_stale(deadline_us, now_us):
+            self._arm_timer(deadline_us, now_us)
 
-    def _timer_is_stale(self, wake_us: int, now_us: int) -> bool:
-        """Whether the timer would fire soon although the deadline has moved.
+    def _timer_is_stale(self, deadline_us: int, now_us: int) -> bool:
+        """Whether the timer would fire soon although the replica has postponed its deadline.
 
-        Nearly every message moves the deadline. Re-arming the timer each time would cost too much under load,
-        but re-arming it occasionally is cheaper than a needless wakeup.
+        Nearly every message postpones the deadline. Re-arming the timer each time would cost too much under
+        load, but re-arming it occasionally is cheaper than a needless wakeup. So a timer counts as stale only
+        if it would fire within ``_REARM_WITHIN_US``, and within three quarters of the time to the deadline.
         """
         until_timer_us = self._timer_due_us - now_us
-        until_deadline_us = wake_us - now_us
+        until_deadline_us = deadline_us - now_us
         return until_timer_us < min(_REARM_WITHIN_US, until_deadline_us * 3 // 4)
 
     def wake_if_due(self) -> None:
@@ -200,7 +207,7 @@ class Engine:
         A follower may block the event loop during the write, because the cluster can do without one follower
         for a moment. A leader never does: if the disk stalled, the followers would miss its heartbeats.
         """
-        if self._closed:
+        if self._is_closed:
             return
         now_us = read_us()
         may_block = self.replica.leader is None  # ``leader`` is set only while this node leads
@@ -217,7 +224,7 @@ class Engine:
 
         Returns False if the disk did not finish in time.
         """
-        self._closed = True
+        self._is_closed = True
         self._gate.clear()
         if self._timer is not None:
             self._timer.cancel()
@@ -228,7 +235,7 @@ class Engine:
 
     def _on_synced(self, position: Position) -> None:
         """Called after a journal sync. Sends the messages that waited for it, then steps the replica."""
-        if self._closed:
+        if self._is_closed:
             return
         transmit = self._host.transmit
         for _, to, data in self._gate.release(position):
@@ -236,44 +243,45 @@ class Engine:
         self.step(Persisted(position))
         self._host.end_turn()
 
-    def _checkpoint_done(self, slot: Slot) -> None:
+    def _on_checkpoint_done(self, slot: Slot) -> None:
         self.step(CheckpointDone(slot))
 
-    def _disk_failed(self, error: StorageError) -> None:
-        if not self._closed:
-            self._closed = True
+    def _on_disk_failed(self, error: StorageError) -> None:
+        if not self._is_closed:
+            self._is_closed = True
             self._gate.clear()
             self._host.disk_failed(error)
 
-    def _arm_timer(self, wake_us: float, now_us: int) -> None:
-        """Set the timer to ``wake_us``. If it fires before the replica's deadline, it is set again."""
+    def _arm_timer(self, deadline_us: float, now_us: int) -> None:
+        """Set the timer to ``deadline_us``. If the deadline moves, :meth:`_on_timer` sets the timer again."""
         if self._timer is not None:
             self._timer.cancel()
-        self._timer_due_us = wake_us
-        # Round up: the loop's clock truncates to milliseconds, and a timer that fires early fires twice.
-        wake_ms = -(-wake_us // 1_000)
-        wait_ms = max(1, wake_ms - now_us // 1_000)
+        self._timer_due_us = deadline_us
+        # Round up, because the loop's clock truncates to milliseconds. A timer that fired early would have
+        # to be set again.
+        deadline_ms = -(-deadline_us // 1_000)
+        wait_ms = max(1, deadline_ms - now_us // 1_000)
         self._timer = self._loop.call_later(wait_ms / 1e3, self._on_timer)
 
     def _on_timer(self) -> None:
         self._timer = None
         self._timer_due_us = _NEVER
         now_us = read_us()
-        wake_us = self.replica.wake_at_us
-        if self._closed:
+        deadline_us = self.replica.wake_at_us
+        if self._is_closed:
             return
-        if wake_us <= now_us:
+        if deadline_us <= now_us:
             self._host.end_turn()
-        elif wake_us < _NO_DEADLINE_US:
-            self._arm_timer(wake_us, now_us)
+        elif deadline_us < _NO_DEADLINE_US:
+            self._arm_timer(deadline_us, now_us)
 
 
 def wall_offset_us() -> int:
-    """Wall clock (UTC) minus the node's clock, microseconds."""
+    """The wall clock (UTC) minus the node's clock, in microseconds."""
     return time.time_ns() // 1_000 - read_us()
 
 
 def describe(engine: Engine) -> dict[str, Any]:
-    """The journal's fields of a status document."""
+    """The part of a node's status that describes its journal."""
     waited_us = engine.journal.oldest_unsynced_us(read_us())
     return {"journal_bytes": engine.journal.bytes_used, "disk_wait_ms": waited_us / 1e3}

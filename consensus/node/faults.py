@@ -1,7 +1,7 @@
-"""Simulated network faults of a node: disconnection, and links that cut, delay or lose messages.
+"""Simulated network faults of a node: disconnection, and links that block, delay or lose messages.
 
 The faults are injected between the replica and the network. Link faults affect only messages to other nodes,
-not those to clients and operators. :attr:`Faults.failed` disconnects peers and clients, but not operators.
+and a disconnection also affects clients. Neither affects *operators*, the programs that control the nodes.
 """
 
 from __future__ import annotations
@@ -12,16 +12,16 @@ from consensus.protocol.faults import LinkFault
 from consensus.protocol.types import NodeId
 
 DELAYED_BYTES_MAX = 8 << 20
-"""Maximum size of all delayed messages; above it, messages are lost."""
+"""Maximum total size of the messages that are being delayed. A message that would exceed it is lost."""
 
 
 class Faults:
     """The simulated faults of one node.
 
     Attributes:
-        failed: whether the node ignores peers and clients (the ``fail`` command; ``F`` in a test set).
-        links: faulty links by destination.
-        delayed_bytes: size of the messages that are delayed now.
+        failed: whether the node is disconnected, as it is after the operator command ``fail``.
+        links: the fault of each faulty link, by destination node.
+        delayed_bytes: total size of the messages that are being delayed.
     """
 
     def __init__(self) -> None:
@@ -38,7 +38,7 @@ class Faults:
             self.links[to] = fault
 
     def decide(self, to: NodeId, size: int) -> tuple[str, float]:
-        """Apply the link's fault to a message.
+        """Decide whether a message of ``size`` bytes to node ``to`` is lost or delayed.
 
         Returns the reason why the message is lost ("" if it is not), and its delay in seconds.
         """
@@ -50,5 +50,5 @@ class Faults:
         if fault.loss and self._random.random() < fault.loss:
             return "loss", 0.0
         if fault.delay_ms and self.delayed_bytes + size > DELAYED_BYTES_MAX:
-            return "delay", 0.0
+            return "delay", 0.0  # lost, because too many bytes are being delayed already
         return "", fault.delay_ms / 1e3

@@ -1,4 +1,7 @@
-"""Holds messages until the journal is synced up to the position that they depend on."""
+"""Holds back outgoing messages until the journal is synced to disk.
+
+Each message waits for a certain position in the journal, since it depends on the records up to there.
+"""
 
 from __future__ import annotations
 
@@ -12,32 +15,32 @@ from consensus.protocol.types import NodeId, Position
 
 Held = tuple[Position, tuple[NodeId, ...], bytes]
 """A waiting message: the journal position that it waits for, its destinations, and its encoded bytes."""
-_position_of: Final = itemgetter(0)
+_awaited_position: Final = itemgetter(0)
 
 
 class Gate:
-    """A queue of messages, ordered by position and then by arrival."""
+    """A queue of waiting messages, ordered by journal position and then by arrival."""
 
     def __init__(self) -> None:
-        self._held: deque[Held] = deque()
+        self._queue: deque[Held] = deque()
 
     def __len__(self) -> int:
-        return len(self._held)
+        return len(self._queue)
 
     def hold(self, after: Position, to: tuple[NodeId, ...], message: bytes) -> None:
-        """Queue a message until :meth:`release` reaches the position ``after``."""
-        held = self._held
-        if held and held[-1][0] > after:  # the last message waits for a later position
-            insort(held, (after, to, message), key=_position_of)
+        """Queue a message until the journal is synced up to the position ``after``."""
+        queue = self._queue
+        if queue and queue[-1][0] > after:  # the last message waits for a later position
+            insort(queue, (after, to, message), key=_awaited_position)
         else:
-            held.append((after, to, message))
+            queue.append((after, to, message))
 
     def release(self, synced: Position) -> Iterator[Held]:
-        """Remove and yield the messages with a position up to ``synced``, in order."""
-        held = self._held
-        while held and held[0][0] <= synced:
-            yield held.popleft()
+        """Remove and yield the messages that wait for a position up to ``synced``, in order."""
+        queue = self._queue
+        while queue and queue[0][0] <= synced:  # the first message's position is synced
+            yield queue.popleft()
 
     def clear(self) -> None:
         """Drop all messages."""
-        self._held.clear()
+        self._queue.clear()

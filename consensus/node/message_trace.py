@@ -1,8 +1,13 @@
-"""Trace events of the messages between a node and its peers.
+"""Records trace events for the messages between a node and its peers.
 
-A *watcher* is an operator connection that receives telemetry; its *level* (0 to 2) selects the detail. A
-*kept* transaction is always traced, whether or not it is in the sample. A *tag* is the number that identifies
-a message's type, and is the second byte of the encoded message.
+Events are recorded for *watchers*, which are connections that subscribe to the node's telemetry. Each watcher
+chooses a *level* of detail from 0 to 2, and each event has a minimum level.
+
+Below level 2, a node traces only its elections and a selection of its log slots and transactions. A *kept*
+transaction, such as one sent from a web form, is always traced.
+
+Outgoing messages are already encoded when they get here. Their type is identified by their *tag*, which is
+the second byte of the encoding. Incoming messages are already decoded, so their class identifies them.
 """
 
 from __future__ import annotations
@@ -24,32 +29,34 @@ from consensus.trace.slottrace import SlotTrace
 
 _NAME_BY_TYPE: Final = {**paxos.TRACE_NAMES, **txn.TRACE_NAMES, **migration.TRACE_NAMES}
 _NAME_BY_TAG: Final[dict[Any, str]] = {
-    kind.__struct_config__.tag: name for kind, name in _NAME_BY_TYPE.items()
+    message_type.__struct_config__.tag: name for message_type, name in _NAME_BY_TYPE.items()
 }
 _TWO_PHASE_BY_TAG: Final = {
-    kind.__struct_config__.tag: kind for kind in (txn.TxPrepare, txn.TxVote, txn.TxDecision, txn.TxAck)
+    message_type.__struct_config__.tag: message_type
+    for message_type in (txn.TxPrepare, txn.TxVote, txn.TxDecision, txn.TxAck)
 }
 _TWO_PHASE_KINDS: Final = frozenset(_TWO_PHASE_BY_TAG.values())
 _INSPECTED_TAGS: Final = ELECTION_TAGS | _TWO_PHASE_BY_TAG.keys()
 _INSPECTED_KINDS: Final = ELECTION_KINDS | _TWO_PHASE_KINDS
-"""Messages that are inspected one by one, even in heavy traffic."""
+"""The classes of the messages that are inspected one by one, even in heavy traffic."""
 _HEARTBEAT_TAGS: Final = bytes(tag for tag, name in _NAME_BY_TAG.items() if name == "heartbeat")
 _two_phase_decoder: Final = msgspec.msgpack.Decoder(txn.TxnMessage)
 
 
 class MessageTrace:
-    """Counts messages, and records those of elections, traced slots and kept transactions.
+    """Counts messages, and records those that belong to elections, traced slots or kept transactions.
 
-    At level 2, it records every message.
+    If a watcher has level 2, every message is recorded.
 
     Args:
-        node: this node.
+        node: this node's id.
         note: records an event, given its kind, the minimum watcher level, and its fields.
         admit_kept: returns whether the rate limit allows another event of a kept transaction.
-        slots, elections: record the messages of traced slots and of elections.
+        slots: records the messages of traced slots.
+        elections: records the messages of elections.
 
     Attributes:
-        level: the highest level of a watcher, -1 without watchers.
+        level: the highest level among the watchers, or -1 if there are none.
     """
 
     def __init__(
@@ -62,128 +69,144 @@ class MessageTrace:
     ) -> None:
         self.level = -1
         self._node = node
-        self._note = note
+        self._record_event = note
         self._admit_kept = admit_kept
-        self._slots = slots
-        self._elections = elections
-        self._tags: dict[NodeId, bytearray] = {}
-        """Tags of the messages since the last :meth:`take_counts`, by receiver."""
+        self._slot_trace = slots
+        self._election_trace = elections
+        self._tags_by_receiver: dict[NodeId, bytearray] = {}
+        """The tags of the messages sent since the last :meth:`take_counts`."""
 
     @property
     def has_counts(self) -> bool:
         """Whether messages were sent since the last :meth:`take_counts`."""
-        return bool(self._tags)
+        return bool(self._tags_by_receiver)
 
     @property
     def only_heartbeats(self) -> bool:
         """Whether all messages sent since the last :meth:`take_counts` are heartbeats."""
         # translate() deletes the heartbeats' tags; anything that remains is another message.
-        return not any(tags.translate(None, _HEARTBEAT_TAGS) for tags in self._tags.values())
+        return not any(tags.translate(None, _HEARTBEAT_TAGS) for tags in self._tags_by_receiver.values())
 
     def take_counts(self) -> dict[str, dict[str, int]]:
-        """Counts of the messages sent since the last call, by link and message name."""
-        links: dict[str, dict[str, int]] = {}
-        for to, tags in self._tags.items():
-            by_name: Counter[str] = Counter()
+        """Counts of the messages sent since the last call, by link ("sender>receiver") and message name."""
+        counts_by_link: dict[str, dict[str, int]] = {}
+        for to, tags in self._tags_by_receiver.items():
+            count_by_name: Counter[str] = Counter()
             for tag, count in Counter(tags).items():
-                by_name[_NAME_BY_TAG.get(tag, "other")] += count
-            links[f"{self._node}>{to}"] = dict(by_name)
-        self._tags.clear()
-        return links
+                count_by_name[_NAME_BY_TAG.get(tag, "other")] += count
+            counts_by_link[f"{self._node}>{to}"] = dict(count_by_name)
+        self._tags_by_receiver.clear()
+        return counts_by_link
 
     def sent(self, to: NodeId, connection: str, messages: list[bytes], first: int) -> None:
-        """Trace a frame sent to ``to``. ``first`` is the index of its first message on ``connection``."""
+        """Trace the messages of one frame that is sent to node ``to``.
+
+        The messages on a connection are numbered consecutively; ``first`` is the index of ``messages[0]``.
+        """
         tags = bytes([message[1] for message in messages])
         if self.level >= 1:
-            self._tags.setdefault(to, bytearray()).extend(tags)
-        recorded = (
-            () if _INSPECTED_TAGS.isdisjoint(tags) else self._inspect_sent(to, connection, messages, first)
-        )
-        self._slots.sent(to, connection, messages, first)
+            self._tags_by_receiver.setdefault(to, bytearray()).extend(tags)
+        needs_inspection = not _INSPECTED_TAGS.isdisjoint(tags)
+        recorded_indices = self._inspect_sent(to, connection, messages, first) if needs_inspection else ()
+        self._slot_trace.sent(to, connection, messages, first)
         if self.level >= 2:
             for index, message in enumerate(messages, first):
-                if index not in recorded:
+                if index not in recorded_indices:
                     self._record_at_level_2("msg.send", self._sent_fields(to, connection, index, message))
 
     def _inspect_sent(
-        self, to: NodeId, connection: str, messages: list[bytes], first: int
+        self, to: NodeId, connection: str, messages: list[bytes], first_index: int
     ) -> Collection[int]:
-        """Record sent election messages and 2PC messages of kept transactions; returns their indices."""
-        recorded = set()
-        for index, message in enumerate(messages, first):
+        """Record the election messages, and kept transactions' 2PC messages. Returns their indices."""
+        recorded_indices = set()
+        for index, message in enumerate(messages, first_index):
             tag = message[1]
             if tag in ELECTION_TAGS:
-                self._elections.sent(to, f"{connection}.{self._node}.{to}.{index}", message)
-                recorded.add(index)
+                message_id = f"{connection}.{self._node}.{to}.{index}"
+                self._election_trace.sent(to, message_id, message)
+                recorded_indices.add(index)
             elif tag in _TWO_PHASE_BY_TAG and KEPT_PREFIX in message:
+                # A kept transaction's session id starts with KEPT_PREFIX. Searching the encoded bytes for
+                # that prefix avoids decoding the other 2PC messages.
                 fields = self._sent_fields(to, connection, index, message)
-                self._record_kept("msg.send", kept_in(_two_phase_decoder.decode(message)), fields)
-                recorded.add(index)
-        return recorded
+                self._record_for_kept_txs("msg.send", kept_in(_two_phase_decoder.decode(message)), fields)
+                recorded_indices.add(index)
+        return recorded_indices
 
     def _sent_fields(self, to: NodeId, connection: str, index: int, message: bytes) -> dict[str, Any]:
+        """The trace fields of a sent message. ``mid`` is the message's id and ``m`` is its name."""
         message_id = f"{connection}.{self._node}.{to}.{index}"
         return {"mid": message_id, "to": to, "m": _NAME_BY_TAG.get(message[1], ""), "bytes": len(message)}
 
     def received(self, sender: NodeId, connection: str, messages: list[Message], first: int) -> None:
-        """Trace a frame from ``sender``. ``first`` is the index of its first message on ``connection``."""
+        """Trace the messages of one frame from node ``sender``. ``first`` is as in :meth:`sent`."""
         needs_inspection = not _INSPECTED_KINDS.isdisjoint(map(type, messages))
-        recorded = self._inspect_received(sender, connection, messages, first) if needs_inspection else ()
-        self._slots.received(sender, connection, messages, first)
+        recorded_indices = (
+            self._inspect_received(sender, connection, messages, first) if needs_inspection else ()
+        )
+        self._slot_trace.received(sender, connection, messages, first)
         if self.level >= 2:
             for index, message in enumerate(messages, first):
-                if index not in recorded:
+                if index not in recorded_indices:
                     self._record_at_level_2(
                         "msg.recv", self._received_fields(sender, connection, index, message)
                     )
 
     def _inspect_received(
-        self, sender: NodeId, connection: str, messages: list[Message], first: int
+        self, sender: NodeId, connection: str, messages: list[Message], first_index: int
     ) -> Collection[int]:
-        """Record received election messages and 2PC messages of kept transactions; returns their indices."""
-        recorded = set()
-        for index, message in enumerate(messages, first):
-            kind = type(message)
-            if kind in ELECTION_KINDS:
-                self._elections.received(sender, f"{connection}.{sender}.{self._node}.{index}", message)
-                recorded.add(index)
-            elif kind in _TWO_PHASE_KINDS and (kept := kept_in(message)):
-                self._record_kept("msg.recv", kept, self._received_fields(sender, connection, index, message))
-                recorded.add(index)
-        return recorded
+        """Record the election messages, and kept transactions' 2PC messages. Returns their indices."""
+        recorded_indices = set()
+        for index, message in enumerate(messages, first_index):
+            message_type = type(message)
+            if message_type in ELECTION_KINDS:
+                message_id = f"{connection}.{sender}.{self._node}.{index}"
+                self._election_trace.received(sender, message_id, message)
+                recorded_indices.add(index)
+            elif message_type in _TWO_PHASE_KINDS and (kept_txs := kept_in(message)):
+                self._record_for_kept_txs(
+                    "msg.recv", kept_txs, self._received_fields(sender, connection, index, message)
+                )
+                recorded_indices.add(index)
+        return recorded_indices
 
     def _received_fields(
         self, sender: NodeId, connection: str, index: int, message: Message
     ) -> dict[str, Any]:
+        """The trace fields of a received message: those of :meth:`_sent_fields`, and the sender as ``n``."""
         message_id = f"{connection}.{sender}.{self._node}.{index}"
-        size = len(codec.encode(message))
+        size_bytes = len(codec.encode(message))
         return {
             "n": sender,
             "mid": message_id,
             "to": self._node,
             "m": _NAME_BY_TYPE.get(type(message), ""),
-            "bytes": size,
+            "bytes": size_bytes,
         }
 
-    def _record_kept(self, kind: str, kept: list[str], fields: dict[str, Any]) -> None:
+    def _record_for_kept_txs(self, event_kind: str, kept_txs: list[str], fields: dict[str, Any]) -> None:
         """Record a message once for each kept transaction in it."""
-        for tx in kept:
+        for tx in kept_txs:
             if self._admit_kept(tx):
-                self._note(kind, 0, {**fields, "tx": tx})
+                self._record_event(event_kind, 0, {**fields, "tx": tx})
 
-    def _record_at_level_2(self, kind: str, fields: dict[str, Any]) -> None:
+    def _record_at_level_2(self, event_kind: str, fields: dict[str, Any]) -> None:
         """Record a message for watchers of level 2, unless it is in the trace already."""
         has_trace_name = fields["m"] != ""
-        if has_trace_name and not self._slots.was_traced(fields["mid"]):
-            self._note(kind, 2, fields)
+        if has_trace_name and not self._slot_trace.was_traced(fields["mid"]):
+            self._record_event(event_kind, 2, fields)
 
     def lost(self, to: NodeId, message: bytes, why: str) -> None:
-        """Trace a message to ``to`` that a simulated link fault has dropped."""
+        """Trace a message to node ``to`` that a simulated link fault has dropped."""
         if self.level < 0:
             return
         if message[1] in ELECTION_TAGS:
-            self._elections.lost(to, message, why)
-        elif not self._slots.lost(to, message, why) and self.level >= 2:
+            self._election_trace.lost(to, message, why)
+            return
+        was_recorded = self._slot_trace.lost(to, message, why)
+        if not was_recorded and self.level >= 2:
             name = _NAME_BY_TAG.get(message[1])
             if name is not None:
-                self._note("msg.drop", 2, {"mid": "", "to": to, "m": name, "bytes": len(message), "why": why})
+                self._record_event(
+                    "msg.drop", 2, {"mid": "", "to": to, "m": name, "bytes": len(message), "why": why}
+                )

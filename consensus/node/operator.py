@@ -1,10 +1,12 @@
-"""The commands that operators and the site send to a node: names, arguments and replies.
+"""Validates and executes the commands that operators send to a node.
 
-A node executes them even while it simulates a failure. Every reply is a JSON-like document; a refusal is
-``{"error": sentence}`` with ``ok`` false. docs/protocol/operator-commands.md describes them.
+An *operator* is a program that controls or inspects nodes, such as the bank's Django site. A node executes
+commands even while it simulates a failure. The body of every reply is a JSON-like document. If the node
+refuses a command, the reply's ``ok`` is false and its body is ``{"error": sentence}``.
 
-Each ``_Args`` subclass below holds the arguments of a command. An audit *cut* is a numbered, consistent
-snapshot across all clusters. A *part* is one step of a redistribution plan: accounts that migrate together.
+The structs below declare the arguments of each command. docs/protocol/operator-commands.md describes all
+commands, with their arguments and replies. A command with the arguments ``after`` and ``limit`` returns one
+page of rows.
 """
 
 from __future__ import annotations
@@ -31,29 +33,37 @@ HOLD_MS_MAX: Final = 60_000
 """Maximum time to suspend elections, in case the operator never resumes them."""
 
 REPLY_BYTES_MAX: Final = codec.FRAME_BYTES_MAX - 1_024
+"""Maximum size of an encoded reply, chosen so that it fits into one websocket frame."""
 _log = logging.getLogger(__name__)
 
 Count = Annotated[int, msgspec.Meta(ge=0)]
+"""A non-negative integer, such as an id or a position."""
 
 
 class _Args(msgspec.Struct, forbid_unknown_fields=True):
-    """No arguments."""
+    """The base of the argument structs. Commands without arguments use it directly."""
 
 
-class _AllowFormation(_Args):
+class _AllowFormationArgs(_Args):
+    """*Formation* is the first start of a bank. ``process`` is the random name of the node's process."""
+
     process: str
 
 
-class _Hold(_Args):
+class _HoldArgs(_Args):
+    """A *hold* suspends elections for ``span_ms``."""
+
     span_ms: Annotated[float, msgspec.Meta(ge=0, le=HOLD_MS_MAX)]
 
 
-class _Reset(_Args):
+class _ResetArgs(_Args):
+    """``incarnation`` is a number that increases with each reset of the bank."""
+
     incarnation: Annotated[int, msgspec.Meta(ge=1, lt=2**53)]
     hold_ms: Annotated[float, msgspec.Meta(ge=0, le=HOLD_MS_MAX)] = 0.0
 
 
-class _Link(LinkFault, frozen=True, kw_only=True):
+class _LinkArgs(LinkFault, frozen=True, kw_only=True):
     to: NodeId
 
     @property
@@ -61,81 +71,93 @@ class _Link(LinkFault, frozen=True, kw_only=True):
         return LinkFault(*(getattr(self, argument.name) for argument in LINK_ARGUMENTS))
 
 
-class _Watch(_Args):
+class _WatchArgs(_Args):
+    """Subscribes to ``hz`` telemetry messages per second, with this ``level`` of detail."""
+
     hz: Annotated[float, msgspec.Meta(ge=0)] = 1.0
     level: Annotated[int, msgspec.Meta(ge=0, le=2)] = 0
 
 
-class _Accounts(_Args):
+class _AccountsArgs(_Args):
     ids: Annotated[list[Count], msgspec.Meta(max_length=inspect.ACCOUNTS_MAX)] | None = None
     after: Count = 0
     limit: Annotated[int, msgspec.Meta(ge=1, le=inspect.ACCOUNTS_MAX)] = 1_000
-    changed: bool = False
+    changed: bool = False  # omit the accounts that have never changed
 
 
-class _Summary(_Args, rename={"first": "from", "last": "to"}):
+class _SummaryArgs(_Args, rename={"first": "from", "last": "to"}):
     first: Count
     last: Count
 
 
-class _Log(_Args):
+class _LogArgs(_Args):
     after: Count = 0
     limit: Annotated[int, msgspec.Meta(ge=1, le=inspect.LOG_MAX)] = 100
 
 
-class _Hash(_Args):
+class _HashArgs(_Args):
     slot: Count = 0
 
 
-class _Restore(_Args):
+class _RestoreArgs(_Args):
     incarnation: Annotated[int, msgspec.Meta(ge=2, lt=2**53)]
     index: Count
-    last: bool
+    last: bool  # whether this is the final chunk of the uploaded state
     rows: bytes
 
 
-class _Cut(_Args):
+class _CutArgs(_Args):
+    """An audit *cut* is a numbered, consistent snapshot across all clusters."""
+
     number: Annotated[int, msgspec.Meta(ge=1, lt=2**53)]
 
 
-class _CutAccounts(_Cut):
+class _CutAccountsArgs(_CutArgs):
     after: Count = 0
     limit: Annotated[int, msgspec.Meta(ge=1, le=inspect.ACCOUNTS_MAX)] = 1_000
 
 
-class _Snapshot(_Args):
+class _SnapshotArgs(_Args):
+    """The node captures its state for a backup when it reaches the audit cut with this ``number``."""
+
     number: Count
 
 
-class _SnapshotRows(_Args):
+class _SnapshotRowsArgs(_Args):
     index: Count
 
 
-class _Outcomes(_Args):
+class _EndsArgs(_Args):
+    """The command ``ends`` reports whether cross-cluster transactions committed. ``txs`` are their ids."""
+
     txs: list[Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{32}-[0-9]{1,18}$")]] = []
 
 
-class _Counters(_Args):
+class _CountersArgs(_Args):
     reset: bool = False
 
 
-class _Move(_Args):
+class _MoveArgs(_Args):
+    """A *part* is one step of a redistribution plan: ``accounts`` migrate together to the cluster ``to``."""
+
     plan: Annotated[str, msgspec.Meta(pattern=r"^([0-9a-f]{2}){1,32}$")]
     part: Annotated[int, msgspec.Meta(ge=0, lt=2**53)]
     to: int
     accounts: list[Count]
 
 
-class _Map(_Args):
+class _MapArgs(_Args):
     after: Count = 0
     limit: Annotated[int, msgspec.Meta(ge=1, le=inspect_moves.MAP_MAX)] = inspect_moves.MAP_MAX
 
 
-class _Form(_Args):
+class _FormArgs(_Args):
     incarnation: Annotated[int, msgspec.Meta(ge=1)] = 1
 
 
-class _Access(_Args):
+class _AccessArgs(_Args):
+    """The positions at which to start in the node's three lists of recently used accounts."""
+
     pairs: Count = 0
     sets: Count = 0
     reads: Count = 0
@@ -143,7 +165,7 @@ class _Access(_Args):
 
 
 class CommandHandler:
-    """Executes commands and replies on the connection that they arrived on."""
+    """Executes each command, and sends the reply on the connection (``wire``) that delivered the command."""
 
     def __init__(self, node: OperatorActions) -> None:
         self._node = node
@@ -153,45 +175,45 @@ class CommandHandler:
             "recover": (_Args, lambda args, wire: node.recover()),
             "stop": (_Args, lambda args, wire: node.stop()),
             "formation": (_Args, lambda args, wire: node.formation()),
-            "allow_formation": (_AllowFormation, lambda args, wire: node.allow_formation(args.process)),
-            "form": (_Form, lambda args, wire: node.form(args.incarnation)),
-            "hold": (_Hold, lambda args, wire: node.hold(args.span_ms)),
-            "reset": (_Reset, self._reset),
-            "link": (_Link, self._link),
+            "allow_formation": (_AllowFormationArgs, lambda args, wire: node.allow_formation(args.process)),
+            "form": (_FormArgs, lambda args, wire: node.form(args.incarnation)),
+            "hold": (_HoldArgs, lambda args, wire: node.hold(args.span_ms)),
+            "reset": (_ResetArgs, self._reset),
+            "link": (_LinkArgs, self._link),
             "heal": (_Args, lambda args, wire: node.heal()),
-            "watch": (_Watch, lambda args, wire: node.watch(wire, args.hz, args.level)),
-            "accounts": (_Accounts, self._accounts),
+            "watch": (_WatchArgs, lambda args, wire: node.watch(wire, args.hz, args.level)),
+            "accounts": (_AccountsArgs, self._accounts),
             "summary": (
-                _Summary,
+                _SummaryArgs,
                 lambda args, wire: inspect.summary(node.replica, args.first, args.last),
             ),
-            "log": (_Log, lambda args, wire: inspect.log(node.replica, args.after, args.limit)),
+            "log": (_LogArgs, lambda args, wire: inspect.log(node.replica, args.after, args.limit)),
             "views": (_Args, lambda args, wire: inspect.views(node.replica)),
             "locks": (_Args, lambda args, wire: inspect.locks(node.replica)),
             "wal": (_Args, lambda args, wire: inspect.wal(node.replica)),
-            "ends": (_Outcomes, lambda args, wire: inspect.ends(node.replica, args.txs)),
-            "cut": (_Cut, lambda args, wire: node.cut(args.number)),
-            "audit": (_Cut, self._audit),
-            "cut_accounts": (_CutAccounts, self._cut_accounts),
-            "snapshot": (_Snapshot, lambda args, wire: node.expect_snapshot(args.number)),
-            "snapshot_rows": (_SnapshotRows, lambda args, wire: node.snapshot_rows(args.index)),
+            "ends": (_EndsArgs, lambda args, wire: inspect.ends(node.replica, args.txs)),
+            "cut": (_CutArgs, lambda args, wire: node.cut(args.number)),
+            "audit": (_CutArgs, self._audit),
+            "cut_accounts": (_CutAccountsArgs, self._cut_accounts),
+            "snapshot": (_SnapshotArgs, lambda args, wire: node.expect_snapshot(args.number)),
+            "snapshot_rows": (_SnapshotRowsArgs, lambda args, wire: node.snapshot_rows(args.index)),
             "restore": (
-                _Restore,
+                _RestoreArgs,
                 lambda args, wire: node.restore(args.incarnation, args.index, args.last, args.rows),
             ),
-            "move": (_Move, self._move),
+            "move": (_MoveArgs, self._move),
             "batches": (_Args, lambda args, wire: inspect_moves.batches(node.replica)),
             "map": (
-                _Map,
+                _MapArgs,
                 lambda args, wire: inspect_moves.shard_map(node.replica, args.after, args.limit),
             ),
             "access": (
-                _Access,
+                _AccessArgs,
                 lambda args, wire: node.access.document(args.pairs, args.sets, args.reads, args.limit),
             ),
             "nemesis": (Tampering, self._nemesis),
-            "hash": (_Hash, lambda args, wire: inspect.hash_at(node.replica, args.slot)),
-            "counters": (_Counters, lambda args, wire: node.counters(args.reset)),
+            "hash": (_HashArgs, lambda args, wire: inspect.hash_at(node.replica, args.slot)),
+            "counters": (_CountersArgs, lambda args, wire: node.counters(args.reset)),
             "latency": (_Args, lambda args, wire: node.latency()),
             "clock": (_Args, lambda args, wire: {"wall_us": time.time_ns() // 1_000}),
         }
@@ -205,13 +227,13 @@ class CommandHandler:
             wire.send(reply)
 
     def _answer(self, wire: Wire, command: Command) -> CommandReply:
-        entry = self._commands.get(command.name)
-        if entry is None:
+        definition = self._commands.get(command.name)
+        if definition is None:
             return _refusal(command, f"there is no command {command.name[:40]!r}")
-        args_type, handler = entry
+        args_type, handler = definition
         try:
             args = msgspec.convert(command.args, args_type)
-            body = self._body_in_one_frame(handler, args, wire)
+            body = self._run_and_fit_reply(handler, args, wire)
         except msgspec.ValidationError as error:
             return _refusal(command, str(error))
         except CommandError as error:
@@ -221,44 +243,48 @@ class CommandHandler:
             return _refusal(command, "the command failed; the node's log has the reason")
         return CommandReply(command.id, True, {} if body is None else body)
 
-    def _body_in_one_frame(self, handler: Callable[[Any, Wire], Any], args: Any, wire: Wire) -> Any:
-        """The body of the reply, with fewer rows than requested if they do not fit into a frame."""
+    def _run_and_fit_reply(self, handler: Callable[[Any, Wire], Any], args: Any, wire: Wire) -> Any:
+        """Run ``handler`` and return the reply's body, with fewer rows if needed to fit into a frame."""
         body = handler(args, wire)
         while (
-            isinstance(args, _Log | _Accounts | _CutAccounts | _Access)
+            isinstance(args, _LogArgs | _AccountsArgs | _CutAccountsArgs | _AccessArgs)
             and args.limit > 1
             and _reply_bytes(body) > REPLY_BYTES_MAX
         ):
             args.limit //= 2
             body = handler(args, wire)
+        # The command ``views`` (the history of leader changes) has no ``limit``, so its reply is truncated.
         if isinstance(body, dict) and isinstance(body.get("views"), list):
             while len(body["views"]) > 1 and _reply_bytes(body) > REPLY_BYTES_MAX:
                 second_half = body["views"][len(body["views"]) // 2 :]
                 body = {**body, "views": second_half, "truncated": True}
         return body
 
-    def _reset(self, args: _Reset, wire: Wire) -> None:
+    def _reset(self, args: _ResetArgs, wire: Wire) -> None:
         self._node.reset(args.incarnation)
         if args.hold_ms:
             self._node.hold(args.hold_ms)
 
-    def _link(self, args: _Link, wire: Wire) -> None:
+    def _link(self, args: _LinkArgs, wire: Wire) -> None:
         self._node.set_link(args.to, args.fault)
 
     def _nemesis(self, args: Tampering, wire: Wire) -> None:
-        """Simulate faults of the disk or the wall clock, if the process was started with them enabled."""
-        allowed = True
+        """Simulate a disk or wall-clock fault, if the process was started with such faults enabled."""
+        is_allowed = True
         if args.disk is not None:
-            allowed = self._node.break_disk(args.disk, args.span_ms)
-        if allowed and args.skew_ms is not None:
-            allowed = self._node.skew_clock(args.skew_ms)
-        if not allowed:
+            is_allowed = self._node.break_disk(args.disk, args.span_ms)
+        if is_allowed and args.skew_ms is not None:
+            is_allowed = self._node.skew_clock(args.skew_ms)
+        if not is_allowed:
             raise CommandError(
                 "this bank does not allow disk and clock faults; the command verify starts one that does"
             )
 
-    def _audit(self, args: _Cut, wire: Wire) -> dict[str, Any]:
-        """The report of an audit cut; null if this node has not applied the cut yet or has dropped it."""
+    def _audit(self, args: _CutArgs, wire: Wire) -> dict[str, Any]:
+        """The report of an audit cut, and the number of the latest cut (``last``).
+
+        ``report`` is null if this node has not applied the cut yet or has already discarded it.
+        """
         replica = self._node.replica
         machine = replica.machine
         report = machine.audits.get(args.number)
@@ -269,19 +295,20 @@ class CommandHandler:
             "report": None if report is None else audit.to_document(report),
         }
 
-    def _move(self, args: _Move, wire: Wire) -> dict[str, Any]:
+    def _move(self, args: _MoveArgs, wire: Wire) -> dict[str, Any]:
         """Start to migrate a part of a plan, or report its progress if it was started before."""
         replica = self._node.replica
         plan = bytes.fromhex(args.plan)
-        if replica.established:
+        if replica.established:  # this node is the leader and is ready for requests
+            # ``replica.source`` manages the migrations out of this cluster.
             reason = replica.source.refusal(plan, args.part, args.to, len(args.accounts))
             if reason is not None:
                 raise CommandError(reason)
             self._node.move(Move(plan, args.part, args.to, tuple(args.accounts)))
         return {"leads": replica.established, **inspect_moves.part(replica, plan, args.part)}
 
-    def _cut_accounts(self, args: _CutAccounts, wire: Wire) -> dict[str, Any]:
-        """The accounts at an audit cut; null if this node does not have the cut (any more).
+    def _cut_accounts(self, args: _CutAccountsArgs, wire: Wire) -> dict[str, Any]:
+        """One page of the accounts at an audit cut; ``accounts`` is null if this node lacks the cut.
 
         The first page also lists the accounts that were migrating into this cluster at that time
         (``arriving``).
@@ -298,7 +325,7 @@ class CommandHandler:
             "arriving": arriving,
         }
 
-    def _accounts(self, args: _Accounts, wire: Wire) -> dict[str, Any]:
+    def _accounts(self, args: _AccountsArgs, wire: Wire) -> dict[str, Any]:
         return inspect.accounts(self._node.replica, args.ids, args.after, args.limit, args.changed)
 
 

@@ -1,8 +1,10 @@
-"""The operator commands that act on a node: faults, elections, resets, audits, migrations, measurements.
+"""Implements the commands that an operator, such as the bank's Django site, sends to control a node.
 
-:mod:`consensus.node.operator` defines their names and arguments. An *incarnation* is the period between two
-resets of the bank. *Formation* is the first start of a bank on several hosts: its nodes wait without data
-until the ``init`` command has checked that all of them are empty.
+They cover faults, elections, resets, audits, migrations and measurements. :mod:`consensus.node.operator`
+defines the commands' names and arguments.
+
+An *incarnation* is the period between two resets of the bank. *Formation* is the first start of a bank on
+several hosts: its nodes wait until ``paxos-bank init`` has checked that none of them has any data.
 """
 
 from __future__ import annotations
@@ -49,7 +51,10 @@ class CommandError(Exception):
 
 
 class OperatorActions:
-    """The command methods of :class:`consensus.node.runtime.Node`, which sets the attributes below."""
+    """A base class that gives :class:`consensus.node.runtime.Node` its command methods.
+
+    ``Node`` sets the attributes below.
+    """
 
     me: NodeId
     topology: Topology
@@ -66,8 +71,9 @@ class OperatorActions:
     _latencies: Latencies
     _started_s: float
     _skew_us: int
+    """The simulated offset of the wall clock."""
     _exit_status: asyncio.Future[int]
-    _restoring: StateReader | None = None
+    _restore_reader: StateReader | None = None
     _exposed: bool
     """Whether other machines can reach this node without TLS."""
     _process_name: str
@@ -91,11 +97,11 @@ class OperatorActions:
         return self.topology.init and self.incarnation == UNKNOWN
 
     def formation(self) -> dict[str, Any]:
-        """The node status that the ``init`` command needs before it forms the bank."""
+        """The node status that ``paxos-bank init`` checks before it forms the bank."""
         return {
             "waits": self.waits_for_formation,
             "incarnation": self.incarnation,
-            "destinations": sorted(self.replica.shards.destinations()),
+            "destinations": sorted(self.replica.shards.destinations()),  # clusters that accounts moved to
             "process": self._process_name,
             "members": topology_hosts.fingerprint(self.topology),
         }
@@ -103,8 +109,8 @@ class OperatorActions:
     def allow_formation(self, process: str) -> None:
         """Record that the whole bank was empty, so that this node may vote as soon as the bank is formed.
 
-        ``process`` is the process name that :meth:`formation` returned. If it differs, the node has restarted
-        and may have lost its disk, so the command is refused.
+        ``process`` is the process name that :meth:`formation` returned. If the current name differs, the node
+        has restarted since then and may have lost its disk, so the command is refused.
         """
         if not self.waits_for_formation:
             raise CommandError("this node belongs to a bank already")
@@ -116,7 +122,10 @@ class OperatorActions:
             raise CommandError(str(error)) from error
 
     def form(self, incarnation: int) -> None:
-        """Form the bank or an added cluster, after :meth:`allow_formation` has run on all its nodes."""
+        """Start the first incarnation of this node, as a member of a new bank or of a newly added cluster.
+
+        :meth:`allow_formation` must have run on all the new nodes.
+        """
         if self.waits_for_formation:
             if not self._folder.may_begin():  # allow_formation has not run on this node
                 raise CommandError("not every node is known to be empty")
@@ -137,7 +146,7 @@ class OperatorActions:
         }
 
     def counters(self, reset: bool) -> dict[str, float]:
-        """The values of all counters; ``reset`` then sets them to zero."""
+        """Return the values of all counters. If ``reset`` is true, set the counters to zero afterwards."""
         replica_counters = self.replica.ctx.counters
         values: dict[str, float] = {**replica_counters, **self._node_counters}
         values["uptime_s"] = round(time.monotonic() - self._started_s, 3)
@@ -150,12 +159,12 @@ class OperatorActions:
 
     def latency(self) -> dict[str, Any]:
         """The throughput and latency measured while this node was leading, since the last counter reset."""
-        seconds = time.monotonic() - self._latencies.since
-        committed = self.replica.ctx.counters["transactions_committed"]
+        elapsed_s = time.monotonic() - self._latencies.since
+        committed_count = self.replica.ctx.counters["transactions_committed"]
         return {
-            "throughput_tps": round(committed / max(seconds, 0.001), 1),
+            "throughput_tps": round(committed_count / max(elapsed_s, 0.001), 1),
             "latency_ms": self._latencies.figures(),
-            "since_s": round(seconds, 3),
+            "since_s": round(elapsed_s, 3),
         }
 
     def break_disk(self, kind: str, span_ms: float) -> bool:
@@ -175,18 +184,22 @@ class OperatorActions:
         return True
 
     def cut(self, number: int) -> None:
-        """Start this cluster's part of an audit cut (a consistent snapshot). Only the leader acts on it."""
+        """Start audit cut ``number`` in this cluster. It has no effect unless this node is the leader.
+
+        An *audit cut* is a numbered, consistent snapshot across all clusters.
+        """
         self._engine.step(Cut(number))
 
     def move(self, move: Move) -> None:
-        """Start to migrate a part of a plan. It has no effect unless this node leads its cluster."""
+        """Start to migrate a group of accounts. It has no effect unless this node is the leader."""
         self._engine.step(move)
 
     def watch(self, wire: Wire, hz: float, level: int) -> None:
+        """Send ``hz`` telemetry messages per second on ``wire``, with this ``level`` of detail."""
         self._telemetry.watch(wire, hz, level)
 
     def fail(self) -> None:
-        """Act as if disconnected from peers and clients (``F`` in a test set)."""
+        """Act as if disconnected from peers and clients, and drop all unsent messages."""
         if not self.faults.failed:
             self._engine.step(Freeze())
             self.faults.failed = self._server.silent = True
@@ -195,15 +208,16 @@ class OperatorActions:
             self._server.discard()
 
     def recover(self) -> None:
-        """Undo :meth:`fail` (``R`` in a test set)."""
+        """Undo :meth:`fail`."""
         if self.faults.failed:
-            self.process_idle()  # drops the heartbeats that were buffered during the failure
+            # Discard the heartbeats that were buffered meanwhile: they are ignored while ``failed`` is set.
+            self.process_idle()
             self.faults.failed = False
             self._engine.step(Thaw())
             self._server.resume()
 
     def hold(self, span_ms: float) -> None:
-        """Suspend elections for this long; 0 resumes them."""
+        """Suspend elections for ``span_ms``; 0 resumes them."""
         self._engine.step(Hold(int(span_ms * 1_000)))
 
     def set_link(self, to: NodeId, fault: LinkFault) -> None:
@@ -233,7 +247,10 @@ class OperatorActions:
             self._switch_incarnation(incarnation, learner=False)
 
     def expect_snapshot(self, number: int) -> None:
-        """Capture this cluster's state before audit cut ``number``; 0 drops the last capture."""
+        """Make the replica capture its state for a backup when it reaches audit cut ``number``.
+
+        The number 0 discards the previous capture.
+        """
         self.replica.snapshot.expect(number, read_us())
 
     def snapshot_rows(self, index: int) -> dict[str, Any]:
@@ -244,18 +261,21 @@ class OperatorActions:
         return {"slot": chunk.slot, "rows": chunk.rows, "last": chunk.last}
 
     def restore(self, incarnation: int, index: int, last: bool, data: bytes) -> None:
-        """Receive a chunk of the initial state of ``incarnation``; store the state after the last chunk."""
+        """Receive chunk ``index`` of the backup with which ``incarnation`` will start.
+
+        ``last`` marks the final chunk, after which the whole state is stored on disk.
+        """
         if incarnation <= self.incarnation:
             raise CommandError(f"the node is in incarnation {self.incarnation} already")
         if index == 0:
-            self._restoring = StateReader()
-        reader = self._restoring
-        if reader is None or reader.chunks != index:
+            self._restore_reader = StateReader()
+        reader = self._restore_reader
+        if reader is None or reader.chunks != index:  # ``chunks`` counts the chunks received so far
             raise CommandError("a part of the state is missing; start again")
         try:
             reader.add(data)
             if last:
-                self._restoring = None
+                self._restore_reader = None
                 reader.finish()
                 self._folder.restore(incarnation, reader.rows)
         except ValueError as error:
@@ -264,7 +284,12 @@ class OperatorActions:
             raise CommandError(str(error)) from error
 
     def process_idle(self) -> None:
+        """Process the heartbeats that the connections have buffered. ``Node`` implements this."""
         raise NotImplementedError
 
     def _switch_incarnation(self, incarnation: int, learner: bool) -> None:
+        """Discard the state and start ``incarnation``. ``Node`` implements this.
+
+        A ``learner`` does not vote until it has caught up.
+        """
         raise NotImplementedError

@@ -15,7 +15,10 @@ _log = logging.getLogger(__name__)
 
 
 def is_exposed(me: Node, listening: Iterable[str]) -> bool:
-    """Whether other machines can reach ``me`` without TLS. Logs a warning if so."""
+    """Whether other machines can reach this node (``me``) without TLS. Logs a warning if so.
+
+    ``listening`` holds the IP addresses on which the node listens.
+    """
     if me.tls or all(map(_is_loopback, listening)):
         return False
     _log.warning(
@@ -30,16 +33,19 @@ def is_exposed(me: Node, listening: Iterable[str]) -> bool:
 
 
 async def warn(me: Node, listening: Iterable[str], hosts: Iterable[str]) -> None:
-    """Log a warning if ``me`` listens only on loopback addresses and one of ``hosts`` is another machine."""
+    """Log a warning if one of ``hosts`` cannot reach this node (``me``).
+
+    That is the case if the host is another machine, and all addresses in ``listening`` are loopback ones.
+    """
     if not all(map(_is_loopback, listening)):
         return
     loop = asyncio.get_running_loop()
     for host in sorted({*hosts} - {me.host}):
         try:
-            addresses = await loop.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+            address_infos = await loop.getaddrinfo(host, None, type=socket.SOCK_STREAM)
         except OSError:
-            continue  # this check needs only the names that resolve
-        if not all(_is_loopback(str(address[0])) for *_, address in addresses):
+            continue  # skip a host name that does not resolve
+        if not all(_is_loopback(str(socket_address[0])) for *_, socket_address in address_infos):
             _log.warning(
                 "node %d listens on %s, which is a loopback address on this machine: %s and others cannot "
                 'reach it. Set `listen: "0.0.0.0"` or an external address for the node in the topology file.',
