@@ -1,12 +1,14 @@
-"""A node: the engine with its replica, and the connections to peers, clients, operators and sites.
+"""A node: a replica, its engine, and the connections to peers, clients, operators and Django sites.
 
-Everything runs on one event loop, and a *turn* is one iteration of that loop. At the end of each turn, the
-replica processes all messages that arrived in it, the connections are flushed, and the journal starts to
-write. So all messages of a turn share one step, one frame per connection, and one disk sync.
+Everything runs on one event loop, and a *turn* is one iteration of that loop. At the end of a turn, the
+replica processes all messages of that turn in one step. Then the connections are flushed, and the journal
+(the write-ahead log) starts to write. So a turn costs one frame per connection and one disk sync.
 
-An *incarnation* is the period between two resets of the bank. A node's *life* is its generation number, which
-increases when its machine is replaced; a ``Place`` holds a life and an address. *Idle messages* are the
-heartbeats and acknowledgements of a cluster without traffic, which are buffered and processed late.
+* An *incarnation* is the period between two resets of the bank.
+* A node's *life* is its generation number, which increases when its machine is replaced.
+* A ``Place`` holds a node's life and address. A ``Wire`` is one connection.
+* *Idle messages* are heartbeats and their acknowledgements in a cluster without traffic. The receiver
+  buffers them and processes them later.
 """
 
 from __future__ import annotations
@@ -43,7 +45,7 @@ from consensus.protocol.messages.client import Read, Refused, Replies, Submit
 from consensus.protocol.messages.control import Place
 from consensus.protocol.messages.paxos import PreVote
 from consensus.protocol.topology import Topology
-from consensus.protocol.types import NodeId, Slot
+from consensus.protocol.types import NodeId
 from consensus.storage.errors import StorageError
 from consensus.storage.folder import UNKNOWN, NodeFolder, Opened
 
@@ -51,7 +53,7 @@ EXIT_REPLICA_FAILED: Final = 1
 EXIT_CONFIG: Final = 2
 EXIT_DISK: Final = 3
 GC_THRESHOLDS: Final = (50_000, 20, 50)
-"""High, so that the garbage collector runs rarely. It does not track messages, and cycles are rare."""
+"""High, so that the garbage collector runs rarely. That costs little, because reference cycles are rare."""
 
 _log = logging.getLogger(__name__)
 
@@ -59,14 +61,14 @@ _log = logging.getLogger(__name__)
 class Node(OperatorActions):
     """One node of one cluster.
 
-    It implements ``ServerOwner``, ``PeersOwner`` and ``ControlOwner`` for its connections, and ``Host`` for
-    its engine; these protocols describe the methods.
+    Most methods are callbacks. They are documented in the protocols that this class implements:
+    ``ServerOwner``, ``PeersOwner`` and ``ControlOwner`` for the connections, and ``Host`` for the engine.
 
     Args:
         me: the node's id.
-        topology: the bank.
-        folder: the node's locked folder.
-        bootstrap: whether an empty folder may start incarnation 1.
+        topology: the clusters, nodes and settings of the bank.
+        folder: the node's data folder, already locked by this process.
+        bootstrap: whether the node may start a new bank (incarnation 1) if its folder is empty.
         secret: the cluster secret.
         sites: the addresses of the sites that the node reports to.
 
@@ -98,21 +100,21 @@ class Node(OperatorActions):
         self._exposed = False
         self._skew_us = 0
         """Simulated error of the wall clock."""
-        self._unflushed: list[Wire] = []
+        self._unflushed_wires: list[Wire] = []
         self._end_turn_pending = False
         limits = topology.limits
-        others = [node for node in topology.nodes.values() if node.id != me]
+        other_nodes = [node for node in topology.nodes.values() if node.id != me]
         self.clock = LamportClock()
-        opened = folder.start(bootstrap and not topology.init, topology.nodes[me].life)
+        stored_state = folder.start(bootstrap and not topology.init, topology.nodes[me].life)
         self._places = {
-            node.id: Place(node.id, node.life, node.host, node.port) for node in others if node.life
+            node.id: Place(node.id, node.life, node.host, node.port) for node in other_nodes if node.life
         }
-        life, own_node = opened.life_of(me), topology.nodes[me]
-        if life:
-            self._places[me] = Place(me, life, own_node.host, own_node.port)
+        own_life, own_node = stored_state.life_of(me), topology.nodes[me]
+        if own_life:
+            self._places[me] = Place(me, own_life, own_node.host, own_node.port)
         place = self._places.get(me)
         self._peers = Peers(
-            me, others, secret, self, self._node_counters, limits.peer_queue_bytes, topology.lease, place
+            me, other_nodes, secret, self, self._node_counters, limits.peer_queue_bytes, topology.lease, place
         )
         self._server = Server(own_node, topology, secret, self, self._node_counters, limits.peer_queue_bytes)
         self._sites = [Control(site, secret, me, self, place) for site in sites]
@@ -123,26 +125,27 @@ class Node(OperatorActions):
             topology.cluster_by_node[me].id,
             tuple(node for node in topology.cluster_by_node[me].members if node != me),
             self.clock,
-            self.status,
-            self._window_counts,
-            self._level_changed,
-            self._outcomes_applied,
-            self._slot_applied,
-            self._sample_changed,
-            Heat(lambda: self.access, topology.accounts),
+            status=self.status,
+            counts=self._transaction_totals,
+            on_level=self._set_trace_level,
+            applied=lambda: self.replica.ctx.outcomes_applied,
+            slot=lambda: self.replica.machine.state.slot,
+            on_sample=self._set_sampling,
+            heat=Heat(lambda: self.access, topology.accounts),
         )
         # Cached for the hot path, which then needs one attribute lookup instead of two.
         self._peer_wires = self._peers.wires
         self._clients = self._server.clients
-        if topology.init and opened.recovered.incarnation == UNKNOWN:
-            opened = opened._replace(loss="")  # before the bank is formed, an empty folder is no data loss
+        if topology.init and stored_state.recovered.incarnation == UNKNOWN:
+            # The ``init`` command has yet to form (bootstrap) the bank, so an empty folder is not data loss.
+            stored_state = stored_state._replace(loss="")
             _log.warning("not formed: %s", NOT_FORMED)
-        self._engine = self._start_engine(opened)
+        self._engine = self._start_engine(stored_state)
 
-    def _start_engine(self, opened: Opened) -> Engine:
-        """Run the incarnation that ``opened`` contains."""
-        engine = Engine(self.me, self.topology, self._folder.files, opened, self)
-        self.incarnation = opened.recovered.incarnation
+    def _start_engine(self, stored_state: Opened) -> Engine:
+        """Create the engine for the incarnation in ``stored_state``."""
+        engine = Engine(self.me, self.topology, self._folder.files, stored_state, self)
+        self.incarnation = stored_state.recovered.incarnation
         self._telemetry.set_incarnation(self.incarnation)
         engine.replica.trace_level = self._telemetry.level
         engine.replica.sample(*self._telemetry.sample)
@@ -167,23 +170,23 @@ class Node(OperatorActions):
         gc.collect()
         gc.freeze()
         gc.set_threshold(*GC_THRESHOLDS)
-        me = self.topology.nodes[self.me]
-        _log.info("serving on %s:%d", me.bind, me.port)
+        own_node = self.topology.nodes[self.me]
+        _log.info("serving on %s:%d", own_node.bind, own_node.port)
         hosts = [node.host for node in self.topology.nodes.values()] + self._site_hosts
-        self._exposed = reachability.is_exposed(me, self._server.addresses)
-        reachability_check = self._loop.create_task(reachability.warn(me, self._server.addresses, hosts))
-        status = await self._exit_status
-        reachability_check.cancel()
+        self._exposed = reachability.is_exposed(own_node, self._server.addresses)
+        warning_task = self._loop.create_task(reachability.warn(own_node, self._server.addresses, hosts))
+        exit_status = await self._exit_status
+        warning_task.cancel()
         await self._server.stop()
         await self._peers.stop()
         for site in self._sites:
             await site.stop()
         closed_in_time = await asyncio.to_thread(self._engine.close)
-        if not closed_in_time and status == EXIT_STOPPED:
+        if not closed_in_time and exit_status == EXIT_STOPPED:
             _log.critical("the disk did not finish writing within %g s", STOP_TIMEOUT_S)
             return EXIT_DISK
         _log.info("stopped")
-        return status
+        return exit_status
 
     def disk_failed(self, error: StorageError) -> None:
         _log.critical("%s", error)
@@ -194,7 +197,7 @@ class Node(OperatorActions):
 
     def _check_alive(self) -> None:
         self._loop.call_later(ALIVE_CHECK_S, self._check_alive)
-        self.replica.ctx.wall_offset_us = wall_offset_us() + self._skew_us
+        self.replica.ctx.wall_offset_us = wall_offset_us() + self._skew_us  # follow the wall clock
         self._server.check_alive()
         self._peers.check_alive()
         for site in self._sites:
@@ -203,7 +206,7 @@ class Node(OperatorActions):
     # --- turns of the event loop -----------------------------------------------------
 
     def wire_dirty(self, wire: Wire) -> None:
-        self._unflushed.append(wire)
+        self._unflushed_wires.append(wire)
         if not self._end_turn_pending:
             self._end_turn_pending = True
             self._loop.call_soon(self.end_turn)
@@ -216,24 +219,24 @@ class Node(OperatorActions):
     def end_turn(self) -> None:
         """Process the inputs of this turn, flush the connections, then start to write the journal.
 
-        The connections come first, so that followers write at the same time as the leader.
+        The connections are flushed first, so that the followers' disk writes overlap with the leader's.
         """
-        self._end_turn_pending = True  # so that the two steps below do not schedule another call
+        self._end_turn_pending = True  # keeps the next two calls from scheduling end_turn again
         self._engine.process_queued()
         self._engine.wake_if_due()
-        unflushed, self._unflushed = self._unflushed, []
+        wires, self._unflushed_wires = self._unflushed_wires, []
         self._end_turn_pending = False
-        for wire in unflushed:
+        for wire in wires:
             wire.flush()
         self._engine.flush_journal()
 
-    # --- out -------------------------------------------------------------------------
+    # --- outgoing messages and trace events ------------------------------------------
 
     def transmit(
         self, to: tuple[NodeId, ...], data: bytes, urgent: bool = False, is_idle: bool = False
     ) -> None:
         faults = self.faults
-        if faults.failed:
+        if faults.failed:  # an injected fault makes this node act as if it were disconnected
             return
         wires = self._peer_wires
         for node in to:
@@ -270,13 +273,13 @@ class Node(OperatorActions):
             connection, message = reply.connection, reply.message
             wire = clients.get(connection)
             if wire is None or (reply.until_us and read_us() >= reply.until_us):
-                continue  # the client has disconnected, or the lease has expired and the client will retry
+                continue  # the client is gone, or the reply's lease has expired (the client will retry)
             wire.send(encode(message))
             if type(message) is Replies:
-                if self._telemetry.level >= 0:
+                if self._telemetry.level >= 0:  # an operator is watching
                     self._telemetry.replies.replied(message, now_us)
                 bucket = self._latencies.replied(connection, message, now_us)
-                if bucket >= 0:
+                if bucket >= 0:  # a histogram bucket; -1 if none of these transactions was timed
                     self._telemetry.latency(bucket)
             elif type(message) is Refused:
                 self._latencies.refused(connection, message)
@@ -285,25 +288,27 @@ class Node(OperatorActions):
     def record(self, events: list[Event]) -> None:
         for event in events:
             if event.kind == "paxos.leader":
-                ballot, leader = tuple(event.fields["b"]), event.fields["leader"]
+                ballot, leader = tuple(event.fields["b"]), event.fields["leader"]  # "b" is the ballot
                 _log.info("ballot %s: node %s leads", ballot, leader or "unknown")
         self._telemetry.record(events)
 
-    # --- in: other nodes -------------------------------------------------------------
+    # --- input from peers ------------------------------------------------------------
 
     def peer_incarnation(self, node: NodeId, incarnation: int) -> None:
         """Switch to the incarnation that ``node`` has reported, if it is newer than this node's.
 
-        A learner (a node that does not vote because it may have lost data) stays a learner: it may have voted
-        in the new incarnation and forgotten it. Only the command ``allow_formation`` rules that out. Before
-        that command, a node without data accepts an incarnation only from its own cluster, because the whole
-        cluster may be new and must then wait to be formed.
+        A learner is a node that does not vote, because it may have lost data. It stays a learner after the
+        switch, since the lost data may include votes in the new incarnation. The exception is a node that has
+        received the command ``allow_formation``, which confirms that the whole bank was empty.
+
+        Until that command arrives, a node that waits for the bank to be formed accepts an incarnation only
+        from members of its own cluster. The whole cluster may be new, and must then wait to be formed too.
         """
         if incarnation > self.incarnation and not self.faults.failed:
-            learner = self.replica.acceptor.learner and not self._folder.may_begin()
-            if learner and self.waits_for_formation and node not in self.replica.ctx.others:
+            stays_learner = self.replica.acceptor.learner and not self._folder.may_begin()
+            if stays_learner and self.waits_for_formation and node not in self.replica.ctx.others:
                 return
-            self._switch_incarnation(incarnation, learner)
+            self._switch_incarnation(incarnation, stays_learner)
 
     @property
     def places(self) -> tuple[Place, ...]:
@@ -314,24 +319,24 @@ class Node(OperatorActions):
 
     def learn_places(self, places: Iterable[Place]) -> None:
         """Dial replaced members at their new addresses, and announce these addresses to clients."""
-        updates = [
+        newer_places = [
             place
             for place in places
             if place.node in self.topology.nodes
             and place.node != self.me
             and place.life > self._life_with_address(place.node)
         ]
-        for place in updates:
+        for place in newer_places:
             _log.info("node %d was replaced; it is at %s:%d now", place.node, place.host, place.port)
             self._places[place.node] = place
             self._peers.move(place)
-        if updates:
+        if newer_places:
             self._server.announce_places()
 
     def _life_with_address(self, node: NodeId) -> int:
         """The latest life of ``node`` for which an address is known."""
-        known = self._places.get(node)
-        return known.life if known is not None else 0
+        place = self._places.get(node)
+        return place.life if place is not None else 0
 
     def was_replaced(self, reason: str) -> None:
         _log.critical("%s; this process stops", reason or "this node was replaced")
@@ -342,7 +347,7 @@ class Node(OperatorActions):
             wire.process_idle()
 
     def peer_connected(self, node: NodeId, name: str, wire: Wire) -> None:
-        self._trace_sent(node, name, wire)
+        self._update_send_tracing(node, name, wire)
 
     def peer_frame(self, node: NodeId, incarnation: int, messages: list[Any]) -> None:
         if self.faults.failed:
@@ -354,24 +359,25 @@ class Node(OperatorActions):
             self.peer_incarnation(node, incarnation)
             if incarnation != self.incarnation:  # this node has not switched
                 return
-        name, wire = self._server.peers[node]
+        connection_name, wire = self._server.peers[node]
         if self._telemetry.level >= 0:
-            self._telemetry.messages.received(node, name, messages, wire.received - len(messages))
+            first_index = wire.received - len(messages)
+            self._telemetry.messages.received(node, connection_name, messages, first_index)
         arrived_us = 0
-        if wire.idle_arrived_s:
+        if wire.idle_arrived_s:  # a buffered idle message: pass on the time at which it really arrived
             buffered_us = int(1e6 * (time.monotonic() - wire.idle_arrived_s))
             arrived_us = read_us() - buffered_us
         elif PreVote in map(type, messages):
-            self.process_idle()  # idle messages may show that the leader is alive
+            self.process_idle()  # a buffered heartbeat may show that the leader is still alive
         self._engine.enqueue(Receive(node, messages, arrived_us, wire.life))
 
-    # --- in: clients -----------------------------------------------------------------
+    # --- input from clients ----------------------------------------------------------
 
     def client_frame(self, connection: int, incarnation: int, messages: list[Any]) -> None:
         if self.faults.failed:
             return
-        leads = self.replica.leads
-        if not leads:
+        is_leader = self.replica.leads
+        if not is_leader:
             self.process_idle()  # buffered heartbeats show how fresh a follower's state is
         if incarnation not in (self.incarnation, 0):  # a frame stamped with 0 is always accepted
             self._node_counters["frames_stale"] += 1
@@ -382,7 +388,7 @@ class Node(OperatorActions):
             if type(message) is Submit:
                 self._latencies.submitted(connection, message, now_us)
                 self._telemetry.replies.submitted(message, now_us)
-                if leads:
+                if is_leader:
                     self.access.submitted(message.items, now_us)
             elif type(message) is Read:
                 self.access.read(message.items, now_us)
@@ -392,7 +398,7 @@ class Node(OperatorActions):
         self._latencies.forget(connection)
         self._engine.step(Disconnected(connection))
 
-    # --- in: operators ---------------------------------------------------------------
+    # --- input from operators --------------------------------------------------------
 
     def operator_frame(self, wire: Wire, messages: list[Any]) -> None:
         self._command_handler.execute(wire, messages)
@@ -400,12 +406,12 @@ class Node(OperatorActions):
     def operator_lost(self, wire: Wire) -> None:
         self._telemetry.forget(wire)
 
-    # --- incarnations, levels --------------------------------------------------------
+    # --- incarnations and tracing ----------------------------------------------------
 
     def _switch_incarnation(self, incarnation: int, learner: bool) -> None:
-        """Discard the state, start ``incarnation`` durably and announce it on every connection.
+        """Discard the state, record the new ``incarnation`` on disk and announce it on every connection.
 
-        This blocks the event loop for about 20 ms, but the node could do no other work then anyway.
+        This blocks the event loop for about 20 ms, but the node can do no other work during a switch anyway.
         """
         _log.info("leaving incarnation %d for %d", self.incarnation, incarnation)
         self._engine.close()
@@ -422,31 +428,23 @@ class Node(OperatorActions):
         for site in self._sites:
             site.set_incarnation(incarnation)
         if self.faults.failed:
-            self._engine.step(Freeze())
+            self._engine.step(Freeze())  # the injected fault also applies to the new replica
         self._engine.step(Wake())
 
-    def _window_counts(self) -> Mapping[str, float]:
+    def _transaction_totals(self) -> Mapping[str, float]:
         counters = self.replica.ctx.counters
-        return {
-            "committed": counters["transactions_committed"],
-            "aborted": counters["transactions_failed"],
-        }
+        committed, aborted = counters["transactions_committed"], counters["transactions_failed"]
+        return {"committed": committed, "aborted": aborted}
 
-    def _outcomes_applied(self) -> int:
-        return self.replica.ctx.outcomes_applied
+    def _set_sampling(self, one_in: int, all_slots: bool) -> None:
+        self.replica.sample(one_in, all_slots)
 
-    def _slot_applied(self) -> Slot:
-        return self.replica.machine.state.slot
-
-    def _sample_changed(self, every: int, slots: bool) -> None:
-        self.replica.sample(every, slots)
-
-    def _level_changed(self, level: int) -> None:
+    def _set_trace_level(self, level: int) -> None:
         self.replica.trace_level = level
         for node, (name, wire) in self._peers.connections.items():
-            self._trace_sent(node, name, wire)
+            self._update_send_tracing(node, name, wire)
 
-    def _trace_sent(self, node: NodeId, name: str, wire: Wire) -> None:
-        """Trace the frames sent to ``node``, as long as an operator watches this node."""
-        watched = self._telemetry.level >= 0
-        wire.on_sent = partial(self._telemetry.messages.sent, node, name) if watched else None
+    def _update_send_tracing(self, node: NodeId, name: str, wire: Wire) -> None:
+        """Trace the frames sent to ``node`` if an operator watches this node; otherwise stop tracing them."""
+        is_watched = self._telemetry.level >= 0
+        wire.on_sent = partial(self._telemetry.messages.sent, node, name) if is_watched else None

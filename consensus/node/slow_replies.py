@@ -1,4 +1,7 @@
-"""Finds slow replies, which are traced even if their transactions are not in the sample."""
+"""Finds slow replies, so that a node can trace them.
+
+Normally a node traces only a sample of its transactions. Slow replies are traced in addition to that sample.
+"""
 
 from __future__ import annotations
 
@@ -11,6 +14,7 @@ from consensus.protocol.types import SessionId
 from consensus.trace.events import hist_bound_us
 
 SESSIONS_MAX: Final = 1_000
+"""Maximum number of client sessions whose frames are timed; the oldest are dropped first."""
 FRAMES_MAX: Final = 64
 """Maximum number of timed frames per session; the oldest are dropped first."""
 SAMPLES_MIN: Final = 200
@@ -20,9 +24,12 @@ QUANTILE: Final = 0.99
 
 
 class _Frame(NamedTuple):
-    """A frame of transactions. Transaction numbers increase from frame to frame, except for retries."""
+    """The arrival of one ``Submit`` message, which carries several transactions of a session.
 
-    last: int
+    Transaction numbers increase from frame to frame, except for retries.
+    """
+
+    last_number: int
     """The highest transaction number in the frame."""
     arrived_us: int
 
@@ -38,22 +45,23 @@ class SlowReplies:
         self.threshold_us = 0
         """The latency above which a reply is slow; 0 until enough latencies were measured."""
         self._histogram: Counter[int] = Counter()
-        self._sample_count = 0
+        self._latency_count = 0
 
     def add_sample(self, bucket: int) -> None:
-        """Add a measured latency. ``bucket`` comes from :func:`consensus.trace.events.hist_index`."""
+        """Add a measured latency. ``bucket`` is its histogram bucket, from ``trace.events.hist_index``."""
         self._histogram[bucket] += 1
-        self._sample_count += 1
-        if self._sample_count >= SAMPLES_MIN:
+        self._latency_count += 1
+        if self._latency_count >= SAMPLES_MIN:
             self.threshold_us = self._quantile_us()
             self._histogram.clear()
-            self._sample_count = 0
+            self._latency_count = 0
 
     def _quantile_us(self) -> int:
-        slow_samples_left = self._sample_count * (1 - QUANTILE)
+        """The upper bound of the histogram bucket that contains the 99th percentile."""
+        slow_latencies_left = self._latency_count * (1 - QUANTILE)
         for bucket in sorted(self._histogram, reverse=True):
-            slow_samples_left -= self._histogram[bucket]
-            if slow_samples_left < 0:
+            slow_latencies_left -= self._histogram[bucket]
+            if slow_latencies_left < 0:
                 return int(hist_bound_us(bucket))
         raise AssertionError("the histogram has fewer samples than were counted")
 
@@ -66,31 +74,33 @@ class SlowReplies:
             if len(self._frames) >= SESSIONS_MAX:
                 del self._frames[next(iter(self._frames))]  # the oldest session
             frames = self._frames[message.session] = deque(maxlen=FRAMES_MAX)
-        last = message.items[-1].number
-        while frames and frames[0].last < message.settled_below:
+        last_number = message.items[-1].number
+        # The client already has the outcome of every number below ``settled_below``.
+        while frames and frames[0].last_number < message.settled_below:
             frames.popleft()
-        # A frame that has only retries keeps the arrival time of the first attempt.
-        if not frames or last > frames[-1].last:
-            frames.append(_Frame(last, now_us))
+        # A frame with only retries is not stored, so retries are timed from their first attempt.
+        if not frames or last_number > frames[-1].last_number:
+            frames.append(_Frame(last_number, now_us))
 
     def replied(self, message: Replies, now_us: int) -> list[tuple[int, int]]:
         """Check outgoing replies. Returns (index in the message, latency in µs) for each slow one."""
         frames = self._frames.get(message.session)
-        if not frames or not self.threshold_us or now_us - frames[0].arrived_us <= self.threshold_us:
+        if not frames or not self.threshold_us:
             return []
-        slow = []
-        last_numbers = [frame.last for frame in frames]
+        if now_us - frames[0].arrived_us <= self.threshold_us:  # even the oldest frame is recent
+            return []
+        slow_replies = []
+        last_numbers = [frame.last_number for frame in frames]
         for index, number in enumerate(message.numbers):
             frame_index = bisect_left(last_numbers, number)
-            if (
-                frame_index < len(last_numbers)
-                and now_us - frames[frame_index].arrived_us > self.threshold_us
-            ):
-                slow.append((index, now_us - frames[frame_index].arrived_us))
-        return slow
+            if frame_index < len(last_numbers):
+                latency_us = now_us - frames[frame_index].arrived_us
+                if latency_us > self.threshold_us:
+                    slow_replies.append((index, latency_us))
+        return slow_replies
 
     def forget(self) -> None:
-        """Drop all measurements. Called when no operator watches at trace level 1 or above any more."""
+        """Drop all measurements. Called when slow replies are no longer traced."""
         self._frames.clear()
         self._histogram.clear()
-        self._sample_count = self.threshold_us = 0
+        self._latency_count = self.threshold_us = 0

@@ -1,8 +1,9 @@
 """A node's telemetry: its status, its trace events, and its traffic counts per time window.
 
-A *watcher* is an operator connection that has subscribed with the ``watch`` command. Its *level* (0 to 2)
-selects the detail. Without watchers, the node records, counts and encodes nothing. With watchers, the cost is
-bounded: each has a buffer of limited size, and events that do not fit are only counted.
+A *watcher* is a connection, usually from the Django site, that has subscribed with the ``watch`` command. Its
+*level* (0 to 2) selects how much detail it receives. Without watchers, the node records, counts and encodes
+nothing. With watchers, the cost is bounded: each watcher has a buffer of limited size, and events that do not
+fit are only counted.
 
 Transactions are sampled by a hash of their ids, so that all nodes of a cluster trace the same ones. *Kept*
 transactions, which are marked by a prefix of their session id, are traced regardless of the sample.
@@ -37,8 +38,9 @@ BUFFER_EVENTS_MAX: Final = 2_000
 MESSAGE_EVENTS_MAX: Final = 200
 """Maximum number of events in one telemetry message; about 40 KB."""
 BUSY_PERIOD_S: Final = 0.2
-"""Minimum time between two messages to a watcher while transactions are sampled."""
+"""Minimum time between two messages to a watcher while traffic is too heavy to trace everything."""
 WINDOW_MS: Final = 100
+"""Length of a *window*: the period whose traffic counts are reported together in one event."""
 IDLE_WINDOWS: Final = 5
 """Number of windows that are merged while a node sends only heartbeats."""
 _SLOT_EVENTS: Final = frozenset(("paxos.accepted", "paxos.chosen", "paxos.applied"))
@@ -48,7 +50,7 @@ _TRANSACTION_EVENTS: Final = frozenset(
 
 
 class Watcher:
-    """An operator connection that receives telemetry, with its rate, level and buffer."""
+    """A connection (``wire``) that receives telemetry ``hz`` times per second, and its buffered events."""
 
     def __init__(self, wire: Wire, hz: float, level: int) -> None:
         self.wire = wire
@@ -56,7 +58,9 @@ class Watcher:
         self.level = level
         self.events: list[dict[str, Any]] = []
         self.dropped = 0
+        """Number of events dropped since the last message."""
         self.seq = 0
+        """Sequence number of the last message."""
         self.timer: asyncio.TimerHandle | None = None
 
 
@@ -64,24 +68,24 @@ class Telemetry:
     """The telemetry of one node.
 
     Args:
-        node, cluster: stamped on events.
+        node, cluster: the ids that are added to every event.
         others: the other members of the cluster.
         clock: the node's logical clock, which stamps events.
         status: returns the status document.
-        counts: returns running totals; their differences are the ``tx`` part of a window.
+        counts: returns running totals of transactions. Each window reports their increase as ``tx``.
         on_level: called with the new :attr:`level` when it changes.
         applied: returns the number of transaction outcomes applied so far.
         slot: returns the last applied slot.
-        on_sample: called with the new sample when it changes, see
+        on_sample: called with the two values of :attr:`sample` when they change; see
             :meth:`consensus.core.replica.replica.Replica.sample`.
-        heat: counts the uses of accounts.
+        heat: counts how often each account is used.
 
     Attributes:
-        level: the highest level of a watcher:
+        level: the highest level among the watchers:
 
             * -1: there are no watchers;
             * 0: status, windows, elections and kept transactions;
-            * 1: also slots, a sample of transactions with the messages of their slots, and message counts;
+            * 1: also slots, message counts, a sample of transactions, and the messages about their slots;
             * 2: also every message.
         messages: the trace of messages between nodes.
         replies: the trace of replies to clients.
@@ -106,15 +110,14 @@ class Telemetry:
         self._node = node
         self._cluster = cluster
         self._clock = clock
-        self._status = status
+        self._read_status = status
         self._read_totals = counts
         self._on_level = on_level
         self._watchers: dict[Wire, Watcher] = {}
         self._event_count = 0
 
-        self._latencies: Counter[int] = Counter()
+        self._latency_histogram: Counter[int] = Counter()
         self._totals_at_window_start: dict[str, float] = {}
-        """The running totals at the start of the current window."""
         self._window_timer: asyncio.TimerHandle | None = None
         self._window_started_s = 0.0
         self._on_sample = on_sample
@@ -122,46 +125,51 @@ class Telemetry:
         self._read_applied_slot = slot
         self._measured_slot = 0
         """The last applied slot when the traffic was last measured."""
-        self._sampler = Sampler(applied, lambda every: on_sample(every, self._slots.light_traffic))
+        self._sampler = Sampler(applied, lambda every: on_sample(every, self._slot_trace.light_traffic))
         self._kept_limit = KeptLimit()
         self._class_limits = ClassLimits()
-        self._slots = SlotTrace(node, others, self._note, self._drop)
-        self._elections = ElectionTrace(node, self._note, self._drop)
-        self.replies = ReplyTrace(self._sampler, self._class_limits, self._note, self._drop)
-        self.messages = MessageTrace(node, self._note, self._admit_kept, self._slots, self._elections)
+        self._slot_trace = SlotTrace(node, others, self._record_event, self._count_dropped)
+        self._election_trace = ElectionTrace(node, self._record_event, self._count_dropped)
+        self.replies = ReplyTrace(self._sampler, self._class_limits, self._record_event, self._count_dropped)
+        self.messages = MessageTrace(
+            node, self._record_event, self._admit_kept, self._slot_trace, self._election_trace
+        )
 
     # --- watchers ------------------------------------------------------------------
 
     def watch(self, wire: Wire, hz: float, level: int) -> None:
         """Start or change the telemetry on ``wire``; with ``hz`` 0, stop it.
 
-        Buffered events survive a change, so that none is lost when a page opens or closes.
+        The site changes its subscription when a browser page opens or closes. Buffered events survive such
+        a change, so that none is lost.
         """
-        previous = self._remove(wire)
+        old_watcher = self._remove_watcher(wire)
         if hz > 0:
             watcher = Watcher(wire, min(hz, HZ_MAX), level)
-            if previous is not None:
-                watcher.events, watcher.dropped, watcher.seq = previous.events, previous.dropped, previous.seq
+            if old_watcher is not None:
+                watcher.events = old_watcher.events
+                watcher.dropped = old_watcher.dropped
+                watcher.seq = old_watcher.seq
             self._watchers[wire] = watcher
-            self._report(watcher)
+            self._send_report(watcher)
         self._update_level()
 
     @property
     def sample(self) -> tuple[int, bool]:
-        """The current sample: (trace one transaction in this many, whether traffic is light)."""
-        return self._sampler.every, self._slots.light_traffic
+        """The sampling settings: N, where one transaction in N is traced, and whether to trace all slots."""
+        return self._sampler.every, self._slot_trace.light_traffic
 
     def set_incarnation(self, incarnation: int) -> None:
         """Called when the node has switched to another incarnation, after a reset of the bank."""
         self.incarnation = incarnation
-        self._slots.forget()
+        self._slot_trace.forget()
 
     def forget(self, wire: Wire) -> None:
         """Remove the watcher of ``wire``, which has closed."""
-        if self._remove(wire) is not None:
+        if self._remove_watcher(wire) is not None:
             self._update_level()
 
-    def _remove(self, wire: Wire) -> Watcher | None:
+    def _remove_watcher(self, wire: Wire) -> Watcher | None:
         watcher = self._watchers.pop(wire, None)
         if watcher is not None and watcher.timer is not None:
             watcher.timer.cancel()
@@ -174,25 +182,25 @@ class Telemetry:
             return
         self.level = self.messages.level = self.replies.level = level
         self._on_level(level)
-        self._slots.watched(level)
+        self._slot_trace.watched(level)
         if old_level < 0:  # the first watcher: start all counts from zero
             self._totals_at_window_start = dict(self._read_totals())
-            self.messages.take_counts()
-            self._latencies.clear()
+            self.messages.take_counts()  # resets the message counts
+            self._latency_histogram.clear()
             self._heat.restart()
         if level < 1:
             self.replies.slow.forget()
         if level >= 0 and self._window_timer is None:
             self._start_window()
 
-    def _report(self, watcher: Watcher) -> None:
+    def _send_report(self, watcher: Watcher) -> None:
         """Send the status and the buffered events to a watcher."""
         loop = asyncio.get_running_loop()
         period_s = watcher.period_s if self._sampler.includes_all() else max(watcher.period_s, BUSY_PERIOD_S)
-        watcher.timer = loop.call_later(_aligned_delay_s(period_s), self._report, watcher)
+        watcher.timer = loop.call_later(_aligned_delay_s(period_s), self._send_report, watcher)
         events, watcher.events = watcher.events, []
         dropped, watcher.dropped = watcher.dropped, 0
-        status = self._status()
+        status = self._read_status()
         # At least one message is sent, because it carries the status.
         for start in range(0, max(1, len(events)), MESSAGE_EVENTS_MAX):
             watcher.seq += 1
@@ -206,48 +214,49 @@ class Telemetry:
         """Record events of the replica. Events that concern a single transaction are sampled."""
         if self.level < 0:
             return
-        self._measure_traffic()
+        self._adapt_sampling()
         includes_all = self._sampler.includes_all()
         for event in events:
             kind, fields = event.kind, event.fields
             if kind in _SLOT_EVENTS:
-                self._slots.on_event(kind, fields, includes_all)
+                self._slot_trace.on_event(kind, fields, includes_all)
             elif kind in ELECTION_EVENTS:
-                self._elections.on_event(kind, fields)
+                self._election_trace.on_event(kind, fields)
             elif kind in _TRANSACTION_EVENTS:
-                self._record_step(kind, fields)
+                self._record_transaction_event(kind, fields)
             else:
                 self.note(kind, **fields)
 
-    def _measure_traffic(self) -> None:
-        """Adapt the samples of transactions and slots to the traffic, including untraced traffic."""
-        was_light, slot = self._slots.light_traffic, self._read_applied_slot()
+    def _adapt_sampling(self) -> None:
+        """Adapt the sampling of transactions and slots to the traffic, whether it was traced or not."""
+        was_light, slot = self._slot_trace.light_traffic, self._read_applied_slot()
         self._sampler.roll()
-        self._slots.passed(max(0, slot - self._measured_slot))
+        self._slot_trace.passed(max(0, slot - self._measured_slot))
         self._measured_slot = slot
-        if self._slots.light_traffic is not was_light:
+        if self._slot_trace.light_traffic is not was_light:
             self._on_sample(*self.sample)
 
-    def _record_step(self, kind: str, fields: Mapping[str, Any]) -> None:
-        """Record a step of a transaction if the transaction is kept or sampled."""
+    def _record_transaction_event(self, kind: str, fields: Mapping[str, Any]) -> None:
+        """Record an event of a transaction if the transaction is kept or sampled."""
         tx: str = fields["tx"]
-        kept = is_kept(tx)
-        admitted = self._admit_kept(tx) if kept else self._admit_step(tx, class_of(fields))
-        if not admitted:
+        is_kept_tx = is_kept(tx)
+        is_admitted = self._admit_kept(tx) if is_kept_tx else self._admit_ordinary(tx, class_of(fields))
+        if not is_admitted:
             return
-        min_level = 0 if kept else 1
+        min_level = 0 if is_kept_tx else 1
         if kind == "tx.submit":
             self.replies.expect(parse_tx_id(tx))
         elif kind in ("tx.apply", "tx.lock"):
-            self._slots.touched(fields["s"], min_level)  # "s" is the slot
-        self._note(kind, min_level, fields)
+            self._slot_trace.touched(fields["s"], min_level)  # "s" is the slot
+        self._record_event(kind, min_level, fields)
 
-    def _admit_step(self, tx: str, class_name: str) -> bool:
-        """Whether to record a step of a transaction that is not kept.
+    def _admit_ordinary(self, tx: str, class_name: str) -> bool:
+        """Whether to record an event of a transaction that is not a kept one.
 
-        ``class_name`` is "abort", "timeout" or empty. Steps without a class were already sampled by the
-        replica. A step with a class is recorded if it is within the rate limit of its class or in the sample;
-        otherwise it counts as dropped.
+        ``class_name`` is "abort" or "timeout" for an event that reports such an outcome, and otherwise empty.
+        An event without a class is always recorded, because the replica has already done the sampling.
+        An event with a class is recorded if it is within the rate limit of that class or in the sample.
+        Otherwise it counts as dropped.
         """
         if (
             not class_name
@@ -256,17 +265,17 @@ class Telemetry:
             or self._sampler.includes(tx)
         ):
             return True
-        self._drop(1)
+        self._count_dropped(min_level=1)
         return False
 
     def _admit_kept(self, tx: str) -> bool:
         """Whether to record another event of a kept transaction; if not, it counts as dropped."""
         if self._kept_limit.admits(tx):
             return True
-        self._drop(0)
+        self._count_dropped(min_level=0)
         return False
 
-    def _drop(self, min_level: int) -> None:
+    def _count_dropped(self, min_level: int) -> None:
         """Count a rate-limited event as dropped, for watchers of level ``min_level`` or above."""
         for watcher in self._watchers.values():
             if watcher.level >= min_level:
@@ -274,25 +283,24 @@ class Telemetry:
 
     def note(self, kind: str, **fields: Any) -> None:
         """Record one event. Message events go to watchers of level 2 only, other events to all watchers."""
-        self._note(kind, 2 if kind.startswith("msg.") else 0, fields)
+        self._record_event(kind, 2 if kind.startswith("msg.") else 0, fields)
 
-    def _note(self, kind: str, min_level: int, fields: Mapping[str, Any], ts: int = 0) -> int:
+    def _record_event(self, kind: str, min_level: int, fields: Mapping[str, Any], ts: int = 0) -> int:
         """Record one event for watchers of level ``min_level`` or above.
 
-        ``ts`` is its wall-clock time in microseconds, or 0 for the current time. Returns the event's sequence
-        number, or 0 if there is no such watcher.
+        ``ts`` is the event's wall-clock timestamp in microseconds; 0 means now. Returns the event's sequence
+        number, or 0 if no watcher has such a level.
         """
         if self.level < min_level:
             return 0
         self._event_count += 1
-        # The keys are kind, node, cluster, incarnation, the node's sequence number, Lamport clock and time.
         event = {
             "k": kind,
             "n": self._node,
             "cl": self._cluster,
             "inc": self.incarnation,
-            "ns": self._event_count,
-            "lc": self._clock.tick(),
+            "ns": self._event_count,  # the event's sequence number on this node
+            "lc": self._clock.tick(),  # Lamport clock
             "ts": ts or time.time_ns() // 1_000,
             **{name: value for name, value in fields.items() if value is not None},
         }
@@ -306,10 +314,10 @@ class Telemetry:
         return self._event_count
 
     def latency(self, bucket: int) -> None:
-        """Count a reply's latency. ``bucket`` comes from :func:`consensus.trace.events.hist_index`."""
+        """Count a reply's latency. ``bucket`` is its histogram bucket, from ``trace.events.hist_index``."""
         if self.level < 0:
             return
-        self._latencies[bucket] += 1
+        self._latency_histogram[bucket] += 1
         if self.level > 0:
             self.replies.slow.add_sample(bucket)
         if self._window_timer is None:
@@ -319,58 +327,65 @@ class Telemetry:
 
     def _start_window(self) -> None:
         self._window_started_s = time.monotonic()
-        self._arm_window()
+        self._schedule_window_close()
 
-    def _arm_window(self) -> None:
+    def _schedule_window_close(self) -> None:
         delay_s = _aligned_delay_s(WINDOW_MS / 1e3)
         self._window_timer = asyncio.get_running_loop().call_later(delay_s, self._close_window)
 
     def _close_window(self) -> None:
-        """Record the counts of the window and start the next one, or extend the window of an idle node."""
+        """Record the counts of the window as an "agg" (aggregate) event, and start the next window.
+
+        If the only traffic was heartbeats, the window is extended instead, up to ``IDLE_WINDOWS`` times its
+        normal length.
+        """
         self._window_timer = None
         if self.level < 0:
             return
-        self._measure_traffic()
+        self._adapt_sampling()
         totals = dict(self._read_totals())
         tx_counts = {
-            name: round(_growth(self._totals_at_window_start.get(name, 0), value))
+            name: round(_counter_increase(self._totals_at_window_start.get(name, 0), value))
             for name, value in totals.items()
         }
-        answered = bool(self._latencies or any(tx_counts.values()))
-        busy = answered or self.messages.has_counts
-        heat = self._heat.collect(time.time_ns() // 1_000, ending=not busy)
-        if heat is not None:
-            self._note("agg", 0, {"window": HEAT_WINDOW_US // 1_000, **heat})
+        has_transactions = bool(self._latency_histogram or any(tx_counts.values()))
+        has_traffic = has_transactions or self.messages.has_counts
+        # Account usage has its own, longer window, which is closed early when the traffic stops.
+        account_usage = self._heat.collect(time.time_ns() // 1_000, ending=not has_traffic)
+        if account_usage is not None:
+            self._record_event("agg", 0, {"window": HEAT_WINDOW_US // 1_000, **account_usage})
         window_number = round(time.time() * 1e3 / WINDOW_MS)
         may_extend = window_number % IDLE_WINDOWS != 0
-        if busy and not answered and may_extend and self.messages.only_heartbeats:
-            self._arm_window()
+        if has_traffic and not has_transactions and may_extend and self.messages.only_heartbeats:
+            self._schedule_window_close()
             return
         self._totals_at_window_start = totals
-        if busy:
+        if has_traffic:
             self._record_window(tx_counts)
         elif self.level < 1:
-            # An idle node has no timer; the next reply starts a window.
+            # At level 0, an idle node runs no timer. The next reply starts a new window.
             return
         self._start_window()
 
     def _record_window(self, tx_counts: Mapping[str, int]) -> None:
-        links = self.messages.take_counts()
-        hist = {str(bucket): count for bucket, count in sorted(self._latencies.items())}
-        self._latencies.clear()
+        link_counts = self.messages.take_counts()
+        histogram = {str(bucket): count for bucket, count in sorted(self._latency_histogram.items())}
+        self._latency_histogram.clear()
         window_ms = max(1, round(1e3 * (time.monotonic() - self._window_started_s)))
-        self._note("agg", 0, {"window": window_ms, "links": links or None, "tx": tx_counts, "hist": hist})
+        self._record_event(
+            "agg", 0, {"window": window_ms, "links": link_counts or None, "tx": tx_counts, "hist": histogram}
+        )
 
 
 def _aligned_delay_s(period_s: float) -> float:
     """Seconds until the wall clock is at a multiple of ``period_s``, but at least half a period.
 
-    All nodes of a machine then report at the same moments, so that a page redraws once for all of them.
+    All nodes of a machine then report at the same moments, so that a browser redraws once for all of them.
     """
-    left_s = period_s - time.time() % period_s
-    return left_s if left_s > period_s / 2 else left_s + period_s
+    delay_s = period_s - time.time() % period_s
+    return delay_s if delay_s > period_s / 2 else delay_s + period_s
 
 
-def _growth(before: float, now: float) -> float:
-    """The increase of a counter. After a reset it has started from zero again."""
-    return now - before if now >= before else now
+def _counter_increase(old_value: float, new_value: float) -> float:
+    """The increase of a counter. If the value has fallen, the counter was reset and started from zero."""
+    return new_value - old_value if new_value >= old_value else new_value

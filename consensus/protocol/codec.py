@@ -1,9 +1,13 @@
 """Encodes and decodes frames and batches. Invalid input always raises :class:`CodecError`.
 
-A frame is one binary websocket message: ``[incarnation, [message, …], lamport]``. ``incarnation`` increases
-with each reset of the bank. ``lamport`` is the sender's logical clock (Lamport 1978); senders without one
-leave it out. A batch is the value of one log slot. Each message is encoded only once, even if it goes to
-several peers or waits for a sync; frames concatenate the encoded bytes.
+A *frame* is one binary websocket message: ``[incarnation, [message, …], lamport]``. ``incarnation`` is a
+number that increases with each reset of the bank. ``lamport`` is the sender's logical clock (Lamport 1978).
+A sender that has no such clock leaves it out.
+
+A *batch* is the value of one log slot.
+
+Each message is encoded only once, even if it is sent to several peers or has to wait for a disk sync. Frames
+are built by concatenating the encoded messages.
 """
 
 from __future__ import annotations
@@ -22,10 +26,11 @@ from consensus.protocol.messages.paxos import PaxosMessage
 from consensus.protocol.messages.txn import TxnMessage
 
 FRAME_BYTES_MAX = 1 << 18
-"""A longer frame is refused without decoding. Senders split data at ``CHUNK_BYTES`` where they can."""
+"""A longer frame is refused without decoding."""
 CHUNK_BYTES = 1 << 16
+"""Where they can, senders split large data into pieces of this size."""
 LAMPORT_MAX = 1 << 53
-"""Upper limit of Lamport clocks. JavaScript represents integers exactly up to here; no node gets this far."""
+"""Upper limit of Lamport clocks. Larger integers are inexact in JavaScript. No node gets this far."""
 MESSAGES_MAX = 16_384
 """Maximum messages in one frame."""
 
@@ -42,8 +47,8 @@ class _Frame(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
 
 _frame_decoder = msgspec.msgpack.Decoder(_Frame)
 _batch_decoder = msgspec.msgpack.Decoder(Batch)
-_UNDECODABLE = (msgspec.DecodeError, UnicodeDecodeError, RecursionError, OverflowError)
-"""Exceptions of the decoders. Invalid UTF-8 does not raise :class:`msgspec.DecodeError`."""
+_DECODE_ERRORS = (msgspec.DecodeError, UnicodeDecodeError, RecursionError, OverflowError)
+"""What the decoders can raise. :class:`msgspec.DecodeError` alone misses some cases, such as bad UTF-8."""
 
 
 class CodecError(ValueError):
@@ -60,16 +65,17 @@ def frame(incarnation: int, encoded: Iterable[bytes], count: int, lamport: int =
 
     ``lamport`` is the sender's clock, or 0 if it has none.
     """
-    # MessagePack: 0x92 and 0x93 start arrays of two and three items, 0xdd one with a 32-bit length.
+    # In MessagePack, 0x92 starts an array of two items, and 0x93 an array of three.
+    # 0xdd starts an array whose length follows in 32 bits.
     header = (b"\x93" if lamport else b"\x92") + _encoder.encode(incarnation)
-    messages = b"\xdd" + count.to_bytes(4, "big") + b"".join(encoded)
+    message_array = b"\xdd" + count.to_bytes(4, "big") + b"".join(encoded)
     if lamport:
-        return header + messages + _encoder.encode(lamport)
-    return header + messages
+        return header + message_array + _encoder.encode(lamport)
+    return header + message_array
 
 
 def decode_frame(data: bytes) -> tuple[int, list[AnyMessage]]:
-    """Return (incarnation, messages).
+    """Decode a frame and return (incarnation, messages).
 
     Raises:
         CodecError: the frame is malformed or too large, or has a message of an unknown type.
@@ -78,7 +84,7 @@ def decode_frame(data: bytes) -> tuple[int, list[AnyMessage]]:
 
 
 def decode_stamped(data: bytes) -> tuple[int, list[AnyMessage], int]:
-    """Return (incarnation, messages, lamport).
+    """Decode a frame with its Lamport timestamp, and return (incarnation, messages, lamport).
 
     Raises:
         CodecError: the frame is malformed or too large, or has a message of an unknown type.
@@ -86,10 +92,10 @@ def decode_stamped(data: bytes) -> tuple[int, list[AnyMessage], int]:
     if len(data) > FRAME_BYTES_MAX:
         raise CodecError(f"frame of {len(data)} bytes is over the limit of {FRAME_BYTES_MAX}")
     try:
-        decoded = _frame_decoder.decode(data)
-    except _UNDECODABLE as error:
+        decoded_frame = _frame_decoder.decode(data)
+    except _DECODE_ERRORS as error:
         raise CodecError(f"not a frame: {error}") from error
-    incarnation, messages, lamport = decoded.incarnation, decoded.messages, decoded.lamport
+    incarnation, messages, lamport = decoded_frame.incarnation, decoded_frame.messages, decoded_frame.lamport
     if incarnation < 0 or not 0 <= lamport < LAMPORT_MAX or len(messages) > MESSAGES_MAX:
         raise CodecError(f"frame with incarnation {incarnation}, {len(messages)} messages, clock {lamport}")
     return incarnation, messages, lamport
@@ -108,7 +114,7 @@ def decode_batch(value: bytes) -> Batch:
     """
     try:
         return _batch_decoder.decode(value)
-    except _UNDECODABLE as error:
+    except _DECODE_ERRORS as error:
         raise CodecError(f"not a batch: {error}") from error
 
 

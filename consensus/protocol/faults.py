@@ -1,7 +1,10 @@
 """Every fault that can be injected, declared once.
 
-Nodes, REST, pages, scenarios, ``manage.py verify`` and the simulator take names, arguments, bounds and
-descriptions from here. To add a link fault, add a field to :class:`LinkFault` and implement its effect in
+The names, arguments, bounds and descriptions of faults all come from here. They are used by the nodes, the
+Django site (pages and REST API), scenario files, the simulator, and ``manage.py verify``, which tests a real
+bank under faults.
+
+To add a link fault, add a field to :class:`LinkFault` and implement its effect in
 ``consensus/node/faults.py``.
 """
 
@@ -13,28 +16,35 @@ import msgspec
 
 PROCESS, NODE, LINK, DISK, CLOCK = "process", "node", "link", "disk", "clock"
 SITE, NETWORK = "site", "network"
-"""Fault targets. A ``node`` fault leaves the process running; ``site`` is the site's process or database."""
+"""The kinds of target that a fault can have.
+
+Unlike a ``process`` fault, a ``node`` fault leaves the node's process running. ``site`` is the process or the
+database of the Django site.
+"""
 BY_HAND, SCENARIO, VERIFY, SIMULATION = "by hand", "scenario", "verify", "simulation"
 """The ways to cause a fault. "By hand" means on the site's pages, over REST or by operator commands."""
 SPAN_MS_MAX: Final = 60_000.0
+"""The longest delay of a link, and the longest duration of a disk fault."""
 SKEW_MS_MAX: Final = 3_600_000.0
+"""The largest error that can be injected into a wall clock."""
 
 
 def _argument(
-    label: str, about: str, state: str, usual: float = 0, most: float | None = None
+    label: str, description: str, state_template: str, suggested: float = 0, maximum: float | None = None
 ) -> msgspec.Meta:
     """Describe a field of :class:`LinkFault`.
 
     Args:
         label: the text of the button that causes the fault.
-        about: what happens, as a sentence.
-        state: the description of the faulty link, shown after "link 1 → 2". ``{}`` stands for the value.
-        usual: the value that forms suggest and ``verify`` uses.
-        most: upper bound. 1 marks a fraction, which is displayed and entered as a percentage.
+        description: what happens, as a sentence.
+        state_template: describes a link with this fault, as in "link 1 → 2 delayed by 20 ms". ``{}`` stands
+            for the value.
+        suggested: the value that forms suggest and ``manage.py verify`` uses.
+        maximum: the upper bound. A bound of 1 marks a fraction, which users see and enter as a percentage.
     """
-    extra = {"state": state, "usual": usual}
-    bounds: dict[str, Any] = {} if most is None else {"ge": 0, "le": most}
-    return msgspec.Meta(title=label, description=about, extra=extra, **bounds)
+    extra = {"state": state_template, "usual": suggested}
+    bounds: dict[str, Any] = {} if maximum is None else {"ge": 0, "le": maximum}
+    return msgspec.Meta(title=label, description=description, extra=extra, **bounds)
 
 
 class LinkFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -52,15 +62,16 @@ class LinkFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def usual(cls, name: str) -> LinkFault:
         """A fault in which only the field ``name`` is set, to its suggested (``usual``) value."""
         (argument,) = (argument for argument in LINK_ARGUMENTS if argument.name == name)
-        field: dict[str, Any] = {name: argument.usual if argument.most else True}
-        return cls(**field)
+        is_numeric = bool(argument.most)  # only numbers have an upper bound
+        fields: dict[str, Any] = {name: argument.usual if is_numeric else True}
+        return cls(**fields)
 
     def arguments(self) -> dict[str, Any]:
         """The fields that are set, for the operator command ``link``."""
         return {field.name: value for field in LINK_ARGUMENTS if (value := getattr(self, field.name))}
 
     def __str__(self) -> str:
-        """The state of the link: ``delayed by 20 ms, loses 25 % of messages``; ``healed`` without a fault."""
+        """Describe the link, as in "delayed by 20 ms, loses 25 % of messages". Without a fault: "healed"."""
         descriptions = [
             argument.state.format(f"{getattr(self, argument.name) * argument.scale:g}")
             for argument in LINK_ARGUMENTS
@@ -72,7 +83,16 @@ class LinkFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Argument(NamedTuple):
-    """A field of :class:`LinkFault`, for forms and schemas; see :func:`_argument`."""
+    """A field of :class:`LinkFault`, as forms and schemas need it.
+
+    Attributes:
+        name: the name of the field.
+        label: the text of the button that causes the fault.
+        about: what happens, as a sentence.
+        state: a template that describes a link with this fault. ``{}`` stands for the value.
+        usual: the suggested value.
+        most: the upper bound, which is 1 for a fraction. None for a boolean field.
+    """
 
     name: str
     label: str
@@ -80,11 +100,10 @@ class Argument(NamedTuple):
     state: str
     usual: float
     most: float | None
-    """The upper bound, or None for a boolean argument."""
 
     @property
     def scale(self) -> int:
-        """Factor that converts the value to the displayed number."""
+        """Factor that converts the value to the displayed number. Fractions are displayed as percentages."""
         return 100 if self.most == 1 else 1
 
     @property
@@ -99,11 +118,11 @@ class Argument(NamedTuple):
 
     @property
     def unit(self) -> str:
-        """The text after the number: ``ms``, ``% of messages``."""
+        """The text after the number, such as ``ms`` or ``% of messages``."""
         return self.state.partition("{}")[2].strip()
 
 
-def _arguments() -> tuple[Argument, ...]:
+def _collect_link_arguments() -> tuple[Argument, ...]:
     arguments = []
     for name, hint in get_type_hints(LinkFault, include_extras=True).items():
         (meta,) = hint.__metadata__
@@ -111,15 +130,18 @@ def _arguments() -> tuple[Argument, ...]:
     return tuple(arguments)
 
 
-LINK_ARGUMENTS: Final = _arguments()
+LINK_ARGUMENTS: Final = _collect_link_arguments()
 
 
 class Tampering(msgspec.Struct, forbid_unknown_fields=True):
-    """Faults of a node's disk and clock. Only nodes that ``manage.py verify`` starts accept them."""
+    """Faults of a node's disk and clock. Only nodes started by ``manage.py verify`` accept them."""
 
     disk: Literal["", "stall", "fail", "full"] | None = None
+    """The disk fault to start. "" ends the current fault, and None changes nothing."""
     span_ms: Annotated[float, msgspec.Meta(ge=0, le=SPAN_MS_MAX)] = 0.0
+    """How long the disk fault lasts."""
     skew_ms: Annotated[float, msgspec.Meta(ge=-SKEW_MS_MAX, le=SKEW_MS_MAX)] | None = None
+    """The error to give the wall clock. None changes nothing."""
 
 
 class Fault(NamedTuple):
@@ -127,10 +149,10 @@ class Fault(NamedTuple):
 
     Attributes:
         name: the name used in commands, REST, scenario files and simulator schedules.
-        target_kind: the kind of target.
-        where: where it can be caused.
+        target_kind: what the fault affects, such as ``PROCESS`` or ``LINK``.
+        where: the ways to cause the fault, such as ``BY_HAND`` or ``SIMULATION``.
         about: what happens, as a sentence.
-        ended_by: the action that ends the fault, if users or scenarios end it.
+        ended_by: the action with which a user or scenario ends the fault; empty if there is none.
     """
 
     name: str
@@ -151,12 +173,12 @@ FAULTS: Final = (
         "fail",
         NODE,
         (BY_HAND, SCENARIO, VERIFY, SIMULATION),
-        "It acts disconnected from peers and clients, its timers stand still, it keeps its state.",
+        "The node acts disconnected from peers and clients. Its timers stop, but it keeps its state.",
         "recover",
     ),
     Fault("fail_leader", NODE, (SIMULATION,), "The leader of the node's cluster acts disconnected."),
     Fault("partition", LINK, (VERIFY,), "Links of a node are faulty, in one direction or both."),
-    Fault("link", LINK, (BY_HAND, SCENARIO), "Messages are stopped, late or lost on their way.", "heal"),
+    Fault("link", LINK, (BY_HAND, SCENARIO), "Messages on a link are blocked, delayed or lost.", "heal"),
     Fault("slow", LINK, (SCENARIO,), "Messages from one cluster to another arrive later.", "heal"),
     Fault(
         "cut",
@@ -183,12 +205,17 @@ FAULTS: Final = (
     Fault("database", SITE, (VERIFY,), "The site's database is locked, or cannot write to its disk."),
     Fault("network", NETWORK, (VERIFY,), "The kernel drops packets: all, or those of a cluster or a node."),
 )
-"""The simulator picks kinds by index, so reordering them changes the run that each seed produces."""
+"""All kinds of fault. The simulator picks them by index, so a new order changes the run of every seed."""
 BY_NAME: Final = {fault.name: fault for fault in FAULTS}
 
 
 def names(where: str, *hits: str) -> tuple[str, ...]:
-    """Names of the faults that can be caused at ``where``; ``hits``, if given, filters them by target."""
+    """The names of the faults that can be caused in the given way.
+
+    Args:
+        where: the way to cause them, such as ``BY_HAND``.
+        hits: if given, only faults with one of these target kinds are included.
+    """
     return tuple(
         fault.name for fault in FAULTS if where in fault.where and (not hits or fault.target_kind in hits)
     )

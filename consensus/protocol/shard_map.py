@@ -1,4 +1,7 @@
-"""The shard map: which cluster owns each account. It starts from the topology's ranges and tracks moves."""
+"""The shard map: which cluster owns each account.
+
+It starts from the account ranges in the topology, and tracks the accounts that move to other clusters.
+"""
 
 from __future__ import annotations
 
@@ -10,15 +13,15 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId
 
 EXTRA_HINTS: Final = 200
-"""The number of other moved accounts that :meth:`ShardMap.hints` appends by default."""
+"""How many moved accounts :meth:`ShardMap.hints` reports by default, in addition to the requested ones."""
 
 
 class ShardMap:
-    """The owner of each account, as far as one node, client or planner knows.
+    """The owner of each account, according to one node, client or resharding planner.
 
-    Until an account moves, it belongs to the cluster whose range contains it. Its *epoch* counts its moves. A
-    *claim* (account, cluster, epoch) says which cluster owns the account in that epoch. The higher epoch
-    wins, so claims may arrive in any order.
+    Until an account moves, it belongs to the cluster whose range contains it. An account's *epoch* counts its
+    moves. A *claim* (account, cluster, epoch) says which cluster owns the account in that epoch. The claim
+    with the higher epoch wins, so claims may arrive in any order.
 
     Attributes:
         epochs: epoch of each account that is known to have moved; read-only outside this class.
@@ -30,31 +33,31 @@ class ShardMap:
             for cluster in topology.clusters
             if not cluster.begins_empty
         )
-        self._range_firsts = [first for first, _, _ in ranges]
-        self._range_lasts = [last for _, last, _ in ranges]
+        self._range_starts = [first for first, _, _ in ranges]
+        self._range_ends = [last for _, last, _ in ranges]
         self._range_owners = [cluster for _, _, cluster in ranges]
-        self._clusters = set(topology.cluster_by_id)
-        self._moved: dict[AccountId, ClusterId] = {}
+        self._cluster_ids = set(topology.cluster_by_id)
+        self._new_owners: dict[AccountId, ClusterId] = {}
         self.epochs: dict[AccountId, int] = {}
         self._hint_order: list[AccountId] = []
-        """Accounts that have moved, in the order learnt; :meth:`hints` cycles through them."""
-        self._next_hint = 0
+        """Moved accounts, in the order in which this map learned of them. :meth:`hints` cycles over them."""
+        self._next_hint_index = 0
 
     def add_cluster(self, cluster: ClusterId) -> None:
         """Allow claims that name ``cluster``, which was added to the bank."""
-        self._clusters.add(cluster)
+        self._cluster_ids.add(cluster)
 
     def owner(self, account: AccountId) -> ClusterId | None:
         """The cluster that owns ``account`` according to this map; None when there is no such account."""
-        new_owner = self._moved.get(account)
+        new_owner = self._new_owners.get(account)
         if new_owner is not None:
             return new_owner
-        index = bisect_right(self._range_firsts, account) - 1
-        return self._range_owners[index] if index >= 0 and account <= self._range_lasts[index] else None
+        index = bisect_right(self._range_starts, account) - 1
+        return self._range_owners[index] if index >= 0 and account <= self._range_ends[index] else None
 
     def destinations(self) -> set[ClusterId]:
         """The clusters that own an account which has moved."""
-        return set(self._moved.values())
+        return set(self._new_owners.values())
 
     def epoch(self, account: AccountId) -> int:
         """How often ``account`` has moved according to this map."""
@@ -62,47 +65,49 @@ class ShardMap:
 
     def update(self, account: AccountId, cluster: ClusterId, epoch: int) -> bool:
         """Record that ``cluster`` owns ``account`` in ``epoch``. Returns whether the map changed."""
-        if epoch <= self.epochs.get(account, 0) or cluster not in self._clusters:
+        if epoch <= self.epochs.get(account, 0) or cluster not in self._cluster_ids:
             return False
-        if account not in self._moved:
+        if account not in self._new_owners:
             self._hint_order.append(account)
-        self._moved[account] = cluster
+        self._new_owners[account] = cluster
         self.epochs[account] = epoch
         return True
 
     def update_all(self, owners: tuple[int, ...]) -> bool:
         """Apply a flat tuple of (account, cluster, epoch) claims. Returns whether the map changed."""
-        changed = False
+        has_changed = False
         for account, cluster, epoch in zip(owners[::3], owners[1::3], owners[2::3], strict=False):
-            changed = self.update(account, cluster, epoch) or changed
-        return changed
+            has_changed = self.update(account, cluster, epoch) or has_changed
+        return has_changed
 
     def hints(self, accounts: Iterable[AccountId], further: int = EXTRA_HINTS) -> tuple[int, ...]:
-        """Ownership claims for a ``wrong_owner`` refusal: one for each moved account in ``accounts``.
+        """The claims to send with a ``wrong_owner`` refusal, as one flat tuple.
 
-        Up to ``further`` other moved accounts are appended, round-robin across calls. A client that has
-        missed one move has usually missed more, and this saves it a refusal for each.
+        There is a claim for each of ``accounts`` that has moved. The argument ``further`` is the maximum
+        number of additional claims, about other moved accounts. These are chosen round-robin across calls.
+        A client that has missed one move has usually missed more, and each additional claim can save it
+        another refusal.
         """
-        first = self._next_hint if self._next_hint < len(self._hint_order) else 0
-        others = self._hint_order[first : first + further]
-        self._next_hint = first + len(others)
-        flat: list[int] = []
-        for account in (*accounts, *others):
-            if account in self._moved:
-                flat += (account, self._moved[account], self.epochs[account])
-        return tuple(flat)
+        start = self._next_hint_index if self._next_hint_index < len(self._hint_order) else 0
+        extra_accounts = self._hint_order[start : start + further]
+        self._next_hint_index = start + len(extra_accounts)
+        claims: list[int] = []
+        for account in (*accounts, *extra_accounts):
+            if account in self._new_owners:
+                claims += (account, self._new_owners[account], self.epochs[account])
+        return tuple(claims)
 
     def rows(self, after: AccountId, limit: int) -> list[tuple[AccountId, ClusterId, int]]:
-        """(account, cluster, epoch) of up to ``limit`` moved accounts above ``after``, ascending."""
-        accounts = sorted([account for account in self._moved if account > after])[:limit]
-        return [(account, self._moved[account], self.epochs[account]) for account in accounts]
+        """The claims of up to ``limit`` moved accounts with ids above ``after``, in ascending order."""
+        accounts = sorted([account for account in self._new_owners if account > after])[:limit]
+        return [(account, self._new_owners[account], self.epochs[account]) for account in accounts]
 
     def clear(self) -> None:
         """Forget all moves, after a reset of the bank."""
-        self._moved.clear()
+        self._new_owners.clear()
         self.epochs.clear()
         self._hint_order.clear()
 
     def __len__(self) -> int:
         """How many accounts are known to have moved."""
-        return len(self._moved)
+        return len(self._new_owners)

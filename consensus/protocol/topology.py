@@ -20,7 +20,7 @@ class Node(msgspec.Struct, frozen=True):
     tls: str = ""
     """The folder of the certificates for connections to this node; empty for plain sockets."""
     life: int = 0
-    """The node's generation number: how many times it was replaced, on a new machine or disk."""
+    """The node's generation number: how many times its machine or disk was replaced."""
 
     @property
     def bind(self) -> str:
@@ -61,16 +61,20 @@ class Timings(msgspec.Struct, frozen=True):
     election_min_ms: float = 100
     election_max_ms: float = 200
     resend_ms: float = 50
+    """An unanswered message is sent again after this time."""
     batch_delay_ms: float = 5
-    """While a slot is in flight, the next is proposed only once its batch is full or has waited this long."""
+    """While a slot is in flight, the leader waits up to this long for the next batch to fill."""
     commit_delay_ms: float = 15
-    """How long a leader without further proposals waits before it tells followers which slots are chosen.
+    """How long an idle leader waits before it sends a separate message to announce chosen slots.
 
-    The next proposal or heartbeat carries this information at no extra cost.
+    Waiting often saves that message, because the next proposal or heartbeat carries the same information.
     """
     lock_wait_ms: float = 100
+    """How long a transaction waits for account locks before it aborts."""
     twopc_ms: float = 500
+    """How long a two-phase commit waits for votes."""
     client_deadline_ms: float = 3000
+    """How long a client waits for an outcome."""
 
 
 class Limits(msgspec.Struct, frozen=True):
@@ -79,17 +83,18 @@ class Limits(msgspec.Struct, frozen=True):
     batch_transactions: int = 512
     batch_bytes: int = 49_152
     window_slots: int = 8
-    """Slots that a leader may have in flight."""
+    """Number of slots that a leader may have in flight."""
     queue_transactions: int = 20_000
-    """Transactions that may wait at a leader; it refuses further ones as overloaded."""
+    """Maximum length of a leader's queue. Further transactions are refused as ``overloaded``."""
     checkpoint_slots: int = 10_000
     checkpoint_bytes: int = 8 << 20
-    """A checkpoint starts after this many slots or bytes of log, whichever is first."""
+    """A checkpoint (a snapshot) starts when the log has grown by ``checkpoint_slots`` or by this size."""
     retain_slots: int = 4_096
-    """Chosen slots that stay in memory below the checkpoint, for followers that lag."""
+    """Number of chosen slots from before the checkpoint that stay in memory, for lagging followers."""
     retain_bytes: int = 4 << 20
     """Maximum total size of the retained slots."""
     segment_bytes: int = 8 << 20
+    """Size of one file of the write-ahead log."""
     peer_queue_bytes: int = 8 << 20
     """A connection to a peer or client is closed if more than this many bytes are waiting to be sent."""
 
@@ -102,14 +107,15 @@ class Topology(msgspec.Struct, frozen=True, dict=True):
     timings: Timings = Timings()
     limits: Limits = Limits()
     lease: bool = False
-    """Whether leaders answer ``lease`` reads without asking followers; must be the same on all nodes."""
+    """Whether leaders use leases to answer reads without asking followers. All nodes must agree on this."""
     init: bool = False
     """Whether nodes wait for the ``init`` command instead of bootstrapping the bank themselves."""
     sites: tuple[str, ...] = ()
-    """URLs of the sites that every node reports to."""
+    """URLs of the Django sites that every node reports to."""
 
     @cached_property
     def accounts(self) -> int:
+        """The number of accounts, which is also the highest account id."""
         return max((cluster.last_account for cluster in self.clusters), default=0)
 
     @cached_property
@@ -131,8 +137,8 @@ class Topology(msgspec.Struct, frozen=True, dict=True):
 
     def with_cluster(self, cluster: ClusterId, nodes: tuple[Node, ...]) -> Topology:
         """This topology with one more cluster, which starts without accounts."""
-        added = Cluster(cluster, nodes, self.accounts + 1, self.accounts)
-        return msgspec.structs.replace(self, clusters=(*self.clusters, added))
+        new_cluster = Cluster(cluster, nodes, first_account=self.accounts + 1, last_account=self.accounts)
+        return msgspec.structs.replace(self, clusters=(*self.clusters, new_cluster))
 
     def home(self, account: AccountId) -> Cluster | None:
         """The initial owner of ``account``; None when there is no such account."""

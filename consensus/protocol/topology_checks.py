@@ -1,4 +1,4 @@
-"""Checks of a topology as a whole: unique ids and addresses, account ranges, order of the timings."""
+"""Checks of a topology as a whole: unique ids and addresses, account ranges, and consistent timeouts."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from consensus.protocol.types import BALANCE_MAX, majority
 
 
 def validate(topology: Topology) -> None:
-    """Check the values against each other: unique ids, account ranges, order of the timings.
+    """Check that the values of ``topology`` are within their bounds and consistent with each other.
 
     Raises:
         TopologyError: the first error found.
     """
     if not topology.clusters:
         raise TopologyError("clusters: must be a list with at least one item")
-    _check_ids(topology)
+    _check_ids_and_addresses(topology)
     _check_sites(topology)
     _check_ranges(topology)
     _check_settings(topology.timings, topology_keys.TIMINGS, "timings")
@@ -42,7 +42,7 @@ def validate(topology: Topology) -> None:
 
 
 def warnings(topology: Topology) -> list[str]:
-    """Valid settings that are usually mistakes, one line each."""
+    """One line of warning for each setting that is valid, but usually a mistake."""
     messages = [
         f"clusters[{index}].nodes: {len(cluster.nodes)} nodes survive no more failures than "
         f"{len(cluster.nodes) - 1} would, since a majority is {len(cluster.nodes) // 2 + 1}"
@@ -51,124 +51,138 @@ def warnings(topology: Topology) -> list[str]:
     ]
     if len({node.host for node in topology.nodes.values()}) > 1:
         for index, cluster in enumerate(topology.clusters):
-            host, count = Counter(node.host for node in cluster.nodes).most_common(1)[0]
-            size = len(cluster.nodes)
-            on_other_hosts = size - count
-            if size > 1 and on_other_hosts < majority(size):
+            nodes_per_host = Counter(node.host for node in cluster.nodes)
+            fullest_host, nodes_on_host = nodes_per_host.most_common(1)[0]
+            cluster_size = len(cluster.nodes)
+            nodes_elsewhere = cluster_size - nodes_on_host
+            if cluster_size > 1 and nodes_elsewhere < majority(cluster_size):
                 messages.append(
-                    f"clusters[{index}].nodes: {count} of {size} are on {host}, "
+                    f"clusters[{index}].nodes: {nodes_on_host} of {cluster_size} are on {fullest_host}, "
                     "so the cluster stops without that host"
                 )
     return messages
 
 
-def _check_ids(topology: Topology) -> None:
-    clusters: dict[int, str] = {}
-    nodes: dict[int, str] = {}
-    addresses: dict[tuple[str, int], str] = {}
+def _check_ids_and_addresses(topology: Topology) -> None:
+    path_by_cluster_id: dict[int, str] = {}
+    path_by_node_id: dict[int, str] = {}
+    path_by_address: dict[tuple[str, int], str] = {}
     for index, cluster in enumerate(topology.clusters):
-        key = f"clusters[{index}]"
-        _check_unique(clusters, cluster.id, f"{key}.id")
+        path = f"clusters[{index}]"
+        _check_unique(path_by_cluster_id, cluster.id, f"{path}.id")
         if not cluster.nodes:
-            raise TopologyError(f"{key}.nodes: must be a list with at least one item")
+            raise TopologyError(f"{path}.nodes: must be a list with at least one item")
         for position, node in enumerate(cluster.nodes):
-            node_key = f"{key}.nodes[{position}]"
-            _check_unique(nodes, node.id, f"{node_key}.id")
-            check_host(node.host, f"{node_key}.host")
-            check_host(node.bind, f"{node_key}.listen")
+            node_path = f"{path}.nodes[{position}]"
+            _check_unique(path_by_node_id, node.id, f"{node_path}.id")
+            check_host(node.host, f"{node_path}.host")
+            check_host(node.bind, f"{node_path}.listen")
             if not 1 <= node.port <= PORT_MAX:
-                raise TopologyError(f"{node_key}.port: must be 1–{PORT_MAX}, not {node.port}")
-            _check_unique(addresses, (node.host, node.port), f"{node_key}.port")
+                raise TopologyError(f"{node_path}.port: must be 1–{PORT_MAX}, not {node.port}")
+            _check_unique(path_by_address, (node.host, node.port), f"{node_path}.port")
 
 
 def _check_sites(topology: Topology) -> None:
     if len(topology.sites) > SITES_MAX:
         raise TopologyError(f"sites: {len(topology.sites)} are more than {SITES_MAX}")
-    addresses = {(node.host, node.port): node.id for node in topology.nodes.values()}
+    node_by_address = {(node.host, node.port): node.id for node in topology.nodes.values()}
     for index, url in enumerate(topology.sites):
-        key = f"sites[{index}]"
+        path = f"sites[{index}]"
         try:
             parts = urlsplit(url)
             scheme, host, port = parts.scheme, parts.hostname or "", parts.port
         except ValueError:  # the port is not a number, for example
             scheme, host, port = "", "", None
         if scheme not in ("http", "https") or not host:
-            raise TopologyError(f"{key}: must look like https://host:port, not {abbreviated(url)}")
-        check_host(host, key)
-        if port is not None and (host, port) in addresses:
-            raise TopologyError(f"{key}: {host}:{port} is the address of node {addresses[host, port]}")
+            raise TopologyError(f"{path}: must look like https://host:port, not {abbreviated(url)}")
+        check_host(host, path)
+        if port is not None and (host, port) in node_by_address:
+            raise TopologyError(f"{path}: {host}:{port} is the address of node {node_by_address[host, port]}")
 
 
 _Value = TypeVar("_Value", bound=Hashable)
 
 
-def _check_unique(seen: dict[_Value, str], value: _Value, key: str) -> None:
-    """Add ``value`` to ``seen``, which maps each value to the key in the file that uses it."""
-    if value in seen:
+def _check_unique(path_by_value: dict[_Value, str], value: _Value, path: str) -> None:
+    """Record that ``value`` is used at ``path``, and raise an error if it is already used elsewhere.
+
+    A path is the position of a key in the topology file, such as ``clusters[0].id``.
+    """
+    if value in path_by_value:
+        # A tuple is a (host, port) address.
         text = f"{value[0]}:{value[1]}" if isinstance(value, tuple) else value
-        raise TopologyError(f"{key}: {text} is already used by {seen[value]}")
-    seen[value] = key
+        raise TopologyError(f"{path}: {text} is already used by {path_by_value[value]}")
+    path_by_value[value] = path
 
 
 def _check_ranges(topology: Topology) -> None:
-    """The ranges, put in order, must cover 1..N without overlap or gap."""
+    """The clusters' account ranges must together cover 1..N, without an overlap or a gap."""
     next_account = 1
-    previous_text = "accounts start at 1"
-    in_order = sorted(
-        enumerate(topology.clusters), key=lambda item: (item[1].first_account, item[1].last_account)
+    previous_range_text = ""
+    sorted_ranges = sorted(
+        (cluster.first_account, cluster.last_account, index)
+        for index, cluster in enumerate(topology.clusters)
     )
-    for index, cluster in in_order:
-        first, last, key = cluster.first_account, cluster.last_account, f"clusters[{index}]"
+    for first, last, index in sorted_ranges:
+        path = f"clusters[{index}]"
         if last < first - 1:
             raise TopologyError(
-                f"{key}.last_account: must be at least first_account - 1 ({first - 1}), not {last}"
+                f"{path}.last_account: must be at least first_account - 1 ({first - 1}), not {last}"
             )
         if last < first:  # the cluster starts without accounts
             continue
         if first != next_account:
-            relation = "overlaps the accounts of" if first < next_account else "leaves a gap after"
-            detail = previous_text if next_account == 1 else f"{relation} {previous_text}"
-            raise TopologyError(f"{key}.first_account: must be {next_account}, not {first}: {detail}")
+            if next_account == 1:
+                detail = "accounts start at 1"
+            elif first < next_account:
+                detail = f"overlaps the accounts of {previous_range_text}"
+            else:
+                detail = f"leaves a gap after {previous_range_text}"
+            raise TopologyError(f"{path}.first_account: must be {next_account}, not {first}: {detail}")
         next_account = last + 1
-        previous_text = f"{key}, which ends at {last}"
-    accounts = next_account - 1
-    if accounts == 0:
+        previous_range_text = f"{path}, which ends at {last}"
+    account_count = next_account - 1
+    if account_count == 0:
         raise TopologyError("clusters: own no account at all; set first_account and last_account")
-    if accounts > ACCOUNTS_MAX:
-        raise TopologyError(f"clusters: {accounts} accounts are more than {ACCOUNTS_MAX}")
+    if account_count > ACCOUNTS_MAX:
+        raise TopologyError(f"clusters: {account_count} accounts are more than {ACCOUNTS_MAX}")
 
 
-def _check_settings(settings: Timings | Limits, keys: dict[str, Key], prefix: str) -> None:
-    for name, key in keys.items():
+def _check_settings(settings: Timings | Limits, specs: dict[str, Key], section: str) -> None:
+    """Each setting must be between its minimum (``least``) and its maximum (``most``)."""
+    for name, spec in specs.items():
         value = getattr(settings, name)
-        if not key.least <= value <= key.most:
-            raise TopologyError(f"{prefix}.{name}: must be {key.least:.0f}–{key.most:.0f}, not {value}")
+        if not spec.least <= value <= spec.most:
+            raise TopologyError(f"{section}.{name}: must be {spec.least:.0f}–{spec.most:.0f}, not {value}")
 
 
 def _check_timings(timings: Timings) -> None:
-    """Each timeout must exceed the timeouts nested in it."""
+    """A timeout must be longer than each wait that can happen while it runs."""
     if timings.election_min_ms <= 3 * timings.heartbeat_ms:
         raise TopologyError(
             f"timings.election_min_ms: must exceed 3 heartbeats ({3 * timings.heartbeat_ms:g}), "
             f"not {timings.election_min_ms:g}: one lost heartbeat must not start an election"
         )
-    for larger, smaller in (
+    for longer_name, shorter_name in (
         ("election_max_ms", "election_min_ms"),
         ("twopc_ms", "lock_wait_ms"),
         ("client_deadline_ms", "twopc_ms"),
         ("election_min_ms", "batch_delay_ms"),
         ("election_min_ms", "commit_delay_ms"),
     ):
-        low, high = getattr(timings, smaller), getattr(timings, larger)
-        if high <= low:
-            raise TopologyError(f"timings.{larger}: must be above timings.{smaller} ({low:g}), not {high:g}")
+        shorter_ms, longer_ms = getattr(timings, shorter_name), getattr(timings, longer_name)
+        if longer_ms <= shorter_ms:
+            raise TopologyError(
+                f"timings.{longer_name}: must be above timings.{shorter_name} ({shorter_ms:g}), "
+                f"not {longer_ms:g}"
+            )
 
 
 def check_host(value: Any, key: str) -> str:
-    """Return ``value`` if it can be a host name or address.
+    """Return ``value`` if it looks like a host name or address.
 
     Raises:
-        TopologyError: it cannot.
+        TopologyError: it does not. The message starts with ``key``, the position of the value in the file.
     """
     if not isinstance(value, str) or not re.fullmatch(r"[0-9A-Za-z_.:%-]{1,253}", value):
         raise TopologyError(f"{key}: must be a host name or address, not {abbreviated(value)}")
@@ -176,6 +190,6 @@ def check_host(value: Any, key: str) -> str:
 
 
 def abbreviated(value: Any) -> str:
-    """A value for an error message, of up to 60 characters."""
+    """The ``repr`` of ``value`` for an error message, shortened to at most 60 characters."""
     text = repr(value)
     return text if len(text) <= 60 else f"{text[:57]}..."

@@ -1,7 +1,7 @@
 """Reads, checks, generates and writes topology files (YAML with comments).
 
-Every error is one line that starts with the key it is about, for example ``clusters[1].nodes[0].port: must be
-1–65535, not 'x'``.
+Every error message is one line that starts with the *key path*: the position of the bad value in the file.
+An example is ``clusters[1].nodes[0].port: must be 1–65535, not 'x'``.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from consensus.protocol.topology_keys import (
     Key,
     TopologyError,
 )
-from consensus.protocol.types import BALANCE_MAX as BALANCE_MAX  # programs import it from here
+from consensus.protocol.types import BALANCE_MAX as BALANCE_MAX  # re-exported for existing programs
 from consensus.spreadsheets import NoTextError, decoded
 
 __all__ = [
@@ -52,14 +52,14 @@ class _StrictLoader(yaml.SafeLoader):
     """Refuses duplicate keys; the default loader silently keeps the last one."""
 
     def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Hashable, Any]:
-        seen: set[Any] = set()
+        seen_keys: set[Any] = set()
         for key_node, _ in node.value:
             key = self.construct_object(key_node, deep=True)
             if isinstance(key, Hashable):
-                if key in seen:
+                if key in seen_keys:
                     line = key_node.start_mark.line + 1
                     raise TopologyError(f"{key}: appears twice in one mapping (line {line})")
-                seen.add(key)
+                seen_keys.add(key)
         return super().construct_mapping(node, deep)
 
 
@@ -67,7 +67,8 @@ def load(path: str | Path) -> Topology:
     """Read and check the topology in ``path``.
 
     Raises:
-        TopologyError: unreadable, not YAML, or an invalid value; the text starts with the path.
+        TopologyError: the file is unreadable, is not YAML, or has an invalid value. The message starts
+            with ``path``.
     """
     try:
         with Path(path).open("rb") as file:
@@ -91,134 +92,144 @@ def parse(text: str) -> Topology:
     """Read and check a topology from YAML text.
 
     Raises:
-        TopologyError: not YAML, an unknown or missing key, or an invalid value.
+        TopologyError: the text is not YAML, a key is unknown or missing, or a value is invalid.
     """
     try:
-        document = yaml.load(text, _StrictLoader)  # a SafeLoader
+        document = yaml.load(text, _StrictLoader)  # safe, because _StrictLoader is a SafeLoader
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark
-        where = f"line {mark.line + 1}, column {mark.column + 1}: " if mark else ""
-        raise TopologyError(f"{where}not YAML: {error.problem}") from error
+        location = f"line {mark.line + 1}, column {mark.column + 1}: " if mark else ""
+        raise TopologyError(f"{location}not YAML: {error.problem}") from error
     except (yaml.YAMLError, RecursionError, ValueError) as error:
-        if isinstance(error, TopologyError):
+        if isinstance(error, TopologyError):  # a duplicate key, reported by _StrictLoader
             raise
         raise TopologyError(f"not YAML: {str(error).splitlines()[0]}") from error
-    top = _mapping(
+    fields = _parse_mapping(
         document,
-        "",
+        key_path="",
         required=("initial_balance", "clusters"),
         optional=("timings", "limits", "lease", "init", "tls", "sites"),
     )
-    balance_key = topology_keys.TOP["initial_balance"]
+    balance_spec = topology_keys.TOP["initial_balance"]
     topology = Topology(
         clusters=tuple(
-            _cluster(value, f"clusters[{index}]")
-            for index, value in enumerate(_list(top["clusters"], "clusters"))
+            _parse_cluster(value, f"clusters[{index}]")
+            for index, value in enumerate(_parse_list(fields["clusters"], "clusters"))
         ),
-        initial_balance=_integer(
-            top["initial_balance"], "initial_balance", balance_key.least, balance_key.most
+        initial_balance=_parse_integer(
+            fields["initial_balance"], "initial_balance", balance_spec.least, balance_spec.most
         ),
-        timings=_settings(Timings, topology_keys.TIMINGS, top.get("timings"), "timings"),
-        limits=_settings(Limits, topology_keys.LIMITS, top.get("limits"), "limits"),
-        lease=_boolean(top.get("lease", False), "lease"),
-        init=_boolean(top.get("init", False), "init"),
-        sites=_sites(top["sites"]) if "sites" in top else (),
+        timings=_parse_settings(Timings, topology_keys.TIMINGS, fields.get("timings"), "timings"),
+        limits=_parse_settings(Limits, topology_keys.LIMITS, fields.get("limits"), "limits"),
+        lease=_parse_boolean(fields.get("lease", False), "lease"),
+        init=_parse_boolean(fields.get("init", False), "init"),
+        sites=_parse_sites(fields["sites"]) if "sites" in fields else (),
     )
-    if "tls" in top:
-        topology = with_tls(topology, _text(top["tls"], "tls"))
+    if "tls" in fields:
+        topology = with_tls(topology, _parse_text(fields["tls"], "tls"))
     validate(topology)
     return topology
 
 
-def _sites(value: Any) -> tuple[str, ...]:
-    return tuple(_text(url, f"sites[{index}]") for index, url in enumerate(_list(value, "sites")))
+def _parse_sites(value: Any) -> tuple[str, ...]:
+    return tuple(_parse_text(url, f"sites[{index}]") for index, url in enumerate(_parse_list(value, "sites")))
 
 
-def _cluster(value: Any, key: str) -> Cluster:
-    fields = _mapping(value, key, required=("id", "first_account", "last_account", "nodes"))
+def _parse_cluster(value: Any, key_path: str) -> Cluster:
+    fields = _parse_mapping(value, key_path, required=("id", "first_account", "last_account", "nodes"))
     return Cluster(
-        id=_integer(fields["id"], f"{key}.id", 1, ID_MAX),
+        id=_parse_integer(fields["id"], f"{key_path}.id", 1, ID_MAX),
         nodes=tuple(
-            _node(item, f"{key}.nodes[{index}]")
-            for index, item in enumerate(_list(fields["nodes"], f"{key}.nodes"))
+            _parse_node(item, f"{key_path}.nodes[{index}]")
+            for index, item in enumerate(_parse_list(fields["nodes"], f"{key_path}.nodes"))
         ),
-        first_account=_integer(fields["first_account"], f"{key}.first_account", 1, ACCOUNTS_MAX + 1),
-        last_account=_integer(fields["last_account"], f"{key}.last_account", 0, ACCOUNTS_MAX),
+        first_account=_parse_integer(
+            fields["first_account"], f"{key_path}.first_account", 1, ACCOUNTS_MAX + 1
+        ),
+        last_account=_parse_integer(fields["last_account"], f"{key_path}.last_account", 0, ACCOUNTS_MAX),
     )
 
 
-def _node(value: Any, key: str) -> Node:
-    fields = _mapping(value, key, required=("id", "host", "port"), optional=("listen", "life"))
+def _parse_node(value: Any, key_path: str) -> Node:
+    fields = _parse_mapping(value, key_path, required=("id", "host", "port"), optional=("listen", "life"))
     return Node(
-        id=_integer(fields["id"], f"{key}.id", 1, ID_MAX),
-        host=check_host(fields["host"], f"{key}.host"),
-        port=_integer(fields["port"], f"{key}.port", 1, PORT_MAX),
-        listen=check_host(fields["listen"], f"{key}.listen") if "listen" in fields else "",
-        life=_integer(fields.get("life", 0), f"{key}.life", 0, ID_MAX),
+        id=_parse_integer(fields["id"], f"{key_path}.id", 1, ID_MAX),
+        host=check_host(fields["host"], f"{key_path}.host"),
+        port=_parse_integer(fields["port"], f"{key_path}.port", 1, PORT_MAX),
+        listen=check_host(fields["listen"], f"{key_path}.listen") if "listen" in fields else "",
+        life=_parse_integer(fields.get("life", 0), f"{key_path}.life", 0, ID_MAX),
     )
 
 
 _Settings = TypeVar("_Settings", Timings, Limits)
 
 
-def _settings(settings_type: type[_Settings], specs: dict[str, Key], value: Any, key: str) -> _Settings:
-    """Read a mapping of numbers. Missing keys get their defaults."""
+def _parse_settings(
+    settings_type: type[_Settings], specs: dict[str, Key], value: Any, key_path: str
+) -> _Settings:
+    """Read the section ``timings`` or ``limits``. Missing keys get their defaults.
+
+    ``specs`` has the minimum (``least``) and the maximum (``most``) for each key.
+    """
     if value is None:
         return settings_type()
-    fields = _mapping(value, key, optional=tuple(specs))
-    check = _integer if specs is topology_keys.LIMITS else _number
+    fields = _parse_mapping(value, key_path, optional=tuple(specs))
+    parse_value = _parse_integer if specs is topology_keys.LIMITS else _parse_number
     values: dict[str, Any] = {
-        name: check(given, f"{key}.{name}", specs[name].least, specs[name].most)
-        for name, given in fields.items()
+        name: parse_value(raw_value, f"{key_path}.{name}", specs[name].least, specs[name].most)
+        for name, raw_value in fields.items()
     }
     return settings_type(**values)
 
 
-def _mapping(
-    value: Any, key: str, required: tuple[str, ...] = (), optional: tuple[str, ...] = ()
+def _parse_mapping(
+    value: Any, key_path: str, required: tuple[str, ...] = (), optional: tuple[str, ...] = ()
 ) -> dict[str, Any]:
-    known = (*required, *optional)
+    allowed_keys = (*required, *optional)
     if not isinstance(value, dict):
         raise TopologyError(
-            f"{key or 'file'}: must be a mapping with the keys {', '.join(known)}, not {abbreviated(value)}"
+            f"{key_path or 'file'}: must be a mapping with the keys {', '.join(allowed_keys)}, "
+            f"not {abbreviated(value)}"
         )
-    prefix = f"{key}." if key else ""
+    prefix = f"{key_path}." if key_path else ""
     for name in value:
-        if name not in known:
-            raise TopologyError(f"{prefix}{name}: unknown key; known here: {', '.join(known)}")
+        if name not in allowed_keys:
+            raise TopologyError(f"{prefix}{name}: unknown key; known here: {', '.join(allowed_keys)}")
     for name in required:
         if name not in value:
             raise TopologyError(f"{prefix}{name}: is missing")
     return value
 
 
-def _list(value: Any, key: str) -> list[Any]:
+def _parse_list(value: Any, key_path: str) -> list[Any]:
     if not isinstance(value, list) or not value:
-        raise TopologyError(f"{key}: must be a list with at least one item, not {abbreviated(value)}")
+        raise TopologyError(f"{key_path}: must be a list with at least one item, not {abbreviated(value)}")
     return value
 
 
-def _boolean(value: Any, key: str) -> bool:
+def _parse_boolean(value: Any, key_path: str) -> bool:
     if not isinstance(value, bool):
-        raise TopologyError(f"{key}: must be true or false, not {abbreviated(value)}")
+        raise TopologyError(f"{key_path}: must be true or false, not {abbreviated(value)}")
     return value
 
 
-def _text(value: Any, key: str) -> str:
+def _parse_text(value: Any, key_path: str) -> str:
     if not isinstance(value, str) or not value.strip() or not value.isprintable():
-        raise TopologyError(f"{key}: must be a string, not {abbreviated(value)}")
+        raise TopologyError(f"{key_path}: must be a string, not {abbreviated(value)}")
     return value
 
 
-def _integer(value: Any, key: str, least: float, most: float) -> int:
-    if isinstance(value, bool) or not isinstance(value, int) or not least <= value <= most:
-        raise TopologyError(f"{key}: must be {least:.0f}–{most:.0f}, not {abbreviated(value)}")
+def _parse_integer(value: Any, key_path: str, minimum: float, maximum: float) -> int:
+    if isinstance(value, bool) or not isinstance(value, int) or not minimum <= value <= maximum:
+        raise TopologyError(f"{key_path}: must be {minimum:.0f}–{maximum:.0f}, not {abbreviated(value)}")
     return value
 
 
-def _number(value: Any, key: str, least: float, most: float) -> float:
-    if isinstance(value, bool) or not isinstance(value, int | float) or not least <= value <= most:
-        raise TopologyError(f"{key}: must be a number {least:.0f}–{most:.0f}, not {abbreviated(value)}")
+def _parse_number(value: Any, key_path: str, minimum: float, maximum: float) -> float:
+    if isinstance(value, bool) or not isinstance(value, int | float) or not minimum <= value <= maximum:
+        raise TopologyError(
+            f"{key_path}: must be a number {minimum:.0f}–{maximum:.0f}, not {abbreviated(value)}"
+        )
     return float(value)
 
 
@@ -233,31 +244,35 @@ def generate(
     host: str = "127.0.0.1",
     base_port: int = BASE_PORT,
 ) -> Topology:
-    """A topology of ``clusters`` times ``nodes`` nodes on one host, with ports from ``base_port`` on.
+    """A topology on one host, with ``clusters`` clusters that have ``nodes`` nodes each.
 
-    Accounts are divided evenly; the first clusters get one more each if there is a remainder.
+    The nodes get consecutive ports, starting at ``base_port``. The accounts are divided evenly among the
+    clusters. If there is a remainder, the first clusters get one more account each.
 
     Raises:
         TopologyError: a number is out of range.
     """
-    _integer(clusters, "clusters", 1, ID_MAX)
-    _integer(nodes, "nodes", 1, ID_MAX)
-    _integer(accounts, "accounts", 1, ACCOUNTS_MAX)
-    _integer(base_port, "base_port", 1, PORT_MAX)
-    total = clusters * nodes
-    if base_port + total - 1 > PORT_MAX:
-        raise TopologyError(f"base_port: {total} nodes from port {base_port} on would pass port {PORT_MAX}")
-    share, remainder = divmod(accounts, clusters)
-    generated: list[Cluster] = []
-    first = 1
+    _parse_integer(clusters, "clusters", 1, ID_MAX)
+    _parse_integer(nodes, "nodes", 1, ID_MAX)
+    _parse_integer(accounts, "accounts", 1, ACCOUNTS_MAX)
+    _parse_integer(base_port, "base_port", 1, PORT_MAX)
+    node_count = clusters * nodes
+    if base_port + node_count - 1 > PORT_MAX:
+        raise TopologyError(
+            f"base_port: {node_count} nodes from port {base_port} on would pass port {PORT_MAX}"
+        )
+    accounts_per_cluster, remainder = divmod(accounts, clusters)
+    new_clusters: list[Cluster] = []
+    first_account = 1
     for index in range(clusters):
-        last = first + share - 1 + (1 if index < remainder else 0)
+        last_account = first_account + accounts_per_cluster - 1 + (1 if index < remainder else 0)
         node_indexes = range(index * nodes, (index + 1) * nodes)
-        members = tuple(Node(i + 1, host, base_port + i) for i in node_indexes)
-        generated.append(Cluster(index + 1, members, first, last))
-        first = last + 1
-    timings = Timings(election_min_ms=200, election_max_ms=400) if total > MANY_NODES else Timings()
-    topology = Topology(tuple(generated), balance, timings)
+        members = tuple(Node(id=i + 1, host=host, port=base_port + i) for i in node_indexes)
+        new_clusters.append(Cluster(index + 1, members, first_account, last_account))
+        first_account = last_account + 1
+    # Many nodes on one host compete for its CPUs, so they get twice the default election timeouts.
+    timings = Timings(election_min_ms=200, election_max_ms=400) if node_count > MANY_NODES else Timings()
+    topology = Topology(tuple(new_clusters), balance, timings)
     validate(topology)
     return topology
 
@@ -268,24 +283,26 @@ def with_ports(topology: Topology, ports: Iterable[int]) -> Topology:
     Raises:
         TopologyError: there are fewer ports than nodes, or a port appears twice.
     """
-    given = iter(ports)
+    remaining_ports = iter(ports)
     try:
         clusters = tuple(
             msgspec.structs.replace(
                 cluster,
-                nodes=tuple(msgspec.structs.replace(node, port=next(given)) for node in cluster.nodes),
+                nodes=tuple(
+                    msgspec.structs.replace(node, port=next(remaining_ports)) for node in cluster.nodes
+                ),
             )
             for cluster in topology.clusters
         )
     except (StopIteration, RuntimeError) as error:  # a generator turns StopIteration into RuntimeError
         raise TopologyError(f"ports: fewer than the {len(topology.nodes)} nodes") from error
-    changed = msgspec.structs.replace(topology, clusters=clusters)
-    validate(changed)
-    return changed
+    new_topology = msgspec.structs.replace(topology, clusters=clusters)
+    validate(new_topology)
+    return new_topology
 
 
 def with_tls(topology: Topology, folder: str) -> Topology:
-    """The same topology with the certificates in ``folder``; "" for plain sockets."""
+    """The same topology with the certificates in ``folder``. An empty ``folder`` turns TLS off."""
     clusters = tuple(
         msgspec.structs.replace(
             cluster, nodes=tuple(msgspec.structs.replace(node, tls=folder) for node in cluster.nodes)
@@ -296,7 +313,7 @@ def with_tls(topology: Topology, folder: str) -> Topology:
 
 
 def dump(topology: Topology) -> str:
-    """YAML with a comment per key; :func:`parse` reads it back to an equal topology."""
+    """The topology as YAML, with a comment for each key. :func:`parse` reads it back unchanged."""
     lines = [
         "# Topology of the bank: clusters, nodes, account ranges, timings, limits.",
         "# To generate another: paxos-bank topology --clusters N --nodes N --accounts N --output FILE",
@@ -307,12 +324,12 @@ def dump(topology: Topology) -> str:
         f"# {topology_keys.LEASE_COMMENT}",
         f"lease: {str(topology.lease).lower()}",
         "",
-        *_dump_hosts(topology),
+        *_dump_multi_host_keys(topology),
         "# Paxos groups. Each owns a range of accounts and survives the loss of a minority of its nodes.",
         "clusters:",
     ]
     for index, cluster in enumerate(topology.clusters):
-        lines += _dump_cluster(cluster, commented=index == 0)
+        lines += _dump_cluster(cluster, with_comments=index == 0)
     sections = (
         (
             "Times in milliseconds. Omitted keys use defaults.",
@@ -327,16 +344,18 @@ def dump(topology: Topology) -> str:
             topology_keys.LIMITS,
         ),
     )
-    for title, name, settings, specs in sections:
-        lines += ["", f"# {title}", f"{name}:"]
+    for section_comment, section_name, settings, specs in sections:
+        lines += ["", f"# {section_comment}", f"{section_name}:"]
         for key, spec in specs.items():
             value = getattr(settings, key)
-            lines += [f"  # {spec.comment}", f"  {key}: {int(value) if value == int(value) else value}"]
+            if value == int(value):
+                value = int(value)  # write 25 instead of 25.0
+            lines += [f"  # {spec.comment}", f"  {key}: {value}"]
     return "\n".join(lines) + "\n"
 
 
-def _dump_hosts(topology: Topology) -> list[str]:
-    """The keys of a multi-host topology; omitted when they are not set."""
+def _dump_multi_host_keys(topology: Topology) -> list[str]:
+    """The lines for ``init``, ``tls`` and ``sites``. Keys that are not set are omitted."""
     lines: list[str] = []
     if topology.init:
         lines += [f"# {topology_keys.INIT_COMMENT}", "init: true", ""]
@@ -349,18 +368,21 @@ def _dump_hosts(topology: Topology) -> list[str]:
 
 
 def _quoted(text: str) -> str:
-    """JSON strings are YAML strings, too."""
+    """Quote ``text`` for YAML. A JSON string is also a valid YAML string."""
     return json.dumps(text)
 
 
-def _dump_cluster(cluster: Cluster, commented: bool) -> list[str]:
+def _dump_cluster(cluster: Cluster, with_comments: bool) -> list[str]:
     lines: list[str] = []
     for name, comment in topology_keys.CLUSTER_COMMENTS.items():
         indent = "  - " if name == "id" else "    "  # the first key, id, starts the list item
-        if commented:
+        if with_comments:
             lines.append(f"  # {comment}" if name == "id" else f"    # {comment}")
-        lines.append(f"{indent}{name}:" if name == "nodes" else f"{indent}{name}: {getattr(cluster, name)}")
-    if commented:
+        if name == "nodes":  # the last key; its list items follow below
+            lines.append(f"{indent}{name}:")
+        else:
+            lines.append(f"{indent}{name}: {getattr(cluster, name)}")
+    if with_comments:
         lines.append(f"      # {topology_keys.NODE_COMMENT}")
     for node in cluster.nodes:
         listen = f', listen: "{node.listen}"' if node.listen else ""

@@ -1,4 +1,4 @@
-"""Multi-host topologies: the nodes of each cluster run on different hosts."""
+"""Generates and inspects multi-host topologies, in which the nodes of a cluster run on different hosts."""
 
 from __future__ import annotations
 
@@ -33,10 +33,12 @@ def generate_hosts(
     sites: Sequence[str] = (),
     tls: str = TLS_FOLDER,
 ) -> Topology:
-    """A topology over ``hosts``, for a bank that the command ``init`` forms.
+    """Generate a topology for a bank that runs on ``hosts``.
 
-    The nodes of each cluster are spread over the hosts, and so are the clusters' initial leaders. Each node
-    has a unique port, so two names may refer to the same host.
+    The nodes of each cluster are spread over the hosts, and so are the clusters' initial leaders. The nodes
+    do not bootstrap the bank themselves, but wait for the ``init`` command.
+
+    Each node has a unique port, so it does no harm if two names in ``hosts`` refer to the same machine.
 
     Args:
         hosts: the names or addresses at which nodes, sites and clients reach the hosts.
@@ -44,7 +46,7 @@ def generate_hosts(
         listen: the address that nodes listen on. By default, a node whose host is an IP address listens on
             that address. If its host is a name, it listens on all interfaces, because many systems resolve
             their own name to a loopback address.
-        sites: URLs of the sites that nodes report to.
+        sites: URLs of the Django sites that nodes report to.
         tls: folder of the certificates; "" for plain sockets.
 
     Raises:
@@ -55,20 +57,23 @@ def generate_hosts(
     for index, host in enumerate(hosts):
         if host in hosts[:index]:
             raise TopologyError(f"hosts: {host} is named twice")
-    single_host = generate(clusters, nodes, accounts, balance, hosts[0], base_port)
-    # The first nodes of ``period`` consecutive clusters are on different hosts. After that the pattern would
-    # repeat, so each later group of clusters is shifted by one host.
-    period = len(hosts) // math.gcd(nodes, len(hosts))
-    placed = []
-    for index, cluster in enumerate(single_host.clusters):
-        first_host = index * nodes + index // period
+    single_host_topology = generate(clusters, nodes, accounts, balance, hosts[0], base_port)
+    # Nodes are assigned to hosts round-robin, and the first node of a cluster is its initial leader. After
+    # ``clusters_per_cycle`` clusters, the leaders would land on the same hosts again. To avoid that, each
+    # cycle starts one host further on.
+    clusters_per_cycle = len(hosts) // math.gcd(nodes, len(hosts))
+    placed_clusters = []
+    for index, cluster in enumerate(single_host_topology.clusters):
+        leader_host_index = index * nodes + index // clusters_per_cycle
         members = []
         for position, node in enumerate(cluster.nodes):
-            host = hosts[(first_host + position) % len(hosts)]
-            default_bind = "" if _is_address(host) else ALL_INTERFACES  # "" means the host's address
-            members.append(msgspec.structs.replace(node, host=host, listen=listen or default_bind))
-        placed.append(msgspec.structs.replace(cluster, nodes=tuple(members)))
-    topology = msgspec.structs.replace(single_host, clusters=tuple(placed), init=True, sites=tuple(sites))
+            host = hosts[(leader_host_index + position) % len(hosts)]
+            default_listen = "" if _is_ip_address(host) else ALL_INTERFACES  # "" means: listen on ``host``
+            members.append(msgspec.structs.replace(node, host=host, listen=listen or default_listen))
+        placed_clusters.append(msgspec.structs.replace(cluster, nodes=tuple(members)))
+    topology = msgspec.structs.replace(
+        single_host_topology, clusters=tuple(placed_clusters), init=True, sites=tuple(sites)
+    )
     topology = with_tls(topology, tls)
     validate(topology)
     return topology
@@ -76,14 +81,14 @@ def generate_hosts(
 
 def nodes_by_host(topology: Topology) -> dict[str, list[NodeId]]:
     """The nodes that run on each host."""
-    by_host: dict[str, list[NodeId]] = {}
+    node_ids_by_host: dict[str, list[NodeId]] = {}
     for node in topology.nodes.values():
-        by_host.setdefault(node.host, []).append(node.id)
-    return by_host
+        node_ids_by_host.setdefault(node.host, []).append(node.id)
+    return node_ids_by_host
 
 
 def fingerprint(topology: Topology) -> str:
-    """A hash that is equal for topologies with the same members, addresses and accounts."""
+    """A hash that is equal for topologies with the same members, addresses, accounts and lease setting."""
     members = [
         (cluster.id, cluster.first_account, cluster.last_account, node.id, node.host, node.port)
         for cluster in topology.clusters
@@ -93,9 +98,9 @@ def fingerprint(topology: Topology) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
-def _is_address(host: str) -> bool:
+def _is_ip_address(host: str) -> bool:
     try:
-        ipaddress.ip_address(host.partition("%")[0])  # without the zone of an IPv6 address
+        ipaddress.ip_address(host.partition("%")[0])  # drop an IPv6 zone, such as "%eth0"
     except ValueError:
         return False
     return True

@@ -1,4 +1,4 @@
-"""The keys of a topology file, each with its bounds and the comment that generated files have for it."""
+"""The keys of a topology file, with their bounds and the comments that explain them in generated files."""
 
 from __future__ import annotations
 
@@ -14,11 +14,14 @@ ID_MAX: Final = 65_535
 PORT_MAX: Final = 65_535
 BASE_PORT: Final = 7101
 MANY_NODES: Final = 15
-"""Above this many nodes, which usually share a machine, :func:`generate` doubles the election timeouts."""
+"""``topology_file.generate`` doubles the election timeouts for a topology with more nodes than this.
+
+Such nodes usually share one machine.
+"""
 
 
 class TopologyError(ValueError):
-    """The file or topology is invalid; the text names the key."""
+    """The file or topology is invalid; the message names the key."""
 
 
 class Key(NamedTuple):
@@ -33,7 +36,9 @@ TOP: Final = {
     "initial_balance": Key("Balance of each account in a new or reset bank.", 0, BALANCE_MAX),
 }
 """The numeric keys at the top level of the file."""
-# A comment of several lines includes the "#" and the indentation of each line after the first.
+
+# The code that writes the file puts "# " before the first line of a comment only. So in the comments below,
+# every further line has its own indentation and "#".
 LEASE_COMMENT: Final = (
     "If true, a leader answers lease reads without contacting followers. For safety, no node then\n"
     "# promises a ballot within election_min_ms of starting or of acknowledging a heartbeat.\n"

@@ -11,23 +11,29 @@ AccountId = int
 Slot = int
 """Position in a cluster's log. Slot 0 is the initial state; the first entry is slot 1."""
 Position = int
-"""Number of journal records appended by this process. A message waits until its position is synced."""
+"""A position in the journal (the write-ahead log): the number of records that this process has appended.
+
+A message that depends on a record is sent only after the journal has been synced up to that position.
+"""
 SessionId = bytes
-"""16 bytes chosen by the client: random, except for :data:`KEPT_PREFIX` and :data:`AMBIENT_PREFIX`."""
+"""16 random bytes from the client. They may start with :data:`KEPT_PREFIX` or :data:`AMBIENT_PREFIX`."""
 
 AMOUNT_MAX: Final = 10**15
-"""Largest absolute delta of one leg, in units of money."""
+"""Largest amount by which one leg may raise or lower a balance.
+
+A *leg* is one part of a transaction: an account and the change (delta) to its balance.
+"""
 BALANCE_MAX: Final = 2**62
-"""Largest balance; fits a signed 64-bit SQLite integer with room for one more leg."""
+"""Largest balance. Even with ``AMOUNT_MAX`` added, it fits SQLite's signed 64-bit integers."""
 LEGS_MIN: Final = 2
 LEGS_MAX: Final = 16
 SESSION_BYTES: Final = 16
 KEPT_PREFIX: Final = b"keep"
 """The session id prefix of transactions that every node traces in full, for later inspection."""
 AMBIENT_PREFIX: Final = b"ambi"
-"""The session id prefix of the background transfers that the site generates so that a bank is not idle."""
+"""The session id prefix of background transfers, which the Django site sends so that a bank is not idle."""
 OPEN_NUMBERS_MAX: Final = 16_384
-"""A session's transaction numbers must be less than this far ahead of its oldest unanswered one."""
+"""In a session, a new transaction number minus the oldest unanswered number must be less than this."""
 SESSIONS_MAX: Final = 100_000
 """Maximum sessions per cluster; opening one more evicts the least recently used."""
 
@@ -47,7 +53,7 @@ BALLOT_NONE: Final = Ballot(0, 0)
 
 
 class TxId(NamedTuple):
-    """Identity of a transaction; retries have the same one."""
+    """The id of a transaction. A retry has the same id as the first attempt."""
 
     session: SessionId
     number: int
@@ -63,10 +69,11 @@ def parse_tx_id(text: str) -> TxId:
         ValueError: the text has another form.
     """
     session, dash, number = text.partition("-")
+    # `fromhex` would silently skip spaces, so `isalnum` rules them out.
+    is_valid_session = len(session) == 2 * SESSION_BYTES and session.isalnum()
     # A number of up to 18 digits fits a signed 64-bit integer.
-    # `fromhex` would skip spaces, which `isalnum` excludes.
-    is_session = len(session) == 2 * SESSION_BYTES and session.isalnum()
-    if not dash or not is_session or not number.isdecimal() or len(number) > 18:
+    is_valid_number = number.isdecimal() and len(number) <= 18
+    if not (dash and is_valid_session and is_valid_number):
         raise ValueError(f"not a transaction id: {text[:80]!r}")
     return TxId(bytes.fromhex(session), int(number))
 
@@ -83,10 +90,12 @@ class TransferError(ValueError):
 def transfer_legs(
     sender: object, receiver: object, amount: object, last_account: AccountId = 0
 ) -> tuple[int, int, int, int]:
-    """Legs of a transfer, in which one account pays another a positive amount. All interfaces use this.
+    """Check a transfer, and return its legs as (sender, -amount, receiver, amount).
 
-    ``last_account`` is the highest account id. If it is 0, the check that the accounts exist is left to the
-    bank.
+    In a transfer, one account pays another a positive amount. All interfaces check transfers here.
+
+    ``last_account`` is the highest account id. If it is 0, this function does not check that the accounts
+    exist, and leaves that to the nodes.
 
     Raises:
         TransferError: a value is wrong.
@@ -104,17 +113,19 @@ def transfer_legs(
 
 
 def payer_of(legs: Sequence[int]) -> AccountId:
-    """The *payer*: the account of the first debited leg, or else of the first leg; 0 without legs.
+    """The *payer* of a transaction: the first account that it debits.
 
-    ``legs`` is a flat sequence of (account, delta) pairs. The cluster that owns the payer coordinates the
-    transaction and stores the outcome.
+    If no account is debited, the payer is the first account, or 0 if there are no legs. The cluster that owns
+    the payer coordinates the transaction and stores the outcome.
+
+    ``legs`` is a flat sequence: account, delta, account, delta, and so on.
     """
-    if len(legs) > 1 and legs[1] < 0:  # shortcut for the usual case
+    if len(legs) > 1 and legs[1] < 0:  # the usual case: the first leg is a debit
         return legs[0]
-    debited = (account for account, delta in zip(legs[::2], legs[1::2], strict=True) if delta < 0)
-    return next(debited, legs[0] if legs else 0)
+    debited_accounts = (account for account, delta in zip(legs[::2], legs[1::2], strict=True) if delta < 0)
+    return next(debited_accounts, legs[0] if legs else 0)
 
 
 def majority(members: int) -> int:
-    """Size of a majority: any two sets of that many members have one in common."""
+    """The size of the smallest majority in a cluster of ``members`` nodes."""
     return members // 2 + 1

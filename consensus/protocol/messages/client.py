@@ -1,7 +1,10 @@
-"""Messages between a client and a node (numbers 80–119).
+"""Messages between a client and a node (tags 80–119).
 
-A transaction is identified by its client's ``session`` and a ``number``. A *leg* is one account and the
-change to its balance. An account's *epoch* counts its changes of owner.
+A transaction is identified by its client's ``session`` and a ``number``. It consists of *legs*, each of which
+is an account and the change to its balance. An account's *version* counts the committed changes to it.
+
+Accounts can move from one cluster to another. An account's *epoch* counts its moves. A cluster has an epoch
+too, which counts the batches of accounts that have left or joined it.
 """
 
 from __future__ import annotations
@@ -28,19 +31,19 @@ class Status(IntEnum):
 
 
 class Refusal(IntEnum):
-    """Why a node refused a request. Refusals are not stored; the client may retry under the same TxId."""
+    """Why a node refused a request. A refusal is not final: the client may retry with the same id."""
 
     NOT_LEADER = 1
     OVERLOADED = 2
-    WRONG_OWNER = 3
-    MIGRATING = 4
-    IN_DOUBT = 5
+    WRONG_OWNER = 3  # an account belongs to another cluster
+    MIGRATING = 4  # an account is moving, or a move has interrupted an earlier attempt
+    IN_DOUBT = 5  # the answer depends on a two-phase commit that is still undecided
     UNAVAILABLE = 6
     SESSION_EXPIRED = 7
-    SESSION_UNKNOWN = 8
-    UNSUPPORTED = 9
+    SESSION_UNKNOWN = 8  # current nodes send SESSION_EXPIRED instead
+    UNSUPPORTED = 9  # the request is malformed
     LOCKED = 10
-    VERSION_UNKNOWN = 11
+    VERSION_UNKNOWN = 11  # a read requires an account version that the leader does not have
 
 
 class Level(IntEnum):
@@ -48,7 +51,7 @@ class Level(IntEnum):
 
     LINEARIZABLE = 0
     LEASE = 1
-    RYW = 2
+    RYW = 2  # read your writes
     BOUNDED = 3
     EVENTUAL = 4
 
@@ -56,14 +59,17 @@ class Level(IntEnum):
 class Outcome(Message):
     """Result of an applied transaction. It is stored in the session and never changes.
 
-    * ``slot``, ``index``, ``ballot``: the transaction's slot, its position in that slot, and the ballot in
-      which the slot's value was first proposed. Across clusters, they refer to the coordinator's decision.
-    * ``legs``: version and balance of each leg's account, flattened in leg order. These are the new values
-      for a commit, and the unchanged ones for an abort. The tuple is empty if an account is unknown.
-    * ``parts``: the position of each participant's prepare entry, flattened as cluster, slot, index, ballot
-      round, ballot node.
-    * ``payer``: the account of the first debited leg, or 0 if unknown. Its owner stores the outcome, which
-      migrates with the account.
+    * ``status``: a :class:`Status`.
+    * ``slot``, ``index``: the transaction's log slot, and its position in that slot. For a transaction that
+      spans clusters, they locate the coordinator's decision.
+    * ``ballot``: the ballot in which the value of that slot was first proposed.
+    * ``legs``: a flat tuple with the version and the balance of each leg's account, in the order of the legs.
+      After a commit these are the new values, and after an abort the unchanged ones. The tuple is empty if an
+      account is unknown.
+    * ``parts``: where each participant of a two-phase commit has logged its prepare entry. It is a flat tuple
+      with five numbers per participant: cluster, slot, index, ballot round, ballot node.
+    * ``payer``: the first debited account, or 0 if unknown. The cluster that owns this account stores the
+      outcome. If the account moves, the outcome moves with it.
     """
 
     status: int
@@ -82,7 +88,10 @@ class Open(Message, tag=80):
 
 
 class Opened(Message, tag=81):
-    """The session exists in ``cluster``. ``settled_below`` is the value stored there."""
+    """The session exists in ``cluster``.
+
+    The client has confirmed to this cluster that it has the outcome of every number below ``settled_below``.
+    """
 
     session: SessionId
     cluster: ClusterId
@@ -98,7 +107,7 @@ class Submit(Message, tag=82):
 
 
 class Replies(Message, tag=83):
-    """Outcomes, in apply order. ``epoch`` counts batches of accounts that left or joined the cluster."""
+    """Outcomes, in the order in which they were applied. ``epoch`` is the cluster's epoch."""
 
     session: SessionId
     numbers: list[int]
@@ -107,9 +116,11 @@ class Replies(Message, tag=83):
 
 
 class Refused(Message, tag=84):
-    """The node refused these transactions. Empty ``numbers`` means all open transactions of the session.
+    """The node refused these transactions.
 
-    ``owners`` holds flat (account, cluster, epoch) triples for moved accounts, from the node's shard map.
+    * ``numbers``: the refused transactions. An empty list means all unanswered transactions of the session.
+    * ``reason``: a :class:`Refusal`.
+    * ``owners``: the new owners of moved accounts, as a flat tuple of (account, cluster, epoch) triples.
     """
 
     session: SessionId
@@ -123,9 +134,10 @@ class Refused(Message, tag=84):
 class ReadItem(Message):
     """One read of one or more accounts of this cluster.
 
-    * ``bound``: for BOUNDED, the maximum age in ms.
-    * ``versions``: for RYW (read your writes), the minimum version of each account, in the same order. A
-      version that the account never had is refused as VERSION_UNKNOWN.
+    * ``request``: the id of the read, which the answer repeats.
+    * ``bound``: for the level BOUNDED, the maximum age of the data in ms.
+    * ``versions``: for the level RYW, the minimum version of each account, in the order of ``accounts``. If
+      the account never had that version, the read is refused with VERSION_UNKNOWN.
     * ``wait_ms``: how long the node may wait before it answers. With 0, it uses the two-phase-commit timeout.
     """
 
@@ -142,7 +154,10 @@ class Read(Message, tag=85):
 
 
 class ReadResult(Message):
-    """Result of one read at applied slot ``slot``. ``values`` is flat: version, balance per account."""
+    """The result of one read, taken from the state after ``slot`` was applied.
+
+    ``values`` is a flat tuple with the version and the balance of each account.
+    """
 
     request: int
     slot: Slot
@@ -155,7 +170,11 @@ class ReadReplies(Message, tag=86):
 
 
 class ReadRefused(Message, tag=87):
-    """The node refused reads. ``reason`` is a :class:`Refusal`, or a negated :class:`Status` if final."""
+    """The node refused these reads.
+
+    A positive ``reason`` is a :class:`Refusal`, and the client may retry. A negative one is a :class:`Status`
+    with its sign flipped, and is final.
+    """
 
     requests: list[int]
     reason: int
@@ -164,7 +183,7 @@ class ReadRefused(Message, tag=87):
 
 
 class ResolveRequest(Message, tag=88):
-    """Abort these transactions unless they have an outcome, and report the outcomes.
+    """Ask for the final outcomes of these transactions. Those that have no outcome yet are aborted.
 
     ``payers`` has the first debited account of each transaction; 0 or a missing value means unknown. The
     request must go to the cluster that owns that account.
@@ -182,8 +201,8 @@ class WhoLeads(Message, tag=90):
 class Leads(Message, tag=91):
     """The leader of a cluster, or 0 if unknown. Nodes also send it to their clients when the leader changes.
 
-    ``minority`` is normally empty. If the node has been unable to reach a majority for longer than an
-    election takes, it lists the node and the members that it does reach.
+    ``minority`` is normally empty. It is set when the node has been unable to reach a majority for longer
+    than an election takes. It then lists the node itself and the members that the node can still reach.
     """
 
     cluster: ClusterId

@@ -1,7 +1,9 @@
-"""Handshake, operator commands and telemetry (numbers 120–159).
+"""Messages for the handshake, operator commands and telemetry (tags 120–159).
 
-They are rare, so their bodies are plain JSON-like documents. An *incarnation* is the period between two
-resets of the bank. A node's *life* is its generation number, which increases when its machine is replaced.
+Commands and telemetry are rare compared with other messages, so their bodies are plain JSON-like documents.
+
+An *incarnation* is the period between two resets of the bank. A node's *life* is its generation number, which
+increases when its machine is replaced.
 """
 
 from __future__ import annotations
@@ -16,9 +18,9 @@ from consensus.protocol.types import ClusterId, NodeId
 
 PROTOCOL_VERSION = 2
 FEATURE_LEVEL = 2
-"""The feature set that this release supports, for banks that run mixed releases.
+"""The feature set that this release supports. It matters when the nodes of a bank run different releases.
 
-Level 1 is the first release. Level 2 adds node replacement (lives), backups and added clusters.
+Level 1 is the first release. Level 2 can also replace nodes, take backups and add clusters.
 """
 
 
@@ -40,10 +42,12 @@ class Place(Message):
 
 
 class Hello(Message, tag=120):
-    """First message of the process that opened the connection. The HTTP handshake carries the secret.
+    """The first message on a connection, sent by the process that opened it.
+
+    It contains no credentials, because the HTTP handshake has already carried the shared secret.
 
     * ``lease``: whether the sending node has leases enabled, or None if it does not say.
-    * ``place``: the sender's life and address, if it is a replacement.
+    * ``place``: the sender's life and address, if the sender has replaced an earlier node.
     * ``feature_level``: the sending node's :data:`FEATURE_LEVEL`.
     """
 
@@ -58,11 +62,13 @@ class Hello(Message, tag=120):
 
 
 class Welcome(Message, tag=121):
-    """Answer to an accepted hello.
+    """The answer of a node that accepts a :class:`Hello`.
 
-    * ``takes_pongs``: whether the node accepts heartbeats inside websocket pongs. The first release does not.
+    * ``takes_pongs``: whether the node accepts heartbeats inside websocket pong frames. Nodes of the first
+      release do not.
     * ``places``: the current addresses of replaced members. A later Welcome may list more.
-    * ``added``: the members of clusters that began without accounts, which a client's topology may lack.
+    * ``added``: the members of each cluster that started without accounts. Such a cluster may have been added
+      to the running bank, and so be missing from a client's topology.
     """
 
     version: int
@@ -75,7 +81,10 @@ class Welcome(Message, tag=121):
 
 
 class Command(Message, tag=122):
-    """An operator's command or query; the reply has the same ``id``. node/operator.py lists the names."""
+    """An operator's command or query. The reply has the same ``id``.
+
+    The valid values of ``name`` are listed in ``consensus/node/operator.py``.
+    """
 
     id: int
     name: str
@@ -86,11 +95,11 @@ class CommandReply(Message, tag=123):
     id: int
     ok: bool
     body: Any
-    """The result, or ``{"error": sentence}``."""
+    """The result if ``ok`` is true, otherwise ``{"error": <message>}``."""
 
 
 class Telemetry(Message, tag=124):
-    """A node's report to the site: status, trace events, and the number of dropped events."""
+    """A node's report to the Django site: its status, trace events, and the number of dropped events."""
 
     seq: int
     status: dict[str, Any]
