@@ -1,7 +1,7 @@
 """Executes the steps of a scenario on a running bank, for :mod:`consensus.scenarios.runner`.
 
-Each action in :mod:`consensus.scenarios.steps` has a method of the same name with a leading underscore. It
-returns a description of the result, or raises :class:`UnexpectedError`.
+Each action in :mod:`consensus.scenarios.steps` has a method of the same name with a leading underscore.
+That method returns a description of the result, or raises :class:`UnexpectedError`.
 """
 
 from __future__ import annotations
@@ -18,22 +18,25 @@ from consensus.client.attempts import submit_until
 from consensus.client.bank import BankClient
 from consensus.client.results import COMMITTED, TxResult
 from consensus.protocol.types import AccountId, ClusterId, NodeId, TxId, payer_of, transfer_legs
-from consensus.scenarios import steps as spec
+from consensus.scenarios import steps
 from consensus.scenarios.target_bank import TargetBank
 from consensus.trace.balances import Absence, Change
 from consensus.trace.balances import names as node_names
 from consensus.trace.words import in_words
 
 WAIT_S: Final = 15.0
+"""How long a step waits for something to happen, such as the election of a new leader."""
 POLL_S: Final = 0.02
 IN_FLIGHT: Final = 64
 """Maximum number of concurrent transfers in a ``trade`` step."""
 GROUP: Final = 6
-"""Number of accounts in each group that trades among itself in a ``trade`` step."""
+"""Size of a group of accounts. In a ``trade`` step, accounts pay only accounts of the same group."""
 SYNC_TIMEOUT_S: Final = 2.0
 """Longest wait until the healthy nodes of a cluster have applied the same slots."""
-PROGRESS_S: Final = 0.5
+PROGRESS_INTERVAL_S: Final = 0.5
 """Interval between progress reports during a long step."""
+LATEST_TRANSFER: Final = ""
+"""The name under which the most recent transfer is stored."""
 _FAULT_VERBS: Final = {"kill": "was killed", "fail": "failed", "cut": "was cut off"}
 _RECOVERY_VERBS: Final = {"restart": "started again", "recover": "recovered"}
 
@@ -46,21 +49,22 @@ class Actions:
     """Carries out steps, and keeps the state that later steps and questions refer to.
 
     Attributes:
-        transfers_by_name: transfers by their name in the file; the latest is also stored under ``""``.
+        transfers_by_name: results by the transfer's name in the scenario file. A transfer that runs in the
+            background is stored as its task.
         victims: nodes that the last fault hit.
-        dead: nodes that were killed and not restarted. Calling such a node would block until the deadline.
+        dead: nodes that were killed and not restarted. A call to such a node would block until it times out.
         cut_off: nodes that no other node reaches.
         partners: accounts that each account has traded with.
         changes: each account's balance changes from this run's transfers.
-        absences: nodes that miss changes because of a fault, each with the time and kind of the fault.
+        absences: nodes that a fault keeps from applying changes, each with the time and kind of the fault.
         on_progress: called with a progress message while a long step runs.
     """
 
     def __init__(
         self,
-        stage: TargetBank,
+        bank: TargetBank,
         client: BankClient,
-        fleet: AdminClient,
+        admin: AdminClient,
         on_progress: Callable[[str], None] = lambda text: None,
     ) -> None:
         self.transfers_by_name: dict[str, asyncio.Task[TxResult] | TxResult] = {}
@@ -71,15 +75,15 @@ class Actions:
         self.changes: dict[AccountId, list[Change]] = defaultdict(list)
         self.absences: dict[NodeId, Absence] = {}
         self.on_progress = on_progress
-        self._recorded: set[TxId] = set()
-        self._bank = stage
+        self._recorded_tx_ids: set[TxId] = set()
+        self._bank = bank
         self._client = client
-        self._admin = fleet
-        self._last_fault = ""
+        self._admin = admin
+        self._last_fault_text = ""
         self._last_fault_at = 0.0
 
-    async def do(self, step: spec.Step) -> str:
-        """Carry out a step; returns its result in words.
+    async def do(self, step: steps.Step) -> str:
+        """Carry out a step, and return a description of its result.
 
         Raises:
             UnexpectedError: the result is not the expected one.
@@ -96,25 +100,27 @@ class Actions:
 
     # --- transactions ------------------------------------------------------------------
 
-    async def _transfer(self, args: spec.Transfer) -> str:
+    async def _transfer(self, args: steps.Transfer) -> str:
         legs = transfer_legs(args.from_, args.to, args.amount)
-        call = self._client.submit(legs, deadline_s=args.deadline_s, keep=True)
+        # ``keep`` makes the nodes trace this transaction; normally they trace only a sample.
+        submission = self._client.submit(legs, deadline_s=args.deadline_s, keep=True)
         if args.background:
-            self.transfers_by_name[args.as_] = self.transfers_by_name[""] = asyncio.ensure_future(call)
+            self._store_transfer(args.as_, asyncio.ensure_future(submission))
             return "sent"
-        result = self.transfers_by_name[args.as_] = self.transfers_by_name[""] = self._record_changes(
-            await call
-        )
+        result = self._record_changes(await submission)
+        self._store_transfer(args.as_, result)
         expected = [args.expect] if isinstance(args.expect, str) else args.expect
         return _check_outcome(result, expected, args.reason)
 
-    async def _legs(self, args: spec.Legs) -> str:
-        result = self.transfers_by_name[""] = self._record_changes(
-            await self._client.submit(args.legs, keep=True)
-        )
-        return _check_outcome(result, [COMMITTED], "")
+    def _store_transfer(self, name: str, transfer: asyncio.Task[TxResult] | TxResult) -> None:
+        self.transfers_by_name[name] = self.transfers_by_name[LATEST_TRANSFER] = transfer
 
-    async def _burst(self, args: spec.Burst) -> str:
+    async def _legs(self, args: steps.Legs) -> str:
+        result = self._record_changes(await self._client.submit(args.legs, keep=True))
+        self.transfers_by_name[LATEST_TRANSFER] = result
+        return _check_outcome(result, [COMMITTED])
+
+    async def _burst(self, args: steps.Burst) -> str:
         payers = [payer for first, last in args.from_ for payer in range(first, last + 1)]
         calls = [self._transfer_with_retries(payer, args.to, args.amount) for payer in payers]
         results = await asyncio.gather(*calls)
@@ -123,90 +129,92 @@ class Actions:
             raise UnexpectedError(
                 f"{len(uncommitted)} of {len(payers)} did not commit: {describe_outcome(uncommitted[0])}"
             )
-        slowest = max(result.latency_ms for result in results)
-        return f"all {len(payers)} committed, the slowest in {slowest:.0f} ms"
+        slowest_ms = max(result.latency_ms for result in results)
+        return f"all {len(payers)} committed, the slowest in {slowest_ms:.0f} ms"
 
     async def _transfer_with_retries(self, payer: AccountId, payee: AccountId, amount: int) -> TxResult:
         return self._record_changes(
             await submit_until(self._client, transfer_legs(payer, payee, amount), WAIT_S)
         )
 
-    def _record_changes(self, result: TxResult, legs: Sequence[int] = ()) -> TxResult:
-        """Record the changes of a committed transaction."""
-        legs = result.legs or legs
-        if result.outcome == COMMITTED and result.id not in self._recorded:
-            self._recorded.add(result.id)
-            # Legs are a flat list of (account, delta) pairs. A plain transfer has two, the payer's first.
-            text = (
-                f"the transfer of {legs[3]} from account {legs[0]} to account {legs[2]}"
-                if len(legs) == 4
-                else "a transfer of several accounts"
-            )
+    def _record_changes(self, result: TxResult, fallback_legs: Sequence[int] = ()) -> TxResult:
+        """Record the balance changes of a transaction if it committed. Returns ``result`` unchanged."""
+        legs = result.legs or fallback_legs
+        if result.outcome == COMMITTED and result.id not in self._recorded_tx_ids:
+            self._recorded_tx_ids.add(result.id)
+            # ``legs`` is a flat list of (account, delta) pairs. A plain transfer has two pairs.
+            if len(legs) == 4:
+                payer, _debit, payee, amount = legs
+                text = f"the transfer of {amount} from account {payer} to account {payee}"
+            else:
+                text = "a transfer of several accounts"
             for account, delta in zip(legs[::2], legs[1::2], strict=True):
                 self.changes[account].append(Change(time.time(), delta, text))
         return result
 
-    async def _resolve(self, args: spec.Resolve) -> str:
+    async def _resolve(self, args: steps.Resolve) -> str:
         result = await self.result(args.name)
         legs = result.legs
         if result.outcome not in args.expect:
             result = await self._client.resolve(
                 result.id, cluster=result.clusters[0], payer=payer_of(result.legs), deadline_s=WAIT_S
             )
-        self.transfers_by_name[args.name] = self.transfers_by_name[""] = self._record_changes(result, legs)
-        return _check_outcome(result, args.expect, "")
+        self._store_transfer(args.name, self._record_changes(result, fallback_legs=legs))
+        return _check_outcome(result, args.expect)
 
     async def result(self, name: str) -> TxResult:
-        """The result of the transfer that the file calls ``name``; ``""`` is the last one."""
+        """The result of the transfer called ``name``. This waits for a transfer in the background."""
         transfer = self.transfers_by_name[name]
         return self._record_changes(await transfer) if isinstance(transfer, asyncio.Task) else transfer
 
-    async def _trade(self, args: spec.Trade) -> str:
-        accounts = self._bank.topology.accounts
-        stride = accounts // GROUP
+    async def _trade(self, args: steps.Trade) -> str:
+        account_count = self._bank.topology.accounts
+        stride = account_count // GROUP
         rng = Random(args.seed)
-        crossed = done = 0
-        last_report_s = time.monotonic()
+        cross_cluster_count = done_count = 0
+        last_report_at = time.monotonic()
         in_flight = asyncio.Semaphore(IN_FLIGHT)
 
         async def transfer(payer: AccountId, payee: AccountId) -> None:
-            nonlocal crossed, done, last_report_s
+            nonlocal cross_cluster_count, done_count, last_report_at
             async with in_flight:
                 result = await self._transfer_with_retries(payer, payee, 1)
-            crossed += len(set(result.clusters)) > 1
+            cross_cluster_count += len(set(result.clusters)) > 1
             self.partners[payer].add(payee)
             self.partners[payee].add(payer)
-            done += 1
-            if time.monotonic() - last_report_s > PROGRESS_S:
-                last_report_s = time.monotonic()
-                self.on_progress(f"{done:,} of {args.transfers:,} transfers are done.")
+            done_count += 1
+            if time.monotonic() - last_report_at > PROGRESS_INTERVAL_S:
+                last_report_at = time.monotonic()
+                self.on_progress(f"{done_count:,} of {args.transfers:,} transfers are done.")
 
         async with asyncio.TaskGroup() as tasks:
             for _ in range(args.transfers):
-                # The accounts of a group are ``stride`` apart, which spreads them over the clusters.
-                two_members = rng.sample(range(GROUP), 2)
+                member_indexes = rng.sample(range(GROUP), 2)
                 group_start = rng.randrange(args.groups)
-                payer, payee = [(group_start + member * stride) % accounts + 1 for member in two_members]
+                # The accounts of a group are ``stride`` apart, which spreads them over the clusters.
+                # Account numbers start at 1.
+                payer, payee = [
+                    (group_start + index * stride) % account_count + 1 for index in member_indexes
+                ]
                 tasks.create_task(transfer(payer, payee))
-        pct = 100 * crossed / args.transfers
-        if pct >= args.cross_pct_below:
-            raise UnexpectedError(f"{pct:.1f} % of {args.transfers:,} transfers crossed clusters")
-        return f"{pct:.1f} % of {args.transfers:,} transfers crossed clusters"
+        cross_pct = 100 * cross_cluster_count / args.transfers
+        if cross_pct >= args.cross_pct_below:
+            raise UnexpectedError(f"{cross_pct:.1f} % of {args.transfers:,} transfers crossed clusters")
+        return f"{cross_pct:.1f} % of {args.transfers:,} transfers crossed clusters"
 
-    async def _reshard(self, args: spec.Reshard) -> str:
+    async def _reshard(self, args: steps.Reshard) -> str:
         plan = await self._bank.reshard(self.on_progress)
         if len(plan.moves) < args.moved_at_least:
             raise UnexpectedError(f"{plan.status}: {len(plan.moves)} accounts moved. {plan.reason}")
-        before, after = f"{plan.before_pct:.1f} %", f"{plan.predicted_pct:.1f} %"
-        moved = f"{len(plan.moves)} accounts moved"
         return (
-            f"{moved}; {before} of the recent transfers crossed clusters;"
-            f" the plan predicts {after} from now on"
+            f"{len(plan.moves)} accounts moved;"
+            f" {plan.before_pct:.1f} % of the recent transfers crossed clusters;"
+            f" the plan predicts {plan.predicted_pct:.1f} % from now on"
         )
 
     # --- inspection ----------------------------------------------------------------------
 
-    async def _read(self, args: spec.Read) -> str:
+    async def _read(self, args: steps.Read) -> str:
         read = await self._client.read([args.account], deadline_s=WAIT_S)
         if read.outcome != "ok":
             raise UnexpectedError(f"the read was refused: {read.reason}")
@@ -214,32 +222,33 @@ class Actions:
         _check_balance(args.account, balance, args.balance)
         return f"account {args.account} holds {balance}; the answer took {read.latency_ms:.1f} ms"
 
-    async def _replicas(self, args: spec.Read) -> str:
+    async def _replicas(self, args: steps.Read) -> str:
+        """Wait until every node of the account's initial cluster holds the expected balance."""
         members = next(
             cluster.members
             for cluster in self._bank.topology.clusters
             if cluster.first_account <= args.account <= cluster.last_account
         )
-        await until(lambda: self._all_hold(members, args))
+        await until(lambda: self._all_hold_balance(members, args))
         return f"{node_names(members)} each hold {args.balance} for account {args.account}"
 
-    async def _all_hold(self, members: tuple[NodeId, ...], args: spec.Read) -> bool:
-        bodies = await self._admin.ask(members, "accounts", ids=[args.account])
-        # Each row of "accounts" begins with the account and its balance.
-        balances = [body["accounts"][0][1] for body in bodies.values() if body["accounts"]]
+    async def _all_hold_balance(self, members: tuple[NodeId, ...], args: steps.Read) -> bool:
+        replies = await self._admin.ask(members, "accounts", ids=[args.account])
+        # "accounts" has one row here, or none. A row begins with the account and its balance.
+        balances = [reply["accounts"][0][1] for reply in replies.values() if reply["accounts"]]
         return balances == [args.balance] * len(members)
 
     async def balances_by_node(self, accounts: Sequence[AccountId]) -> dict[AccountId, dict[NodeId, int]]:
         """Each account's balance on each node.
 
-        This waits up to ``SYNC_TIMEOUT_S`` until the nodes without a fault agree.
+        This waits up to ``SYNC_TIMEOUT_S`` until the healthy nodes agree.
         """
         deadline = time.monotonic() + SYNC_TIMEOUT_S
         while True:
-            bodies = await self._admin.ask(self.living, "accounts", ids=list(accounts))
+            replies = await self._admin.ask(self.living, "accounts", ids=list(accounts))
             balances: dict[AccountId, dict[NodeId, int]] = {account: {} for account in accounts}
-            for node, body in bodies.items():
-                for account, balance, *_ in body["accounts"]:
+            for node, reply in replies.items():
+                for account, balance, *_ in reply["accounts"]:
                     balances[account][node] = balance
             in_sync = all(
                 len({balance for node, balance in by_node.items() if node not in self.absences}) <= 1
@@ -249,43 +258,42 @@ class Actions:
                 return balances
             await asyncio.sleep(POLL_S)
 
-    async def _node_state(self, args: spec.NodeState) -> str:
+    async def _node_state(self, args: steps.NodeState) -> str:
         (node,) = await self.nodes(args.node)
-        body = await self._admin.call(node, "accounts", ids=[args.account])
-        _account, balance, *_ = body["accounts"][0]
+        reply = await self._admin.call(node, "accounts", ids=[args.account])
+        _account, balance, *_ = reply["accounts"][0]
         _check_balance(args.account, balance, args.balance)
-        applied = body["applied"]
-        return f"n{node} holds {args.balance} for account {args.account}; it has applied slot {applied}"
+        applied_slot = reply["applied"]
+        return f"n{node} holds {args.balance} for account {args.account}; it has applied slot {applied_slot}"
 
-    async def _locked(self, args: spec.Place) -> str:
-        await until(lambda: self._holds_lock(args.account))
+    async def _locked(self, args: steps.Place) -> str:
+        await until(lambda: self._is_locked(args.account))
         return f"account {args.account} is locked"
 
-    async def _unlocked(self, args: spec.Place) -> str:
-        async def free() -> bool:
-            return not await self._holds_lock(args.account)
+    async def _unlocked(self, args: steps.Place) -> str:
+        async def is_unlocked() -> bool:
+            return not await self._is_locked(args.account)
 
-        await until(free)
+        await until(is_unlocked)
         return f"account {args.account} is free"
 
-    async def _holds_lock(self, account: AccountId) -> bool:
-        bodies = await self._admin.ask(self.living, "locks")
-        return any(lock["account"] == account for body in bodies.values() for lock in body["locks"])
+    async def _is_locked(self, account: AccountId) -> bool:
+        replies = await self._admin.ask(self.living, "locks")
+        return any(lock["account"] == account for reply in replies.values() for lock in reply["locks"])
 
-    async def _new_leader(self, args: spec.NewLeader) -> str:
+    async def _new_leader(self, args: steps.NewLeader) -> str:
         members = self.members(args.cluster)
-        others = [member for member in members if member not in self.victims]
-        leaders = await self._admin.wait_leaders([args.cluster], others, WAIT_S)
+        non_victims = [member for member in members if member not in self.victims]
+        leaders = await self._admin.wait_leaders([args.cluster], non_victims, WAIT_S)
         description = f"n{leaders[args.cluster]} leads cluster {args.cluster}"
-        if not self._last_fault:
+        if not self._last_fault_text:
             return description
-        return (
-            f"{description}, {1e3 * (time.monotonic() - self._last_fault_at):.0f} ms after {self._last_fault}"
-        )
+        elapsed_ms = 1e3 * (time.monotonic() - self._last_fault_at)
+        return f"{description}, {elapsed_ms:.0f} ms after {self._last_fault_text}"
 
     # --- faults ----------------------------------------------------------------------------
 
-    async def _fault(self, args: spec.Cause) -> str:
+    async def _fault(self, args: steps.Cause) -> str:
         if args.kind in ("slow", "link"):
             return await self._break_links(args)
         if args.kind == "heal":
@@ -293,16 +301,15 @@ class Actions:
         nodes = await self.nodes(args.node)
         if args.kind in _FAULT_VERBS:
             self.victims = nodes
-            self._last_fault = _phrase(nodes, _FAULT_VERBS[args.kind])
+            self._last_fault_text = _node_phrase(nodes, _FAULT_VERBS[args.kind])
             self._last_fault_at = time.monotonic()
-            self.absences |= {
-                node: Absence(node, time.time(), f"{_FAULT_VERBS[args.kind]} before") for node in nodes
-            }
+            cause = f"{_FAULT_VERBS[args.kind]} before"  # as in "n2 failed before the transfer of ..."
+            self.absences |= {node: Absence(node, time.time(), cause) for node in nodes}
         for node in nodes:
-            await self._act(node, args.kind)
-        return _phrase(nodes, _FAULT_VERBS.get(args.kind) or _RECOVERY_VERBS[args.kind])
+            await self._apply_to_node(node, args.kind)
+        return _node_phrase(nodes, _FAULT_VERBS.get(args.kind) or _RECOVERY_VERBS[args.kind])
 
-    async def _act(self, node: NodeId, kind: str) -> None:
+    async def _apply_to_node(self, node: NodeId, kind: str) -> None:
         if kind == "cut":
             self.cut_off.add(node)
             for other in self._bank.topology.nodes:
@@ -318,7 +325,7 @@ class Actions:
         if kind in _RECOVERY_VERBS:
             self.absences.pop(node, None)
 
-    async def _break_links(self, args: spec.Cause) -> str:
+    async def _break_links(self, args: steps.Cause) -> str:
         for source in self.members(args.from_):
             for target in self.members(args.to):
                 await self._bank.link(source, target, **args.link_fault.arguments())
@@ -338,22 +345,22 @@ class Actions:
         if node_spec.startswith("n"):
             return [int(node_spec[1:])]
         role, _, cluster = node_spec.partition(" of ")
-        members = self.members(int(cluster))
-        living = [member for member in members if member not in self.dead]
+        cluster_id = int(cluster)
+        living_members = [member for member in self.members(cluster_id) if member not in self.dead]
         try:
-            leader = (await self._admin.wait_leaders([int(cluster)], living, WAIT_S))[int(cluster)]
+            leader = (await self._admin.wait_leaders([cluster_id], living_members, WAIT_S))[cluster_id]
         except TimeoutError:
             raise UnexpectedError(f"cluster {cluster} has no leader, so there is no {node_spec}") from None
         if role == "leader":
             return [leader]
-        followers = [member for member in living if member != leader]
+        followers = [member for member in living_members if member != leader]
         if not followers:
             raise UnexpectedError(f"cluster {cluster} has no running follower")
         return followers[:1] if role == "follower" else followers
 
     async def fill_placeholders(self, text: str) -> str:
         """Replace descriptions in braces, such as ``{leader of 1}``, with node names."""
-        for node_spec in spec.NODE_PLACEHOLDER.findall(text):
+        for node_spec in steps.NODE_PLACEHOLDER.findall(text):
             text = text.replace(f"{{{node_spec}}}", f"n{(await self.nodes(node_spec))[0]}")
         return text
 
@@ -361,42 +368,43 @@ class Actions:
         return self._bank.topology.cluster_by_id[cluster].members
 
 
-async def until(holds: Callable[[], Awaitable[bool]]) -> None:
-    """Wait until ``holds`` returns True.
+async def until(condition: Callable[[], Awaitable[bool]]) -> None:
+    """Wait until ``condition`` returns True.
 
     Raises:
-        TimeoutError: it did not within :data:`WAIT_S`.
+        TimeoutError: the condition is still false after :data:`WAIT_S`.
     """
     async with asyncio.timeout(WAIT_S):
-        while not await holds():  # noqa: ASYNC110  (nodes must be polled)
+        while not await condition():  # noqa: ASYNC110  (nodes must be polled)
             await asyncio.sleep(POLL_S)
 
 
-def _check_outcome(result: TxResult, expect: list[str], reason: str) -> str:
-    if result.outcome not in expect or (reason and result.reason != reason):
-        wanted = " or ".join(expect) + (f", since {in_words(reason)}" if reason else "")
-        raise UnexpectedError(f"{describe_outcome(result)}; expected: {wanted}")
+def _check_outcome(result: TxResult, outcomes: list[str], reason: str = "") -> str:
+    """Describe ``result``. Raise unless it has one of the ``outcomes`` and, if given, the ``reason``."""
+    if result.outcome not in outcomes or (reason and result.reason != reason):
+        expected = " or ".join(outcomes) + (f", since {in_words(reason)}" if reason else "")
+        raise UnexpectedError(f"{describe_outcome(result)}; expected: {expected}")
     return describe_outcome(result)
 
 
 def join_numbers(numbers: Sequence[int]) -> str:
     """Format numbers as ``1, 2 and 3``."""
-    *most, last = map(str, numbers)
-    return f"{', '.join(most)} and {last}" if most else last
+    *head, tail = map(str, numbers)
+    return f"{', '.join(head)} and {tail}" if head else tail
 
 
-def _phrase(nodes: Sequence[NodeId], what: str) -> str:
+def _node_phrase(nodes: Sequence[NodeId], verb: str) -> str:
     """Build a phrase such as ``n5 and n6 were cut off``."""
-    return f"{node_names(nodes)} {what.replace('was ', 'were ') if len(nodes) > 1 else what}"
+    return f"{node_names(nodes)} {verb.replace('was ', 'were ') if len(nodes) > 1 else verb}"
 
 
 def describe_outcome(result: TxResult) -> str:
     """Describe the outcome of a transaction: its duration, its clusters, and why it failed."""
     clusters = sorted(set(result.clusters))
     noun = "clusters" if len(clusters) > 1 else "cluster"
-    where = f" in {noun} {join_numbers(clusters)}" if clusters else ""
-    why = f": {in_words(result.reason)}" if result.reason else ""
-    return f"{result.outcome} after {result.latency_ms:.1f} ms{where}{why}"
+    clusters_text = f" in {noun} {join_numbers(clusters)}" if clusters else ""
+    reason_text = f": {in_words(result.reason)}" if result.reason else ""
+    return f"{result.outcome} after {result.latency_ms:.1f} ms{clusters_text}{reason_text}"
 
 
 def _check_balance(account: AccountId, actual: int, expected: int) -> None:

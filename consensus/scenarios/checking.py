@@ -1,7 +1,7 @@
 """Validates a parsed scenario: its accounts and nodes must exist, and its sizes must be within limits.
 
-Users can upload scenarios (as *lessons*), so the limits on transfers, waits and texts protect the machine and
-the pages. Each check yields the errors that it finds.
+Users can upload their own scenarios. The limits on transfers, waits and text lengths keep an upload from
+overloading the machine or the web pages. Each check yields the mistakes that it finds.
 """
 
 from __future__ import annotations
@@ -17,18 +17,19 @@ from consensus.scenarios.fitting import CLUSTERS, NODES, accounts_of
 from consensus.scenarios.steps import FAULTS, NODE_PLACEHOLDER, Question, Scenario, ScenarioError, Step
 
 STEPS_MAX: Final = 50
-TITLE_MAX: Final = 80
-TEXT_MAX: Final = 400
+TITLE_MAX: Final = 80  # characters
+TEXT_MAX: Final = 400  # characters
 CHOICES_MAX: Final = 8
 ACCOUNTS_RANGE: Final = (NODES * CLUSTERS, 30_000)
+"""Lowest and highest number of accounts. ``NODES`` is the number of nodes per cluster."""
 BALANCE_MAX: Final = 1_000_000
-PAYERS_MAX: Final = 500
-TRADE_MAX: Final = 20_000
+PAYERS_MAX: Final = 500  # in a ``burst`` step
+TRADE_MAX: Final = 20_000  # transfers in a ``trade`` step
 DEADLINE_RANGE_S: Final = (0.1, 15.0)
 LEGS_RANGE: Final = (2, 8)
 OUTCOMES: Final = ("committed", "aborted", "unknown", "refused")
 NO_LEADER: Final = "none"
-"""The answer to a question about the leader if the cluster has none."""
+"""The answer that says that a cluster has no leader."""
 SAME_LEADER: Final = "same"
 OTHER_LEADER: Final = "another"
 """Relative answers to a question about the leader: the same node as before the step, or a different one."""
@@ -37,14 +38,14 @@ OPEN: Final = "open"
 """Broad answers about an outcome. ``final`` covers committed and aborted, and ``open`` covers the rest."""
 TOGETHER: Final = "together"
 APART: Final = "apart"
-"""The answers to the question whether an account shares a cluster with most of its trading partners."""
+"""Answers that say whether an account shares a cluster with most of its trading partners."""
 THIS_TRANSFER: Final = "it"
 """In a question, ``outcome: it`` refers to the transfer of the same step."""
 _ROLES: Final = ("leader", "follower", "followers")
-_NODE: Final = re.compile(r"n(?P<node>\d{1,4})|victims?|(?P<role>\w+) of (?P<cluster>\d{1,4})")
+_NODE_SPEC: Final = re.compile(r"n(?P<node>\d{1,4})|victims?|(?P<role>\w+) of (?P<cluster>\d{1,4})")
 
 Mistake = tuple[tuple[str | int, ...], str]
-"""The path of an error in the document, and its description."""
+"""The location of a mistake (the keys and list indexes that lead to it), and its description."""
 
 
 def top_level_mistakes(scenario: Scenario) -> Iterator[Mistake]:
@@ -58,7 +59,10 @@ def top_level_mistakes(scenario: Scenario) -> Iterator[Mistake]:
 
 
 class StepChecker:
-    """Checks steps in their order, since later steps refer to earlier ones."""
+    """Checks steps in order, since later steps refer to earlier ones.
+
+    A *victim* is a node that an earlier fault step hit. A step can name it by the word ``victim``.
+    """
 
     def __init__(self, accounts: int, balance: int) -> None:
         self._topology: Topology = topology_file.generate(
@@ -70,11 +74,11 @@ class StepChecker:
     def mistakes(self, step: Step, is_first: bool) -> Iterator[Mistake]:
         """Check the next step."""
         yield from _check_length(("caption",), step.caption, TEXT_MAX)
-        yield from self._placeholders(("caption",), step.caption)
+        yield from self._check_placeholders(("caption",), step.caption)
         if len(step.why) > TEXT_MAX:
             yield ("why",), f"a text may have at most {TEXT_MAX} characters, not {len(step.why)}"
         try:
-            action, value = step.action
+            action, args = step.action
         except ScenarioError as error:
             yield (), str(error)
             return
@@ -84,164 +88,168 @@ class StepChecker:
             if not 1 <= account <= self._topology.accounts:
                 yield (action,), f"there is no account {account}; there are 1 to {self._topology.accounts}"
                 return
+        # Actions that need further checks have a method below, such as ``_transfer``.
         check_action = getattr(self, f"_{action}", None)
         if check_action is not None:
-            yield from (((action, *where), text) for where, text in check_action(value))
+            for path, text in check_action(args):
+                yield (action, *path), text
         if step.ask is not None:
-            yield from ((("ask", *where), text) for where, text in self._ask(step, step.ask))
+            for path, text in self._check_question(step, step.ask):
+                yield ("ask", *path), text
         if step.fault is not None and step.fault.node and not step.fault.node.startswith("victim"):
             self._has_victim = True
 
     # --- actions ---------------------------------------------------------------------------
 
-    def _transfer(self, value: Any) -> Iterator[Mistake]:
-        if value.from_ == value.to:
+    def _transfer(self, args: Any) -> Iterator[Mistake]:
+        if args.from_ == args.to:
             yield ("to",), "an account cannot pay itself"
-        yield from _check_range(("amount",), value.amount, 1, BALANCE_MAX)
-        yield from _check_range(("deadline_s",), value.deadline_s, *DEADLINE_RANGE_S)
-        yield from _check_outcomes(
-            ("expect",), [value.expect] if isinstance(value.expect, str) else value.expect
-        )
-        if value.background and not value.as_:
+        yield from _check_range(("amount",), args.amount, 1, BALANCE_MAX)
+        yield from _check_range(("deadline_s",), args.deadline_s, *DEADLINE_RANGE_S)
+        expected_outcomes = [args.expect] if isinstance(args.expect, str) else args.expect
+        yield from _check_outcomes(("expect",), expected_outcomes)
+        if args.background and not args.as_:
             yield ("background",), "a transfer in the background needs a name (as: NAME) for a later resolve"
-        if value.as_:
-            self._transfer_names.add(value.as_)
+        if args.as_:
+            self._transfer_names.add(args.as_)
 
-    def _legs(self, value: Any) -> Iterator[Mistake]:
-        fewest, most = LEGS_RANGE
-        if not fewest <= len(value.legs) <= most or sum(delta for _, delta in value.legs) != 0:
-            yield ("legs",), f"a transaction has {fewest} to {most} legs whose amounts add up to 0"
+    def _legs(self, args: Any) -> Iterator[Mistake]:
+        legs_min, legs_max = LEGS_RANGE
+        if not legs_min <= len(args.legs) <= legs_max or sum(delta for _, delta in args.legs) != 0:
+            yield ("legs",), f"a transaction has {legs_min} to {legs_max} legs whose amounts add up to 0"
 
-    def _burst(self, value: Any) -> Iterator[Mistake]:
-        payers = sum(last - first + 1 for first, last in value.from_)
-        if any(last < first for first, last in value.from_) or not 1 <= payers <= PAYERS_MAX:
+    def _burst(self, args: Any) -> Iterator[Mistake]:
+        payer_count = sum(last - first + 1 for first, last in args.from_)
+        if any(last < first for first, last in args.from_) or not 1 <= payer_count <= PAYERS_MAX:
             yield ("from",), f"give ranges [first, last] with 1 to {PAYERS_MAX} accounts in total"
-        elif any(first <= value.to <= last for first, last in value.from_):
+        elif any(first <= args.to <= last for first, last in args.from_):
             yield ("to",), "an account cannot pay itself"
-        yield from _check_range(("amount",), value.amount, 1, BALANCE_MAX)
+        yield from _check_range(("amount",), args.amount, 1, BALANCE_MAX)
 
-    def _node_state(self, value: Any) -> Iterator[Mistake]:
-        yield from self._node(("node",), value.node, single=True)
+    def _node_state(self, args: Any) -> Iterator[Mistake]:
+        yield from self._check_node(("node",), args.node, only_one_node=True)
 
-    def _new_leader(self, value: Any) -> Iterator[Mistake]:
-        yield from self._cluster(("cluster",), value.cluster)
+    def _new_leader(self, args: Any) -> Iterator[Mistake]:
+        yield from self._check_cluster(("cluster",), args.cluster)
 
-    def _resolve(self, value: Any) -> Iterator[Mistake]:
-        if value.name not in self._transfer_names:
-            yield ("name",), f"no step before this one has a transfer with 'as: {value.name}'"
-        yield from _check_outcomes(("expect",), value.expect)
+    def _resolve(self, args: Any) -> Iterator[Mistake]:
+        if args.name not in self._transfer_names:
+            yield ("name",), f"no step before this one has a transfer with 'as: {args.name}'"
+        yield from _check_outcomes(("expect",), args.expect)
 
-    def _trade(self, value: Any) -> Iterator[Mistake]:
-        yield from _check_range(("transfers",), value.transfers, 1, TRADE_MAX)
-        # A group has six accounts (``actions.GROUP``).
-        yield from _check_range(("groups",), value.groups, 1, max(1, self._topology.accounts // 6))
+    def _trade(self, args: Any) -> Iterator[Mistake]:
+        yield from _check_range(("transfers",), args.transfers, 1, TRADE_MAX)
+        group_size = 6  # accounts; the same as ``actions.GROUP``
+        yield from _check_range(("groups",), args.groups, 1, max(1, self._topology.accounts // group_size))
 
-    def _fault(self, value: Any) -> Iterator[Mistake]:
-        if value.kind not in FAULTS:
-            yield ("kind",), f"{value.kind!r} is not one of {', '.join(FAULTS)}"
-        elif value.kind in ("slow", "link"):
-            yield from self._cluster(("from",), value.from_)
-            yield from self._cluster(("to",), value.to)
-            if value.kind == "slow":
-                yield from _check_range(("delay_ms",), value.delay_ms, 1, SPAN_MS_MAX)
-            elif value.link is None:
+    def _fault(self, args: Any) -> Iterator[Mistake]:
+        if args.kind not in FAULTS:
+            yield ("kind",), f"{args.kind!r} is not one of {', '.join(FAULTS)}"
+        elif args.kind in ("slow", "link"):
+            yield from self._check_cluster(("from",), args.from_)
+            yield from self._check_cluster(("to",), args.to)
+            if args.kind == "slow":
+                yield from _check_range(("delay_ms",), args.delay_ms, 1, SPAN_MS_MAX)
+            elif args.link is None:
                 yield ("link",), "say what happens to the messages, as in 'link: {loss: 0.5}'"
-        elif value.kind != "heal":
-            yield from self._node(("node",), value.node)
-            if value.kind == "kill" and value.node.startswith("followers"):
+        elif args.kind != "heal":
+            yield from self._check_node(("node",), args.node)
+            if args.kind == "kill" and args.node.startswith("followers"):
                 yield ("node",), "kill one node at a time; 'fail' stops several"
 
-    # --- names -----------------------------------------------------------------------------
+    # --- clusters and nodes ----------------------------------------------------------------
 
-    def _cluster(self, where: tuple[str, ...], cluster: int) -> Iterator[Mistake]:
+    def _check_cluster(self, path: tuple[str, ...], cluster: int) -> Iterator[Mistake]:
         if cluster not in self._topology.cluster_by_id:
-            yield where, f"there is no cluster {cluster}; there are 1 to {CLUSTERS}"
+            yield path, f"there is no cluster {cluster}; there are 1 to {CLUSTERS}"
 
-    def _placeholders(self, where: tuple[str, ...], text: str) -> Iterator[Mistake]:
+    def _check_placeholders(self, path: tuple[str, ...], text: str) -> Iterator[Mistake]:
         for node_spec in NODE_PLACEHOLDER.findall(text):
-            yield from self._node(where, node_spec, single=True)
+            yield from self._check_node(path, node_spec, only_one_node=True)
 
-    def _node(self, where: tuple[str, ...], node_spec: str, single: bool = False) -> Iterator[Mistake]:
-        match = _NODE.fullmatch(node_spec)
+    def _check_node(
+        self, path: tuple[str, ...], node_spec: str, only_one_node: bool = False
+    ) -> Iterator[Mistake]:
+        match = _NODE_SPEC.fullmatch(node_spec)
         allowed_forms = "n1 to n9, 'leader of 1', 'follower of 1', 'followers of 1' or 'victim'"
         if match is None or (match["role"] and match["role"] not in _ROLES):
-            yield where, f"{node_spec!r:.60} is not a node; write {allowed_forms}"
+            yield path, f"{node_spec!r:.60} is not a node; write {allowed_forms}"
         elif match["node"] and int(match["node"]) not in self._topology.nodes:
-            yield where, f"there is no node {node_spec}; there are n1 to n{CLUSTERS * NODES}"
+            yield path, f"there is no node {node_spec}; there are n1 to n{CLUSTERS * NODES}"
         elif match["cluster"]:
-            yield from self._cluster(where, int(match["cluster"]))
+            yield from self._check_cluster(path, int(match["cluster"]))
         elif node_spec.startswith("victim") and not self._has_victim:
-            yield where, "no fault before this one has hit a node, so there is no victim"
-        if single and node_spec.startswith("followers"):
-            yield where, "only one node is allowed here: write 'follower of 1'"
+            yield path, "no fault before this one has hit a node, so there is no victim"
+        if only_one_node and node_spec.startswith("followers"):
+            yield path, "only one node is allowed here: write 'follower of 1'"
 
     # --- questions -------------------------------------------------------------------------
 
-    def _ask(self, step: Step, ask: Question) -> Iterator[Mistake]:
+    def _check_question(self, step: Step, question: Question) -> Iterator[Mistake]:
         if step.at_once:
             yield (), "a step with at_once cannot have a question: move the question to the step before it"
-        yield from _check_length(("question",), ask.question, TEXT_MAX)
-        yield from self._placeholders(("question",), ask.question)
+        yield from _check_length(("question",), question.question, TEXT_MAX)
+        yield from self._check_placeholders(("question",), question.question)
         try:
-            kind, value = ask.kind_and_value
+            kind, args = question.kind_and_value
         except ScenarioError as error:
             yield (), str(error)
             return
         if kind == "leader":
-            yield from self._cluster(("leader", "cluster"), value.cluster)
+            yield from self._check_cluster(("leader", "cluster"), args.cluster)
         elif kind == "outcome":
-            own_transaction = step.transfer or step.legs or step.resolve
-            if value == THIS_TRANSFER:
-                transfer_exists = own_transaction is not None
+            step_transaction = step.transfer or step.legs or step.resolve
+            transfer_name = args
+            if transfer_name == THIS_TRANSFER:
+                transfer_exists = step_transaction is not None
             else:
-                transfer_exists = value in self._transfer_names
+                transfer_exists = transfer_name in self._transfer_names
             if not transfer_exists:
-                yield (
-                    ("outcome",),
-                    f"{value!r:.40} is not a transfer: write '{THIS_TRANSFER}' for the one of this step",
-                )
-        elif not 1 <= value.account <= self._topology.accounts:
-            yield (kind, "account"), f"there is no account {value.account}"
-        if kind == "balance" and value.node:
-            yield from self._node(("balance", "node"), value.node, single=True)
-        yield from self._choices(kind, value, ask)
+                hint = f"write '{THIS_TRANSFER}' for the one of this step"
+                yield ("outcome",), f"{transfer_name!r:.40} is not a transfer: {hint}"
+        elif not 1 <= args.account <= self._topology.accounts:  # all other kinds ask about an account
+            yield (kind, "account"), f"there is no account {args.account}"
+        if kind == "balance" and args.node:
+            yield from self._check_node(("balance", "node"), args.node, only_one_node=True)
+        yield from self._check_choices(kind, args, question)
 
-    def _choices(self, kind: str, value: Any, ask: Question) -> Iterator[Mistake]:
-        if not ask.choices:
+    def _check_choices(self, kind: str, args: Any, question: Question) -> Iterator[Mistake]:
+        if not question.choices:
             return
-        if not 2 <= len(ask.choices) <= CHOICES_MAX:
+        if not 2 <= len(question.choices) <= CHOICES_MAX:
             yield ("choices",), f"give 2 to {CHOICES_MAX} choices, or none"
-        possible: tuple[str, ...] | None = None  # None allows any whole number
-        if kind == "leader" and value.cluster in self._topology.cluster_by_id:
-            members = self._topology.cluster_by_id[value.cluster].members
-            possible = (*(f"n{node}" for node in members), NO_LEADER, SAME_LEADER, OTHER_LEADER)
+        possible_answers: tuple[str, ...] | None = None  # None allows any whole number
+        if kind == "leader" and args.cluster in self._topology.cluster_by_id:
+            members = self._topology.cluster_by_id[args.cluster].members
+            possible_answers = (*(f"n{node}" for node in members), NO_LEADER, SAME_LEADER, OTHER_LEADER)
         elif kind == "outcome":
-            possible = (*OUTCOMES, FINAL, OPEN)
+            possible_answers = (*OUTCOMES, FINAL, OPEN)
         elif kind == "home":
-            possible = tuple(f"cluster {cluster.id}" for cluster in self._topology.clusters)
+            possible_answers = tuple(f"cluster {cluster.id}" for cluster in self._topology.clusters)
         elif kind == "together":
-            possible = (TOGETHER, APART)
-        for choice in map(str, ask.choices):
-            if possible is None and not re.fullmatch(r"\d{1,18}", choice):
+            possible_answers = (TOGETHER, APART)
+        for choice in map(str, question.choices):
+            if possible_answers is None and not re.fullmatch(r"\d{1,18}", choice):
                 yield ("choices",), f"{choice!r:.60} is not a balance; write whole numbers"
-            elif possible is not None and choice not in possible:
-                yield ("choices",), f"{choice!r:.60} is not a possible answer; write {', '.join(possible)}"
-        labels = ask.choices.values() if isinstance(ask.choices, dict) else ()
+            elif possible_answers is not None and choice not in possible_answers:
+                answer_list = ", ".join(possible_answers)
+                yield ("choices",), f"{choice!r:.60} is not a possible answer; write {answer_list}"
+        labels = question.choices.values() if isinstance(question.choices, dict) else ()
         for label in labels:
             yield from _check_length(("choices",), label, TEXT_MAX)
 
 
-def _check_length(where: tuple[str, ...], text: str, maximum: int) -> Iterator[Mistake]:
+def _check_length(path: tuple[str, ...], text: str, maximum: int) -> Iterator[Mistake]:
     if not 1 <= len(text.strip()) <= maximum:
-        yield where, f"write 1 to {maximum} characters, not {len(text.strip())}"
+        yield path, f"write 1 to {maximum} characters, not {len(text.strip())}"
 
 
-def _check_range(where: tuple[str, ...], value: float, minimum: float, maximum: float) -> Iterator[Mistake]:
+def _check_range(path: tuple[str, ...], value: float, minimum: float, maximum: float) -> Iterator[Mistake]:
     if not minimum <= value <= maximum:
-        yield where, f"must be {minimum:,} to {maximum:,}, not {value:,}"
+        yield path, f"must be {minimum:,} to {maximum:,}, not {value:,}"
 
 
-def _check_outcomes(where: tuple[str, ...], expect: list[str]) -> Iterator[Mistake]:
+def _check_outcomes(path: tuple[str, ...], expect: list[str]) -> Iterator[Mistake]:
     for outcome in expect:
         if outcome not in OUTCOMES:
-            yield where, f"{outcome!r:.40} is not one of {', '.join(OUTCOMES)}"
+            yield path, f"{outcome!r:.40} is not one of {', '.join(OUTCOMES)}"

@@ -15,7 +15,7 @@ from consensus.supervisor.consistent_cut import take_cut
 async def check_bank(bank: TargetBank, admin: AdminClient, killed: Iterable[NodeId]) -> list[dict[str, Any]]:
     """Clear all faults, restart the ``killed`` nodes, and run the checks.
 
-    Each result has the keys ``name``, ``ok`` and ``found``, which describes what the check found.
+    Returns one dict per check, with the keys ``name``, ``ok`` and ``found`` (the finding, as text).
 
     Raises:
         TimeoutError: the bank did not become idle in time.
@@ -29,15 +29,16 @@ async def check_bank(bank: TargetBank, admin: AdminClient, killed: Iterable[Node
             await bank.act(node, "recover")
     await bank.wait_ready(WAIT_S)
     await until(lambda: _is_idle(admin))
+    # A consistent cut across the clusters gives the total amount of money in the bank.
     cut = await take_cut(topology, admin.ask_one, lambda cluster: cluster.members, accounts=False)
     expected_total = topology.accounts * topology.initial_balance
-    difference = await _replica_differences(admin)
+    mismatch_text = await _replica_differences(admin)
     return [
         {"name": "money", "ok": cut.total == expected_total, "found": f"{cut.total:,} of {expected_total:,}"},
         {
             "name": "replicas agree",
-            "ok": not difference,
-            "found": difference or "all nodes of a cluster hold the same balances",
+            "ok": not mismatch_text,
+            "found": mismatch_text or "all nodes of a cluster hold the same balances",
         },
         # If a lock had remained, the wait for _is_idle above would have timed out.
         {"name": "locks drained", "ok": True, "found": "no account is locked any more"},
@@ -50,25 +51,28 @@ async def _is_idle(admin: AdminClient) -> bool:
     statuses = await admin.statuses()
     if len(statuses) < len(topology.nodes) or len(leaders_in(statuses)) < len(topology.clusters):
         return False
-    bodies = await admin.ask(topology.nodes, "locks")
-    return not any(body["locks"] for body in bodies.values())
+    replies = await admin.ask(topology.nodes, "locks")
+    return not any(reply["locks"] for reply in replies.values())
 
 
 async def _replica_differences(admin: AdminClient) -> str:
     """A message that lists the clusters whose replicas differ, or "" if there are none."""
     clusters = admin.topology.clusters
-    hashes: dict[NodeId, dict[str, Any]] = {}
+    reply_by_node: dict[NodeId, dict[str, Any]] = {}
 
-    async def at_same_slot() -> bool:
-        hashes.update(await admin.ask(admin.topology.nodes, "hash"))
-        if len(hashes) < len(admin.topology.nodes):  # a node has not replied yet
+    async def replicas_at_same_slot() -> bool:
+        reply_by_node.update(await admin.ask(admin.topology.nodes, "hash"))
+        if len(reply_by_node) < len(admin.topology.nodes):  # a node has not replied yet
             return False
-        return all(len({hashes[member]["slot"] for member in cluster.members}) == 1 for cluster in clusters)
+        return all(
+            len({reply_by_node[member]["slot"] for member in cluster.members}) == 1 for cluster in clusters
+        )
 
-    await until(at_same_slot)
-    differing = [
+    # State hashes can only be compared between replicas that have applied the same slots.
+    await until(replicas_at_same_slot)
+    differing_cluster_ids = [
         str(cluster.id)
         for cluster in clusters
-        if len({hashes[member]["hash"] for member in cluster.members}) > 1
+        if len({reply_by_node[member]["hash"] for member in cluster.members}) > 1
     ]
-    return f"replicas differ in cluster {', '.join(differing)}" if differing else ""
+    return f"replicas differ in cluster {', '.join(differing_cluster_ids)}" if differing_cluster_ids else ""

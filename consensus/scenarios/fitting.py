@@ -1,4 +1,8 @@
-"""Decides whether a scenario can run on an existing bank: its accounts must be in the expected clusters."""
+"""Decides whether a scenario can run on an existing bank.
+
+Scenarios are written for a temporary bank with a fixed layout. Another bank fits if it has enough nodes and
+the same initial balance, and if the accounts that the scenario uses are in the same clusters.
+"""
 
 from __future__ import annotations
 
@@ -16,32 +20,35 @@ TRADERS_MIN = 60
 
 
 def misfit(scenario: Scenario, topology: Topology) -> str:
-    """Why ``scenario`` cannot run on a bank of ``topology``; empty if it can."""
+    """The reason why ``scenario`` cannot run on a bank with this ``topology``, or "" if it can run."""
     accounts = {account for step in scenario.steps for account in accounts_of(step)}
     if not accounts:
         if len(topology.clusters) < 2 or topology.accounts < TRADERS_MIN:
             return f"it needs two clusters and {TRADERS_MIN} accounts"
         return ""
-    written_for = topology_file.generate(
+    expected_topology = topology_file.generate(
         clusters=CLUSTERS, nodes=NODES, accounts=scenario.accounts, balance=scenario.balance
     )
     if topology.initial_balance != scenario.balance:
         return f"it needs an initial balance of {scenario.balance}, not {topology.initial_balance}"
-    for cluster in written_for.clusters:
-        actual = topology.cluster_by_id.get(cluster.id)
-        if actual is None or len(actual.members) < NODES:
+    for cluster in expected_topology.clusters:
+        actual_cluster = topology.cluster_by_id.get(cluster.id)
+        if actual_cluster is None or len(actual_cluster.members) < NODES:
             return f"it needs {CLUSTERS} clusters of {NODES} nodes"
     for account in sorted(accounts):
-        actual_home, expected_home = topology.home(account), written_for.home(account)
+        actual_home, expected_home = topology.home(account), expected_topology.home(account)
         if actual_home is None or expected_home is None or actual_home.id != expected_home.id:
-            where = "nowhere" if actual_home is None else f"in cluster {actual_home.id}"
+            actual_location = "nowhere" if actual_home is None else f"in cluster {actual_home.id}"
             expected_id = expected_home.id if expected_home else 0
-            return f"account {account} is {where} here, and the scenario needs it in cluster {expected_id}"
+            return (
+                f"account {account} is {actual_location} here,"
+                f" and the scenario needs it in cluster {expected_id}"
+            )
     return ""
 
 
 def accounts_of(step: Step) -> Iterator[AccountId]:
-    """The accounts in a step's action."""
+    """The accounts that a step's action names. For a range of accounts, these are its first and last."""
     if step.transfer is not None:
         yield from (step.transfer.from_, step.transfer.to)
     if step.legs is not None:

@@ -18,7 +18,7 @@ from consensus.trace.narrate import narrate
 HZ: Final = 20.0
 """How many reports per second each node sends."""
 LEVEL: Final = 0
-"""The telemetry level. Level 0 covers elections, and the transactions that the client asks to have traced."""
+"""The telemetry level. Level 0 reports elections, and transactions for which the client requests a trace."""
 EVENTS_MAX: Final = 5_000
 POLL_S: Final = 0.02
 
@@ -26,7 +26,11 @@ Event = dict[str, Any]
 
 
 class ScenarioObserver:
-    """A context manager that collects the newest events of all nodes."""
+    """A context manager that collects the newest events of all nodes.
+
+    It has one :class:`Watched` connection per node. The connections call :meth:`start`, :meth:`add_event` and
+    :meth:`add_report`.
+    """
 
     def __init__(self, topology: Topology, secret: str) -> None:
         self._events: deque[Event] = deque(maxlen=EVENTS_MAX)
@@ -51,28 +55,28 @@ class ScenarioObserver:
         task.add_done_callback(self._tasks.discard)
 
     def add_event(self, kind: str, **fields: Any) -> None:
-        """Do nothing: these are connection events, which are not needed to explain results."""
+        """Ignore the event. It says that a connection opened or closed, which no explanation needs."""
 
     def add_report(self, node: NodeId, status: dict[str, Any], events: list[Event]) -> None:
         self._events.extend(events)
 
-    def since(self, at_us: int) -> list[Event]:
-        """Events since ``at_us`` (microseconds since 1970), ordered by time."""
+    def since(self, since_us: int) -> list[Event]:
+        """Events since ``since_us`` (microseconds since 1970), ordered by time."""
         return sorted(
-            (event for event in self._events if event["ts"] >= at_us), key=lambda event: event["ts"]
+            (event for event in self._events if event["ts"] >= since_us), key=lambda event: event["ts"]
         )
 
-    async def until(self, at_us: int, predicate: Callable[[Event], bool], timeout_s: float) -> list[Event]:
-        """Return the events since ``at_us``, once one satisfies ``predicate`` or the timeout expires."""
+    async def until(self, since_us: int, predicate: Callable[[Event], bool], timeout_s: float) -> list[Event]:
+        """Wait until an event satisfies ``predicate``, or time out. Returns all events since ``since_us``."""
         deadline = asyncio.get_running_loop().time() + timeout_s
         while True:
-            collected = self.since(at_us)
-            if any(map(predicate, collected)) or asyncio.get_running_loop().time() > deadline:
-                return collected
+            events = self.since(since_us)
+            if any(map(predicate, events)) or asyncio.get_running_loop().time() > deadline:
+                return events
             await asyncio.sleep(POLL_S)
 
 
 def sentences(events: Iterable[Event]) -> str:
-    """Describe events; duplicate sentences are omitted."""
-    distinct = dict.fromkeys(sentence for event in events if (sentence := narrate(event)))
-    return " ".join(f"{sentence}." for sentence in distinct)
+    """Describe the events with one sentence each, and omit duplicate sentences."""
+    distinct_sentences = dict.fromkeys(sentence for event in events if (sentence := narrate(event)))
+    return " ".join(f"{sentence}." for sentence in distinct_sentences)

@@ -16,12 +16,13 @@ from consensus.scenarios.steps import FIRST_SCENARIO, Question, Scenario, Scenar
 from consensus.spreadsheets import NoTextError, decoded
 
 BYTES_MAX: Final = 64 << 10
-ERRORS_LISTED_MAX: Final = 10
-"""Maximum number of errors listed in one message."""
+MISTAKES_LISTED_MAX: Final = 10
+"""Maximum number of mistakes listed in one message."""
 # These three patterns match parts of msgspec's error messages.
 _ERROR_PATH: Final = re.compile(r" - at `\$(.*)`$")
 _PATH_SEGMENT: Final = re.compile(r"\.(\w+)|\[(\d+|\.\.\.)\]")
 _UNKNOWN_FIELD: Final = re.compile(r"Object contains unknown field `(.*)`")
+# Plain words that replace the type names in those messages.
 _PLAIN_TYPE_NAMES: Final = {"str": "text", "int": "a whole number", "float": "a number", "array": "a list",
                             "object": "keys with values", "bool": "true or false"}  # fmt: skip
 _STRUCT_BY_KEY: Final[dict[str, type[msgspec.Struct]]] = {
@@ -31,7 +32,7 @@ _STRUCT_BY_KEY: Final[dict[str, type[msgspec.Struct]]] = {
     "reshard": steps.Reshard, "ask": Question, "leader": steps.NewLeader, "balance": steps.Held,
     "home": steps.Place, "link": LinkFault,
 }  # fmt: skip
-"""The struct for the value of each key of a step or a question."""
+"""For each key of a step or a question, the struct that its value is converted to."""
 
 KeyPath = tuple[str | int, ...]
 """The keys and list indexes that lead to a value in the document."""
@@ -46,7 +47,7 @@ def parse(data: bytes, name: str) -> Scenario:
     if len(data) > BYTES_MAX:
         raise ScenarioError(f"{name}: the size limit is {BYTES_MAX >> 10} KiB, not {len(data) >> 10}")
     try:
-        root = _compose(decoded(data))
+        root = _parse_yaml_nodes(decoded(data))
         document = yaml.SafeLoader("").construct_document(root)
     except NoTextError as error:
         raise ScenarioError(f"{name}: {error}") from None
@@ -54,16 +55,21 @@ def parse(data: bytes, name: str) -> Scenario:
         raise ScenarioError(f"{name}: is nested too deeply for a scenario") from None
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
-        where = f", line {mark.line + 1}" if mark else ""
-        raise ScenarioError(f"{name}{where}: is not valid YAML: {error.problem or error.context}") from None
+        line_text = f", line {mark.line + 1}" if mark else ""
+        problem = error.problem or error.context
+        raise ScenarioError(f"{name}{line_text}: is not valid YAML: {problem}") from None
     except (yaml.YAMLError, ValueError) as error:  # an invalid date, or a character that YAML forbids
-        raise ScenarioError(f"{name}: is not valid YAML: {' '.join(str(error).split())}") from None
-    errors: list[tuple[KeyPath, str]] = []
-    scenario = _scenario(document, errors)
-    if errors or scenario is None:
-        lines = [f"{name}, line {_line(root, path)}: {text}" for path, text in errors[:ERRORS_LISTED_MAX]]
-        if len(errors) > ERRORS_LISTED_MAX:
-            lines.append(f"and {len(errors) - ERRORS_LISTED_MAX} more")
+        one_line_message = " ".join(str(error).split())
+        raise ScenarioError(f"{name}: is not valid YAML: {one_line_message}") from None
+    mistakes: list[tuple[KeyPath, str]] = []
+    scenario = _build_scenario(document, mistakes)
+    if mistakes or scenario is None:
+        lines = [
+            f"{name}, line {_line_number(root, path)}: {text}"
+            for path, text in mistakes[:MISTAKES_LISTED_MAX]
+        ]
+        if len(mistakes) > MISTAKES_LISTED_MAX:
+            lines.append(f"and {len(mistakes) - MISTAKES_LISTED_MAX} more")
         raise ScenarioError("\n".join(lines))
     return scenario
 
@@ -78,7 +84,7 @@ class _Loader(yaml.SafeLoader):
         return super().compose_node(parent, index)
 
 
-def _compose(text: str) -> yaml.Node:
+def _parse_yaml_nodes(text: str) -> yaml.Node:
     """Parse YAML into nodes with line numbers. A repeated key is an error."""
     root = yaml.compose(text, Loader=_Loader)
     if root is None:
@@ -89,60 +95,67 @@ def _compose(text: str) -> yaml.Node:
         if isinstance(node, yaml.SequenceNode):
             stack += node.value
         elif isinstance(node, yaml.MappingNode):
-            keys: set[str] = set()
+            seen_keys: set[str] = set()
             for key, value in node.value:
-                if not isinstance(key, yaml.ScalarNode) or key.value in keys:
+                if not isinstance(key, yaml.ScalarNode) or key.value in seen_keys:
                     problem = "a key must be one word, and appear only once"
                     raise yaml.MarkedYAMLError(problem=problem, problem_mark=key.start_mark)
-                keys.add(key.value)
+                seen_keys.add(key.value)
                 stack.append(value)
     return root
 
 
-def _scenario(document: Any, errors: list[tuple[KeyPath, str]]) -> Scenario | None:
-    """Convert and validate the document. Each mistake is appended to ``errors``.
+def _build_scenario(document: Any, mistakes: list[tuple[KeyPath, str]]) -> Scenario | None:
+    """Convert and validate the document. Each mistake is appended to ``mistakes``.
 
     The result is only usable if no mistake was found.
     """
     if not isinstance(document, dict) or not isinstance(document.get("steps"), list):
-        errors.append(((), "a scenario needs 'title', 'about' and a list of 'steps'"))
+        mistakes.append(((), "a scenario needs 'title', 'about' and a list of 'steps'"))
         return None
-    without_steps = _convert({"next": FIRST_SCENARIO, **document, "steps": []}, Scenario, (), errors)
+    # msgspec stops at its first error. Converting each step separately reports the mistakes of all steps.
+    top_level = {"next": FIRST_SCENARIO, **document, "steps": []}
+    scenario_without_steps = _convert(top_level, Scenario, (), mistakes)
     converted_steps = [
-        _convert(step, Step, ("steps", index), errors) for index, step in enumerate(document["steps"])
+        _convert(step, Step, ("steps", index), mistakes) for index, step in enumerate(document["steps"])
     ]
-    if without_steps is None or None in converted_steps:
+    if scenario_without_steps is None or None in converted_steps:
         return None
-    scenario: Scenario = msgspec.structs.replace(without_steps, steps=converted_steps)
-    errors += checking.top_level_mistakes(scenario)
-    if errors:
+    scenario: Scenario = msgspec.structs.replace(scenario_without_steps, steps=converted_steps)
+    mistakes += checking.top_level_mistakes(scenario)
+    if mistakes:
         return None
     step_checker = checking.StepChecker(scenario.accounts, scenario.balance)
     for index, step in enumerate(scenario.steps):
-        for where, text in step_checker.mistakes(step, is_first=index == 0):
-            errors.append((("steps", index, *where), text))
+        for inner_path, text in step_checker.mistakes(step, is_first=index == 0):
+            mistakes.append((("steps", index, *inner_path), text))
     return scenario
 
 
-def _convert(value: Any, struct: type[Any], where: KeyPath, errors: list[tuple[KeyPath, str]]) -> Any:
-    """Convert ``value`` to the type ``struct``. On failure, add a readable error and return None."""
+def _convert(value: Any, struct: type[Any], path: KeyPath, mistakes: list[tuple[KeyPath, str]]) -> Any:
+    """Convert ``value`` to the type ``struct``. On failure, append to ``mistakes`` and return None."""
     try:
         return msgspec.convert(value, struct)
     except msgspec.ValidationError as error:
         text, _, _ = str(error).partition(" - at `")
         inner_path = tuple(_error_path(str(error)))
-        unknown = _UNKNOWN_FIELD.match(text)
-        if unknown:
-            names = _allowed_keys(struct, inner_path)
-            similar = difflib.get_close_matches(unknown[1], names, 1)
-            hint = f"did you mean {similar[0]!r}?" if similar else f"the fields are {', '.join(names)}"
-            text, inner_path = f"unknown field {unknown[1]!r:.60}; {hint}", (*inner_path, unknown[1])
+        unknown_field_match = _UNKNOWN_FIELD.match(text)
+        if unknown_field_match:
+            unknown_key = unknown_field_match[1]
+            valid_keys = _allowed_keys(struct, inner_path)
+            similar_keys = difflib.get_close_matches(unknown_key, valid_keys, n=1)
+            if similar_keys:
+                hint = f"did you mean {similar_keys[0]!r}?"
+            else:
+                hint = f"the fields are {', '.join(valid_keys)}"
+            text = f"unknown field {unknown_key!r:.60}; {hint}"
+            inner_path = (*inner_path, unknown_key)
         else:
             text = text.replace("Object missing required field", "missing field")
             text = re.sub(r"`(\w+)`", lambda match: _PLAIN_TYPE_NAMES.get(match[1], match[0]), text)
             if text.endswith("got true or false"):
                 text += ": put words like yes, no and on in quotes"
-        errors.append(((*where, *inner_path), text))
+        mistakes.append(((*path, *inner_path), text))
         return None
 
 
@@ -158,16 +171,17 @@ def _error_path(text: str) -> Iterator[str | int]:
 
 def _allowed_keys(struct: type[Any], path: KeyPath) -> list[str]:
     """The keys that are allowed at ``path`` inside ``struct``."""
-    innermost = next((_STRUCT_BY_KEY[name] for name in reversed(path) if name in _STRUCT_BY_KEY), struct)
-    return list(innermost.__struct_encode_fields__)
+    structs_innermost_first = (_STRUCT_BY_KEY[key] for key in reversed(path) if key in _STRUCT_BY_KEY)
+    innermost_struct = next(structs_innermost_first, struct)
+    return list(innermost_struct.__struct_encode_fields__)
 
 
-def _line(root: yaml.Node, path: KeyPath) -> int:
-    """The line of ``path``, or of its nearest parent in the file."""
+def _line_number(root: yaml.Node, path: KeyPath) -> int:
+    """The line number of the value at ``path``. If the file lacks that value, use its nearest parent."""
     node, line = root, root.start_mark.line + 1
     for segment in path:
         if isinstance(node, yaml.MappingNode):
-            entry = next((pair for pair in node.value if pair[0].value == segment), None)
+            entry = next(((key, value) for key, value in node.value if key.value == segment), None)
             if entry is None:
                 break
             key_node, node = entry

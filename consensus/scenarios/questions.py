@@ -15,7 +15,7 @@ from consensus.client.admin_client import AdminClient, leaders_in
 from consensus.client.errors import OperatorError
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId
-from consensus.scenarios.actions import Actions, describe_outcome, join_numbers
+from consensus.scenarios.actions import LATEST_TRANSFER, Actions, describe_outcome, join_numbers
 from consensus.scenarios.checking import (
     APART,
     FINAL,
@@ -36,6 +36,7 @@ REPORT_TIMEOUT_S: Final = 1.0
 """How long to wait for a node to report an event."""
 FINAL_OUTCOMES: Final = ("committed", "aborted")
 PARTNERS_MAX: Final = 8
+"""How many of an account's partners a question considers."""
 LABELS: Final = {
     NO_LEADER: "no node",
     "committed": "it commits",
@@ -43,17 +44,18 @@ LABELS: Final = {
     TOGETHER: "in one cluster with most of them",
     APART: "apart from most of them",
 }
+"""Default labels of choices. "It" is the transfer, and "them" are the account's partners."""
 
 
 class Choice(msgspec.Struct, frozen=True):
-    """A possible answer: ``value`` for programs, ``label`` to show."""
+    """A possible answer: ``value`` identifies it, and ``label`` is the text that the user sees."""
 
     value: str
     label: str
 
 
 class Asked(msgspec.Struct, frozen=True):
-    """A question with its node names filled in. Without choices the answer is a whole number."""
+    """A question as the user sees it. If it has no choices, the answer is a whole number."""
 
     question: str
     choices: list[Choice]
@@ -67,7 +69,7 @@ class Answer(msgspec.Struct, frozen=True):
         after: index of the last step that ran before the answer was looked up.
         truth: the ``value`` of the true answer, or "" if it could not be read from the bank.
         label: the true answer in words.
-        reason: why it is true.
+        reason: an explanation of the true answer.
     """
 
     step: int
@@ -80,7 +82,7 @@ class Answer(msgspec.Struct, frozen=True):
 
 
 class Questions:
-    """The questions of one run."""
+    """Prepares and answers the questions of one run, one question at a time."""
 
     def __init__(
         self, topology: Topology, actions: Actions, admin: AdminClient, observer: ScenarioObserver
@@ -89,109 +91,122 @@ class Questions:
         self._actions = actions
         self._admin = admin
         self._observer = observer
-        self._nodes: dict[str, NodeId] = {}
-        """The node that each description, such as ``victim``, referred to when the question was asked."""
-        self._leader_before: NodeId | None = None
+        self._node_by_spec: dict[str, NodeId] = {}
+        """Maps each node description, such as ``victim``, to the node that it meant in the question."""
+        self._leader_when_asked: NodeId | None = None
 
     async def ask(self, question: Question) -> Asked:
         """Prepare a question for display: fill in node names, choices and the facts needed to answer it."""
-        self._nodes = {}
+        self._node_by_spec = {}
         node_specs = NODE_PLACEHOLDER.findall(question.question)
         if question.balance:
             node_specs.append(question.balance.node)
         for node_spec in node_specs:
             if node_spec:
-                self._nodes[node_spec] = (await self._actions.nodes(node_spec))[0]
-        text = NODE_PLACEHOLDER.sub(lambda match: f"n{self._nodes[match[1]]}", question.question)
-        kind, value = question.kind_and_value
+                self._node_by_spec[node_spec] = (await self._actions.nodes(node_spec))[0]
+        text = NODE_PLACEHOLDER.sub(lambda match: f"n{self._node_by_spec[match[1]]}", question.question)
+        kind, args = question.kind_and_value
         if kind == "leader":
-            self._leader_before = await self._leader_of(value.cluster)
+            self._leader_when_asked = await self._leader_of(args.cluster)
         if kind in ("home", "together"):
-            text = f"{await self._describe_placement(value.account)} {text}".strip()
+            text = f"{await self._describe_placement(args.account)} {text}".strip()
         return Asked(text, self._choices(question))
 
     async def _describe_placement(self, account: AccountId) -> str:
         """Where an account and its partners are now; empty for an account without partners."""
         partners = sorted(self._actions.partners[account])[:PARTNERS_MAX]
-        homes = await self._homes([account, *partners])
+        homes = await self._current_homes([account, *partners])
         if not partners or account not in homes:
             return ""
-        places = []
+        partner_groups = []
         for cluster in self._topology.clusters:
             colocated = [partner for partner in partners if homes.get(partner) == cluster.id]
             if colocated:
-                places.append(f"{join_numbers(colocated)} in cluster {cluster.id}")
-        return f"Account {account} is in cluster {homes[account]}. It trades with {', '.join(places)}."
+                partner_groups.append(f"{join_numbers(colocated)} in cluster {cluster.id}")
+        return (
+            f"Account {account} is in cluster {homes[account]}. It trades with {', '.join(partner_groups)}."
+        )
 
     def _choices(self, question: Question) -> list[Choice]:
         if isinstance(question.choices, dict):
             return [Choice(str(value), label) for value, label in question.choices.items()]
-        kind, value = question.kind_and_value
-        options = [str(choice) for choice in question.choices]
+        kind, args = question.kind_and_value
+        values = [str(choice) for choice in question.choices]
         labels = dict(LABELS)
-        if not options and kind == "leader" and self._leader_before is not None:
-            members = self._actions.members(value.cluster)
-            labels[SAME_LEADER] = f"n{self._leader_before}, as now"
-            labels[OTHER_LEADER] = " or ".join(f"n{node}" for node in members if node != self._leader_before)
-            options = [SAME_LEADER, OTHER_LEADER, NO_LEADER]
-        elif not options and kind == "leader":
-            options = [*(f"n{node}" for node in self._actions.members(value.cluster)), NO_LEADER]
-        elif not options and kind == "outcome":
-            options = list(FINAL_OUTCOMES)
-        elif not options and kind == "home":
-            options = [f"cluster {cluster.id}" for cluster in self._topology.clusters]
-        elif not options and kind == "together":
-            options = [TOGETHER, APART]
-        return [Choice(option, labels.get(option, option)) for option in options]
+        if not values and kind == "leader" and self._leader_when_asked is not None:
+            members = self._actions.members(args.cluster)
+            labels[SAME_LEADER] = f"n{self._leader_when_asked}, as now"
+            labels[OTHER_LEADER] = " or ".join(
+                f"n{node}" for node in members if node != self._leader_when_asked
+            )
+            values = [SAME_LEADER, OTHER_LEADER, NO_LEADER]
+        elif not values and kind == "leader":
+            values = [*(f"n{node}" for node in self._actions.members(args.cluster)), NO_LEADER]
+        elif not values and kind == "outcome":
+            values = list(FINAL_OUTCOMES)
+        elif not values and kind == "home":
+            values = [f"cluster {cluster.id}" for cluster in self._topology.clusters]
+        elif not values and kind == "together":
+            values = [TOGETHER, APART]
+        return [Choice(value, labels.get(value, value)) for value in values]
 
-    async def answer(self, steps: list[int], step: Step, asked: Asked, since_us: int) -> Answer:
+    async def answer(self, step_indexes: list[int], step: Step, asked: Asked, since_us: int) -> Answer:
         """Look up the true answer.
 
-        ``steps`` are the indexes of the steps that have run since ``since_us``.
+        ``step`` carries the question, and ``asked`` is the question as the user saw it. The steps at
+        ``step_indexes`` have run since ``since_us`` (microseconds since 1970).
         """
         assert step.ask is not None
-        kind, value = step.ask.kind_and_value
+        kind, args = step.ask.kind_and_value
         try:
-            truth, reason = await getattr(self, f"_{kind}")(value, since_us)
+            truth, reason = await getattr(self, f"_{kind}")(args, since_us)
         except (TimeoutError, ConnectionError, OperatorError) as error:
             truth, reason = "", f"The bank did not answer: {str(error) or 'timed out'}."
-        offered = {choice.value for choice in asked.choices}
-        if truth and truth not in offered:
-            truth = next((broader for broader in self._broader_choices(truth) if broader in offered), truth)
-        label = next(
-            (choice.label for choice in asked.choices if choice.value == truth), truth or "not known"
-        )
-        return Answer(steps[0], steps[-1], asked.question, asked.choices, truth, label, reason)
+        offered_values = {choice.value for choice in asked.choices}
+        if truth and truth not in offered_values:
+            broader_values = self._broader_choices(truth)
+            truth = next((value for value in broader_values if value in offered_values), truth)
+        matching_labels = (choice.label for choice in asked.choices if choice.value == truth)
+        label = next(matching_labels, truth or "not known")
+        return Answer(step_indexes[0], step_indexes[-1], asked.question, asked.choices, truth, label, reason)
 
     def _broader_choices(self, truth: str) -> tuple[str, ...]:
-        """The less specific choices that include ``truth``. For example, ``final`` includes ``aborted``."""
+        """The less specific choices that include ``truth``. For example, ``final`` includes ``aborted``.
+
+        The first choice applies to a question about a leader, the second to a question about an outcome.
+        """
         return (
-            SAME_LEADER if truth == f"n{self._leader_before}" else OTHER_LEADER,
+            SAME_LEADER if truth == f"n{self._leader_when_asked}" else OTHER_LEADER,
             FINAL if truth in FINAL_OUTCOMES else OPEN,
         )
-
-    # --- one method per kind of question; each returns the true answer and its reason -------
 
     async def _leader_of(self, cluster: ClusterId) -> NodeId | None:
         nodes = [node for node in self._actions.members(cluster) if node not in self._actions.dead]
         return leaders_in(await self._admin.statuses(nodes)).get(cluster)
 
-    async def _leader(self, value: NewLeader, since_us: int) -> tuple[str, str]:
-        leader = await self._leader_of(value.cluster)
+    # --- one method per kind of question; each returns the true answer and its reason -------
+
+    async def _leader(self, args: NewLeader, since_us: int) -> tuple[str, str]:
+        leader = await self._leader_of(args.cluster)
         if leader is None:
             return NO_LEADER, "No node has the promises of a majority."
 
-        def won(event: Event) -> bool:
+        def is_election_win(event: Event) -> bool:
+            # In a trace event, "k" is its kind and "n" is the node that reports it.
             return bool(event["k"] == "paxos.leader" and event["n"] == event["leader"] == leader)
 
-        events = await self._observer.until(since_us, won, REPORT_TIMEOUT_S)
-        election = [event for event in events if won(event) or _is_candidacy(event, leader)]
-        if not any(map(won, election)):
+        events = await self._observer.until(since_us, is_election_win, REPORT_TIMEOUT_S)
+        election_events = [
+            event for event in events if is_election_win(event) or _is_candidacy(event, leader)
+        ]
+        if not any(map(is_election_win, election_events)):
             return f"n{leader}", f"There was no election: n{leader} leads as before."
-        return f"n{leader}", sentences(election)
+        return f"n{leader}", sentences(election_events)
 
-    async def _outcome(self, value: str, since_us: int) -> tuple[str, str]:
-        result = await self._actions.result("" if value == THIS_TRANSFER else value)
+    async def _outcome(self, transfer_name: str, since_us: int) -> tuple[str, str]:
+        result = await self._actions.result(
+            LATEST_TRANSFER if transfer_name == THIS_TRANSFER else transfer_name
+        )
         tx_id = str(result.id)
 
         def is_reply(event: Event) -> bool:
@@ -201,6 +216,7 @@ class Questions:
         votes_and_decisions = [
             event for event in events if event.get("tx") == tx_id and event["k"] in ("tx.vote", "tx.decide")
         ]
+        # Explain the reason code of an abort or refusal if there is one, and otherwise the outcome.
         explanation = explained(result.reason or "") or explained(result.outcome)
         parts = [
             sentences(votes_and_decisions),
@@ -209,54 +225,55 @@ class Questions:
         ]
         return result.outcome, " ".join(filter(None, parts))
 
-    async def _balance(self, value: Held, since_us: int) -> tuple[str, str]:
-        account = value.account
+    async def _balance(self, args: Held, since_us: int) -> tuple[str, str]:
+        account = args.account
         balance_by_node = (await self._actions.balances_by_node([account]))[account]
-        healthy = [node for node in balance_by_node if node not in self._actions.absences]
-        candidates = healthy or list(balance_by_node)
-        if not value.node and not candidates:
+        healthy_nodes = [node for node in balance_by_node if node not in self._actions.absences]
+        usable_nodes = healthy_nodes or list(balance_by_node)
+        if not args.node and not usable_nodes:
             return "", f"No node that holds account {account} is running."
-        node = self._nodes[value.node] if value.node else candidates[0]
+        node = self._node_by_spec[args.node] if args.node else usable_nodes[0]
         if node not in balance_by_node:
             return "", f"n{node} cannot be asked: its process is not running."
         absences = [absence for absence in self._actions.absences.values() if absence.node in balance_by_node]
         reason = why_balance(
             balance_by_node, self._topology.initial_balance, self._actions.changes[account], absences
         )
-        if set(balance_by_node) != set(self._members_of(account)):
+        # Do not say "all nodes" unless exactly the nodes of the account's initial cluster have replied.
+        if set(balance_by_node) != set(self._initial_members_of(account)):
             reason = reason.replace("all nodes have", f"{node_names(sorted(balance_by_node))} have")
         return str(balance_by_node[node]), _as_sentence(reason)
 
-    def _members_of(self, account: AccountId) -> tuple[NodeId, ...]:
+    def _initial_members_of(self, account: AccountId) -> tuple[NodeId, ...]:
         home = self._topology.home(account)
         return () if home is None else home.members
 
-    async def _together(self, value: Place, since_us: int) -> tuple[str, str]:
-        account = value.account
+    async def _together(self, args: Place, since_us: int) -> tuple[str, str]:
+        account = args.account
         partners = sorted(self._actions.partners[account])[:PARTNERS_MAX]
-        homes = await self._homes([account, *partners])
+        homes = await self._current_homes([account, *partners])
         if account not in homes or not partners:
             return "", "No leader has the account at the moment, or it has traded with no other."
         colocated = [partner for partner in partners if homes.get(partner) == homes[account]]
         truth = TOGETHER if 2 * len(colocated) >= len(partners) else APART
         return truth, await self._describe_placement(account)
 
-    async def _home(self, value: Place, since_us: int) -> tuple[str, str]:
-        homes = await self._homes([value.account])
-        if value.account not in homes:
+    async def _home(self, args: Place, since_us: int) -> tuple[str, str]:
+        homes = await self._current_homes([args.account])
+        if args.account not in homes:
             return "", "No leader has the account at the moment."
-        truth = f"cluster {homes[value.account]}"
-        placement = await self._describe_placement(value.account)
-        return truth, placement or f"Account {value.account} has traded with no other account."
+        truth = f"cluster {homes[args.account]}"
+        placement = await self._describe_placement(args.account)
+        return truth, placement or f"Account {args.account} has traded with no other account."
 
-    async def _homes(self, accounts: list[AccountId]) -> dict[AccountId, int]:
+    async def _current_homes(self, accounts: list[AccountId]) -> dict[AccountId, int]:
         # Ask only the leaders, because a follower may still list an account that has moved away.
         leaders = leaders_in(await self._admin.statuses(self._actions.living)).values()
-        bodies = await self._admin.ask(leaders, "accounts", ids=accounts)
+        replies = await self._admin.ask(leaders, "accounts", ids=accounts)
         return {
-            row[0]: self._topology.cluster_by_node[node].id
-            for node, body in bodies.items()
-            for row in body["accounts"]
+            account: self._topology.cluster_by_node[node].id
+            for node, reply in replies.items()
+            for account, *_ in reply["accounts"]
         }
 
 
@@ -267,5 +284,5 @@ def _as_sentence(text: str) -> str:
 
 
 def _is_candidacy(event: Event, node: NodeId) -> bool:
-    """Whether ``node`` reports a ballot of its own. ``n`` is the reporting node, ``b`` is (round, node)."""
+    """Whether ``node`` reports that it has started a ballot. The ballot "b" is a (round, proposer) pair."""
     return bool(event["k"] == "paxos.ballot" and event["n"] == event["b"][1] == node)

@@ -1,7 +1,7 @@
 """Records a bank that runs without the Django site.
 
-It subscribes to the telemetry of every node and writes the events to a trace file (docs/trace.md), which the
-site can play later.
+The recorder subscribes to the telemetry of every node and writes the events to a trace file (docs/trace.md).
+The site can play that file later.
 """
 
 from __future__ import annotations
@@ -23,9 +23,10 @@ from consensus.protocol.topology import Node, Topology
 from consensus.protocol.types import NodeId
 from consensus.trace import events as trace
 
-# How many reports per second each node sends, and how detailed they are (see docs/trace.md).
 HZ: Final = 10.0
+"""How many reports per second each node sends."""
 LEVEL: Final = 1
+"""The telemetry level (0 to 2), which selects how detailed the reports are."""
 EVENTS_MAX: Final = 100_000
 """Events beyond this limit are left out; a final event says how many."""
 LAST_S: Final = 0.5
@@ -34,20 +35,20 @@ _encode: Final = msgspec.json.Encoder().encode
 
 
 class Watcher(Protocol):
-    """Receives the telemetry of :class:`Watched` nodes."""
+    """Receives the telemetry that :class:`Watched` connections deliver."""
 
     def start(self, work: Any) -> None:
         """Run a coroutine as a task of the watcher."""
 
     def add_event(self, kind: str, **fields: Any) -> None:
-        """Add an event that does not come from a node."""
+        """Add an event that no node reported, such as a lost connection. Its field ``n`` names a node."""
 
     def add_report(self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]]) -> None:
         """Add the status and the events of a node's report."""
 
 
 class Watched(Operator):
-    """An admin connection to one node that passes the node's telemetry to a :class:`Watcher`.
+    """An admin connection to one node. It passes the node's telemetry to a :class:`Watcher`.
 
     It subscribes again after each reconnect.
     """
@@ -64,25 +65,25 @@ class Watched(Operator):
     ) -> None:
         super().__init__(node.host, node.port, secret, on_telemetry=self._on_telemetry, name=name)
         self._watcher = watcher
-        self._id = node.id
+        self._node_id = node.id
         self._watch_arguments = {"hz": hz, "level": level}
 
     def link_up(self, link: NodeLink, incarnation: int) -> None:
         super().link_up(link, incarnation)
         self._watcher.start(self.watch())
-        self._watcher.add_event("node.up", n=self._id)
+        self._watcher.add_event("node.up", n=self._node_id)
 
     def link_lost(self, link: NodeLink) -> None:
         super().link_lost(link)
-        self._watcher.add_event("node.down", n=self._id, why="its connection ended")
+        self._watcher.add_event("node.down", n=self._node_id, why="its connection ended")
 
     async def watch(self) -> None:
-        # If the connection fails, the next one repeats the request.
+        """Subscribe to the node's telemetry. Errors are ignored, because each reconnect subscribes again."""
         with contextlib.suppress(OperatorError, TimeoutError, ConnectionError):
             await self.call("watch", **self._watch_arguments)
 
     def _on_telemetry(self, telemetry: Telemetry) -> None:
-        self._watcher.add_report(self._id, telemetry.status, telemetry.events)
+        self._watcher.add_report(self._node_id, telemetry.status, telemetry.events)
 
 
 class BankRecording:
@@ -91,17 +92,17 @@ class BankRecording:
     Args:
         topology: the bank's topology.
         secret: the bank's secret.
-        path: the file to write, gzipped.
+        path: the file to write; its content is gzipped.
         run: name of the recording.
     """
 
     def __init__(self, topology: Topology, secret: str, path: Path, run: str) -> None:
-        plain = trace.plain_topology(topology.clusters)
-        self._header = trace.header(run=run, source="live", t0=_now_us(), topology=plain)
+        plain_topology = trace.plain_topology(topology.clusters)
+        self._header = trace.header(run=run, source="live", t0=_now_us(), topology=plain_topology)
         self._path = path
         self._events: list[dict[str, Any]] = []
-        self._left_out = 0
-        self._last_status: dict[NodeId, dict[str, Any]] = {}
+        self._left_out_count = 0
+        self._last_status_by_node: dict[NodeId, dict[str, Any]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         nodes = topology.nodes.values()
         self._connections = [Watched(self, node, secret) for node in nodes]
@@ -130,7 +131,7 @@ class BankRecording:
 
     def add_event(self, kind: str, **fields: Any) -> None:
         """Add an event that does not come from a node, with the current time."""
-        self._add({"k": kind, "ts": _now_us(), **fields})
+        self._append_if_room({"k": kind, "ts": _now_us(), **fields})
 
     def tell(self, kind: str, **fields: Any) -> None:
         """Old name of :meth:`add_event`."""
@@ -143,29 +144,28 @@ class BankRecording:
     def add_report(self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]]) -> None:
         """Add the events of a node, and its status if that has changed."""
         for event in events:
-            self._add(event)
+            self._append_if_room(event)
         traced_status: dict[str, Any] = {name: status[name] for name in trace.NODE_STATUS if name in status}
-        if traced_status != self._last_status.get(node):
-            self._last_status[node] = traced_status
+        if traced_status != self._last_status_by_node.get(node):
+            self._last_status_by_node[node] = traced_status
             incarnation = int(status.get("incarnation") or 0)
-            # Node statuses travel in ``agg`` events (docs/trace.md). ``window`` is the report interval in ms.
-            self.add_event(
-                "agg", n=0, inc=incarnation, window=round(1e3 / HZ), nodes={str(node): traced_status}
-            )
+            interval_ms = round(1e3 / HZ)
+            # A trace stores node statuses in ``agg`` (aggregate) events; see docs/trace.md.
+            self.add_event("agg", n=0, inc=incarnation, window=interval_ms, nodes={str(node): traced_status})
 
-    def _add(self, event: dict[str, Any]) -> None:
+    def _append_if_room(self, event: dict[str, Any]) -> None:
         if len(self._events) < EVENTS_MAX:
             self._events.append(event)
         else:
-            self._left_out += 1
+            self._left_out_count += 1
 
     def _write(self, events: list[dict[str, Any]]) -> None:
         """Sort the events by time and write them. All nodes run on this machine, so they share one clock."""
         events.sort(key=lambda event: event["ts"])
-        if self._left_out:
-            text = f"{self._left_out:,} further events are left out"
+        if self._left_out_count:
+            text = f"{self._left_out_count:,} further events are left out"
             events.append({"k": "mark", "ts": events[-1]["ts"], "text": text})
-        numbering = trace.Numbering()
+        numbering = trace.Numbering()  # gives each event a sequence number
         with gzip.open(self._path, "wb", compresslevel=6) as file:
             file.write(_encode(self._header) + b"\n")
             for event in events:

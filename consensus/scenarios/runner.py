@@ -1,4 +1,8 @@
-"""Runs a scenario on a bank: carries out each step, compares its result, and checks the bank at the end."""
+"""Runs a scenario on a bank.
+
+The runner carries out each step and compares its result with the expected one. At the end it checks the bank
+as a whole.
+"""
 
 from __future__ import annotations
 
@@ -44,10 +48,10 @@ class Done(msgspec.Struct, frozen=True):
         action: name of the action.
         at_s: seconds from the start of the run to the start of the step.
         over_us: when the step finished, in microseconds since 1970. Links into the recording use it.
-        took_ms: duration.
+        took_ms: how long the step took.
         told: a description of the result.
-        ok: whether it is the expected result.
-        why: explanation of the result.
+        ok: whether the result is the expected one.
+        why: the explanation that the scenario file gives for the result.
     """
 
     caption: str
@@ -75,15 +79,15 @@ class Report(msgspec.Struct, frozen=True):
     answers: list[Answer] = []
 
     def to_json(self) -> dict[str, Any]:
-        plain: dict[str, Any] = msgspec.to_builtins(self)
-        return plain
+        fields: dict[str, Any] = msgspec.to_builtins(self)
+        return fields
 
 
 class NodesSnapshot(msgspec.Struct, frozen=True):
     """A snapshot of the nodes between two steps.
 
-    ``nodes`` gives each node's role or fault, such as ``leader``, ``killed`` or ``cut off``, by cluster and
-    node id. ``balances`` gives the balance on each node, by account and node id.
+    ``nodes[cluster][node]`` is a node's role or fault, such as ``leader``, ``killed`` or ``cut off``.
+    ``balances[account][node]`` is an account's balance on one node.
     """
 
     nodes: dict[int, dict[int, str]]
@@ -93,8 +97,12 @@ class NodesSnapshot(msgspec.Struct, frozen=True):
 class WaitingStep(msgspec.Struct, frozen=True):
     """The step that waits for permission to run.
 
-    ``step`` is its index, ``of`` the total number of steps, and ``asked`` its question, if it has one. Any
-    ``at_once`` steps that follow it run with it.
+    The permission also covers the ``at_once`` steps that directly follow this step.
+
+    Attributes:
+        step: the index of the step.
+        of: the total number of steps.
+        asked: the step's question, if it has one.
     """
 
     step: int
@@ -113,12 +121,12 @@ class Guide(Protocol):
         """Return when the next step may run."""
 
     def show_answer(self, answer: Answer) -> None:
-        """Show the true answer to the question before the last step."""
+        """Show the true answer to the most recent question."""
 
 
 OnDone = Callable[[Done], None]
 OnBegin = Callable[[Step, int], None]
-"""Called with a step and the time (microseconds since 1970)."""
+"""Called with a step and its start time (microseconds since 1970)."""
 
 
 @renamed.arguments(told="on_done", begins="on_begin")
@@ -143,8 +151,9 @@ async def play(
         on_done: called after each step.
         on_begin: called before each step.
         pause_s: pause between steps; there is none before a step with ``at_once``.
-        guide: decides when the next step runs, instead of the pause, and shows questions and answers.
-        on_progress: called with a sentence while a long step runs.
+        guide: if given, it decides when the next step runs, and ``pause_s`` is ignored. It also shows
+            questions and answers.
+        on_progress: called with a progress message while a long step runs.
 
     Raises:
         TimeoutError: the bank did not become idle in time.
@@ -159,25 +168,27 @@ async def play(
         actions = Actions(stage, client, admin, on_progress)
         questions = Questions(stage.topology, actions, admin, observer)
         run = _Run(scenario, actions, questions, on_done, on_begin)
-        for step_indexes in scenario.rounds():
+        for step_indexes in scenario.rounds():  # a round is a step and the ``at_once`` steps after it
             if guide is not None:
-                guide.show_nodes(await _snapshot(admin, actions, scenario, step_indexes[0]))
+                guide.show_nodes(await _take_snapshot(admin, actions, scenario, step_indexes[0]))
             elif step_indexes[0] > 0:  # no pause before the first step
                 await asyncio.sleep(pause_s)
             if not await run.run_round(step_indexes, guide):
                 break
         if guide is not None:
-            guide.show_nodes(await _snapshot(admin, actions, scenario, len(scenario.steps)))
+            guide.show_nodes(await _take_snapshot(admin, actions, scenario, len(scenario.steps)))
         final_checks = await check_bank(stage, admin, actions.dead)
-        ok = all(finished.ok for finished in run.done) and all(check["ok"] for check in final_checks)
-        return Report(name, scenario.title, ok, run.done, final_checks, scenario.next, run.answers)
+        ok = all(step.ok for step in run.finished_steps) and all(check["ok"] for check in final_checks)
+        return Report(name, scenario.title, ok, run.finished_steps, final_checks, scenario.next, run.answers)
 
 
 class _Run:
+    """One run of a scenario. It collects the finished steps and the answers."""
+
     def __init__(
         self, scenario: Scenario, actions: Actions, questions: Questions, on_done: OnDone, on_begin: OnBegin
     ) -> None:
-        self.done: list[Done] = []
+        self.finished_steps: list[Done] = []
         self.answers: list[Answer] = []
         self._scenario = scenario
         self._actions = actions
@@ -187,22 +198,22 @@ class _Run:
         self._run_started_s = time.monotonic()
 
     async def run_round(self, step_indexes: list[int], guide: Guide | None) -> bool:
-        """Run a step and the ``at_once`` steps that follow it; returns whether all went as expected."""
-        first = self._scenario.steps[step_indexes[0]]
+        """Run the steps of one round. Returns whether all of them had the expected result."""
+        first_step = self._scenario.steps[step_indexes[0]]
         try:
-            asked = None if first.ask is None else await self._questions.ask(first.ask)
-            caption = await self._actions.fill_placeholders(first.caption)
-        except UnexpectedError as error:  # the text names a node that does not exist
-            self._finish_step(first, time.monotonic(), str(error), ok=False)
+            shown_question = None if first_step.ask is None else await self._questions.ask(first_step.ask)
+            caption = await self._actions.fill_placeholders(first_step.caption)
+        except UnexpectedError as error:  # a description such as "leader of 1" matches no node
+            self._finish_step(first_step, time.monotonic(), str(error), ok=False)
             return False
         if guide is not None:
-            await guide.wait(WaitingStep(step_indexes[0], len(self._scenario.steps), caption, asked))
+            await guide.wait(WaitingStep(step_indexes[0], len(self._scenario.steps), caption, shown_question))
         since_us = _now_us()
         for index in step_indexes:
             if not await self._run_step(self._scenario.steps[index]):
                 return False
-        if asked is not None:
-            answer = await self._questions.answer(step_indexes, first, asked, since_us)
+        if shown_question is not None:
+            answer = await self._questions.answer(step_indexes, first_step, shown_question, since_us)
             self.answers.append(answer)
             if guide is not None:
                 guide.show_answer(answer)
@@ -223,12 +234,13 @@ class _Run:
     def _finish_step(self, step: Step, step_started_s: float, result: str, *, ok: bool) -> None:
         took_ms = round(1e3 * (time.monotonic() - step_started_s), 1)
         at_s = round(step_started_s - self._run_started_s, 3)
-        done = Done(step.caption, step.action[0], at_s, _now_us(), took_ms, result, ok, step.why)
-        self.done.append(done)
-        self._on_done(done)
+        action_name, _args = step.action
+        finished_step = Done(step.caption, action_name, at_s, _now_us(), took_ms, result, ok, step.why)
+        self.finished_steps.append(finished_step)
+        self._on_done(finished_step)
 
 
-async def _snapshot(
+async def _take_snapshot(
     admin: AdminClient, actions: Actions, scenario: Scenario, next_step: int
 ) -> NodesSnapshot:
     """Take a snapshot of the nodes just before the step with index ``next_step``.
@@ -237,23 +249,24 @@ async def _snapshot(
     """
     statuses = await admin.statuses(actions.living)
     leaders = set(leaders_in(statuses).values())
-    states: dict[int, str] = {}
+    state_by_node: dict[int, str] = {}
     for node in admin.topology.nodes:
         status = statuses.get(node)
         if status is None:
-            states[node] = "killed"
+            state_by_node[node] = "killed"
         elif node in actions.cut_off:
-            states[node] = "cut off"
+            state_by_node[node] = "cut off"
         elif status["state"] != "up":
-            states[node] = status["state"]
+            state_by_node[node] = status["state"]
         else:
-            states[node] = "leader" if node in leaders else "follower"
+            state_by_node[node] = "leader" if node in leaders else "follower"
     adjacent_steps = scenario.steps[max(0, next_step - 1) : next_step + 1]
     distinct_accounts = dict.fromkeys(account for step in adjacent_steps for account in accounts_of(step))
     accounts = list(distinct_accounts)[:SNAPSHOT_ACCOUNTS_MAX]
     balances = await actions.balances_by_node(accounts) if accounts else {}
     nodes = {
-        cluster.id: {node: states[node] for node in cluster.members} for cluster in admin.topology.clusters
+        cluster.id: {node: state_by_node[node] for node in cluster.members}
+        for cluster in admin.topology.clusters
     }
     return NodesSnapshot(nodes, balances)
 

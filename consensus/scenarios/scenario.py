@@ -50,11 +50,11 @@ def read(path: Path) -> Scenario:
 
 @cache
 def scenarios() -> dict[str, Scenario]:
-    """All shipped scenarios by name, ordered by following their ``next`` fields."""
+    """All built-in scenarios by name, in the order in which their ``next`` fields link them."""
     by_name = {path.stem: read(path) for path in sorted(FOLDER.glob("*.yaml"))}
-    ordered: dict[str, Scenario] = {}
+    ordered_by_name: dict[str, Scenario] = {}
     name = FIRST_SCENARIO
-    while name not in ordered:
-        ordered[name] = by_name[name]
+    while name not in ordered_by_name:  # the links form a cycle
+        ordered_by_name[name] = by_name[name]
         name = by_name[name].next
-    return ordered
+    return ordered_by_name

@@ -1,4 +1,7 @@
-"""The structs of a scenario file. A step has a caption, exactly one action, and optionally a question."""
+"""The structs of a scenario file.
+
+A scenario is a list of steps. A step has a caption, exactly one action, and optionally a question.
+"""
 
 from __future__ import annotations
 
@@ -9,17 +12,13 @@ import msgspec
 
 from consensus.protocol import faults
 
+_SCENARIO_FAULTS: Final = [fault for fault in faults.FAULTS if faults.SCENARIO in fault.where]
 FAULTS: Final = tuple(
-    dict.fromkeys(
-        name
-        for fault in faults.FAULTS
-        if faults.SCENARIO in fault.where
-        for name in (fault.name, fault.ended_by)
-    )
+    dict.fromkeys(name for fault in _SCENARIO_FAULTS for name in (fault.name, fault.ended_by))
 )
 """The allowed values of a fault's ``kind``: the supported faults, and the actions that clear them."""
 FIRST_SCENARIO: Final = "first-transfer"
-"""The first scenario in the lists."""
+"""The name of the scenario that is listed first."""
 
 
 NODE_PLACEHOLDER: Final = re.compile(r"\{([^{}]*)\}")
@@ -28,7 +27,10 @@ _PLACEHOLDER_WITH_COMMAS: Final = re.compile(r",? \{[^{}]*\}(,(?= ))?")
 
 
 def without_placeholders(text: str) -> str:
-    """Remove node placeholders from a text that is shown before the run."""
+    """Remove node placeholders from a text that is shown before the run, when the nodes are not yet known.
+
+    For example, "One node, {follower of 1}, fails" becomes "One node fails".
+    """
     return _PLACEHOLDER_WITH_COMMAS.sub("", text)
 
 
@@ -43,9 +45,13 @@ class Strict(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename={"f
 class Transfer(Strict, frozen=True):
     """A payment.
 
-    ``expect`` lists the allowed outcomes, and ``reason``, if given, is the required reason for an abort or
-    refusal. With ``background``, the next step starts without waiting for the outcome. ``as`` gives the
-    transfer a name by which later steps can refer to it.
+    The fields ``from_`` and ``as_`` are written ``from`` and ``as`` in the file.
+
+    Attributes:
+        expect: the allowed outcomes.
+        reason: if given, the reason that an abort or a refusal must have.
+        background: whether the next step starts without waiting for the outcome.
+        as_: a name by which later steps can refer to the transfer.
     """
 
     from_: int
@@ -59,7 +65,7 @@ class Transfer(Strict, frozen=True):
 
 
 class Legs(Strict, frozen=True):
-    """A transaction with several legs (account, delta). It must commit."""
+    """A transaction that must commit. Each leg is an account and the change to its balance."""
 
     legs: list[tuple[int, int]]
 
@@ -67,7 +73,7 @@ class Legs(Strict, frozen=True):
 class Burst(Strict, frozen=True):
     """Concurrent payments to the account ``to``, one from each account in the ranges ``from``.
 
-    A payment that hits a lock is retried.
+    Each range is a pair of its first and last account. A payment that finds an account locked is retried.
     """
 
     to: int
@@ -86,7 +92,7 @@ class Read(Strict, frozen=True):
 
 
 class NodeState(Strict, frozen=True):
-    """Checks an account's balance on one node, which may differ from that on the others."""
+    """Checks an account's balance on one node. The other nodes may hold a different balance."""
 
     node: str
     account: int
@@ -106,10 +112,10 @@ class Cause(Strict, frozen=True):
         kind: one of :data:`FAULTS`.
         node: ``n3``, ``leader of 1``, ``follower of 1``, ``followers of 2``, or ``victim`` for the nodes
             hit by the previous fault.
-        from_: with ``slow`` and ``link``, the cluster that sends.
-        to: the cluster that receives.
-        delay_ms: with ``slow``, how much longer each message takes.
-        link: with ``link``, what happens to the messages.
+        from_: for the kinds ``slow`` and ``link``, the cluster that sends the affected messages.
+        to: for the same kinds, the cluster that receives them.
+        delay_ms: for the kind ``slow``, how much longer each message takes.
+        link: for the kind ``link``, what happens to the messages.
     """
 
     kind: str
@@ -126,13 +132,16 @@ class Cause(Strict, frozen=True):
 
 
 class NewLeader(Strict, frozen=True):
-    """Waits until the cluster has a leader that the last fault did not hit."""
+    """Waits until the cluster has a leader that the last fault did not hit.
+
+    A question about a leader also uses this struct, only to name the cluster.
+    """
 
     cluster: int
 
 
 class Resolve(Strict, frozen=True):
-    """Wait for the final outcome of the transfer called ``name``."""
+    """Waits for the final outcome of the transfer called ``name``. ``expect`` lists the allowed outcomes."""
 
     name: str
     expect: list[str]
@@ -157,7 +166,10 @@ class Reshard(Strict, frozen=True):
 
 
 class Held(Strict, frozen=True):
-    """The balance of ``account`` on ``node``; without a node, on the first healthy node that holds it."""
+    """The argument of a question about the balance of ``account`` on ``node``.
+
+    If no node is given, the balance is read from the first healthy node that holds the account.
+    """
 
     account: int
     node: str = ""
@@ -170,11 +182,11 @@ class Question(Strict, frozen=True):
     selects what is looked up.
 
     Attributes:
-        question: the text; nodes in braces are replaced by their names.
-        choices: the possible answers, or a mapping from answer to label. By default they depend on which
-            field below is set; for a balance, the user types a number.
+        question: the text, which may contain node placeholders.
+        choices: the possible answers, or a mapping from answer to label. The default depends on the kind
+            of question. A question about a balance has no choices by default: the user types a number.
         leader: the leader of a cluster.
-        outcome: the outcome of the transfer with this name. ``it`` means the transfer of this step.
+        outcome: the outcome of the transfer with this name. The word ``it`` names this step's transfer.
         balance: the balance of an account.
         home: the cluster of an account.
         together: whether an account shares its cluster with most of the accounts that it has traded with.
@@ -191,12 +203,12 @@ class Question(Strict, frozen=True):
     @property
     def kind_and_value(self) -> tuple[str, Any]:
         """The kind of question, such as ``leader``, and the value of the field with that name."""
-        given = [(name, value) for name in _QUESTION_KINDS if (value := getattr(self, name)) is not None]
-        if len(given) != 1:
+        set_fields = [(name, value) for name in _QUESTION_KINDS if (value := getattr(self, name)) is not None]
+        if len(set_fields) != 1:
             raise ScenarioError(
-                f"a question looks up exactly one of {', '.join(_QUESTION_KINDS)}, not {len(given)}"
+                f"a question looks up exactly one of {', '.join(_QUESTION_KINDS)}, not {len(set_fields)}"
             )
-        return given[0]
+        return set_fields[0]
 
 
 _QUESTION_KINDS: Final = ("leader", "outcome", "balance", "home", "together")
@@ -205,8 +217,11 @@ _QUESTION_KINDS: Final = ("leader", "outcome", "balance", "home", "together")
 class Step(Strict, frozen=True):
     """A step of a scenario. Exactly one of its actions is given.
 
-    ``caption`` announces the step; nodes in braces are replaced by their names. With ``at_once`` the step
-    follows the one before without a pause or a click. ``why`` explains the result and is shown afterwards.
+    Attributes:
+        caption: announces the step. It may contain node placeholders.
+        at_once: whether the step follows the previous one immediately, without a pause or a user's click.
+        why: explains the result, and is shown after the step.
+        ask: a question for the user, asked before the step.
     """
 
     caption: str
@@ -230,10 +245,10 @@ class Step(Strict, frozen=True):
     @property
     def action(self) -> tuple[str, Any]:
         """The name of the action and its value."""
-        given = [(name, value) for name in ACTIONS if (value := getattr(self, name)) is not None]
-        if len(given) != 1:
-            raise ScenarioError(f"{self.caption!r}: exactly one action, not {len(given)}")
-        return given[0]
+        set_fields = [(name, value) for name in ACTIONS if (value := getattr(self, name)) is not None]
+        if len(set_fields) != 1:
+            raise ScenarioError(f"{self.caption!r}: exactly one action, not {len(set_fields)}")
+        return set_fields[0]
 
 
 _NON_ACTION_FIELDS: Final = ("caption", "at_once", "why", "ask")
@@ -241,7 +256,14 @@ ACTIONS: Final = tuple(name for name in Step.__struct_fields__ if name not in _N
 
 
 class Scenario(Strict, frozen=True):
-    """A scenario. ``next`` names its successor; ``accounts`` and ``balance`` configure its temporary bank."""
+    """A whole scenario file.
+
+    Attributes:
+        about: a short description.
+        next: the name of the scenario to try next.
+        accounts: the number of accounts in the temporary bank that is started for the scenario.
+        balance: the initial balance of each account.
+    """
 
     title: str
     about: str
@@ -251,7 +273,7 @@ class Scenario(Strict, frozen=True):
     balance: int = 10
 
     def rounds(self) -> list[list[int]]:
-        """Indexes of the steps that each click runs: a step, and the steps after it with ``at_once``."""
+        """Group the step indexes into rounds. A round is a step and the ``at_once`` steps right after it."""
         rounds: list[list[int]] = []
         for index, step in enumerate(self.steps):
             if rounds and step.at_once:

@@ -14,7 +14,7 @@ from consensus.supervisor.launcher import LocalBank
 
 
 class TargetBank(Protocol):
-    """A running bank whose nodes and links can be made faulty. Each direction of a link is separate."""
+    """A running bank whose nodes, and the network links between them, can be made faulty."""
 
     @property
     def topology(self) -> Topology: ...
@@ -23,10 +23,13 @@ class TargetBank(Protocol):
     def secret(self) -> str: ...
 
     async def act(self, node: NodeId, what: str) -> None:
-        """Apply ``what`` to the node: ``kill``, ``restart``, ``fail`` or ``recover``."""
+        """Apply an action to the node. ``what`` is ``kill``, ``restart``, ``fail`` or ``recover``."""
 
     async def link(self, source: NodeId, target: NodeId, **fault: Any) -> None:
-        """Make a link faulty. ``fault`` has fields of :class:`~consensus.protocol.faults.LinkFault`."""
+        """Make the link from ``source`` to ``target`` faulty. The opposite direction is not affected.
+
+        The keywords in ``fault`` are fields of :class:`~consensus.protocol.faults.LinkFault`.
+        """
 
     async def heal(self) -> None:
         """Clear all link faults."""
@@ -48,7 +51,7 @@ class PrivateTarget:
     def __init__(self, bank: LocalBank, fleet: AdminClient) -> None:
         self._bank = bank
         self._admin = fleet
-        self._killed: set[NodeId] = set()
+        self._killed_nodes: set[NodeId] = set()
 
     @property
     def topology(self) -> Topology:
@@ -61,10 +64,10 @@ class PrivateTarget:
     async def act(self, node: NodeId, what: str) -> None:
         if what == "kill":
             self._bank.kill(node)
-            self._killed.add(node)
+            self._killed_nodes.add(node)
         elif what == "restart":
             self._bank.restart(node)
-            self._killed.discard(node)
+            self._killed_nodes.discard(node)
         else:
             await self._admin.call(node, what)
 
@@ -72,8 +75,9 @@ class PrivateTarget:
         await self._admin.call(source, "link", to=target, **fault)
 
     async def heal(self) -> None:
-        # A call to a node that was killed would wait for its deadline.
-        await self._admin.ask([node for node in self.topology.nodes if node not in self._killed], "heal")
+        # Skip killed nodes, because a call to one would block until it times out.
+        running_nodes = [node for node in self.topology.nodes if node not in self._killed_nodes]
+        await self._admin.ask(running_nodes, "heal")
 
     async def wait_ready(self, timeout_s: float) -> None:
         await self._bank.wait_ready(timeout_s)
@@ -84,6 +88,6 @@ class PrivateTarget:
 
 @asynccontextmanager
 async def private_target(bank: LocalBank) -> AsyncIterator[PrivateTarget]:
-    """Connect to a bank that this process started, for a scenario."""
+    """Connect to a bank that this process started, so that a scenario can run on it."""
     async with AdminClient(bank.topology, bank.secret) as admin:
         yield PrivateTarget(bank, admin)

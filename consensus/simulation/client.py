@@ -1,12 +1,15 @@
-"""A simulated client, which submits transactions, retries them under the same TxId, and reads.
+"""A simulated client, which submits transactions, resends them under the same TxId, and reads balances.
 
 It follows the rules of the client library, but has no event loop. The simulator
-(:class:`~consensus.simulation.hosts.Hosts`) calls ``tick`` periodically and ``receive`` for each reply. Every
-reply is compared with the model of the cluster that sent it.
+(:class:`~consensus.simulation.hosts.Hosts`) calls ``tick`` periodically and ``receive`` for each reply. A
+:class:`Checker` compares every reply with its model of the cluster that sent the reply.
 
 A transaction is sent to the cluster that, as far as the client knows, owns the paying account. It is *open*
-until its outcome arrives. After its deadline the client *resolves* it: the client asks for a final outcome,
-which is an abort if the transaction has not run yet.
+until its outcome arrives. If it is still open at its deadline, the client *resolves* it: the client asks
+for a final outcome, which is an abort if the transaction has not run yet.
+
+The client *resends* a transaction with the same number when it has no outcome yet. It may *retry* a
+transaction with a new number when a lock conflict has aborted it.
 """
 
 from __future__ import annotations
@@ -48,7 +51,7 @@ from consensus.simulation.seeded_random import SeededRandom
 LOST_MAX: Final = 64
 """Maximum number of transactions that wait for a retry after losing a lock conflict."""
 SOON_US: Final = 5_000
-"""Delay before retrying a transaction whose accounts are migrating."""
+"""Delay before resending a transaction whose accounts are migrating."""
 FAR_US: Final = 1 << 60
 """A time later than any that a run reaches."""
 
@@ -56,8 +59,12 @@ FAR_US: Final = 1 << 60
 class Transaction(msgspec.Struct):
     """An open transaction.
 
-    ``place`` is the cluster that it is sent to. A nonzero ``again_us`` schedules a resend at that time,
-    without waiting for the retry timeout. This is used, for example, while the accounts are migrating.
+    Attributes:
+        item: the transaction as it is submitted, with its number and legs.
+        place: the client's state for the cluster that the transaction is sent to.
+        resolving: whether the client now asks for the final outcome instead of submitting the transaction.
+        again_us: if nonzero, the time of an early resend that does not wait for the usual timeout. This is
+            used, for example, while the accounts are migrating.
     """
 
     item: Item
@@ -70,6 +77,8 @@ class Transaction(msgspec.Struct):
 
 class SimClient:
     """One client. It pays from the accounts that ``cluster``, its *home* cluster, owns at the start.
+
+    ``habits`` holds the client's timeouts and probabilities. ``others`` are the bank's other clusters.
 
     Once ``draining`` is set, the client starts nothing new and only finishes its open transactions.
     """
@@ -98,14 +107,14 @@ class SimClient:
         self.slowest_us = 0
         """Longest time that a cross-cluster transaction took from its first attempt to its commit."""
         self._checkers = checkers
-        self._retries: list[tuple[int, Item]] = []
-        """Transactions that lost a lock conflict, with the time of their next attempt."""
+        self._retry_queue: list[tuple[int, Item]] = []
+        """Transactions that lost a lock conflict, as (time of the retry, transaction) pairs."""
         self._rng = SeededRandom(seed, "client", number)
         self._generator = ClientRequests(self._rng, cluster, others, habits)
         self._routes = Routes(self._rng, cluster, others)
         self._home = self._routes.home
         self._reads = ClientReads(self._rng, self._generator, self._routes, habits, checkers, cluster.id)
-        self._due_us = FAR_US
+        self._next_resend_us = FAR_US
         """No request needs to be resent before this time."""
         self._begin_session()
 
@@ -113,15 +122,17 @@ class SimClient:
         self.session = self._rng.raw(16)
         for place in self._routes.places.values():
             place.opened = False
-        self._ending_session = False
-        self._restarted = False
-        """Whether the session was opened by an earlier process.
+        self._is_ending_session = False
+        """Whether the client only waits for its open transactions, and then begins a new session."""
+        self._is_inherited_session = False
+        """Whether the client has restarted since it opened the session.
 
-        If so, open transactions are only resolved.
+        If so, it resolves the open transactions instead of submitting them again.
         """
         self._next = 0
         """The number of the next transaction in this session."""
         self._open: dict[int, Transaction] = {}
+        """The open transactions by number."""
 
     @property
     def idle(self) -> bool:
@@ -134,7 +145,7 @@ class SimClient:
     @property
     def wishes(self) -> list[Item]:
         """The transactions that the client still wants to run: the open ones, and those awaiting a retry."""
-        return [tx.item for tx in self._open.values()] + [item for _, item in self._retries]
+        return [tx.item for tx in self._open.values()] + [item for _, item in self._retry_queue]
 
     @property
     def open_numbers(self) -> list[int]:
@@ -143,47 +154,49 @@ class SimClient:
     def tick(self, now_us: int) -> tuple[list[Frame], int]:
         """Start new requests and resend overdue ones.
 
-        Returns the frames to send and the delay until the next tick.
+        Returns the frames to send and the microseconds until the next tick. A frame is a pair of a node and
+        the messages for that node.
         """
         frames: list[Frame] = []
         habits, rng = self.habits, self._rng
-        fresh: list[Transaction] = []
+        new_txs: list[Transaction] = []
         if not self._home.opened:
             self._open_session_in(self._home, now_us, frames)
         else:
+            # ``habits.restarts``, ``habits.new_session`` and ``habits.reads`` are probabilities per tick.
             if habits.restarts and self._open and not self.draining and rng.chance(habits.restarts):
                 self._restart(now_us)
-            self._ending_session = self._ending_session or (
-                habits.new_session > 0 and rng.chance(habits.new_session)
-            )
-            if self._ending_session and not self._open and not self.draining:
+            if not self._is_ending_session and habits.new_session > 0 and rng.chance(habits.new_session):
+                self._is_ending_session = True
+            if self._is_ending_session and not self._open and not self.draining:
                 self._begin_session()
             else:
-                fresh = self._begin(now_us)
-        if self._routes.urgent or now_us >= self._due_us:
-            self._resend_due(now_us, fresh, frames)
-        elif fresh:
-            self._submit(self._home, [], fresh, now_us, frames)
+                new_txs = self._begin(now_us)
+        # ``urgent`` means that a leader has changed, so requests must be resent without waiting.
+        if self._routes.urgent or now_us >= self._next_resend_us:
+            self._resend_due(now_us, new_txs, frames)
+        elif new_txs:
+            self._submit(self._home, [], new_txs, now_us, frames)
         has_room_for_read = len(self._reads.pending) < READS_MAX
         if not self.draining and habits.reads and has_room_for_read and rng.chance(habits.reads):
             frames.append(self._reads.begin(now_us))
-            self._due_us = min(self._due_us, now_us + habits.retry_us)
+            self._next_resend_us = min(self._next_resend_us, now_us + habits.retry_us)
         return frames, rng.between(habits.tick_min_us, habits.tick_max_us)
 
     def _restart(self, now_us: int) -> None:
         """Continue as a new process that remembers only the session and its open transactions."""
         self.restarts += 1
-        self._restarted = self._ending_session = True
+        self._is_inherited_session = self._is_ending_session = True
         self._routes.reset()
-        self._retries.clear()
+        self._retry_queue.clear()
         self._reads.pending.clear()
         for tx in self._open.values():
             tx.resolving = True
             tx.place = self._routes.place_of(payer_of(tx.item))
-            tx.again_us = self._due_us = now_us
+            tx.again_us = self._next_resend_us = now_us
 
     def _open_session_in(self, place: Place, now_us: int, frames: list[Frame]) -> None:
-        """Open the session in a cluster."""
+        """Ask a cluster to open the session, unless the previous request may still be answered."""
         if now_us - place.open_sent_us >= self.habits.retry_us or place.urgent:
             if not place.urgent:
                 self._routes.rotate(place)
@@ -191,48 +204,54 @@ class SimClient:
             frames.append((place.target, [Open(self.session)]))
 
     def _begin(self, now_us: int) -> list[Transaction]:
-        """Start transactions. Returns those for the home cluster; the rest are marked due for sending."""
-        if self.draining or self._ending_session:
+        """Start a random number of transactions, and return those for the home cluster.
+
+        Transactions for other clusters are marked as due, so that :meth:`_resend_due` sends them.
+        """
+        if self.draining or self._is_ending_session:
             return []
-        retries = self._retries
-        capacity = self.habits.window - len(self._open) - len(retries)
+        retry_queue = self._retry_queue
+        capacity = self.habits.window - len(self._open) - len(retry_queue)
         if capacity <= 0:
-            # The window is full, but a retry that is due may still start.
-            if not retries or retries[0][0] > now_us:
+            # The limit on unfinished transactions is reached, but a retry that is due may still start.
+            if not retry_queue:
+                return []
+            retry_at_us, _item = retry_queue[0]
+            if retry_at_us > now_us:
                 return []
             capacity = 1
-        fresh: list[Transaction] = []
+        new_txs: list[Transaction] = []
         for _ in range(self._rng.below(capacity + 1)):
-            item = self._next_retry(now_us)
+            item = self._pop_due_retry(now_us)
             if item is None:
                 self._next += 1
                 item = self._generator.invent(self._next - 1, now_us)
             tx = Transaction(item, now_us, now_us, self._routes.place_of(payer_of(item)))
             self._open[item.number] = tx
             if tx.place is self._home:
-                fresh.append(tx)
+                new_txs.append(tx)
             else:
-                tx.again_us = self._due_us = now_us
-        return fresh
+                tx.again_us = self._next_resend_us = now_us
+        return new_txs
 
-    def _resend_due(self, now_us: int, fresh: list[Transaction], frames: list[Frame]) -> None:
-        """Resend all overdue requests, and compute when the next one is due."""
+    def _resend_due(self, now_us: int, new_txs: list[Transaction], frames: list[Frame]) -> None:
+        """Send ``new_txs``, resend all overdue requests, and compute when the next resend is due."""
         retry_us = self.habits.retry_us
         next_due_us = FAR_US
-        fresh_numbers = {tx.item.number for tx in fresh}
-        older = [tx for number, tx in self._open.items() if number not in fresh_numbers]
+        new_numbers = {tx.item.number for tx in new_txs}
+        older_txs = [tx for number, tx in self._open.items() if number not in new_numbers]
         for place in self._routes.places.values():
-            place_transactions = [tx for tx in older if tx.place is place]
-            if not place_transactions and (place is not self._home or not fresh):
+            place_txs = [tx for tx in older_txs if tx.place is place]
+            if not place_txs and (place is not self._home or not new_txs):
                 continue
-            opened = place.opened or self._restarted
-            if place_transactions and not opened and place is not self._home:
+            has_session = place.opened or self._is_inherited_session
+            if place_txs and not has_session and place is not self._home:
                 self._open_session_in(place, now_us, frames)
                 next_due_us = min(next_due_us, place.open_sent_us + retry_us)
-            elif opened:
-                overdue = self._select_overdue(place, place_transactions, now_us)
-                self._submit(place, overdue, fresh if place is self._home else [], now_us, frames)
-                for tx in place_transactions:
+            elif has_session:
+                overdue = self._select_overdue(place, place_txs, now_us)
+                self._submit(place, overdue, new_txs if place is self._home else [], now_us, frames)
+                for tx in place_txs:
                     next_due_us = min(next_due_us, tx.sent_us + retry_us, tx.again_us or FAR_US)
         if self._reads.pending:
             busy_clusters = {tx.place.cluster.id for tx in self._open.values()}
@@ -240,44 +259,41 @@ class SimClient:
             next_due_us = min(next_due_us, self._reads.oldest_us + retry_us)
         if self._routes.urgent:
             self._routes.clear_urgent()
-        self._due_us = min(next_due_us, now_us + retry_us) if fresh else next_due_us
+        self._next_resend_us = min(next_due_us, now_us + retry_us) if new_txs else next_due_us
 
-    def _select_overdue(
-        self, place: Place, place_transactions: list[Transaction], now_us: int
-    ) -> list[Transaction]:
+    def _select_overdue(self, place: Place, place_txs: list[Transaction], now_us: int) -> list[Transaction]:
         """Select the transactions to resend to ``place``. If one has timed out, pick a new target node."""
         cutoff_us = now_us - self.habits.retry_us
-        timed_out = [tx for tx in place_transactions if tx.sent_us <= cutoff_us]
+        timed_out = [tx for tx in place_txs if tx.sent_us <= cutoff_us]
         if timed_out and not place.urgent:
             self._routes.rotate(place)
         if place.urgent:
-            return place_transactions
+            return place_txs
         scheduled = [
-            tx
-            for tx in place_transactions
-            if tx.again_us and tx.again_us <= now_us and tx.sent_us > cutoff_us
+            tx for tx in place_txs if tx.again_us and tx.again_us <= now_us and tx.sent_us > cutoff_us
         ]
         return timed_out + scheduled
 
     def _submit(
         self,
         place: Place,
-        due: list[Transaction],
-        fresh: list[Transaction],
+        overdue: list[Transaction],
+        new_txs: list[Transaction],
         now_us: int,
         frames: list[Frame],
     ) -> None:
-        if not (due or fresh):
+        """Append one frame for ``place`` that submits or resolves the given transactions."""
+        if not (overdue or new_txs):
             return
         to_resolve: list[Item] = []
         to_submit: list[Item] = []
-        for tx in due:
+        for tx in overdue:
             tx.sent_us = now_us
             tx.again_us = 0
             tx.resolving = tx.resolving or now_us - tx.started_us > self.habits.deadline_us
             (to_resolve if tx.resolving else to_submit).append(tx.item)
-        to_submit.extend(tx.item for tx in fresh)
-        self._due_us = min(self._due_us, now_us + self.habits.retry_us)
+        to_submit.extend(tx.item for tx in new_txs)
+        self._next_resend_us = min(self._next_resend_us, now_us + self.habits.retry_us)
         messages: list[Message] = []
         if to_submit:
             messages.append(Submit(self.session, self._settled_below, to_submit))
@@ -287,12 +303,15 @@ class SimClient:
         if messages:
             frames.append((place.target, messages))
 
-    def _next_retry(self, now_us: int) -> Item | None:
-        """The next transaction to retry after a lock conflict, with a new number."""
-        if not self._retries or self._retries[0][0] > now_us:
+    def _pop_due_retry(self, now_us: int) -> Item | None:
+        """Remove the first queued retry if it is due, and return its transaction with a new number."""
+        if not self._retry_queue:
             return None
+        retry_at_us, item = self._retry_queue[0]
+        if retry_at_us > now_us:
+            return None
+        del self._retry_queue[0]
         self._next += 1
-        _retry_at_us, item = self._retries.pop(0)
         return msgspec.structs.replace(item, number=self._next - 1)
 
     @property
@@ -315,10 +334,10 @@ class SimClient:
         elif isinstance(message, Opened):
             if message.session == self.session and not place.opened:
                 place.opened = True
-                self._due_us = now_us
+                self._next_resend_us = now_us
                 return True
         elif isinstance(message, Refused):
-            return message.session == self.session and self._refused(now_us, node, place, message)
+            return message.session == self.session and self._on_refused(now_us, node, place, message)
         elif isinstance(message, ReadRefused):
             return self._reads.refused(node, place, message)
         elif isinstance(message, Leads) and message.leader and message.leader != place.target:
@@ -334,23 +353,27 @@ class SimClient:
             self._retry_later(now_us, tx.item, outcome.status)
         else:
             self.committed += 1
+            # Tell the checker which account versions the client has seen. ``legs[::2]`` are the accounts.
             self.checker.saw(tx.item.legs[::2], outcome.legs, now_us)
             # Only cross-cluster transactions have an ``age_us``, which is the time of their first attempt.
             if tx.item.age_us:
                 self.crossed += 1
                 self.slowest_us = max(self.slowest_us, now_us - tx.item.age_us)
-        self.resolved += tx.resolving
+        if tx.resolving:
+            self.resolved += 1
 
     def _retry_later(self, now_us: int, item: Item, status: int) -> None:
         # Only cross-cluster transactions, which have an ``age_us``, are retried.
         if status not in (Status.LOCK_CONFLICT, Status.LOCK_TIMEOUT) or not item.age_us:
             return
         self.conflicts += 1
-        if len(self._retries) < LOST_MAX and self._rng.chance(self.habits.insists):
+        # ``habits.insists`` is the probability of a retry.
+        if len(self._retry_queue) < LOST_MAX and self._rng.chance(self.habits.insists):
             wait_us = self._rng.between(self.habits.back_off_us, 2 * self.habits.back_off_us)
-            self._retries.append((now_us + wait_us, item))
+            self._retry_queue.append((now_us + wait_us, item))
 
-    def _refused(self, now_us: int, node: NodeId, place: Place, message: Refused) -> bool:
+    def _on_refused(self, now_us: int, node: NodeId, place: Place, message: Refused) -> bool:
+        """Handle a refusal. Returns whether the client must tick immediately."""
         reason = message.reason
         if reason == Refusal.NOT_LEADER:
             return self._routes.follow(node, place, message.leader)
@@ -358,30 +381,33 @@ class SimClient:
             self._on_moved(now_us, place, message)
             return False
         if reason == Refusal.SESSION_EXPIRED or (reason == Refusal.SESSION_UNKNOWN and place.opened):
-            affected = [n for n in (message.numbers or self._open) if n in self._open]
-            if not affected:
+            affected_numbers = [number for number in (message.numbers or self._open) if number in self._open]
+            if not affected_numbers:
                 return False
-            if self._restarted:
+            if self._is_inherited_session:
                 # The payer's cluster does not know the session, so no node can report these outcomes.
-                for number in affected:
+                for number in affected_numbers:
                     del self._open[number]
                 return False
+            # A cluster may forget a session with open transactions only by evicting it.
             if self.session not in self._checkers[place.cluster.id].bank.evicted:
-                raise Violation("open numbers are remembered", f"{Refusal(reason).name} for {affected}")
+                raise Violation(
+                    "open numbers are remembered", f"{Refusal(reason).name} for {affected_numbers}"
+                )
             self.sessions_lost += 1
             self._begin_session()
             return True
         return False
 
     def _on_moved(self, now_us: int, place: Place, message: Refused) -> None:
-        """Handle a refusal caused by a migration: retry in the cluster that now owns the paying account."""
+        """Handle a refusal caused by a migration: resend to the cluster that now owns the paying account."""
         self._routes.learn(message.owners)
         for number in message.numbers:
             tx = self._open.get(number)
             if tx is None or tx.place is not place:
                 continue
             tx.again_us = now_us + SOON_US
-            self._due_us = min(self._due_us, tx.again_us)
+            self._next_resend_us = min(self._next_resend_us, tx.again_us)
             if message.reason == Refusal.WRONG_OWNER:
                 owner = self._routes.place_of(payer_of(tx.item))
                 if owner is not place:
@@ -394,8 +420,8 @@ class SimClient:
 
 def payer_of(item: Item) -> AccountId:
     """The first debited account. Falls back to the first account, or to 0 if there are no legs."""
-    legs = item.legs
-    for i in range(1, len(legs), 2):
-        if legs[i] < 0:
-            return legs[i - 1]
+    legs = item.legs  # a flat tuple of (account, delta) pairs
+    for delta_index in range(1, len(legs), 2):
+        if legs[delta_index] < 0:
+            return legs[delta_index - 1]
     return legs[0] if legs else 0
