@@ -1,7 +1,8 @@
 """Reads and writes hMETIS files, the exchange format of partitioners: ``.hgr`` and ``.part``.
 
-A ``.hgr`` file holds a hypergraph (see :mod:`consensus.redistribution.partitioner.hgr` for the format). A
-``.part`` file holds a partition.
+A ``.hgr`` file holds a hypergraph (see :mod:`consensus.redistribution.partitioner.hgr` for the format). Its
+hyperedges are called *nets*, and the vertices of a net are its *pins*. A ``.part`` file holds a partition,
+which assigns each vertex to one of k *blocks*.
 """
 
 from __future__ import annotations
@@ -20,35 +21,36 @@ __all__ = [
 
 
 def read(path: Path) -> Hypergraph:
-    """Read a hypergraph; each vertex counts as one account, and its weight becomes its load.
+    """Read a hypergraph.
 
-    Equal nets are merged and nets of one vertex dropped, neither of which changes a cost.
+    A vertex of a :class:`Hypergraph` has two weights: its number of accounts and its load. Each vertex in the
+    file counts as one account, and its weight in the file becomes its load. Equal nets are merged, and nets
+    with only one vertex are dropped. Neither step changes the cost of any partition.
 
     Raises:
         HmetisError: the file is not in the format.
         OSError: the file cannot be read.
     """
     parsed = parse(path.read_bytes(), str(path))
-    ones = np.ones(parsed.vertices, dtype=np.int64)
-    net_weight = parsed.net_weight
-    return build(
-        parsed.net_start,
-        parsed.pins,
-        np.ones(len(parsed.net_start) - 1, dtype=np.int64) if net_weight is None else net_weight,
-        np.column_stack((ones, ones if parsed.vertex_weight is None else parsed.vertex_weight)),
-    )
+    account_counts = np.ones(parsed.vertices, dtype=np.int64)
+    loads = np.ones_like(account_counts) if parsed.vertex_weight is None else parsed.vertex_weight
+    net_count = len(parsed.net_start) - 1
+    net_weight = np.ones(net_count, dtype=np.int64) if parsed.net_weight is None else parsed.net_weight
+    return build(parsed.net_start, parsed.pins, net_weight, np.column_stack((account_counts, loads)))
 
 
 def write(path: Path, graph: Hypergraph) -> None:
-    """Write a hypergraph with its net weights, and with its loads unless all are 1."""
+    """Write a hypergraph with its net weights. The loads are written as vertex weights, unless all are 1."""
     load = graph.vertex_weight[:, LOAD]
-    weighted = bool((load != 1).any())
-    format_code = 11 if weighted else 1
+    has_vertex_weights = bool((load != 1).any())
+    # In hMETIS, format 1 has net weights only, and format 11 also has vertex weights.
+    format_code = 11 if has_vertex_weights else 1
     lines = [f"{graph.net_count} {graph.vertices} {format_code}"]
     for net in range(graph.net_count):
         pins = graph.pins[graph.net_start[net] : graph.net_start[net + 1]]
+        # The file numbers vertices from 1.
         lines.append(" ".join([str(graph.net_weight[net]), *(str(pin + 1) for pin in pins)]))
-    if weighted:
+    if has_vertex_weights:
         lines += [str(weight) for weight in load]
     path.write_text("\n".join(lines) + "\n", encoding="ascii")
 
@@ -59,19 +61,20 @@ def read_partition(path: Path, vertices: int, k: int) -> Ids:
     Raises:
         HmetisError: the number of lines is wrong, or a line is not a block.
     """
-    numbers, start, lines = read_rows(path.read_bytes(), str(path))
-    overlong_row = np.flatnonzero(np.diff(start) != 1)[:1].tolist()
-    if overlong_row or len(lines) > vertices:
+    blocks, row_start, line_numbers = read_rows(path.read_bytes(), str(path))
+    overlong_rows = np.flatnonzero(np.diff(row_start) != 1)[:1].tolist()  # only the first is needed
+    if overlong_rows or len(line_numbers) > vertices:
         # Report the first row with several numbers, or the first surplus row, whichever is earlier.
-        line = lines[min([*overlong_row, vertices])]
+        line = line_numbers[min([*overlong_rows, vertices])]
         raise HmetisError(f"{path}:{line}: expected one block for each of {vertices} vertices")
-    out_of_range = np.flatnonzero(numbers >= k)[:1].tolist()
-    if out_of_range:
-        at = out_of_range[0]
-        raise HmetisError(f"{path}:{lines[at]}: expected a number from 0 to {k - 1}, not '{numbers[at]}'")
-    if len(lines) < vertices:
-        raise HmetisError(f"{path}: {len(lines)} blocks for {vertices} vertices")
-    return numbers.astype(np.int32)
+    out_of_range_rows = np.flatnonzero(blocks >= k)[:1].tolist()
+    if out_of_range_rows:
+        row = out_of_range_rows[0]
+        line = line_numbers[row]
+        raise HmetisError(f"{path}:{line}: expected a number from 0 to {k - 1}, not '{blocks[row]}'")
+    if len(line_numbers) < vertices:
+        raise HmetisError(f"{path}: {len(line_numbers)} blocks for {vertices} vertices")
+    return blocks.astype(np.int32)
 
 
 def write_partition(path: Path, part: Ids) -> None:

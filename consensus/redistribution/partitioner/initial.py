@@ -1,8 +1,14 @@
 """Computes the initial partition of the coarsest hypergraph in the multilevel scheme.
 
-Several partitions are tried and refined, and the best one is used. Some are random. The others come from
-greedy hypergraph growing (Karypis and Kumar 1999): the lightest block repeatedly takes the unassigned
-(*free*) vertex that shares the heaviest nets with it.
+The multilevel scheme (:mod:`.multilevel`) merges vertices until the hypergraph is small. This module splits
+that small hypergraph into k *blocks*. It tries several partitions, refines each, and returns the best.
+
+Some tries are random. The others use greedy hypergraph growing (Karypis and Kumar 1999). In each step of
+growing, the lightest block receives one unassigned (*free*) vertex: the one with which it shares the heaviest
+*nets* (hyperedges).
+
+A vertex has two weights: its number of accounts (column 0) and its load (column 1). ``limit`` holds the
+maximum of each weight per block.
 """
 
 from __future__ import annotations
@@ -16,7 +22,7 @@ from consensus.redistribution.partitioner.gains import Rows, Terms
 from consensus.redistribution.partitioner.refine import Stall, refine
 
 GROW_MAX: Final = 6_000
-"""With more vertices, only random partitions are tried, because each growing step scans every free vertex."""
+"""Growing is used only up to this many vertices, because each of its steps scans every free vertex."""
 WORK: Final = 400_000
 """Budget of vertex visits for all tries together."""
 TRIES_MAX: Final = 24
@@ -24,7 +30,7 @@ TRIES_MIN: Final = 4
 
 
 class Tries(NamedTuple):
-    """The maximum number of initial partitions to try, and when to stop refining each."""
+    """Try at most ``most`` initial partitions. ``stall`` says when to stop refining each of them."""
 
     most: int = TRIES_MAX
     stall: Stall = Stall(share=0.5)
@@ -34,41 +40,47 @@ TRIES: Final = Tries()
 
 
 def best_of_tries(graph: Rows, k: int, term: Terms, seeds: Seeds, fixed: Ids, effort: Tries) -> Ids:
-    """The best of several refined initial partitions: the least overloaded, then the cheapest.
+    """Return the best of several refined initial partitions.
 
-    ``fixed`` has shape (n,). It holds the block of each locked vertex and -1 for the others.
+    Partitions are compared by *overload*, the amount by which they exceed the limits, and then by cost.
+
+    ``term`` holds the constraints, and ``seeds`` is the state of the random number generator. ``fixed`` holds
+    the block of each vertex that must not move (a *locked* vertex), and -1 for the others.
     """
     vertices = len(graph.vertex_weight)
     work_per_try = max(vertices * 10, 1)
-    tries = min(effort.most, max(TRIES_MIN, WORK // work_per_try))
-    best: Ids | None = None
+    try_count = min(effort.most, max(TRIES_MIN, WORK // work_per_try))
+    best_part: Ids | None = None
     best_key = (0.0, 0)
-    for number in range(tries):
+    for try_index in range(try_count):
         # Every fourth try is random.
-        if vertices <= GROW_MAX and number % 4 != 3:
+        if vertices <= GROW_MAX and try_index % 4 != 3:
             part = _grow_partition(graph, k, term.limit, seeds, fixed)
         else:
             part = _random_partition(graph, k, term.limit, seeds, fixed)
         cost_before = _cost(graph, part, k, term.pull)
         part, gain, overload = refine(graph, part, k, term, seeds, passes=6, stall=effort.stall)
         key = (overload, cost_before - gain)
-        if best is None or key < best_key:
-            best, best_key = part, key
-    assert best is not None
-    return best
+        if best_part is None or key < best_key:
+            best_part, best_key = part, key
+    assert best_part is not None
+    return best_part
 
 
 @compiled
 def _cost(graph: Rows, part: Ids, k: int, pull: Ints) -> int:
-    """Each net costs its weight for every block beyond its first. The rewards in ``pull`` are subtracted."""
-    last_net_in = np.full(k, -1, dtype=np.int64)
+    """The cost of a partition: each net costs its weight for every block that it touches beyond the first.
+
+    ``pull[vertex, block]`` is a reward for having the vertex in that block, and is subtracted from the cost.
+    """
+    last_net_by_block = np.full(k, -1, dtype=np.int64)
     total = 0
     for net in range(len(graph.net_weight)):
         blocks_touched = 0
         for at in range(graph.net_start[net], graph.net_start[net + 1]):
             block = part[graph.pins[at]]
-            if last_net_in[block] != net:
-                last_net_in[block] = net
+            if last_net_by_block[block] != net:
+                last_net_by_block[block] = net
                 blocks_touched += 1
         total += (blocks_touched - 1) * graph.net_weight[net]
     if len(pull):
@@ -78,13 +90,14 @@ def _cost(graph: Rows, part: Ids, k: int, pull: Ints) -> int:
 
 
 @compiled
-def _lightest(block_weight: Ints, limit: Ints, k: int) -> int:
-    best, best_share = 0, np.inf
-    for b in range(k):
-        share = max(block_weight[b, 0] / max(limit[0], 1), block_weight[b, 1] / max(limit[1], 1))
-        if share < best_share:
-            best, best_share = b, share
-    return best
+def _lightest_block(block_weight: Ints, limit: Ints, k: int) -> int:
+    """The block that is least full, relative to the limits."""
+    best_block, min_fullness = 0, np.inf
+    for block in range(k):
+        fullness = max(block_weight[block, 0] / max(limit[0], 1), block_weight[block, 1] / max(limit[1], 1))
+        if fullness < min_fullness:
+            best_block, min_fullness = block, fullness
+    return best_block
 
 
 @compiled
@@ -99,29 +112,32 @@ def _random_partition(graph: Rows, k: int, limit: Ints, seeds: Seeds, fixed: Ids
     vertices = len(graph.vertex_weight)
     part = fixed.copy()
     block_weight = np.zeros((k, 2), dtype=np.int64)
-    share = np.zeros(vertices)
+    share_of_limit = np.zeros(vertices)  # how heavy each vertex is, indexed like ``order``
     order = shuffled(vertices, seeds)
     for at in range(vertices):
         vertex = order[at]
         if part[vertex] >= 0:
             _add_weight(graph, block_weight, part[vertex], vertex)
         for column in range(2):
-            share[at] = max(share[at], graph.vertex_weight[vertex, column] / max(limit[column], 1))
-    for at in np.argsort(-share, kind="mergesort"):
+            share = graph.vertex_weight[vertex, column] / max(limit[column], 1)
+            share_of_limit[at] = max(share_of_limit[at], share)
+    for at in np.argsort(-share_of_limit, kind="mergesort"):
         vertex = order[at]
         if part[vertex] < 0:
-            part[vertex] = _lightest(block_weight, limit, k)
+            part[vertex] = _lightest_block(block_weight, limit, k)
             _add_weight(graph, block_weight, part[vertex], vertex)
     return part
 
 
 @compiled
 def _grow_partition(graph: Rows, k: int, limit: Ints, seeds: Seeds, fixed: Ids) -> Ids:
+    """Build a partition by greedy hypergraph growing."""
     vertices = len(graph.vertex_weight)
     part = np.full(vertices, -1, dtype=np.int32)
     block_weight = np.zeros((k, 2), dtype=np.int64)
+    # For each vertex and block, the weight of the vertex's nets that already touch the block.
     shared_weight = np.zeros((vertices, k), dtype=np.int64)
-    net_touches = np.zeros((len(graph.net_weight), k), dtype=np.bool_)
+    net_touches_block = np.zeros((len(graph.net_weight), k), dtype=np.bool_)
     order = shuffled(vertices, seeds)  # its first ``free_count`` entries are the free vertices
     free_count = vertices
     next_fixed = 0
@@ -134,40 +150,42 @@ def _grow_partition(graph: Rows, k: int, limit: Ints, seeds: Seeds, fixed: Ids) 
             vertex, target = next_fixed, fixed[next_fixed]
             next_fixed += 1
         else:
-            target = _lightest(block_weight, limit, k)
-            best_shared = 0
-            # The random order breaks ties, and picks the vertex if none shares a net with the block.
-            shift = draw(seeds, free_count)
+            target = _lightest_block(block_weight, limit, k)
+            best_shared_weight = 0
+            # Scan the free vertices from a random position, so that ties are broken at random.
+            scan_start = draw(seeds, free_count)
             for at in range(free_count):
-                other = order[(at + shift) % free_count]
-                if shared_weight[other, target] > best_shared:
+                candidate = order[(at + scan_start) % free_count]
+                if shared_weight[candidate, target] > best_shared_weight:
                     has_room = True
                     for column in range(2):
-                        if block_weight[target, column] + graph.vertex_weight[other, column] > limit[column]:
+                        new_weight = block_weight[target, column] + graph.vertex_weight[candidate, column]
+                        if new_weight > limit[column]:
                             has_room = False
                     if has_room:
-                        vertex, best_shared = other, shared_weight[other, target]
-            if vertex < 0:
-                vertex = order[shift]
+                        vertex, best_shared_weight = candidate, shared_weight[candidate, target]
+            if vertex < 0:  # no vertex that fits shares a net with the block
+                vertex = order[scan_start]
         part[vertex] = target
         _add_weight(graph, block_weight, target, vertex)
+        # Remove the vertex from the free vertices.
         for at in range(free_count):
             if order[at] == vertex:
                 order[at] = order[free_count - 1]
                 break
         free_count -= 1
-        for place in range(graph.vertex_start[vertex], graph.vertex_start[vertex + 1]):
-            net = graph.nets[place]
-            if net_touches[net, target]:
+        for net_at in range(graph.vertex_start[vertex], graph.vertex_start[vertex + 1]):
+            net = graph.nets[net_at]
+            if net_touches_block[net, target]:
                 continue
-            net_touches[net, target] = True
+            net_touches_block[net, target] = True
             for at in range(graph.net_start[net], graph.net_start[net + 1]):
                 shared_weight[graph.pins[at], target] += graph.net_weight[net]
     return part
 
 
 def fixed_blocks(part: Ids | None, locked: Flags, vertices: int) -> Ids:
-    """Shape (n,): the block of each locked vertex, -1 for the others."""
+    """An array with the block of each locked vertex, and -1 for the other vertices."""
     fixed = np.full(vertices, -1, dtype=np.int32)
     if part is not None and len(locked):
         fixed[locked] = part[locked]

@@ -1,6 +1,7 @@
-"""Runs the partitioner Mt-KaHyPar, for comparison (Gottesbüren, Heuer, Maas, Sanders and Schlag 2024).
+"""Runs the hypergraph partitioner Mt-KaHyPar, so that it can be compared with the project's partitioner.
 
-It is not a dependency of the project: ``pip install mtkahypar`` installs it.
+Mt-KaHyPar (Gottesbüren, Heuer, Maas, Sanders and Schlag 2024) is not a dependency of the project. Install it
+with ``pip install mtkahypar``.
 """
 
 from __future__ import annotations
@@ -20,10 +21,14 @@ class EngineMissingError(RuntimeError):
 
 
 def partition(graph: Hypergraph, k: int, epsilon: float, seed: int) -> Ids:
-    """Partition with the default preset, one thread, the connectivity objective (km1) and balanced loads.
+    """Split the vertices into ``k`` blocks, and return the block of each vertex.
+
+    Mt-KaHyPar runs its default preset on one thread. It minimizes *km1*: each net (hyperedge) costs its
+    weight for every block that it touches beyond the first. The load of a block may exceed the mean by the
+    fraction ``epsilon``.
 
     Raises:
-        EngineMissingError: it is not installed.
+        EngineMissingError: Mt-KaHyPar is not installed.
     """
     try:
         import mtkahypar
@@ -38,21 +43,21 @@ def partition(graph: Hypergraph, k: int, epsilon: float, seed: int) -> Ids:
         graph.pins[graph.net_start[net] : graph.net_start[net + 1]].tolist() for net in range(graph.net_count)
     ]
     loads = graph.vertex_weight[:, LOAD].tolist()
-    native = library.create_hypergraph(
+    library_graph = library.create_hypergraph(
         context, graph.vertices, graph.net_count, nets, loads, graph.net_weight.tolist()
     )
-    result = native.partition(context)
-    return np.array([result.block_id(vertex) for vertex in range(graph.vertices)], dtype=np.int32)
+    partitioned_graph = library_graph.partition(context)
+    return np.array([partitioned_graph.block_id(vertex) for vertex in range(graph.vertices)], dtype=np.int32)
 
 
 def _main(arguments: list[str]) -> None:
     """Run as a program, with the arguments FILE.hgr K EPSILON SEED OUTPUT.
 
-    This lets Mt-KaHyPar be installed for a different Python interpreter than the project.
+    As a separate program, it can use another Python interpreter, in which Mt-KaHyPar is installed.
     """
-    path, k, epsilon, seed, output = arguments
-    part = partition(hmetis.read(Path(path)), int(k), float(epsilon), int(seed))
-    hmetis.write_partition(Path(output), part)
+    input_path, k, epsilon, seed, output_path = arguments
+    part = partition(hmetis.read(Path(input_path)), int(k), float(epsilon), int(seed))
+    hmetis.write_partition(Path(output_path), part)
 
 
 if __name__ == "__main__":

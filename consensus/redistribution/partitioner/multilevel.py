@@ -1,11 +1,13 @@
 """Multilevel hypergraph partitioning.
 
-The hypergraph is coarsened repeatedly by merging vertices, which gives a series of ever smaller *levels*. The
-coarsest level is partitioned. That partition is then projected back and refined, level by level.
+A partition assigns each vertex (an account) to one of k *blocks* (clusters). The hypergraph is coarsened
+repeatedly by merging vertices, which gives a series of ever smaller *levels*. The coarsest level is
+partitioned. That partition is then copied back to each finer level in turn, and *refined* there: single
+vertices are moved to lower the cost.
 
-A *V-cycle* repeats this from an existing partition. It merges only vertices of the same block, so the
-coarsest level starts with the same cost. Refinement can then move groups of vertices that it could not move
-one by one (Karypis and Kumar 1999, section 3.3).
+A *V-cycle* repeats this process from an existing partition. It merges only vertices of the same block, so the
+partition is also valid on the coarsest level, and has the same cost there. Refinement can then move groups of
+vertices that it could not move one by one (Karypis and Kumar 1999, section 3.3).
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ COARSEST: Final = 40
 HEAVIEST: Final = 1.2
 """Maximum weight of a merged vertex, as a multiple of the mean weight at the coarsest level."""
 SHRINK_MIN: Final = 0.03
-"""Coarsening stops when a level removes a smaller share of the vertices."""
+"""Coarsening stops when a new level would remove less than this fraction of the vertices."""
 LEVELS_MAX: Final = 40
 
 
@@ -50,14 +52,15 @@ def multilevel(
         graph: the hypergraph.
         k: the number of blocks.
         limit: shape (2,): maximum accounts and load per block.
-        seeds: the state of the random number generator; it advances.
+        seeds: the state of the random number generator, which is modified in place.
         start: shape (n,): the partition that a V-cycle starts from.
-        fixed: shape (n,): the block of each locked vertex, -1 for the others. None locks no vertex.
-        pull: shape (n, k): the reward for having a vertex in a block. With None, moving a vertex has no
-            price.
+        fixed: shape (n,): the block of each vertex that must not move (a *locked* vertex), and -1 for the
+            others. If it is None, every vertex may move.
+        pull: shape (n, k): the reward for having a vertex in a block. It is used to put a price on moving an
+            account. If it is None, there are no rewards.
         tries: how many initial partitions to try on the coarsest hypergraph.
         stall: when the refinement of a level gives up.
-        observer: receives an event for each level and for the moves of each pass, unless it is None.
+        observer: an optional callback for trace events, which describe each level and the moves made on it.
         label: fields added to each event.
     """
     locked = np.zeros(0, dtype=np.bool_) if fixed is None else fixed >= 0
@@ -71,33 +74,35 @@ def multilevel(
     target_size = COARSEST * k
     max_merged_weight = np.maximum(HEAVIEST * total_weight / target_size, 1).astype(np.int64)
     while levels[-1].graph.vertices > target_size and len(levels) < LEVELS_MAX:
-        finer = levels[-1].graph
+        fine_graph = levels[-1].graph
         # A level shrinks by a factor of 1.8 at most, so that there are enough levels to refine.
-        min_vertices = max(target_size, int(finer.vertices / 1.8))
+        min_vertices = max(target_size, int(fine_graph.vertices / 1.8))
+        # ``cluster`` groups the vertices to be merged. ``onto`` maps each vertex to its coarse vertex.
         onto, coarse_size = cluster(
-            rows(finer), part_by_level[-1], locked_by_level[-1], max_merged_weight, min_vertices, seeds
+            rows(fine_graph), part_by_level[-1], locked_by_level[-1], max_merged_weight, min_vertices, seeds
         )
-        if coarse_size > (1 - SHRINK_MIN) * finer.vertices:
+        if coarse_size > (1 - SHRINK_MIN) * fine_graph.vertices:
             break
-        levels.append(Level(contract(finer, onto, coarse_size), onto))
-        pull_by_level.append(
-            summed(pull_by_level[-1], onto, coarse_size) if len(pull_by_level[-1]) else pull_by_level[-1]
-        )
-        part_by_level.append(_coarse_values(part_by_level[-1], onto, coarse_size))
-        locked_by_level.append(_coarse_values(locked_by_level[-1], onto, coarse_size))
-        fixed_by_level.append(_coarse_values(fixed_by_level[-1], onto, coarse_size))
+        levels.append(Level(contract(fine_graph, onto, coarse_size), onto))
+        fine_pull = pull_by_level[-1]
+        pull_by_level.append(summed(fine_pull, onto, coarse_size) if len(fine_pull) else fine_pull)
+        part_by_level.append(_map_to_coarse_level(part_by_level[-1], onto, coarse_size))
+        locked_by_level.append(_map_to_coarse_level(locked_by_level[-1], onto, coarse_size))
+        fixed_by_level.append(_map_to_coarse_level(fixed_by_level[-1], onto, coarse_size))
         if observer is not None:
-            coarse = levels[-1].graph
+            coarse_graph = levels[-1].graph
             observer(
                 {
-                    "k": "hg.level", **(label or {}), "level": len(levels) - 1, "vertices": coarse.vertices,
-                    "nets": coarse.net_count, "pins": len(coarse.pins),
+                    "k": "hg.level",  # this "k" is the kind of event
+                    **(label or {}), "level": len(levels) - 1, "vertices": coarse_graph.vertices,
+                    "nets": coarse_graph.net_count, "pins": len(coarse_graph.pins),
                 }
             )  # fmt: skip
+    # Go back from the coarsest level to the finest, and refine the partition on each.
     part = part_by_level[-1]
     for depth in range(len(levels) - 1, -1, -1):
         level_graph: Rows = rows(levels[depth].graph)
-        term = Terms(
+        constraints = Terms(
             limit,
             pull_by_level[depth],
             home=np.zeros(0, dtype=np.int32),
@@ -105,20 +110,20 @@ def multilevel(
             locked=locked_by_level[depth],
         )
         if depth == len(levels) - 1 and start is None:
-            part = best_of_tries(level_graph, k, term, seeds, fixed_by_level[depth], tries)
+            part = best_of_tries(level_graph, k, constraints, seeds, fixed_by_level[depth], tries)
         level_label = None if observer is None else {**(label or {}), "level": depth}
         part, _gain, _overload = refine(
-            level_graph, part, k, term, seeds, stall=stall, observer=observer, label=level_label
+            level_graph, part, k, constraints, seeds, stall=stall, observer=observer, label=level_label
         )
         if depth > 0:
             part = part[levels[depth].onto]
     return part
 
 
-def _coarse_values(values: Any, onto: Ids, count: int) -> Any:
+def _map_to_coarse_level(values: Any, onto: Ids, coarse_size: int) -> Any:
     """Map per-vertex values to the next coarser level. Vertices that are merged have equal values."""
     if not len(values):
         return values
-    result = np.empty(count, dtype=values.dtype)
-    result[onto] = values
-    return result
+    coarse_values = np.empty(coarse_size, dtype=values.dtype)
+    coarse_values[onto] = values
+    return coarse_values

@@ -1,7 +1,10 @@
-"""Runs two partition searches in parallel, one of them in a thread. Numba-compiled code releases the GIL.
+"""Runs two partition searches in parallel, one of them in a background thread.
 
-Events are buffered, so that their order is deterministic. The observer gets all events of the first search
-before those of the second, on the caller's thread.
+The searches can use two cores, because their Numba-compiled code releases the GIL.
+
+Both searches report their progress as events to a callback, the *observer*. The events are buffered, so that
+their order is deterministic: the observer gets all events of the first search before those of the second.
+The observer is always called on the caller's thread.
 """
 
 from __future__ import annotations
@@ -20,7 +23,8 @@ class Parallel(Generic[T]):
 
     Args:
         work: the first search. It is passed a callback for its events, or None if there is no observer.
-        ended: called on the caller's thread with the result, before any event of the second search.
+        ended: a callback for the result of the first search. It is called on the caller's thread, before the
+            observer gets any event of the second search.
         observer: receives the events of both searches.
     """
 
@@ -31,14 +35,14 @@ class Parallel(Generic[T]):
         self._observer = observer
         self._first_events: list[dict[str, Any]] = []
         self._second_events: list[dict[str, Any]] = []
-        self._joined = False
+        self._is_result_delivered = False
         self._pool = ThreadPoolExecutor(1)
-        self._first_search = self._pool.submit(work, None if observer is None else self._first_events.append)
+        self._first_future = self._pool.submit(work, None if observer is None else self._first_events.append)
 
     def __enter__(self) -> Parallel[T]:
         return self
 
-    def __exit__(self, *raised: object) -> None:
+    def __exit__(self, *exc_info: object) -> None:
         self._pool.shutdown()
 
     @property
@@ -48,7 +52,7 @@ class Parallel(Generic[T]):
 
     def _buffer_second_event(self, event: dict[str, Any]) -> None:
         self._second_events.append(event)
-        if self._first_search.done():
+        if self._first_future.done():
             self.join()
 
     def join(self) -> None:
@@ -57,9 +61,9 @@ class Parallel(Generic[T]):
         Raises:
             Exception: what the first search raised.
         """
-        result = self._first_search.result()
-        if not self._joined:
-            self._joined = True
+        result = self._first_future.result()
+        if not self._is_result_delivered:
+            self._is_result_delivered = True
             self._flush(self._first_events)
             self._on_result(result)
         self._flush(self._second_events)

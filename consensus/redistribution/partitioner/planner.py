@@ -1,12 +1,15 @@
 """Makes a redistribution plan: which accounts move to which cluster, in which order, and what that saves.
 
-The input is a *window*, a sample of recent transactions. A partition overfits the traffic that it was made
-from. For example, with uniform random traffic, a partition lowers the cross-cluster share of its own window
-from 66.7 % to 40.9 %, yet saves nothing on new traffic.
+The input is a *window*, a sample of recent transactions. From it, the planner computes a new *placement* (a
+partition): an array with the cluster of each account. The aim is to lower the *cross-shard share*, the
+percentage of transactions that touch more than one cluster.
 
-So the planner holds out a part of the window, makes a *trial* partition from the rest, and evaluates it on
-the held-out part. The difference between the trial's results on the two parts measures the overfitting, and
-is used to correct the prediction for the final plan (ADR 52 has the measurements). If the trial saves too
+A placement overfits the traffic that it was made from. For example, with uniform random traffic, it lowers
+the cross-shard share of its window from 66.7 % to 40.9 %, yet saves nothing on new traffic.
+
+So the planner holds out a part of the window, makes a *trial* placement from the rest, and evaluates it on
+the held-out part. The difference between the trial's results on the two parts measures the overfitting. The
+prediction for the final plan is corrected for it (ADR 52 has the measurements). If the trial saves too
 little, or the window has too few transactions, the plan is refused and nothing moves.
 """
 
@@ -43,19 +46,22 @@ It is above 1 so that the price of a move, also an integer, can be a fraction of
 ERRORS_MIN: Final = 3.0
 """The drop in the cross-shard share must also exceed this many standard errors, to rule out noise."""
 HELD_OUT_SHARE: Final = (0.2, 0.5)
+"""The smallest and the largest fraction of the window that may be held out."""
 HELD_OUT: Final = 2_500
-"""Number of transactions to hold out, clamped to ``HELD_OUT_SHARE`` of the window."""
+"""The number of transactions to hold out, within the bounds of ``HELD_OUT_SHARE``."""
 FADES: Final = 2
 """The exponent in the estimate of how much the final plan overfits.
 
 The final plan uses the whole window, so it overfits less than the trial. The estimate is the trial's
-overfitting times ``training_share ** FADES``. The exponent was measured (ADR 52).
+overfitting times ``training_share ** FADES``, where ``training_share`` is the fraction of the window that the
+trial used. The exponent was measured (ADR 52).
 """
 SETTLED_PCT: Final = 25.0
 """Selects the likely cause that is reported when a plan saves too little.
 
-Below this cross-shard share, the placement is already good. Otherwise, the traffic has no groups. With a
-random placement, half or more of the transactions would cross clusters.
+If the cross-shard share is below this percentage, the cause is that the placement is already good. (With a
+random placement, the share would be 50 % or more.) Otherwise, the cause is that accounts do not trade in
+groups.
 """
 TABLE_SHARES: Final = (0.05, 0.1, 0.25, 0.5, 0.75, 1.0)
 """The fractions of a plan's moves for which ``Plan.table`` reports the benefit."""
@@ -67,13 +73,14 @@ class Options:
 
     Attributes:
         k: the number of clusters.
-        epsilon: the allowed imbalance of accounts.
-        load_epsilon: the allowed imbalance of load, or None to ignore load.
+        epsilon: the allowed imbalance of accounts: the fraction by which a cluster may exceed the mean.
+        load_epsilon: the allowed imbalance of load (accesses), or None to ignore load.
         price: how many cross-cluster transactions of the window a move must save, rounded to eighths. The
             default is 0.5. With ``flat_only`` it is 1.25, so that noise does not move accounts.
         max_moves: maximum number of accounts to move, or None for no limit.
-        flat_only: only refine the present placement, for a bank that has been partitioned before.
-        transient: the allowed imbalance while the plan is carried out, of accounts and of load.
+        flat_only: only improve the current placement by single moves, instead of also partitioning from
+            scratch. This suits a bank that has been partitioned before.
+        transient: the allowed imbalance of both accounts and load while the plan is carried out.
         seed: the seed of all random choices.
     """
 
@@ -98,7 +105,8 @@ class Move(NamedTuple):
 
     Attributes:
         saved: how many cross-cluster transactions of the window the move saves.
-        here, there: the transactions that the account shares with accounts of its old and its new cluster.
+        here: the number of transactions that the account shares with accounts of its old cluster.
+        there: the same for its new cluster.
         load: the number of accesses to the account.
     """
 
@@ -112,7 +120,7 @@ class Move(NamedTuple):
 
 
 class Figures(NamedTuple):
-    """How good a placement is, measured on ``window`` transactions."""
+    """How good a placement is. ``window`` is the number of transactions on which this was measured."""
 
     cross_shard_pct: float
     load_imbalance_pct: float
@@ -139,8 +147,8 @@ class Plan:
         id: a digest of the moves; equal plans have equal ids.
         status: ``planned`` or ``refused``.
         reason: why the plan was refused; otherwise empty.
-        moves: the moves in their order; accounts are vertices, numbered from 0.
-        before: figures of the present placement, on the window.
+        moves: the moves in their order; accounts are numbered from 0 here.
+        before: figures of the current placement, measured on the window.
         predicted: figures after all moves; the cross-shard share is the one expected on new traffic.
         table: the costs that remain if only a part of the moves is made (see ``TABLE_SHARES``).
         method: the partitioner's method that found the placement.
@@ -164,10 +172,14 @@ def plan(
     locked: Flags | None = None,
     observer: Observer | None = None,
 ) -> Plan:
-    """Make a plan from the placement ``current``, shape (n,); the same arguments give the same plan.
+    """Make a plan. The same arguments give the same plan.
 
-    ``seen`` is the window of traffic. ``locked``, shape (n,), flags accounts that must not move. ``observer``
-    receives the trace events of the search.
+    Args:
+        seen: the window of traffic.
+        current: the current placement.
+        options: the constraints of the plan.
+        locked: a flag for each account, set if the account must not move.
+        observer: receives the trace events of the search.
 
     Raises:
         ValueError: the placement does not fit the window, or an option is out of range.
@@ -175,66 +187,79 @@ def plan(
     current = np.ascontiguousarray(current, dtype=np.int32)
     if options.price_in_scale < 0 or (options.max_moves is not None and options.max_moves < 0):
         raise ValueError("price, max_moves: must be 0 or more")
-    occurrences = np.repeat(seen.weight, np.diff(seen.start))
-    covered = coverage(seen.count, np.bincount(seen.accounts, occurrences, seen.vertices))
-    if not covered.is_enough:
-        before = _figures(seen, hypergraph(seen), current, options.k)
-        return _refused(covered.refusal, before, before)
+    # ``seen.accounts`` lists the accounts of all transactions. Give each entry its transaction's weight.
+    entry_weights = np.repeat(seen.weight, np.diff(seen.start))
+    transactions_per_account = np.bincount(seen.accounts, entry_weights, seen.vertices)
+    window_coverage = coverage(seen.count, transactions_per_account)
+    if not window_coverage.is_enough:
+        figures_before = _measure_placement(seen, hypergraph(seen), current, options.k)
+        return _refused_plan(window_coverage.refusal, figures_before, figures_before)
     min_share, max_share = HELD_OUT_SHARE
     held_out_share = min(max(HELD_OUT / seen.count, min_share), max_share)
-    training_part, held_out_part = split(seen, 1 - held_out_share, options.seed)
+    training_window, held_out_window = split(seen, 1 - held_out_share, options.seed)
     # Scale up the training part's weights, so that price and limits mean the same as for the whole window.
-    factor = round(SCALE * seen.count / max(training_part.count, 1))
+    training_scale = round(SCALE * seen.count / max(training_window.count, 1))
     with ThreadPoolExecutor(1) as pool:
-        whole_graph: list[Future[Hypergraph]] = []
-        trial, trial_method = _find_placement(
-            _scaled(hypergraph(training_part), factor), current, options, locked, _trial_observer(observer),
-            # Build the whole window's hypergraph only after the trial search, to limit peak memory.
-            after_search=lambda: whole_graph.append(pool.submit(hypergraph, seen)),
+        # The whole window's hypergraph is built in the background. To limit peak memory, that starts only
+        # after the trial search. The callback stores the future in this list.
+        graph_futures: list[Future[Hypergraph]] = []
+        training_graph = _scale_net_weights(hypergraph(training_window), training_scale)
+        trial_placement, trial_method = _find_placement(
+            training_graph, current, options, locked, _trial_observer(observer),
+            after_search=lambda: graph_futures.append(pool.submit(hypergraph, seen)),
         )  # fmt: skip
-        graph = _scaled(whole_graph[0].result(), SCALE)
-    before = _figures(seen, graph, current, options.k)
-    held_out_pct_before = cross_shard_pct(held_out_part, current)
-    held_out_pct_after = cross_shard_pct(held_out_part, trial)
-    gain = held_out_pct_before - held_out_pct_after
-    overfitting = held_out_pct_after - cross_shard_pct(training_part, trial)
-    trial_figures = _figures(held_out_part, hypergraph(held_out_part), trial, options.k)
-    load_gain = before.load_imbalance_pct - trial_figures.load_imbalance_pct
-    improves_load = options.load_epsilon is not None and load_gain >= LOAD_GAIN_MIN_POINTS
+        del training_graph  # free its memory
+        graph = _scale_net_weights(graph_futures[0].result(), SCALE)
+    figures_before = _measure_placement(seen, graph, current, options.k)
+    held_out_pct_before = cross_shard_pct(held_out_window, current)
+    held_out_pct_after = cross_shard_pct(held_out_window, trial_placement)
+    gain_points = held_out_pct_before - held_out_pct_after
+    overfitting_points = held_out_pct_after - cross_shard_pct(training_window, trial_placement)
+    trial_figures = _measure_placement(
+        held_out_window, hypergraph(held_out_window), trial_placement, options.k
+    )
+    load_gain_points = figures_before.load_imbalance_pct - trial_figures.load_imbalance_pct
+    improves_load = options.load_epsilon is not None and load_gain_points >= LOAD_GAIN_MIN_POINTS
     cross_share = held_out_pct_before / 100
     # The standard error of a difference of two proportions, in percentage points.
-    standard_error = 100 * (2 * cross_share * (1 - cross_share) / max(held_out_part.count, 1)) ** 0.5
-    min_gain = max(GAIN_MIN_POINTS, ERRORS_MIN * standard_error)
-    if gain < min_gain and not improves_load:
-        predicted = before._replace(cross_shard_pct=round(held_out_pct_after, 3))
-        return _refused(_not_worth_it(held_out_pct_before, held_out_pct_after, min_gain), before, predicted)
-    # The trial was made from most of the window, so its partition is a good start for all of it.
-    start = None if trial_method == FLAT else trial
-    target, method = _find_placement(graph, current, options, locked, observer, start=start)
-    move_rows = _ordered_moves(graph, current, target, options)
-    after = _figures(seen, graph, target, options.k)
-    predicted_pct = after.cross_shard_pct + overfitting * (1 - held_out_share) ** FADES
-    after = after._replace(cross_shard_pct=round(min(max(predicted_pct, 0.0), 100.0), 3))
+    standard_error = 100 * (2 * cross_share * (1 - cross_share) / max(held_out_window.count, 1)) ** 0.5
+    min_gain_points = max(GAIN_MIN_POINTS, ERRORS_MIN * standard_error)
+    if gain_points < min_gain_points and not improves_load:
+        predicted = figures_before._replace(cross_shard_pct=round(held_out_pct_after, 3))
+        reason = _too_little_gain_reason(held_out_pct_before, held_out_pct_after, min_gain_points)
+        return _refused_plan(reason, figures_before, predicted)
+    # The trial used at least half of the window, so its placement is a good start for the final search.
+    # The exception is a result of the *flat* method, which only improves the current placement.
+    start = None if trial_method == FLAT else trial_placement
+    target_placement, method = _find_placement(graph, current, options, locked, observer, start=start)
+    move_rows = _ordered_moves(graph, current, target_placement, options)
+    figures_after = _measure_placement(seen, graph, target_placement, options.k)
+    training_share = 1 - held_out_share
+    predicted_pct = figures_after.cross_shard_pct + overfitting_points * training_share**FADES
+    figures_after = figures_after._replace(cross_shard_pct=round(min(max(predicted_pct, 0.0), 100.0), 3))
     table = _benefit_table(seen, graph, current, move_rows, options.k)
     planned_moves = [_move_from_row(row) for row in move_rows.tolist()]
-    return Plan(_digest(planned_moves), "planned", "", planned_moves, before, after, table, method)
+    return Plan(
+        _digest(planned_moves), "planned", "", planned_moves, figures_before, figures_after, table, method
+    )
 
 
-def _not_worth_it(before: float, after: float, needed: float) -> str:
+def _too_little_gain_reason(pct_before: float, pct_after: float, min_gain_points: float) -> str:
     """The reason for a plan that is refused because its trial saved too little."""
     cause = (
         "accounts that trade with each other share a cluster already"
-        if before < SETTLED_PCT
+        if pct_before < SETTLED_PCT
         else "accounts trade with all others alike, not in groups"
     )
     return (
-        f"{NO_STRUCTURE}: {before:.1f} % of the transactions cross clusters now, and with the best plan found"
-        f" {after:.1f} % would; a plan must save at least {needed:.1f} points. The likely cause: {cause}"
+        f"{NO_STRUCTURE}: {pct_before:.1f} % of the transactions cross clusters now, and with the best plan"
+        f" found {pct_after:.1f} % would; a plan must save at least {min_gain_points:.1f} points."
+        f" The likely cause: {cause}"
     )
 
 
 def _trial_observer(observer: Observer | None) -> Observer | None:
-    """Mark the events for ``observer`` as those of the trial."""
+    """Wrap ``observer``, so that each event is marked as belonging to the trial."""
     if observer is None:
         return None
     return lambda event: observer({**event, "trial": True})
@@ -249,11 +274,12 @@ def _find_placement(
     start: Ids | None = None,
     after_search: Callable[[], None] | None = None,
 ) -> tuple[Ids, str]:
-    """The new placement, within limits, prices and budget, and the method that found it.
+    """Search for a placement that respects ``options``. Returns it and the name of the method that found it.
 
-    ``after_search`` is called after the search, when its memory and one core are free.
+    ``after_search`` is called between the main search and the final refinement. At that point, the search has
+    released its memory and one CPU core.
     """
-    k, price, budget = options.k, options.price_in_scale, options.max_moves
+    k, price, max_moves = options.k, options.price_in_scale, options.max_moves
     limit = limits(graph, k, options.epsilon, options.load_epsilon)
     result = partition(
         graph, k, limit, options.seed, current=current, price=price, locked=locked,
@@ -261,57 +287,62 @@ def _find_placement(
     )  # fmt: skip
     if after_search is not None:
         after_search()
-    pull = homeward(graph, current, k, price)
+    stay_reward = homeward(graph, current, k, price)
     seeds = seed_state(options.seed)
     part, method = result.part, result.method
     if method != FLAT:
-        # Accounts whose move does not save its price stay where they are.
-        term = terms(limit, k, pull=pull, locked=locked)
-        part, _gain, _overload = refine(rows(graph), part, k, term, seeds, stall=QUICK.stall)
-    if budget is None or int((part != current).sum()) <= budget:
+        # Only the flat method has applied the price so far. Undo the moves that save less than the price.
+        constraints = terms(limit, k, pull=stay_reward, locked=locked)
+        part, _gain, _overload = refine(rows(graph), part, k, constraints, seeds, stall=QUICK.stall)
+    if max_moves is None or int((part != current).sum()) <= max_moves:
         return part, method
-    # Too many moves. Refine twice within the budget: once starting from the best ``budget`` moves, and once
-    # from the current placement. Take the better result.
-    bounded = terms(limit, k, pull=pull, home=current, budget=budget, locked=locked)
-    moves = _ordered_moves(graph, current, part, options)[:budget]
-    truncated = current.copy()
+    # There are too many moves. Refine twice with ``max_moves`` as a constraint, and use the better result.
+    # One run starts after the best ``max_moves`` moves, and the other starts from the current placement.
+    constraints_with_budget = terms(limit, k, pull=stay_reward, home=current, budget=max_moves, locked=locked)
+    moves = _ordered_moves(graph, current, part, options)[:max_moves]
+    partly_moved = current.copy()
     accounts, targets = moves[:, 0], moves[:, 2]
-    truncated[accounts] = targets
+    partly_moved[accounts] = targets
     results = []
-    for initial, initial_method in ((truncated, method), (current, FLAT)):
-        refined, _gain, _overload = refine(rows(graph), initial, k, bounded, seeds, stall=QUICK.stall)
-        results.append(judged(graph, refined, k, limit, current, initial_method))
+    for initial_part, initial_method in ((partly_moved, method), (current, FLAT)):
+        refined_part, _gain, _overload = refine(
+            rows(graph), initial_part, k, constraints_with_budget, seeds, stall=QUICK.stall
+        )
+        results.append(judged(graph, refined_part, k, limit, current, initial_method))
     best = min(results, key=lambda candidate: key(candidate, price))
     return best.part, best.method
 
 
 def _ordered_moves(graph: Hypergraph, current: Ids, target: Ids, options: Options) -> Ints:
     """The moves from ``current`` to ``target``, best first, as rows with the fields of :class:`Move`."""
-    slack = options.transient
-    limit = limits(graph, options.k, slack, None if options.load_epsilon is None else slack)
+    epsilon = options.transient
+    limit = limits(graph, options.k, epsilon, None if options.load_epsilon is None else epsilon)
     return greedy(rows(graph), terms(limit, options.k), current, target, options.k)
 
 
-def _figures(window: Window, graph: Hypergraph, part: Ids, k: int) -> Figures:
-    accounts, load = imbalances(graph, part, k)
+def _measure_placement(window: Window, graph: Hypergraph, part: Ids, k: int) -> Figures:
+    account_imbalance, load_imbalance = imbalances(graph, part, k)
     return Figures(
-        round(cross_shard_pct(window, part), 3), round(100 * load, 3), round(100 * accounts, 3), window.count
+        round(cross_shard_pct(window, part), 3),
+        round(100 * load_imbalance, 3),
+        round(100 * account_imbalance, 3),
+        window.count,
     )
 
 
 def _benefit_table(window: Window, graph: Hypergraph, current: Ids, moves: Ints, k: int) -> list[Benefit]:
-    part, done, table = current.copy(), 0, []
+    part, moves_done, table = current.copy(), 0, []
     km1, _cut = costs(graph, part, k)
-    for count in sorted({int(share * len(moves)) for share in TABLE_SHARES}):
-        accounts, _sources, targets, saved = moves[done:count, :4].T
+    for move_count in sorted({int(share * len(moves)) for share in TABLE_SHARES}):
+        accounts, _sources, targets, saved = moves[moves_done:move_count, :4].T
         part[accounts] = targets
         km1 -= int(saved.sum())
-        done = count
-        table.append(Benefit(count, round(cross_shard_pct(window, part), 3), km1 // SCALE))
+        moves_done = move_count
+        table.append(Benefit(move_count, round(cross_shard_pct(window, part), 3), km1 // SCALE))
     return table
 
 
-def _scaled(graph: Hypergraph, factor: int) -> Hypergraph:
+def _scale_net_weights(graph: Hypergraph, factor: int) -> Hypergraph:
     return replace(graph, net_weight=graph.net_weight * factor)
 
 
@@ -325,5 +356,5 @@ def _digest(moves: list[Move]) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
-def _refused(reason: str, before: Figures, predicted: Figures) -> Plan:
+def _refused_plan(reason: str, before: Figures, predicted: Figures) -> Plan:
     return Plan(_digest([]), "refused", reason, [], before, predicted)

@@ -1,12 +1,16 @@
 """Makes a plan in a separate process: ``python -m consensus.redistribution.partitioner.planning``.
 
-The input is a *window*, a sample of recent transactions. In the output, a *vertex* is an account, a *block*
-is a cluster (both numbered from 0), and a *net* is a set of accounts that occur together in a transaction.
+A plan says which accounts should move to which cluster. Planning keeps a core busy for seconds, and the
+compiled partitioner needs memory. Inside the web server, both would slow down the site.
 
-Planning keeps a core busy for seconds, and the compiled partitioner needs memory; both would slow down the
-site. The process reads one :class:`~consensus.redistribution.partitioner.request.Request` (msgpack) from
-stdin. It writes lines of JSON to stdout: the partitioner's events as they happen, ``{"event": {…}}``, and
-finally ``{"plan": {…}}``. With ``--warm`` it only compiles everything, so that the first plan is quick.
+The program reads one :class:`~consensus.redistribution.partitioner.request.Request` (msgpack) from stdin. The
+request holds a *window*, a sample of recent transactions. The program writes lines of JSON to stdout: first
+``{"event": {…}}`` for each event of the search, and finally ``{"plan": {…}}``. With ``--warm`` it only
+compiles the partitioner, so that the first plan is quick.
+
+A *vertex* is an account and a *block* is a cluster, both numbered from 0. A *net* is a set of accounts that
+occur together in a transaction, and these accounts are its *pins*. ``current`` is always the array with the
+block of each vertex before the plan.
 """
 
 from __future__ import annotations
@@ -37,6 +41,7 @@ NICE: Final = 5
 """The nice value for planning, so that the running bank has priority."""
 VERTICES_SHOWN: Final = 1_000
 NETS_SHOWN: Final = 1_500
+"""The maximum numbers of vertices and of nets in a :func:`snapshot`."""
 COURSE_POINTS: Final = 120
 """The number of points at which :func:`course` measures a plan."""
 EXPLAINED_MAX: Final = 10_000
@@ -73,23 +78,23 @@ def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict
     )
     moves_tried = 0
 
-    def observe(event: dict[str, Any]) -> None:
+    def forward_event(event: dict[str, Any]) -> None:
         nonlocal moves_tried
-        if event["k"] == "hg.moves":
+        if event["k"] == "hg.moves":  # this "k" is the kind of event
             moves_tried += len(event["moves"])
             if moves_tried > MOVES_TOLD_MAX:
                 return
         on_event(event)
 
-    new_plan = plan(traffic, current, options, locked=locked, observer=observe)
+    new_plan = plan(traffic, current, options, locked=locked, observer=forward_event)
     return {
         **asdict_of(new_plan),
-        "moves_told": min(moves_tried, MOVES_TOLD_MAX),
+        "moves_told": min(moves_tried, MOVES_TOLD_MAX),  # the moves sent as events
         "moves_tried": moves_tried,
         "scale": SCALE,
         "snapshot": snapshot(traffic, current, new_plan),
         "course": course(traffic, current, request.k, new_plan),
-        "weights": _weights(traffic, current, request.k).tolist(),
+        "weights": _block_weights(traffic, current, request.k).tolist(),
         "partners": partners(traffic, current, new_plan),
     }
 
@@ -100,107 +105,116 @@ def _array(data: bytes, dtype: str) -> Any:
 
 
 def asdict_of(made: Plan) -> dict[str, Any]:
-    """A plan as plain values: moves as rows in the order of :class:`planner.Move`."""
-    plain = asdict(made)
-    plain["moves"] = [list(move) for move in made.moves]
-    plain["before"] = made.before._asdict()
-    plain["predicted"] = made.predicted._asdict()
-    plain["table"] = [benefit._asdict() for benefit in made.table]
-    return plain
+    """Convert the plan ``made`` to plain values. Each move becomes a list of the fields of ``Move``."""
+    document = asdict(made)
+    document["moves"] = [list(move) for move in made.moves]
+    document["before"] = made.before._asdict()
+    document["predicted"] = made.predicted._asdict()
+    document["table"] = [benefit._asdict() for benefit in made.table]
+    return document
 
 
 def course(seen: Window, current: Ids, k: int, made: Plan) -> list[list[float]]:
-    """Show how cost and balance change as the plan's moves are made, measured on the window ``seen``.
+    """Measure how cost and balance change as the moves of the plan ``made`` are carried out.
 
-    Each row is (moves made, km1, load imbalance, account imbalance). km1 counts the clusters that
-    transactions touch beyond their first. An imbalance is the percentage by which the heaviest cluster
-    exceeds the mean. There are up to :data:`COURSE_POINTS` + 1 rows, from no moves to all. A plan without
-    moves has no rows.
+    Each row is (number of moves done, km1, load imbalance, account imbalance), measured on the window
+    ``seen``. The cost km1 counts the clusters that each transaction touches beyond its first. An imbalance is
+    the percentage by which the heaviest cluster exceeds the mean.
+
+    There are up to :data:`COURSE_POINTS` + 1 rows, from no moves to all. A plan without moves has no rows.
     """
     if not made.moves:
         return []
     moves = np.array(made.moves, dtype=np.int64)
-    weights = _weights(seen, current, k)
-    # The plan's table starts after some moves. Add back what they saved (column 3) to get the initial km1.
+    weights = _block_weights(seen, current, k)
+    block_loads, block_accounts = weights  # views, so that updating them updates ``weights``
+    # The first row of the plan's table has the km1 after some moves. Add what these moves saved, to get the
+    # initial km1.
     first_benefit = made.table[0]
-    km1 = first_benefit.km1 + int(moves[: first_benefit.moves, 3].sum())
+    km1 = first_benefit.km1 + sum(move.saved for move in made.moves[: first_benefit.moves])
     rows: list[list[float]] = []
-    done = 0
-    for count in np.unique(np.linspace(0, len(moves), COURSE_POINTS + 1).astype(int)).tolist():
-        _, source, target, saved, _, _, load = moves[done:count].T
-        done = count
+    moves_done = 0
+    for move_count in np.unique(np.linspace(0, len(moves), COURSE_POINTS + 1).astype(int)).tolist():
+        _, source, target, saved, _, _, load = moves[moves_done:move_count].T
+        moves_done = move_count
         km1 -= int(saved.sum())
-        weights[0] += np.bincount(target, load, k) - np.bincount(source, load, k)
-        weights[1] += np.bincount(target, minlength=k) - np.bincount(source, minlength=k)
+        block_loads += np.bincount(target, load, k) - np.bincount(source, load, k)
+        block_accounts += np.bincount(target, minlength=k) - np.bincount(source, minlength=k)
         imbalance_pct = 100 * (weights.max(axis=1) / np.maximum(weights.mean(axis=1), 1e-9) - 1)
-        rows.append([count, km1, *np.maximum(imbalance_pct, 0).round(3).tolist()])
+        rows.append([move_count, km1, *np.maximum(imbalance_pct, 0).round(3).tolist()])
     return rows
 
 
-def _weights(traffic: Window, part: Ids, k: int) -> Any:
+def _block_weights(traffic: Window, part: Ids, k: int) -> Any:
     """Load and number of accounts of each block, shape (2, k)."""
     load = np.bincount(traffic.accounts, minlength=traffic.vertices) + traffic.reads
     return np.stack([np.bincount(part, load, k), np.bincount(part, minlength=k)])
 
 
 def partners(seen: Window, current: Ids, made: Plan) -> list[list[list[int]]]:
-    """For each of the first :data:`EXPLAINED_MAX` moves, list the accounts that its account trades with most.
+    """List the main trading partners, in the window ``seen``, of each account that the plan ``made`` moves.
 
-    Each move gets at most :data:`PARTNERS_SHOWN` rows of (partner's vertex, number of shared transactions,
-    partner's block at the time of the move).
+    Only the first :data:`EXPLAINED_MAX` moves are covered. Each gets at most :data:`PARTNERS_SHOWN` rows of
+    (partner's vertex, number of shared transactions, partner's block at the time of the move).
     """
     part = current.copy()
     net_of_pin = np.repeat(np.arange(len(seen.weight)), np.diff(seen.start))
+    # Sort the pins by account, so that a binary search finds all pins of one account.
     pin_order = np.argsort(seen.accounts, kind="stable")
     sorted_accounts = seen.accounts[pin_order]
     partners_by_move: list[list[list[int]]] = []
     for move in made.moves[:EXPLAINED_MAX]:
-        first, last = np.searchsorted(sorted_accounts, [move.account, move.account + 1])
-        counts: dict[int, int] = {}
-        for net in net_of_pin[pin_order[first:last]].tolist():
-            for other in seen.accounts[seen.start[net] : seen.start[net + 1]].tolist():
-                if other != move.account:
-                    counts[other] = counts.get(other, 0) + int(seen.weight[net])
-        top = sorted(counts.items(), key=lambda item: (-item[1], item[0]))[:PARTNERS_SHOWN]
-        partners_by_move.append([[other, weight, int(part[other])] for other, weight in top])
+        first_pin, end_pin = np.searchsorted(sorted_accounts, [move.account, move.account + 1])
+        count_by_partner: dict[int, int] = {}
+        for net in net_of_pin[pin_order[first_pin:end_pin]].tolist():
+            for partner in seen.accounts[seen.start[net] : seen.start[net + 1]].tolist():
+                if partner != move.account:
+                    count_by_partner[partner] = count_by_partner.get(partner, 0) + int(seen.weight[net])
+        top_partners = sorted(count_by_partner.items(), key=lambda item: (-item[1], item[0]))[:PARTNERS_SHOWN]
+        partners_by_move.append([[partner, count, int(part[partner])] for partner, count in top_partners])
         part[move.account] = move.target
     return partners_by_move
 
 
 def snapshot(seen: Window, current: Ids, made: Plan) -> dict[str, Any]:
-    """The part of the hypergraph that pages draw: accounts that move, then the busiest others.
+    """Select the part of the window ``seen`` that the site draws for the plan ``made``.
 
-    ``vertices`` has at most :data:`VERTICES_SHOWN` rows of vertex, block and load. ``nets`` has the heaviest
-    :data:`NETS_SHOWN` nets that connect two or more of these vertices. Each row is the net's weight, followed
-    by its indexes into ``vertices``. ``nets_total`` and ``vertices_total`` are the totals for the whole
-    window.
+    Accounts that move are selected first, then the busiest of the other accounts. The result has these keys:
+
+    * ``vertices``: at most :data:`VERTICES_SHOWN` rows of (vertex, block, load).
+    * ``nets``: the :data:`NETS_SHOWN` most frequent nets that connect two or more of these vertices. Each row
+      is the net's weight (its number of transactions), followed by its indexes into ``vertices``.
+    * ``vertices_total`` and ``nets_total``: the totals for the whole window.
     """
     load = np.bincount(seen.accounts, minlength=seen.vertices) + seen.reads
     priority = load.astype(np.float64)
-    moving = [move.account for move in made.moves[: VERTICES_SHOWN // 2]]
-    priority[moving] += float(load.max(initial=0)) + 1.0  # above every account that stays
-    drawn = np.argsort(-priority, kind="stable")[:VERTICES_SHOWN]
-    drawn = drawn[priority[drawn] > 0]
-    index_of = np.full(seen.vertices, -1, dtype=np.int64)
-    index_of[drawn] = np.arange(len(drawn))
-    nets: dict[tuple[int, ...], int] = {}
-    pin_indexes = index_of[seen.accounts]
+    moving_accounts = [move.account for move in made.moves[: VERTICES_SHOWN // 2]]
+    priority[moving_accounts] += float(load.max(initial=0)) + 1.0  # above every account that stays
+    drawn_vertices = np.argsort(-priority, kind="stable")[:VERTICES_SHOWN]
+    drawn_vertices = drawn_vertices[priority[drawn_vertices] > 0]
+    index_by_vertex = np.full(seen.vertices, -1, dtype=np.int64)
+    index_by_vertex[drawn_vertices] = np.arange(len(drawn_vertices))
+    weight_by_net: dict[tuple[int, ...], int] = {}
+    pin_indexes = index_by_vertex[seen.accounts]
     for net in np.flatnonzero(_has_two_drawn_pins(seen.start, pin_indexes)):
         net_indexes = pin_indexes[seen.start[net] : seen.start[net + 1]]
-        key = tuple(sorted({int(index) for index in net_indexes if index >= 0}))
-        if len(key) > 1:
-            nets[key] = nets.get(key, 0) + int(seen.weight[net])
-    heaviest = sorted(nets.items(), key=lambda item: (-item[1], item[0]))[:NETS_SHOWN]
+        drawn_pins = tuple(sorted({int(index) for index in net_indexes if index >= 0}))
+        if len(drawn_pins) > 1:
+            weight_by_net[drawn_pins] = weight_by_net.get(drawn_pins, 0) + int(seen.weight[net])
+    heaviest_nets = sorted(weight_by_net.items(), key=lambda item: (-item[1], item[0]))[:NETS_SHOWN]
     return {
-        "vertices": [[int(vertex), int(current[vertex]), int(load[vertex])] for vertex in drawn],
-        "nets": [[weight, *key] for key, weight in heaviest],
+        "vertices": [[int(vertex), int(current[vertex]), int(load[vertex])] for vertex in drawn_vertices],
+        "nets": [[weight, *drawn_pins] for drawn_pins, weight in heaviest_nets],
         "vertices_total": int((load > 0).sum()),
         "nets_total": len(seen.weight),
     }
 
 
 def _has_two_drawn_pins(start: Ints, pin_indexes: Ints) -> Any:
-    """Whether each transaction has two or more accounts in the snapshot. Other accounts have index -1."""
+    """Whether each net has two or more pins in the snapshot.
+
+    ``start`` holds the offset of each net in ``pin_indexes``, where -1 marks a pin that is not drawn.
+    """
     if len(start) < 2:
         return np.zeros(0, dtype=np.bool_)
     return np.add.reduceat((pin_indexes >= 0).astype(np.int64), start[:-1]) >= 2
@@ -210,7 +224,7 @@ def warm() -> None:
     """Compile everything that a plan needs, by making small plans in all modes."""
     rng = np.random.default_rng(1)
     senders = rng.integers(0, WARM_ACCOUNTS, 8 * WARM_ACCOUNTS)
-    # Accounts trade in groups of three, which start in different clusters.
+    # Accounts trade in groups of three. The members of a group start in different clusters.
     group_start = senders - senders % 3
     other_member = (senders + 1 + rng.integers(0, 2, len(senders))) % 3
     receivers = group_start + other_member
@@ -220,7 +234,12 @@ def warm() -> None:
     all_in_one_cluster = np.zeros(WARM_ACCOUNTS, dtype=np.int32)
     locked = np.zeros(WARM_ACCOUNTS, dtype=np.bool_)
     locked[0] = True
-    for options in (Options(3), Options(3, max_moves=200), Options(3, flat_only=True), Options(3, price=0)):
+    for options in (
+        Options(k=3),
+        Options(k=3, max_moves=200),
+        Options(k=3, flat_only=True),
+        Options(k=3, price=0),
+    ):
         for placement, locked_flags in ((current, None), (current, locked), (all_in_one_cluster, None)):
             new_plan = plan(traffic, placement, options, locked=locked_flags)
     snapshot(traffic, current, new_plan)
@@ -237,11 +256,11 @@ def main() -> int:
         # Lower the priority only if the code is compiled: at low priority, compiling can take minutes.
         os.nice(NICE)
     request = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=Request)
-    out = sys.stdout.buffer
+    stdout = sys.stdout.buffer
 
     def write(document: dict[str, Any]) -> None:
-        out.write(msgspec.json.encode(document) + b"\n")
-        out.flush()
+        stdout.write(msgspec.json.encode(document) + b"\n")
+        stdout.flush()
 
     try:
         write({"plan": answer(request, lambda event: write({"event": event}))})

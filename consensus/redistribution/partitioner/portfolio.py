@@ -1,16 +1,17 @@
 """The hypergraph partitioner: runs several methods and returns the best result.
 
-No method is best for all traffic:
+A partition assigns each vertex (an account) to one of k *blocks* (clusters). No method is best for all
+traffic:
 
-* *flat* refines the current placement. It moves few accounts, and is best if many accounts trade with a few
-  hubs.
-* *multilevel* coarsens the hypergraph and partitions it from scratch. It is best if communities of accounts
-  are scattered over the clusters.
-* a *V-cycle* runs the multilevel scheme again, starting from its best result so far.
+* The *flat* method refines the current placement by moving single vertices. It moves few accounts, and is
+  best if many accounts trade with a few hubs.
+* The *multilevel* method coarsens the hypergraph and partitions it from scratch. It is best if communities of
+  accounts are scattered over the clusters.
+* A *V-cycle* runs the multilevel method again, starting from that method's best result so far.
 
-Results are compared first by *overload*, the amount by which blocks (clusters) exceed their limits. Ties are
-decided by km1 plus the price of the moves. km1 counts the blocks that each transaction touches beyond its
-first.
+Results are compared first by *overload*, the amount by which blocks exceed their limits. Ties are decided by
+the cost *km1* plus a fixed *price* for each account that has to move. km1 counts the blocks that each *net*
+(transaction) touches beyond its first.
 """
 
 from __future__ import annotations
@@ -39,13 +40,23 @@ from consensus.redistribution.partitioner.refine import PATIENT, Observer, Stall
 
 FLAT: Final = "flat"
 WORK: Final = 1_200_000
-"""The budget for V-cycles and repeated runs, in pins (vertices of nets). Large hypergraphs get fewer runs."""
+"""The budget for V-cycles and repeated runs, so that large hypergraphs get fewer of them.
+
+Each V-cycle uses up one unit per *pin*. A pin is one occurrence of a vertex in a net.
+"""
 AGAIN_CYCLES: Final = 1
 """The maximum number of V-cycles if the search starts from a partition that is already good."""
 
 
 class Effort(NamedTuple):
-    """Search effort: multilevel runs, V-cycles, initial partitions per run, and when a pass gives up."""
+    """How hard to search.
+
+    Attributes:
+        repeats: the maximum number of multilevel runs from scratch.
+        cycles: the maximum number of V-cycles.
+        tries: how many initial partitions to try in each multilevel run.
+        stall: when a refinement gives up.
+    """
 
     repeats: int
     cycles: int
@@ -54,7 +65,7 @@ class Effort(NamedTuple):
 
 
 THOROUGH: Final = Effort(repeats=6, cycles=3, tries=TRIES, stall=PATIENT)
-"""For comparisons with other partitioners."""
+"""The setting for comparisons with other partitioners."""
 QUICK: Final = Effort(
     repeats=1,
     cycles=2,
@@ -68,8 +79,13 @@ QUICK: Final = Effort(
 class Result:
     """A partition and its costs.
 
-    ``part`` holds the block of each vertex. ``overload`` is 0 if all limits are met. ``moved`` counts the
-    accounts that are not in their current block. ``method`` is ``flat``, ``multilevel`` or ``v-cycle``.
+    Attributes:
+        part: the block of each vertex.
+        km1: the cost that the search minimizes (see the module docstring).
+        cut: the total weight of the nets that touch more than one block.
+        overload: 0 if all limits are met.
+        moved: the number of accounts that would have to move.
+        method: ``flat``, ``multilevel`` or ``v-cycle``.
     """
 
     part: Ids
@@ -97,40 +113,40 @@ def partition(
     """Partition into ``k`` blocks; the same arguments give the same result.
 
     Args:
-        graph: the hypergraph.
-        k: from 2 to ``K_MAX``.
+        graph: the hypergraph, with n vertices.
+        k: the number of blocks, from 2 to ``K_MAX``.
         limit: shape (2,): maximum accounts and load per block
             (:func:`~consensus.redistribution.partitioner.hypergraph.limits`).
         seed: the seed of the random number generator.
-        current: shape (n,): the present placement. The flat method starts from it, and the blocks of other
+        current: shape (n,): the current placement. The flat method starts from it, and the blocks of other
             results are renumbered to match it.
-        price: the net weight that moving one account must save.
+        price: by how much moving one account must lower km1.
         locked: shape (n,): flags for vertices that must not move. It requires ``current``.
         flat_only: only refine ``current``.
-        start: shape (n,): a good partition of a similar hypergraph; V-cycles start from it, and other methods
-            are left out.
+        start: shape (n,): a good partition of a similar hypergraph. If it is given, only V-cycles are run,
+            and they start from it.
         effort: how hard to search.
         observer: receives trace events of the search; None avoids the overhead.
 
     Raises:
-        ValueError: an argument does not fit the others.
+        ValueError: ``k`` is out of range, or the arguments contradict each other.
     """
-    _check(graph, k, current, locked, flat_only)
+    _check_arguments(graph, k, current, locked, flat_only)
     seeds = seed_state(seed)
     locked_flags = np.zeros(0, dtype=np.bool_) if locked is None or not locked.any() else locked
-    pull = homeward(graph, current, k, price)
+    stay_reward = homeward(graph, current, k, price)
+    flat_constraints = terms(limit, k, pull=stay_reward, locked=locked_flags)
+    run_flat = partial(_refine_flat, graph, current, k, flat_constraints, seed, effort)
     results: list[Result] = []
 
-    run_flat = partial(
-        _refine_flat, graph, current, k, terms(limit, k, pull=pull, locked=locked_flags), seed, effort
-    )
-
     def record_flat(part: Ids) -> None:
+        # The flat result goes first, so that it wins a tie.
         results.insert(0, judged(graph, part, k, limit, current, FLAT))
         tell_quality(observer, graph, results[0], k)
 
     def run_multilevel(search_observer: Observer | None) -> None:
         def record(part: Ids, method: str) -> Result:
+            # Blocks cannot be renumbered if vertices are locked into them.
             if current is not None and not len(locked_flags):
                 part = matched(graph, part, current, k)
             result = judged(graph, part, k, limit, current, method)
@@ -138,7 +154,7 @@ def partition(
             tell_quality(search_observer, graph, result, k)
             return result
 
-        fixed = None
+        fixed = None  # the block of each locked vertex, and -1 for the others
         if len(locked_flags) and current is not None:
             fixed = np.where(locked_flags, current, -1).astype(np.int32)
         _multilevel_search(graph, k, limit, seeds, fixed, start, effort, record, search_observer)
@@ -157,14 +173,15 @@ def partition(
 
 
 def rounds(graph: Hypergraph, effort: Effort = THOROUGH, *, again: bool = False) -> tuple[int, int]:
-    """The number of new partitions and of V-cycles in a search of ``graph``; each reports its quality.
+    """The number of runs from scratch and the number of V-cycles in a search of ``graph``.
 
-    Set ``again`` if the search starts from a good partition.
+    Each run and each V-cycle sends one quality event to the observer. Set ``again`` if the search starts from
+    a good partition.
     """
     affordable_cycles = WORK // max(len(graph.pins), 1)
     if again:
         return 0, min(effort.cycles, affordable_cycles, AGAIN_CYCLES)
-    affordable_repeats = affordable_cycles // 4
+    affordable_repeats = affordable_cycles // 4  # a run from scratch is budgeted as four V-cycles
     return max(1, min(effort.repeats, affordable_repeats)), min(effort.cycles, affordable_cycles)
 
 
@@ -172,7 +189,7 @@ def _refine_flat(
     graph: Hypergraph,
     current: Ids | None,
     k: int,
-    term: Terms,
+    constraints: Terms,
     seed: int,
     effort: Effort,
     observer: Observer | None,
@@ -182,7 +199,7 @@ def _refine_flat(
         rows(graph),
         np.ascontiguousarray(current, dtype=np.int32),
         k,
-        term,
+        constraints,
         seed_state(seed),
         stall=effort.stall,
         observer=observer,
@@ -202,7 +219,7 @@ def _multilevel_search(
     record: Any,
     observer: Observer | None,
 ) -> None:
-    """Partition from scratch several times, unless ``start`` is given; then run V-cycles on the best.
+    """Partition from scratch several times, unless ``start`` is given; then run V-cycles on the best result.
 
     ``record(part, method)`` is called with every partition. It stores and returns the :class:`Result`.
     """
@@ -210,7 +227,7 @@ def _multilevel_search(
     if start is not None:
         best = record(start, "v-cycle")
     repeats, cycles = rounds(graph, effort, again=start is not None)
-    for _number in range(repeats):
+    for _repeat in range(repeats):
         label = {"method": "multilevel"}
         part = multilevel(
             graph,
@@ -227,8 +244,9 @@ def _multilevel_search(
         if best is None or key(result, price=0) < key(best, price=0):
             best = result
     assert best is not None
-    # For a large hypergraph, ``cycles`` may be 0, so that ``start`` is returned unimproved. That is
-    # acceptable, because ``start`` mostly needs single moves, and the planner's final refinement makes those.
+    # For a large hypergraph, ``cycles`` may be 0, and then ``start`` is not improved here. That is
+    # acceptable, because most improvements to ``start`` are moves of single vertices. The planner makes such
+    # moves afterwards, in its final refinement.
     for _cycle in range(cycles):
         label = {"method": "v-cycle"}
         part = multilevel(
@@ -241,14 +259,14 @@ def _multilevel_search(
 
 
 def key(result: Result, price: int) -> tuple[float, int]:
-    """The sort key of results, the best first."""
+    """The sort key of a result. The best result has the lowest key."""
     return result.overload, result.km1 + price * result.moved
 
 
 def homeward(graph: Hypergraph, current: Ids | None, k: int, price: int) -> Ints:
     """Build the *pull* array, shape (n, k), which rewards each vertex for staying in its current block.
 
-    The reward is ``price`` per account. If moves are free, the array has shape (0, k).
+    The reward is ``price`` per account. If moves have no price, the array has shape (0, k).
     """
     if current is None or price == 0:
         return np.zeros((0, k), dtype=np.int64)
@@ -258,8 +276,9 @@ def homeward(graph: Hypergraph, current: Ids | None, k: int, price: int) -> Ints
 
 
 def judged(graph: Hypergraph, part: Ids, k: int, limit: Ints, current: Ids | None, method: str) -> Result:
-    """Compute the costs of ``part``."""
+    """Compute the costs of ``part``, and return them as a :class:`Result`."""
     km1, cut = costs(graph, part, k)
+    # The overload is the sum of the amounts above the limits, each as a fraction of its limit.
     excess = np.maximum(block_weights(graph, part, k) - limit, 0) / np.maximum(limit, 1)
     moved = 0 if current is None else int(graph.vertex_weight[part != current, ACCOUNTS].sum())
     return Result(part, km1, cut, float(excess.sum()), moved, method)
@@ -270,16 +289,18 @@ def tell_quality(
 ) -> None:
     """Send the quality of a result to the observer."""
     if observer is not None:
-        worst = max(imbalances(graph, result.part, k))
+        max_imbalance = max(imbalances(graph, result.part, k))
         observer(
             {
-                "k": "hg.quality", "km1": result.km1, "imbalance": round(worst, 6), "method": result.method,
-                "moved": result.moved, "final": final,
+                "k": "hg.quality", "km1": result.km1, "imbalance": round(max_imbalance, 6),
+                "method": result.method, "moved": result.moved, "final": final,
             }
         )  # fmt: skip
 
 
-def _check(graph: Hypergraph, k: int, current: Ids | None, locked: Flags | None, flat_only: bool) -> None:
+def _check_arguments(
+    graph: Hypergraph, k: int, current: Ids | None, locked: Flags | None, flat_only: bool
+) -> None:
     if not 2 <= k <= K_MAX:
         raise ValueError(f"k: must be 2 to {K_MAX}, not {k}")
     if graph.vertices < k:

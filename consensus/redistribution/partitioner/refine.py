@@ -1,7 +1,9 @@
 """Improves one partition of a hypergraph.
 
-It first moves vertices out of blocks that exceed a limit (*overload*). Then it runs Fiduccia-Mattheyses
-passes (:mod:`.fm`) until they stop reducing the cost. The reduction is the *gain*.
+A partition assigns each vertex to one of k *blocks*. The amount by which blocks exceed their limits is the
+*overload*. Refinement first *rebalances*: it moves vertices out of overloaded blocks. Then it runs
+Fiduccia-Mattheyses passes (:mod:`.fm`), which move one vertex at a time, until they stop reducing the cost.
+The reduction in cost is the *gain*.
 """
 
 from __future__ import annotations
@@ -22,8 +24,9 @@ class Stall(NamedTuple):
     """When a refinement gives up.
 
     Attributes:
-        share: a pass ends after ``share * vertices`` moves without improvement.
-        fewest, most: the lower and the upper bound of that number of moves.
+        share: a pass stops after ``share * vertices`` moves without improvement.
+        most: the upper bound of that number of moves.
+        fewest: the lower bound of that number of moves.
         least: the refinement stops after a pass that gains at most this fraction of the first pass's gain.
         few: the refinement also stops after a pass that moves at most this fraction of the vertices.
     """
@@ -35,7 +38,7 @@ class Stall(NamedTuple):
     few: float = 0.0
 
     def moves(self, vertices: int) -> int:
-        """The number of moves without improvement after which a pass ends."""
+        """The number of moves without improvement after which a pass stops."""
         return max(self.fewest, min(int(self.share * vertices), self.most))
 
 
@@ -43,7 +46,11 @@ PATIENT: Final = Stall()
 """The most thorough setting: refinement continues until a pass gains nothing."""
 
 Observer = Callable[[dict[str, Any]], None]
-"""Receives the search's ``hg.*`` trace events. The caller must add the fields ``ts`` and ``plan``."""
+"""A callback for the trace events of a search.
+
+The field ``k`` of an event is its kind, which starts with ``hg.`` (hypergraph). The events lack the fields
+``ts`` and ``plan``. Code that writes them to a trace must add both.
+"""
 
 MOVES_PER_EVENT: Final = 1_000
 
@@ -66,44 +73,45 @@ def refine(
         graph: the hypergraph, with n vertices.
         part: shape (n,), blocks from 0 to k - 1.
         k: the number of blocks.
-        term: limits, prices, budget, locked vertices.
-        seeds: the state of the random number generator; it advances.
+        term: the constraints, such as the limits of the blocks and the price of moving a vertex.
+        seeds: the state of the random number generator, which is modified in place.
         passes: maximum number of passes.
-        stall: when a pass gives up.
+        stall: when a pass, or the whole refinement, gives up.
         observer: receives the moves of each pass; None avoids the overhead.
         label: fields added to each event.
 
     Returns:
-        The new partition, its gain over ``part``, and its overload. The gain includes the price of moves, and
-        is negative if rebalancing cost more than the passes saved.
+        The new partition, its gain over ``part``, and its overload. The price of the moves is already
+        subtracted from the gain. The gain is negative if rebalancing cost more than the passes saved.
     """
     state = fresh(graph, term, part.astype(np.int32, copy=True), k)
-    gain = 0
+    total_gain = 0
     if overload(state, term) > 0:
         moves = rebalance(graph, state, term, seeds)
-        gain += int(moves[:, 3].sum())  # column 3 is each move's gain
+        total_gain += int(moves[:, 3].sum())  # column 3 is each move's gain
         report_moves(observer, {**(label or {}), "pass": 0, "why": "rebalance"}, moves)
-    stall_moves = stall.moves(len(part))
+    max_moves_without_gain = stall.moves(len(part))
     min_gain = 0.0
     for pass_number in range(1, passes + 1):
         overload_before = overload(state, term)
-        moves, pass_gain = fm_pass(graph, state, term, seeds, stall_moves)
-        gain += int(pass_gain)
+        moves, pass_gain = fm_pass(graph, state, term, seeds, max_moves_without_gain)
+        total_gain += int(pass_gain)
         report_moves(observer, {**(label or {}), "pass": pass_number, "gain": int(pass_gain)}, moves)
         if pass_number == 1:
             min_gain = stall.least * max(0, int(pass_gain))
         is_negligible = pass_gain <= min_gain or len(moves) <= stall.few * len(part)
+        # Even a negligible pass is followed by another if it reduced the overload.
         if not len(moves) or (is_negligible and overload(state, term) >= overload_before):
             break
-    return state.part, gain, float(overload(state, term))
+    return state.part, total_gain, float(overload(state, term))
 
 
 def report_moves(observer: Observer | None, label: dict[str, Any], moves: Ints) -> None:
     """Send moves to the observer, in events of bounded size."""
     if observer is None:
         return
-    for at in range(0, len(moves), MOVES_PER_EVENT):
-        observer({"k": "hg.moves", **label, "moves": moves[at : at + MOVES_PER_EVENT].tolist()})
+    for offset in range(0, len(moves), MOVES_PER_EVENT):
+        observer({"k": "hg.moves", **label, "moves": moves[offset : offset + MOVES_PER_EVENT].tolist()})
 
 
 tell_moves = report_moves  # deprecated alias

@@ -1,4 +1,6 @@
-"""The request for a plan, in a module that does not load the compiled partitioner.
+"""The request for a redistribution plan, which says which accounts should move to which cluster.
+
+Importing this module does not load the compiled partitioner, which runs in a separate process.
 
 A plan is made from a *window*, a sample of recent transactions. :class:`Coverage` decides whether a window is
 large enough. A *vertex* is an account and a *block* is a cluster, both numbered from 0.
@@ -15,10 +17,13 @@ import numpy as np
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 TRANSFERS_PER_ACCOUNT_MIN: Final = 2.0
-"""Minimum transactions per active account; with fewer, the window is mostly noise."""
+"""The minimum number of transactions for each account that appears in the window.
+
+With fewer transactions, the window is mostly noise.
+"""
 TOO_THIN: Final = "window too thin"
 NO_STRUCTURE: Final = "no structure"
-"""The reason for a refused plan begins with one of these and a colon."""
+"""The reason for a refused plan begins with one of these two prefixes, followed by a colon."""
 
 
 class Coverage(NamedTuple):
@@ -26,7 +31,7 @@ class Coverage(NamedTuple):
 
     transactions: int
     active: int
-    """Accounts with transactions in the window."""
+    """The number of accounts that have transactions in the window."""
     unseen: float
     """The estimated number of accounts that are in use but do not appear in the window yet."""
     needed: int
@@ -34,9 +39,9 @@ class Coverage(NamedTuple):
 
     @property
     def is_enough(self) -> bool:
-        """Whether the window shows which accounts belong together.
+        """Whether the window is large enough to show which accounts trade with each other.
 
-        The planner refuses to plan otherwise, and pages apply the same rule before they offer a plan.
+        If it is not, the planner refuses to plan. The site applies the same rule before it offers a plan.
         """
         return self.active > self.unseen and self.transactions >= TRANSFERS_PER_ACCOUNT_MIN * self.active
 
@@ -52,23 +57,27 @@ class Coverage(NamedTuple):
 
 
 def coverage(transactions: int, uses: Ints) -> Coverage:
-    """The coverage of a window; ``uses``, shape (n,), counts the transactions of each account.
+    """Compute the coverage of a window. ``uses`` holds the number of transactions of each account.
 
-    Accounts that have not been seen yet are estimated from those seen once and twice (Chao, Scandinavian
-    Journal of Statistics 11, 1984).
+    The number of unseen accounts is estimated from how many accounts appear exactly once and exactly twice
+    (Chao, Scandinavian Journal of Statistics 11, 1984).
     """
-    active = int(np.count_nonzero(uses))
-    once, twice = int(np.count_nonzero(uses == 1)), int(np.count_nonzero(uses == 2))
-    chao_estimate = once * (once - 1) / (2 * (twice + 1))
-    unseen = min(chao_estimate, float(len(uses) - active))
-    return Coverage(transactions, active, unseen, math.ceil(TRANSFERS_PER_ACCOUNT_MIN * (active + unseen)))
+    active_count = int(np.count_nonzero(uses))
+    seen_once_count, seen_twice_count = int(np.count_nonzero(uses == 1)), int(np.count_nonzero(uses == 2))
+    chao_estimate = seen_once_count * (seen_once_count - 1) / (2 * (seen_twice_count + 1))
+    unseen_count = min(chao_estimate, float(len(uses) - active_count))
+    transactions_needed = math.ceil(TRANSFERS_PER_ACCOUNT_MIN * (active_count + unseen_count))
+    return Coverage(transactions, active_count, unseen_count, transactions_needed)
 
 
 class Request(msgspec.Struct):
     """The input of the planner's process.
 
-    ``start``, ``accounts`` and ``reads`` are the arrays of a :class:`.traffic.Sample`, and ``current`` holds
-    the block of each vertex, all as little-endian bytes. The fields from ``k`` to ``seed`` are as in
+    ``vertices`` is the number of accounts. ``start``, ``accounts`` and ``reads`` are the arrays of the window
+    (a :class:`.traffic.Sample`), and ``current`` holds the current block of each vertex. These four arrays
+    are encoded as little-endian bytes.
+
+    ``k`` is the number of blocks. It and the following fields, up to ``seed``, are described in
     :class:`.planner.Options`.
     """
 
@@ -89,7 +98,7 @@ class Request(msgspec.Struct):
 
 
 def request_of(sample: Sample, current: Ids, k: int, **options: Any) -> Request:
-    """The request for a plan from the placement ``current``, with blocks from 0 to ``k`` - 1."""
+    """Build the request for a plan. ``current`` holds the block of each vertex, from 0 to ``k`` - 1."""
     return Request(
         sample.vertices,
         sample.start.astype("<i8").tobytes(),

@@ -1,12 +1,14 @@
 """Collects a bank's recent transactions and reads from its nodes, as input for redistribution plans.
 
 Each node logs its accesses (:mod:`consensus.node.access_stats`) in three lists: ``pairs`` (transactions with
-two accounts), ``sets`` (transactions with more) and ``reads``. A node returns only the entries after a given
-position, so frequent polling is cheap. Entries that a node dropped before they were read are counted.
+two accounts), ``sets`` (transactions with more) and ``reads``. When polled, a node returns only the entries
+after a given position, so frequent polling is cheap. A node may drop old entries before they are fetched.
+``Traffic.missed`` counts these entries.
 
 A plan is made from a *window*, a random sample of the entries. An entry of age ``a`` is included with
-probability ``2 ** (-a / half_life)``. Sampling gives old traffic less weight without fractional weights, so
-the planner can still split the window into two sets of whole transactions.
+probability ``2 ** (-a / half_life)``. Old traffic therefore counts less, yet every entry in the window is a
+whole transaction. Fractional weights would not do, because the planner splits the transactions of the window
+into two sets.
 """
 
 from __future__ import annotations
@@ -23,9 +25,16 @@ from consensus.protocol.types import NodeId
 KEPT: Final = 2_000_000
 """Maximum number of transactions stored for all nodes together. Reads have the same limit."""
 CHUNK: Final = 16_384
-"""Small answers from nodes are merged into chunks of up to this many entries."""
+"""Small replies from nodes are merged into chunks of up to this many entries."""
 SEEN_BITS: Final = 32
 """A node packs the two accounts of a pair into one 64-bit integer, with this many bits for each."""
+
+# Entries have no timestamps. Instead, a node periodically records a *mark*: a row with the time and the
+# position that each of its three lists has reached. These are the columns of a mark.
+_MARK_TIME_MS: Final = 0
+_MARK_PAIRS: Final = 1
+_MARK_SETS: Final = 2
+_MARK_READS: Final = 3
 
 Times = npt.NDArray[np.float64]
 Ints = npt.NDArray[np.int64]
@@ -36,9 +45,9 @@ Ids = npt.NDArray[np.int32]
 class Sample:
     """Traffic as plain arrays, which can be used without loading the compiled partitioner.
 
-    Accounts are *vertices*, numbered from 0. Transaction i touches ``accounts[start[i]:start[i + 1]]``, and
-    ``reads`` counts the reads of each account. In the methods, ``part`` holds the *block* (cluster index) of
-    each vertex.
+    Accounts are called *vertices* and numbered from 0. The field ``vertices`` counts them. Transaction i
+    touches ``accounts[start[i]:start[i + 1]]``, and ``reads`` counts the reads of each account. In the
+    methods, ``part`` is an array with the *block* (cluster index) of each vertex.
     """
 
     vertices: int
@@ -50,36 +59,42 @@ class Sample:
 
     @property
     def count(self) -> int:
+        """The number of transactions."""
         return len(self.start) - 1
 
     def cross_shard_pct(self, part: Ids) -> float:
-        """Percent of the transactions that touch more than one block of ``part``, shape (vertices,)."""
+        """The percentage of transactions that touch more than one block."""
         if not self.count:
             return 0.0
         blocks = part[self.accounts]
-        first = self.start[:-1]
-        across = np.minimum.reduceat(blocks, first) != np.maximum.reduceat(blocks, first)
-        return float(100.0 * across.mean())
+        transaction_starts = self.start[:-1]
+        lowest_block = np.minimum.reduceat(blocks, transaction_starts)
+        highest_block = np.maximum.reduceat(blocks, transaction_starts)
+        is_cross_shard = lowest_block != highest_block
+        return float(100.0 * is_cross_shard.mean())
 
     def partners(self, account: int, most: int) -> list[tuple[int, int]]:
-        """Up to ``most`` vertices that share the most transactions with ``account``, and how many each."""
+        """The vertices that trade with ``account`` most often, as (vertex, number of shared transactions).
+
+        The list has at most ``most`` items.
+        """
         transaction_of = np.repeat(np.arange(self.count), np.diff(self.start))
-        own_transactions = transaction_of[self.accounts == account]
-        in_own_transaction = np.isin(transaction_of, own_transactions)
-        others = self.accounts[in_own_transaction & (self.accounts != account)]
-        counts = np.bincount(others, minlength=self.vertices)
-        top = np.argsort(-counts, kind="stable")[:most]
-        return [(int(other), int(counts[other])) for other in top if counts[other]]
+        account_transactions = transaction_of[self.accounts == account]
+        is_in_account_transaction = np.isin(transaction_of, account_transactions)
+        partner_occurrences = self.accounts[is_in_account_transaction & (self.accounts != account)]
+        counts = np.bincount(partner_occurrences, minlength=self.vertices)
+        top_partners = np.argsort(-counts, kind="stable")[:most]
+        return [(int(partner), int(counts[partner])) for partner in top_partners if counts[partner]]
 
     def load(self, part: Ids, k: int) -> Ints:
-        """Shape (k,): accesses of each block."""
+        """The number of accesses to each of the ``k`` blocks."""
         transactions = np.bincount(part[self.accounts], minlength=k)
         return transactions + np.bincount(part, weights=self.reads, minlength=k).astype(np.int64)
 
 
 @dataclass(slots=True)
 class _Cursors:
-    """The positions up to which a node has been read, and when its process started."""
+    """The positions up to which a node's three lists have been fetched, and when its process started."""
 
     started_ms: int
     pairs: int = 0
@@ -89,7 +104,7 @@ class _Cursors:
 
 @dataclass(slots=True)
 class _Chunk:
-    """Entries from one or more answers, laid out as in :class:`Sample`. ``at_ms`` has their times."""
+    """Entries from one or more replies, laid out as in :class:`Sample`. ``at_ms`` has their times."""
 
     at_ms: Times
     start: Ints
@@ -121,16 +136,18 @@ class _RecentEntries:
             self._entry_count -= len(self._chunks.popleft())
 
     def chunks(self) -> list[_Chunk]:
-        """All chunks, oldest first, in a new list: another thread may read it while this one adds."""
+        """All chunks, oldest first. The list is a copy, so another thread may add chunks meanwhile."""
         return list(self._chunks)
 
 
 @dataclass(slots=True)
 class Traffic:
-    """The traffic of a bank with accounts 1 … ``accounts``. One thread adds; others may read concurrently.
+    """The traffic of a bank with accounts 1 … ``accounts``.
+
+    One thread adds entries, and other threads may read concurrently.
 
     Attributes:
-        missed: entries that nodes had dropped before they were read.
+        missed: the number of entries that nodes dropped before they could be fetched.
     """
 
     accounts: int
@@ -148,9 +165,9 @@ class Traffic:
         return {"pairs": cursors.pairs, "sets": cursors.sets, "reads": cursors.reads}
 
     def add(self, node: NodeId, answer: dict[str, Any]) -> bool:
-        """Add the entries of an answer. Returns whether another request is needed.
+        """Add the entries of ``answer``, the reply of ``node``. Returns whether another request is needed.
 
-        If the node has restarted, the requested positions are stale and the answer is dropped.
+        If the node has restarted, the requested positions are stale and the reply is dropped.
         """
         cursors = self._sources.get(node)
         if cursors is None or cursors.started_ms != answer["started_ms"]:
@@ -159,118 +176,133 @@ class Traffic:
             if has_restarted:
                 return True
         pairs, sets, reads = answer["pairs"], answer["sets"], answer["reads"]
-        # A list that starts after the requested position has lost the entries in between.
+        # "first" is the position of the first entry in the reply. If it lies after the requested position,
+        # the node has dropped the entries in between.
         self.missed += (
             pairs["first"] - cursors.pairs + sets["first"] - cursors.sets + reads["first"] - cursors.reads
         )
         marks = answer["marks"]
-        packed = np.frombuffer(pairs["data"], dtype="<u8")
-        pair_accounts = np.column_stack((packed >> SEEN_BITS, packed & ((1 << SEEN_BITS) - 1))).reshape(-1)
-        # A mark is (time, position in pairs, position in sets, position in reads).
-        at_ms = _entry_times(marks, 1, pairs["first"], len(packed), answer["now_ms"])
-        self._add_entries(self._sets, at_ms, np.arange(len(packed) + 1) * 2, pair_accounts)
-        rows = sets["rows"]
-        lengths = np.array([0, *map(len, rows)], dtype=np.int64)
-        flat = np.array([account for row in rows for account in row], dtype=np.int64)
-        at_ms = _entry_times(marks, 2, sets["first"], len(rows), answer["now_ms"])
-        self._add_entries(self._sets, at_ms, np.cumsum(lengths), flat)
-        ids = np.frombuffer(reads["data"], dtype="<u4")
-        at_ms = _entry_times(marks, 3, reads["first"], len(ids), answer["now_ms"])
-        self._add_entries(self._reads, at_ms, np.arange(len(ids) + 1), ids)
+        packed_pairs = np.frombuffer(pairs["data"], dtype="<u8")
+        payers, payees = packed_pairs >> SEEN_BITS, packed_pairs & ((1 << SEEN_BITS) - 1)
+        pair_accounts = np.column_stack((payers, payees)).reshape(-1)
+        at_ms = _entry_times(marks, _MARK_PAIRS, pairs["first"], len(packed_pairs), answer["now_ms"])
+        self._add_entries(self._sets, at_ms, np.arange(len(packed_pairs) + 1) * 2, pair_accounts)
+        set_rows = sets["rows"]
+        lengths = np.array([0, *map(len, set_rows)], dtype=np.int64)
+        set_accounts = np.array([account for row in set_rows for account in row], dtype=np.int64)
+        at_ms = _entry_times(marks, _MARK_SETS, sets["first"], len(set_rows), answer["now_ms"])
+        self._add_entries(self._sets, at_ms, np.cumsum(lengths), set_accounts)
+        read_accounts = np.frombuffer(reads["data"], dtype="<u4")
+        at_ms = _entry_times(marks, _MARK_READS, reads["first"], len(read_accounts), answer["now_ms"])
+        self._add_entries(self._reads, at_ms, np.arange(len(read_accounts) + 1), read_accounts)
         cursors.pairs, cursors.sets, cursors.reads = pairs["next"], sets["next"], reads["next"]
-        return any(kind["next"] < kind["total"] for kind in (pairs, sets, reads))
+        # "next" is the position to request next, and "total" is the position that the node has reached.
+        return any(entry_list["next"] < entry_list["total"] for entry_list in (pairs, sets, reads))
 
     def window(self, now_ms: float, half_life_s: float, seed: int = 0, *, since_ms: float = 0.0) -> Sample:
-        """The traffic since ``since_ms``, thinned out by age; account ``a`` is vertex ``a - 1``."""
+        """Sample the traffic since ``since_ms``, favouring recent entries.
+
+        Account ``a`` becomes vertex ``a - 1``.
+        """
         rng = np.random.default_rng(seed)
         starts: list[Ints] = [np.zeros(1, dtype=np.int64)]
         accounts: list[Ids] = []
-        total = 0
+        next_start = 0
         for chunk in self._sets.chunks():
-            selected = _sampled_by_age(rng, chunk.at_ms, now_ms, half_life_s) & (chunk.at_ms >= since_ms)
+            is_selected = _sampled_by_age(rng, chunk.at_ms, now_ms, half_life_s) & (chunk.at_ms >= since_ms)
             lengths = np.diff(chunk.start)
-            starts.append(total + np.cumsum(lengths[selected]))
-            accounts.append(chunk.accounts[np.repeat(selected, lengths)])
-            total += int(lengths[selected].sum())
+            starts.append(next_start + np.cumsum(lengths[is_selected]))
+            accounts.append(chunk.accounts[np.repeat(is_selected, lengths)])
+            next_start += int(lengths[is_selected].sum())
         reads = np.zeros(self.accounts, dtype=np.int64)
         for chunk in self._reads.chunks():
-            selected = _sampled_by_age(rng, chunk.at_ms, now_ms, half_life_s) & (chunk.at_ms >= since_ms)
-            reads += np.bincount(chunk.accounts[selected], minlength=self.accounts)
-        flat = np.concatenate(accounts) if accounts else np.zeros(0, dtype=np.int32)
-        return Sample(self.accounts, np.concatenate(starts), flat, reads, half_life_s)
+            is_selected = _sampled_by_age(rng, chunk.at_ms, now_ms, half_life_s) & (chunk.at_ms >= since_ms)
+            reads += np.bincount(chunk.accounts[is_selected], minlength=self.accounts)
+        all_accounts = np.concatenate(accounts) if accounts else np.zeros(0, dtype=np.int32)
+        return Sample(self.accounts, np.concatenate(starts), all_accounts, reads, half_life_s)
 
     def recent(self, now_ms: float, span_s: float, until_s: float = 0.0) -> Ints:
-        """Accesses of each account between ``span_s`` and ``until_s`` ago, shape (accounts,)."""
+        """Count the accesses to each account, from ``span_s`` seconds ago to ``until_s`` seconds ago."""
         accesses = np.zeros(self.accounts, dtype=np.int64)
-        since, until = now_ms - 1_000 * span_s, now_ms - 1_000 * until_s
+        start_ms, end_ms = now_ms - 1_000 * span_s, now_ms - 1_000 * until_s
         for chunk in (*self._sets.chunks(), *self._reads.chunks()):
-            selected = (chunk.at_ms >= since) & (chunk.at_ms < until)
-            if selected.any():
-                chosen = chunk.accounts[np.repeat(selected, np.diff(chunk.start))]
-                accesses += np.bincount(chosen, minlength=self.accounts)
+            is_selected = (chunk.at_ms >= start_ms) & (chunk.at_ms < end_ms)
+            if is_selected.any():
+                accessed_accounts = chunk.accounts[np.repeat(is_selected, np.diff(chunk.start))]
+                accesses += np.bincount(accessed_accounts, minlength=self.accounts)
         return accesses
 
     def history(self, now_ms: float, bucket_s: float, buckets: int, bins: int) -> Ints:
-        """Accesses by age, newest first, and by range of accounts, shape (buckets, bins)."""
+        """Count the accesses by age and by account, in an array of shape (buckets, bins).
+
+        Each row covers ``bucket_s`` seconds, the newest first. Each column covers an equal range of accounts.
+        """
         accesses = np.zeros(buckets * bins, dtype=np.int64)
         for chunk in (*self._sets.chunks(), *self._reads.chunks()):
-            ages = np.floor_divide(now_ms - chunk.at_ms, 1_000 * bucket_s).astype(np.int64)
-            selected = (ages >= 0) & (ages < buckets)
-            if selected.any():
+            ages_in_buckets = np.floor_divide(now_ms - chunk.at_ms, 1_000 * bucket_s).astype(np.int64)
+            is_selected = (ages_in_buckets >= 0) & (ages_in_buckets < buckets)
+            if is_selected.any():
                 lengths = np.diff(chunk.start)
-                age_bucket = np.repeat(ages[selected], lengths[selected])
-                chosen = chunk.accounts[np.repeat(selected, lengths)].astype(np.int64)
-                account_bin = chosen * bins // self.accounts
+                age_bucket = np.repeat(ages_in_buckets[is_selected], lengths[is_selected])
+                accessed_accounts = chunk.accounts[np.repeat(is_selected, lengths)].astype(np.int64)
+                account_bin = accessed_accounts * bins // self.accounts
                 accesses += np.bincount(age_bucket * bins + account_bin, minlength=buckets * bins)
         return accesses.reshape(buckets, bins)
 
     def since(self, now_ms: float, span_s: float, until_s: float = 0.0) -> Sample:
-        """All transactions of the ``span_s`` seconds that ended ``until_s`` ago, without reads."""
-        last_ms = now_ms - 1_000 * until_s
+        """All transactions, but no reads, of a period of ``span_s`` seconds that ended ``until_s`` ago."""
+        end_ms = now_ms - 1_000 * until_s
         starts: list[Ints] = [np.zeros(1, dtype=np.int64)]
         accounts: list[Ids] = []
-        total = 0
+        next_start = 0
         for chunk in self._sets.chunks():
-            selected = chunk.at_ms >= last_ms - 1_000 * span_s
+            is_selected = chunk.at_ms >= end_ms - 1_000 * span_s
             if until_s:
-                selected &= chunk.at_ms < last_ms
-            if selected.any():
+                is_selected &= chunk.at_ms < end_ms
+            if is_selected.any():
                 lengths = np.diff(chunk.start)
-                starts.append(total + np.cumsum(lengths[selected]))
-                accounts.append(chunk.accounts[np.repeat(selected, lengths)])
-                total += int(lengths[selected].sum())
-        flat = np.concatenate(accounts) if accounts else np.zeros(0, dtype=np.int32)
-        return Sample(self.accounts, np.concatenate(starts), flat, np.zeros(self.accounts, dtype=np.int64))
+                starts.append(next_start + np.cumsum(lengths[is_selected]))
+                accounts.append(chunk.accounts[np.repeat(is_selected, lengths)])
+                next_start += int(lengths[is_selected].sum())
+        all_accounts = np.concatenate(accounts) if accounts else np.zeros(0, dtype=np.int32)
+        return Sample(
+            self.accounts, np.concatenate(starts), all_accounts, np.zeros(self.accounts, dtype=np.int64)
+        )
 
     def _add_entries(self, store: _RecentEntries, at_ms: Times, start: Ints, ids: npt.NDArray[Any]) -> None:
-        """Store the entries whose accounts exist."""
+        """Store the entries whose accounts all exist. The account ``ids`` are converted to vertices."""
         accounts = ids.astype(np.int64)
         if not len(at_ms):
             return
-        unknown_account = (accounts < 1) | (accounts > self.accounts)
-        if unknown_account.any():
+        is_unknown_account = (accounts < 1) | (accounts > self.accounts)
+        if is_unknown_account.any():
             lengths = np.diff(start)
-            invalid_entry = np.add.reduceat(unknown_account, start[:-1]) > 0
-            accounts = accounts[np.repeat(~invalid_entry, lengths)]
-            start = np.concatenate(([0], np.cumsum(lengths[~invalid_entry])))
-            at_ms = at_ms[~invalid_entry]
+            is_invalid_entry = np.add.reduceat(is_unknown_account, start[:-1]) > 0
+            accounts = accounts[np.repeat(~is_invalid_entry, lengths)]
+            start = np.concatenate(([0], np.cumsum(lengths[~is_invalid_entry])))
+            at_ms = at_ms[~is_invalid_entry]
         store.add(_Chunk(at_ms, start.astype(np.int64), (accounts - 1).astype(np.int32)))
 
 
-def _entry_times(marks: list[list[int]], column: int, first: int, count: int, now_ms: int) -> Times:
-    """The times of ``count`` entries from position ``first``; ``marks`` maps times to positions."""
+def _entry_times(marks: list[list[int]], column: int, first_position: int, count: int, now_ms: int) -> Times:
+    """The times of ``count`` consecutive entries. Each gets the time of the last mark before it.
+
+    ``column`` says which list the entries come from, for example ``_MARK_PAIRS``.
+    """
     if not count:
         return np.zeros(0)
     if not marks:
         return np.full(count, float(now_ms))
-    positions = np.array([mark[column] for mark in marks])
-    mark_indexes = np.searchsorted(positions, np.arange(first, first + count), side="right") - 1
-    times = np.array([float(mark[0]) for mark in marks])
+    mark_positions = np.array([mark[column] for mark in marks])
+    entry_positions = np.arange(first_position, first_position + count)
+    mark_indexes = np.searchsorted(mark_positions, entry_positions, side="right") - 1
+    times = np.array([float(mark[_MARK_TIME_MS]) for mark in marks])
     return times[np.maximum(mark_indexes, 0)]
 
 
 def _sampled_by_age(
     rng: np.random.Generator, at_ms: Times, now_ms: float, half_life_s: float
 ) -> npt.NDArray[np.bool_]:
+    """Decide at random, for each entry, whether it is included in the window."""
     ages_s = np.maximum(now_ms - at_ms, 0.0) / 1_000
     return rng.random(len(at_ms)) < np.exp2(-ages_s / half_life_s)

@@ -1,4 +1,8 @@
-"""Defines the *window*: the sample of recent transactions from which a redistribution is planned."""
+"""Defines the *window*: the sample of recent transactions from which a redistribution is planned.
+
+A redistribution moves accounts between clusters. To plan it, the window is turned into a hypergraph: accounts
+become *vertices*, and transactions become *nets* (hyperedges). The parameter ``seen`` is always a window.
+"""
 
 from __future__ import annotations
 
@@ -14,14 +18,15 @@ from consensus.redistribution.partitioner.hypergraph import Hypergraph, build
 class Window:
     """Transactions over accounts 0 … n - 1.
 
-    In the shapes below, t is the number of stored transactions, and p is their total number of accounts.
+    In the shapes below, t is the number of stored transactions, and p is the sum of their sizes.
 
     Attributes:
         vertices: n, the number of accounts, with or without traffic.
         start: shape (t + 1,); transaction i touches ``accounts[start[i]:start[i + 1]]``.
-        accounts: shape (p,).
+        accounts: shape (p,): the accounts of all transactions, one transaction after another.
         weight: shape (t,): how often each transaction occurred, 1 or more.
-        reads: shape (n,): reads of each account; they count as load only.
+        reads: shape (n,): the number of reads of each account. Reads add to an account's load (its number of
+            accesses), but do not connect it to other accounts.
     """
 
     vertices: int
@@ -32,7 +37,7 @@ class Window:
 
     @property
     def count(self) -> int:
-        """The number of transactions, with repetitions."""
+        """The number of transactions, each counted as often as it occurred."""
         return int(self.weight.sum())
 
 
@@ -44,10 +49,15 @@ def window(
     Raises:
         ValueError: an account is not from 0 to ``vertices`` - 1, or shapes disagree.
     """
-    count = len(start) - 1
-    weight = np.ones(count, dtype=np.int64) if weight is None else weight
+    transaction_count = len(start) - 1
+    weight = np.ones(transaction_count, dtype=np.int64) if weight is None else weight
     reads = np.zeros(vertices, dtype=np.int64) if reads is None else reads
-    if count < 0 or len(weight) != count or len(reads) != vertices or int(start[-1]) != len(accounts):
+    if (
+        transaction_count < 0
+        or len(weight) != transaction_count
+        or len(reads) != vertices
+        or int(start[-1]) != len(accounts)
+    ):
         raise ValueError("window: the lengths of its arrays disagree")
     if len(accounts) and not (int(accounts.min()) >= 0 and int(accounts.max()) < vertices):
         raise ValueError(f"window: an account is not from 0 to {vertices - 1}")
@@ -61,19 +71,19 @@ def window(
 
 
 def hypergraph(seen: Window) -> Hypergraph:
-    """The hypergraph of a window: accounts are vertices (weights: 1 and load), transactions are nets."""
+    """Build the hypergraph of a window. A vertex has two weights: its number of accounts (1) and its load."""
     load = seen.reads + _transactions_per_account(seen.vertices, seen.start, seen.accounts, seen.weight)
-    weights = np.column_stack((np.ones(seen.vertices, dtype=np.int64), load))
-    return build(seen.start, seen.accounts, seen.weight, weights)
+    vertex_weights = np.column_stack((np.ones(seen.vertices, dtype=np.int64), load))
+    return build(seen.start, seen.accounts, seen.weight, vertex_weights)
 
 
 def split(seen: Window, share: float, seed: int) -> tuple[Window, Window]:
-    """Split the traffic at random into two windows, the first with about ``share`` of it."""
+    """Split the traffic at random into two windows. The first gets about the fraction ``share`` of it."""
     rng = np.random.default_rng(seed)
     first_weight = rng.binomial(seen.weight, share)
     first_reads = rng.binomial(seen.reads, share)
-    first = _reweighted(seen, first_weight, first_reads)
-    second = _reweighted(seen, seen.weight - first_weight, seen.reads - first_reads)
+    first = _reweight_window(seen, first_weight, first_reads)
+    second = _reweight_window(seen, seen.weight - first_weight, seen.reads - first_reads)
     return first, second
 
 
@@ -85,22 +95,27 @@ def cross_shard_pct(seen: Window, part: Ids) -> float:
     return 100.0 * _count_cross_cluster(seen.start, seen.accounts, seen.weight, part) / total
 
 
-def _reweighted(original: Window, weight: Ints, reads: Ints) -> Window:
-    non_zero = weight > 0
+def _reweight_window(original: Window, weight: Ints, reads: Ints) -> Window:
+    """Copy a window with new weights and reads. Transactions with weight 0 are left out."""
+    is_included = weight > 0
     lengths = np.diff(original.start)
-    start = np.concatenate(([0], np.cumsum(lengths[non_zero])))
+    start = np.concatenate(([0], np.cumsum(lengths[is_included])))
     return Window(
-        original.vertices, start, original.accounts[np.repeat(non_zero, lengths)], weight[non_zero], reads
+        original.vertices,
+        start,
+        original.accounts[np.repeat(is_included, lengths)],
+        weight[is_included],
+        reads,
     )
 
 
 @compiled
 def _transactions_per_account(vertices: int, start: Ints, accounts: Ids, weight: Ints) -> Ints:
-    load = np.zeros(vertices, dtype=np.int64)
+    counts = np.zeros(vertices, dtype=np.int64)
     for transaction in range(len(weight)):
         for at in range(start[transaction], start[transaction + 1]):
-            load[accounts[at]] += weight[transaction]
-    return load
+            counts[accounts[at]] += weight[transaction]
+    return counts
 
 
 @compiled
