@@ -24,7 +24,7 @@ from consensus.simulation.node import FAR_US, SimNode
 from consensus.simulation.whole_bank import WholeBank
 
 ROUNDS_MAX = 100_000
-"""This many steps without the clock advancing count as an infinite loop."""
+"""If this many events run without the clock advancing, the nodes are assumed to be in an infinite loop."""
 
 
 class Flight(NamedTuple):
@@ -47,7 +47,11 @@ class Note(NamedTuple):
 
 
 class ManualCluster:
-    """One or several clusters. Only :meth:`run` and :meth:`pass_time` advance ``now_us``."""
+    """A bank of one or several clusters.
+
+    Without a ``topology``, it is one cluster of ``nodes`` nodes. Time stands still, except in :meth:`run`,
+    :meth:`run_until` and :meth:`pass_time`.
+    """
 
     def __init__(
         self,
@@ -63,8 +67,9 @@ class ManualCluster:
         self.dropped: list[Flight] = []
         """Messages dropped by cut links, for tests that deliver them later."""
         self.answers: dict[int, list[Message]] = {}
-        """All replies of each connection, oldest first."""
+        """All replies that were sent on each client connection, oldest first."""
         self.watch: Callable[[Note], None] = lambda note: None
+        """Called for each input and output of a node, so that a test can observe them."""
         self.intercept: Callable[[Flight], bool] = lambda flight: True
         """Called for each message that is sent. If it returns False, the message is dropped."""
         self.stuck: set[NodeId] = set()
@@ -73,9 +78,10 @@ class ManualCluster:
         """Nodes whose checkpoints are not written."""
         self.stopped: set[NodeId] = set()
         """Nodes whose process is paused."""
-        self._cut: set[tuple[NodeId, NodeId]] = set()
-        self._held: set[tuple[NodeId, NodeId]] = set()
+        self._cut_links: set[tuple[NodeId, NodeId]] = set()
+        self._held_links: set[tuple[NodeId, NodeId]] = set()
         self.whole = WholeBank(self.topology)
+        """Checks the invariants that span all clusters."""
         self.checkers: dict[int, Checker] = {}
         self.nodes: dict[NodeId, SimNode] = {}
         for cluster in self.topology.clusters:
@@ -88,10 +94,10 @@ class ManualCluster:
                 self.nodes[member] = node
                 node.format()
                 node.boot(bootstrap=True)
-                self._begin(node)
+                self._run_first_step(node)
 
     def make_checker(self, topology: Topology, cluster: Cluster) -> Checker:
-        """The checker of one cluster."""
+        """Create the invariant checker of one cluster."""
         return Checker(topology, cluster, self.whole)
 
     # --- inspection ------------------------------------------------------------------
@@ -118,10 +124,10 @@ class ManualCluster:
         """All replies of one type on ``connection``."""
         return [message for message in self.answers.get(connection, []) if type(message) is kind]
 
-    told = replies  # its name in an earlier release
+    told = replies  # an alias for programs that use the earlier name
 
     def outcomes(self, connection: int, session: SessionId) -> dict[int, int]:
-        """Status by transaction number, from all replies on ``connection`` for ``session``."""
+        """The status of each transaction of ``session`` that was answered on ``connection``, by number."""
         return {
             number: outcome.status
             for reply in self.replies(connection, Replies)
@@ -135,63 +141,68 @@ class ManualCluster:
     # --- single events -----------------------------------------------------------------
 
     def step(self, node: NodeId, input: Input) -> None:
-        """Step a node and queue its messages and replies."""
+        """Give one input to a node. Put the messages that it sends in flight, and record its replies."""
         sim_node = self.nodes[node]
         watch = self.watch
         watch(Note("input", node, input))
-        out, sends = sim_node.step(self.now_us, input)
-        for append in out.persist:
+        outputs, sends = sim_node.step(self.now_us, input)
+        for append in outputs.persist:
             watch(Note("persist", node, append.record))
         for send in sends:
             watch(Note("send", node, send))
-            for to in send.to:
-                self._send(Flight(node, to, send.message))
-        for reply in out.replies:
+            for target in send.to:
+                self._send(Flight(node, target, send.message))
+        for reply in outputs.replies:
             if not sim_node.frozen:
                 watch(Note("reply", node, reply))
                 self.answers.setdefault(reply.connection, []).append(reply.message)
-        for event in out.events:
+        for event in outputs.events:
             watch(Note("event", node, event))
-        if out.checkpoint is not None:
-            watch(Note("capture", node, out.checkpoint))
+        if outputs.checkpoint is not None:
+            watch(Note("capture", node, outputs.checkpoint))
 
     def _send(self, flight: Flight) -> None:
-        if (flight.source, flight.target) in self._cut or not self.intercept(flight):
+        if (flight.source, flight.target) in self._cut_links or not self.intercept(flight):
             self.dropped.append(flight)
         else:
             self.in_flight.append(flight)
 
     def request(self, node: NodeId, *messages: Message, connection: int = 1) -> None:
-        """Deliver a client's frame to ``node``."""
-        if self._receives(node):
+        """Deliver a client's ``messages`` to ``node``, together in one frame."""
+        if self._can_receive(node):
             self.step(node, Requests(connection, list(messages)))
 
     def disconnect(self, node: NodeId, connection: int) -> None:
         self.step(node, Disconnected(connection))
 
     def arrive(self, flight: Flight) -> None:
-        """Deliver a message now: one in flight, one of ``dropped``, or one built by a test."""
-        if self._receives(flight.target):
+        """Deliver a message now. It may come from ``in_flight`` or ``dropped``, or be built by a test."""
+        if self._can_receive(flight.target):
             self.step(flight.target, Receive(flight.source, [flight.message]))
 
-    def _receives(self, node: NodeId) -> bool:
+    def _can_receive(self, node: NodeId) -> bool:
         return self.nodes[node].up and not self.nodes[node].frozen
 
     def deliver(self, source: NodeId, target: NodeId, count: int = 0) -> int:
-        """Deliver all messages on one link, or the first ``count``, even if it is held. Returns how many."""
-        due = [f for f in self.in_flight if (f.source, f.target) == (source, target)]
-        due = due[:count] if count else due
-        for flight in due:
+        """Deliver the messages on one link, even if the link is held. Returns their number.
+
+        A nonzero ``count`` limits the delivery to the first ``count`` messages.
+        """
+        flights = [flight for flight in self.in_flight if (flight.source, flight.target) == (source, target)]
+        flights = flights[:count] if count else flights
+        for flight in flights:
             self.in_flight.remove(flight)
             self.arrive(flight)
-        return len(due)
+        return len(flights)
 
     def drop(self, source: NodeId, target: NodeId) -> int:
-        """Drop the messages on one link."""
-        lost = [f for f in self.in_flight if (f.source, f.target) == (source, target)]
-        self.in_flight = [f for f in self.in_flight if (f.source, f.target) != (source, target)]
-        self.dropped.extend(lost)
-        return len(lost)
+        """Drop the messages that are in flight on one link. Returns their number."""
+        flights = [flight for flight in self.in_flight if (flight.source, flight.target) == (source, target)]
+        self.in_flight = [
+            flight for flight in self.in_flight if (flight.source, flight.target) != (source, target)
+        ]
+        self.dropped.extend(flights)
+        return len(flights)
 
     def sync(self, node: NodeId) -> bool:
         """Write and sync the appended records of ``node``. Returns False if there are none."""
@@ -205,14 +216,17 @@ class ManualCluster:
         return True
 
     def checkpoint(self, node: NodeId, rows: int = 1_000) -> bool:
-        """Write the next piece of the checkpoint of ``node``. Returns False if none is in progress."""
+        """Write the next ``rows`` rows of the checkpoint of ``node``.
+
+        Returns False if the node is not writing a checkpoint.
+        """
         sim_node = self.nodes[node]
         if sim_node.capture is None:
             return False
-        done = sim_node.write_checkpoint(rows)
-        if done is not None:
-            self.watch(Note("checkpoint", node, done))
-            self.step(node, done)
+        checkpoint_done = sim_node.write_checkpoint(rows)
+        if checkpoint_done is not None:
+            self.watch(Note("checkpoint", node, checkpoint_done))
+            self.step(node, checkpoint_done)
         return True
 
     def campaign(self, node: NodeId) -> None:
@@ -229,11 +243,11 @@ class ManualCluster:
     # --- time --------------------------------------------------------------------------
 
     def pass_time(self, ms: float) -> None:
-        """Advance the clock, without any events."""
+        """Advance the clock, without running any events."""
         self.now_us += int(ms * 1000)
 
     def wake(self, node: NodeId) -> bool:
-        """Wake a node if its wake time has passed."""
+        """Wake a node if its timer is due. Returns whether it was woken."""
         sim_node = self.nodes[node]
         replica = sim_node.replica
         if replica is None or node in self.stopped or replica.wake_at_us > self.now_us:
@@ -250,8 +264,8 @@ class ManualCluster:
 
     def _run_one_event(self) -> bool:
         """Run one event that is due. Returns False if there is none."""
-        # Crash tests call this hundreds of thousands of times. The cheap conditions below avoid needless
-        # method calls.
+        # Crash tests call this hundreds of thousands of times. So the loop checks cheap conditions first,
+        # although ``sync``, ``wake`` and ``checkpoint`` would find out themselves that nothing is due.
         for node, sim_node in self.nodes.items():
             replica = sim_node.replica
             if replica is None or node in self.stopped:
@@ -263,15 +277,15 @@ class ManualCluster:
             if sim_node.capture is not None and node not in self.stuck_checkpoints and self.checkpoint(node):
                 return True
         for i, flight in enumerate(self.in_flight):
-            if (flight.source, flight.target) not in self._held and flight.target not in self.stopped:
+            if (flight.source, flight.target) not in self._held_links and flight.target not in self.stopped:
                 del self.in_flight[i]
                 self.arrive(flight)
                 return True
         return False
 
     def run(self, ms: float) -> None:
-        """Advance the clock and run all due events at their times. Messages arrive without delay."""
-        end = self.now_us + int(ms * 1000)
+        """Let ``ms`` milliseconds pass, and run each event when it is due. Messages arrive without delay."""
+        end_us = self.now_us + int(ms * 1000)
         self.quiet()
         while True:
             wake_times = [
@@ -279,12 +293,12 @@ class ManualCluster:
                 for node_id, node in self.nodes.items()
                 if node.replica is not None and node_id not in self.stopped
             ]
-            soonest = min(wake_times, default=FAR_US)
-            if soonest > end:
+            next_wake_us = min(wake_times, default=FAR_US)
+            if next_wake_us > end_us:
                 break
-            self.now_us = max(self.now_us, soonest)
+            self.now_us = max(self.now_us, next_wake_us)
             self.quiet()
-        self.now_us = end
+        self.now_us = end_us
         self.quiet()
 
     def run_until(self, condition: Callable[[], bool], within_ms: float = 10_000) -> None:
@@ -293,19 +307,19 @@ class ManualCluster:
         Raises:
             AssertionError: it does not hold within ``within_ms``.
         """
-        end = self.now_us + int(within_ms * 1000)
+        end_us = self.now_us + int(within_ms * 1000)
         self.quiet()
         while not condition():
-            assert self.now_us < end, f"the condition did not come true within {within_ms} ms"
+            assert self.now_us < end_us, f"the condition did not come true within {within_ms} ms"
             self.run(5)
 
     # --- faults ------------------------------------------------------------------------
 
     def cut(self, source: NodeId, target: NodeId, both: bool = True) -> None:
         """Drop all messages from ``source`` to ``target``. With ``both``, drop the reverse direction too."""
-        self._cut.add((source, target))
+        self._cut_links.add((source, target))
         if both:
-            self._cut.add((target, source))
+            self._cut_links.add((target, source))
 
     def isolate(self, node: NodeId) -> None:
         """Cut a node off from all others; clients still reach it."""
@@ -315,12 +329,12 @@ class ManualCluster:
 
     def hold(self, source: NodeId, target: NodeId) -> None:
         """Keep messages on this link until :meth:`deliver` or :meth:`heal`."""
-        self._held.add((source, target))
+        self._held_links.add((source, target))
 
     def heal(self) -> None:
         """Clear all link, disk and process faults."""
-        self._cut.clear()
-        self._held.clear()
+        self._cut_links.clear()
+        self._held_links.clear()
         self.stuck.clear()
         self.stuck_checkpoints.clear()
         self.stopped.clear()
@@ -329,12 +343,11 @@ class ManualCluster:
         self.nodes[node].crash()
 
     def restart(self, node: NodeId) -> None:
-        """Start the node's process from its disk."""
+        """Start a crashed node again, from the data on its disk."""
         self.nodes[node].boot()
-        self._begin(self.nodes[node])
+        self._run_first_step(self.nodes[node])
 
-    def _begin(self, node: SimNode) -> None:
-        """Run the first step of a process."""
+    def _run_first_step(self, node: SimNode) -> None:
         self.step(node.id, Wake())
 
     def lose_disk(self, node: NodeId) -> None:
@@ -345,9 +358,12 @@ class ManualCluster:
         self.nodes[node].checker.lost(node)
 
     def fail(self, node: NodeId) -> None:
-        """Make the node act disconnected while it keeps its state (the ``F`` command of a test set)."""
+        """Freeze the node: it keeps its state, but sends and receives nothing.
+
+        This is what the ``F`` command of a test set does.
+        """
         self.step(node, self.nodes[node].freeze())
 
     def recover(self, node: NodeId) -> None:
-        """Reconnect a node after :meth:`fail` (the ``R`` command of a test set)."""
+        """Undo :meth:`fail`, as the ``R`` command of a test set does."""
         self.step(node, self.nodes[node].thaw())

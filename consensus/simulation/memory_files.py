@@ -1,4 +1,4 @@
-"""In-memory implementation of ``storage.files``, so that the real recovery code runs on simulated disks."""
+"""Files that exist only in memory, so that the real recovery code can run on simulated disks."""
 
 from __future__ import annotations
 
@@ -9,7 +9,10 @@ from consensus.storage.files import Files
 
 
 class MemoryFiles(Files):
-    """Files whose writes are durable immediately. :mod:`consensus.simulation.disk` simulates torn writes."""
+    """An in-memory :class:`Files`. Every write is durable immediately, so the sync methods do nothing.
+
+    Torn writes are simulated one layer above, in :mod:`consensus.simulation.disk`.
+    """
 
     def __init__(self) -> None:
         self.content: dict[Path, bytearray] = {}
@@ -17,12 +20,14 @@ class MemoryFiles(Files):
         self._next_fd = 3  # after stdin, stdout and stderr
 
     def open(self, path: Path) -> int:
+        """Create the file, or truncate it if it exists."""
         fd = self._next_fd
         self._next_fd += 1
         self._content_by_fd[fd] = self.content[path] = bytearray()
         return fd
 
     def bytes_of(self, fd: int) -> bytearray:
+        """The content of an open file. It is not a copy: changing it changes the file."""
         return self._content_by_fd[fd]
 
     def write(self, fd: int, data: bytes, offset: int) -> None:
@@ -63,4 +68,5 @@ class MemoryFiles(Files):
         self.content.pop(path, None)
 
     def names(self, path: Path) -> list[str]:
+        """The names of the files in the folder ``path``."""
         return sorted(file.name for file in self.content if file.parent == path)

@@ -1,13 +1,16 @@
-"""The model: a second, naive implementation of the bank, which checks the real one.
+"""The model: a second, naive implementation of the bank, against which the real one is checked.
 
-It is written from the protocol's rules, independently of ``consensus.core.bank``, and simple rather than
-fast: it keeps all balances, versions, sessions and outcomes forever. Its balances are the committed ones: a
-prepared transaction locks accounts but changes no balance before its decision.
+It is written from the protocol's rules, independently of ``consensus.core.bank``. It is simple rather than
+fast, and remembers every past balance and outcome. Its balances are the committed ones: a prepared
+transaction locks accounts, but changes no balance before its decision.
 
-A *leg* is one account's part of a transaction. ``legs`` is a flat tuple (account, delta, account, delta,
-...). ``homes`` gives the owning cluster of each leg. A cross-cluster transaction may be attempted several
-times. An attempt is identified by its *attempt slot* (``at``), the slot in which the coordinator prepared it.
-``self.held`` contains the prepared transactions.
+A transaction consists of *legs*, each of which adds a delta to one account. Log entries store them as a flat
+tuple (account, delta, account, delta, ...), and ``homes`` lists the cluster that owns each leg's account.
+Outcomes also have a field ``legs``, but it holds the accounts' states: (version, balance, version, ...).
+
+A cross-cluster transaction may be attempted several times. An attempt is identified by its *attempt slot*,
+the slot in which the coordinator prepared it. ``self.held`` contains the prepared transactions, and the field
+``at`` of each is its attempt slot.
 """
 
 from __future__ import annotations
@@ -51,7 +54,7 @@ from consensus.simulation.whole_bank import Part, WholeBank, WholeBankError
 
 
 class Bank(ModelState):
-    """Model of one cluster's bank, after all chosen slots so far."""
+    """Model of one cluster's bank, after all chosen slots so far. See :class:`ModelState` for its fields."""
 
     def __init__(
         self,
@@ -75,14 +78,14 @@ class Bank(ModelState):
         if slot != self.slot + 1:
             raise ModelError(f"slot {slot} after {self.slot}")
         self.slot = slot
-        changed: set[AccountId] = set()
+        changed_accounts: set[AccountId] = set()
         held_before = dict(self.held)
         for entry in batch.entries:
             if isinstance(entry, Transact):
-                self._transact(entry, changed)
+                self._transact(entry, changed_accounts)
             elif isinstance(entry, (CrossPrepare, PartPrepare, Decide, PartDecide, Finish, Audit)):
                 try:
-                    self._apply_two_phase(entry, changed)
+                    self._apply_two_phase(entry, changed_accounts)
                 except WholeBankError as error:
                     raise ModelError(str(error)) from error
             elif isinstance(entry, OpenSession):
@@ -92,7 +95,7 @@ class Bank(ModelState):
                     self.sessions[entry.session] = ModelSession(slot)
             elif isinstance(entry, MoveEntry):
                 try:
-                    self.moves.apply(entry, changed)
+                    self.moves.apply(entry, changed_accounts)
                 except WholeBankError as error:
                     raise ModelError(str(error)) from error
             elif isinstance(entry, Abort):
@@ -100,19 +103,19 @@ class Bank(ModelState):
             elif isinstance(entry, Resolve):
                 self._abort(entry.session, entry.numbers, entry.payers, Status.COORDINATOR_TIMEOUT)
             elif isinstance(entry, EvictSessions):
-                for session in entry.sessions:
-                    self._evict(session)
+                for session_id in entry.sessions:
+                    self._evict(session_id)
             else:
                 assert isinstance(entry, NewView)
                 self.views += 1
         if self.held != held_before:
             self._snapshots.append(Snapshot.of(self.held))
             self._snapshot_slots.append(slot)
-        if changed and sum(self.balances.values()) != self.total:
+        if changed_accounts and sum(self.balances.values()) != self.total:
             raise ModelError(f"slot {slot}: the total is {sum(self.balances.values())}, not {self.total}")
-        return changed
+        return changed_accounts
 
-    def _transact(self, entry: Transact, changed: set[AccountId]) -> None:
+    def _transact(self, entry: Transact, changed_accounts: set[AccountId]) -> None:
         session = self._touch_session(entry.session)
         if session is None:
             return
@@ -122,23 +125,23 @@ class Bank(ModelState):
                 continue
             if TxId(entry.session, item.number) in self.held:
                 continue
-            verdict = self._execute(item, changed)
+            verdict = self._execute(item, changed_accounts)
             if verdict is not None:
                 self._record_outcome(entry.session, session, item.number, verdict)
 
     def _abort(
         self, session_id: SessionId, numbers: list[int], payers: tuple[AccountId, ...], reason: int
     ) -> None:
-        """Abort these transactions.
+        """Abort the transactions ``numbers`` of a session. ``payers`` has the first debited account of each.
 
-        Skip those that are prepared or already have an outcome, and those whose payer is migrating or in
-        another cluster.
+        A transaction is skipped if it is prepared, if it already has an outcome, or if its payer is
+        migrating or in another cluster.
         """
         session = self._touch_session(session_id)
         if session is None:
             return
         for i, number in enumerate(numbers):
-            payer = payers[i] if i < len(payers) else 0
+            payer = payers[i] if i < len(payers) else 0  # 0 means that the payer is unknown
             if (
                 TxId(session_id, number) in self.held
                 or payer in self.migrating
@@ -156,49 +159,53 @@ class Bank(ModelState):
         self, session_id: SessionId, session: ModelSession, number: int, verdict: Verdict
     ) -> None:
         tx = TxId(session_id, number)
-        first = self.ended.setdefault(tx, verdict)
-        if first is not verdict:
-            raise ModelError(f"{tx} ended at slot {first.slot} and again at {verdict.slot}")
+        # ``self.ended`` has the outcome of every transaction so far.
+        first_verdict = self.ended.setdefault(tx, verdict)
+        if first_verdict is not verdict:
+            raise ModelError(f"{tx} ended at slot {first_verdict.slot} and again at {verdict.slot}")
         session.verdicts[number] = verdict
 
-    def _execute(self, item: Item, changed: set[AccountId]) -> Verdict | None:
+    def _execute(self, item: Item, changed_accounts: set[AccountId]) -> Verdict | None:
+        """Run a transaction within this cluster. Returns its outcome, or None if it cannot run now."""
         legs = dict(zip(item.legs[::2], item.legs[1::2], strict=False))
-        status = self._status(item, legs)
+        status = self._status_if_run(item, legs)
         if status is None:
             return None
         if not _is_well_formed(item) or any(account not in self.balances for account in legs):
             return Verdict(status, self.slot, ())
         if status == Status.COMMITTED:
-            self._apply_deltas(legs, changed)
+            self._apply_deltas(legs, changed_accounts)
         return Verdict(status, self.slot, self._versions_and_balances(legs))
 
-    def _apply_deltas(self, legs: dict[AccountId, int], changed: set[AccountId]) -> None:
+    def _apply_deltas(self, legs: dict[AccountId, int], changed_accounts: set[AccountId]) -> None:
         for account, delta in legs.items():
             if delta:
                 self.balances[account] += delta
                 self.versions[account] += 1
                 self.history[account].append((self.slot, self.balances[account]))
-                changed.add(account)
+                changed_accounts.add(account)
             if self.balances[account] < 0:
                 raise ModelError(f"slot {self.slot}: account {account} is at {self.balances[account]}")
 
     def _versions_and_balances(self, legs: dict[AccountId, int]) -> tuple[int, ...]:
         """The current state of the accounts, as (version, balance, version, balance, ...)."""
-        return tuple([x for account in legs for x in (self.versions[account], self.balances[account])])
+        return tuple(
+            [value for account in legs for value in (self.versions[account], self.balances[account])]
+        )
 
-    def _status(self, item: Item, legs: dict[AccountId, int]) -> Status | None:
+    def _status_if_run(self, item: Item, legs: dict[AccountId, int]) -> Status | None:
         """The status that the transaction gets if it runs now.
 
         Returns None if it cannot run, because an account is locked, migrating, or owned by another cluster.
         """
         if not _is_well_formed(item):
             return Status.INVALID
-        missing = [account for account in legs if account not in self.balances]
-        if any(1 <= account <= self.accounts_total for account in missing):
-            return None
+        missing_accounts = [account for account in legs if account not in self.balances]
+        if any(1 <= account <= self.accounts_total for account in missing_accounts):
+            return None  # the account exists, but in another cluster
         if any(account in self.migrating for account in legs):
             return None
-        if missing:
+        if missing_accounts:
             return Status.UNKNOWN_ACCOUNT
         if self.busy(legs):
             return None
@@ -221,77 +228,78 @@ class Bank(ModelState):
 
     # --- across clusters -----------------------------------------------------------------
 
-    def _apply_two_phase(self, entry: Entry, changed: set[AccountId]) -> None:
+    def _apply_two_phase(self, entry: Entry, changed_accounts: set[AccountId]) -> None:
         if isinstance(entry, CrossPrepare):
             session = self._touch_session(entry.session)
             if session is not None:
                 session.settle(entry.settled_below)
                 for item in entry.items:
-                    self._prepare(TxId(entry.session, item.number), session, item)
+                    self._prepare_as_coordinator(TxId(entry.session, item.number), session, item)
         elif isinstance(entry, PartPrepare):
             self._advance_finished_below(entry.coordinator, entry.finished_below)
             for row in entry.rows:
-                self._prepare_part(entry.coordinator, row)
+                self._prepare_as_participant(entry.coordinator, row)
         elif isinstance(entry, Decide):
             for decision in entry.rows:
-                self._decide(decision, changed)
+                self._decide_as_coordinator(decision, changed_accounts)
         elif isinstance(entry, PartDecide):
             self._advance_finished_below(entry.coordinator, entry.finished_below)
-            for decided in entry.rows:
-                self._decide_part(
+            for decision in entry.rows:
+                self._decide_as_participant(
                     entry.coordinator,
-                    TxId(decided.session, decided.number),
-                    decided.attempt_slot,
-                    decided.commit,
-                    changed,
+                    TxId(decision.session, decision.number),
+                    decision.attempt_slot,
+                    decision.commit,
+                    changed_accounts,
                 )
         elif isinstance(entry, Finish):
-            self.unfinished -= {TxId(decided.session, decided.number) for decided in entry.rows}
+            self.unfinished -= {TxId(finished.session, finished.number) for finished in entry.rows}
         else:
             assert isinstance(entry, Audit)
             self.audit = max(self.audit, entry.number)
 
-    def _prepare(self, tx: TxId, session: ModelSession, item: CrossItem) -> None:
+    def _prepare_as_coordinator(self, tx: TxId, session: ModelSession, item: CrossItem) -> None:
+        """Prepare a transaction, or abort it if this cluster's legs fail the checks."""
         if item.number in session.verdicts or tx in self.held or not session.accepts(item.number):
             return
         if tx in self.unfinished:
             return
-        own_legs = _legs_in(item.legs, item.homes, self.own)
+        local_legs = _legs_in(item.legs, item.homes, self.own)
         status = Status.INVALID
         leg_states: tuple[int, ...] = ()
         if _is_well_formed(item) and len(item.homes) == len(item.legs) // 2:
-            missing = [account for account in own_legs if account not in self.balances]
-            moved_away = any(1 <= account <= self.accounts_total for account in missing)
-            if moved_away or any(account in self.migrating for account in own_legs):
-                self.unfinished.add(tx)
+            missing_accounts = [account for account in local_legs if account not in self.balances]
+            is_any_owned_elsewhere = any(1 <= account <= self.accounts_total for account in missing_accounts)
+            if is_any_owned_elsewhere or any(account in self.migrating for account in local_legs):
+                self.unfinished.add(tx)  # the attempt is cancelled without an outcome
                 return
-            if missing:
+            if missing_accounts:
                 status = Status.UNKNOWN_ACCOUNT
-            elif self.busy(own_legs):
+            elif self.busy(local_legs):
                 return
             else:
-                status = self._check_funds_and_conditions(own_legs, item.conditions)
+                status = self._check_funds_and_conditions(local_legs, item.conditions)
                 leg_states = self._in_leg_order(
-                    item.legs, item.homes, {self.own: self._versions_and_balances(own_legs)}
+                    item.legs, item.homes, {self.own: self._versions_and_balances(local_legs)}
                 )
-        if status != Status.COMMITTED:
+        if status != Status.COMMITTED:  # here, COMMITTED only means that the checks have passed
             self._record_outcome(tx.session, session, tx.number, Verdict(status, self.slot, leg_states))
             self.whole.decided(self.own, tx, self.slot, commit=False, legs={})
             self.unfinished.add(tx)
             return
-        self.held[tx] = Held(self.own, self.slot, _flat(own_legs), item.legs, item.homes)
-        self.whole.prepared(self.own, tx, self._prepared_part(own_legs))
+        self.held[tx] = Held(self.own, self.slot, _flatten(local_legs), item.legs, item.homes)
+        self.whole.prepared(self.own, tx, self._prepared_part(local_legs))
 
-    def _prepare_part(self, coordinator: ClusterId, row: PrepareRow) -> None:
-        """Prepare this cluster's legs of a transaction as a participant."""
+    def _prepare_as_participant(self, coordinator: ClusterId, row: PrepareRow) -> None:
         tx = TxId(row.session, row.number)
         held = self.held.get(tx)
         if held is not None:
             if held.coordinator == coordinator and held.legs == row.legs and row.attempt_slot > held.at:
+                # A later attempt of the same transaction takes over the locks.
                 self.held[tx] = held._replace(at=row.attempt_slot)
             return
         finished_below = self._finished_below.get(coordinator, 0)
-        if row.attempt_slot < finished_below or self._is_over(tx, coordinator, row.attempt_slot):
+        if row.attempt_slot < finished_below or self._is_decided(tx, coordinator, row.attempt_slot):
             return
         legs = dict(zip(row.legs[::2], row.legs[1::2], strict=True))
         if any(account not in self.balances for account in legs) or self.busy(legs):
@@ -301,20 +309,21 @@ class Bank(ModelState):
             self.whole.prepared(self.own, tx, self._prepared_part(legs))
 
     def _prepared_part(self, legs: dict[AccountId, int]) -> Part:
-        after: list[int] = []
+        """This cluster's legs, with the version and balance that each account would have after a commit."""
+        states_after_commit: list[int] = []
         for account, delta in legs.items():
-            after += (self.versions[account] + (delta != 0), self.balances[account] + delta)
-        return Part(_flat(legs), tuple(after))
+            version = self.versions[account] + (1 if delta else 0)
+            states_after_commit += (version, self.balances[account] + delta)
+        return Part(_flatten(legs), tuple(states_after_commit))
 
-    def _decide(self, row: DecideRow, changed: set[AccountId]) -> None:
-        """Apply a decision as the coordinator."""
+    def _decide_as_coordinator(self, row: DecideRow, changed_accounts: set[AccountId]) -> None:
         tx = TxId(row.session, row.number)
         held = self.held.get(tx)
         if held is None or not held.homes:  # only the coordinator stores ``homes``
             return
         del self.held[tx]
         self.unfinished.add(tx)
-        legs_by_cluster = {home: _flat(_legs_in(held.all_legs, held.homes, home)) for home in held.homes}
+        legs_by_cluster = {home: _flatten(_legs_in(held.all_legs, held.homes, home)) for home in held.homes}
         if row.status == MOVED:  # an account is migrating, so the attempt is cancelled without an outcome
             return
         parts = self.whole.decided(self.own, tx, held.at, row.status == Status.COMMITTED, legs_by_cluster)
@@ -324,76 +333,84 @@ class Bank(ModelState):
             )
             if row.legs != expected_states:
                 raise ModelError(f"{tx} reports {row.legs}, not {expected_states}")
-            self._commit(held.legs, changed)
+            self._commit(held.legs, changed_accounts)
         else:
-            own_legs = _legs_in(held.all_legs, held.homes, self.own)
+            local_legs = _legs_in(held.all_legs, held.homes, self.own)
             reported_states = zip(held.homes, _pairs(row.legs), strict=True)
-            own_reported = [state for home, state in reported_states if home == self.own]
-            if own_reported != _pairs(self._versions_and_balances(own_legs)):
+            local_states = [state for home, state in reported_states if home == self.own]
+            if local_states != _pairs(self._versions_and_balances(local_legs)):
                 raise ModelError(f"{tx} aborts and reports {row.legs}")
         session = self.sessions.get(row.session)
         if session is not None and session.in_window(row.number):
             self._record_outcome(row.session, session, row.number, Verdict(row.status, self.slot, row.legs))
 
-    def _commit(self, legs: tuple[int, ...], changed: set[AccountId]) -> None:
-        self._apply_deltas(dict(zip(legs[::2], legs[1::2], strict=True)), changed)
+    def _commit(self, legs: tuple[int, ...], changed_accounts: set[AccountId]) -> None:
+        self._apply_deltas(dict(zip(legs[::2], legs[1::2], strict=True)), changed_accounts)
         self.total += sum(legs[1::2])
 
-    def _decide_part(
-        self, coordinator: ClusterId, tx: TxId, at: Slot, commit: bool, changed: set[AccountId]
+    def _decide_as_participant(
+        self,
+        coordinator: ClusterId,
+        tx: TxId,
+        attempt_slot: Slot,
+        commit: bool,
+        changed_accounts: set[AccountId],
     ) -> None:
-        """Apply the coordinator's decision as a participant."""
         held = self.held.get(tx)
         if held is not None and held.coordinator == coordinator:
-            if at < held.at:
+            if attempt_slot < held.at:
                 return
             del self.held[tx]
-            self.whole.settled(self.own, tx, (coordinator, at), commit)
+            self.whole.settled(self.own, tx, (coordinator, attempt_slot), commit)
             if commit:
-                self._commit(held.legs, changed)
-        if not self._is_over(tx, coordinator, at) and at >= self._finished_below.get(coordinator, 0):
-            self._decided_attempts[tx] = (coordinator, at, commit)
+                self._commit(held.legs, changed_accounts)
+        finished_below = self._finished_below.get(coordinator, 0)
+        if not self._is_decided(tx, coordinator, attempt_slot) and attempt_slot >= finished_below:
+            self._decided_attempts[tx] = (coordinator, attempt_slot, commit)
 
-    def _is_over(self, tx: TxId, coordinator: ClusterId, at: Slot) -> bool:
-        """Whether this participant has committed ``tx``, or has finished attempt ``at`` or a later one."""
+    def _is_decided(self, tx: TxId, coordinator: ClusterId, attempt_slot: Slot) -> bool:
+        """Whether this participant has committed ``tx``, or has aborted this attempt or a later one."""
         last_attempt = self._decided_attempts.get(tx)
         if last_attempt is None:
             return False
-        last_coordinator, last_at, committed = last_attempt
-        return committed or (last_coordinator == coordinator and last_at >= at)
+        last_coordinator, last_slot, is_committed = last_attempt
+        return is_committed or (last_coordinator == coordinator and last_slot >= attempt_slot)
 
-    def _advance_finished_below(self, coordinator: ClusterId, at: Slot) -> None:
-        """Record that the coordinator has finished all attempts before slot ``at``, and forget them."""
-        if at > self._finished_below.get(coordinator, 0):
-            self._finished_below[coordinator] = at
-            finished = [
+    def _advance_finished_below(self, coordinator: ClusterId, below: Slot) -> None:
+        """Record that the coordinator has finished all attempts before slot ``below``, and forget them."""
+        if below > self._finished_below.get(coordinator, 0):
+            self._finished_below[coordinator] = below
+            finished_txs = [
                 tx
-                for tx, (its_coordinator, attempt_slot, _) in self._decided_attempts.items()
-                if its_coordinator == coordinator and attempt_slot < at
+                for tx, (tx_coordinator, attempt_slot, _) in self._decided_attempts.items()
+                if tx_coordinator == coordinator and attempt_slot < below
             ]
-            for tx in finished:
+            for tx in finished_txs:
                 del self._decided_attempts[tx]
 
     def _in_leg_order(
-        self, legs: tuple[int, ...], homes: tuple[ClusterId, ...], values_of: dict[ClusterId, tuple[int, ...]]
+        self,
+        legs: tuple[int, ...],
+        homes: tuple[ClusterId, ...],
+        states_by_cluster: dict[ClusterId, tuple[int, ...]],
     ) -> tuple[int, ...]:
         """(version, balance) of each leg, in leg order; (-1, -1) if the leg's cluster reported nothing."""
-        remaining = {cluster: list(values) for cluster, values in values_of.items()}
-        flat: list[int] = []
+        remaining_states = {cluster: list(values) for cluster, values in states_by_cluster.items()}
+        ordered_states: list[int] = []
         for home in homes:
-            values = remaining.get(home)
-            flat += (values.pop(0), values.pop(0)) if values else (-1, -1)
-        return tuple(flat)
+            values = remaining_states.get(home)
+            ordered_states += (values.pop(0), values.pop(0)) if values else (-1, -1)
+        return tuple(ordered_states)
 
 
 def _legs_in(legs: tuple[int, ...], homes: tuple[ClusterId, ...], cluster: ClusterId) -> dict[AccountId, int]:
-    """The legs in ``cluster``."""
+    """The delta by account, for the legs whose accounts ``cluster`` owns."""
     triples = zip(legs[::2], legs[1::2], homes, strict=False)
     return {account: delta for account, delta, home in triples if home == cluster}
 
 
-def _flat(legs: dict[AccountId, int]) -> tuple[int, ...]:
-    return tuple([x for pair in legs.items() for x in pair])
+def _flatten(legs: dict[AccountId, int]) -> tuple[int, ...]:
+    return tuple([value for pair in legs.items() for value in pair])
 
 
 def _pairs(flat: tuple[int, ...]) -> list[tuple[int, int]]:
@@ -407,7 +424,7 @@ def _triples(conditions: tuple[int, ...]) -> list[tuple[int, int, int]]:
 def _is_well_formed(item: Item | CrossItem) -> bool:
     """Whether the transaction has 2–16 legs on distinct accounts, and its deltas sum to zero.
 
-    Amounts must be within the limit, and its conditions (at most 16) must refer to accounts of its legs.
+    Also, no delta may exceed ``AMOUNT_MAX``. There may be up to 16 conditions, each on an account of a leg.
     """
     if len(item.legs) % 2 or not 2 <= len(item.legs) // 2 <= 16:
         return False
@@ -416,7 +433,7 @@ def _is_well_formed(item: Item | CrossItem) -> bool:
         return False
     if any(abs(delta) > AMOUNT_MAX for delta in deltas):
         return False
-    if len(item.conditions) % 3 or len(item.conditions) // 3 > 16:  # three numbers per condition
+    if len(item.conditions) % 3 or len(item.conditions) // 3 > 16:  # each is (account, kind, value)
         return False
     kinds = (Condition.BALANCE_AT_LEAST, Condition.VERSION_EQUALS)
     return all(account in accounts and kind in kinds for account, kind, _ in _triples(item.conditions))

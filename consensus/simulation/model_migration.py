@@ -2,7 +2,8 @@
 
 Accounts move in batches. The source cluster *prepares* a batch, which blocks its accounts. The destination
 *reserves* the batch and *installs* its data. The source then *flips* it, giving up ownership, and the
-destination *activates* it. If the source rolls the batch back instead, the destination *drops* it.
+destination *activates* it. If the source rolls the batch back instead, the destination *drops* it. In both
+cases, the source finally *finishes* the batch, which means that it forgets it.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ NOWHERE = -1
 
 
 class Out(NamedTuple):
-    """An outgoing batch. ``end`` is "" while it is migrating, then "flipped" or "rolled back"."""
+    """An outgoing batch. ``end`` is its result: "flipped", "rolled back", or "" while it is migrating."""
 
     destination: ClusterId
     accounts: tuple[AccountId, ...]
@@ -51,16 +52,17 @@ class ModelMigration:
         self.epochs: dict[AccountId, int] = {}
         """For each account that has migrated here, how many times it has moved."""
         self.out: dict[int, Out] = {}
+        """The outgoing batches that are not finished yet, by batch number."""
         self.incoming_stages: dict[BatchId, str] = {}
         """The stage of each incoming batch: "reserved", "installed", "active" or "dropped"."""
-        self._installed: dict[BatchId, list[MovedAccount]] = {}
-        self._prepared_parts: set[tuple[bytes, int]] = set()
-        """(plan, part) of each MovePrepare so far. Each new one gets the next batch number."""
+        self._installed_accounts: dict[BatchId, list[MovedAccount]] = {}
+        self._prepare_request_ids: set[tuple[bytes, int]] = set()
+        """The id (plan, part) of each MovePrepare so far. Each new id gets the next batch number."""
         self._finished_below: dict[ClusterId, int] = {}
         """For each source cluster, a batch number: all of its batches with lower numbers are finished."""
 
     def apply(self, entry: MoveEntry, changed: set[AccountId]) -> None:
-        """Apply one entry."""
+        """Apply one log entry. Accounts that leave or arrive are added to the set ``changed``."""
         if isinstance(entry, MovePrepare):
             self._prepare(entry)
         elif isinstance(entry, MoveFlip):
@@ -77,102 +79,108 @@ class ModelMigration:
     # --- source ------------------------------------------------------------------------
 
     def _prepare(self, entry: MovePrepare) -> None:
-        if (entry.plan, entry.part) in self._prepared_parts:
+        if (entry.plan, entry.part) in self._prepare_request_ids:
             return
-        self._prepared_parts.add((entry.plan, entry.part))
-        number = len(self._prepared_parts)
+        self._prepare_request_ids.add((entry.plan, entry.part))
+        number = len(self._prepare_request_ids)
         bank = self._bank
-        movable = [
+        movable_accounts = [
             account
             for account in sorted(set(entry.accounts))
-            if account in bank.balances and not bank.busy({account: 0})
+            if account in bank.balances and not bank.busy({account: 0})  # ``busy`` ignores the delta
         ]
-        if movable and entry.destination != bank.own:
-            self.out[number] = Out(entry.destination, tuple(movable), "")
-            self._bank.migrating.update(dict.fromkeys(movable, number))
+        if movable_accounts and entry.destination != bank.own:
+            self.out[number] = Out(entry.destination, tuple(movable_accounts), end="")
+            self._bank.migrating.update(dict.fromkeys(movable_accounts, number))
 
-    def _end_outgoing(self, number: int, end: str) -> Out | None:
+    def _end_outgoing(self, number: int, result: str) -> Out | None:
+        """Record the result of a batch and unblock its accounts. Returns None unless it was migrating."""
         batch = self.out.get(number)
         if batch is None or batch.end:
             return None
-        self.out[number] = batch._replace(end=end)
+        self.out[number] = batch._replace(end=result)
         for account in batch.accounts:
             del self._bank.migrating[account]
         return batch
 
-    def _flip(self, number: int, changed: set[AccountId]) -> None:
+    def _flip(self, number: int, changed_accounts: set[AccountId]) -> None:
         batch = self._end_outgoing(number, "flipped")
         if batch is None:
             return
         bank = self._bank
-        carried: dict[AccountId, Carried] = {}
+        departing_accounts: dict[AccountId, Carried] = {}
         for account in batch.accounts:
             balance = bank.balances.pop(account)
             version = bank.versions.pop(account)
-            carried[account] = Carried(balance, version, self.epochs.pop(account, 0) + 1)
+            departing_accounts[account] = Carried(balance, version, self.epochs.pop(account, 0) + 1)
             bank.total -= balance
-            bank.owned[account].append((bank.slot, False))
-            changed.add(account)
-        bank.whole.left((bank.own, number), batch.destination, carried)
+            bank.owned[account].append((bank.slot, False))  # not owned from this slot on
+            changed_accounts.add(account)
+        bank.whole.left((bank.own, number), batch.destination, departing_accounts)
 
     # --- destination ---------------------------------------------------------------------
 
     def _apply_incoming(
-        self, entry: MoveReserve | MoveInstall | MoveActivate | MoveDrop, changed: set[AccountId]
+        self, entry: MoveReserve | MoveInstall | MoveActivate | MoveDrop, changed_accounts: set[AccountId]
     ) -> None:
-        batch = (entry.source, entry.number)
+        batch_id = (entry.source, entry.number)
         if not isinstance(entry, MoveInstall):
+            # These entries also report that the source has finished all batches before ``entry.below``.
             self._advance_finished_below(entry.source, entry.below)
-        stage = self.incoming_stages.get(batch, "")
+        stage = self.incoming_stages.get(batch_id, "")
         if isinstance(entry, MoveReserve):
-            if not stage and not self._is_finished(batch):
-                self.incoming_stages[batch] = "reserved"
+            if not stage and not self._is_finished(batch_id):
+                self.incoming_stages[batch_id] = "reserved"
         elif isinstance(entry, MoveInstall):
             if stage == "reserved":
-                self._install(batch, entry)
+                self._install(batch_id, entry)
         elif isinstance(entry, MoveActivate):
             if stage == "installed":
-                self.incoming_stages[batch] = "active"
-                self._activate(batch, changed)
-        elif stage != "active" and not self._is_finished(batch):  # a MoveDrop
-            self.incoming_stages[batch] = "dropped"
+                self.incoming_stages[batch_id] = "active"
+                self._activate(batch_id, changed_accounts)
+        elif stage != "active" and not self._is_finished(batch_id):  # a MoveDrop
+            self.incoming_stages[batch_id] = "dropped"
 
-    def _is_finished(self, batch: BatchId) -> bool:
-        source, number = batch
+    def _is_finished(self, batch_id: BatchId) -> bool:
+        source, number = batch_id
         return number < self._finished_below.get(source, 0)
 
     def _advance_finished_below(self, source: ClusterId, below: int) -> None:
         self._finished_below[source] = max(below, self._finished_below.get(source, 0))
         self.incoming_stages = {
-            batch: stage for batch, stage in self.incoming_stages.items() if not self._is_finished(batch)
+            batch_id: stage
+            for batch_id, stage in self.incoming_stages.items()
+            if not self._is_finished(batch_id)
         }
 
-    def _install(self, batch: BatchId, entry: MoveInstall) -> None:
+    def _install(self, batch_id: BatchId, entry: MoveInstall) -> None:
+        """Install one chunk of a batch. Chunks carry client sessions; the last one also has the accounts."""
         if entry.accounts:
-            self.incoming_stages[batch] = "installed"
-            self._installed[batch] = entry.accounts
+            self.incoming_stages[batch_id] = "installed"
+            self._installed_accounts[batch_id] = entry.accounts
         bank = self._bank
-        for moved in entry.sessions:
-            outcomes = unpack(moved.outcomes)
-            if not outcomes and not bank.is_news(moved.id, moved.settled_below):
+        for moved_session in entry.sessions:
+            outcomes = unpack(moved_session.outcomes)
+            if not outcomes and not bank.is_news(moved_session.id, moved_session.settled_below):
                 continue
-            session = bank.moved_in(moved.id, isinstance(entry, MoveInstallOpen))
-            session.settle(moved.settled_below)
+            session = bank.moved_in(moved_session.id, opened=isinstance(entry, MoveInstallOpen))
+            session.settle(moved_session.settled_below)
             for number, outcome in outcomes.items():
-                verdict = bank.whole.ended[entry.source][TxId(moved.id, number)]
+                tx = TxId(moved_session.id, number)
+                verdict = bank.whole.ended[entry.source][tx]  # the outcome in the source's model
                 if (outcome.status, outcome.slot, outcome.legs) != verdict:
                     raise bank.error(
-                        f"{moved.id.hex()}:{number} migrated as {outcome}, but ended as {verdict}"
+                        f"{moved_session.id.hex()}:{number} migrated as {outcome}, but ended as {verdict}"
                     )
                 if number >= session.settled_below and number not in session.verdicts:
                     session.verdicts[number] = verdict
-                    bank.ended.setdefault(TxId(moved.id, number), verdict)
+                    bank.ended.setdefault(tx, verdict)
 
-    def _activate(self, batch: BatchId, changed: set[AccountId]) -> None:
+    def _activate(self, batch_id: BatchId, changed_accounts: set[AccountId]) -> None:
         bank = self._bank
-        accounts = self._installed.pop(batch)
+        accounts = self._installed_accounts.pop(batch_id)
         bank.whole.arrived(
-            batch,
+            batch_id,
             bank.own,
             {
                 account.id: Carried(account.balance, account.version, account.epoch + 1)
@@ -184,8 +192,9 @@ class ModelMigration:
             bank.versions[account.id] = account.version
             bank.total += account.balance
             self.epochs[account.id] = account.epoch + 1
-            changed.add(account.id)
-            bank.owned.setdefault(account.id, [(0, False)]).append((bank.slot, True))
+            changed_accounts.add(account.id)
+            ownership_changes = bank.owned.setdefault(account.id, [(0, False)])  # (slot, is owned) pairs
+            ownership_changes.append((bank.slot, True))
             # The history is indexed by version, so pad it for the versions that were created in other
             # clusters.
             history = bank.history.setdefault(account.id, [])

@@ -2,6 +2,8 @@
 
 :mod:`consensus.simulation.model` applies log entries to this state. The checkers use the history to verify
 replicas that lag behind.
+
+A *leg* is one account's part of a transaction: the account, and the delta that is added to its balance.
 """
 
 from __future__ import annotations
@@ -24,7 +26,11 @@ OPEN_SPAN: Final = 16_384
 
 
 class Verdict(NamedTuple):
-    """An outcome: the status, the slot of the last entry, and the accounts' versions and balances."""
+    """The outcome of a transaction.
+
+    ``slot`` is the slot of the entry that decided it. ``legs`` has the resulting version and balance of each
+    leg's account, as flat pairs.
+    """
 
     status: int
     slot: Slot
@@ -36,7 +42,7 @@ class Held(NamedTuple):
 
     ``at`` is the slot in which the coordinator prepared this attempt. ``legs`` are this cluster's legs, as
     flat (account, delta) pairs. ``all_legs`` has the legs in all clusters, and ``homes`` the cluster of each
-    leg; both are set only at the coordinator.
+    leg. These two fields are set only at the coordinator.
     """
 
     coordinator: ClusterId
@@ -49,7 +55,8 @@ class Held(NamedTuple):
 class Snapshot(NamedTuple):
     """The prepared transactions after one slot, with their locks and undo records.
 
-    ``prepared`` maps each transaction to (coordinator, attempt slot, this cluster's legs).
+    ``prepared`` maps each transaction to (coordinator, attempt slot, this cluster's legs). For each
+    account in these legs, ``locks`` has the transaction that locks it, and ``undo`` has the leg's delta.
     """
 
     prepared: dict[TxId, tuple[ClusterId, Slot, tuple[int, ...]]]
@@ -61,13 +68,13 @@ class Snapshot(NamedTuple):
         """Derive locks and undo records from the prepared legs."""
         legs = [
             (account, tx, delta)
-            for tx, prepared in held.items()
-            for account, delta in zip(prepared.legs[::2], prepared.legs[1::2], strict=True)
+            for tx, attempt in held.items()
+            for account, delta in zip(attempt.legs[::2], attempt.legs[1::2], strict=True)
         ]
         return cls(
-            {tx: (prepared.coordinator, prepared.at, prepared.legs) for tx, prepared in held.items()},
-            {account: tx for account, tx, _ in legs},
-            {account: delta for account, _, delta in legs},
+            prepared={tx: (attempt.coordinator, attempt.at, attempt.legs) for tx, attempt in held.items()},
+            locks={account: tx for account, tx, _ in legs},
+            undo={account: delta for account, _, delta in legs},
         )
 
 
@@ -97,16 +104,21 @@ class ModelSession:
     def in_window(self, number: int) -> bool:
         return self.settled_below <= number < self.settled_below + OPEN_SPAN
 
-    takes, spans = accepts, in_window  # their names in an earlier release
+    takes, spans = accepts, in_window  # aliases for programs that use the earlier names
 
     def settle(self, below: int) -> None:
+        """Advance ``settled_below`` to ``below``, and forget the outcomes of lower numbers."""
         if below > self.settled_below:
             self.settled_below = below
             self.verdicts = {number: verdict for number, verdict in self.verdicts.items() if number >= below}
 
 
 class ModelState:
-    """State of one cluster's bank, with its history."""
+    """State of one cluster's bank, with its history.
+
+    At the start, the cluster owns the accounts ``first`` to ``last``, each of which holds ``balance``.
+    ``accounts_total`` is the number of accounts in all clusters.
+    """
 
     def __init__(
         self,
@@ -122,7 +134,9 @@ class ModelState:
         self.own = own
         """The id of this cluster."""
         self.whole = whole
+        """Checks the invariants that span all clusters."""
         self.slot: Slot = 0
+        """The last slot that was applied."""
         self.accounts_total = accounts_total
         self.balances = dict.fromkeys(range(first, last + 1), balance)
         self.versions = dict.fromkeys(self.balances, 0)
@@ -143,17 +157,19 @@ class ModelState:
         self.owned: dict[AccountId, list[tuple[Slot, bool]]] = {
             account: [(0, True)] for account in self.balances
         }
-        """By account: slots at which its ownership changed, and whether this cluster owns it from then on."""
+        """The changes of each account's ownership: (slot, whether this cluster owns it from then on)."""
         self.migrating: dict[AccountId, int] = {}
         """Migrating accounts, with the number of their batch."""
         self.held: dict[TxId, Held] = {}
         """The prepared transactions."""
         self.unfinished: set[TxId] = set()
-        """Transactions that this coordinator has ended, but whose Finish entry is not applied yet."""
+        """Transactions that this coordinator has decided or cancelled. A Finish entry removes them."""
         self.audit = 0
         """The highest audit number in the log so far."""
         self._decided_attempts: dict[TxId, tuple[ClusterId, Slot, bool]] = {}
-        """Each transaction's last decided attempt as a participant: (coordinator, attempt slot, committed).
+        """For each transaction in which this cluster is a participant, the last attempt that was decided.
+
+        The values are (coordinator, attempt slot, whether it committed).
         """
         self._finished_below: dict[ClusterId, Slot] = {}
         """For each coordinator, the slot below which all its attempts are finished."""
@@ -175,44 +191,44 @@ class ModelState:
         return is_owned
 
     def is_news(self, session: SessionId, settled_below: int) -> bool:
-        """Whether a migrated session that has no outcomes must be stored.
+        """Whether to store a session that arrives in a migration without any outcomes.
 
-        An unknown session is stored if there is room. A known session is updated if its ``settled_below`` has
-        advanced.
+        An unknown session is stored if there is room. A known session is updated if the migration brings a
+        higher ``settled_below``.
         """
-        known = self.sessions.get(session)
-        if known is None:
+        stored_session = self.sessions.get(session)
+        if stored_session is None:
             return len(self.sessions) < self.sessions_max
-        return settled_below > known.settled_below
+        return settled_below > stored_session.settled_below
 
     def moved_in(self, session: SessionId, opened: bool) -> ModelSession:
         """Get or create a migrated session; if the table is full, evict the least recently used session."""
         if session not in self.sessions and len(self.sessions) >= self.sessions_max:
-            least_recent = min(self.sessions, key=lambda other: (self.sessions[other].used, other))
-            self._evict(least_recent)
+            least_recent_id = min(self.sessions, key=lambda other: (self.sessions[other].used, other))
+            self._evict(least_recent_id)
             self.displaced += 1
-        stored = self.sessions.setdefault(session, ModelSession(self.slot, opened))
-        stored.used = self.slot
-        return stored
+        stored_session = self.sessions.setdefault(session, ModelSession(self.slot, opened))
+        stored_session.used = self.slot
+        return stored_session
 
-    def _evict(self, session: SessionId) -> None:
-        gone = self.sessions.pop(session, None)
-        if gone is not None:
-            self.evicted.add(session)
-            self.whole.forget(self.own, session, gone.verdicts)
+    def _evict(self, session_id: SessionId) -> None:
+        evicted_session = self.sessions.pop(session_id, None)
+        if evicted_session is not None:
+            self.evicted.add(session_id)
+            self.whole.forget(self.own, session_id, evicted_session.verdicts)
 
-    def _touch_session(self, session: SessionId) -> ModelSession | None:
-        """The session of an entry, marked as used; None if it does not exist."""
-        stored = self.sessions.get(session)
-        if stored is not None:
-            stored.used = self.slot
-        return stored
+    def _touch_session(self, session_id: SessionId) -> ModelSession | None:
+        """Mark a session as used in the current slot, and return it. Returns None if it does not exist."""
+        stored_session = self.sessions.get(session_id)
+        if stored_session is not None:
+            stored_session.used = self.slot
+        return stored_session
 
     def error(self, text: str) -> ModelError:
         return ModelError(text)
 
     def busy(self, legs: dict[AccountId, int]) -> bool:
-        """Whether an account is locked by a prepared transaction, or migrating."""
+        """Whether any account in ``legs`` is migrating, or is locked by a prepared transaction."""
         if any(account in self.migrating for account in legs):
             return True
         return any(account in held.legs[::2] for held in self.held.values() for account in legs)

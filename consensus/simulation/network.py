@@ -1,8 +1,8 @@
-"""The network between nodes and clients: loses, delays and duplicates messages, and cuts links.
+"""The simulated network. It loses, delays and duplicates messages, and cuts links.
 
 It guarantees less than the TCP connections of real nodes: single messages are lost, reordered or duplicated,
-and may arrive after their receiver has restarted. A core that is correct on this network is correct on the
-real one.
+and may arrive after their receiver has restarted. So protocol code that is correct on this network is also
+correct on the real one.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from consensus.protocol.codec import decode_frame, frame
 from consensus.simulation.seeded_random import stream
 
 End = int
-"""An endpoint: a node id, or a negated client number."""
+"""An endpoint of a link. A node is identified by its id, and client n by -n."""
 
 
 class Profile(msgspec.Struct, frozen=True):
@@ -35,10 +35,11 @@ class Profile(msgspec.Struct, frozen=True):
 
 
 QUIET: Final = Profile()
+"""A network with short delays, which neither loses nor duplicates messages."""
 
 
 class Link:
-    """One direction between two endpoints."""
+    """The connection from one endpoint to another. The reverse direction is a separate link."""
 
     __slots__ = ("cut", "delay_us", "draw", "loss")
 
@@ -49,11 +50,11 @@ class Link:
         self.delay_us = 0
         """Additional delay caused by a fault."""
         self.loss = 0.0
-        """Additional loss caused by a fault."""
+        """Additional loss probability caused by a fault."""
 
 
 class Network:
-    """All links.
+    """All links, each created on first use. ``lost`` and ``doubled`` count lost and duplicated messages.
 
     A message's fate depends only on the seed, the link, and its sequence number on that link.
     """
@@ -72,7 +73,11 @@ class Network:
         return link
 
     def delays(self, source: End, target: End) -> tuple[int, ...]:
-        """Delays of the copies of a message that is sent now, in microseconds; empty if it is lost."""
+        """Decide the fate of a message that is sent now.
+
+        Returns one delay in microseconds for each copy that arrives: none if the message is lost, and two if
+        it is duplicated.
+        """
         link = self._links.get((source, target)) or self.link(source, target)
         profile = self.profile
         next_random = link.draw
@@ -80,18 +85,18 @@ class Network:
         if link.cut or loss_roll < profile.loss + link.loss:
             self.lost += 1
             return ()
-        delay_us = link.delay_us + self._delay(delay_roll)
+        delay_us = link.delay_us + self._roll_to_delay_us(delay_roll)
         # The lowest values of ``loss_roll`` lose the message, and the highest duplicate it. Rescaled, the
         # roll also gives the duplicate's delay, so that no third random number is needed.
         if 1 - loss_roll <= profile.duplicate:
             self.doubled += 1
-            return (delay_us, link.delay_us + self._delay((1 - loss_roll) / profile.duplicate))
+            return (delay_us, link.delay_us + self._roll_to_delay_us((1 - loss_roll) / profile.duplicate))
         return (delay_us,)
 
-    def _delay(self, roll: float) -> int:
+    def _roll_to_delay_us(self, roll: float) -> int:
         """Map ``roll``, a uniform random number in [0, 1), to a delay.
 
-        The lowest values give the long delays.
+        Rolls below ``profile.tail`` give the rare long delays.
         """
         profile = self.profile
         if roll < profile.tail:
@@ -115,4 +120,8 @@ class Network:
 
 def decoded(message: Any) -> list[Any]:
     """Return a delivered message as a one-element list, decoding it if it is bytes."""
-    return decode_frame(frame(1, [message], 1))[1] if type(message) is bytes else [message]
+    if type(message) is not bytes:
+        return [message]
+    # The codec decodes whole frames, so wrap the message in a frame with a dummy header.
+    _, messages = decode_frame(frame(incarnation=1, encoded=[message], count=1))
+    return messages

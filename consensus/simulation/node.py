@@ -1,8 +1,11 @@
 """One simulated node: the process around a replica, with its disk and clock.
 
-It handles the outputs of a step by the same rules as a real node. It appends and syncs records in groups. It
-holds a message back until the records that the message depends on are synced. It writes checkpoints in
-pieces, and a checkpoint takes effect only when it is complete.
+The replica does no I/O. In each *step*, it gets an input and returns outputs. The simulated node handles
+these outputs by the same rules as a real node:
+
+* It appends and syncs journal records in groups.
+* It holds a message back until the records that the message depends on are synced.
+* It writes checkpoints in pieces, and a checkpoint takes effect only when it is complete.
 """
 
 from __future__ import annotations
@@ -33,7 +36,7 @@ FAR_US = 1 << 60
 
 
 class Idle(NamedTuple):
-    """A message that only shows that its sender is alive. The receiver processes it later, to save work.
+    """An *idle message*, which only shows that its sender is alive. The receiver defers it, to save work.
 
     ``number`` is its sequence number on the link, for the trace.
     """
@@ -49,8 +52,8 @@ class Idle(NamedTuple):
 class SimNode:
     """A node, which outlives the crashes of its process.
 
-    ``life`` counts its process starts. ``replica`` is None while it is down. A *frozen* node keeps running,
-    but sends and receives nothing (the ``fail`` fault).
+    ``life`` counts how often the process has started. ``replica`` is None while the process is down.
+    A *frozen* node keeps running, but sends and receives nothing (the ``fail`` fault).
     """
 
     def __init__(
@@ -65,20 +68,21 @@ class SimNode:
         self.capture: Capture | None = None
         """The checkpoint that is being written."""
         self.wake_us = FAR_US
-        """Simulator time at which the earliest scheduled timer fires."""
+        """When the node's next timer fires, on the simulator's clock."""
         self.wake_due_us = FAR_US
         """The time for which the replica requested that timer, on the node's clock."""
         self.disk_stuck = False
         """Set by faults: no sync completes while this is true."""
         self.disk_slowdown = 1
-        """Set by faults: factor for the duration of disk operations."""
+        """Set by faults: disk operations take this many times as long as usual."""
         self._seed = seed
         self._topology = topology
         self.inbox: list[Input] = []
         """Inputs that arrived in the current event-loop iteration. The next step processes them."""
         self.idle: list[Idle] = []
-        """Idle messages, oldest first."""
+        """The deferred idle messages, oldest first."""
         self._waiting_sends: list[Send] = []
+        """Outgoing messages that are held back until their records are synced."""
 
     @property
     def up(self) -> bool:
@@ -91,7 +95,7 @@ class SimNode:
     # --- lifecycle -------------------------------------------------------------------
 
     def format(self) -> None:
-        """Create the data folder of a new bank, with a promise to the cluster's first leader."""
+        """Create the data folder of a new bank, in which the first leader's ballot is already promised."""
         first_ballot = Ballot(1, self._topology.cluster_by_node[self.id].first_leader)
         self.disk.format(first_ballot)
         self.checker.formatted(self.id, first_ballot)
@@ -100,18 +104,20 @@ class SimNode:
         """Start a process from what is on the disk."""
         assert self.replica is None
         self.life += 1
-        recovered, _ = self.disk.recover(bootstrap)
+        recovered_state, _ = self.disk.recover(bootstrap)
         seed = key_of(self._seed, "life", self.id, self.life)
-        # The wall clock is the node's clock plus this offset. It starts at the true time, and then drifts.
+        # The replica computes wall-clock time as the node's clock plus this offset. The offset makes the wall
+        # clock correct at the start of the simulation; it drifts from then on.
         wall_offset_us = -self.clock.offset_us
-        self.replica = Replica(self.id, self._topology, recovered, seed, wall_offset_us)
+        self.replica = Replica(self.id, self._topology, recovered_state, seed, wall_offset_us)
         self.wake_us = self.wake_due_us = FAR_US
         self.checker.booted(self.id, self.replica)
 
     def crash(self) -> None:
         """Kill the process; unsynced data is lost."""
         assert self.replica is not None
-        self.checker.synced(self.id, self.disk.crash())
+        surviving_records = self.disk.crash()  # from a write that was in progress
+        self.checker.synced(self.id, surviving_records)
         self.replica = None
         self.capture = None
         self.inbox = []
@@ -121,69 +127,74 @@ class SimNode:
     # --- steps -------------------------------------------------------------------------
 
     def step(self, now_us: int, input: Input) -> tuple[Outputs, list[Send]]:
-        """Step the replica with all waiting inputs. Returns outputs, and messages that may be sent now."""
+        """Step the replica with the inputs in ``inbox``, followed by ``input``.
+
+        Returns the replica's outputs, and the messages that may be sent now.
+        """
         if self.inbox:
             input = InputGroup([*self.inbox, input])
             self.inbox = []
         replica = self.replica
         assert replica is not None
-        out = replica.step(self.clock.local(now_us), input)
+        outputs = replica.step(self.clock.local(now_us), input)
         checker = self.checker
-        if out.persist:
-            for append in out.persist:
+        if outputs.persist:
+            for append in outputs.persist:
                 checker.appended(append.record)
-            self.disk.append(out.persist)
+            self.disk.append(outputs.persist)
         checker.stepped(self.id, self.life, replica)
-        if out.checkpoint is not None:
+        if outputs.checkpoint is not None:
             assert self.capture is None, "a second checkpoint while one is being written"
-            self.capture = out.checkpoint
+            self.capture = outputs.checkpoint
             self.disk.begin_checkpoint()
-        if out.truncate_to:
-            self.disk.drop_below(out.truncate_to)
-        sends = self._release_sends(out.sends) if out.sends or self._waiting_sends else []
-        return out, sends
+        if outputs.truncate_to:
+            self.disk.drop_below(outputs.truncate_to)
+        sends = self._release_sends(outputs.sends) if outputs.sends or self._waiting_sends else []
+        return outputs, sends
 
     def _release_sends(self, sends: list[Send]) -> list[Send]:
         """Return the messages whose records are synced, and keep the rest. A frozen node sends nothing."""
         replica = self.replica
         assert replica is not None
-        synced = replica.ctx.synced
+        synced_position = replica.ctx.synced
         if self._waiting_sends:
             sends = self._waiting_sends + sends
             self._waiting_sends = []
-        leaving: list[Send] = []
+        released_sends: list[Send] = []
         for send in sends:
-            if send.after > synced:  # both are journal positions
+            if send.after > synced_position:  # ``after`` is the journal position that must be synced first
                 self._waiting_sends.append(send)
             elif not replica.frozen:
                 self.checker.leaving(self.id, replica, send.message)
-                leaving.append(send)
-        return leaving
+                released_sends.append(send)
+        return released_sends
 
     def synced(self) -> Persisted:
-        """Complete the write in flight. Returns the input for the next step."""
+        """Complete the disk write that is in progress. Returns the input that reports this to the replica."""
         position, records = self.disk.finish_write()
         self.checker.synced(self.id, records)
         return Persisted(position)
 
     def write_checkpoint(self, rows: int) -> CheckpointDone | None:
-        """Write the next piece of the checkpoint.
+        """Write up to ``rows`` more rows of the checkpoint, and return None.
 
-        Returns None until all pieces are written. Then it commits the checkpoint and returns the input for
-        the replica's next step.
+        If no rows are left, commit the checkpoint instead, and return the input that reports this to the
+        replica.
         """
         assert self.capture is not None
         if self.disk.stage(self.capture, rows):
             return None
-        done = CheckpointDone(self.capture.slot)
+        checkpoint_done = CheckpointDone(self.capture.slot)
         self.disk.commit_checkpoint(self.capture.replace)
         self.capture = None
-        return done
+        return checkpoint_done
 
     def freeze(self) -> Freeze:
+        """Discard held-back and deferred messages. Returns the input that freezes the replica."""
         self._waiting_sends = []
         self.idle = []
         return Freeze()
 
     def thaw(self) -> Thaw:
+        """Return the input that unfreezes the replica."""
         return Thaw()

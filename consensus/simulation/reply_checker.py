@@ -24,7 +24,10 @@ class Violation(AssertionError):
 
 
 class ReplyChecker:
-    """Checks the replies of one cluster. ``bank`` is its model. Raises :class:`Violation`."""
+    """Checks the replies of one cluster, and raises :class:`Violation` if one is wrong.
+
+    ``bank`` is the reference model of that cluster. ``whole`` checks the invariants that span all clusters.
+    """
 
     def __init__(self, bank: Bank, whole: WholeBank) -> None:
         self.bank = bank
@@ -34,17 +37,17 @@ class ReplyChecker:
     def answered(self, session: SessionId, number: int, outcome: Outcome) -> None:
         """Check an outcome that a client received. It must follow from the log, and match earlier replies."""
         tx = TxId(session, number)
-        verdict = self.bank.ended.get(tx)
+        verdict = self.bank.ended.get(tx)  # the outcome according to the model
         if verdict is None:
             raise Violation("no outcome without a chosen entry", f"{tx}: {outcome}")
         if (outcome.status, outcome.slot, outcome.legs) != verdict:
             raise Violation("one outcome per transaction", f"{tx}: {outcome} instead of {verdict}")
-        first = self.acknowledged.setdefault(tx, outcome)
-        if first != outcome:
-            raise Violation("one outcome per transaction", f"{tx}: {outcome} after {first}")
+        first_outcome = self.acknowledged.setdefault(tx, outcome)
+        if first_outcome != outcome:
+            raise Violation("one outcome per transaction", f"{tx}: {outcome} after {first_outcome}")
         if outcome.status != Status.INVALID:
-            # An invalid transaction has no payer, so its outcome does not migrate with an account. Two
-            # clusters may then report different outcomes for it.
+            # All clusters must report the same outcome, because outcomes migrate with the paying account.
+            # Invalid transactions are exempt, because they have no paying account.
             try:
                 self.whole.outcome_received(tx, verdict)
             except WholeBankError as error:
@@ -55,30 +58,36 @@ class ReplyChecker:
 
         ``values`` is a flat tuple of (version, balance) pairs.
         """
-        seen_by_account = self.whole.seen_versions
+        sightings_by_account = self.whole.seen_versions
         for account, version in zip(accounts, values[::2], strict=False):
-            seen = seen_by_account.setdefault(account, [(0, 0)])  # (time, version) pairs
-            _, newest_version = seen[-1]
+            sightings = sightings_by_account.setdefault(account, [(0, 0)])  # (time, version) pairs
+            _, newest_version = sightings[-1]
             if version > newest_version:
-                seen.append((now_us, version))
+                sightings.append((now_us, version))
 
     def least_versions(
         self, accounts: tuple[AccountId, ...], level: Level, bound_ms: int, now_us: int
     ) -> tuple[int, ...]:
-        """The minimum versions that a read of ``level`` must return if it starts now."""
+        """The oldest version of each account that a read may return if it starts now.
+
+        ``level`` is the read's consistency level. ``bound_ms`` is the staleness that a bounded read allows.
+        """
         if level == Level.EVENTUAL:
             return (0,) * len(accounts)
-        age_us = int(bound_ms * 1_000 * DRIFT_ALLOWED) if level == Level.BOUNDED else 0
-        return tuple(self._known_at(account, now_us - age_us) for account in accounts)
+        staleness_us = int(bound_ms * 1_000 * DRIFT_ALLOWED) if level == Level.BOUNDED else 0
+        return tuple(self._newest_version_at(account, now_us - staleness_us) for account in accounts)
 
-    def _known_at(self, account: AccountId, at_us: int) -> int:
+    def _newest_version_at(self, account: AccountId, at_us: int) -> int:
         """The newest version that any client had received by simulated time ``at_us``."""
-        seen = self.whole.seen_versions.get(account, [])
-        index = bisect_right(seen, at_us, key=lambda time_and_version: time_and_version[0])
-        return seen[index - 1][1] if index else 0
+        sightings = self.whole.seen_versions.get(account, [])
+        index = bisect_right(sightings, at_us, key=lambda time_and_version: time_and_version[0])
+        if not index:
+            return 0
+        _, version = sightings[index - 1]
+        return version
 
     def read(self, item: ReadItem, result: ReadResult, least: tuple[int, ...]) -> None:
-        """Check the result of a read, which must return at least the versions ``least``."""
+        """Check the result of a read. ``least`` has the oldest acceptable version of each account."""
         for i, account in enumerate(item.accounts):
             version, balance = result.values[2 * i], result.values[2 * i + 1]
             if not shown_at(self.bank.history[account], version, balance, result.slot):
@@ -87,14 +96,16 @@ class ReplyChecker:
                     f"account {account} at slot {result.slot}: v{version} = {balance}",
                 )
             if version < least[i]:
-                name = Level(item.level).name.lower()
-                raise Violation(f"{name} reads", f"account {account}: v{version}, but v{least[i]} was known")
+                level_name = Level(item.level).name.lower()
+                raise Violation(
+                    f"{level_name} reads", f"account {account}: v{version}, but v{least[i]} was known"
+                )
 
 
 def shown_at(history: list[tuple[Slot, int]], version: int, balance: int, slot: Slot) -> bool:
     """Whether an account with this history had this version and balance at ``slot``.
 
-    ``history`` is indexed by version.
+    ``history`` is indexed by version. Each item is (the slot that created the version, the balance).
     """
     if version >= len(history):
         return False

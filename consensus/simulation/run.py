@@ -1,7 +1,7 @@
 """Runs the simulator for one or many seeds, optionally in several processes, and reports the results.
 
 A seed determines a run's configuration and its *schedule*, the list of faults. When a run violates an
-invariant, its schedule is *shrunk*: faults are removed for as long as the run still fails.
+invariant, its schedule is *shrunk*: faults are removed from it, provided that the run still fails.
 """
 
 from __future__ import annotations
@@ -30,12 +30,12 @@ from consensus.simulation.small_limits import tightened
 from consensus.simulation.tracing import Tracer, tracing
 from consensus.simulation.world import World
 
-Around = Callable[[], AbstractContextManager[None]]
+ContextFactory = Callable[[], AbstractContextManager[None]]
 """A factory for the context manager that wraps the run of each seed."""
 STEPS: Final = 5_000
 """Number of replica steps during which faults are injected. Recovery afterwards takes additional steps."""
 COMMITS: Final = 100
-"""Minimum number of commits per run. If necessary, the run continues without faults until it is reached."""
+"""Minimum number of commits per run. A run that has fewer continues without faults until it has enough."""
 LATER_US: Final = 500_000
 """A shrunk schedule may fail at most this much later than the full schedule."""
 _GC_THRESHOLD: Final = 50_000
@@ -61,7 +61,7 @@ class Failure(msgspec.Struct, frozen=True):
 
 
 class Run(msgspec.Struct, frozen=True):
-    """Result of a seed's run. ``trace_hash`` is the same in every repetition."""
+    """The result of running one seed. ``trace_hash`` is the same whenever that run is repeated."""
 
     seed: int
     nodes: int
@@ -72,7 +72,7 @@ class Run(msgspec.Struct, frozen=True):
     coverage: dict[str, Any]
     """Counts of commits, elections, crashes and so on. Most runs should have some of each."""
     seen: dict[str, Any]
-    """Counts of other events, such as torn writes, which many runs do not have."""
+    """Counts of other events, such as torn writes. A count of zero is normal here."""
     failure: Failure | None = None
 
 
@@ -86,11 +86,13 @@ def play(
 ) -> tuple[World, Violation | None]:
     """Run with faults for ``steps`` steps, then without faults until ``commits`` transactions have committed.
 
-    The run then continues until the bank is at rest. A nonzero ``until_us`` is a deadline in virtual time for
-    the ``steps`` steps: a run that misses it stops without a violation. A failed assertion of the core counts
-    as a violation. ``begin`` creates the :class:`World`.
+    The run then continues until all requests are answered and the replicas agree. Returns the final world
+    and the violation, if there is one. A failed assertion in ``consensus.core`` counts as a violation.
+
+    A nonzero ``until_us`` is a deadline in simulated time. A run that has not made ``steps`` steps by then
+    stops without a violation. ``begin`` is the function that creates the :class:`World`.
     """
-    with tightened(config.tight):
+    with tightened(config.tight):  # patch in the small limits that this run uses
         world = begin(config)
         world.tracer = tracer
         try:
@@ -106,7 +108,7 @@ def play(
 
 
 def config_of(seed: int, schedule: list[Fault] | None = None, scenario: str = "") -> Config:
-    """Configuration of a seed: fully random, or for a scenario."""
+    """The configuration for ``seed``. It is fully random, unless ``scenario`` names a scenario."""
     return scenario_config(scenario, seed, schedule) if scenario else draw_run(seed, schedule)
 
 
@@ -122,30 +124,30 @@ def run_seed(
     If the run fails and ``small`` is set, search for a smaller schedule that fails in the same way.
     """
     config = config_of(seed, schedule, scenario)
-    started = time.perf_counter()
+    started_at = time.perf_counter()
     with _infrequent_gc():
         world, violation = play(config, steps, commits=COMMITS)
-    seconds = time.perf_counter() - started
+    seconds = time.perf_counter() - started_at
     failure = None
     if violation is not None:
         faults = [fault for fault in config.schedule if fault.at_us <= world.now_us]
         failed_world = world
         if small:
-            # A smaller schedule that fails much later has found a different failure. There is no deadline
-            # (0) if the run failed after the faults had ended.
+            # A smaller schedule that fails much later has found a different failure. So its run gets
+            # a deadline, unless the original run failed after all faults had ended.
             until_us = 0 if world.injector.ended else world.now_us + LATER_US
-            faults, failed_world, violation = _shrunk(
+            faults, failed_world, violation = _shrink_schedule(
                 faults, world, violation, seed, steps, scenario, until_us
             )
         failure = Failure(
-            seed,
-            violation.invariant,
-            failed_world.steps,
-            violation.detail,
-            to_plain(faults),
-            steps,
-            scenario,
-            failed_world.events,
+            seed=seed,
+            invariant=violation.invariant,
+            step=failed_world.steps,
+            detail=violation.detail,
+            schedule=to_plain(faults),
+            steps=steps,
+            scenario=scenario,
+            event=failed_world.events,
         )
     trace_hash = world.trace_hash
     return Run(
@@ -154,7 +156,7 @@ def run_seed(
 
 
 def _freeze_gc() -> None:
-    """Exempt existing objects, mostly modules, from garbage collection, and raise its threshold."""
+    """Exempt existing objects, mostly modules, from garbage collection, and make collections rarer."""
     gc.collect()
     gc.freeze()
     gc.set_threshold(_GC_THRESHOLD)
@@ -162,7 +164,7 @@ def _freeze_gc() -> None:
 
 @contextmanager
 def _infrequent_gc() -> Iterator[None]:
-    """Collect the objects of earlier runs, then raise the collector's threshold."""
+    """Collect the objects of earlier runs, then raise the collector's threshold inside the block."""
     gc.collect()
     old_threshold = gc.get_threshold()
     gc.set_threshold(_GC_THRESHOLD)
@@ -188,7 +190,7 @@ def record(
     return violation
 
 
-def _shrunk(
+def _shrink_schedule(
     faults: list[Fault],
     world: World,
     violation: Violation,
@@ -202,17 +204,17 @@ def _shrunk(
     Returns that schedule, and the world and violation of its run.
     """
 
-    def fails(candidate: list[Fault]) -> bool:
+    def still_fails(candidate: list[Fault]) -> bool:
         nonlocal world, violation
         config = config_of(seed, candidate, scenario)
         candidate_world, candidate_violation = play(config, steps, commits=COMMITS, until_us=until_us)
         if candidate_violation is None or candidate_violation.invariant != violation.invariant:
             return False
-        # The last schedule that fails is the one that is returned.
+        # ``shrink`` returns the last candidate that fails, so keep the results of this run.
         world, violation = candidate_world, candidate_violation
         return True
 
-    return shrink(faults, fails), world, violation
+    return shrink(faults, still_fails), world, violation
 
 
 def run_seeds(
@@ -221,15 +223,18 @@ def run_seeds(
     schedule: list[Fault] | None = None,
     jobs: int = 1,
     scenario: str = "",
-    around: Around = nullcontext,
+    around: ContextFactory = nullcontext,
 ) -> Iterator[Run]:
-    """Run the seeds on ``jobs`` processes, and yield the results in order. Each runs inside ``around()``."""
+    """Run the seeds in ``jobs`` processes, and yield the results in order.
+
+    Each seed runs inside the context manager that ``around()`` returns.
+    """
     if jobs <= 1 or len(seeds) <= 1:
         old_threshold = gc.get_threshold()
         _freeze_gc()
         try:
             for seed in seeds:
-                yield _run_within(around, seed, steps, schedule, scenario)
+                yield _run_in_context(around, seed, steps, schedule, scenario)
         finally:
             gc.set_threshold(*old_threshold)
             gc.unfreeze()
@@ -237,11 +242,13 @@ def run_seeds(
     spawn_context = multiprocessing.get_context("spawn")
     with ProcessPoolExecutor(min(jobs, len(seeds)), spawn_context, initializer=_freeze_gc) as pool:
         yield from pool.map(
-            _run_within, repeat(around), seeds, repeat(steps), repeat(schedule), repeat(scenario)
+            _run_in_context, repeat(around), seeds, repeat(steps), repeat(schedule), repeat(scenario)
         )
 
 
-def _run_within(around: Around, seed: int, steps: int, schedule: list[Fault] | None, scenario: str) -> Run:
+def _run_in_context(
+    around: ContextFactory, seed: int, steps: int, schedule: list[Fault] | None, scenario: str
+) -> Run:
     with around():
         return run_seed(seed, steps, schedule, scenario=scenario)
 
@@ -281,19 +288,21 @@ def seen(world: World) -> dict[str, Any]:
 
 
 def report(runs: list[Run]) -> dict[str, Any]:
-    """The document of ``simulate --json``. ``steps_per_second`` is the rate of one process.
+    """Build the document that ``simulate --json`` prints.
 
-    ``steps_per_second_by_nodes`` breaks the rate down by bank size, since steps cost more with fewer nodes.
+    ``steps_per_second`` is the rate of one process. ``steps_per_second_by_nodes`` breaks that rate down by
+    the number of nodes, because the average step takes longer in a bank with fewer nodes.
     """
     failures = [run.failure for run in runs if run.failure is not None]
-    sizes = sorted({run.nodes for run in runs})
+    node_counts = sorted({run.nodes for run in runs})
     document = {
         "seeds": len(runs),
         "passed": len(runs) - len(failures),
         "failures": failures,
         "steps_per_second": _steps_per_second(runs),
         "steps_per_second_by_nodes": {
-            str(nodes): _steps_per_second([run for run in runs if run.nodes == nodes]) for nodes in sizes
+            str(nodes): _steps_per_second([run for run in runs if run.nodes == nodes])
+            for nodes in node_counts
         },
         "runs": [
             {
@@ -307,8 +316,8 @@ def report(runs: list[Run]) -> dict[str, Any]:
             for run in runs
         ],
     }
-    plain: dict[str, Any] = msgspec.to_builtins(document)
-    return plain
+    plain_document: dict[str, Any] = msgspec.to_builtins(document)
+    return plain_document
 
 
 def _steps_per_second(runs: list[Run]) -> int:
@@ -318,7 +327,7 @@ def _steps_per_second(runs: list[Run]) -> int:
 
 
 def _assertion_location(error: AssertionError) -> str:
-    """Name the function and module in which an assertion failed. Used when it has no message."""
+    """Describe an assertion that has no message, by naming the function and module in which it failed."""
     traceback = error.__traceback__
     while traceback is not None and traceback.tb_next is not None:
         traceback = traceback.tb_next

@@ -1,4 +1,7 @@
-"""Named scenarios: runs with one sort of fault, for study and teaching. Other runs mix faults."""
+"""Named scenarios for the simulator, meant for study and teaching.
+
+An ordinary run mixes all sorts of faults. A scenario concentrates on one sort.
+"""
 
 from __future__ import annotations
 
@@ -15,23 +18,28 @@ from consensus.simulation.schedule import Fault, draw
 ROUGH: Final = Profile(
     loss=0.03, duplicate=0.05, delay_min_us=100, delay_spread_us=4_000, tail=0.02, tail_us=200_000
 )
+"""A network that often loses, duplicates, delays and reorders messages."""
 
 
 class Scenario(msgspec.Struct, frozen=True):
     """A scenario on three clusters of ``nodes`` replicas.
 
-    ``about`` describes it. In each cluster, faults of the given ``kinds`` occur about ``gap_us`` apart.
-    ``cross`` is the share of cross-cluster transactions.
+    In each cluster, bursts of faults of the given ``kinds`` occur ``gap_us`` apart on average.
     """
 
     about: str
+    """A description for the user."""
     kinds: tuple[str, ...] = ()
     gap_us: int = 300_000
     nodes: int = 3
     profile: Profile = QUIET
+    """How the network behaves apart from the faults. By default, it loses nothing."""
     move_every_us: int = 0
+    """The interval between account migrations, or 0 for no migrations."""
     drift_ppm: int = 0
+    """The maximum drift of a node's clock, in parts per million."""
     cross: float = 0.5
+    """The share of transactions that cross clusters."""
     restarts: float = 0.0
     """Probability per tick that a client's process restarts."""
 
@@ -85,11 +93,11 @@ def scenario_config(name: str, seed: int, schedule: list[Fault] | None = None) -
         KeyError: there is no such scenario.
     """
     scenario = SCENARIOS[name]
-    base = cross_config(seed, schedule=[])
+    base_config = cross_config(seed, schedule=[])
     limits = Limits(checkpoint_slots=60, retain_slots=30)
     topology = topology_of(scenario.nodes, accounts=12, balance=1_000, limits=limits, clusters=3)
     if schedule is None:
-        # Each cluster draws its faults from a separate seed, which combines the run's seed and its id.
+        # Each cluster draws its faults from a separate seed, made of the run's seed and the cluster id.
         faults = [
             fault
             for cluster in topology.clusters
@@ -98,18 +106,18 @@ def scenario_config(name: str, seed: int, schedule: list[Fault] | None = None) -
             )
         ]
         schedule = sorted(faults, key=lambda fault: fault.at_us)
-    habits = msgspec.structs.replace(
-        base.habits, cross=scenario.cross, window=4, hot_accounts=12, restarts=scenario.restarts
+    client_habits = msgspec.structs.replace(
+        base_config.habits, cross=scenario.cross, window=4, hot_accounts=12, restarts=scenario.restarts
     )
     return Config(
         seed=seed,
         topology=topology,
         profile=scenario.profile,
-        habits=habits,
+        habits=client_habits,
         clients=2,
         schedule=schedule,
         drift_ppm=scenario.drift_ppm,
-        audit_every_us=base.audit_every_us,
+        audit_every_us=base_config.audit_every_us,
         move_every_us=scenario.move_every_us,
-        lazy=base.lazy,
+        lazy=base_config.lazy,  # whether nodes defer messages that only show that the sender is alive
     )

@@ -18,15 +18,18 @@ from consensus.simulation.seeded_random import SeededRandom
 from consensus.spreadsheets import NoTextError, decoded
 
 KINDS: Final = names(SIMULATION)
+"""The names of all kinds of fault that the simulator supports."""
 DAMAGE: Final = ("lose_disk", "flip_bit", "damage_checkpoint")
+"""The kinds of fault that destroy data on a disk."""
 
 
 class Fault(msgspec.Struct, frozen=True, omit_defaults=True):
     """One fault, which starts at ``at_us`` and lasts ``for_us``.
 
-    ``other`` is the far end of a link. Kinds that end in ``_leader`` affect the current leader of the node's
-    cluster. ``strength`` scales the slowdown of a slow disk or link; for a lossy link it is the loss
-    probability.
+    The fault affects ``node``, or the link from ``node`` to ``other``. If ``kind`` ends in ``_leader``, it
+    affects the current leader of that node's cluster instead.
+
+    For a slow disk or link, ``strength`` scales the slowdown. For a lossy link, it is the loss probability.
     """
 
     at_us: int
@@ -48,14 +51,17 @@ BURST: Final = 0.5
 def draw(
     seed: int, members: tuple[NodeId, ...], kinds: tuple[str, ...], gap_us: int, until_us: int
 ) -> list[Fault]:
-    """Generate random faults of these kinds up to ``until_us``, in bursts ``gap_us`` apart on average."""
+    """Generate random faults of the given ``kinds`` for the nodes ``members``, up to the time ``until_us``.
+
+    The faults come in bursts, which are ``gap_us`` apart on average.
+    """
     rng = SeededRandom(seed, "schedule")
     faults: list[Fault] = []
     burst_at_us = rng.below(2 * gap_us)
     while burst_at_us < until_us and kinds:
         fault_at_us = burst_at_us
         while True:
-            fault = _draw_one(rng, members, kinds, fault_at_us)
+            fault = _draw_fault(rng, members, kinds, fault_at_us)
             faults.append(fault)
             if not rng.chance(BURST):
                 break
@@ -65,19 +71,22 @@ def draw(
     return sorted(faults, key=lambda fault: fault.at_us)
 
 
-def _draw_one(rng: SeededRandom, members: tuple[NodeId, ...], kinds: tuple[str, ...], at_us: int) -> Fault:
-    node, other = rng.pick(members), rng.pick(members)
-    for_us = rng.between(5_000, 80_000) if rng.chance(0.4) else rng.between(80_000, 900_000)
-    return Fault(at_us, rng.pick(kinds), node, other, for_us, strength=rng.between(1, 60) / 100)
+def _draw_fault(rng: SeededRandom, members: tuple[NodeId, ...], kinds: tuple[str, ...], at_us: int) -> Fault:
+    node, other_node = rng.pick(members), rng.pick(members)
+    duration_us = rng.between(5_000, 80_000) if rng.chance(0.4) else rng.between(80_000, 900_000)
+    return Fault(at_us, rng.pick(kinds), node, other_node, duration_us, strength=rng.between(1, 60) / 100)
 
 
 def to_plain(faults: list[Fault]) -> list[dict[str, Any]]:
-    plain: list[dict[str, Any]] = msgspec.to_builtins(faults)
-    return plain
+    """Convert faults to dicts that can be written as JSON."""
+    fault_dicts: list[dict[str, Any]] = msgspec.to_builtins(faults)
+    return fault_dicts
 
 
 class Replay(msgspec.Struct, frozen=True):
-    """A failing run for ``simulate --schedule``. A missing seed or step count comes from the command line.
+    """A failed run that ``simulate --schedule`` can repeat.
+
+    If ``seed`` or ``steps`` is None, the value from the command line is used.
 
     ``invariant`` is the invariant that the run breaks. In a regression test, ``finds`` names the mutation (a
     deliberately injected bug) that the run detects.
@@ -92,7 +101,10 @@ class Replay(msgspec.Struct, frozen=True):
 
 
 def load(path: Path) -> Replay:
-    """Read a JSON list of faults, a :class:`Replay`, or the first failure of a ``simulate --json`` document.
+    """Read a schedule from a JSON file.
+
+    The file may hold a list of faults, a :class:`Replay`, or the output of ``simulate --json``. From that
+    output, the first failure is used.
 
     Raises:
         ScheduleError: the file cannot be read, or is in none of these formats.
@@ -115,5 +127,5 @@ def load(path: Path) -> Replay:
     for fault in replay.schedule:
         if fault.kind not in KINDS:
             raise ScheduleError(f"{path}: unknown kind of fault {fault.kind!r}; known are {', '.join(KINDS)}")
-    ordered = sorted(replay.schedule, key=lambda fault: fault.at_us)
-    return msgspec.structs.replace(replay, schedule=ordered)
+    sorted_faults = sorted(replay.schedule, key=lambda fault: fault.at_us)
+    return msgspec.structs.replace(replay, schedule=sorted_faults)

@@ -1,10 +1,11 @@
 """Named random streams. The nth number of a stream depends only on the seed, the stream's name, and n.
 
 Every link, disk, client and clock has its own stream. So removing a fault or a message does not change the
-numbers that other parts draw, and failing schedules can be shrunk.
+numbers that other parts of the simulation draw. This lets the simulator remove faults from a failing run, to
+find out which of them cause the failure.
 
-All numbers come from ``random()`` of a Mersenne Twister, the only method of Python's generator that is
-guaranteed to return the same numbers in every version.
+All numbers come from ``Random.random()``, because no other method of that class is guaranteed to return the
+same numbers in every Python version.
 """
 
 from __future__ import annotations
@@ -14,13 +15,16 @@ from hashlib import blake2b
 from random import Random
 from typing import Final, TypeVar
 
-_WORD_BYTES: Final = 6
+_CHUNK_BYTES: Final = 6
 """Number of bytes that :meth:`SeededRandom.raw` takes from each 53-bit random number."""
 T = TypeVar("T")
 
 
 def key_of(seed: int, *name: object) -> int:
-    """64-bit key of a stream. Names consist of strings and integers."""
+    """Hash ``seed`` and a stream's name into a 64-bit seed for that stream.
+
+    The name is a sequence of strings and integers, such as ``"link", 1, 2``.
+    """
     text = repr((seed, name)).encode()
     return int.from_bytes(blake2b(text, digest_size=8).digest(), "little")
 
@@ -31,7 +35,7 @@ def stream(seed: int, *name: object) -> Callable[[], float]:
 
 
 class SeededRandom:
-    """One stream with the usual distributions."""
+    """One stream, with methods that draw integers, booleans, choices and bytes from it."""
 
     __slots__ = ("_next",)
 
@@ -39,15 +43,16 @@ class SeededRandom:
         self._next = stream(seed, *name)
 
     def below(self, bound: int) -> int:
-        """Uniform in 0 … bound - 1."""
+        """A uniformly random integer from 0 to ``bound - 1``."""
         assert bound > 0
         return int(self._next() * bound)
 
     def between(self, low: int, high: int) -> int:
-        """Uniform in low … high, both included."""
+        """A uniformly random integer from ``low`` to ``high``, both included."""
         return low + int(self._next() * (high - low + 1))
 
     def chance(self, probability: float) -> bool:
+        """Return True with the given probability."""
         return self._next() < probability
 
     def pick(self, choices: Sequence[T]) -> T:
@@ -59,7 +64,7 @@ class SeededRandom:
 
     def raw(self, size: int) -> bytes:
         """Return ``size`` random bytes."""
-        word_count = (size + _WORD_BYTES - 1) // _WORD_BYTES
-        word_bound = 1 << (8 * _WORD_BYTES)
-        words = [self.below(word_bound).to_bytes(_WORD_BYTES, "little") for _ in range(word_count)]
-        return b"".join(words)[:size]
+        chunk_count = (size + _CHUNK_BYTES - 1) // _CHUNK_BYTES
+        chunk_bound = 1 << (8 * _CHUNK_BYTES)
+        chunks = [self.below(chunk_bound).to_bytes(_CHUNK_BYTES, "little") for _ in range(chunk_count)]
+        return b"".join(chunks)[:size]

@@ -1,4 +1,4 @@
-"""The Paxos invariants that the exhaustive search checks.
+"""The Paxos invariants that are checked by the exhaustive search over the states of a small cluster.
 
 :mod:`consensus.simulation.stepping.searched_cluster` checks them too, when a visitor of the site replays a
 path that the search found. A *vote* is an accepted value that a node has synced to its disk.
@@ -32,7 +32,8 @@ class Beliefs(Protocol):
 def check_node(before: Beliefs, after: Beliefs, votes: Iterable[Vote], restarted: bool) -> None:
     """Check a node's state before and after an event.
 
-    ``votes`` are the votes that it synced in the event.
+    ``votes`` are the votes that the node synced during the event. ``restarted`` is true if the event
+    restarted the node.
 
     Raises:
         ViolationError: the node breaks a promise, or forgets a chosen value although it was not restarted.
@@ -51,7 +52,9 @@ def check_node(before: Beliefs, after: Beliefs, votes: Iterable[Vote], restarted
 
 
 def check_chosen(local: Beliefs, decided: Mapping[Slot, bytes]) -> None:
-    """Compare the values that a node considers chosen with the values actually chosen.
+    """Check that every value that a node considers chosen is really chosen.
+
+    ``local`` is the state of the node. ``decided`` has the values that are really chosen, by slot.
 
     Raises:
         ViolationError: the node wrongly considers a value chosen.
@@ -63,31 +66,35 @@ def check_chosen(local: Beliefs, decided: Mapping[Slot, bytes]) -> None:
 
 
 def decide(votes: Iterable[Vote], majority: int) -> tuple[dict[Slot, bytes], bool]:
-    """Chosen values by slot, and whether any slot is chosen in two ballots.
+    """Work out from the votes of all nodes which values are chosen.
+
+    Returns the chosen values by slot, and whether any slot's value was chosen in more than one ballot.
+    That is legal, as long as the value is the same.
 
     Raises:
-        ViolationError: a ballot or a slot has two values.
+        ViolationError: a slot has votes for two values in one ballot, or has two chosen values.
     """
-    voters: dict[tuple[Slot, Ballot], dict[bytes, set[NodeId]]] = {}
+    voters_by_slot_and_ballot: dict[tuple[Slot, Ballot], dict[bytes, set[NodeId]]] = {}
     for vote in votes:
-        voters.setdefault((vote.slot, vote.ballot), {}).setdefault(vote.value, set()).add(vote.node)
+        voters_by_value = voters_by_slot_and_ballot.setdefault((vote.slot, vote.ballot), {})
+        voters_by_value.setdefault(vote.value, set()).add(vote.node)
     chosen: dict[Slot, bytes] = {}
-    chosen_in_two_ballots = False
-    for (slot, ballot), voters_by_value in sorted(voters.items()):
+    is_chosen_in_two_ballots = False
+    for (slot, ballot), voters_by_value in sorted(voters_by_slot_and_ballot.items()):
         if len(voters_by_value) > 1:
             raise ViolationError(f"two values for slot {slot} in ballot {ballot}")
-        ((value, nodes),) = voters_by_value.items()
-        if len(nodes) < majority:
+        ((value, voters),) = voters_by_value.items()  # there is exactly one item
+        if len(voters) < majority:
             continue
-        chosen_in_two_ballots = chosen_in_two_ballots or slot in chosen
+        is_chosen_in_two_ballots = is_chosen_in_two_ballots or slot in chosen
         if chosen.setdefault(slot, value) != value:
-            both = f"{describe(chosen[slot])} and {describe(value)}"
-            raise ViolationError(f"{both} are both chosen in slot {slot}")
-    return chosen, chosen_in_two_ballots
+            both_values = f"{describe(chosen[slot])} and {describe(value)}"
+            raise ViolationError(f"{both_values} are both chosen in slot {slot}")
+    return chosen, is_chosen_in_two_ballots
 
 
 def describe(value: bytes) -> str:
     """Describe a slot's value by its entry types and the ballot in which it was first proposed."""
     batch = decode_batch(value)
-    names = ", ".join(type(entry).__name__ for entry in batch.entries) or "a no-op"
-    return f"{names} of ballot {tuple(batch.ballot)}"
+    entry_types = ", ".join(type(entry).__name__ for entry in batch.entries) or "a no-op"
+    return f"{entry_types} of ballot {tuple(batch.ballot)}"

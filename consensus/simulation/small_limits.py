@@ -26,31 +26,36 @@ CHOICES: Final[dict[str, tuple[int, ...]]] = {
     "consensus.core.bank.state:VIEWS_MAX": (2, 1_000),
     "consensus.core.bank.machine:HASH_EVERY_SLOTS": (3, 1_000),
 }
-"""Possible values by ``module:name``. The last one is the production value."""
+"""The values that each limit may have, keyed by ``module:constant``. The last is the production value."""
 SESSION_NAMES: Final = (
     "consensus.core.bank.machine:SESSIONS_MAX",
     "consensus.core.bank.migration_rules:SESSIONS_MAX",
     "consensus.core.replica.admission:SESSIONS_MAX",
 )
-"""The copies of the limit on sessions, which must all get the same value."""
+"""The limit on client sessions, in each module that has a copy of it. All copies must get the same value."""
 
 
 def draw_tight(draws: SeededRandom) -> dict[str, int]:
-    """Pick smaller limits for one run. Half of the runs leave most limits at their real values."""
-    probability = draws.pick((0.1, 0.6))
+    """Pick the limits that one run lowers, and return their new values by ``module:constant``.
+
+    Half of the runs lower only a few limits, and the other half lower most of them.
+    """
+    probability_per_limit = draws.pick((0.1, 0.6))
     # ``choices[:-1]`` leaves out the production value.
-    values = {
-        name: draws.pick(choices[:-1]) for name, choices in CHOICES.items() if draws.chance(probability)
+    small_limits = {
+        name: draws.pick(choices[:-1])
+        for name, choices in CHOICES.items()
+        if draws.chance(probability_per_limit)
     }
     if draws.chance(0.2):
-        sessions = draws.between(5, 9)
-        values |= dict.fromkeys(SESSION_NAMES, sessions)
-    return values
+        sessions_max = draws.between(5, 9)
+        small_limits |= dict.fromkeys(SESSION_NAMES, sessions_max)
+    return small_limits
 
 
 @contextmanager
 def tightened(values: dict[str, int]) -> Iterator[None]:
-    """Set the constants to these values inside the block."""
+    """Patch constants for the duration of the ``with`` block. ``values`` is keyed by ``module:constant``."""
     originals: list[tuple[ModuleType, str, int]] = []
     try:
         for name, value in values.items():
@@ -60,5 +65,5 @@ def tightened(values: dict[str, int]) -> Iterator[None]:
             setattr(module, attribute, value)
         yield
     finally:
-        for patched_module, attribute, value in originals:
-            setattr(patched_module, attribute, value)
+        for patched_module, attribute, original_value in originals:
+            setattr(patched_module, attribute, original_value)
