@@ -16,19 +16,23 @@ _MISSING_ACCOUNT: Final = 10**9
 
 
 class Habits(msgspec.Struct, frozen=True):
-    """How the clients of a simulated run behave. Times are in microseconds."""
+    """How the clients of a simulated run behave. Times are in microseconds.
+
+    A client acts on each *tick* of its timer. Ticks are between ``tick_min_us`` and ``tick_max_us`` apart.
+    """
 
     window: int = 8
     """Maximum number of open transactions per client."""
     tick_min_us: int = 1_000
     tick_max_us: int = 10_000
     retry_us: int = 120_000
+    """Time after which an unanswered request is sent again."""
     deadline_us: int = 1_500_000
     """At this age a transaction is no longer resubmitted; the client asks for its final outcome instead."""
     reads: float = 0.1
-    """Probability that a client starts a read in one tick of its timer."""
+    """Probability per tick that a client starts a read."""
     odd: float = 0.1
-    """Share of transactions that are invalid, have conditions, or have many legs."""
+    """Share of edge cases: transactions that are invalid, have conditions, or touch many accounts."""
     new_session: float = 0.0
     """Probability per tick that a client starts a new session once its transactions are finished."""
     stray_reads: float = 0.2
@@ -36,7 +40,7 @@ class Habits(msgspec.Struct, frozen=True):
     hot_accounts: int = 10
     """Number of accounts used per cluster. A small number makes conflicts and empty accounts likely."""
     cross: float = 0.0
-    """Share of transactions across clusters, if the bank has several clusters."""
+    """Share of cross-cluster transactions, if the bank has several clusters."""
     back_off_us: int = 0
     """Backoff after a lock conflict: the retry waits between one and two times this long."""
     insists: float = 0.5
@@ -47,48 +51,59 @@ class Habits(msgspec.Struct, frozen=True):
     restarts: float = 0.0
     """Probability per tick that a client's process restarts.
 
-    The new process asks for the outcomes of the open transactions, and does not know which accounts have
-    moved.
+    The new process asks for the outcomes of the open transactions. It has forgotten which accounts have
+    moved to another cluster.
     """
 
 
 class ClientRequests:
-    """Generates the transactions for a client of ``cluster``, based on the initial account placement."""
+    """Generates the transactions of one client, based on the initial account placement.
+
+    ``draws`` is the random number generator. ``cluster`` is the client's *home* cluster, and ``others`` are
+    the remaining clusters.
+
+    A transaction consists of *legs*. A leg is an account and a delta, the change to its balance. An
+    :class:`Item` stores its legs in a flat tuple: (account, delta, account, delta, ...).
+    """
 
     def __init__(
         self, draws: SeededRandom, cluster: Cluster, others: tuple[Cluster, ...], habits: Habits
     ) -> None:
         self._rng = draws
-        self._cluster = cluster
-        self._others = others
+        self._home_cluster = cluster
+        self._other_clusters = others
         self._habits = habits
 
     def invent(self, number: int, now_us: int) -> Item:
-        """Generate a random transaction with this number."""
+        """Generate a random transaction. ``number`` is its sequence number in the client's session."""
         rng = self._rng
-        if self._others and rng.chance(self._habits.cross):
+        if self._other_clusters and rng.chance(self._habits.cross):
             return self._cross_cluster(number, now_us)
         if rng.chance(self._habits.odd):
             return self._edge_case(number)
-        sender, receiver = self._two_accounts()
+        sender, receiver = self._pick_two_accounts()
         amount = rng.between(1, 40)
         return Item(number, (sender, -amount, receiver, amount))
 
     def _cross_cluster(self, number: int, now_us: int) -> Item:
-        """A transaction across clusters. The first debited leg is in the home cluster, which coordinates."""
+        """Generate a cross-cluster transaction.
+
+        Its first leg debits an account of the home cluster, which makes that cluster the coordinator.
+        """
         rng = self._rng
-        other = rng.pick(self._others)
-        age_us = now_us + 1  # the time of the first attempt; never 0, which means "none"
+        other_cluster = rng.pick(self._other_clusters)
+        first_attempt_us = now_us + 1  # never 0, which in an Item means "not set"
         if not rng.chance(self._habits.odd):
             amount = rng.between(1, 40)
-            legs = (self.account(), -amount, self.account(other), amount)
-            return Item(number, legs, (), age_us)
+            legs = (self.account(), -amount, self.account(other_cluster), amount)
+            return Item(number, legs, (), first_attempt_us)
         # An edge case with many legs. The dict serves as an ordered set.
-        accounts = dict.fromkeys([self.account(), self.account(other)])
+        accounts = dict.fromkeys([self.account(), self.account(other_cluster)])
         for _ in range(rng.below(15)):
-            accounts.setdefault(self.account(rng.pick((self._cluster, *self._others))))
+            accounts.setdefault(self.account(rng.pick((self._home_cluster, *self._other_clusters))))
         if rng.chance(0.1):
             accounts[_MISSING_ACCOUNT] = None
+        # The first account is the payer. ``deltas`` is for the remaining accounts.
         deltas = [rng.between(-9, 9) for _ in list(accounts)[1:]]
         payer_delta = -abs(sum(deltas)) - 1  # always negative
         deltas[-1] -= payer_delta + sum(deltas)  # makes all deltas sum to zero
@@ -96,15 +111,15 @@ class ClientRequests:
         if rng.chance(0.2):
             conditions = (list(accounts)[1], Condition.BALANCE_AT_LEAST, rng.between(1, 60))
         flat_legs = [value for leg in zip(accounts, [payer_delta, *deltas], strict=True) for value in leg]
-        return Item(number, tuple(flat_legs), conditions, age_us)
+        return Item(number, tuple(flat_legs), conditions, first_attempt_us)
 
     def account(self, cluster: Cluster | None = None) -> AccountId:
         """Pick one of the first ``hot_accounts`` accounts of ``cluster`` (default: the home cluster)."""
-        cluster = cluster or self._cluster
-        count = min(self._habits.hot_accounts, cluster.last_account - cluster.first_account + 1)
-        return cluster.first_account + self._rng.below(count)
+        cluster = cluster or self._home_cluster
+        hot_count = min(self._habits.hot_accounts, cluster.last_account - cluster.first_account + 1)
+        return cluster.first_account + self._rng.below(hot_count)
 
-    def _two_accounts(self) -> tuple[AccountId, AccountId]:
+    def _pick_two_accounts(self) -> tuple[AccountId, AccountId]:
         sender = self.account()
         receiver = self.account()
         while receiver == sender:
@@ -114,19 +129,19 @@ class ClientRequests:
     def _edge_case(self, number: int) -> Item:
         """Generate a transaction that is invalid, has zero deltas, has conditions, or has many legs."""
         rng = self._rng
-        sender, receiver = self._two_accounts()
+        sender, receiver = self._pick_two_accounts()
         kind = rng.below(9)
         if kind == 0:  # the same account twice
             return Item(number, (sender, -1, sender, 1))
-        if kind == 1:
+        if kind == 1:  # the receiver does not exist
             return Item(number, (sender, -5, _MISSING_ACCOUNT, 5))
         if kind == 2:  # the deltas do not sum to zero
             return Item(number, (sender, -5, receiver, 6))
         if kind == 3:  # the amount is too large
             return Item(number, (sender, -AMOUNT_MAX - 1, receiver, AMOUNT_MAX + 1))
-        if kind == 4:
+        if kind == 4:  # nothing is transferred
             return Item(number, (sender, 0, receiver, 0))
-        if kind == 5:
+        if kind == 5:  # conditions on both balances
             min_balance = rng.between(1, 200)
             conditions = (
                 sender,
@@ -137,12 +152,13 @@ class ClientRequests:
                 1,
             )
             return Item(number, (sender, -1, receiver, 1), conditions)
-        if kind == 6:
+        if kind == 6:  # a condition on the sender's version
             version = rng.below(40)
             return Item(number, (sender, -1, receiver, 1), (sender, Condition.VERSION_EQUALS, version))
         # The remaining kinds: a transaction with 3 to 16 legs.
-        first, last = self._cluster.first_account, self._cluster.last_account
-        accounts = list(range(first, min(last, first + 15) + 1))[: rng.between(3, 16)]
+        first_account, last_account = self._home_cluster.first_account, self._home_cluster.last_account
+        leg_count = rng.between(3, 16)
+        accounts = list(range(first_account, min(last_account, first_account + 15) + 1))[:leg_count]
         deltas = [rng.between(-9, 9) for _ in accounts[1:]]
         flat_legs: list[int] = [accounts[0], -sum(deltas)]
         for account, delta in zip(accounts[1:], deltas, strict=True):

@@ -1,7 +1,7 @@
 """Generates a simulated run's configuration from its seed: cluster size, limits, network, clients, faults.
 
-Each run has only some kinds of faults, and its own mixture of settings (swarm testing: Groce et al., 2012).
-That finds more bugs than runs with all faults at once.
+Each run enables only some kinds of faults, and uses a different mixture of settings. This is swarm testing
+(Groce et al., 2012), which finds more bugs than enabling all faults in every run.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ from consensus.simulation.seeded_random import SeededRandom
 from consensus.simulation.small_limits import SESSION_NAMES, draw_tight
 
 FAULTS_UNTIL_US: Final = 120_000_000
-"""Faults are generated up to this virtual time. Runs reach their step limit earlier."""
+"""Faults are generated up to this virtual time. That suffices, since runs reach their step limit earlier."""
 BATCH_DELAYS_MS: Final = (0.0, 2.0, 2.0, 5.0)
 TURNS_US: Final = (0, 0, 200, 2_000)
 """The values from which ``Config.turn_us`` is picked."""
-LAZY: Final = 0.7
-"""Share of the runs in which nodes defer idle heartbeats, as real nodes do. See ``Config.lazy``."""
+LAZY_SHARE: Final = 0.7
+"""Share of the runs in which ``Config.lazy`` is set, so that nodes defer heartbeats as real nodes do."""
 
 
 class Config(msgspec.Struct, frozen=True):
@@ -37,32 +37,40 @@ class Config(msgspec.Struct, frozen=True):
     profile: Profile = Profile()
     habits: Habits = Habits()
     clients: int = 2
+    """Number of clients per cluster."""
     schedule: list[Fault] = []
     segment_bytes: int = 8_192
+    """Size of one file of a node's journal."""
     sync_us: int = 300
-    """Minimum duration of a sync."""
+    """Minimum duration of a disk sync."""
     drift_ppm: int = 0
     """Maximum clock drift."""
     hash_every: int = 1
-    """State hashes are compared at slots divisible by this, and after steps that apply several slots."""
+    """Interval, in slots, at which the state hashes of the replicas are compared.
+
+    They are also compared whenever a replica applies several slots in one step.
+    """
     wire: bool = False
     """Whether every message is encoded and decoded, instead of being passed as an object."""
     checkpoint_rows: int = 20
     """Number of rows of a checkpoint that are written at a time."""
     tight: dict[str, int] = {}
-    """Smaller values for limits in ``consensus.core``, by constant name. See the module ``small_limits``."""
+    """Reduced values for some limits in ``consensus.core``, by the name of the constant.
+
+    See :mod:`consensus.simulation.small_limits`.
+    """
     audit_every_us: int = 0
     """Interval between audits, which sum the money in all clusters; 0 disables them."""
     move_every_us: int = 0
-    """Interval between migrations; 0 disables them."""
+    """Interval between migrations of accounts to another cluster; 0 disables them."""
     turn_us: int = 0
-    """Maximum length of one iteration of a node's event loop.
+    """Maximum duration of one iteration of a node's event loop.
 
     Inputs that arrive within one iteration are processed together. With 0, each input is processed on
     arrival.
     """
     left_down: bool = False
-    """Whether the final liveness check runs twice: with a minority of the nodes down, then with all up."""
+    """Whether the final liveness check first runs with a minority of the nodes down, then with all up."""
     lazy: bool = False
     """Whether nodes defer idle messages until they have other work (ADR 78).
 
@@ -79,7 +87,10 @@ def topology_of(
     lease: bool = False,
     batch_delay_ms: float = Timings().batch_delay_ms,
 ) -> Topology:
-    """A topology of equal clusters with ``nodes`` replicas and ``accounts`` accounts each."""
+    """Build a topology of equal clusters, each with ``nodes`` replicas and ``accounts`` accounts.
+
+    ``balance`` is the initial balance of every account. ``lease`` enables leader leases.
+    """
     cluster_list: list[Cluster] = []
     for index in range(clusters):
         members = tuple(Node(index * nodes + i, "simulated", i) for i in range(1, nodes + 1))
@@ -90,28 +101,33 @@ def topology_of(
         election_min_ms=200 if is_large else Timings().election_min_ms,
         election_max_ms=400 if is_large else Timings().election_max_ms,
         batch_delay_ms=batch_delay_ms,
-        # Short enough that a leader announces chosen slots in a Commit, not only in its next heartbeat.
+        # This delay is short, so that a leader announces chosen slots in a Commit message before its next
+        # heartbeat is due.
         commit_delay_ms=5,
     )
     return Topology(tuple(cluster_list), balance, timings, limits or Limits(), lease)
 
 
 def draw_config(seed: int, schedule: list[Fault] | None = None) -> Config:
-    """Generate the configuration for ``seed``. ``schedule`` replaces the random faults."""
+    """Generate the configuration for ``seed``. If ``schedule`` is given, it replaces the random faults."""
     rng = SeededRandom(seed, "config")
     # A value that is listed several times is picked more often.
-    nodes = rng.pick((3, 3, 3, 3, 3, 5, 5, 1))
-    accounts, balance = rng.pick((12, 40, 130)), rng.pick((5, 60, 1_000))
-    limits = _limits(rng)
-    lease = SeededRandom(seed, "lease").chance(0.4)
-    delay_ms = SeededRandom(seed, "batch delay").pick(BATCH_DELAYS_MS)
-    topology = topology_of(nodes, accounts, balance, limits, lease=lease, batch_delay_ms=delay_ms)
-    profile = _profile(rng)
+    node_count = rng.pick((3, 3, 3, 3, 3, 5, 5, 1))
+    account_count, initial_balance = rng.pick((12, 40, 130)), rng.pick((5, 60, 1_000))
+    limits = _draw_limits(rng)
+    has_lease = SeededRandom(seed, "lease").chance(0.4)
+    batch_delay_ms = SeededRandom(seed, "batch delay").pick(BATCH_DELAYS_MS)
+    topology = topology_of(
+        node_count, account_count, initial_balance, limits, lease=has_lease, batch_delay_ms=batch_delay_ms
+    )
+    profile = _draw_network_profile(rng)
     small_limits = draw_tight(rng)
+    # SESSION_NAMES lists the constants that limit the number of sessions. They are all lowered, or none is.
     has_small_session_limit = SESSION_NAMES[0] in small_limits
-    habits = _habits(rng, many_sessions=has_small_session_limit)
-    fault_kinds = tuple(rng.subset(KINDS, rng.pick((0.1, 0.3, 0.7))))
-    if nodes == 1:  # a single node has no peer from which to restore a damaged disk
+    habits = _draw_client_habits(rng, many_sessions=has_small_session_limit)
+    chance_per_kind = rng.pick((0.1, 0.3, 0.7))
+    fault_kinds = tuple(rng.subset(KINDS, chance_per_kind))
+    if node_count == 1:  # a single node has no peer from which to restore a damaged disk
         fault_kinds = tuple(kind for kind in fault_kinds if kind not in DAMAGE)
     fault_gap_us = rng.pick((30_000, 100_000, 400_000))
     if schedule is None:
@@ -131,12 +147,12 @@ def draw_config(seed: int, schedule: list[Fault] | None = None) -> Config:
         checkpoint_rows=rng.pick((5, 50)),
         tight=small_limits,
         turn_us=SeededRandom(seed, "turns").pick(TURNS_US),
-        lazy=SeededRandom(seed, "lazy").chance(LAZY),
+        lazy=SeededRandom(seed, "lazy").chance(LAZY_SHARE),
         left_down=rng.chance(0.5),
     )
 
 
-def _limits(rng: SeededRandom) -> Limits:
+def _draw_limits(rng: SeededRandom) -> Limits:
     return Limits(
         batch_transactions=rng.pick((2, 8, 512)),
         batch_bytes=rng.pick((400, 2_000, 49_152)),
@@ -149,7 +165,7 @@ def _limits(rng: SeededRandom) -> Limits:
     )
 
 
-def _profile(rng: SeededRandom) -> Profile:
+def _draw_network_profile(rng: SeededRandom) -> Profile:
     return Profile(
         loss=rng.pick((0.0, 0.0, 0.005, 0.03, 0.1)),
         duplicate=rng.pick((0.0, 0.01, 0.1)),
@@ -160,7 +176,7 @@ def _profile(rng: SeededRandom) -> Profile:
     )
 
 
-def _habits(rng: SeededRandom, many_sessions: bool) -> Habits:
+def _draw_client_habits(rng: SeededRandom, many_sessions: bool) -> Habits:
     return Habits(
         window=rng.pick((1, 4, 12)),
         tick_min_us=rng.pick((500, 4_000)),

@@ -1,9 +1,10 @@
 """Enumerates the points at which a test can crash a node during two-phase commit.
 
-There is a point before and after every message, and before, during and after every write. A first run without
-faults records all points, so none is missed. A point is identified by its event and a count, such as "before
-node 1 sends its second TxPrepare to node 4". Later runs of the same configuration are identical up to the
-crash, so a test can crash a node at exactly that point.
+There is a point before and after every message, and before, during and after every disk write. A point is
+identified by an event and a count, such as "before node 1 sends its second TxPrepare to node 4".
+
+A test first runs the simulation without faults, and records all points. It then repeats the run and crashes a
+node at one of them. The simulator is deterministic, so the repeated run is sure to reach that point.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from consensus.protocol.messages.txn import TxAck, TxDecision, TxPending, TxPrep
 from consensus.protocol.types import NodeId, Slot
 
 BETWEEN_CLUSTERS = (TxPrepare, TxVote, TxDecision, TxAck, TxResolve, TxPending)
+"""The messages of two-phase commit, which clusters send to each other."""
 ENTRY_NAMES = {CrossPrepare: "P", PartPrepare: "P", Decide: "CA", PartDecide: "CA", Finish: "F"}
 """Labels of log entries: P is prepare, CA is commit or abort, and F is finish."""
 
@@ -28,9 +30,11 @@ ENTRY_NAMES = {CrossPrepare: "P", PartPrepare: "P", Decide: "CA", PartDecide: "C
 class Moment(NamedTuple):
     """An instant at which the simulator calls its hook: before, during or after an operation of a node.
 
-    ``act`` is "send", "receive" or "persist". For the first two, ``about`` is the message and ``other`` is
-    the peer. For "persist", ``about`` is a list of records. ``phase`` is "before" or "after"; for "persist"
-    it may also be "during".
+    Attributes:
+        act: the operation, which is "send", "receive" or "persist".
+        phase: "before" or "after". For "persist", it may also be "during".
+        about: the message that is sent or received, or the list of records that are persisted.
+        other: the peer that receives or sent the message; 0 for "persist".
     """
 
     act: str
@@ -41,7 +45,11 @@ class Moment(NamedTuple):
 
 
 class Point(NamedTuple):
-    """The ``nth`` occurrence of a :class:`Moment`, counted from 1. ``label`` names its message or records."""
+    """A crash point: the ``nth`` occurrence of a :class:`Moment`, counted from 1.
+
+    ``label`` describes the message or the records, such as "TxPrepare" or "Accept P". The other fields are
+    those of the moment.
+    """
 
     act: str
     phase: str
@@ -51,35 +59,38 @@ class Point(NamedTuple):
     nth: int
 
     def __str__(self) -> str:
-        peer = f" {'to' if self.act == 'send' else 'from'} n{self.other}" if self.other else ""
+        direction = "to" if self.act == "send" else "from"
+        peer = f" {direction} n{self.other}" if self.other else ""
         return f"{self.phase} n{self.node} {self.act}s {self.label}{peer}, no. {self.nth}"
 
 
 class CrashPoints:
-    """Calls ``act`` at every crash point of two-phase commit.
+    """Detects the crash points of two-phase commit, and passes each :class:`Point` to the callback ``act``.
 
     Messages and writes that concern only heartbeats, sessions or elections are ignored.
     """
 
     def __init__(self, cluster_of: dict[NodeId, int], act: Callable[[Point], None]) -> None:
         self._on_point = act
-        self._cluster_of = cluster_of
-        self._counts: Counter[tuple[str, str, NodeId, NodeId, str]] = Counter()
+        self._cluster_by_node = cluster_of
+        self._occurrences: Counter[tuple[str, str, NodeId, NodeId, str]] = Counter()
+        """How often each moment has occurred. The key is a :class:`Point` without its ``nth``."""
         self._slot_labels: dict[tuple[int, Slot], str] = {}
         """Labels of a slot's entries (see ``ENTRY_NAMES``), by cluster and slot."""
 
     def moment(self, moment: Moment) -> None:
         """Handle one :class:`Moment`. Assign this method to ``World.hook``."""
-        cluster = self._cluster_of[moment.node]
+        cluster = self._cluster_by_node[moment.node]
         if moment.act == "persist":
-            label = "+".join(filter(None, [self._record_label(cluster, record) for record in moment.about]))
+            record_labels = [self._record_label(cluster, record) for record in moment.about]
+            label = "+".join(filter(None, record_labels))
         else:
             label = self._message_label(cluster, moment.about)
         if not label:
             return
         key = (moment.act, moment.phase, moment.node, moment.other, label)
-        self._counts[key] += 1
-        self._on_point(Point(*key, self._counts[key]))
+        self._occurrences[key] += 1
+        self._on_point(Point(*key, self._occurrences[key]))
 
     def _record_label(self, cluster: int, record: Record) -> str:
         if isinstance(record, AcceptedValue):
@@ -98,6 +109,7 @@ class CrashPoints:
         return f"{type(message).__name__} {label}" if label else ""
 
     def _value_label(self, cluster: int, slot: Slot, value: bytes) -> str:
+        """Label the batch of log entries that ``value`` encodes, such as "P+CA"; "" if none is relevant."""
         label = self._slot_labels.get((cluster, slot))
         if label is None:
             entries = decode_batch(value).entries

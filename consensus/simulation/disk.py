@@ -1,7 +1,11 @@
 """The disk of one simulated node: journal segments in the real format, and the rows of the last checkpoint.
 
-One write is in flight at a time. Records that are appended during it join the next write (group commit). A
-crash may tear the write in flight: any subset of its 512-byte sectors reaches the disk. Recovery runs the
+The journal is the node's write-ahead log, and a segment is one of its files. Each segment starts with a *head
+record*, which repeats the state that must outlive older segments, such as the node's promise. A record's
+*position* is its sequence number, counted from the start of the process.
+
+Only one write is in flight at a time. Records that are appended meanwhile join the next write (group commit).
+A crash may tear the write in flight: any subset of its 512-byte sectors reaches the disk. Recovery runs the
 production code (``consensus.storage.segments``) on files in memory.
 """
 
@@ -32,6 +36,7 @@ from consensus.storage.segments import Found, Tracked
 
 _FOLDER: Final = Path("/journal")
 INCARNATION: Final = 1
+"""A real bank increments this number at each reset. On a simulated disk it never changes."""
 
 
 class Write(NamedTuple):
@@ -55,8 +60,10 @@ class Disk:
         self._rng = SeededRandom(seed, "disk", node)
         self._segment_bytes = segment_bytes
         self._files = MemoryFiles()
-        self._rows: dict[tuple[str, Any], Row] = {}
-        self._staged: list[Row] = []
+        self._checkpoint_rows: dict[tuple[str, Any], Row] = {}
+        """The durable checkpoint, by (table, key)."""
+        self._staged_rows: list[Row] = []
+        """Rows of the checkpoint in progress, which are not durable yet."""
         self.writing: Write | None = None
         """The write in flight."""
         self._queued_writes: deque[Write] = deque()
@@ -74,26 +81,30 @@ class Disk:
         self._create_journal(Tracked(promised, watermark=0, learner=False))
 
     def wipe(self, life: int = 0) -> None:
-        """Delete everything, so that the node restarts as a learner and does not vote until it has caught up.
+        """Delete everything, so that the node restarts as a *learner*: it cannot vote until it catches up.
 
-        A nonzero ``life`` is the generation number of a new machine that replaces a lost one.
+        To simulate a new machine that replaces a lost one, pass its generation number as ``life``.
         """
         self._files = MemoryFiles()
-        self._rows = {}
+        self._checkpoint_rows = {}
         lives = {self.node: life} if life else {}
         self._create_journal(Tracked(BALLOT_NONE, watermark=0, learner=True, lives=lives))
 
-    def _create_journal(self, tracked: Tracked) -> None:
-        identity = self._new_segment_id(1)
-        fd = segments.prepare(self._files, _FOLDER, identity, self._segment_bytes)
-        head = encode_record(tracked.head(INCARNATION), seed_of(encode_header(identity)))
+    def _create_journal(self, head_state: Tracked) -> None:
+        segment_id = self._new_segment_id(1)
+        fd = segments.prepare(self._files, _FOLDER, segment_id, self._segment_bytes)
+        head = encode_record(head_state.head(INCARNATION), seed_of(encode_header(segment_id)))
         self._files.write(fd, head, HEADER_BYTES)
         self._files.close(fd)
         segments.publish(self._files, _FOLDER, 1)
 
     def recover(self, bootstrap: bool) -> tuple[Recovered, str]:
-        """Read the disk at process start. Returns the recovered state and a description of any data loss."""
-        rows = decode_rows(encode_rows([self._rows[key] for key in sorted(self._rows, key=repr)]))
+        """Read the disk at process start. Returns the recovered state and a description of any data loss.
+
+        ``bootstrap`` is whether this is the first start of a new bank.
+        """
+        stored_rows = [self._checkpoint_rows[key] for key in sorted(self._checkpoint_rows, key=repr)]
+        rows = decode_rows(encode_rows(stored_rows))
         journal = segments.recover(
             self._files, _FOLDER, self.node, INCARNATION, self._segment_bytes, self.checkpoint_slot
         )
@@ -101,59 +112,65 @@ class Disk:
         return Recovered(INCARNATION, bootstrap, journal.tracked.learner, rows, journal.records), journal.loss
 
     def _open_journal(self, journal: Found) -> None:
-        current = journal.current
-        self._fd = current.fd
-        self._current = current.identity
-        self._checksum_seed = current.seed
-        self._append_offset = self._write_offset = current.offset
-        self._highest_slot = current.slot
-        self._tracked = journal.tracked
+        segment = journal.current
+        self._fd = segment.fd
+        self._current_segment = segment.identity
+        self._checksum_seed = segment.seed
+        # The next appended record belongs at ``_append_offset``. The file is written up to ``_write_offset``.
+        self._append_offset = self._write_offset = segment.offset
+        self._highest_slot = segment.slot
+        self._head_state = journal.tracked
+        """The state for the next head record. ``_last_accepted`` is merged in when that record is built."""
         self._last_accepted: AcceptedValue | None = None
         self._closed_segments = dict(journal.closed)
-        self._parts: list[bytes] = []
-        self._records: list[Record] = []
+        """The highest slot in each earlier segment, by segment number, oldest first."""
+        self._unwritten_parts: list[bytes] = []
+        self._unwritten_records: list[Record] = []
         self._new_segment: SegmentId | None = None
         self._position: Position = 0
-        self._position_at_roll: Position = 0
+        self._position_before_segment: Position = 0
         """Position of the last record before the current segment; 0 until this process starts a segment."""
         self.synced: Position = 0
+        """Position of the last synced record."""
 
     def crash(self) -> list[Record]:
         """Simulate a crash. Returns the records of the write in flight that recovery will find.
 
         Recovery finds the records that come before the first lost sector.
         """
-        survived: list[Record] = []
+        surviving_records: list[Record] = []
         write, self.writing = self.writing, None
         if write is not None:
-            intact_bytes = self._tear(write)
-            # A segment's head comes before its records, and is not one of them.
+            intact_bytes = self._tear_write(write)
+            # If the write starts a segment, its first part is the head record, which ``records`` omits.
             head_count = len(write.parts) - len(write.records)
             record_ends = list(accumulate(map(len, write.parts)))[head_count:]
-            survived = write.records[: bisect_right(record_ends, intact_bytes)]
+            surviving_records = write.records[: bisect_right(record_ends, intact_bytes)]
         self._queued_writes.clear()
-        self._parts, self._records, self._staged = [], [], []
+        self._unwritten_parts, self._unwritten_records, self._staged_rows = [], [], []
         self._new_segment = None
-        return survived
+        return surviving_records
 
-    def _tear(self, write: Write) -> int:
+    def _tear_write(self, write: Write) -> int:
         """Store a random subset of the write's sectors. Returns the number of bytes before the first gap."""
-        all_stored = self._rng.chance(0.25)
-        none_stored = not all_stored and self._rng.chance(0.33)
-        data, content, start = write.data, self._files.bytes_of(self._fd), self._write_offset
-        stored_sectors = 0
+        stores_all = self._rng.chance(0.25)
+        stores_none = not stores_all and self._rng.chance(0.33)
+        data, file_content, write_start = write.data, self._files.bytes_of(self._fd), self._write_offset
+        stored_sector_count = 0
         intact_bytes = len(data)
-        sectors = range(start // SECTOR_BYTES, (start + len(data) - 1) // SECTOR_BYTES + 1)
+        sectors = range(write_start // SECTOR_BYTES, (write_start + len(data) - 1) // SECTOR_BYTES + 1)
         for sector in sectors:
-            if all_stored or (not none_stored and self._rng.chance(0.5)):
-                low = max(start, sector * SECTOR_BYTES)
-                high = min(start + len(data), (sector + 1) * SECTOR_BYTES)
-                content[low:high] = data[low - start : high - start]
-                stored_sectors += 1
+            if stores_all or (not stores_none and self._rng.chance(0.5)):
+                piece_start = max(write_start, sector * SECTOR_BYTES)
+                piece_end = min(write_start + len(data), (sector + 1) * SECTOR_BYTES)
+                piece = data[piece_start - write_start : piece_end - write_start]
+                file_content[piece_start:piece_end] = piece
+                stored_sector_count += 1
             else:
-                intact_bytes = min(intact_bytes, max(0, sector * SECTOR_BYTES - start))
+                intact_bytes = min(intact_bytes, max(0, sector * SECTOR_BYTES - write_start))
         self.crashes_writing += 1
-        self.crashes_torn += 0 < stored_sectors < len(sectors)
+        is_torn = 0 < stored_sector_count < len(sectors)
+        self.crashes_torn += is_torn
         return intact_bytes
 
     # --- appending -------------------------------------------------------------------
@@ -163,16 +180,18 @@ class Disk:
         for appended in appends:
             record, slot = appended.record, appended.slot
             data = encode_record(record, self._checksum_seed)
-            if self._append_offset + len(data) > self._segment_bytes and self._append_offset > HEADER_BYTES:
-                self._roll()
+            overflows_segment = self._append_offset + len(data) > self._segment_bytes
+            if overflows_segment and self._append_offset > HEADER_BYTES:
+                self._roll_segment()
+                # Encode again, because each segment has a different checksum seed.
                 data = encode_record(record, self._checksum_seed)
             if type(record) is AcceptedValue:
                 self._last_accepted = record
             else:
-                self._tracked = self._tracked.after(record)
+                self._head_state = self._head_state.after(record)
             self._position += 1
-            self._parts.append(data)
-            self._records.append(record)
+            self._unwritten_parts.append(data)
+            self._unwritten_records.append(record)
             self._append_offset += len(data)
             if slot > self._highest_slot:
                 self._highest_slot = slot
@@ -180,13 +199,13 @@ class Disk:
     @property
     def dirty(self) -> bool:
         """Whether any appended record is not synced."""
-        return self.writing is not None or bool(self._parts or self._queued_writes)
+        return self.writing is not None or bool(self._unwritten_parts or self._queued_writes)
 
     def start_write(self) -> bool:
         """Start the next write. Returns False if a write is in flight or there are no records."""
         if self.writing is not None:
             return False
-        if self._parts:
+        if self._unwritten_parts:
             self._queue_write()
         if not self._queued_writes:
             return False
@@ -206,29 +225,32 @@ class Disk:
         return write.position, write.records
 
     def _queue_write(self) -> None:
-        data = b"".join(self._parts)
-        self._queued_writes.append(Write(data, self._parts, self._records, self._position, self._new_segment))
-        self._parts, self._records, self._new_segment = [], [], None
+        data = b"".join(self._unwritten_parts)
+        self._queued_writes.append(
+            Write(data, self._unwritten_parts, self._unwritten_records, self._position, self._new_segment)
+        )
+        self._unwritten_parts, self._unwritten_records, self._new_segment = [], [], None
 
-    def _roll(self) -> None:
-        """Close the current segment and start the next one with a head record."""
-        if self._parts:
+    def _roll_segment(self) -> None:
+        """Direct further records to a new segment. Its file is created when its first write starts."""
+        if self._unwritten_parts:
             self._queue_write()
-        self._closed_segments[self._current.number] = self._highest_slot
-        self._current = self._new_segment = self._new_segment_id(self._current.number + 1)
-        self._checksum_seed = seed_of(encode_header(self._current))
+        self._closed_segments[self._current_segment.number] = self._highest_slot
+        self._current_segment = self._new_segment = self._new_segment_id(self._current_segment.number + 1)
+        self._checksum_seed = seed_of(encode_header(self._current_segment))
         if self._last_accepted is not None:
-            self._tracked = self._tracked.after(self._last_accepted)
-        head = encode_record(self._tracked.head(INCARNATION), self._checksum_seed)
-        self._parts = [head]
+            self._head_state = self._head_state.after(self._last_accepted)
+        head = encode_record(self._head_state.head(INCARNATION), self._checksum_seed)
+        self._unwritten_parts = [head]
         self._append_offset = HEADER_BYTES + len(head)
         self._highest_slot = 0
-        self._position_at_roll = self._position
+        self._position_before_segment = self._position
 
-    def _switch_segment(self, identity: SegmentId) -> None:
+    def _switch_segment(self, segment_id: SegmentId) -> None:
+        """Create the file of a new segment, and direct further writes to it."""
         self._files.close(self._fd)
-        self._fd = segments.prepare(self._files, _FOLDER, identity, self._segment_bytes)
-        segments.publish(self._files, _FOLDER, identity.number)
+        self._fd = segments.prepare(self._files, _FOLDER, segment_id, self._segment_bytes)
+        segments.publish(self._files, _FOLDER, segment_id.number)
         self._write_offset = HEADER_BYTES
 
     def _new_segment_id(self, number: int) -> SegmentId:
@@ -241,45 +263,49 @@ class Disk:
         The current segment is never removed.
         """
         # Keep the old segments until the current one has a synced record.
-        if self._position_at_roll and self.synced <= self._position_at_roll:
+        if self._position_before_segment and self.synced <= self._position_before_segment:
             return
-        droppable: list[int] = []
+        droppable_numbers: list[int] = []
         for number, highest_slot in self._closed_segments.items():
             if highest_slot > slot:
                 break
-            droppable.append(number)
-        if droppable:
-            for number in droppable:
+            droppable_numbers.append(number)
+        if droppable_numbers:
+            for number in droppable_numbers:
                 del self._closed_segments[number]
-            self.segments_dropped += len(droppable)
-            segments.drop(self._files, _FOLDER, droppable, droppable[-1] + 1, slot)
+            self.segments_dropped += len(droppable_numbers)
+            first_kept_number = droppable_numbers[-1] + 1
+            segments.drop(self._files, _FOLDER, droppable_numbers, first_kept_number, slot)
 
     # --- checkpoints -----------------------------------------------------------------
 
     def stage(self, capture: Capture, limit: int) -> bool:
-        """Buffer up to ``limit`` rows of a checkpoint in progress. Returns False if none were left."""
+        """Buffer up to ``limit`` rows of the checkpoint ``capture``. Returns False if no rows were left."""
         rows = capture.take(limit)
-        self._staged.extend(rows)
+        self._staged_rows.extend(rows)
         return bool(rows)
 
     def commit_checkpoint(self, replace: bool) -> None:
-        """Store all staged rows atomically."""
+        """Store all staged rows atomically. A staged row without values deletes the stored row.
+
+        If ``replace`` is set, the previous checkpoint is discarded first.
+        """
         if replace:
-            self._rows = {}
-        for row in self._staged:
+            self._checkpoint_rows = {}
+        for row in self._staged_rows:
             if row.values is None:
-                self._rows.pop((row.table, row.key), None)
+                self._checkpoint_rows.pop((row.table, row.key), None)
             else:
-                self._rows[row.table, row.key] = row
-        self._staged = []
+                self._checkpoint_rows[row.table, row.key] = row
+        self._staged_rows = []
 
     def begin_checkpoint(self) -> None:
-        self._staged = []
+        self._staged_rows = []
 
     @property
     def checkpoint_slot(self) -> Slot:
-        """Slot of the durable checkpoint; 0 if there is none, or its slot is missing."""
-        row = self._rows.get(("meta", "slot"))
+        """Slot of the durable checkpoint; 0 if there is no checkpoint, or it lacks the row for its slot."""
+        row = self._checkpoint_rows.get(("meta", "slot"))
         return row.values[0] if row is not None and row.values is not None else 0
 
     # --- damage (only while no process runs on this disk) -------------------------------
@@ -290,17 +316,18 @@ class Disk:
         if not paths:
             return False
         content = self._files.content[self._rng.pick(paths)]
-        offset = self._rng.below(len(content.rstrip(b"\0")))
+        used_bytes = len(content.rstrip(b"\0"))  # the rest of a segment is filled with zeros
+        offset = self._rng.below(used_bytes)
         content[offset] ^= 1 << self._rng.below(8)
         return True
 
     def damage_checkpoint(self) -> bool:
-        """Change one value of the checkpoint. Returns False if there is no checkpoint yet."""
-        keys = sorted((key for key in self._rows if key[0] == "accounts"), key=repr)
-        if not keys:
+        """Corrupt one account in the checkpoint. Returns False if there is no checkpoint yet."""
+        account_keys = sorted((key for key in self._checkpoint_rows if key[0] == "accounts"), key=repr)
+        if not account_keys:
             return False
-        key = self._rng.pick(keys)
-        row = self._rows[key]
+        key = self._rng.pick(account_keys)
+        row = self._checkpoint_rows[key]
         assert row.values is not None
-        self._rows[key] = Row(row.table, row.key, (row.values[0] + 1, *row.values[1:]))
+        self._checkpoint_rows[key] = Row(row.table, row.key, (row.values[0] + 1, *row.values[1:]))
         return True

@@ -1,12 +1,15 @@
 """Exhaustive search of all behaviours of a small cluster, with the real replica code.
 
-Three nodes form one cluster. Node 1 leads in ballot (1, 1) and proposes some slots. Other nodes may campaign
-once each, at any time. A message may arrive at any time after it was sent: once, repeatedly or never.
+Three nodes form one cluster. Node 1 leads in the first ballot and proposes some slots. Other nodes may
+campaign once each, at any time. A message may arrive at any time after it was sent: once, repeatedly or
+never. A state of the search consists of:
 
-A state therefore consists of the three nodes' states (:mod:`consensus.simulation.small_world`), the set of
-sent messages that can still have an effect (:mod:`consensus.simulation.stale_messages`), and the *votes*. A
-vote is an accepted value that a node has synced to its disk. The search is breadth first, so it finds a
-shortest path to a violation. It stores only a 64-bit hash of each visited state.
+* the *local state* of each node (:mod:`consensus.simulation.small_world`);
+* the sent messages that can still have an effect (:mod:`consensus.simulation.stale_messages`);
+* the *votes*, which are the accepted values that nodes have synced to their disks.
+
+The search is breadth first, so it finds a shortest path to a violation. It stores only a 64-bit hash of each
+visited state.
 
 Invariants of every state:
 
@@ -41,7 +44,7 @@ MAJORITY: Final = majority(len(NODES))
 PROGRESS_EVERY: Final = 10_000
 TOLD_EVERY: Final = PROGRESS_EVERY  # its name in an earlier release
 State = tuple[int, int, int, int, int]
-"""The indexes of the three nodes' states, then a bit set of sent messages and a bit set of votes."""
+"""The ids of the three local states, then a bit set of sent message ids, then a bit set of vote ids."""
 SET_BYTES: Final = 128
 """Bytes per bit set when a state is hashed. A set that does not fit aborts the search."""
 
@@ -49,17 +52,19 @@ SET_BYTES: Final = 128
 def name_of(state: State) -> int:
     """64-bit hash of a state.
 
-    Bit sets are hashed as bytes, because Python hashes an int modulo 2**61 - 1, so many sets would collide.
+    Bit sets are hashed as bytes. As ints, many would collide, since Python hashes an int modulo 2**61 - 1.
     """
-    *local, sent, votes = state
-    return hash((*local, sent.to_bytes(SET_BYTES, "little"), votes.to_bytes(SET_BYTES, "little")))
+    *local_ids, sent_mask, vote_mask = state
+    return hash(
+        (*local_ids, sent_mask.to_bytes(SET_BYTES, "little"), vote_mask.to_bytes(SET_BYTES, "little"))
+    )
 
 
 class Scope(msgspec.Struct, frozen=True):
     """The bounds of a search.
 
     ``asks`` is the number of slots that the first leader proposes. Each of the ``candidates`` campaigns at
-    most once. ``restarts`` limits the total number of restarts, which may happen at any point of any step.
+    most once. ``restarts`` limits the total number of restarts. A node may restart during or between steps.
     """
 
     name: str
@@ -96,8 +101,8 @@ class Found(msgspec.Struct):
 class Step(NamedTuple):
     """One step of a node.
 
-    ``event`` is the index of an arriving message, or the name of another event. :func:`small_world.act` lists
-    the names. If ``crash`` is set, the node crashes before the step's records reach its disk.
+    ``event`` is the id of an arriving message, or "campaign", "commit" (the leader announces chosen slots) or
+    "restart". If ``crash`` is set, the node crashes before the step's records reach its disk.
     """
 
     node: NodeId
@@ -106,7 +111,7 @@ class Step(NamedTuple):
 
 
 class Event(NamedTuple):
-    """A step on the path to a violation. ``source`` and ``message`` are set if a message arrives."""
+    """A :class:`Step` on the path to a violation. For an arrival, it has the message and its sender."""
 
     node: NodeId
     name: str
@@ -116,7 +121,7 @@ class Event(NamedTuple):
 
 
 class Move(NamedTuple):
-    """A transition of one node: the index of its new state, and bit sets of its new messages and votes."""
+    """The effect of a step: the id of the new local state, and bit sets of the new messages and votes."""
 
     local: int
     sent: int
@@ -142,75 +147,73 @@ class Search:
         self._on_progress = on_progress
         self._topology = topology_of(nodes=3, accounts=1, balance=1)
         self._node_states: list[Local] = []
-        """All distinct node states. A ``local_id`` is an index into this list."""
+        """All distinct local states. A ``local_id`` is an index into this list."""
         self._local_ids: dict[object, int] = {}
         self._move_cache: list[dict[tuple[int | str, bool], Move | None]] = []
         self._messages: list[tuple[NodeId, NodeId, Message]] = []
+        """All distinct (source, target, message) triples. A ``message_id`` is an index into this list."""
         self._message_ids: dict[tuple[NodeId, NodeId, object], int] = {}
-        self._addressed = dict.fromkeys(NODES, 0)
+        self._messages_to = dict.fromkeys(NODES, 0)
         """For each node, the bit set of the messages that are addressed to it."""
         self._question_mask = 0
         """Bit set of the messages that request an answer (Fetch and Prepare)."""
         self._accept_mask = 0
-        self._spent_cache: dict[tuple[int, bool], tuple[int, int]] = {}
-        """Cache of the messages that can no longer affect a node.
-
-        The key is (index of the node state, whether a restart is possible). The value is (number of messages
-        examined so far, bit set of the examined messages that have no effect).
-        """
+        self._stale_cache: dict[tuple[int, bool], tuple[int, int]] = {}
+        """Maps (local_id, may_restart) to (number of messages examined, bit set of the stale ones)."""
         self._votes: list[Vote] = []
         self._vote_ids: dict[Vote, int] = {}
-        self._chosen: dict[int, dict[Slot, bytes]] = {}
+        self._chosen_cache: dict[int, dict[Slot, bytes]] = {}
         """Cache of the chosen values, by bit set of votes."""
-        self._predecessors, self._steps = array("L", [0]), array("L", [0])
-        """For each state, in the order of visits: its predecessor, and the step that led from there."""
+        self._predecessors, self._arrival_steps = array("L", [0]), array("L", [0])
+        """For each state, in the order of visits: its predecessor, and the id of the step between the two."""
         self._step_ids: dict[Step, int] = {}
         self._relevant_votes_cache: dict[tuple[tuple[Ballot, ...], int], int] = {}
 
     # --- searching -------------------------------------------------------------------------
 
     def run(self) -> Found:
-        found = self.found
+        result = self.found
+        # Local states are told apart by a key. If nodes can restart, that key must also cover the disk.
         keys_include_disk = self._scope.restarts > 0
-        starts = [
+        start_moves = [
             self._intern(node, begin(node, self._topology, self._scope.asks, keys_include_disk))
             for node in NODES
         ]
-        first: State = (
-            starts[0].local,
-            starts[1].local,
-            starts[2].local,
-            starts[0].sent | starts[1].sent | starts[2].sent,
-            starts[0].votes | starts[1].votes | starts[2].votes,
+        initial_state: State = (
+            start_moves[0].local,
+            start_moves[1].local,
+            start_moves[2].local,
+            start_moves[0].sent | start_moves[1].sent | start_moves[2].sent,
+            start_moves[0].votes | start_moves[1].votes | start_moves[2].votes,
         )
-        seen_hashes = {name_of(first)}
-        queue = deque([first])
+        seen_hashes = {name_of(initial_state)}
+        queue = deque([initial_state])
         while queue:
             state = queue.popleft()
-            visit_number = found.states
-            found.states += 1
+            visit_number = result.states
+            result.states += 1
             for step in self._possible_steps(state):
                 try:
                     move = self._move(state[step.node - 1], step.event, step.crash)
                     if move is None:
                         continue
-                    found.transitions += 1
-                    after = self._after(state, step.node, move)
-                    state_hash = name_of(after)
+                    result.transitions += 1
+                    next_state = self._next_state(state, step.node, move)
+                    state_hash = name_of(next_state)
                     if state_hash in seen_hashes:
                         continue
-                    self._check(after, step.node)
+                    self._check(next_state, step.node)
                 except (ViolationError, AssertionError) as error:
-                    found.violation = str(error) or "an assertion of the core"
+                    result.violation = str(error) or "an assertion of the core"
                     steps = [*self._path_to(visit_number), step]
-                    found.way = list(map(self._describe, steps))
+                    result.way = list(map(self._describe, steps))
                     self.way = list(map(self._as_event, steps))
                     return self._summary()
                 seen_hashes.add(state_hash)
                 self._predecessors.append(visit_number)
-                self._steps.append(self._step_ids.setdefault(step, len(self._step_ids)))
-                queue.append(after)
-            if found.states % PROGRESS_EVERY == 0:
+                self._arrival_steps.append(self._step_ids.setdefault(step, len(self._step_ids)))
+                queue.append(next_state)
+            if result.states % PROGRESS_EVERY == 0:
                 self._on_progress(self._summary())
         return self._summary()
 
@@ -219,143 +222,144 @@ class Search:
         self.found.messages = len(self._messages)
         return self.found
 
-    def _after(self, state: State, node: NodeId, move: Move) -> State:
-        local_ids = [*state[:3]]
+    def _next_state(self, state: State, node: NodeId, move: Move) -> State:
+        *local_ids, sent_mask, vote_mask = state
         local_ids[node - 1] = move.local
-        one, two, three = local_ids
-        sent = state[3] | move.sent
+        sent_mask |= move.sent
+        vote_mask |= move.votes
         if self.forgetful:
-            sent &= ~self._unneeded(local_ids, sent)
-        votes = state[4] | move.votes
-        if self.forgetful:
-            votes = self._relevant_votes(local_ids, votes)
-        return (one, two, three, sent, votes)
+            sent_mask &= ~self._unneeded_messages(local_ids, sent_mask)
+            vote_mask = self._relevant_votes(local_ids, vote_mask)
+        return (local_ids[0], local_ids[1], local_ids[2], sent_mask, vote_mask)
 
-    def _unneeded(self, local_ids: list[int], sent: int) -> int:
-        """The subset of messages ``sent`` that has no further effect."""
+    def _unneeded_messages(self, local_ids: list[int], sent_mask: int) -> int:
+        """Bit set of the messages that a state can omit, because they have no further effect."""
         local_states = [self._node_states[local_id] for local_id in local_ids]
-        may_restart = sum(local.budget.restarts for local in local_states) < self._scope.restarts
-        unneeded = 0
+        may_restart = sum(local_state.budget.restarts for local_state in local_states) < self._scope.restarts
+        unneeded_mask = 0
         for local_id in local_ids:
-            unneeded |= self._spent_for(local_id, may_restart)
-        # A wrongly omitted Accept could hide a violation, so deliver each one to verify that it has no
-        # effect.
-        for message_id in _bits(sent & unneeded & self._accept_mask):
-            target = self._messages[message_id][1]
+            unneeded_mask |= self._stale_messages(local_id, may_restart)
+        # A wrongly omitted Accept could hide a violation, so deliver it to verify that it has no effect.
+        for message_id in _bits(sent_mask & unneeded_mask & self._accept_mask):
+            _, target, _ = self._messages[message_id]
             try:
                 has_effect = self._move(local_ids[target - 1], message_id, crash=False) is not None
             except (ViolationError, AssertionError):
                 has_effect = True  # keep it, so that its delivery reports the violation with a path
             if has_effect:
-                unneeded ^= 1 << message_id
-        for message_id in _bits(sent & self._question_mask & ~unneeded):
+                unneeded_mask ^= 1 << message_id
+        # Also omit a request if its sender no longer needs the answer.
+        for message_id in _bits(sent_mask & self._question_mask & ~unneeded_mask):
             source, target, message = self._messages[message_id]
             if unwanted(message, local_states[target - 1], local_states[source - 1], may_restart):
-                unneeded |= 1 << message_id
-        return unneeded
+                unneeded_mask |= 1 << message_id
+        return unneeded_mask
 
-    def _relevant_votes(self, local_ids: list[int], votes: int) -> int:
-        """The ``votes`` that can still be part of a majority.
+    def _relevant_votes(self, local_ids: list[int], vote_mask: int) -> int:
+        """Bit set of the votes in ``vote_mask`` that can still be part of a majority.
 
         Once a majority has voted for a value in a ballot, further votes for it are dropped.
         """
-        promised = tuple(self._node_states[local_id].promised for local_id in local_ids)
-        relevant = self._relevant_votes_cache.get((promised, votes))
-        if relevant is None:
+        promises = tuple(self._node_states[local_id].promised for local_id in local_ids)
+        relevant_mask = self._relevant_votes_cache.get((promises, vote_mask))
+        if relevant_mask is None:
             votes_by_value: dict[tuple[Slot, Ballot, bytes], list[int]] = {}
             for vote_id, vote in enumerate(self._votes):
-                if votes >> vote_id & 1:
+                if vote_mask >> vote_id & 1:
                     votes_by_value.setdefault((vote.slot, vote.ballot, vote.value), []).append(vote_id)
-            relevant = 0
+            relevant_mask = 0
             for (_, ballot, _), vote_ids in votes_by_value.items():
-                voted = {self._votes[vote_id].node for vote_id in vote_ids}
-                may_vote = {node for node, promise in zip(NODES, promised, strict=True) if promise <= ballot}
-                if len(voted | may_vote) >= MAJORITY:
+                voters = {self._votes[vote_id].node for vote_id in vote_ids}
+                possible_voters = {
+                    node for node, promise in zip(NODES, promises, strict=True) if promise <= ballot
+                }
+                if len(voters | possible_voters) >= MAJORITY:
                     for vote_id in vote_ids[:MAJORITY]:
-                        relevant |= 1 << vote_id
-            self._relevant_votes_cache[promised, votes] = relevant
-        return relevant
+                        relevant_mask |= 1 << vote_id
+            self._relevant_votes_cache[promises, vote_mask] = relevant_mask
+        return relevant_mask
 
-    def _spent_for(self, local_id: int, may_restart: bool) -> int:
-        """Bit set of the messages that can no longer affect the node state with index ``local_id``."""
-        examined, mask = self._spent_cache.get((local_id, may_restart), (0, 0))
-        if examined < len(self._messages):
-            local = self._node_states[local_id]
-            for message_id in range(examined, len(self._messages)):
+    def _stale_messages(self, local_id: int, may_restart: bool) -> int:
+        """Bit set of the messages that can no longer affect the local state ``local_id``."""
+        examined_count, stale_mask = self._stale_cache.get((local_id, may_restart), (0, 0))
+        if examined_count < len(self._messages):
+            local_state = self._node_states[local_id]
+            for message_id in range(examined_count, len(self._messages)):
                 source, target, message = self._messages[message_id]
-                if target == local.node and spent(source, message, local, may_restart):
-                    mask |= 1 << message_id
-            self._spent_cache[local_id, may_restart] = (len(self._messages), mask)
-        return mask
+                if target == local_state.node and spent(source, message, local_state, may_restart):
+                    stale_mask |= 1 << message_id
+            self._stale_cache[local_id, may_restart] = (len(self._messages), stale_mask)
+        return stale_mask
 
     def _possible_steps(self, state: State) -> Iterator[Step]:
         """All steps that are possible in a state."""
         scope = self._scope
         local_states = [self._node_states[local_id] for local_id in state[:3]]
-        may_crash = sum(local.budget.restarts for local in local_states) < scope.restarts
-        crashes = (False, True) if may_crash else (False,)
-        sent = state[3]
-        for local in local_states:
-            node = local.node
-            for message_id in _bits(sent & self._addressed[node]):
-                for crash in crashes:
+        may_restart = sum(local_state.budget.restarts for local_state in local_states) < scope.restarts
+        crash_options = (False, True) if may_restart else (False,)
+        sent_mask = state[3]
+        for local_state in local_states:
+            node = local_state.node
+            for message_id in _bits(sent_mask & self._messages_to[node]):
+                for crash in crash_options:
                     yield Step(node, message_id, crash)
-            if node in scope.candidates and local.may_campaign and not local.budget.campaigns:
-                for crash in crashes:
+            has_campaigned = local_state.budget.campaigns > 0
+            if node in scope.candidates and local_state.may_campaign and not has_campaigned:
+                for crash in crash_options:
                     yield Step(node, "campaign", crash)
-            if local.may_commit:
+            if local_state.may_commit:
                 yield Step(node, "commit", False)
-            if may_crash:
+            if may_restart:
                 yield Step(node, "restart", False)
 
     # --- moves -----------------------------------------------------------------------------
 
     def _move(self, local_id: int, event: int | str, crash: bool) -> Move | None:
-        """The transition of a node's state by ``event``; None if nothing changes."""
+        """The effect of ``event`` on the local state ``local_id``; None if nothing changes."""
         cache = self._move_cache[local_id]
         # The cache itself is the marker for a miss, because None is a valid cached result.
-        cached = cache.get((event, crash), cache)
-        if cached is not cache:
-            return cached  # type: ignore[return-value]
-        local = self._node_states[local_id]
+        cached_move = cache.get((event, crash), cache)
+        if cached_move is not cache:
+            return cached_move  # type: ignore[return-value]
+        local_state = self._node_states[local_id]
         message = None
         if isinstance(event, int):
             source, _, content = self._messages[event]
             message = (source, content)
         keys_include_disk = self._scope.restarts > 0
-        name = event if isinstance(event, str) else "message"
-        done = act(local, self._topology, name, message, crash, keys_include_disk)
-        self._check_node(local, done, restarted=crash or event == "restart")
-        transition: Move | None = self._intern(local.node, done)
-        if transition == Move(local_id, 0, 0):  # the same state, no messages and no votes
-            transition = None
-        cache[event, crash] = transition
-        return transition
+        event_name = event if isinstance(event, str) else "message"
+        effect = act(local_state, self._topology, event_name, message, crash, keys_include_disk)
+        self._check_node(local_state, effect, restarted=crash or event == "restart")
+        move: Move | None = self._intern(local_state.node, effect)
+        if move == Move(local_id, 0, 0):  # the same state, no messages and no votes
+            move = None
+        cache[event, crash] = move
+        return move
 
-    def _intern(self, node: NodeId, done: Done) -> Move:
-        """Assign indexes to the new state, messages and votes of an event."""
-        key = done.after.key
+    def _intern(self, node: NodeId, effect: Done) -> Move:
+        """Assign ids to the local state, messages and votes that an event has produced."""
+        key = effect.after.key
         local_id = self._local_ids.setdefault(key, len(self._node_states))
         if local_id == len(self._node_states):
-            self._node_states.append(done.after)
+            self._node_states.append(effect.after)
             self._move_cache.append({})
-        sent = 0
-        for target, message in done.sent:
+        sent_mask = 0
+        for target, message in effect.sent:
             message_key = (node, target, meaning_of(message))
             message_id = self._message_ids.setdefault(message_key, len(self._messages))
             if message_id == len(self._messages):
                 self._messages.append((node, target, message))
-                self._addressed[target] |= 1 << message_id
+                self._messages_to[target] |= 1 << message_id
                 self._question_mask |= isinstance(message, QUESTIONS) << message_id
                 self._accept_mask |= isinstance(message, Accept) << message_id
-            sent |= 1 << message_id
-        votes = 0
-        for vote in done.votes:
+            sent_mask |= 1 << message_id
+        vote_mask = 0
+        for vote in effect.votes:
             vote_id = self._vote_ids.setdefault(vote, len(self._votes))
             if vote_id == len(self._votes):
                 self._votes.append(vote)
-            votes |= 1 << vote_id
-        return Move(local_id, sent, votes)
+            vote_mask |= 1 << vote_id
+        return Move(local_id, sent_mask, vote_mask)
 
     # --- invariants ------------------------------------------------------------------------
 
@@ -364,16 +368,18 @@ class Search:
         check_node(local, done.after, done.votes, restarted)
 
     def _check(self, state: State, node: NodeId) -> None:
-        votes = state[4]
-        chosen = self._chosen.get(votes)
+        """Check the local state of ``node`` against the values that the votes of ``state`` have chosen."""
+        vote_mask = state[4]
+        chosen = self._chosen_cache.get(vote_mask)
         if chosen is None:
-            chosen = self._chosen[votes] = self._chosen_values(votes)
+            chosen = self._chosen_cache[vote_mask] = self._chosen_values(vote_mask)
         check_chosen(self._node_states[state[node - 1]], chosen)
 
-    def _chosen_values(self, votes: int) -> dict[Slot, bytes]:
+    def _chosen_values(self, vote_mask: int) -> dict[Slot, bytes]:
         """Chosen values by slot."""
-        chosen, chosen_in_two_ballots = decide([self._votes[vote_id] for vote_id in _bits(votes)], MAJORITY)
-        self.found.chosen += chosen_in_two_ballots
+        votes = [self._votes[vote_id] for vote_id in _bits(vote_mask)]
+        chosen, is_chosen_in_two_ballots = decide(votes, MAJORITY)
+        self.found.chosen += is_chosen_in_two_ballots
         return chosen
 
     # --- description -----------------------------------------------------------------------
@@ -381,10 +387,11 @@ class Search:
     def _describe(self, step: Step) -> str:
         if isinstance(step.event, int):
             source, _, message = self._messages[step.event]
-            what = f"{type(message).__name__} from node {source}: {message}"
+            event_text = f"{type(message).__name__} from node {source}: {message}"
         else:
-            what = step.event
-        return f"node {step.node}: {what}" + (", then crashes before syncing its disk" if step.crash else "")
+            event_text = step.event
+        crash_text = ", then crashes before syncing its disk" if step.crash else ""
+        return f"node {step.node}: {event_text}{crash_text}"
 
     def _as_event(self, step: Step) -> Event:
         if isinstance(step.event, int):
@@ -397,7 +404,7 @@ class Search:
         step_by_id = list(self._step_ids)
         steps: list[Step] = []
         while visit_number:
-            steps.append(step_by_id[self._steps[visit_number]])
+            steps.append(step_by_id[self._arrival_steps[visit_number]])
             visit_number = self._predecessors[visit_number]
         return steps[::-1]
 

@@ -1,8 +1,11 @@
 """Injects the faults of a schedule into a simulated run, and clears them afterwards.
 
 Each kind of fault is implemented by the method of the same name: ``crash`` by ``_crash``, and so on. The
-method returns whether the fault was possible. ``node.life`` counts a node's process starts; the event that
-ends a fault checks this count, so that it does not affect a process that started later.
+method returns whether the fault was possible. A kind with the suffix ``_leader``, such as ``crash_leader``,
+applies the same fault to the cluster's current leader.
+
+``node.life`` counts how often a node's process has started. The event that ends a crash or a freeze compares
+this count with its value at the start of the fault. That way, the event leaves a newer process alone.
 """
 
 from __future__ import annotations
@@ -16,11 +19,17 @@ from consensus.simulation.node import SimNode
 from consensus.simulation.schedule import Fault
 
 SLOW_LINK_US: Final = 200_000
+"""Delay of a slow link if ``Fault.strength`` is 1."""
 SLOW_DISK_FACTOR: Final = 200
+"""Slowdown of a slow disk if ``Fault.strength`` is 1."""
 
 
 class Injector:
-    """Faults of one run. ``done`` counts injected faults by kind, ``left_out`` those that were impossible."""
+    """Injects the faults of one run.
+
+    ``done`` counts the injected faults by kind. ``left_out`` counts the faults that were skipped because they
+    were impossible, such as a crash of a node that is already down. ``ended`` is set by :meth:`end_all`.
+    """
 
     def __init__(self, world: Hosts) -> None:
         self.world = world
@@ -36,7 +45,7 @@ class Injector:
         kind = fault.kind
         node = self.world.nodes[fault.node]
         if kind.endswith("_leader"):
-            leader = self._leader(node)
+            leader = self._find_leader(node)
             kind = kind.removesuffix("_leader")
             if leader is None:
                 self.left_out[fault.kind] += 1
@@ -55,7 +64,7 @@ class Injector:
         world.network.heal_all()
         for node in world.nodes.values():
             if node.disk_stuck:
-                self._unstick(node)
+                self._unstick_disk(node)
             node.disk_slowdown = 1
             if node.replica is None:
                 world.boot(node)
@@ -66,14 +75,15 @@ class Injector:
     def take_minorities_down(self) -> None:
         """Crash a minority of each cluster, including its leader.
 
-        Clusters with a learner are left alone, since a learner (a node that is rebuilding lost data) needs
-        answers from every other member.
+        A cluster is left alone while one of its nodes is rebuilding lost data, since that node needs answers
+        from every other member.
         """
         world = self.world
         for cluster in world.config.topology.clusters:
             nodes = [world.nodes[member] for member in cluster.members]
-            crash_count = 0 if world.checkers[cluster.id].damaged() else (len(nodes) - 1) // 2
-            leader = self._leader(nodes[0])
+            largest_minority = (len(nodes) - 1) // 2
+            crash_count = 0 if world.checkers[cluster.id].damaged() else largest_minority
+            leader = self._find_leader(nodes[0])
             leader_first = sorted(nodes, key=lambda node: (node is not leader, node.id))
             for node in leader_first[:crash_count]:
                 node.crash()
@@ -83,23 +93,23 @@ class Injector:
         for node in self.world.nodes.values():
             self.world.boot(node)
 
-    def _leader(self, node: SimNode) -> SimNode | None:
+    def _find_leader(self, node: SimNode) -> SimNode | None:
         """The leader of the node's cluster; if several nodes lead, the one with the highest ballot."""
         world = self.world
         members = world.config.topology.cluster_by_node[node.id].members
-        leaders = [
+        ballots_and_leaders = [
             (replica.leader.ballot, member)
             for member in members
             if (replica := world.nodes[member].replica) and replica.leader is not None
         ]
-        if not leaders:
+        if not ballots_and_leaders:
             return None
-        _, newest_leader = max(leaders)
+        _, newest_leader = max(ballots_and_leaders)
         return world.nodes[newest_leader]
 
-    def _at_end_of(self, fault: Fault, act: Callable[[Any], None], argument: Any) -> None:
-        """Schedule ``act(argument)`` for the time at which ``fault`` ends."""
-        self.world.push(self.world.now_us + max(1, fault.for_us), act, argument)
+    def _schedule_end(self, fault: Fault, callback: Callable[[Any], None], argument: Any) -> None:
+        """Schedule ``callback(argument)`` for the time at which ``fault`` ends."""
+        self.world.push(self.world.now_us + max(1, fault.for_us), callback, argument)
 
     def _peers(self, node: SimNode) -> list[int]:
         members = self.world.config.topology.cluster_by_node[node.id].members
@@ -112,7 +122,7 @@ class Injector:
             return False
         node.crash()
         self.crashes += 1
-        self._at_end_of(fault, self._restart, (node, node.life))
+        self._schedule_end(fault, self._restart, (node, node.life))
         return True
 
     def _restart(self, argument: tuple[SimNode, int]) -> None:
@@ -122,8 +132,8 @@ class Injector:
 
     def _crash_all(self, node: SimNode, fault: Fault) -> bool:
         members = self.world.config.topology.cluster_by_node[node.id].members
-        crashed = [self._crash(self.world.nodes[member], fault) for member in members]
-        return any(crashed)
+        crash_results = [self._crash(self.world.nodes[member], fault) for member in members]
+        return any(crash_results)
 
     def _pause(self, node: SimNode, fault: Fault) -> bool:
         if not node.up:
@@ -132,11 +142,11 @@ class Injector:
         return True
 
     def _fail(self, node: SimNode, fault: Fault) -> bool:
-        """Make the node act disconnected while its process keeps running."""
+        """Freeze the node: its process keeps running, but sends and receives nothing until it is thawed."""
         if not node.up or node.frozen:
             return False
         self.world.step(node, node.freeze())
-        self._at_end_of(fault, self._thaw, (node, node.life))
+        self._schedule_end(fault, self._thaw, (node, node.life))
         return True
 
     def _thaw(self, argument: tuple[SimNode, int]) -> None:
@@ -147,26 +157,28 @@ class Injector:
     # --- links -------------------------------------------------------------------------
 
     def _cut(self, node: SimNode, fault: Fault) -> bool:
+        """Drop all messages between the node and its peer ``fault.other``."""
         return self._cut_links([(node.id, fault.other), (fault.other, node.id)], fault)
 
     def _cut_one_way(self, node: SimNode, fault: Fault) -> bool:
         return self._cut_links([(node.id, fault.other)], fault)
 
     def _isolate(self, node: SimNode, fault: Fault) -> bool:
-        others = self._peers(node)
-        outgoing = [(node.id, other) for other in others]
-        incoming = [(other, node.id) for other in others]
+        peers = self._peers(node)
+        outgoing = [(node.id, peer) for peer in peers]
+        incoming = [(peer, node.id) for peer in peers]
         return self._cut_links(outgoing + incoming, fault)
 
     def _deaf(self, node: SimNode, fault: Fault) -> bool:
         """Drop all messages to the node; it can still send."""
-        return self._cut_links([(other, node.id) for other in self._peers(node)], fault)
+        return self._cut_links([(peer, node.id) for peer in self._peers(node)], fault)
 
     def _cut_links(self, links: list[tuple[int, int]], fault: Fault) -> bool:
+        """Cut each (source, target) link until ``fault`` ends. Links from a node to itself are ignored."""
         links = [link for link in links if link[0] != link[1]]
         for source, target in links:
             self.world.network.cut(source, target)
-        self._at_end_of(fault, self._heal, links)
+        self._schedule_end(fault, self._heal, links)
         return bool(links)
 
     def _heal(self, links: list[tuple[int, int]]) -> None:
@@ -177,14 +189,14 @@ class Injector:
         if node.id == fault.other:
             return False
         self.world.network.link(node.id, fault.other).delay_us = int(fault.strength * SLOW_LINK_US)
-        self._at_end_of(fault, self._heal, [(node.id, fault.other)])
+        self._schedule_end(fault, self._heal, [(node.id, fault.other)])
         return True
 
     def _lossy_link(self, node: SimNode, fault: Fault) -> bool:
         if node.id == fault.other:
             return False
         self.world.network.link(node.id, fault.other).loss = fault.strength
-        self._at_end_of(fault, self._heal, [(node.id, fault.other)])
+        self._schedule_end(fault, self._heal, [(node.id, fault.other)])
         return True
 
     def _reset_connections(self, node: SimNode, fault: Fault) -> bool:
@@ -196,7 +208,7 @@ class Injector:
 
     def _slow_disk(self, node: SimNode, fault: Fault) -> bool:
         node.disk_slowdown = max(2, int(fault.strength * SLOW_DISK_FACTOR))
-        self._at_end_of(fault, self._restore_disk_speed, node)
+        self._schedule_end(fault, self._restore_disk_speed, node)
         return True
 
     def _restore_disk_speed(self, node: SimNode) -> None:
@@ -204,34 +216,35 @@ class Injector:
 
     def _stuck_disk(self, node: SimNode, fault: Fault) -> bool:
         node.disk_stuck = True
-        self._at_end_of(fault, self._unstick, node)
+        self._schedule_end(fault, self._unstick_disk, node)
         return True
 
-    def _unstick(self, node: SimNode) -> None:
+    def _unstick_disk(self, node: SimNode) -> None:
         node.disk_stuck = False
         self.world.start_write(node)
 
     def _lose_disk(self, node: SimNode, fault: Fault) -> bool:
-        return self._damage(node, fault, self._wipe)
+        return self._crash_and_damage(node, fault, self._wipe)
 
     def _flip_bit(self, node: SimNode, fault: Fault) -> bool:
-        return self._damage(node, fault, lambda victim: victim.disk.flip_bit())
+        return self._crash_and_damage(node, fault, lambda victim: victim.disk.flip_bit())
 
     def _damage_checkpoint(self, node: SimNode, fault: Fault) -> bool:
-        return self._damage(node, fault, lambda victim: victim.disk.damage_checkpoint())
+        return self._crash_and_damage(node, fault, lambda victim: victim.disk.damage_checkpoint())
 
     def _wipe(self, node: SimNode) -> bool:
         node.disk.wipe()
         return True
 
-    def _damage(self, node: SimNode, fault: Fault, damage_disk: Callable[[SimNode], bool]) -> bool:
+    def _crash_and_damage(self, node: SimNode, fault: Fault, damage_disk: Callable[[SimNode], bool]) -> bool:
         """Crash the node, damage its disk, and restart it later.
 
         The fault is skipped unless a majority of the cluster stays undamaged.
         """
-        damaged = set(node.checker.damaged()) | {node.id}
+        damaged_nodes = set(node.checker.damaged()) | {node.id}
         cluster_size = len(self._peers(node)) + 1
-        if len(damaged) > (cluster_size - 1) // 2:
+        largest_minority = (cluster_size - 1) // 2
+        if len(damaged_nodes) > largest_minority:
             return False
         if node.up:
             self._crash(node, fault)

@@ -1,8 +1,10 @@
 """The machines of a simulated run: nodes with disks and clocks, clients, the network, and the event queue.
 
-:class:`~consensus.simulation.world.World` adds faults and runs the queue. This module uses three terms:
+:class:`~consensus.simulation.world.World` adds faults and runs the queue. This module uses these terms:
 
-* ``life`` counts a node's process starts. Events carry it, so that events for a crashed process are ignored.
+* A *step* passes an input to a node's replica, which returns messages to send and records to persist.
+* An *event* is a callback with one argument, usually a tuple, that is scheduled for a virtual time.
+* ``life`` counts how often a node has started. Events carry it, so that a new process can ignore old ones.
 * A *turn* is one iteration of a node's event loop. Inputs that arrive in one turn are processed together.
 * An *idle message* only shows that its sender is alive. The receiver may defer it until it has other work.
 """
@@ -13,7 +15,7 @@ from collections.abc import Callable, Iterable
 from hashlib import blake2b
 from heapq import heappush
 from itertools import count
-from struct import Struct as Packing
+from struct import Struct
 from typing import Any, Final
 
 from consensus.core.step_io import (
@@ -44,15 +46,18 @@ from consensus.simulation.small_limits import SESSION_NAMES
 from consensus.simulation.tracing import Tracer
 from consensus.simulation.whole_bank import WholeBank
 
-_STEP: Final = Packing("<qii")
+_STEP_HASH_FORMAT: Final = Struct("<qii")
 """What each step adds to the run's hash: the time, the node, and the number of records to persist."""
+_HASH_BUFFER_BYTES: Final = 1 << 16
+_ALL_SENDERS: Final = 0
 _WAKE: Final = Wake()
 
 
 class Hosts:
-    """Steps nodes and schedules the effects of their outputs.
+    """Runs the steps of nodes, and schedules the resulting messages, disk writes and timers.
 
-    ``steps`` counts ``Replica.step`` calls; ``now_us`` is virtual time.
+    ``steps`` counts ``Replica.step`` calls. ``now_us`` is the virtual time. ``checkers`` check the invariants
+    of each cluster, and ``whole`` checks those of the whole bank.
     """
 
     def __init__(self, config: Config) -> None:
@@ -69,7 +74,8 @@ class Hosts:
         self.nodes: dict[NodeId, SimNode] = {}
         self.clients: dict[int, SimClient] = {}
         self._queue: list[tuple[int, int, Callable[[Any], None], Any]] = []
-        self._order = count()
+        """A heap of events: (time, sequence number, callback, argument)."""
+        self._event_numbers = count()
         self._disk_rngs: dict[NodeId, SeededRandom] = {}
         self._timer_rngs: dict[NodeId, SeededRandom] = {}
         self._turn_rngs: dict[NodeId, SeededRandom] = {}
@@ -77,13 +83,14 @@ class Hosts:
         self._client_by_connection: dict[int, int] = {}
         self._connection_ids = count(1)
         self._hash = blake2b(digest_size=16)
+        """A fingerprint of the run. Its input is buffered in ``_pending_hash``."""
         self._pending_hash = bytearray()
         for cluster in config.topology.clusters:
-            self._build(cluster)
+            self._build_cluster(cluster)
 
-    def _build(self, cluster: Cluster) -> None:
+    def _build_cluster(self, cluster: Cluster) -> None:
         config = self.config
-        # A run may lower the limit on sessions, and the checker's model must use the same value.
+        # ``config.tight`` may lower the limit on sessions. The checker's model must use the same limit.
         sessions_max = config.tight.get(SESSION_NAMES[0], SESSIONS_MAX)
         checker = Checker(config.topology, cluster, self.whole, config.hash_every, sessions_max)
         self.checkers[cluster.id] = checker
@@ -101,10 +108,10 @@ class Hosts:
             node.format()
             node.boot(bootstrap=True)
             self.push(0, self._wake, (node, node.life, 0))
-        others = tuple(other for other in config.topology.clusters if other is not cluster)
+        other_clusters = tuple(other for other in config.topology.clusters if other is not cluster)
         for _ in range(config.clients):
             number = len(self.clients) + 1
-            self.add(SimClient(config.seed, number, cluster, config.habits, self.checkers, others))
+            self.add(SimClient(config.seed, number, cluster, config.habits, self.checkers, other_clusters))
 
     def add(self, client: SimClient) -> None:
         """Start a client, whose number must be unused."""
@@ -114,29 +121,29 @@ class Hosts:
 
     def push(self, at_us: int, act: Callable[[Any], None], argument: Any) -> None:
         """Schedule ``act(argument)`` at ``at_us``. Simultaneous events run in the order scheduled."""
-        heappush(self._queue, (at_us, next(self._order), act, argument))
+        heappush(self._queue, (at_us, next(self._event_numbers), act, argument))
 
     # --- nodes -----------------------------------------------------------------------
 
     def step(self, node: SimNode, input: Input) -> None:
-        """Step a node and schedule the effects of its outputs."""
-        now = self.now_us
+        """Run one step of a node, and schedule the effects of its outputs."""
+        now_us = self.now_us
         replica = node.replica
         assert replica is not None
-        out, sends = node.step(now, input)
+        outputs, sends = node.step(now_us, input)
         self.steps += 1
         tracer = self.tracer
         if tracer is not None:
-            tracer.stepped(self, node, out.events)
+            tracer.stepped(self, node, outputs.events)
         hash_input = self._pending_hash
-        hash_input += _STEP.pack(now, node.id, len(out.persist))
-        hooked = self.hook is not None
-        if hooked and out.persist:
-            records = [append.record for append in out.persist]
+        hash_input += _STEP_HASH_FORMAT.pack(now_us, node.id, len(outputs.persist))
+        has_hook = self.hook is not None
+        if has_hook and outputs.persist:
+            records = [append.record for append in outputs.persist]
             if self._crashed_by_hook("persist", "before", node, records):
                 return
         push = self.push
-        delays = self.network.delays
+        draw_delays = self.network.delays
         sends_bytes = self.config.wire
         defers_idle = self.config.lazy
         for send in sends:
@@ -144,32 +151,32 @@ class Hosts:
             hash_input += data
             message = data if sends_bytes else send.message
             deliver = self._store_idle if defers_idle and send.is_idle else self._deliver
-            for to in send.to:
-                if hooked and self._crashed_by_hook("send", "before", node, send.message, to):
+            for target in send.to:
+                if has_hook and self._crashed_by_hook("send", "before", node, send.message, target):
                     return
-                arrivals = delays(node.id, to)
+                delays_us = draw_delays(node.id, target)  # one per copy; none if the message is lost
                 trace_number = 0
                 if tracer is not None:
-                    trace_number = tracer.sent(self, node.id, to, data, send.message, lost=not arrivals)
-                for delay in arrivals:
-                    push(now + delay, deliver, (node.id, to, message, trace_number))
+                    trace_number = tracer.sent(self, node.id, target, data, send.message, lost=not delays_us)
+                for delay_us in delays_us:
+                    push(now_us + delay_us, deliver, (node.id, target, message, trace_number))
                     trace_number = 0  # a duplicate is not traced
-                if hooked and self._crashed_by_hook("send", "after", node, send.message, to):
+                if has_hook and self._crashed_by_hook("send", "after", node, send.message, target):
                     return
-        for reply in out.replies:
+        for reply in outputs.replies:
             hash_input += encode(reply.message)
-            if not replica.frozen:
+            if not replica.frozen:  # a frozen node simulates a disconnection
                 if tracer is not None:
                     tracer.replied(self, node.id, reply.message)
                 self._send_reply(node, reply)
-        if out.checkpoint is not None:
-            hash_input += out.checkpoint.state_hash
-            push(now + self._sync_us(node), self._checkpoint, (node, node.life))
-        if out.persist or type(input) is Persisted:
+        if outputs.checkpoint is not None:
+            hash_input += outputs.checkpoint.state_hash
+            push(now_us + self._draw_sync_us(node), self._checkpoint, (node, node.life))
+        if outputs.persist or type(input) is Persisted:
             self.start_write(node)
         if replica.wake_at_us < node.wake_due_us:  # otherwise an earlier timer is pending
             self._schedule_wake(node, replica.wake_at_us)
-        if len(hash_input) > 1 << 16:
+        if len(hash_input) > _HASH_BUFFER_BYTES:
             self._hash.update(hash_input)
             hash_input.clear()
 
@@ -187,7 +194,7 @@ class Hosts:
 
     def _end_turn(self, argument: tuple[SimNode, int]) -> None:
         node, life = argument
-        if node.life != life or node.replica is None or self._deferred(node, self._end_turn, argument):
+        if node.life != life or node.replica is None or self._defer_if_paused(node, self._end_turn, argument):
             return
         if node.inbox:
             inputs, node.inbox = node.inbox, []
@@ -203,9 +210,9 @@ class Hosts:
     def start_write(self, node: SimNode) -> None:
         """Start to write appended records, unless a write is in flight or the disk is stuck."""
         if not node.disk_stuck and node.disk.start_write():
-            self.push(self.now_us + self._sync_us(node), self._synced, (node, node.life))
+            self.push(self.now_us + self._draw_sync_us(node), self._synced, (node, node.life))
 
-    def _sync_us(self, node: SimNode) -> int:
+    def _draw_sync_us(self, node: SimNode) -> int:
         rng = self._disk_rngs[node.id]
         duration_us = self.config.sync_us + rng.below(self.config.sync_us)
         if rng.chance(0.02):  # an occasional slow sync
@@ -218,31 +225,32 @@ class Hosts:
         Like a real timer, it fires slightly late. Call this only if no earlier timer is scheduled.
         """
         clock = node.clock
-        now = self.now_us
-        fires_at_us = max(now, clock.world(wake_at_us)) if wake_at_us > clock.local(now) else now
+        now_us = self.now_us
+        fires_at_us = max(now_us, clock.world(wake_at_us)) if wake_at_us > clock.local(now_us) else now_us
         if fires_at_us < node.wake_us:
+            # ``wake_us`` is in the simulator's time, and ``wake_due_us`` is on the node's clock.
             node.wake_us, node.wake_due_us = fires_at_us, wake_at_us
             rng = self._timer_rngs[node.id]
             lateness_us = rng.below(60_000) if rng.chance(0.002) else rng.below(40)
             self.push(fires_at_us + lateness_us, self._wake, (node, node.life, fires_at_us))
 
-    def _deferred(self, node: SimNode, act: Callable[[Any], None], argument: Any) -> bool:
+    def _defer_if_paused(self, node: SimNode, callback: Callable[[Any], None], argument: Any) -> bool:
         """If the node's process is paused, reschedule the event for the end of the pause and return True."""
-        until = node.clock.paused_until_us
-        if until > self.now_us:
-            self.push(until, act, argument)
+        paused_until_us = node.clock.paused_until_us
+        if paused_until_us > self.now_us:
+            self.push(paused_until_us, callback, argument)
             return True
         return False
 
     def _wake(self, argument: tuple[SimNode, int, int]) -> None:
         node, life, fires_at_us = argument
-        if node.life != life or node.replica is None or self._deferred(node, self._wake, argument):
+        if node.life != life or node.replica is None or self._defer_if_paused(node, self._wake, argument):
             return
-        if node.wake_us == fires_at_us:
+        if node.wake_us == fires_at_us:  # this was the earliest timer, so record that none is scheduled
             node.wake_us = node.wake_due_us = FAR_US
         due_us = node.replica.wake_at_us
         if node.clock.local(self.now_us) >= due_us:
-            node.inbox += self._idle_inputs(node)
+            node.inbox += self._take_idle_inputs(node)
             self.step(node, _WAKE)
         elif due_us < node.wake_due_us:
             self._schedule_wake(node, due_us)
@@ -252,41 +260,42 @@ class Hosts:
         source, target, message, trace_number = argument
         node = self.nodes[target]
         if node.replica is None:
-            self._undelivered(argument, "down")
+            self._trace_undelivered(argument, "down")
             return
-        if self._deferred(node, self._deliver, argument):
+        if self._defer_if_paused(node, self._deliver, argument):
             return
         messages = decoded(message)
         if node.replica.frozen:
-            self._undelivered(argument, "failed")
+            self._trace_undelivered(argument, "failed")
             return
-        hooked = self.hook is not None
-        if hooked and self._crashed_by_hook("receive", "before", node, messages[0], source):
+        has_hook = self.hook is not None
+        if has_hook and self._crashed_by_hook("receive", "before", node, messages[0], source):
             return
         if self.tracer is not None and trace_number:
             self.tracer.received(self, source, target, messages[0], trace_number)
         # Before a PreVote, process the idle messages of all senders: they may show that the leader is alive.
-        idle = self._idle_inputs(node, 0 if type(messages[0]) is PreVote else source)
-        self._add_input(node, Receive(source, messages), idle)
-        if hooked and node.replica is not None:
+        only_from = _ALL_SENDERS if type(messages[0]) is PreVote else source
+        self._add_input(node, Receive(source, messages), self._take_idle_inputs(node, only_from))
+        if has_hook and node.replica is not None:
             self._crashed_by_hook("receive", "after", node, messages[0], source)
 
     def _store_idle(self, argument: tuple[NodeId, NodeId, Any, int]) -> None:
-        """An idle message arrives. Like a real node, the receiver defers it until it has other work."""
-        node = self.nodes[argument[1]]
+        """Store an arriving idle message until the receiver has other work, as a real node does."""
+        _, target, _, _ = argument
+        node = self.nodes[target]
         if node.replica is None or node.replica.frozen:
             self._deliver(argument)
-        elif not self._deferred(node, self._store_idle, argument):
+        elif not self._defer_if_paused(node, self._store_idle, argument):
             node.idle.append(Idle(*argument, node.clock.local(self.now_us)))
 
-    def _idle_inputs(self, node: SimNode, only_from: NodeId = 0) -> list[Input]:
-        """Dequeue the idle messages of sender ``only_from`` (0: of all senders) for the node's next step."""
+    def _take_idle_inputs(self, node: SimNode, only_from: NodeId = _ALL_SENDERS) -> list[Input]:
+        """Dequeue the idle messages from the sender ``only_from``, as inputs for the node's next step."""
         inputs: list[Input] = []
         if not node.idle:
             return inputs
-        waiting, node.idle = node.idle, []
-        for idle in waiting:
-            if only_from and idle.source != only_from:
+        idle_messages, node.idle = node.idle, []
+        for idle in idle_messages:
+            if only_from != _ALL_SENDERS and idle.source != only_from:
                 node.idle.append(idle)
                 continue
             messages = decoded(idle.message)
@@ -295,43 +304,53 @@ class Hosts:
             inputs.append(Receive(idle.source, messages, idle.arrived_us))
         return inputs
 
-    def _undelivered(self, argument: tuple[NodeId, NodeId, Any, int], why: str) -> None:
+    def _trace_undelivered(self, argument: tuple[NodeId, NodeId, Any, int], reason: str) -> None:
         """Trace a message that arrives at a node that has crashed or is simulating a disconnection."""
         source, target, message, trace_number = argument
         if self.tracer is not None and trace_number:
             data = message if type(message) is bytes else encode(message)
-            self.tracer.lost(self, source, target, data, decoded(data)[0], trace_number, why)
+            self.tracer.lost(self, source, target, data, decoded(data)[0], trace_number, reason)
 
     def _synced(self, argument: tuple[SimNode, int]) -> None:
+        """Complete the node's disk write. If the disk is stuck, try again later."""
         node, life = argument
-        if node.life != life or node.replica is None or self._deferred(node, self._synced, argument):
+        if node.life != life or node.replica is None or self._defer_if_paused(node, self._synced, argument):
             return
         if node.disk_stuck:
             self.push(self.now_us + 10_000, self._synced, argument)
             return
         records = node.disk.writing.records if node.disk.writing is not None else []
-        hooked = self.hook is not None
-        if hooked and self._crashed_by_hook("persist", "during", node, records):
+        has_hook = self.hook is not None
+        if has_hook and self._crashed_by_hook("persist", "during", node, records):
             return
-        persisted = node.synced()
-        if not (hooked and self._crashed_by_hook("persist", "after", node, records)):
-            self.step(node, persisted)
+        persisted_input = node.synced()
+        if not (has_hook and self._crashed_by_hook("persist", "after", node, records)):
+            self.step(node, persisted_input)
 
     def _checkpoint(self, argument: tuple[SimNode, int]) -> None:
+        """Write the next piece of the node's checkpoint."""
         node, life = argument
-        if node.life != life or node.replica is None or self._deferred(node, self._checkpoint, argument):
+        if (
+            node.life != life
+            or node.replica is None
+            or self._defer_if_paused(node, self._checkpoint, argument)
+        ):
             return
-        done = node.write_checkpoint(self.config.checkpoint_rows)
-        if done is None:
-            self.push(self.now_us + self._sync_us(node), self._checkpoint, argument)
+        completion = node.write_checkpoint(self.config.checkpoint_rows)
+        if completion is None:
+            self.push(self.now_us + self._draw_sync_us(node), self._checkpoint, argument)
         else:
-            self.push(self.now_us + self._sync_us(node), self._checkpoint_done, (node, life, done))
+            self.push(self.now_us + self._draw_sync_us(node), self._checkpoint_done, (node, life, completion))
 
     def _checkpoint_done(self, argument: tuple[SimNode, int, Input]) -> None:
-        node, life, done = argument
-        if node.life != life or node.replica is None or self._deferred(node, self._checkpoint_done, argument):
+        node, life, completion = argument
+        if (
+            node.life != life
+            or node.replica is None
+            or self._defer_if_paused(node, self._checkpoint_done, argument)
+        ):
             return
-        self.step(node, done)
+        self.step(node, completion)
 
     def boot(self, node: SimNode) -> None:
         """Restart a node's process, unless it is already running."""
@@ -355,25 +374,31 @@ class Hosts:
         return self._client_by_connection.get(connection, 0)
 
     def reset_connection(self, client: int, node: NodeId) -> None:
-        """Break a connection: its frames are lost, the node is notified, the client connects again."""
-        broken = self._connections.pop((client, node), None)
-        if broken is None:
+        """Break a connection and notify the node. Requests in transit are lost; the client reconnects."""
+        connection = self._connections.pop((client, node), None)
+        if connection is None:
             return
-        del self._client_by_connection[broken]
+        del self._client_by_connection[connection]
         target = self.nodes[node]
-        self.push(self.now_us, self._disconnect, (target, target.life, broken))
+        self.push(self.now_us, self._disconnect, (target, target.life, connection))
 
     def _disconnect(self, argument: tuple[SimNode, int, int]) -> None:
         node, life, connection = argument
-        if node.life != life or node.replica is None or self._deferred(node, self._disconnect, argument):
+        if (
+            node.life != life
+            or node.replica is None
+            or self._defer_if_paused(node, self._disconnect, argument)
+        ):
             return
         self.step(node, Disconnected(connection))
 
     def _tick(self, client: SimClient) -> None:
+        """Let the client send its requests. Schedule its next tick, unless it has finished for good."""
         frames, wait_us = client.tick(self.now_us)
         if frames:
             self._send_frames(client, frames)
-        if not client.draining or not client.idle:
+        has_finished = client.draining and client.idle
+        if not has_finished:
             self.push(self.now_us + wait_us, self._tick, client)
 
     def _tick_once(self, client: SimClient) -> None:
@@ -385,27 +410,30 @@ class Hosts:
         for target, messages in frames:
             connection = self.connection(client.number, target)
             # On the network, a client's address is its negated number.
-            for delay in self.network.delays(-client.number, target):
-                self.push(self.now_us + delay, self._request, (target, connection, messages))
+            for delay_us in self.network.delays(-client.number, target):
+                self.push(self.now_us + delay_us, self._request, (target, connection, messages))
 
     def _request(self, argument: tuple[NodeId, int, list[Message]]) -> None:
+        """Deliver a client's requests to a node."""
         target, connection, messages = argument
         node = self.nodes[target]
         if node.replica is None or connection not in self._client_by_connection:
             return
-        if not self._deferred(node, self._request, argument) and not node.replica.frozen:
-            idle = () if node.replica.leads else self._idle_inputs(node)
-            self._add_input(node, Requests(connection, messages), idle)
+        if not self._defer_if_paused(node, self._request, argument) and not node.replica.frozen:
+            idle_inputs = () if node.replica.leads else self._take_idle_inputs(node)
+            self._add_input(node, Requests(connection, messages), idle_inputs)
 
     def _send_reply(self, node: SimNode, reply: ReplyTo) -> None:
-        client = self._client_by_connection.get(reply.connection)
-        if client is None:
+        client_number = self._client_by_connection.get(reply.connection)
+        if client_number is None:
             return
-        for delay in self.network.delays(node.id, -client):
-            self.push(self.now_us + delay, self._reply, (client, node.id, reply.message))
+        for delay_us in self.network.delays(node.id, -client_number):
+            self.push(self.now_us + delay_us, self._reply, (client_number, node.id, reply.message))
 
     def _reply(self, argument: tuple[int, NodeId, Message]) -> None:
-        client_id, node, message = argument
-        client = self.clients[client_id]
-        if client.receive(self.now_us, node, message):
+        """Deliver a node's reply to a client."""
+        client_number, node, message = argument
+        client = self.clients[client_number]
+        needs_tick = client.receive(self.now_us, node, message)
+        if needs_tick:
             self.push(self.now_us, self._tick_once, client)

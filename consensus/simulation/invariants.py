@@ -1,13 +1,16 @@
-"""Safety invariants of one cluster, checked after every step and independently of the core.
+"""Checks the safety invariants of one simulated cluster after every step, independently of the replica code.
 
 The checker records which nodes have synced which accepted values, and derives the chosen values from that. It
-applies them to a reference model (:mod:`consensus.simulation.model`) to get the bank's state and every
-outcome. The checker then compares the model with each replica's messages, chosen slots, applied state, and
-replies.
+applies the chosen values to a reference model (:mod:`consensus.simulation.model`), which yields the bank's
+state and the outcome of every transaction. The checker then compares the model with each replica's messages,
+chosen slots, applied state, and replies.
 
-A log's *watermark* is the slot up to which it is complete and known to be chosen. Its *floor* is the slot up
-to which its entries have been discarded. A *learner* is a node that may have lost data, and must not vote
-until it has caught up. After that, the node counts as *rebuilt*.
+This module uses these terms:
+
+* The *watermark* of a log is the slot up to which the log is complete and known to be chosen.
+* The *floor* of a log is the slot up to which its entries have been discarded.
+* A *learner* is a node that may have lost data. It must not vote until it has caught up.
+* A node is *rebuilt* once it has caught up and is no longer a learner.
 """
 
 from __future__ import annotations
@@ -51,7 +54,7 @@ VOTES: Final = (Promise, Accepted, HeartbeatAck)
 
 
 class Watched:
-    """The last observed state of a node's process, and the promises that the node has synced and sent."""
+    """What the checker remembers about one node: its last observed state, and its highest promises."""
 
     __slots__ = (
         "applied",
@@ -75,13 +78,18 @@ class Watched:
         self.synced_promise: Ballot = BALLOT_NONE
         self.sent_promise: Ballot = BALLOT_NONE
         self.damaged = False
-        """Whether the node may have lost synced records and is not rebuilt yet. If so, it must not vote."""
+        """Whether the node may have lost synced records and is not rebuilt yet. Such a node must not vote."""
         self.marked = False
         """Whether the journal still marks the node as a learner."""
 
 
 class Checker(ReplyChecker):
-    """Invariants of one cluster. Raises :class:`Violation`."""
+    """Checks the invariants of one cluster, and raises :class:`Violation` if one is broken.
+
+    The simulator reports each event by calling the method that is named after it, such as :meth:`synced` or
+    :meth:`booted`. ``whole`` checks the invariants that span all clusters. The state hashes of the replicas
+    are compared every ``hash_every`` slots.
+    """
 
     def __init__(
         self,
@@ -108,6 +116,7 @@ class Checker(ReplyChecker):
         self.chosen_to: Slot = 0
         """Every slot up to this one is chosen."""
         self.chosen_top: Slot = 0
+        """The highest chosen slot. There may be gaps below it."""
         self._changed_accounts: dict[Slot, set[AccountId]] = {}
         self._values_by_ballot: dict[Slot, dict[Ballot, bytes]] = {}
         self._acceptors: dict[Slot, dict[Ballot, set[NodeId]]] = {}
@@ -116,7 +125,8 @@ class Checker(ReplyChecker):
         self._ever_damaged: set[NodeId] = set()
         self.state_transfers = 0
         self.rebuilt = 0
-        self._leaders: dict[Ballot, int] = {}
+        """Number of times that a node was rebuilt."""
+        self._leader_by_ballot: dict[Ballot, int] = {}
         self._state_hashes: dict[Slot, bytes] = {}
         self._hash_every = hash_every
         self._watched = {node: Watched() for node in cluster.members}
@@ -124,11 +134,12 @@ class Checker(ReplyChecker):
     @property
     def elections(self) -> int:
         """Number of ballots that had a leader, not counting the first."""
-        return max(0, len(self._leaders) - 1)
+        return max(0, len(self._leader_by_ballot) - 1)
 
     # --- disks -----------------------------------------------------------------------
 
     def formatted(self, node: NodeId, promised: Ballot) -> None:
+        """Note that the new disk of ``node`` starts with the promise ``promised``."""
         self._watched[node].synced_promise = promised
 
     def appended(self, record: Record) -> None:
@@ -143,28 +154,29 @@ class Checker(ReplyChecker):
 
     def synced(self, node: NodeId, records: list[Record]) -> None:
         """Note that ``node`` has synced these records."""
-        watched = self._watched[node]
+        observed = self._watched[node]
         for record in records:
-            kind = type(record)
-            if kind is AcceptedValue:
+            record_type = type(record)
+            if record_type is AcceptedValue:
                 assert isinstance(record, AcceptedValue)
-                watched.synced_promise = max(watched.synced_promise, record.ballot)
+                observed.synced_promise = max(observed.synced_promise, record.ballot)
                 self._synced_accepts[node][record.slot] = record
                 acceptors = self._acceptors.setdefault(record.slot, {}).setdefault(record.ballot, set())
                 acceptors.add(node)
                 if len(acceptors) >= self.majority:
                     self._choose(record.slot, record.ballot, record.value)
-            elif kind is Promised:
+            elif record_type is Promised:
                 assert isinstance(record, Promised)
-                watched.synced_promise = max(watched.synced_promise, record.ballot)
-            elif kind is LearnerMark:
+                observed.synced_promise = max(observed.synced_promise, record.ballot)
+            elif record_type is LearnerMark:
                 assert isinstance(record, LearnerMark)
-                watched.marked = record.learner
+                observed.marked = record.learner
 
     def _choose(self, slot: Slot, ballot: Ballot, value: bytes) -> None:
-        earlier = self.chosen.get(slot)
-        if earlier is not None:
-            if earlier != value:
+        """Note that a majority has accepted ``value``. Apply chosen slots to the model, in order."""
+        earlier_value = self.chosen.get(slot)
+        if earlier_value is not None:
+            if earlier_value != value:
                 raise Violation("agreement", f"slot {slot}: two values chosen")
             return
         self.chosen[slot] = value
@@ -186,75 +198,79 @@ class Checker(ReplyChecker):
 
     def damaged(self) -> list[NodeId]:
         """Nodes that are not rebuilt after disk damage, or whose journal still marks them as learners."""
-        return [node for node, watched in self._watched.items() if watched.damaged or watched.marked]
+        return [node for node, observed in self._watched.items() if observed.damaged or observed.marked]
 
     # --- replicas ----------------------------------------------------------------------
 
     def booted(self, node: NodeId, replica: Replica) -> None:
         """Check a process that has just started. Unless it is a learner, it must have every synced record."""
-        watched = self._watched[node]
+        observed = self._watched[node]
         acceptor, log = replica.acceptor, replica.acceptor.log
         if acceptor.learner:
-            if not watched.damaged and not watched.marked:
+            if not observed.damaged and not observed.marked:
                 raise Violation("disk", f"n{node} became a learner without any damage: {replica.damage}")
-            watched.damaged = watched.marked = True
-            watched.synced_promise = BALLOT_NONE
+            observed.damaged = observed.marked = True
+            observed.synced_promise = BALLOT_NONE
             self._synced_accepts[node] = {}
         else:
-            watched.damaged = False
-            if acceptor.promised < watched.synced_promise:
+            observed.damaged = False
+            if acceptor.promised < observed.synced_promise:
                 raise Violation(
-                    "promise never goes back", f"n{node}: {watched.synced_promise} to {acceptor.promised}"
+                    "promise never goes back", f"n{node}: {observed.synced_promise} to {acceptor.promised}"
                 )
             for slot, record in self._synced_accepts[node].items():
                 if slot > log.floor:
                     entry = log.get(slot)
+                    # Only a higher ballot may replace an accepted value.
                     if entry is None or (entry.ballot <= record.ballot and entry.value != record.value):
                         raise Violation("disk", f"n{node} forgot that it accepted slot {slot}")
-        watched.promised, watched.watermark, watched.floor = acceptor.promised, log.watermark, log.floor
-        watched.applied = replica.machine.state.slot
-        watched.leads = BALLOT_NONE
-        self._check_chosen(node, replica, 0)
-        self._check_state(node, replica, 0)
+        observed.promised, observed.watermark, observed.floor = acceptor.promised, log.watermark, log.floor
+        observed.applied = replica.machine.state.slot
+        observed.leads = BALLOT_NONE
+        self._check_log(node, replica, checked_to=0)
+        self._check_state(node, replica, checked_to=0)
 
     def stepped(self, node: NodeId, life: int, replica: Replica) -> None:
-        """Check the invariants after a step of ``node``."""
-        watched = self._watched[node]
+        """Check the invariants after a step of ``node``. ``life`` counts how often the node has started."""
+        observed = self._watched[node]
         acceptor = replica.acceptor
         log = acceptor.log
-        if acceptor.promised != watched.promised:
-            if acceptor.promised < watched.promised:
+        if acceptor.promised != observed.promised:
+            if acceptor.promised < observed.promised:
                 raise Violation(
-                    "promise never goes back", f"n{node}: {watched.promised} to {acceptor.promised}"
+                    "promise never goes back", f"n{node}: {observed.promised} to {acceptor.promised}"
                 )
-            watched.promised = acceptor.promised
-        if log.watermark != watched.watermark:
-            if log.watermark < watched.watermark:
+            observed.promised = acceptor.promised
+        if log.watermark != observed.watermark:
+            if log.watermark < observed.watermark:
                 raise Violation(
-                    "watermark never goes back", f"n{node}: {watched.watermark} to {log.watermark}"
+                    "watermark never goes back", f"n{node}: {observed.watermark} to {log.watermark}"
                 )
-            before, watched.watermark = watched.watermark, log.watermark
+            old_watermark, observed.watermark = observed.watermark, log.watermark
             # If the floor has passed the old watermark, the node skipped those slots by a state transfer.
-            self.state_transfers += log.floor > before
-            self._check_chosen(node, replica, before)
-        if log.floor != watched.floor:
-            if log.floor < watched.floor:
-                raise Violation("floor never goes back", f"n{node}: {watched.floor} to {log.floor}")
-            watched.floor = log.floor
-        applied = replica.machine.state.slot
-        if applied != watched.applied:
-            if applied < watched.applied:
-                raise Violation("applied slot never goes back", f"n{node}: {watched.applied} to {applied}")
-            before, watched.applied = watched.applied, applied
-            self._check_state(node, replica, before)
+            self.state_transfers += log.floor > old_watermark
+            self._check_log(node, replica, old_watermark)
+        if log.floor != observed.floor:
+            if log.floor < observed.floor:
+                raise Violation("floor never goes back", f"n{node}: {observed.floor} to {log.floor}")
+            observed.floor = log.floor
+        applied_slot = replica.machine.state.slot
+        if applied_slot != observed.applied:
+            if applied_slot < observed.applied:
+                raise Violation(
+                    "applied slot never goes back", f"n{node}: {observed.applied} to {applied_slot}"
+                )
+            old_applied_slot, observed.applied = observed.applied, applied_slot
+            self._check_state(node, replica, old_applied_slot)
         leader = replica.leader
-        if leader is not None and leader.ballot != watched.leads:
-            watched.leads = leader.ballot
+        if leader is not None and leader.ballot != observed.leads:
+            observed.leads = leader.ballot
             self._check_leader(node, life, replica)
-        if watched.damaged and not acceptor.learner:
+        if observed.damaged and not acceptor.learner:
             self._check_rebuilt(node, replica)
 
-    def _check_chosen(self, node: NodeId, replica: Replica, checked_to: Slot) -> None:
+    def _check_log(self, node: NodeId, replica: Replica, checked_to: Slot) -> None:
+        """The log must hold the chosen value in every slot after ``checked_to``, up to its watermark."""
         log = replica.acceptor.log
         if log.watermark > self.chosen_to:
             raise Violation(
@@ -270,24 +286,29 @@ class Checker(ReplyChecker):
                 )
 
     def _check_state(self, node: NodeId, replica: Replica, checked_to: Slot) -> None:
-        """The applied state must equal the model's at that slot."""
+        """The replica's state must equal the model's state at the same slot.
+
+        The slots up to ``checked_to`` were checked earlier, so only accounts that changed since are compared.
+        """
         state = replica.machine.state
         slot = state.slot
         if slot > replica.acceptor.log.watermark:
             raise Violation("applied before chosen", f"n{node}: {slot}")
         history = self.bank.history
-        touched: set[AccountId] = set()
+        changed_accounts: set[AccountId] = set()
         for applied_slot in range(checked_to + 1, slot + 1):
-            touched |= self._changed_accounts[applied_slot]
-        for account_id in touched:
+            changed_accounts |= self._changed_accounts[applied_slot]
+        for account_id in changed_accounts:
             account = state.accounts.get(account_id)
-            if (account is not None) != self.bank.owned_at(account_id, slot):
+            is_owned_by_replica = account is not None
+            if is_owned_by_replica != self.bank.owned_at(account_id, slot):
                 raise Violation("owners follow from the log", f"n{node} at {slot}: account {account_id}")
             if account is None:
                 continue
             # The replica's balance includes the delta of a prepared transaction; the model's does not.
             committed_balance = account.balance - state.cross.undo.get(account_id, 0)
-            if not shown_at(history[account_id], account.version, committed_balance, slot):
+            matches_model = shown_at(history[account_id], account.version, committed_balance, slot)
+            if not matches_model:
                 raise Violation(
                     "state follows from the log",
                     f"n{node} at {slot}: account {account_id} is at {committed_balance}, v{account.version}",
@@ -295,28 +316,30 @@ class Checker(ReplyChecker):
         check_locks(self.bank, node, state)
         if slot == self.bank.slot and state.moves.migrating != self.bank.migrating:
             raise Violation("taken follows from the log", f"n{node} at {slot}: {state.moves.migrating}")
-        if state.audit and (cut := replica.machine.audits.get(state.audit)) is not None:
-            self._check_cut(cut)
-        if slot % self._hash_every == 0 or slot - checked_to > 1:
+        # ``state.audit`` is the number of an audit, or 0 if there is none.
+        if state.audit and (report := replica.machine.audits.get(state.audit)) is not None:
+            self._check_audit_report(report)
+        has_applied_several_slots = slot - checked_to > 1
+        if slot % self._hash_every == 0 or has_applied_several_slots:
             digest = state.digest()
             if self._state_hashes.setdefault(slot, digest) != digest:
                 raise Violation("replicas equal at equal slots", f"n{node} at slot {slot}")
 
-    def _check_cut(self, cut: AuditReport) -> None:
-        """Check this cluster's report for an audit cut, a consistent snapshot of the money in the bank."""
+    def _check_audit_report(self, report: AuditReport) -> None:
+        """Check this cluster's part of an audit, which sums the bank's money on a consistent snapshot."""
         try:
-            self.whole.cut(cut)
+            self.whole.cut(report)
         except WholeBankError as error:
             raise Violation("money of the whole bank", str(error)) from error
 
     def _check_leader(self, node: NodeId, life: int, replica: Replica) -> None:
-        """Each ballot has one leader at most, and its log has every value chosen in lower ballots."""
+        """A ballot has at most one leader, whose log must hold every value chosen in lower ballots."""
         leader = replica.leader
         assert leader is not None
         ballot = leader.ballot
-        # The leader is identified by node and process start (``life``), packed into one integer.
-        process = node << 32 | life
-        if self._leaders.setdefault(ballot, process) != process:
+        # A restarted node counts as a different leader, so the id combines ``node`` and ``life``.
+        process_id = node << 32 | life
+        if self._leader_by_ballot.setdefault(ballot, process_id) != process_id:
             raise Violation("one leader per ballot", f"{ballot} twice")
         log = replica.acceptor.log
         for slot in range(log.watermark + 1, self.chosen_top + 1):
@@ -331,10 +354,10 @@ class Checker(ReplyChecker):
 
     def _check_rebuilt(self, node: NodeId, replica: Replica) -> None:
         """A rebuilt node must keep its earlier promises, except to a candidate that also lost its disk."""
-        watched = self._watched[node]
-        watched.damaged = False
+        observed = self._watched[node]
+        observed.damaged = False
         self.rebuilt += 1
-        sent_promise = watched.sent_promise
+        sent_promise = observed.sent_promise
         if sent_promise > replica.acceptor.promised and sent_promise.node not in self._ever_damaged:
             raise Violation(
                 "a rebuilt node keeps its promises",
@@ -345,47 +368,49 @@ class Checker(ReplyChecker):
 
     def leaving(self, node: NodeId, replica: Replica, message: Message) -> None:
         """Check a message that ``node`` is about to send."""
-        kind = type(message)
-        watched = self._watched[node]
-        if kind is Accepted:
+        message_type = type(message)
+        observed = self._watched[node]
+        if message_type is Accepted:
             assert isinstance(message, Accepted)
-            self._check_vote(node, replica, message.ballot)
+            self._check_may_vote(node, replica, message.ballot)
             last_synced = self._synced_accepts[node].get(message.slot)
             is_synced = last_synced is not None and last_synced.ballot >= message.ballot
             if not is_synced and message.slot not in self.chosen:
                 raise Violation("synced before sent", f"n{node}: Accepted of slot {message.slot}")
-        elif kind is Accept or kind is Commit or kind is Heartbeat:
+        elif message_type is Accept or message_type is Commit or message_type is Heartbeat:
             assert isinstance(message, (Accept, Commit, Heartbeat))
             if message.watermark > self.chosen_to:
                 raise Violation("chosen by a majority", f"n{node} sends watermark {message.watermark}")
-        elif kind is Promise:
+        elif message_type is Promise:
             assert isinstance(message, Promise)
-            self._check_vote(node, replica, message.ballot)
-            if watched.synced_promise < message.ballot:
+            self._check_may_vote(node, replica, message.ballot)
+            if observed.synced_promise < message.ballot:
                 raise Violation("synced before sent", f"n{node}: Promise of {message.ballot}")
-            watched.sent_promise = max(watched.sent_promise, message.ballot)
+            observed.sent_promise = max(observed.sent_promise, message.ballot)
             self._check_chosen_values(node, message.entries)
-        elif kind is Chosen:
+        elif message_type is Chosen:
             assert isinstance(message, Chosen)
             self._check_chosen_values(node, message.entries)
             if not all(value.chosen for value in message.entries):
                 raise Violation("gap repair carries chosen values", f"n{node}")
-        elif kind is HeartbeatAck:
+        elif message_type is HeartbeatAck:
             assert isinstance(message, HeartbeatAck)
-            self._check_vote(node, replica, message.ballot)
-        elif kind is PreVoteReply:
+            self._check_may_vote(node, replica, message.ballot)
+        elif message_type is PreVoteReply:
             assert isinstance(message, PreVoteReply)
             if message.granted:
-                self._check_vote(node, replica, message.ballot)
+                self._check_may_vote(node, replica, message.ballot)
 
-    def _check_vote(self, node: NodeId, replica: Replica, ballot: Ballot) -> None:
+    def _check_may_vote(self, node: NodeId, replica: Replica, ballot: Ballot) -> None:
         if self._watched[node].damaged:
             raise Violation("a learner has no voice", f"n{node} answers {ballot}")
 
     def _check_chosen_values(self, node: NodeId, values: list[SlotValue]) -> None:
-        for value in values:
-            if value.chosen and self.chosen.get(value.slot) != value.value:
-                raise Violation("agreement", f"n{node} reports a wrong value as chosen in slot {value.slot}")
+        for slot_value in values:
+            if slot_value.chosen and self.chosen.get(slot_value.slot) != slot_value.value:
+                raise Violation(
+                    "agreement", f"n{node} reports a wrong value as chosen in slot {slot_value.slot}"
+                )
 
     # --- at rest ----------------------------------------------------------------------------
 

@@ -1,7 +1,8 @@
-"""Liveness checks at the end of a run: once faults stop, the bank must make progress and settle in time.
+"""Liveness checks at the end of a simulated run.
 
-The bank is "at rest" when every request is answered, no transaction is in doubt, and the replicas of each
-cluster are identical.
+Once the faults stop, the bank must commit transactions again, and must come to rest within a time limit. The
+bank is *at rest* when every request is answered, no transaction is in doubt, and the replicas of each cluster
+are identical.
 
 If ``Config.left_down`` is set, the bank must first come to rest with only a majority of each cluster up.
 """
@@ -18,9 +19,9 @@ from consensus.simulation.whole_bank import WholeBankError
 from consensus.simulation.world import World
 
 RECOVER_US: Final = 120_000_000
-"""Virtual time after the faults within which the required transactions must commit."""
+"""Time limit for the commits that :func:`recover` waits for, in virtual time."""
 SETTLE_US: Final = 30_000_000
-"""Additional virtual time within which the bank must be at rest."""
+"""Time limit for the bank to come to rest in :func:`settle`, in virtual time."""
 
 
 def recover(world: World, commits: int) -> None:
@@ -30,7 +31,7 @@ def recover(world: World, commits: int) -> None:
         Violation: the commits take longer than :data:`RECOVER_US`.
     """
     world.injector.end_all()
-    world.network.profile = QUIET
+    world.network.profile = QUIET  # a network without faults
     if not world.run_until(lambda: world.committed >= commits, RECOVER_US):
         raise Violation(
             "liveness",
@@ -46,7 +47,7 @@ def settle(world: World) -> None:
     """
     recover(world, commits=0)
     for client in world.clients.values():
-        client.draining = True
+        client.draining = True  # finish the open requests, and start no new ones
     if world.config.left_down:
         world.injector.take_minorities_down()
         _run_to_rest(world)
@@ -55,6 +56,7 @@ def settle(world: World) -> None:
 
 
 def _run_to_rest(world: World) -> None:
+    """Run until the bank is at rest. Then check the state of every replica, and the total of all balances."""
     if not world.run_until(lambda: not unrest(world), SETTLE_US):
         raise Violation(
             "liveness", f"not at rest {SETTLE_US // 1_000_000} s after the faults: {unrest(world)}"
@@ -79,31 +81,34 @@ def unrest(world: World) -> str:
         if not client.idle:
             return f"client {client.number} waits for {client.open_numbers}"
     for cluster in world.config.topology.clusters:
-        if busy_reason := _unrest_in(world, cluster):
-            return busy_reason
+        if reason := _unrest_in(world, cluster):
+            return reason
     return ""
 
 
 def _unrest_in(world: World, cluster: Cluster) -> str:
-    checker = world.checkers[cluster.id]
+    """The reason why ``cluster`` is not at rest; an empty string if it is at rest."""
+    highest_chosen_slot = world.checkers[cluster.id].chosen_top
     replicas = {
         member: replica for member in cluster.members if (replica := world.nodes[member].replica) is not None
     }
     for member, replica in replicas.items():
-        if replica.acceptor.learner:
+        if replica.acceptor.learner:  # it is still rebuilding lost data
             return f"n{member} is a learner: {replica.learner.reason}"
-        if replica.machine.state.slot != checker.chosen_top:
-            return f"n{member} has applied {replica.machine.state.slot} of {checker.chosen_top}"
-        cross = replica.machine.state.cross
+        if replica.machine.state.slot != highest_chosen_slot:
+            return f"n{member} has applied {replica.machine.state.slot} of {highest_chosen_slot}"
+        cross = replica.machine.state.cross  # the cross-cluster transactions
         if cross.prepared or cross.unfinished:
             return f"n{member} has {len(cross.prepared)} prepared, {len(cross.unfinished)} unfinished"
-        moves = replica.machine.state.moves
-        if moves.migrating or moves.batches:
-            return f"n{member} has unfinished migrations: {sorted(moves.batches)}"
+        migrations = replica.machine.state.moves
+        if migrations.migrating or migrations.batches:
+            return f"n{member} has unfinished migrations: {sorted(migrations.batches)}"
         if replica.leads and replica.leader is not None and replica.leader.in_flight:
             return f"n{member} has slots in flight"
     leaders: list[NodeId] = [member for member, replica in replicas.items() if replica.leads]
     if len(leaders) != 1:
         return f"leaders: {leaders}"
-    followed = {replica.acceptor.leader for replica in replicas.values()}
-    return "" if followed == set(leaders) else f"nodes follow {sorted(followed)}, but {leaders} leads"
+    followed_leaders = {replica.acceptor.leader for replica in replicas.values()}
+    if followed_leaders != set(leaders):
+        return f"nodes follow {sorted(followed_leaders)}, but {leaders} leads"
+    return ""
