@@ -1,13 +1,16 @@
 """Finds a placement of accounts for a fixed list of transactions, such as a test set (a scripted CSV file).
 
 The regular planner (:mod:`consensus.redistribution.partitioner.planner`) predicts future traffic from a
-sample, and refuses a sample that is too small. Here the list is the whole traffic, so it is used however
-short it is. The search minimises the number of cross-cluster transactions, and breaks ties by moving fewer
-accounts.
+sample, and refuses a sample that is too small. Here the list is the whole traffic, so even a very short
+list is accepted. The search minimises the number of cross-cluster transactions, and breaks ties by moving
+fewer accounts.
 
 Run it as ``python -m consensus.redistribution.exact_partition``. It reads one
 :class:`~consensus.redistribution.partitioner.request.Request` (msgpack) from stdin and writes one line of
-JSON to stdout. A *vertex* is an account and a *block* is a cluster, both numbered from 0.
+JSON to stdout.
+
+In the partitioner's terms, an account is a *vertex*, and each of the k clusters is a *block*. Both are
+numbered from 0. A transaction is a *net* (hyperedge), and its accounts are the net's *pins*.
 """
 
 from __future__ import annotations
@@ -37,53 +40,69 @@ Transactions are weighted so that one cross-cluster transaction costs more than 
 
 
 def answer(request: Request) -> dict[str, Any]:
-    """Return the moves as (vertex, from block, to block), and the cross-block percentage before and after."""
-    start = np.frombuffer(request.start, "<i8").copy()
+    """Compute the plan for ``request``.
+
+    In the result, ``moves`` lists (vertex, from block, to block). ``before`` and ``after`` are the
+    percentages of transactions that span several blocks, without and with these moves.
+    """
+    transaction_starts = np.frombuffer(request.start, "<i8").copy()
     accounts = np.frombuffer(request.accounts, "<i4").copy()
-    sample = Sample(request.vertices, start, accounts, np.zeros(request.vertices, dtype=np.int64))
-    current = np.frombuffer(request.current, "<i4").copy()
-    moves = _moves(sample, current, request.k, request.seed) if sample.count and request.k > 1 else []
-    target = current.copy()
+    no_reads = np.zeros(request.vertices, dtype=np.int64)
+    sample = Sample(request.vertices, transaction_starts, accounts, no_reads)
+    current_blocks = np.frombuffer(request.current, "<i4").copy()
+    can_improve = sample.count > 0 and request.k > 1
+    moves = _find_moves(sample, current_blocks, request.k, request.seed) if can_improve else []
+    target_blocks = current_blocks.copy()
     for vertex, _source, block in moves:
-        target[vertex] = block
-    before = round(sample.cross_shard_pct(current), 3)
-    after = round(sample.cross_shard_pct(target), 3)
-    return {"moves": moves, "before": before, "after": after}
+        target_blocks[vertex] = block
+    before_pct = round(sample.cross_shard_pct(current_blocks), 3)
+    after_pct = round(sample.cross_shard_pct(target_blocks), 3)
+    return {"moves": moves, "before": before_pct, "after": after_pct}
 
 
-def _moves(sample: Sample, current: Ids, k: int, seed: int) -> list[list[int]]:
-    active, pins = np.unique(sample.accounts, return_inverse=True)
-    # Accounts without a transaction never move. In each block, one locked vertex stands for all of them.
-    idle_counts = np.bincount(current, minlength=k) - np.bincount(current[active], minlength=k)
-    sizes = np.concatenate((np.ones(len(active), dtype=np.int64), idle_counts))
-    home = np.concatenate((current[active], np.arange(k))).astype(np.int32)
-    locked = np.arange(len(home)) >= len(active)
-    net_weight = np.full(sample.count, MOVE_PRICE * len(active) + 1, dtype=np.int64)
-    vertex_weight = np.column_stack((sizes, np.zeros_like(sizes)))  # accounts, and no load
+def _find_moves(sample: Sample, current_blocks: Ids, k: int, seed: int) -> list[list[int]]:
+    active_accounts, pins = np.unique(sample.accounts, return_inverse=True)
+    # Accounts without a transaction are idle and never move. The graph has one vertex per active account,
+    # followed by one locked vertex per block, which stands for all idle accounts in that block.
+    active_blocks = current_blocks[active_accounts]
+    idle_counts = np.bincount(current_blocks, minlength=k) - np.bincount(active_blocks, minlength=k)
+    accounts_per_vertex = np.concatenate((np.ones(len(active_accounts), dtype=np.int64), idle_counts))
+    home_blocks = np.concatenate((active_blocks, np.arange(k))).astype(np.int32)
+    locked = np.arange(len(home_blocks)) >= len(active_accounts)
+    net_weight = np.full(sample.count, MOVE_PRICE * len(active_accounts) + 1, dtype=np.int64)
+    # A vertex has two weights: its number of accounts, and its load, which is 0 here.
+    vertex_weight = np.column_stack((accounts_per_vertex, np.zeros_like(accounts_per_vertex)))
     graph = build(sample.start, pins.astype(np.int32), net_weight, vertex_weight)
     limit = limits(graph, k, EPSILON)
-    block_sizes = np.bincount(home, weights=sizes, minlength=k).astype(np.int64)
-    # Relax the limit so that the current placement is valid and every block has room for one more account
-    # than the mean.
+    block_sizes = np.bincount(home_blocks, weights=accounts_per_vertex, minlength=k).astype(np.int64)
+    # Relax the limit so that the current placement is valid, and so that every block may hold one account
+    # more than the mean.
     mean_rounded_up = -(-block_sizes.sum() // k)
     limit[ACCOUNTS] = max(limit[ACCOUNTS], block_sizes.max(), mean_rounded_up + 1)
-    target = _best_placement(graph, home, locked, limit, k, seed)
-    ordered = greedy(rows(graph), terms(limit, k), home, target, k)
-    return [[int(active[vertex]), source, block] for vertex, source, block in ordered[:, :3].tolist()]
+    target_blocks = _best_placement(graph, home_blocks, locked, limit, k, seed)
+    # Order the moves, best first. The first three columns of a row are (vertex, from block, to block).
+    ordered_moves = greedy(rows(graph), terms(limit, k), home_blocks, target_blocks, k)
+    return [
+        [int(active_accounts[vertex]), source, block]
+        for vertex, source, block in ordered_moves[:, :3].tolist()
+    ]
 
 
-def _best_placement(graph: Hypergraph, home: Ids, locked: Flags, limit: Ints, k: int, seed: int) -> Ids:
+def _best_placement(
+    graph: Hypergraph, home_blocks: Ids, locked: Flags, limit: Ints, k: int, seed: int
+) -> Ids:
+    """Return the best block for each vertex."""
     result = partition(
-        graph, k, limit, seed, current=home, price=MOVE_PRICE, locked=locked, effort=QUICK
+        graph, k, limit, seed, current=home_blocks, price=MOVE_PRICE, locked=locked, effort=QUICK
     )  # fmt: skip
     if result.method == FLAT:
         return result.part
-    # Only the flat method charges for moves while it searches. Refine other results with that price, so that
-    # accounts whose move saves nothing stay where they are.
-    pull = homeward(graph, home, k, MOVE_PRICE)
-    term = terms(limit, k, pull=pull, locked=locked)
-    part, _gain, _overload = refine(rows(graph), result.part, k, term, seed_state(seed))
-    return part
+    # The partitioner tries several methods, but only FLAT includes MOVE_PRICE in the cost that it minimises.
+    # Refine the result of any other method with that price, so that an account moves only if that pays off.
+    reward_for_staying = homeward(graph, home_blocks, k, MOVE_PRICE)
+    constraints = terms(limit, k, pull=reward_for_staying, locked=locked)
+    refined_blocks, _gain, _overload = refine(rows(graph), result.part, k, constraints, seed_state(seed))
+    return refined_blocks
 
 
 def main() -> None:

@@ -1,12 +1,11 @@
 """Carries out a redistribution plan on a running bank, moving the accounts in small batches.
 
-A batch is identified by (plan, number), and the source cluster records its outcome in its log. The request
-for a batch is therefore idempotent: even another process may repeat it after a crash. For that to work, a
-batch's number and accounts must be stored before its first request. :class:`Mover` calls ``save`` at that
-point, and again with the outcome.
+A batch is identified by the plan's id and a number, and the source cluster logs the outcome of each batch.
+The request to move a batch is therefore idempotent: even another process may repeat it after a crash. For
+that to work, the batch's number and accounts must be stored before the first request. :class:`Mover` calls
+its ``save`` callback at that point, and again when the outcome is known.
 
-Accounts that were locked when their batch began, and the accounts of a batch that was rolled back, are
-retried in a later batch.
+An account is retried in a later batch if a transaction had locked it, or if its batch was rolled back.
 """
 
 from __future__ import annotations
@@ -36,15 +35,18 @@ AGAIN_S: Final = 0.02
 AGAIN_MAX_S: Final = 1.0
 """The delay before retrying an account is ``AGAIN_S``, doubled for each failure, up to this maximum."""
 POLL_S: Final = 0.008
+"""The pause before asking the leader again whether a batch is over."""
 LOST_S: Final = 0.05
 """The pause before asking a cluster's nodes again when none of them is the leader."""
 CALM_S: Final = 2.0
-"""Pause before a resumed run moves accounts, to measure the latency without moves."""
+"""A resumed run waits this long before it starts new batches, to measure the latency without moves."""
 PAUSE_MIN_S: Final = 0.005
 PAUSE_MAX_S: Final = 1.0
+"""The range of the pause that :class:`Throttle` puts between batches."""
 OUTLOOK_S: Final = 10.0
 """The ETA is based on the rate of moves in this many recent seconds."""
 
+# The values of ``Mover.state``.
 RUNNING: Final = "running"
 PAUSED: Final = "paused"
 ABORTED: Final = "aborted"
@@ -66,6 +68,7 @@ class MoveBatch(msgspec.Struct):
         phase: empty until the batch is over. Then it is ``flipped`` (the target is the new owner),
             ``rolled_back``, or ``nothing_taken`` (none of the accounts could be locked).
         taken: those of ``accounts`` that the source cluster locked for the move.
+        began_s: the wall-clock time at which the mover started the batch.
         took_ms: how long the accounts were unavailable, by the clock of the source's leader. If the leader
             changed during the batch, the mover uses an upper bound: the time from its request to the outcome.
     """
@@ -87,29 +90,31 @@ class MoveBatch(msgspec.Struct):
 class Throttle:
     """Adjusts the size of batches and the pause between them, based on the latency of transfers.
 
-    The 99th percentile of latency is compared with its value before the first batch. Above ``bound`` times
-    that value, batches get smaller and pauses longer; below it, batches get larger and pauses shorter.
+    The 99th percentile of latency is compared with a baseline, its value before the first batch. While it
+    exceeds ``bound`` times the baseline, batches get smaller and pauses longer. Otherwise batches get larger
+    and pauses shorter.
     """
 
     def __init__(self, p99_ms: Callable[[], float | None], bound: float = 2.0) -> None:
-        self._p99_ms = p99_ms
-        self._bound = bound
+        self._measure_p99_ms = p99_ms
+        self._slowdown_max = bound
         self.before_ms: float | None = None
         self.begin()
         self.size = START_SIZE
         self.pause_s = PAUSE_MIN_S
 
     def begin(self) -> None:
-        """Measure the latency without moves, for comparison."""
-        self.before_ms = self._p99_ms()
+        """Measure the baseline: the latency while no accounts are moving."""
+        self.before_ms = self._measure_p99_ms()
 
     def look(self) -> None:
         """Sample the current latency, and adjust the batch size and the pause."""
-        current_p99_ms = self._p99_ms()
+        current_p99_ms = self._measure_p99_ms()
         if self.before_ms is None or current_p99_ms is None:
+            # There is nothing to compare. If the baseline is missing, this sample becomes the baseline.
             self.before_ms = self.before_ms or current_p99_ms
             return
-        if current_p99_ms > self._bound * self.before_ms:
+        if current_p99_ms > self._slowdown_max * self.before_ms:
             self.size = max(1, self.size // 2)
             self.pause_s = min(PAUSE_MAX_S, 2 * self.pause_s)
         else:
@@ -122,8 +127,8 @@ class Mover:
 
     Args:
         topology: the bank's topology.
-        plan: id of the plan, 16 bytes in hex, never used for other moves.
-        steps: the moves in their order.
+        plan: the id of the plan, 16 bytes in hex. No other plan may ever have the same id.
+        steps: the plan's moves, in order.
         ask: sends a command to a node.
         save: stores a batch durably. It is called before the batch's first request and after its outcome.
         parts: the batches that an earlier, interrupted run of this plan has stored.
@@ -141,11 +146,11 @@ class Mover:
         p99_ms: Callable[[], float | None] = lambda: None,
     ) -> None:
         self._topology = topology
-        self._plan = plan
-        self._ask = ask
-        self._save = save
+        self._plan_id = plan
+        self._ask_node = ask
+        self._save_batch = save
         self._throttle = Throttle(p99_ms)
-        self._unfinished: list[MoveBatch] = []
+        self._unfinished_batches: list[MoveBatch] = []
         self._next_batch_number = 0
         self.state = RUNNING
         self.moved: set[AccountId] = set()
@@ -156,13 +161,13 @@ class Mover:
             self._next_batch_number = max(self._next_batch_number, batch.number + 1)
             self.moved.update(batch.moved)
             if not batch.phase:
-                self._unfinished.append(batch)
-        resumed = {account for batch in self._unfinished for account in batch.accounts}
-        moved_or_resumed = self.moved | resumed
-        self._waiting = deque([move for move in steps if move.account not in moved_or_resumed])
-        self._attempts: dict[AccountId, int] = {}
-        self._retries: list[tuple[float, AccountMove]] = []
-        """A heap of moves to repeat, by the time of their next attempt."""
+                self._unfinished_batches.append(batch)
+        resumed_accounts = {account for batch in self._unfinished_batches for account in batch.accounts}
+        moved_or_resumed = self.moved | resumed_accounts
+        self._waiting_moves = deque([move for move in steps if move.account not in moved_or_resumed])
+        self._failures_by_account: dict[AccountId, int] = {}
+        self._retry_heap: list[tuple[float, AccountMove]] = []
+        """The moves to repeat, as (time of the next attempt, move)."""
         self._unpaused = asyncio.Event()
         self._unpaused.set()
         self._progress: deque[tuple[float, int]] = deque(maxlen=1_000)
@@ -192,32 +197,35 @@ class Mover:
         if self.state != RUNNING or len(self._progress) < 2:
             return None
         since_s = time.monotonic() - OUTLOOK_S
-        recent = [(at_s, moved) for at_s, moved in self._progress if at_s >= since_s]
-        if len(recent) < 2:
+        recent_progress = [(at_s, count) for at_s, count in self._progress if at_s >= since_s]
+        if len(recent_progress) < 2:
             return None
-        (first_s, first_moved), (last_s, last_moved) = recent[0], recent[-1]
-        if last_moved == first_moved:
+        (first_at_s, first_count), (last_at_s, last_count) = recent_progress[0], recent_progress[-1]
+        if last_count == first_count:
             return None
-        rate = (last_moved - first_moved) / (last_s - first_s)
-        return round((self.total - len(self.moved) - len(self.given_up)) / rate, 1)
+        accounts_per_s = (last_count - first_count) / (last_at_s - first_at_s)
+        remaining_accounts = self.total - len(self.moved) - len(self.given_up)
+        return round(remaining_accounts / accounts_per_s, 1)
 
     # --- running -----------------------------------------------------------------------
 
     async def run(self) -> str:
-        """Run until every move succeeded or was given up, or until :meth:`abort`; returns ``state``."""
-        resumed, self._unfinished = self._unfinished, []
-        if resumed:
-            await self._run_batches(resumed)
+        """Run until every move has succeeded or been given up, or until :meth:`abort`. Returns ``state``."""
+        resumed_batches, self._unfinished_batches = self._unfinished_batches, []
+        if resumed_batches:
+            await self._run_batches(resumed_batches)
         if self._next_batch_number:
-            # In a resumed run the latency without moves is not known yet.
+            # Batches exist already, so this run is a resumed one. Let the latency settle, and then measure
+            # the throttle's baseline again.
             await asyncio.sleep(CALM_S)
             self._throttle.begin()
-        while self._waiting or self._retries:
+        while self._waiting_moves or self._retry_heap:
             await self._unpaused.wait()
             if self.state == ABORTED:
                 return ABORTED
-            while self._retries and self._retries[0][0] <= time.monotonic():
-                self._waiting.append(heappop(self._retries)[1])
+            while self._retry_heap and self._next_retry_at_s() <= time.monotonic():
+                _due_at_s, move = heappop(self._retry_heap)
+                self._waiting_moves.append(move)
             self._throttle.look()
             await self._run_batches(self._next_batches())
             await asyncio.sleep(self._pause_s())
@@ -225,33 +233,37 @@ class Mover:
             self.state = DONE
         return self.state
 
+    def _next_retry_at_s(self) -> float:
+        due_at_s, _move = self._retry_heap[0]
+        return due_at_s
+
     def _pause_s(self) -> float:
         """The pause before the next batches. If only retries are left, it lasts until the first is due."""
-        if self._waiting or not self._retries:
+        if self._waiting_moves or not self._retry_heap:
             return self._throttle.pause_s
-        due_s = self._retries[0][0] - time.monotonic()
-        return max(self._throttle.pause_s, min(due_s, AGAIN_MAX_S))
+        until_retry_s = self._next_retry_at_s() - time.monotonic()
+        return max(self._throttle.pause_s, min(until_retry_s, AGAIN_MAX_S))
 
     def _next_batches(self) -> list[MoveBatch]:
         """Form the next batches from the waiting moves, one batch per pair of source and target."""
-        groups: dict[tuple[ClusterId, ClusterId], list[AccountId]] = {}
-        size = self._throttle.size
-        postponed: list[AccountMove] = []
-        examined = 0
-        while self._waiting and examined < TOGETHER * size:
-            move = self._waiting.popleft()
-            examined += 1
+        accounts_by_pair: dict[tuple[ClusterId, ClusterId], list[AccountId]] = {}
+        batch_size = self._throttle.size
+        postponed_moves: list[AccountMove] = []
+        examined_count = 0
+        while self._waiting_moves and examined_count < TOGETHER * batch_size:
+            move = self._waiting_moves.popleft()
+            examined_count += 1
             pair = (move.source, move.target)
-            group = groups.get(pair)
-            too_many_batches = group is None and len(groups) == TOGETHER
-            batch_is_full = group is not None and len(group) == size
+            batch_accounts = accounts_by_pair.get(pair)
+            too_many_batches = batch_accounts is None and len(accounts_by_pair) == TOGETHER
+            batch_is_full = batch_accounts is not None and len(batch_accounts) == batch_size
             if too_many_batches or batch_is_full:
-                postponed.append(move)
+                postponed_moves.append(move)
             else:
-                groups.setdefault(pair, []).append(move.account)
-        self._waiting.extendleft(reversed(postponed))
+                accounts_by_pair.setdefault(pair, []).append(move.account)
+        self._waiting_moves.extendleft(reversed(postponed_moves))
         batches: list[MoveBatch] = []
-        for (source, target), accounts in groups.items():
+        for (source, target), accounts in accounts_by_pair.items():
             batches.append(MoveBatch(self._next_batch_number, source, target, tuple(accounts)))
             self._next_batch_number += 1
         return batches
@@ -259,7 +271,7 @@ class Mover:
     async def _run_batches(self, batches: list[MoveBatch]) -> None:
         for batch in batches:
             batch.began_s = time.time()
-            await self._save(batch)
+            await self._save_batch(batch)
         async with asyncio.TaskGroup() as group:
             for batch in batches:
                 group.create_task(self._run_batch(batch))
@@ -271,10 +283,10 @@ class Mover:
         while True:
             leader = None
             for node in members:
-                answer = await self._ask(
+                answer = await self._ask_node(
                     node,
                     "move",
-                    plan=self._plan,
+                    plan=self._plan_id,
                     part=batch.number,
                     to=batch.target,
                     accounts=list(batch.accounts),
@@ -291,23 +303,24 @@ class Mover:
             await asyncio.sleep(POLL_S)
         batch.phase = answer["phase"]
         batch.taken = tuple(answer["taken"])
-        unavailable_ms = answer["out_ms"]
+        unavailable_ms = answer["out_ms"]  # None if another leader started the batch
         if unavailable_ms is None:
             unavailable_ms = 1_000 * (time.monotonic() - started_s)
         batch.took_ms = round(unavailable_ms, 1)
-        await self._save(batch)
+        await self._save_batch(batch)
         self.moved.update(batch.moved)
         self._progress.append((time.monotonic(), len(self.moved)))
-        moved = set(batch.moved)
+        moved_accounts = set(batch.moved)
         for account in batch.accounts:
-            if account not in moved:
+            if account not in moved_accounts:
                 self._retry_later(AccountMove(account, batch.source, batch.target), batch.phase)
 
     def _retry_later(self, move: AccountMove, phase: str) -> None:
-        attempts = self._attempts[move.account] = self._attempts.get(move.account, 0) + 1
-        if attempts < ATTEMPTS_MAX:
-            delay_s = min(AGAIN_MAX_S, AGAIN_S * 2 ** min(attempts, 10))
-            heappush(self._retries, (time.monotonic() + delay_s, move))
+        failure_count = self._failures_by_account.get(move.account, 0) + 1
+        self._failures_by_account[move.account] = failure_count
+        if failure_count < ATTEMPTS_MAX:
+            delay_s = min(AGAIN_MAX_S, AGAIN_S * 2 ** min(failure_count, 10))
+            heappush(self._retry_heap, (time.monotonic() + delay_s, move))
         else:
-            reason = "locked or not there" if phase != "rolled_back" else "its batches were rolled back"
-            self.given_up[move.account] = f"{reason}, {attempts} times"
+            reason = "its batches were rolled back" if phase == "rolled_back" else "locked or not there"
+            self.given_up[move.account] = f"{reason}, {failure_count} times"

@@ -1,8 +1,11 @@
 """Computes redistribution plans for the site and for commands, by running the partitioner in a subprocess.
 
-The partitioner calls accounts *vertices* and clusters *blocks*, and numbers both from 0. This module converts
-to and from the bank's ids. The partitioner is compiled with Numba once per installation, which is called
-*warming*.
+A *plan* says which accounts should move to which cluster, so that fewer transactions cross clusters.
+
+In the partitioner, an account is a *vertex* and a cluster is a *block*, and both are numbered from 0. This
+module converts between these numbers and the bank's ids.
+
+Numba compiles the partitioner once per installation. This compilation is called *warming*.
 """
 
 from __future__ import annotations
@@ -23,7 +26,7 @@ from consensus.protocol.types import AccountId, ClusterId, NodeId
 from consensus.redistribution.partitioner import cache
 from consensus.supervisor.process_lifetime import ending_with_this
 
-if TYPE_CHECKING:  # NumPy takes much memory, and a site needs it for plans only
+if TYPE_CHECKING:  # NumPy uses a lot of memory, so it is imported only when a plan needs it
     import numpy as np
     import numpy.typing as npt
 
@@ -31,10 +34,12 @@ if TYPE_CHECKING:  # NumPy takes much memory, and a site needs it for plans only
     from consensus.redistribution.partitioner.traffic import Sample, Traffic
 
 LINE_BYTES_MAX: Final = 64 << 20
+"""The longest line that the subprocess may print. A whole plan is one line of JSON."""
 TIMEOUT_S: Final = 300.0
 EVENTS_MAX: Final = 5_000
-INTERPRETED_MAX: Final = 100
-"""Up to this many transactions, interpreted code is faster: loading the compiled code takes longer."""
+"""The maximum number of the partitioner's progress events that are returned with a plan."""
+INTERPRETED_TRANSACTIONS_MAX: Final = 100
+"""Up to this many transactions, plain Python finishes sooner than the compiled code would load."""
 ROUNDS_MAX: Final = 64
 """The maximum number of requests to one node per call of :func:`gather`. The next call reads the rest."""
 
@@ -44,18 +49,22 @@ class PlanError(Exception):
 
 
 async def gather(traffic: Traffic, node: NodeId, ask: Ask) -> bool:
-    """Add the new transactions of ``node`` to ``traffic``. Returns False if the node did not answer."""
+    """Read the transactions that ``node`` has recorded since the last call, and add them to ``traffic``.
+
+    Returns False if the node did not answer.
+    """
     for _ in range(ROUNDS_MAX):
         answer = await ask(node, "access", **traffic.cursors(node))
         if answer is None:
             return False
-        if not traffic.add(node, answer):
+        has_more = traffic.add(node, answer)
+        if not has_more:
             break
     return True
 
 
 class Placement(ShardMap):
-    """A shard map that also keeps the owners in an array, the form that the partitioner needs.
+    """A map from accounts to their clusters. It also keeps the map as an array, for the partitioner.
 
     Attributes:
         clusters: ids of the clusters; a cluster's index in this list is its block number.
@@ -100,31 +109,31 @@ class Placement(ShardMap):
 
     async def read(self, node: NodeId, ask: Ask) -> bool:
         """Apply the account moves from ``node``'s shard map. Returns False if the node did not answer."""
-        after: int | None = 0
-        while after is not None:
-            page = await ask(node, "map", after=after)
+        cursor: int | None = 0
+        while cursor is not None:
+            page = await ask(node, "map", after=cursor)
             if page is None:
                 return False
             for account, owner, epoch in page["rows"]:
                 self.update(account, owner, epoch)
-            after = page["next"]
+            cursor = page["next"]
         return True
 
 
-_warming: set[asyncio.subprocess.Process] = set()
+_warming_processes: set[asyncio.subprocess.Process] = set()
 """The processes that are compiling the partitioner. :func:`_kill_warming` removes those that it kills."""
 
 
 async def is_warm() -> bool:
-    """Whether the partitioner is compiled, which happens once per installation."""
+    """Whether the partitioner is compiled already."""
     return await asyncio.to_thread(cache.is_warm)
 
 
 async def warm() -> None:
     """Compile the partitioner, if needed, at the lowest priority, so that the first plan is quick.
 
-    If a plan is requested during the compilation, the compiling process is killed. The planning process then
-    compiles the rest at normal priority.
+    If a plan is requested during the compilation, the compiling process is killed. The process that makes the
+    plan then compiles the rest at normal priority.
 
     Raises:
         PlanError: the compilation failed.
@@ -139,12 +148,12 @@ async def warm() -> None:
         cwd=project.folder(),
         preexec_fn=ending_with_this(),
     )
-    _warming.add(process)
+    _warming_processes.add(process)
     try:
         _, stderr = await process.communicate()
     finally:
-        killed_for_plan = process not in _warming
-        _warming.discard(process)
+        killed_for_plan = process not in _warming_processes
+        _warming_processes.discard(process)
         if process.returncode is None:
             process.kill()
             await process.wait()
@@ -156,7 +165,7 @@ async def warm() -> None:
 async def compile_first(report: Callable[[str], None]) -> None:
     """Compile the partitioner up front, so that compiling does not slow down the work that follows.
 
-    ``report`` receives a message for the user if there is something to compile.
+    If the partitioner is not compiled yet, ``report`` is called with a message for the user.
 
     Raises:
         PlanError: the compilation failed.
@@ -178,8 +187,8 @@ async def make_plan(
     Args:
         sample: the transactions that the plan is based on.
         placement: where the accounts are.
-        options: keywords of :func:`~consensus.redistribution.partitioner.request.request_of`.
-        on_event: called with each event of the partitioner as it arrives.
+        options: keyword arguments for :func:`~consensus.redistribution.partitioner.request.request_of`.
+        on_event: called with each progress event of the partitioner as it arrives.
 
     Returns:
         The plan and the list of events. The plan is the result of
@@ -200,12 +209,14 @@ async def make_plan(
 async def partition_exactly(
     transactions: Iterable[Sequence[AccountId]], placement: Placement
 ) -> tuple[list[tuple[AccountId, ClusterId, ClusterId]], float, float]:
-    """Find the moves that leave the fewest of these transactions across clusters.
+    """Find the moves after which as few as possible of these transactions cross clusters.
 
-    Unlike :func:`make_plan` this accepts any number of transactions, however small.
+    Each transaction is given as its accounts. Unlike :func:`make_plan`, this function accepts even a very
+    small number of transactions.
 
     Returns:
-        The moves as (account, from, to), and percent of the transactions across clusters before and after.
+        (moves, before, after). Each move is (account, from, to). The two numbers are the percentages of
+        cross-cluster transactions before and after the moves.
 
     Raises:
         PlanError: no partition could be made.
@@ -215,13 +226,14 @@ async def partition_exactly(
     from consensus.redistribution.partitioner.request import request_of
     from consensus.redistribution.partitioner.traffic import Sample
 
-    rows = [tuple(accounts) for accounts in transactions]
-    start = np.cumsum([0, *map(len, rows)], dtype=np.int64)
-    vertices = np.array([account - 1 for row in rows for account in row], dtype=np.int32)
-    sample = Sample(placement.accounts, start, vertices, np.zeros(placement.accounts, dtype=np.int64))
+    account_lists = [tuple(accounts) for accounts in transactions]
+    transaction_starts = np.cumsum([0, *map(len, account_lists)], dtype=np.int64)
+    vertices = np.array([account - 1 for accounts in account_lists for account in accounts], dtype=np.int32)
+    no_reads = np.zeros(placement.accounts, dtype=np.int64)
+    sample = Sample(placement.accounts, transaction_starts, vertices, no_reads)
     request = request_of(sample, placement.blocks, len(placement.clusters))
     environment = {}
-    if len(rows) <= INTERPRETED_MAX:
+    if len(account_lists) <= INTERPRETED_TRANSACTIONS_MAX:
         environment["NUMBA_DISABLE_JIT"] = "1"
     else:
         _kill_warming()
@@ -234,10 +246,10 @@ async def partition_exactly(
 
 
 def _kill_warming() -> None:
-    while _warming:
-        warming = _warming.pop()
-        if warming.returncode is None:
-            warming.kill()
+    while _warming_processes:
+        process = _warming_processes.pop()
+        if process.returncode is None:
+            process.kill()
 
 
 async def _run_partitioner(
@@ -246,7 +258,7 @@ async def _run_partitioner(
     on_event: Callable[[dict[str, Any]], None] = lambda event: None,
     environment: Mapping[str, str] = {},
 ) -> tuple[dict[str, Any], list[dict[str, Any]]]:
-    """Send a request to ``python -m module``; returns the plan and the events before it.
+    """Send a request to ``python -m module``. Returns the plan, and the events that preceded it.
 
     Raises:
         PlanError: the process exited without a plan, or took too long.
@@ -277,9 +289,8 @@ async def _run_partitioner(
             await process.wait()
     last_line, events = stdout_task.result()
     if "plan" not in last_line:
-        message = (
-            last_line.get("error") or stderr_task.result()[-500:].decode("utf-8", "replace") or "no message"
-        )
+        stderr_tail = stderr_task.result()[-500:].decode("utf-8", "replace")
+        message = last_line.get("error") or stderr_tail or "no message"
         raise PlanError(f"the partitioner ended with status {process.returncode}: {message}")
     plan: dict[str, Any] = last_line["plan"]
     return plan, events
@@ -293,8 +304,9 @@ def _with_bank_ids(plan: dict[str, Any], clusters: list[ClusterId]) -> dict[str,
     for row in plan["snapshot"]["vertices"]:
         vertex, block = row[:2]
         row[:2] = vertex + 1, clusters[block]
-    for rows in plan["partners"]:
-        for row in rows:
+    # An account's *partners* are the accounts that it shares transactions with.
+    for partner_rows in plan["partners"]:
+        for row in partner_rows:
             vertex, shared_transactions, block = row
             row[:] = vertex + 1, shared_transactions, clusters[block]
     return plan
@@ -318,6 +330,7 @@ async def _read_all(stream: Any) -> bytes:
 async def _read_output(
     stdout: Any, on_event: Callable[[dict[str, Any]], None]
 ) -> tuple[dict[str, Any], list[dict[str, Any]]]:
+    """Read lines of JSON until the process closes stdout. Returns the last line, and the events."""
     last_line: dict[str, Any] = {}
     events: list[dict[str, Any]] = []
     while line := await stdout.readline():

@@ -1,7 +1,7 @@
-"""Redistributes a bank's accounts in one call: makes a plan and carries it out.
+"""Redistributes a bank's accounts in one call, so that fewer transactions cross clusters.
 
-The shell's ``printreshard`` command and the scenarios use it. Unlike a redistribution started on the site, it
-stores no progress and cannot be resumed.
+:func:`reshard` makes a plan and carries it out. The shell's ``printreshard`` command and the scenarios use
+it. Unlike a redistribution started on the site, it stores no progress and cannot be resumed.
 """
 
 from __future__ import annotations
@@ -23,15 +23,19 @@ if TYPE_CHECKING:
     from consensus.redistribution.partitioner.traffic import Traffic
 
 FOREVER_S = 1e9
+"""A time span long enough to include every recorded transaction."""
 HALF_LIFE_S = 600.0
-"""The half-life for sampling traffic by age. It is long, so that little of a short run is left out."""
+"""The age at which a transaction has a 50 % chance of being in the sample that a plan is made from.
+
+The value is high, so that the sample includes nearly all transactions of a short run.
+"""
 
 
 class Reshard(msgspec.Struct, frozen=True):
     """The result of a redistribution.
 
     Attributes:
-        status: ``done``, ``aborted``, or ``refused`` if no plan was made.
+        status: ``done``, ``aborted``, or ``refused`` if the planner declined to make a plan.
         reason: why the plan was refused, or why some accounts did not move. It may be empty.
         before_pct, predicted_pct: the percentage of cross-cluster transactions before and after the plan.
         planned: the number of moves in the plan.
@@ -55,11 +59,11 @@ async def reshard(
     """Redistribute the accounts of the bank that ``fleet`` is connected to.
 
     Args:
-        fleet: the operator connections to the bank's nodes.
-        max_moves: maximum number of accounts to move; ignored with ``transactions``.
-        transactions: the transactions to plan for, each as a list of accounts. There is no minimum number. If
-            it is None, the plan uses the transactions that the nodes have counted, and is refused if these
-            are too few.
+        fleet: the client that sends administrative commands to the bank's nodes.
+        max_moves: maximum number of accounts to move; ignored if ``transactions`` is given.
+        transactions: the transactions to plan for, each as a list of accounts. Even a very short list is
+            accepted. With None, the plan is made from the transactions that the nodes have recorded, and it
+            is refused if there are too few.
         on_progress: called with a message for the user at each stage.
 
     Raises:
@@ -70,30 +74,30 @@ async def reshard(
     for node in fleet.topology.nodes:
         await placement.read(node, fleet.ask_one)
     if transactions is not None:
-        exact_moves, before, predicted = await partition_exactly(transactions, placement)
+        exact_moves, before_pct, predicted_pct = await partition_exactly(transactions, placement)
         return await _move_accounts(
-            fleet, [AccountMove(*move) for move in exact_moves], before, predicted, on_progress
+            fleet, [AccountMove(*move) for move in exact_moves], before_pct, predicted_pct, on_progress
         )
     on_progress("The bank searches for a better place for each account.")
-    plan = await _plan(fleet, placement, max_moves)
-    before, predicted = plan["before"]["cross_shard_pct"], plan["predicted"]["cross_shard_pct"]
+    plan = await _plan_from_traffic(fleet, placement, max_moves)
+    before_pct, predicted_pct = plan["before"]["cross_shard_pct"], plan["predicted"]["cross_shard_pct"]
     if plan["status"] == "refused":
-        return Reshard("refused", plan["reason"], before, predicted, 0, [])
-    moves = [AccountMove(*move[:3]) for move in plan["moves"]]
-    return await _move_accounts(fleet, moves, before, predicted, on_progress)
+        return Reshard("refused", plan["reason"], before_pct, predicted_pct, 0, [])
+    moves = [AccountMove(account, source, target) for account, source, target, *_ in plan["moves"]]
+    return await _move_accounts(fleet, moves, before_pct, predicted_pct, on_progress)
 
 
 async def logged_transactions(fleet: AdminClient) -> list[tuple[AccountId, ...]]:
-    """Return the accounts of each transaction in the nodes' access logs, since the last reset.
+    """Return the accounts of each transaction that the nodes have recorded since the bank's last reset.
 
-    A retried request is listed again, and transactions that did not commit are included.
+    A transaction is listed again for each retry. Transactions that did not commit are included.
     """
-    sample = (await _traffic(fleet)).since(time.time() * 1_000, FOREVER_S)
+    sample = (await _gather_traffic(fleet)).since(time.time() * 1_000, FOREVER_S)
     accounts = (sample.accounts + 1).tolist()  # a sample numbers the accounts from 0
-    return [tuple(accounts[first:last]) for first, last in pairwise(sample.start.tolist())]
+    return [tuple(accounts[start:end]) for start, end in pairwise(sample.start.tolist())]
 
 
-async def _traffic(admin: AdminClient) -> Traffic:
+async def _gather_traffic(admin: AdminClient) -> Traffic:
     from consensus.redistribution.partitioner.traffic import Traffic  # imported late, since it imports NumPy
 
     traffic = Traffic(admin.topology.accounts)
@@ -102,54 +106,60 @@ async def _traffic(admin: AdminClient) -> Traffic:
     return traffic
 
 
-async def _plan(admin: AdminClient, placement: Placement, max_moves: int | None) -> dict[str, Any]:
-    """Make a plan from the transactions that the nodes have counted."""
-    sample = (await _traffic(admin)).window(time.time() * 1_000, HALF_LIFE_S)
-    plan, _events = await make_plan(sample, placement, {} if max_moves is None else {"max_moves": max_moves})
+async def _plan_from_traffic(
+    admin: AdminClient, placement: Placement, max_moves: int | None
+) -> dict[str, Any]:
+    """Make a plan from the transactions that the nodes have recorded."""
+    sample = (await _gather_traffic(admin)).window(time.time() * 1_000, HALF_LIFE_S)
+    options = {} if max_moves is None else {"max_moves": max_moves}
+    plan, _events = await make_plan(sample, placement, options)
     return plan
 
 
 async def _move_accounts(
     admin: AdminClient,
-    planned: list[AccountMove],
-    before: float,
-    predicted: float,
+    planned_moves: list[AccountMove],
+    before_pct: float,
+    predicted_pct: float,
     on_progress: Callable[[str], None],
 ) -> Reshard:
     """Carry out the planned moves, except those to or from a cluster that has no live majority."""
-    if not planned:
+    if not planned_moves:
         reason = "no move would leave fewer transactions across clusters"
-        return Reshard("done", reason, before, predicted, 0, [])
-    available, _live = await with_majority(admin)
-    feasible = [move for move in planned if {move.source, move.target} <= available]
+        return Reshard("done", reason, before_pct, predicted_pct, 0, [])
+    available_clusters, _live_nodes = await with_majority(admin)
+    feasible_moves = [move for move in planned_moves if {move.source, move.target} <= available_clusters]
     reasons = []
-    if len(feasible) < len(planned):
-        unavailable = sorted(
-            {cluster for move in planned for cluster in (move.source, move.target)} - available
-        )
-        names = ", ".join(f"c{cluster}" for cluster in unavailable)
-        reasons.append(f"{len(planned) - len(feasible)} accounts stay: {names} has no majority")
+    if len(feasible_moves) < len(planned_moves):
+        involved_clusters = {cluster for move in planned_moves for cluster in (move.source, move.target)}
+        unavailable_clusters = sorted(involved_clusters - available_clusters)
+        cluster_names = ", ".join(f"c{cluster}" for cluster in unavailable_clusters)
+        skipped_count = len(planned_moves) - len(feasible_moves)
+        reasons.append(f"{skipped_count} accounts stay: {cluster_names} has no majority")
 
-    async def save(batch: MoveBatch) -> None:
-        """Report progress. Nothing is stored, because this redistribution cannot be resumed."""
+    async def report_progress(batch: MoveBatch) -> None:
+        """The mover's ``save`` callback. Nothing is stored, because this redistribution cannot be resumed."""
         if batch.phase:  # the batch is over
             on_progress(f"{len(mover.moved)} of {mover.total} accounts have moved.")
 
-    mover = Mover(admin.topology, secrets.token_hex(16), feasible, admin.ask_one, save)
+    mover = Mover(admin.topology, secrets.token_hex(16), feasible_moves, admin.ask_one, report_progress)
     state = await mover.run()
-    moved = [(move.account, move.source, move.target) for move in feasible if move.account in mover.moved]
-    reasons += [f"account {account}: {why}" for account, why in list(mover.given_up.items())[:5]]
-    return Reshard(state, "; ".join(reasons), before, predicted, len(planned), moved)
+    completed_moves = [
+        (move.account, move.source, move.target) for move in feasible_moves if move.account in mover.moved
+    ]
+    first_failures = list(mover.given_up.items())[:5]
+    reasons += [f"account {account}: {reason}" for account, reason in first_failures]
+    return Reshard(state, "; ".join(reasons), before_pct, predicted_pct, len(planned_moves), completed_moves)
 
 
 async def with_majority(fleet: AdminClient) -> tuple[set[ClusterId], set[NodeId]]:
-    """The clusters in which a majority of the nodes is live, and all live nodes."""
+    """Return two sets: the clusters in which a majority of the nodes is up, and all nodes that are up."""
     statuses = await fleet.statuses()
-    live = {node for node, status in statuses.items() if status["state"] == "up"}
+    live_nodes = {node for node, status in statuses.items() if status["state"] == "up"}
     clusters = fleet.topology.clusters
-    available = {
+    available_clusters = {
         cluster.id
         for cluster in clusters
-        if len(live & set(cluster.members)) >= majority(len(cluster.members))
+        if len(live_nodes & set(cluster.members)) >= majority(len(cluster.members))
     }
-    return available, live
+    return available_clusters, live_nodes

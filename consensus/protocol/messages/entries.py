@@ -1,11 +1,12 @@
-"""Log entries. They are numbered independently of messages.
+"""The entries of a cluster's replicated log. Every change to the cluster's state is one of these.
 
-A slot's value is an encoded :class:`Batch`. A batch without entries is a no-op. The meaning of an entry
-number is fixed forever (docs/protocol/log-entries.md): a changed entry gets a new number.
+The value of a log slot is an encoded :class:`Batch` of entries. A batch without entries is a no-op.
 
-The ``Move…`` entries migrate a numbered *batch* of accounts, which is unrelated to :class:`Batch`. The
-destination reserves and installs it, the source *flips* it to hand over ownership, and the destination
-activates it. The field ``below`` means that the source has finished all its batches with lower numbers.
+An entry's ``tag`` identifies its type in the encoding, independently of the tags of network messages. The
+meaning of a tag never changes, so a changed entry gets a new tag (docs/protocol/log-entries.md).
+
+A *session* is a client's identity. A transaction is identified by its ``session`` and its ``number`` in that
+session, and its *outcome* is its stored, final result.
 """
 
 from __future__ import annotations
@@ -19,15 +20,16 @@ from consensus.protocol.types import AccountId, Ballot, ClusterId, SessionId, Sl
 class Item(Message):
     """One transaction of a session.
 
-    ``legs`` is flat: account, delta, account, delta, … (2–16 legs summing to zero).
-    ``conditions`` is flat triples: account, kind, value (see ``Condition``).
+    * ``legs``: the 2–16 changes to balances, flattened as account, delta, account, delta, … The deltas sum to
+      zero.
+    * ``conditions``: flattened (account, kind, value) triples. :class:`Condition` lists the kinds.
     """
 
     number: int
     legs: tuple[int, ...]
     conditions: tuple[int, ...] = ()
     age_us: int = 0
-    """For a retry after a lock conflict, the wall-clock time of the first attempt; otherwise 0."""
+    """A timestamp. In a retry after a lock conflict, it is the time of the first attempt; otherwise 0."""
 
 
 class Condition:
@@ -44,7 +46,11 @@ class OpenSession(Message, tag=1):
 
 
 class Transact(Message, tag=2):
-    """Transactions of one session that touch only this cluster, in order."""
+    """Run transactions of one session, in order. All their accounts are in this cluster.
+
+    The client has received the outcomes of all transactions with numbers below ``settled_below``, so the
+    cluster may delete those outcomes.
+    """
 
     session: SessionId
     settled_below: int
@@ -52,28 +58,31 @@ class Transact(Message, tag=2):
 
 
 class Abort(Message, tag=3):
-    """Abort a transaction: store ``aborted(reason)`` unless it has an outcome."""
+    """Abort a transaction: store the outcome ``aborted(reason)``, unless it has an outcome already."""
 
     session: SessionId
     number: int
     reason: int
     payer: AccountId = 0
-    """The account of the first debited leg, or 0 if unknown."""
+    """The first account that the transaction debits, or 0 if unknown."""
 
 
 class ViewSlot(Message):
-    """A slot that a new leader proposed again: the ballot in which it was last accepted, and its size."""
+    """A slot that a new leader proposed again."""
 
     slot: Slot
     accepted: Ballot
+    """The ballot in which the slot's value was last accepted."""
     size_bytes: int
-    """0 for a gap that was filled with a no-op."""
+    """The size of the value, or 0 for a gap in the log that was filled with a no-op."""
 
 
 class NewView(Message, tag=4):
-    """The first entry of a new leader. It lists the slots that the leader took over.
+    """The first entry of a new leader's term (its *view*). It lists the slots that the leader proposed again.
 
-    It is stored for the site's page of views and for the course's ``PrintView`` command.
+    ``watermark`` is the slot up to which the leader's log was known to be chosen, and ``checkpoint`` is the
+    slot of its checkpoint. The entry is stored so that the site and the shell's ``printview`` command can
+    list past views.
     """
 
     ballot: Ballot
@@ -89,9 +98,10 @@ class EvictSessions(Message, tag=5):
 
 
 class Resolve(Message, tag=6):
-    """Store ``aborted(coordinator_timeout)`` for transactions without an outcome.
+    """Give these transactions the outcome ``aborted(coordinator_timeout)``, unless they have one already.
 
-    ``payers`` has the first debited account of each transaction; 0 or a missing value means unknown.
+    ``payers`` has the first debited account of each transaction. An element that is 0 or missing means that
+    the account is unknown.
     """
 
     session: SessionId
@@ -100,9 +110,10 @@ class Resolve(Message, tag=6):
 
 
 class CrossItem(Message):
-    """A transaction across clusters, at its coordinator. ``homes`` has the cluster of each leg.
+    """Like :class:`Item`, for a transaction across clusters. It is logged by the coordinating cluster.
 
-    ``age_us`` is a point in time, not a duration: when the transaction first arrived at a coordinator.
+    * ``age_us``: the time at which the transaction first arrived at a coordinator. It is not a duration.
+    * ``homes``: the cluster that owns the account of each leg.
     """
 
     number: int
@@ -113,7 +124,10 @@ class CrossItem(Message):
 
 
 class CrossPrepare(Message, tag=7):
-    """Prepare (P) at the coordinator: locks local accounts and applies their deltas until the decision."""
+    """At the coordinator: prepare transactions for two-phase commit.
+
+    This locks the accounts in this cluster, and applies their deltas provisionally until the decision.
+    """
 
     session: SessionId
     settled_below: int
@@ -121,7 +135,11 @@ class CrossPrepare(Message, tag=7):
 
 
 class PartPrepare(Message, tag=8):
-    """Prepare (P) at a participant, for the coordinator's TxPrepare."""
+    """At a participant: prepare the transactions of a TxPrepare message from the coordinator.
+
+    ``finished_below`` is a slot in the coordinator's log. All attempts that the coordinator prepared in lower
+    slots are decided, and their participants have acknowledged the decisions.
+    """
 
     coordinator: ClusterId
     finished_below: Slot
@@ -129,7 +147,13 @@ class PartPrepare(Message, tag=8):
 
 
 class DecideRow(Message):
-    """The decision on one transaction; status 0 commits. ``legs`` and ``parts`` go into its ``Outcome``."""
+    """The decision on one transaction. ``status`` is 0 to commit, and otherwise the reason to abort.
+
+    Two fields are copied into the transaction's ``Outcome``:
+
+    * ``legs``: the version and balance of each account, flattened.
+    * ``parts``: where each participant logged its prepare entry.
+    """
 
     session: SessionId
     number: int
@@ -139,13 +163,13 @@ class DecideRow(Message):
 
 
 class Decide(Message, tag=9):
-    """Commit (C) or abort (A) at the coordinator. The first one in the log counts; later ones are no-ops."""
+    """At the coordinator: commit or abort transactions. Only the first decision on a transaction counts."""
 
     rows: list[DecideRow]
 
 
 class PartDecide(Message, tag=10):
-    """Commit (C) or abort (A) at a participant, for the coordinator's TxDecision."""
+    """At a participant: commit or abort the transactions of a TxDecision message from the coordinator."""
 
     coordinator: ClusterId
     finished_below: Slot
@@ -153,21 +177,35 @@ class PartDecide(Message, tag=10):
 
 
 class Finish(Message, tag=11):
-    """All participants have acknowledged these decisions: the coordinator deletes them."""
+    """At the coordinator: delete these decisions, because all participants have acknowledged them."""
 
     rows: list[TxRow]
 
 
 class Audit(Message, tag=12):
-    """The marker of audit cut ``number``, a snapshot across clusters. Replicas report their state here."""
+    """Record this cluster's state at this point of the log, for an audit of the bank's total.
+
+    The records of all clusters with the same ``number`` form a consistent snapshot, called a *cut*.
+    """
 
     number: int
 
 
-class MovePrepare(Message, tag=13):
-    """At the source: start migrating the ``accounts`` that are owned here and not in use, as one batch.
+# The entries below migrate a *batch* of accounts between two clusters. Such a batch is unrelated to the class
+# ``Batch``. The destination cluster reserves the batch and installs a copy. The source cluster then *flips*
+# the batch, which hands over ownership, and the destination activates it.
+#
+# ``number`` is the number that the source gave the batch. The source has finished all its batches with
+# numbers lower than ``below``.
 
-    (``plan``, ``part``) identifies the request: a repeated one returns the existing batch.
+
+class MovePrepare(Message, tag=13):
+    """At the source: start migrating ``accounts`` as one batch.
+
+    Accounts that are locked, already migrating or owned by another cluster are left out.
+
+    ``plan`` is the id of a redistribution plan, and ``part`` is the number of a step in that plan. Together
+    they identify the request, so that a repeated request returns the existing batch.
     """
 
     plan: bytes
@@ -177,7 +215,7 @@ class MovePrepare(Message, tag=13):
 
 
 class MoveReserve(Message, tag=14):
-    """At the destination: expect a batch."""
+    """At the destination: record that a batch is about to arrive."""
 
     source: ClusterId
     number: int
@@ -185,10 +223,12 @@ class MoveReserve(Message, tag=14):
 
 
 class MoveInstall(Message, tag=21):
-    """At the destination: install a chunk of sessions with outcomes; the last chunk also has the accounts.
+    """At the destination: store one chunk of a batch's data. The destination does not own the accounts yet.
 
-    The destination does not own the accounts yet. Until the last chunk the batch stays reserved. A session
-    added by this entry accepts no transactions until its client opens it here.
+    A chunk holds sessions, with the outcomes that migrate with the accounts. The last chunk also holds the
+    accounts, and changes the batch from reserved to installed.
+
+    If this entry adds a session, the session accepts no transactions until its client opens it here.
     """
 
     source: ClusterId
@@ -198,7 +238,7 @@ class MoveInstall(Message, tag=21):
 
 
 class MoveInstallOpen(MoveInstall, tag=15):
-    """An earlier release's MoveInstall: sessions that it adds count as opened."""
+    """The form of :class:`MoveInstall` that older releases wrote. Sessions that it adds count as opened."""
 
 
 class MoveFlip(Message, tag=16):
@@ -208,7 +248,7 @@ class MoveFlip(Message, tag=16):
 
 
 class MoveActivate(Message, tag=17):
-    """At the destination: the batch is owned here, after the source's flip."""
+    """At the destination: take ownership of the batch, which the source has flipped."""
 
     source: ClusterId
     number: int
@@ -216,13 +256,13 @@ class MoveActivate(Message, tag=17):
 
 
 class MoveRollback(Message, tag=18):
-    """At the source: the batch stays, unless it is flipped already."""
+    """At the source: cancel the migration and keep the accounts, unless the batch is flipped already."""
 
     number: int
 
 
 class MoveDrop(Message, tag=19):
-    """At the destination: the source rolled the batch back."""
+    """At the destination: discard the batch, because the source has rolled it back."""
 
     source: ClusterId
     number: int
@@ -230,7 +270,7 @@ class MoveDrop(Message, tag=19):
 
 
 class MoveFinish(Message, tag=20):
-    """At the source: the destination has activated or dropped these batches."""
+    """At the source: forget these batches, because the destination has activated or dropped them."""
 
     numbers: list[int]
 
@@ -264,7 +304,7 @@ class Batch(Message):
     """The value of one slot.
 
     ``ballot`` is the one in which the batch was first proposed, even when a later leader proposes it again.
-    ``stamp_us`` is the first leader's wall clock.
+    ``stamp_us`` is the wall-clock time of that first proposal.
     """
 
     ballot: Ballot

@@ -1,12 +1,16 @@
-"""Migration of accounts between clusters (numbers 60–79).
+"""Messages that migrate accounts from a source cluster to a destination cluster (tags 60–79).
 
-Accounts migrate in *batches*. The destination reserves a batch and installs a copy. The source then *flips*
-it, which hands over ownership, or rolls it back. After a flip, the destination activates it.
+Accounts migrate in *batches*. The destination reserves a batch and installs a copy of its data. The source
+then either *flips* the batch, which hands over ownership, or rolls it back. The destination activates a
+flipped batch, and drops a batch that was rolled back.
+
+Several messages share these fields:
 
 * ``source`` and ``number`` identify a batch. Each source numbers its batches 1, 2, 3, … in its log.
 * ``below``: the source has finished every batch with a lower number, so the destination may forget them.
-* ``audit``: the number of the sender's last audit cut (a snapshot across clusters). A receiver that has not
-  made this cut makes it before it handles the message.
+* ``audit``: the number of the last *cut* that the sender has made. A cut is a consistent snapshot of all
+  clusters, which an audit uses. If the receiver has not made that cut yet, it does so before it handles the
+  message.
 """
 
 from __future__ import annotations
@@ -16,7 +20,10 @@ from consensus.protocol.types import AccountId, ClusterId, SessionId
 
 
 class MovedAccount(Message):
-    """An account as the source holds it. ``epoch`` is the source's; the destination's is one higher."""
+    """An account as the source stores it.
+
+    ``epoch`` counts the account's earlier migrations. The destination adds one when it activates the batch.
+    """
 
     id: AccountId
     balance: int
@@ -25,9 +32,13 @@ class MovedAccount(Message):
 
 
 class MovedSession(Message):
-    """Outcomes of transactions whose paying account is in the batch, packed as in a session's row.
+    """The results of one client's transactions that migrate with a batch.
 
-    They move with the payer, so that a client's retry finds them at the new owner.
+    A transaction's result (its *outcome*) migrates with the paying account, so that a retry by the client
+    finds the outcome at the new owner.
+
+    * ``settled_below``: the client has received the outcomes of all its transactions with lower numbers.
+    * ``outcomes``: encoded as in the ``sessions`` table of a checkpoint.
     """
 
     id: SessionId
@@ -46,9 +57,9 @@ class MoveReserve(Message, tag=60):
 
 
 class MoveInstall(Message, tag=61):
-    """From the source's leader: a chunk of the batch; the last one has the accounts.
+    """From the source's leader: one chunk of the batch's data. Only the last chunk has ``accounts``.
 
-    The accounts refuse transactions at the source during the migration.
+    The copy cannot become stale, because the source refuses transactions on migrating accounts.
     """
 
     source: ClusterId
@@ -61,7 +72,10 @@ class MoveInstall(Message, tag=61):
 
 
 class MoveFlip(Message, tag=62):
-    """From the source's leader: the batch belongs to the destination. Repeated until it is activated."""
+    """From the source's leader: the batch now belongs to the destination.
+
+    The message is repeated until the destination has activated the batch.
+    """
 
     source: ClusterId
     number: int
@@ -70,7 +84,7 @@ class MoveFlip(Message, tag=62):
 
 
 class MoveActivate(Message, tag=63):
-    """From the destination's leader: the destination owns the batch."""
+    """From the destination's leader: confirms that the destination has activated the batch and owns it."""
 
     destination: ClusterId
     source: ClusterId
@@ -79,7 +93,7 @@ class MoveActivate(Message, tag=63):
 
 
 class MoveReply(Message, tag=64):
-    """From the destination's leader: the batch's :class:`Step` there."""
+    """From the destination's leader: reports which :class:`Step` the batch has reached at the destination."""
 
     destination: ClusterId
     source: ClusterId
@@ -87,11 +101,14 @@ class MoveReply(Message, tag=64):
     step: int
     audit: int = 0
     chunk: int = -1
-    """The chunk that was applied, if this answers a MoveInstall."""
+    """In a reply to a MoveInstall, the number of the chunk that was applied; otherwise -1."""
 
 
 class MoveRollback(Message, tag=65):
-    """From the source's leader: the batch stays at the source. Repeated until it is dropped."""
+    """From the source's leader: the batch stays at the source.
+
+    The message is repeated until the destination has dropped the batch.
+    """
 
     source: ClusterId
     number: int
@@ -109,7 +126,10 @@ class MoveResolve(Message, tag=66):
 
 
 class MapNews(Message, tag=67):
-    """New owners of accounts, as flat (account, cluster, epoch) triples. The higher epoch wins."""
+    """Announces new owners of accounts. ``rows`` holds flattened (account, cluster, epoch) triples.
+
+    If two announcements name different owners for an account, the one with the higher epoch is newer.
+    """
 
     cluster: ClusterId
     rows: tuple[int, ...]
@@ -117,7 +137,7 @@ class MapNews(Message, tag=67):
 
 
 class Step:
-    """Step of a batch at its destination."""
+    """How far a batch has progressed at its destination."""
 
     UNKNOWN = 0
     RESERVED = 1
@@ -140,3 +160,4 @@ TRACE_NAMES: dict[type[Message], str] = {
     MoveResolve: "move.resolve",
     MapNews: "map.news",
 }
+"""The name of each message type in the trace, used as the field ``m`` of ``msg.*`` events."""

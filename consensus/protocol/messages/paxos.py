@@ -1,4 +1,4 @@
-"""Messages inside a cluster (numbers 1–39). Names follow Lamport's; see docs/protocol/paxos.md.
+"""The Multi-Paxos messages that the nodes of one cluster exchange (tags 1–39; docs/protocol/paxos.md).
 
 A node's ``watermark`` is the slot up to which its log is complete and known to be chosen.
 """
@@ -12,7 +12,7 @@ from consensus.protocol.types import Ballot, Slot
 
 
 class SlotValue(Message):
-    """An acceptor's value for a slot. ``value`` is an encoded batch."""
+    """An acceptor's value for a slot. ``value`` is an encoded batch of log entries."""
 
     slot: Slot
     ballot: Ballot
@@ -28,7 +28,7 @@ class PreVote(Message, tag=1):
 
 
 class PreVoteReply(Message, tag=2):
-    """Answer to a pre-vote. ``promised`` is the ballot that a refused candidate has to exceed."""
+    """Answer to a pre-vote. If it is not granted, the candidate needs a ballot above ``promised``."""
 
     ballot: Ballot
     granted: bool
@@ -36,17 +36,18 @@ class PreVoteReply(Message, tag=2):
 
 
 class Prepare(Message, tag=3):
-    """Phase 1a. ``watermark`` is the candidate's chosen watermark."""
+    """Phase 1a. ``watermark`` is the candidate's."""
 
     ballot: Ballot
     watermark: Slot
 
 
 class Promise(Message, tag=4):
-    """Phase 1b, split into ``parts`` messages of bounded size.
+    """Phase 1b, split into several messages of bounded size.
 
-    * ``entries``: all values above the acceptor's ``watermark``. It also has the chosen values between the
-      candidate's watermark and the acceptor's, as far as the log still holds them.
+    * ``part``, ``parts``: the number of this message, and the total number of messages.
+    * ``entries``: the acceptor's values for all slots above its ``watermark``. If the candidate's watermark
+      is lower, the chosen values in between are included too, as far as the log still holds them.
     * ``checkpoint``: the slot up to which the acceptor's log is truncated.
     * ``answer``: identifies the parts that belong together. A repeated Prepare may get a second answer, whose
       parts must not be mixed with those of the first.
@@ -62,9 +63,9 @@ class Promise(Message, tag=4):
 
 
 class NewViewNotice(Message, tag=5):
-    """NEW-VIEW: announces a new leader's ballot and watermark, and the slots that it proposes again.
+    """A new leader announces its ballot and watermark (the NEW-VIEW message).
 
-    These are the slots ``first..last``. Ordinary :class:`Accept` messages for them follow.
+    It proposes the slots ``first..last`` again. Ordinary :class:`Accept` messages for these slots follow.
     """
 
     ballot: Ballot
@@ -76,7 +77,7 @@ class NewViewNotice(Message, tag=5):
 class Accept(Message, tag=6):
     """Phase 2a. It also announces that every slot up to ``watermark`` is chosen.
 
-    ``traced`` means that the slot holds a traced transaction, so all nodes trace the slot.
+    ``traced`` tells all nodes to emit trace events for this slot, because it holds a traced transaction.
     """
 
     ballot: Ballot
@@ -87,7 +88,7 @@ class Accept(Message, tag=6):
 
 
 class Accepted(Message, tag=7):
-    """Phase 2b. Sent only once the accepted value is synced."""
+    """Phase 2b. Sent only once the accepted value is synced to disk."""
 
     ballot: Ballot
     slot: Slot
@@ -101,20 +102,20 @@ class Commit(Message, tag=8):
 
 
 class Nack(Message, tag=9):
-    """Refuses a message of a lower ballot. ``ballot`` is the promised one."""
+    """Refuses a message because its ballot is lower than ``ballot``, which the sender has promised."""
 
     ballot: Ballot
 
 
 class Heartbeat(Message, tag=10):
-    """The leader's heartbeat, with a round number.
+    """The leader's heartbeat. ``round`` is its sequence number.
 
     * ``confirmed``: the highest round that a majority has acknowledged.
     * ``last``: the highest slot that the leader has proposed.
     * ``ask``: whether followers must acknowledge this heartbeat.
-    * ``echoes``: the ``mark`` of each member's newest acknowledgement (0 if none), in the cluster's order. It
-      is empty until the leader's NEW-VIEW entry is chosen.
-    * ``urgent``: whether reads depend on the acknowledgement, so that it must not be deferred.
+    * ``echoes``: for each member of the cluster, in order, the ``mark`` of its newest :class:`HeartbeatAck`,
+      or 0 if there is none. The tuple is empty until the leader's first log entry (NewView) is chosen.
+    * ``urgent``: whether reads depend on the acknowledgement. If so, the follower must not defer it.
     """
 
     ballot: Ballot
@@ -128,10 +129,10 @@ class Heartbeat(Message, tag=10):
 
 
 class HeartbeatAck(Message, tag=11):
-    """Acknowledges ``round``. ``watermark`` and ``applied`` are the follower's.
+    """Acknowledges ``round``. ``applied`` is the last slot that the follower has applied to its state.
 
-    ``mark`` is a sequence number that the leader echoes in later heartbeats. The follower uses the echo to
-    bound the age of its state. A node never reuses a mark, even after a restart.
+    ``mark`` is a sequence number that the leader echoes in later heartbeats. From the echo, the follower
+    computes how stale its state can be at most. A node never reuses a mark, even after a restart.
     """
 
     ballot: Ballot
@@ -149,10 +150,10 @@ class Fetch(Message, tag=12):
 
 
 class Chosen(Message, tag=13):
-    """Answer to a fetch: chosen values in slot order.
+    """Answer to a :class:`Fetch`: chosen values in slot order.
 
-    The sender's log is truncated up to ``checkpoint``. If that includes the first requested slot, the
-    receiver needs a state transfer.
+    The sender's log is truncated up to ``checkpoint``. If the first requested slot is in the truncated part,
+    the receiver must ask for a snapshot of the state instead (:class:`StateRequest`).
     """
 
     watermark: Slot
@@ -161,16 +162,16 @@ class Chosen(Message, tag=13):
 
 
 class StateRequest(Message, tag=14):
-    """Asks for chunk ``index`` of the state at ``slot``; slot 0 means the current state."""
+    """Asks for chunk ``index`` of a snapshot of the state at ``slot``. Slot 0 means the current state."""
 
     slot: Slot
     index: int
 
 
 class StateChunk(Message, tag=15):
-    """Encoded rows of the state at exactly ``slot``; ``last`` ends the transfer.
+    """One chunk of the state at exactly ``slot``, as encoded table rows. ``last`` marks the final chunk.
 
-    With ``slot`` 0 the sender refuses: it no longer has that state.
+    If ``slot`` is 0, the message is a refusal: the sender no longer has the requested state.
     """
 
     slot: Slot
@@ -180,7 +181,7 @@ class StateChunk(Message, tag=15):
 
 
 class LearnerQuery(Message, tag=16):
-    """A node that lost its disk asks the other members for their promises."""
+    """A *learner*, a node that has lost its disk, asks the other members which ballots they promised."""
 
     nonce: int
 
@@ -188,9 +189,10 @@ class LearnerQuery(Message, tag=16):
 class LearnerReply(Message, tag=17):
     """The answer to a :class:`LearnerQuery`, with the sender's promise.
 
-    * ``learner``: whether the sender has lost its disk too, so that its answer does not count.
-    * ``round``: the sender's last heartbeat round as leader of ``promised``, or 0 if it does not lead.
-    * ``lives``: the generation numbers of replaced members, which the querying node may have lost.
+    * ``learner``: whether the sender has lost its disk too. If so, its answer does not count.
+    * ``round``: the sender's last heartbeat round if it leads in the ballot ``promised``; otherwise 0.
+    * ``lives``: the generation number of each member whose machine was replaced, by node id. The learner may
+      have lost these numbers with its disk.
     """
 
     nonce: int
@@ -210,7 +212,10 @@ class IndexQuery(Message, tag=18):
 
 
 class IndexReply(Message, tag=19):
-    """The leader's watermark when the query arrived, sent once a majority has confirmed its leadership."""
+    """The answer to an :class:`IndexQuery`. ``index`` is the leader's watermark when the query arrived.
+
+    As in Raft's ReadIndex, the leader answers only after a majority has confirmed that it still leads.
+    """
 
     nonce: int
     index: Slot

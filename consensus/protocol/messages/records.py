@@ -1,7 +1,8 @@
-"""Journal records, which a node recovers from after a crash.
+"""The records of a node's *journal*, the write-ahead log that the node replays after a crash.
 
-A record's position is the number of records appended since the process started. The *watermark* is the slot
-up to which the node's log is complete and known to be chosen.
+The *position* of a record is the number of records appended since the process started.
+
+A node's *watermark* is the slot up to which its Paxos log is complete and known to be chosen.
 """
 
 from __future__ import annotations
@@ -13,9 +14,13 @@ from consensus.protocol.types import Ballot, NodeId, Slot
 
 
 class SegmentHead(Message, tag=1):
-    """First record of each segment: repeats the state still needed from older, deleted segments.
+    """The first record of each journal file (*segment*).
 
-    ``lives`` has the generation number of each member that was replaced.
+    It repeats the state from older segments that is still needed after they are deleted.
+
+    * ``incarnation``: a number that grows with each reset of the whole bank.
+    * ``learner``: as in :class:`LearnerMark`.
+    * ``lives``: the generation number of each member that was replaced, as in :class:`MemberLife`.
     """
 
     incarnation: int
@@ -32,9 +37,10 @@ class Promised(Message, tag=2):
 
 
 class AcceptedValue(Message, tag=3):
-    """The acceptor has accepted ``value`` for ``slot`` in ``ballot``, and so promised that ballot.
+    """The acceptor has accepted ``value`` for ``slot`` in ``ballot``, which implies a promise of that ballot.
 
-    ``watermark`` is the node's watermark at that time. Including it here saves most Watermark records.
+    ``watermark`` is the node's watermark at that time. Including it here makes most :class:`Watermark`
+    records unnecessary.
     """
 
     ballot: Ballot
@@ -52,11 +58,11 @@ class ChosenValue(Message, tag=4):
 
 
 class Watermark(Message, tag=5):
-    """The log has every slot up to ``slot``, and they are chosen. No message waits for this record.
+    """The watermark has reached ``slot``. Outgoing messages never wait for this record to be synced.
 
-    A non-zero ``checkpoint`` means that the node has installed another node's state, and has a durable
-    checkpoint at or above that slot. If that checkpoint is lost, the watermark is invalid: lower slots may
-    hold values that were accepted but never chosen.
+    A non-zero ``checkpoint`` means that the node caught up by installing a snapshot from another node, and
+    has a durable checkpoint at slot ``checkpoint`` or later. The watermark is then valid only as long as that
+    checkpoint exists, because the node's own log may hold values in lower slots that were never chosen.
     """
 
     slot: Slot
@@ -64,13 +70,16 @@ class Watermark(Message, tag=5):
 
 
 class LearnerMark(Message, tag=6):
-    """Whether the node is a learner, which lost its disk and does not vote until it has caught up."""
+    """Whether the node is a *learner*: a node that lost its disk and does not vote until it has caught up."""
 
     learner: bool
 
 
 class MemberLife(Message, tag=7):
-    """A member was replaced. Its messages with a generation number below ``life`` are ignored."""
+    """The machine of member ``node`` was replaced, and the replacement has the generation number ``life``.
+
+    Messages from earlier generations of that member are ignored.
+    """
 
     node: NodeId
     life: int

@@ -1,7 +1,6 @@
-"""Rows of checkpoints and state transfers.
+"""A replica's state as table rows, the form in which it is checkpointed or sent to another node.
 
-``TABLES`` has the columns of each table as SQLite declares them; the first column is the key. In an
-incremental checkpoint, a :class:`Row` with ``values`` None deletes its key.
+``TABLES`` has the SQLite column declarations of each table. The first column is the key.
 """
 
 from __future__ import annotations
@@ -12,19 +11,24 @@ import msgspec
 
 TABLES: Final[dict[str, tuple[str, ...]]] = {
     "meta": ("key TEXT PRIMARY KEY", "value"),
+    # ``version`` counts an account's committed changes, and ``epoch`` counts its migrations.
     "accounts": (
         "id INTEGER PRIMARY KEY",
         "balance INTEGER NOT NULL",
         "version INTEGER NOT NULL",
         "epoch INTEGER NOT NULL",
     ),
+    # One row per client, with the results of its transactions. The client has received the results of all
+    # transactions numbered below ``settled_below``. ``used_slot`` is the log slot of the session's last use,
+    # negated if the client has not opened the session in this cluster.
     "sessions": (
         "id BLOB PRIMARY KEY",
         "settled_below INTEGER NOT NULL",
         "used_slot INTEGER NOT NULL",
         "outcomes BLOB NOT NULL",
     ),
-    # Two-phase commit. ``at`` identifies an attempt: the slot of the coordinator's prepare entry.
+    # Two-phase commit. The column ``at`` identifies an attempt at the transaction ``tx``. It is the slot of
+    # the prepare entry in the coordinator's log.
     "prepared": (
         "tx BLOB PRIMARY KEY",
         "role TEXT NOT NULL",
@@ -32,26 +36,27 @@ TABLES: Final[dict[str, tuple[str, ...]]] = {
         "at INTEGER NOT NULL",
         "body BLOB NOT NULL",
     ),
-    "undo": (
+    "undo": (  # the balance changes of prepared transactions, which an abort reverses
         "account INTEGER PRIMARY KEY",
         "tx BLOB NOT NULL",
         "delta INTEGER NOT NULL",
     ),
-    "unfinished": (
+    "unfinished": (  # at a coordinator: decisions that some participant has not acknowledged yet
         "tx BLOB PRIMARY KEY",
         "at INTEGER NOT NULL",
         "committed INTEGER NOT NULL",
         "participants TEXT NOT NULL",
     ),
-    "finished": (
+    "finished": (  # at a participant: decisions that it has applied
         "tx BLOB PRIMARY KEY",
         "coordinator INTEGER NOT NULL",
         "at INTEGER NOT NULL",
         "committed INTEGER NOT NULL",
     ),
+    # For each coordinator, a slot. Its decisions on all attempts in lower slots have been acknowledged.
     "finished_below": ("coordinator INTEGER PRIMARY KEY", "at INTEGER NOT NULL"),
-    # Migration. Accounts move in batches; a part is one step of a redistribution plan.
-    "batches": (
+    # Migration. Accounts move in batches. Each batch carries out one *part* (step) of a redistribution plan.
+    "batches": (  # outgoing batches
         "number INTEGER PRIMARY KEY",
         "part BLOB NOT NULL",
         "destination INTEGER NOT NULL",
@@ -60,20 +65,21 @@ TABLES: Final[dict[str, tuple[str, ...]]] = {
         "money INTEGER NOT NULL",
         "accounts BLOB NOT NULL",
     ),
-    "parts": (
+    "parts": (  # the answer to each part's request, so that a repeated request gets the same answer
         "part BLOB PRIMARY KEY",
         "number INTEGER NOT NULL",
         "phase INTEGER NOT NULL",
         "taken BLOB NOT NULL",  # the accounts that the part migrates
     ),
     "incoming": ("batch BLOB PRIMARY KEY", "step INTEGER NOT NULL", "accounts BLOB NOT NULL"),
+    # For each source cluster, the number below which all its batches are finished.
     "moves_below": ("source INTEGER PRIMARY KEY", "number INTEGER NOT NULL"),
     "forwards": (  # the new owners of accounts that have left this cluster
         "account INTEGER PRIMARY KEY",
         "cluster INTEGER NOT NULL",
         "epoch INTEGER NOT NULL",
     ),
-    # The NewView entries, with which leaders start their terms.
+    # Past leader changes: the NewView log entry with which each leader started its term.
     "views": (
         "number INTEGER PRIMARY KEY",
         "slot INTEGER NOT NULL",
@@ -85,9 +91,9 @@ TABLES: Final[dict[str, tuple[str, ...]]] = {
 class Row(msgspec.Struct, frozen=True, array_like=True, gc=False):
     table: str
     key: Any
-    """int, str or bytes, by the type of the table's first column."""
+    """An int, str or bytes, depending on the type of the table's first column."""
     values: tuple[Any, ...] | None
-    """The columns after the key."""
+    """The columns after the key. In an incremental checkpoint, None means that the row is deleted."""
 
 
 _encoder = msgspec.msgpack.Encoder()

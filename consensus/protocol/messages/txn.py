@@ -1,11 +1,15 @@
-"""Two-phase commit between clusters (numbers 40–59). Each message has one row per transaction.
+"""Messages of two-phase commit between clusters (tags 40–59). Each message has one row per transaction.
 
-* ``attempt_slot`` identifies an attempt at a transaction. It is the slot of the prepare entry in the
-  coordinator's log.
-* ``finished_below`` means that all participants have acknowledged every decision of the sender with a lower
-  attempt slot.
-* ``audit`` is the number of the sender's last audit cut (a snapshot across clusters). A receiver that has not
-  made this cut makes it before it handles the message.
+Several messages and rows share these fields:
+
+* ``session`` and ``number``: the id of a transaction, made of the client's session and a sequence number.
+* ``attempt_slot``: identifies one attempt to commit the transaction. It is the slot of the prepare entry in
+  the coordinator's log.
+* ``finished_below``: an attempt slot. The participants have acknowledged the coordinator's decisions on all
+  earlier attempts.
+* ``audit``: the number of the last *cut* that the sender has made. A cut is a consistent snapshot of all
+  clusters, which an audit uses. If the receiver has not made that cut yet, it does so before it handles the
+  message.
 """
 
 from __future__ import annotations
@@ -15,10 +19,12 @@ from consensus.protocol.types import Ballot, ClusterId, SessionId, Slot
 
 
 class PrepareRow(Message):
-    """The legs and conditions of a transaction that concern the addressed cluster.
+    """The part of a transaction that concerns the receiving cluster.
 
-    ``age_us`` is when the transaction first arrived at a coordinator. The older transaction wins a lock
-    conflict.
+    * ``age_us``: the time at which the transaction first arrived at a coordinator. The older transaction wins
+      a lock conflict.
+    * ``legs``: the changes to balances, as flattened (account, delta) pairs.
+    * ``conditions``: requirements on the accounts, as flattened (account, kind, value) triples.
     """
 
     session: SessionId
@@ -39,18 +45,22 @@ class TxPrepare(Message, tag=40):
 
 
 MOVED = 100
-"""Status of a vote or decision if an account is migrating or has left.
+"""The status of a vote or decision if an account is migrating, or has moved to another cluster.
 
-The transaction does not fail. The coordinator cancels the attempt and refuses the request as ``migrating``;
-the client retries under the same TxId, and the next attempt goes to the new owner.
+The transaction does not fail. The coordinator cancels the attempt and refuses the request as ``migrating``.
+The client retries under the same transaction id, and the next attempt goes to the new owner.
 """
 
 
 class VoteRow(Message):
-    """A participant's vote: ``status`` is 0 for yes, and otherwise the reason for no.
+    """A participant's vote on one transaction.
 
-    ``legs`` has the version and balance of each local account. For a yes vote, these are the values after a
-    commit.
+    * ``status``: 0 for yes, and otherwise the reason for voting no.
+    * ``slot``, ``index``, ``ballot``: where the participant logged its prepare. ``index`` is the position
+      within the slot.
+    * ``legs``: flattened (version, balance) pairs of the participant's accounts. In a yes vote, these are the
+      values that a commit will produce. If the status is ``MOVED``, the field instead lists the new owners,
+      as flattened (account, cluster, epoch) triples.
     """
 
     session: SessionId
@@ -77,7 +87,10 @@ class DecisionRow(Message):
 
 
 class TxDecision(Message, tag=42):
-    """Decisions of the coordinator. Repeated until acknowledged; also the answer to :class:`TxResolve`."""
+    """The coordinator's decisions to commit or abort.
+
+    The message is repeated until it is acknowledged. It is also the answer to :class:`TxResolve`.
+    """
 
     coordinator: ClusterId
     finished_below: Slot
@@ -86,6 +99,8 @@ class TxDecision(Message, tag=42):
 
 
 class TxRow(Message):
+    """Identifies one attempt at a transaction."""
+
     session: SessionId
     number: int
     attempt_slot: Slot
@@ -125,3 +140,4 @@ TRACE_NAMES: dict[type[Message], str] = {
     TxResolve: "resolve",
     TxPending: "resolve",
 }
+"""The name of each message type in the trace, used as the field ``m`` of ``msg.*`` events."""

@@ -2,7 +2,9 @@
 
 The package uses the terms of hypergraph partitioning. A *vertex* is an account, a *net* (hyperedge) is a
 transaction, and the *pins* of a net are its vertices. A partition assigns each vertex to one of k *blocks*,
-which stand for the clusters. Start reading at ``planner``, which calls the search in ``portfolio``.
+which stand for the clusters.
+
+Start reading at ``planner.py``. It calls ``portfolio.py``, which searches for a good partition.
 """
 
 from typing import Final

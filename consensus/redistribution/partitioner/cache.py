@@ -1,8 +1,10 @@
 """Locates the cache of the partitioner's Numba-compiled code, and tracks whether it is complete (*warm*).
 
 Numba invalidates a cached function only when that function's own file changes. After a change to a helper in
-another file, its callers would still run the old code. The folder's name therefore includes a digest of all
-files that have compiled functions. This module does not import Numba, which is slow to import.
+another file, its callers would still run the old code. The name of the cache folder therefore includes a
+digest of all files that contain compiled functions.
+
+This module avoids importing Numba, because that import is slow.
 """
 
 from __future__ import annotations
@@ -17,12 +19,15 @@ from pathlib import Path
 def _marker_name() -> str:
     """The name of the file that marks the cache as complete.
 
-    It depends on the path of this package, because Numba reuses a cache only for sources at the same path.
+    The name depends on the path of this package, because Numba reuses a cache only for sources at the
+    same path.
     """
-    return f"warm-{hashlib.sha256(str(Path(__file__).parent).encode()).hexdigest()[:8]}"
+    path_digest = hashlib.sha256(str(Path(__file__).parent).encode()).hexdigest()
+    return f"warm-{path_digest[:8]}"
 
 
 def _digest() -> str:
+    """A hash of Numba's version and of the source files that contain compiled functions."""
     digest = hashlib.sha256(version("numba").encode())
     for path in sorted(Path(__file__).parent.glob("*.py")):
         source = path.read_bytes()
@@ -33,7 +38,10 @@ def _digest() -> str:
 
 @cache
 def folder() -> Path | None:
-    """The first writable cache folder. If there is none, the result is None and every process recompiles."""
+    """Create and return the cache folder, in the package's ``__pycache__`` or else in the user's cache.
+
+    Returns None if neither place is writable. Every process then has to compile the code again.
+    """
     cache_home = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
     for base in (Path(__file__).parent / "__pycache__", cache_home / "paxos-bank"):
         candidate = base / f"numba-{_digest()}"
@@ -47,7 +55,10 @@ def folder() -> Path | None:
 
 
 def is_warm() -> bool:
-    """Whether all code that a plan needs is compiled; also True where no compiled code can be stored."""
+    """Whether the cache holds all code that is needed to compute a plan.
+
+    Also True if there is no cache folder, because compiling in advance would then be of no use.
+    """
     cache_folder = folder()
     return cache_folder is None or (cache_folder / _marker_name()).exists()
 

@@ -1,8 +1,11 @@
-"""Coarsens a hypergraph: merges vertices that share heavy nets, so that refinement can move them together.
+"""Coarsens a hypergraph: merges closely connected vertices, so that the partitioner can move them together.
 
-In this file a *cluster* is a group of merged vertices, not a Paxos cluster. Neighbours u and v are rated by
-the sum of w(e) / (|e| - 1) over the nets e that they share (heavy-edge rating, Karypis and Kumar 1999). Each
-vertex, in random order, joins the cluster of its best-rated neighbour.
+A vertex stands for one or more accounts. A *net* (hyperedge) stands for transactions, and its *pins* are the
+vertices that it connects. In this file a *cluster* is a group of merged vertices, not a Paxos cluster.
+
+Two vertices are rated by the nets that they share. Each shared net adds its weight, divided by one less than
+its number of pins (heavy-edge rating, Karypis and Kumar 1999). Each vertex, in random order, joins the
+cluster of its best-rated neighbour.
 """
 
 from __future__ import annotations
@@ -13,14 +16,14 @@ import numpy as np
 
 from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, Seeds, compiled, shuffled
 from consensus.redistribution.partitioner.gains import Rows
-from consensus.redistribution.partitioner.hypergraph import Hypergraph, build
+from consensus.redistribution.partitioner.hypergraph import ACCOUNTS, LOAD, Hypergraph, build
 
 NET_MAX: Final = 200
-"""Larger nets are ignored: they say little about which vertices belong together."""
+"""Nets with more pins than this are ignored: they say little about which vertices belong together."""
 
 
 class Level(NamedTuple):
-    """A coarser hypergraph. ``onto`` maps each vertex of the next finer one to its vertex here."""
+    """A coarser hypergraph. ``onto`` maps each vertex of the finer hypergraph to its vertex in ``graph``."""
 
     graph: Hypergraph
     onto: Ids
@@ -33,91 +36,98 @@ def cluster(
     """Merge vertices in one pass. Returns the cluster of each vertex, and the number of clusters.
 
     Args:
-        part: a partition, or an empty array. With a partition, only vertices in the same block are merged.
+        part: the block of each vertex in a partition, or an empty array. If a partition is given, only
+            vertices in the same block are merged.
         locked: flags for vertices that must not be merged, or an empty array.
         heaviest: the maximum number of accounts and the maximum load of a cluster.
         fewest: merging stops when only this many clusters are left.
+        seeds: the state of the random number generator.
     """
-    vertices = len(graph.vertex_weight)
+    vertex_count = len(graph.vertex_weight)
     # A cluster is identified by its *root*, the vertex that the others joined.
-    root_of = np.arange(vertices).astype(np.int32)
-    weight = graph.vertex_weight.copy()  # per root: column 0 counts accounts, column 1 is the load
-    is_singleton = np.ones(vertices, dtype=np.bool_)
-    rating = np.zeros(vertices, dtype=np.float64)
-    last_rating_net = np.full(vertices, -1, dtype=np.int32)
-    neighbours = np.empty(vertices, dtype=np.int32)
-    clusters = vertices
-    for vertex in shuffled(vertices, seeds):
-        if clusters <= fewest:
+    root_of = np.arange(vertex_count).astype(np.int32)
+    cluster_weight = graph.vertex_weight.copy()  # per root: the number of accounts, and the load
+    is_singleton = np.ones(vertex_count, dtype=np.bool_)
+    rating_by_root = np.zeros(vertex_count, dtype=np.float64)
+    last_rated_net = np.full(vertex_count, -1, dtype=np.int32)
+    neighbour_roots = np.empty(vertex_count, dtype=np.int32)
+    cluster_count = vertex_count
+    for vertex in shuffled(vertex_count, seeds):
+        if cluster_count <= fewest:
             break
         if not is_singleton[vertex] or (len(locked) and locked[vertex]):
             continue
+        # Rate the clusters that share a net with this vertex.
         neighbour_count = 0
-        for place in range(graph.vertex_start[vertex], graph.vertex_start[vertex + 1]):
-            net = graph.nets[place]
-            first, last = graph.net_start[net], graph.net_start[net + 1]
-            if last - first > NET_MAX:
+        for net_position in range(graph.vertex_start[vertex], graph.vertex_start[vertex + 1]):
+            net = graph.nets[net_position]
+            pins_start, pins_end = graph.net_start[net], graph.net_start[net + 1]
+            if pins_end - pins_start > NET_MAX:
                 continue
-            share = graph.net_weight[net] / (last - first - 1)
-            for at in range(first, last):
-                root = root_of[graph.pins[at]]
+            net_rating = graph.net_weight[net] / (pins_end - pins_start - 1)
+            for pin_position in range(pins_start, pins_end):
+                root = root_of[graph.pins[pin_position]]
                 # Each net counts once, even if the cluster holds several of its pins.
-                if root != vertex and last_rating_net[root] != net:
-                    last_rating_net[root] = net
-                    if rating[root] == 0.0:
-                        neighbours[neighbour_count] = root
+                if root != vertex and last_rated_net[root] != net:
+                    last_rated_net[root] = net
+                    if rating_by_root[root] == 0.0:
+                        neighbour_roots[neighbour_count] = root
                         neighbour_count += 1
-                    rating[root] += share
-        best, best_score = -1, 0.0
-        for at in range(neighbour_count):
-            root = neighbours[at]
+                    rating_by_root[root] += net_rating
+        # Choose the best cluster that the vertex may join, and clear the ratings for the next vertex.
+        best_root, best_score = -1, 0.0
+        for index in range(neighbour_count):
+            root = neighbour_roots[index]
             # Dividing by the sizes favours merges of small clusters.
-            score = rating[root] / (weight[root, 0] * weight[vertex, 0])
-            rating[root] = 0.0
-            last_rating_net[root] = -1
+            score = rating_by_root[root] / (cluster_weight[root, ACCOUNTS] * cluster_weight[vertex, ACCOUNTS])
+            rating_by_root[root] = 0.0
+            last_rated_net[root] = -1
             if (
-                weight[vertex, 0] + weight[root, 0] > heaviest[0]
-                or weight[vertex, 1] + weight[root, 1] > heaviest[1]
+                cluster_weight[vertex, ACCOUNTS] + cluster_weight[root, ACCOUNTS] > heaviest[ACCOUNTS]
+                or cluster_weight[vertex, LOAD] + cluster_weight[root, LOAD] > heaviest[LOAD]
             ):
                 continue
             if (len(part) and part[root] != part[vertex]) or (len(locked) and locked[root]):
                 continue
-            # Of two equal scores the lighter cluster wins, so that clusters grow evenly.
-            if score > best_score or (score == best_score and weight[root, 0] < weight[best, 0]):
-                best, best_score = root, score
-        if best >= 0:
-            root_of[vertex] = best
-            weight[best, 0] += weight[vertex, 0]
-            weight[best, 1] += weight[vertex, 1]
-            is_singleton[best] = False
+            # On a tie, the cluster with fewer accounts wins, so that clusters grow evenly.
+            if score > best_score or (
+                score == best_score and cluster_weight[root, ACCOUNTS] < cluster_weight[best_root, ACCOUNTS]
+            ):
+                best_root, best_score = root, score
+        if best_root >= 0:
+            root_of[vertex] = best_root
+            cluster_weight[best_root, ACCOUNTS] += cluster_weight[vertex, ACCOUNTS]
+            cluster_weight[best_root, LOAD] += cluster_weight[vertex, LOAD]
+            is_singleton[best_root] = False
             is_singleton[vertex] = False
-            clusters -= 1
+            cluster_count -= 1
     # Number the clusters from 0, and replace each root by its number.
-    number_of_root = np.full(vertices, -1, dtype=np.int32)
-    count = 0
-    for vertex in range(vertices):
+    number_of_root = np.full(vertex_count, -1, dtype=np.int32)
+    numbered_count = 0
+    for vertex in range(vertex_count):
         if root_of[vertex] == vertex:
-            number_of_root[vertex] = count
-            count += 1
-    for vertex in range(vertices):
+            number_of_root[vertex] = numbered_count
+            numbered_count += 1
+    for vertex in range(vertex_count):
         root_of[vertex] = number_of_root[root_of[vertex]]
-    return root_of, count
+    return root_of, numbered_count
 
 
 def contract(graph: Hypergraph, onto: Ids, count: int) -> Hypergraph:
-    """Build the hypergraph whose vertices are the ``count`` clusters that ``onto`` assigns.
+    """Build the coarser hypergraph, which has one vertex for each of the ``count`` clusters.
 
-    Nets inside one cluster are dropped, and equal nets are merged.
+    ``onto`` holds the cluster of each vertex of ``graph``. Nets inside one cluster are dropped, and equal
+    nets are merged.
     """
     weight = np.zeros((count, 2), dtype=np.int64)
-    for column in (0, 1):
+    for column in (ACCOUNTS, LOAD):
         np.add.at(weight[:, column], onto, graph.vertex_weight[:, column])
     return build(graph.net_start, onto[graph.pins], graph.net_weight, weight)
 
 
 @compiled
 def summed(values: Ints, onto: Ids, count: int) -> Ints:
-    """Rows of ``values``, shape (n, k), summed over each cluster."""
+    """Given one row of ``values`` per vertex, return one row per cluster: the sum of its vertices' rows."""
     result = np.zeros((count, values.shape[1]), dtype=np.int64)
     for vertex in range(len(onto)):
         for column in range(values.shape[1]):

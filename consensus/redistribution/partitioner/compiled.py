@@ -19,6 +19,7 @@ R = TypeVar("R")
 
 Ints = NDArray[np.int64]
 Ids = NDArray[np.int32]
+"""Indices, such as those of accounts or clusters."""
 Flags = NDArray[np.bool_]
 Seeds = NDArray[np.uint64]
 """The state of a random number generator, in an array of one element so that it can change in place."""
@@ -36,9 +37,9 @@ if _CACHE_FOLDER is not None:
 def compiled(function: Callable[P, R]) -> Callable[P, R]:
     """Compile ``function`` at its first call, for the types of the arguments of that call.
 
-    In compiled functions, use loops and ``fill``. Avoid arithmetic on whole rows and assignments to ``[:]``.
-    They make Numba compile an error-message formatter as well, which adds ten seconds to a compilation that
-    takes about a minute.
+    In compiled functions, use loops and ``ndarray.fill`` instead of arithmetic on whole rows or assignments
+    to ``[:]``. Those two constructs make Numba also compile code that formats error messages. That adds ten
+    seconds to a compilation of about a minute.
     """
     if INTERPRETED:
         return function
@@ -49,13 +50,13 @@ def compiled(function: Callable[P, R]) -> Callable[P, R]:
 
 
 def seed_state(seed: int) -> Seeds:
-    """The first state of a generator; a seed gives the same numbers on every machine."""
+    """The initial state of a random number generator. A seed gives the same numbers on every machine."""
     return np.array([(seed * 0x9E3779B97F4A7C15 + 0x1234567) & (2**64 - 1)], dtype=np.uint64)
 
 
 @compiled
 def draw(state: Seeds, bound: int) -> int:
-    """A random number from 0 to ``bound`` - 1 (SplitMix64, Steele, Lea and Flood 2014)."""
+    """A random number from 0 to ``bound`` - 1. The generator is SplitMix64 (Steele, Lea and Flood 2014)."""
     state[0] += np.uint64(0x9E3779B97F4A7C15)
     z = state[0]
     z = (z ^ (z >> np.uint64(30))) * np.uint64(0xBF58476D1CE4E5B9)
@@ -66,9 +67,9 @@ def draw(state: Seeds, bound: int) -> int:
 
 @compiled
 def shuffled(count: int, state: Seeds) -> Ids:
-    """The numbers 0 … ``count`` - 1 in a random order."""
+    """The numbers 0 … ``count`` - 1 in a random order (Fisher-Yates shuffle)."""
     order = np.arange(count).astype(np.int32)
-    for last in range(count - 1, 0, -1):
-        other = draw(state, last + 1)
-        order[last], order[other] = order[other], order[last]
+    for position in range(count - 1, 0, -1):
+        swap_position = draw(state, position + 1)
+        order[position], order[swap_position] = order[swap_position], order[position]
     return order

@@ -3,16 +3,17 @@
 The hypergraph has n vertices (accounts) and m nets (transactions), and is split into k blocks (clusters). The
 vertices of a net are its *pins*.
 
-Let net e have weight w, and let Φ(e, b) be the number of its pins in block b. Moving v from block a to b
-saves w when Φ(e, a) = 1 (the net leaves a) and costs w when Φ(e, b) = 0 (the net enters b). Summing over the
-nets of v, whose total weight is W(v), gives:
+A net costs its weight once for each block that it touches beyond the first. Suppose that vertex v moves from
+block a to block b. A net of v then saves its weight if v was its only pin in a, and costs its weight if it
+had no pin in b. Summing over the nets of v gives (Fiduccia and Mattheyses 1982; for k blocks Sanchis 1989):
 
     gain(v, b) = benefit(v) - (W(v) - joined(v, b)) + pull(v, b) - pull(v, a)
 
-where benefit(v) is the weight of the nets whose only pin in a is v, and joined(v, b) is the weight of the
-nets that already touch b (Fiduccia and Mattheyses 1982; for k blocks Sanchis 1989). ``pull`` puts a price on
-moving an account away from its cluster. If v stands for c accounts that the bank currently stores in block b,
-then pull(v, b) is c times the price.
+* W(v) is the total weight of the nets of v.
+* benefit(v) is the weight of those nets of v whose only pin in a is v.
+* joined(v, b) is the weight of those nets of v that already touch b.
+* pull(v, b) is a reward for leaving accounts where they are. A vertex may stand for several merged accounts.
+  If the bank currently stores c of them in block b, then pull(v, b) is c times the price of one move.
 """
 
 from __future__ import annotations
@@ -22,14 +23,21 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, compiled
-from consensus.redistribution.partitioner.hypergraph import Hypergraph
+from consensus.redistribution.partitioner.hypergraph import ACCOUNTS, LOAD, Hypergraph
 
 UNLIMITED_BUDGET: Final = 2**62
 """The value of ``Terms.budget`` that allows any number of moves."""
 
 
 class Rows(NamedTuple):
-    """The arrays of a :class:`Hypergraph`, in a form that compiled code accepts."""
+    """The arrays of a :class:`Hypergraph`, in a form that compiled code accepts.
+
+    Attributes:
+        net_start, pins: the pins of net e are ``pins[net_start[e]:net_start[e + 1]]``.
+        net_weight: shape (m,).
+        vertex_weight: shape (n, 2), the number of accounts and the load of each vertex.
+        vertex_start, nets: the nets of vertex v are ``nets[vertex_start[v]:vertex_start[v + 1]]``.
+    """
 
     net_start: Ints
     pins: Ids
@@ -40,7 +48,9 @@ class Rows(NamedTuple):
 
 
 class Terms(NamedTuple):
-    """The constraints of a refinement. An optional array has length 0 if it is not used.
+    """The constraints and rewards that apply to moves. Functions receive them as the parameter ``term``.
+
+    An optional array has length 0 if it is not used.
 
     Attributes:
         limit: shape (2,), the maximum number of accounts and the maximum load per block.
@@ -62,7 +72,7 @@ class State(NamedTuple):
 
     Attributes:
         part: shape (n,), the block of each vertex.
-        pins_in: shape (m, k), the number of pins that each net has in each block (Φ).
+        pins_in: shape (m, k), the number of pins that each net has in each block.
         sums: shape (n, k + 1). Row v holds joined(v, b) for each block b, followed by benefit(v) - W(v). A
             gain needs both values, and keeping them adjacent saves a memory access.
         block: shape (k, 2), the number of accounts and the load of each block.
@@ -91,7 +101,7 @@ def terms(
     budget: int | None = None,
     locked: Flags | None = None,
 ) -> Terms:
-    """Terms with their defaults filled in."""
+    """Build :class:`Terms` with empty arrays for omitted arguments. ``home`` counts only with ``budget``."""
     return Terms(
         limit,
         np.zeros((0, k), dtype=np.int64) if pull is None else pull,
@@ -103,35 +113,35 @@ def terms(
 
 @compiled
 def fresh(graph: Rows, term: Terms, part: Ids, k: int) -> State:
-    """Compute the state of ``part``; later moves change ``part`` in place."""
-    vertices = len(part)
+    """Compute the state for the partition ``part``. The array is not copied, so later moves change it."""
+    vertex_count = len(part)
     net_count = len(graph.net_weight)
     pins_in = np.zeros((net_count, k), dtype=np.int32)
-    sums = np.zeros((vertices, k + 1), dtype=np.int64)
+    sums = np.zeros((vertex_count, k + 1), dtype=np.int64)
     block_weight = np.zeros((k, 2), dtype=np.int64)
-    moved = np.zeros(1, dtype=np.int64)
+    accounts_away = np.zeros(1, dtype=np.int64)
     for net in range(net_count):
         weight = graph.net_weight[net]
-        for at in range(graph.net_start[net], graph.net_start[net + 1]):
-            pins_in[net, part[graph.pins[at]]] += 1
-        for at in range(graph.net_start[net], graph.net_start[net + 1]):
-            vertex = graph.pins[at]
+        for pin_position in range(graph.net_start[net], graph.net_start[net + 1]):
+            pins_in[net, part[graph.pins[pin_position]]] += 1
+        for pin_position in range(graph.net_start[net], graph.net_start[net + 1]):
+            vertex = graph.pins[pin_position]
             if pins_in[net, part[vertex]] != 1:
-                sums[vertex, k] -= weight
-            for b in range(k):
-                if pins_in[net, b] > 0:
-                    sums[vertex, b] += weight
-    for vertex in range(vertices):
-        block_weight[part[vertex], 0] += graph.vertex_weight[vertex, 0]
-        block_weight[part[vertex], 1] += graph.vertex_weight[vertex, 1]
+                sums[vertex, k] -= weight  # column k is benefit(v) - W(v)
+            for block in range(k):
+                if pins_in[net, block] > 0:
+                    sums[vertex, block] += weight
+    for vertex in range(vertex_count):
+        block_weight[part[vertex], ACCOUNTS] += graph.vertex_weight[vertex, ACCOUNTS]
+        block_weight[part[vertex], LOAD] += graph.vertex_weight[vertex, LOAD]
         if len(term.home) and term.home[vertex] != part[vertex]:
-            moved[0] += graph.vertex_weight[vertex, 0]
-    return State(part, pins_in, sums, block_weight, moved)
+            accounts_away[0] += graph.vertex_weight[vertex, ACCOUNTS]
+    return State(part, pins_in, sums, block_weight, accounts_away)
 
 
 @compiled
 def gain_of(state: State, term: Terms, vertex: int, target: int) -> int:
-    """The weight that moving ``vertex`` to ``target`` saves; negative if it costs."""
+    """The cost saved by moving ``vertex`` to block ``target``. It is negative if the cost rises."""
     gain = state.sums[vertex, target] + state.sums[vertex, -1]
     if len(term.pull):
         gain += term.pull[vertex, target] - term.pull[vertex, state.part[vertex]]
@@ -141,26 +151,26 @@ def gain_of(state: State, term: Terms, vertex: int, target: int) -> int:
 @compiled
 def fits(graph: Rows, state: State, term: Terms, vertex: int, target: int) -> bool:
     """Whether ``target`` has room for ``vertex`` and the budget allows the move."""
-    for column in range(2):
+    for column in range(2):  # accounts, then load
         weight = graph.vertex_weight[vertex, column]
         if weight > 0 and state.block[target, column] + weight > term.limit[column]:
             return False
     # Only a move out of the home block uses up budget.
     if len(term.home) and term.home[vertex] == state.part[vertex]:
-        return bool(state.moved[0] + graph.vertex_weight[vertex, 0] <= term.budget)
+        return bool(state.moved[0] + graph.vertex_weight[vertex, ACCOUNTS] <= term.budget)
     return True
 
 
 @compiled
 def overload(state: State, term: Terms) -> float:
-    """By how much the blocks exceed the limits, as a fraction of them; 0 if both limits are met."""
-    total = 0.0
-    for b in range(state.block.shape[0]):
+    """The sum of all excesses over a limit, each as a fraction of that limit. 0 if no block exceeds one."""
+    overload_sum = 0.0
+    for block in range(state.block.shape[0]):
         for column in range(2):
-            excess = state.block[b, column] - term.limit[column]
+            excess = state.block[block, column] - term.limit[column]
             if excess > 0:
-                total += excess / max(term.limit[column], 1)
-    return total
+                overload_sum += excess / max(term.limit[column], 1)
+    return overload_sum
 
 
 @compiled
@@ -169,8 +179,9 @@ def move(
 ) -> int:
     """Move ``vertex`` and update every gain.
 
-    Vertices whose gains changed are written to ``touched``, each once. ``now`` is a number that identifies
-    this call: a vertex u is already in ``touched`` if ``stamp[u] == now``.
+    The other vertices whose gains changed are written to the start of ``touched``. To list each of them only
+    once, the function marks a listed vertex u by setting ``stamp[u] = now``. So ``now`` is not a time, but a
+    number that identifies this call.
 
     Returns:
         The number of vertices in ``touched``.
@@ -180,9 +191,9 @@ def move(
     source = part[vertex]
     touched_count = 0
     part[vertex] = target
-    vertex_benefit = 0
-    for place in range(graph.vertex_start[vertex], graph.vertex_start[vertex + 1]):
-        net = graph.nets[place]
+    vertex_benefit = 0  # benefit(v) - W(v) of the moved vertex, in its new block
+    for net_position in range(graph.vertex_start[vertex], graph.vertex_start[vertex + 1]):
+        net = graph.nets[net_position]
         weight = graph.net_weight[net]
         pins_in[net, source] -= 1
         pins_in[net, target] += 1
@@ -191,22 +202,22 @@ def move(
             vertex_benefit -= weight
         if pins_in_source > 1 and pins_in_target > 2:
             continue  # the gains of the net's other pins do not change
-        for at in range(graph.net_start[net], graph.net_start[net + 1]):
-            pin = graph.pins[at]
-            changed = False
-            if pins_in_source == 0:
+        for pin_position in range(graph.net_start[net], graph.net_start[net + 1]):
+            pin = graph.pins[pin_position]
+            gain_changed = False
+            if pins_in_source == 0:  # the net has left the source block
                 sums[pin, source] -= weight
-                changed = True
-            elif pins_in_source == 1 and part[pin] == source:
+                gain_changed = True
+            elif pins_in_source == 1 and part[pin] == source:  # this pin is now alone in the source block
                 sums[pin, benefit_column] += weight
-                changed = True
-            if pins_in_target == 1:
+                gain_changed = True
+            if pins_in_target == 1:  # the net has entered the target block
                 sums[pin, target] += weight
-                changed = True
-            elif pins_in_target == 2 and part[pin] == target and pin != vertex:
+                gain_changed = True
+            elif pins_in_target == 2 and part[pin] == target and pin != vertex:  # it is no longer alone
                 sums[pin, benefit_column] -= weight
-                changed = True
-            if changed and stamp[pin] != now and pin != vertex:
+                gain_changed = True
+            if gain_changed and stamp[pin] != now and pin != vertex:
                 stamp[pin] = now
                 touched[touched_count] = pin
                 touched_count += 1
@@ -216,9 +227,9 @@ def move(
         state.block[source, column] -= weight
         state.block[target, column] += weight
     if len(term.home):
-        accounts = graph.vertex_weight[vertex, 0]
+        account_count = graph.vertex_weight[vertex, ACCOUNTS]
         if term.home[vertex] == source:
-            state.moved[0] += accounts
+            state.moved[0] += account_count
         elif term.home[vertex] == target:
-            state.moved[0] -= accounts
+            state.moved[0] -= account_count
     return touched_count

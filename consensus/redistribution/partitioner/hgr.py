@@ -1,9 +1,13 @@
 """Parses hypergraphs in hMETIS format. It needs only NumPy, so checking a file does not load Numba.
 
-The first line has the number of nets, the number of vertices and an optional format: 1 if nets have weights,
-10 if vertices have weights, 11 if both do. Then comes one line per net (hyperedge): its weight, if any, and
-its vertices, numbered from 1. If vertices have weights, one line per vertex follows. ``%`` begins a comment
-line. (Karypis and Kumar, hMETIS 1.5.3 manual, section 4.)
+A file has these parts (Karypis and Kumar, hMETIS 1.5.3 manual, section 4):
+
+1. A header line with the number of nets (hyperedges), the number of vertices and an optional format code.
+   The code is 1 if nets have weights, 10 if vertices have weights, and 11 if both do.
+2. One line per net, with its weight, if any, and then its vertices, numbered from 1.
+3. If vertices have weights, one line per vertex with its weight.
+
+A line that begins with ``%`` is a comment. In this module, a *row* is a line that has numbers on it.
 """
 
 from __future__ import annotations
@@ -26,7 +30,7 @@ FORMATS: Final = {0: (False, False), 1: (True, False), 10: (False, True), 11: (T
 """Maps each format code to (nets have weights, vertices have weights)."""
 DIGITS_MAX: Final = 18
 CHUNK: Final = 8 << 20
-"""The number of bytes parsed at a time. It bounds memory, as parsing needs several times this size."""
+"""The number of bytes parsed at a time. This limits memory use, which is several times this size."""
 GZIP_MAGIC: Final = b"\x1f\x8b"
 _COMMENT: Final = re.compile(rb"^[ \t]*%[^\n]*", re.MULTILINE)
 _SPACE, _DIGIT, _OTHER = 0, 1, 2
@@ -36,11 +40,11 @@ _KIND_OF_BYTE[list(b"0123456789")] = _DIGIT
 
 
 class HmetisError(ValueError):
-    """The file is not in this format; the message starts with the file name and line number.
+    """The file is not in hMETIS format. The message starts with the file name and line number.
 
     Attributes:
-        line: the number of the line, from 1; 0 if the error is in no particular line.
-        cause: the message without that prefix.
+        line: the line number, counted from 1, or 0 if the error is in no particular line.
+        cause: the message without the file name and line number.
     """
 
     line: int = 0
@@ -69,7 +73,10 @@ class ParsedHypergraph:
 
 
 class _Rows(NamedTuple):
-    """The numbers of each line: row i has ``numbers[start[i]:start[i + 1]]`` and is line ``line[i]``."""
+    """The numbers in a text, by row.
+
+    Row i holds ``numbers[start[i]:start[i + 1]]``, and its line number in the file is ``line[i]``.
+    """
 
     numbers: Ints
     start: Ints
@@ -77,41 +84,43 @@ class _Rows(NamedTuple):
 
 
 def parse(data: bytes, name: str, *, bytes_max: int | None = None) -> ParsedHypergraph:
-    """Parse ``data``, the content of a file; errors call it ``name``.
+    """Parse ``data``, the content of a file. ``name`` is the file name for error messages.
 
     The file may be compressed with gzip. UTF-16, a byte-order mark and CRLF line ends are accepted.
 
     Raises:
         HmetisError: the file is not in the format, or has more than ``bytes_max`` bytes of text.
     """
-    rows = _rows(_plain_text(data, name, bytes_max), name)
-    nets, vertices, weighted_nets, weighted_vertices = _parse_header(rows, name)
-    expected_rows = 1 + nets + (vertices if weighted_vertices else 0)
+    rows = _parse_rows(_plain_text(data, name, bytes_max), name)
+    net_count, vertex_count, has_net_weights, has_vertex_weights = _parse_header(rows, name)
+    expected_row_count = 1 + net_count + (vertex_count if has_vertex_weights else 0)
     row_count = len(rows.line)
-    net_start, pins, net_weight = _nets(rows, min(nets, row_count - 1), vertices, weighted_nets, name)
-    if row_count < 1 + nets:
-        _fail(name, rows.line[-1], f"the file ends before net {row_count} of {nets}")
-    vertex_weight = (
-        _weights(rows, 1 + nets, min(expected_rows, row_count), name) if weighted_vertices else None
-    )
-    if row_count < expected_rows:
-        _fail(name, rows.line[-1], f"the file ends before the weight of vertex {row_count - nets}")
-    if row_count > expected_rows:
-        _fail(name, rows.line[expected_rows], "more lines than the first line announces")
-    return ParsedHypergraph(vertices, net_start, pins, net_weight, vertex_weight)
+    # Parse the rows that exist before reporting missing ones, so that the earliest error is reported.
+    net_row_count = min(net_count, row_count - 1)
+    net_start, pins, net_weight = _parse_nets(rows, net_row_count, vertex_count, has_net_weights, name)
+    if row_count < 1 + net_count:
+        _fail(name, rows.line[-1], f"the file ends before net {row_count} of {net_count}")
+    vertex_weight = None
+    if has_vertex_weights:
+        vertex_weight = _parse_vertex_weights(rows, 1 + net_count, min(expected_row_count, row_count), name)
+    if row_count < expected_row_count:
+        _fail(name, rows.line[-1], f"the file ends before the weight of vertex {row_count - net_count}")
+    if row_count > expected_row_count:
+        _fail(name, rows.line[expected_row_count], "more lines than the first line announces")
+    return ParsedHypergraph(vertex_count, net_start, pins, net_weight, vertex_weight)
 
 
 def read_rows(data: bytes, name: str) -> tuple[Ints, Ints, Ints]:
     """Return all numbers of a file, the index at which each row begins, and each row's line number.
 
     Raises:
-        HmetisError: a word is not a number.
+        HmetisError: the file contains something other than numbers and comments.
     """
-    return _rows(_plain_text(data, name, None), name)
+    return _parse_rows(_plain_text(data, name, None), name)
 
 
 def _plain_text(data: bytes, name: str, bytes_max: int | None) -> bytes:
-    """The text as ASCII, with LF as line ends and comments blanked out."""
+    """The uncompressed text in UTF-8, with LF as line ends and with comments blanked out."""
     if data.startswith(GZIP_MAGIC):
         try:
             with gzip.GzipFile(fileobj=io.BytesIO(data)) as file:
@@ -123,28 +132,28 @@ def _plain_text(data: bytes, name: str, bytes_max: int | None) -> bytes:
     encoding = encoding_of(data)
     if encoding != "utf-8-sig":
         data = data.decode(encoding, "replace").encode()
-    data = data.removeprefix("\N{ZERO WIDTH NO-BREAK SPACE}".encode())
+    data = data.removeprefix("\N{ZERO WIDTH NO-BREAK SPACE}".encode())  # the byte-order mark
     if b"\r" in data:
         data = data.replace(b"\r\n", b"\n").replace(b"\r", b"\n")
     return _COMMENT.sub(b"", data) if b"%" in data else data
 
 
-def _rows(data: bytes, name: str) -> _Rows:
+def _parse_rows(data: bytes, name: str) -> _Rows:
     numbers: list[Ints] = []
     starts: list[Ints] = []
     lines: list[Ints] = []
-    at, number_count, line = 0, 0, 1
-    while at < len(data):
+    chunk_start, number_count, line_number = 0, 0, 1
+    while chunk_start < len(data):
         # Extend the chunk to the end of its last line.
-        newline = data.find(b"\n", min(at + CHUNK, len(data)) - 1)
-        end = newline + 1 if newline >= 0 else len(data)
-        chunk_rows = _parse_chunk(data[at:end], name, line)
+        newline = data.find(b"\n", min(chunk_start + CHUNK, len(data)) - 1)
+        chunk_end = newline + 1 if newline >= 0 else len(data)
+        chunk_rows = _parse_chunk(data[chunk_start:chunk_end], name, line_number)
         numbers.append(chunk_rows.numbers)
         starts.append(chunk_rows.start[:-1] + number_count)
         lines.append(chunk_rows.line)
         number_count += len(chunk_rows.numbers)
-        line += data.count(b"\n", at, end)
-        at = end
+        line_number += data.count(b"\n", chunk_start, chunk_end)
+        chunk_start = chunk_end
     empty = np.zeros(0, dtype=np.int64)
     return _Rows(
         np.concatenate([empty, *numbers]),
@@ -153,40 +162,41 @@ def _rows(data: bytes, name: str) -> _Rows:
     )
 
 
-def _parse_chunk(data: bytes, name: str, line: int) -> _Rows:
-    """Parse whole lines; the first has the number ``line``."""
+def _parse_chunk(data: bytes, name: str, first_line: int) -> _Rows:
+    """Parse whole lines. ``first_line`` is the line number at which ``data`` begins in the file."""
     text = np.frombuffer(data, dtype=np.uint8)
-    kinds = _KIND_OF_BYTE[text]
-    newlines = np.flatnonzero(text == ord("\n"))
-    is_digit = np.concatenate(([False], kinds == _DIGIT, [False]))
+    byte_kinds = _KIND_OF_BYTE[text]
+    newline_offsets = np.flatnonzero(text == ord("\n"))
+    is_digit = np.concatenate(([False], byte_kinds == _DIGIT, [False]))
     # The offsets at which runs of digits begin and end, alternately.
-    edges = np.flatnonzero(is_digit[1:] != is_digit[:-1])
-    number_start, number_length = edges[::2], edges[1::2] - edges[::2]
-    invalid_bytes = np.flatnonzero(kinds == _OTHER)
+    run_edges = np.flatnonzero(is_digit[1:] != is_digit[:-1])
+    number_start, number_length = run_edges[::2], run_edges[1::2] - run_edges[::2]
+    invalid_bytes = np.flatnonzero(byte_kinds == _OTHER)
     overlong_numbers = number_start[number_length > DIGITS_MAX]
     error_offsets = invalid_bytes[:1].tolist() + overlong_numbers[:1].tolist()
     if error_offsets:
-        at = min(error_offsets)
-        word_start = max(data.rfind(space, 0, at) for space in (b" ", b"\t", b"\n")) + 1
+        error_offset = min(error_offsets)
+        word_start = max(data.rfind(space, 0, error_offset) for space in (b" ", b"\t", b"\n")) + 1
         word = data[word_start : word_start + 200].split()[0].decode("utf-8", "replace")
         _fail(
             name,
-            line + int(np.searchsorted(newlines, at)),
+            first_line + int(np.searchsorted(newline_offsets, error_offset)),
             f"expected a number from 0 to 10^18, not {word!r:.30}",
         )
     numbers = np.zeros(len(number_start), dtype=np.int64)
     # Convert all numbers together, one digit per iteration.
-    for digit in range(int(number_length.max(initial=0))):
-        unfinished = np.flatnonzero(number_length > digit)
-        numbers[unfinished] = 10 * numbers[unfinished] + (text[number_start[unfinished] + digit] - ord("0"))
-    line_of_number = np.searchsorted(newlines, number_start)
+    for digit_index in range(int(number_length.max(initial=0))):
+        unfinished_indices = np.flatnonzero(number_length > digit_index)
+        digits = text[number_start[unfinished_indices] + digit_index] - ord("0")
+        numbers[unfinished_indices] = 10 * numbers[unfinished_indices] + digits
+    line_of_number = np.searchsorted(newline_offsets, number_start)
     begins_row = np.concatenate(([True], line_of_number[1:] != line_of_number[:-1]))
     row_start = np.flatnonzero(begins_row) if len(number_start) else number_start
-    return _Rows(numbers, np.append(row_start, len(number_start)), line_of_number[row_start] + line)
+    return _Rows(numbers, np.append(row_start, len(number_start)), line_of_number[row_start] + first_line)
 
 
 def _parse_header(rows: _Rows, name: str) -> tuple[int, int, bool, bool]:
-    """The first line: the number of nets and of vertices, and whether nets and vertices are weighted."""
+    """Return (number of nets, number of vertices, nets have weights, vertices have weights)."""
     fields = rows.numbers[: rows.start[1]].tolist() if len(rows.line) else []
     line = rows.line[0] if fields else 1
     if len(fields) not in (2, 3):
@@ -200,44 +210,48 @@ def _parse_header(rows: _Rows, name: str) -> tuple[int, int, bool, bool]:
     return fields[0], fields[1], *FORMATS[format_code]
 
 
-def _nets(rows: _Rows, count: int, vertices: int, weighted: bool, name: str) -> tuple[Ints, Ids, Ints | None]:
-    """The index at which each net's pins begin, the pins numbered from 0, and the nets' weights."""
-    start = rows.start[1 : count + 2]
+def _parse_nets(
+    rows: _Rows, net_count: int, vertex_count: int, has_net_weights: bool, name: str
+) -> tuple[Ints, Ids, Ints | None]:
+    """Return ``net_start``, ``pins`` and ``net_weight``, as in :class:`ParsedHypergraph`."""
+    start = rows.start[1 : net_count + 2]  # skip the header row, and include the end of the last net
     numbers = rows.numbers[start[0] : start[-1]]
     start = start - start[0]
     is_pin = np.ones(len(numbers), dtype=np.bool_)
-    weight = None
-    if weighted:
+    net_weight = None
+    if has_net_weights:
         is_pin[start[:-1]] = False
-        weight = numbers[start[:-1]]
-    too_large = (is_pin & (numbers > vertices)) | (~is_pin & (numbers > WEIGHT_MAX))
+        net_weight = numbers[start[:-1]]
+    too_large = (is_pin & (numbers > vertex_count)) | (~is_pin & (numbers > WEIGHT_MAX))
     out_of_range = (numbers < 1) | too_large
-    numbers_min = 2 if weighted else 1
+    row_length_min = 2 if has_net_weights else 1
     # Each of these two lists holds the first row with that error, or is empty. Row 0 is the header.
     invalid_row = np.searchsorted(start, np.flatnonzero(out_of_range)[:1], side="right").tolist()
-    pinless_row = (np.flatnonzero(np.diff(start) < numbers_min)[:1] + 1).tolist()
+    pinless_row = (np.flatnonzero(np.diff(start) < row_length_min)[:1] + 1).tolist()
     if pinless_row and (not invalid_row or pinless_row[0] <= invalid_row[0]):
         _fail(name, rows.line[pinless_row[0]], "a net without vertices")
     if invalid_row:
-        at = int(np.flatnonzero(out_of_range)[0])
-        maximum = vertices if is_pin[at] else WEIGHT_MAX
-        _fail(name, rows.line[invalid_row[0]], f"expected a number from 1 to {maximum}, not '{numbers[at]}'")
+        invalid_index = int(np.flatnonzero(out_of_range)[0])
+        maximum = vertex_count if is_pin[invalid_index] else WEIGHT_MAX
+        cause = f"expected a number from 1 to {maximum}, not '{numbers[invalid_index]}'"
+        _fail(name, rows.line[invalid_row[0]], cause)
     pins = (numbers[is_pin] - 1).astype(np.int32)
-    if weighted:
-        start = start - np.arange(len(start))  # ``pins`` lacks the weight of each earlier net
-    return start, pins, weight
+    if has_net_weights:
+        # ``pins`` leaves out the weights, so net i begins i places earlier than it does in ``numbers``.
+        start = start - np.arange(len(start))
+    return start, pins, net_weight
 
 
-def _weights(rows: _Rows, first: int, end: int, name: str) -> Ints:
-    """The vertex weights, one per row."""
-    overlong_row = np.flatnonzero(np.diff(rows.start[first : end + 1]) != 1)[:1].tolist()
+def _parse_vertex_weights(rows: _Rows, first_row: int, end_row: int, name: str) -> Ints:
+    """Return the vertex weights, one from each row in ``range(first_row, end_row)``."""
+    overlong_row = np.flatnonzero(np.diff(rows.start[first_row : end_row + 1]) != 1)[:1].tolist()
     if overlong_row:
-        _fail(name, rows.line[first + overlong_row[0]], "expected one vertex weight")
-    weights = rows.numbers[rows.start[first] : rows.start[end]]
+        _fail(name, rows.line[first_row + overlong_row[0]], "expected one vertex weight")
+    weights = rows.numbers[rows.start[first_row] : rows.start[end_row]]
     overweight_row = np.flatnonzero(weights > WEIGHT_MAX)[:1].tolist()
     if overweight_row:
-        expected = f"expected a number from 0 to {WEIGHT_MAX}, not '{weights[overweight_row[0]]}'"
-        _fail(name, rows.line[first + overweight_row[0]], expected)
+        cause = f"expected a number from 0 to {WEIGHT_MAX}, not '{weights[overweight_row[0]]}'"
+        _fail(name, rows.line[first_row + overweight_row[0]], cause)
     return weights
 
 
