@@ -1,9 +1,11 @@
 """States of a single replica in the exhaustive search, and their transitions.
 
-A replica is deterministic, so its inputs determine its state. A :class:`Local` is one node's state: it stores
-these inputs and a key. The key is the part of the replica's state that affects votes, promises and chosen
-values; it omits clocks. Replicas with equal keys count as one state, so each event's effect on a state is
-computed only once.
+A replica is deterministic, so its inputs determine its state. A :class:`Local` is a snapshot of one node. It
+stores the node's inputs, from which a :class:`Run` can rebuild the replica.
+
+A snapshot also has a *key*: the part of the replica's state that affects votes, promises and chosen values.
+Clocks are not part of it. Snapshots with equal keys count as one state, so the search computes the effect of
+an event on that state only once.
 """
 
 from __future__ import annotations
@@ -25,6 +27,7 @@ from consensus.protocol.types import Ballot, NodeId, Slot
 
 START_US: Final = 1_000_000
 WAKES_MAX: Final = 50
+"""The most timer steps in a row, after which a replica is considered stuck."""
 UNHEARD: Final = frozenset((PreVote, PreVoteReply, HeartbeatAck, Nack))
 """Message types that the search leaves out.
 
@@ -52,7 +55,7 @@ class Done(NamedTuple):
 
 
 class Budget(NamedTuple):
-    """Number of a node's campaigns and restarts, which the search bounds."""
+    """How many campaigns (election attempts) and restarts a node has used so far. The search limits both."""
 
     campaigns: int = 0
     restarts: int = 0
@@ -61,13 +64,17 @@ class Budget(NamedTuple):
 class Local:
     """A snapshot of one node's state.
 
-    It keeps no reference to the :class:`Run` that it was taken from.
+    It keeps no reference to the :class:`Run` that it was taken from. If ``disk`` is set, its key includes
+    what a restart would recover from the disk.
 
     Attributes:
         inputs: all inputs since the process started, with their times.
-        records: journal records at the start of the process.
+        records: the journal records that existed when the process started.
+        fresh: whether this is the node's first start.
+        accepted: the ballot of each accepted value, by slot.
         chosen: values that the node considers chosen, by slot.
-        key: identifies the state. If ``disk`` is set, it includes what a restart would recover.
+        ballot: the ballot in which the node leads; None if it does not lead.
+        key: identifies the state.
     """
 
     def __init__(self, run: Run, budget: Budget, disk: bool) -> None:
@@ -80,7 +87,7 @@ class Local:
         self.promised = replica.acceptor.promised
         self.leads = replica.leads
         self.watermark = replica.acceptor.log.watermark
-        self.accepted = {slot: entry.ballot for slot, entry in _entries(replica).items()}
+        self.accepted = {slot: entry.ballot for slot, entry in _entry_by_slot(replica).items()}
         self.preparing = replica.election._ballot if replica.election.phase is Phase.PREPARE else None
         """The ballot for which this node is collecting promises, if any."""
         self.promises = frozenset(replica.election._promises) if self.preparing else frozenset()
@@ -88,22 +95,22 @@ class Local:
         leader = replica.leader
         self.ballot = leader.ballot if leader is not None else None
         self.counting: dict[Slot, frozenset[NodeId]] = {}
-        """Slots in flight that are not chosen yet, with the nodes that have accepted them."""
+        """The slots whose votes this leader is still counting, each with the nodes that accepted it."""
         if leader is not None:
             self.counting = {
                 slot: frozenset(proposal.accepted_by) for slot, proposal in leader.in_flight.items()
             }
         self.may_commit = replica.leader is not None and replica.leader.commit_due_us > 0
-        """Whether this node leads, and has chosen slots that it has not announced yet."""
+        """Whether this node leads, and has yet to announce that some slots are chosen."""
         self.may_campaign = replica.leader is None
-        self.chosen = {slot: entry.value for slot, entry in _entries(replica).items() if entry.chosen}
+        self.chosen = {slot: entry.value for slot, entry in _entry_by_slot(replica).items() if entry.chosen}
         for slot in self.chosen:
             self.counting.pop(slot, None)
-        on_disk = _disk_key(run.records, replica.topology, run.node) if disk else None
-        self.key = (run.node, budget, _key(replica), on_disk)
+        disk_key = _disk_key(run.records, replica.topology, run.node) if disk else None
+        self.key = (run.node, budget, _memory_key(replica), disk_key)
 
     def run(self, topology: Topology) -> Run:
-        """A replica in this state, rebuilt from its inputs."""
+        """Rebuild a replica in this state, by replaying the stored inputs."""
         run = Run(self.node, topology, self.records, self.fresh)
         for now_us, input in self.inputs:
             run.feed(now_us, input)
@@ -113,17 +120,18 @@ class Local:
 class Run:
     """Steps one replica and collects its messages and votes.
 
-    Records are synced immediately. ``found`` is the journal when the process started, and
-    ``records`` is the current journal. ``fresh`` is whether this is the node's first start.
+    Journal records are synced immediately. ``records`` is the node's journal, and grows as the replica
+    writes. ``fresh`` is true if this is the node's first start.
     """
 
     def __init__(self, node: NodeId, topology: Topology, records: tuple[Record, ...], fresh: bool) -> None:
-        recovered = Recovered(1, bootstrap=fresh, learner=False, records=list(records))
+        recovered = Recovered(incarnation=1, bootstrap=fresh, learner=False, records=list(records))
         self.replica = Replica(node, topology, recovered, seed=node)
         self.node = node
         self.fresh = fresh
         self.now_us = START_US
         self.found = records
+        """The journal as it was when the process started."""
         self.records = records
         self.inputs: list[tuple[int, Input]] = []
         self.sends: list[Send] = []
@@ -144,20 +152,21 @@ class Run:
 
     def _step(self, input: Input) -> None:
         replica = self.replica
-        synced = replica.ctx.synced
-        out = replica.step(self.now_us, input)
-        self.sends += out.sends
-        self.unsynced_sends += [send for send in out.sends if send.after <= synced]
-        for append in out.persist:
+        synced_position = replica.ctx.synced
+        output = replica.step(self.now_us, input)
+        self.sends += output.sends
+        # ``send.after`` is the journal position that must be synced before the message may leave.
+        self.unsynced_sends += [send for send in output.sends if send.after <= synced_position]
+        for append in output.persist:
             record = append.record
             self.records = (*self.records, record)
             if isinstance(record, AcceptedValue):
                 self.votes.append(Vote(self.node, record.slot, record.ballot, record.value))
-        if out.persist:
+        if output.persist:
             self._step(Persisted(replica.position))
 
     def wake_until(self, condition: Callable[[], bool]) -> None:
-        """Advance time from wake to wake until ``condition`` holds."""
+        """Advance time from timer to timer until ``condition`` holds."""
         for _ in range(WAKES_MAX):
             if condition():
                 return
@@ -166,10 +175,13 @@ class Run:
 
 
 def begin(node: NodeId, topology: Topology, asks: int, disk: bool) -> Done:
-    """Start a node of a new bank. If it is the first leader, it proposes ``asks`` slots."""
+    """Start a node of a new bank. If it is the first leader, it proposes values for ``asks`` slots.
+
+    ``disk`` is passed to :class:`Local`.
+    """
     first_ballot = Ballot(1, topology.cluster_by_node[node].first_leader)
-    head = SegmentHead(incarnation=1, promised=first_ballot, watermark=0, learner=False)
-    run = Run(node, topology, (head,), fresh=True)
+    segment_head = SegmentHead(incarnation=1, promised=first_ballot, watermark=0, learner=False)
+    run = Run(node, topology, (segment_head,), fresh=True)
     run.feed(START_US, Wake())
     if run.replica.leads:
         for number in range(asks):
@@ -187,13 +199,17 @@ def act(
 ) -> Done:
     """Apply an event to the node state ``local``.
 
-    If ``message`` (sender, content) is given, the event is its arrival. Otherwise ``event`` is "campaign",
-    "commit" (the leader announces chosen slots) or "restart". With ``crash``, the process crashes before any
-    record of the event is synced. A "restart" is a crash between two events. If ``disk`` is set, the new
-    state's key includes the contents of the disk.
+    If ``message`` is given, as (sender, content), the event is its arrival. Otherwise ``event`` is one of:
+
+    * "campaign": the node starts an election.
+    * "commit": the leader announces which slots are chosen.
+    * "restart": the process crashes between two events, and starts again.
+
+    With ``crash``, the process crashes and restarts before any record of the event is synced. If ``disk`` is
+    set, the new state's key includes the contents of the disk.
     """
     run = local.run(topology)
-    sends_before, records_before = len(run.sends), run.records
+    send_count_before, records_before = len(run.sends), run.records
     run.votes, run.unsynced_sends = [], []
     budget = local.budget
     if message is not None:
@@ -207,11 +223,12 @@ def act(
         assert leader is not None
         run.wake_until(lambda: leader.commit_due_us == 0)
     if not crash and event != "restart":
-        return Done(Local(run, budget, disk), _searched_messages(run.sends[sends_before:]), run.votes)
+        return Done(Local(run, budget, disk), _searched_messages(run.sends[send_count_before:]), run.votes)
     budget = budget._replace(restarts=budget.restarts + 1)
-    restarted = Run(local.node, topology, records_before, fresh=False)
-    restarted.feed(run.now_us, Wake())
-    return Done(Local(restarted, budget, disk), _searched_messages(run.unsynced_sends if crash else []), [])
+    restarted_run = Run(local.node, topology, records_before, fresh=False)
+    restarted_run.feed(run.now_us, Wake())
+    sends_before_crash = run.unsynced_sends if crash else []
+    return Done(Local(restarted_run, budget, disk), _searched_messages(sends_before_crash), votes=[])
 
 
 def _propose_slot(run: Run, number: int) -> None:
@@ -228,28 +245,31 @@ def _campaign(run: Run) -> None:
     """The election timeout expires, and another node grants the pre-vote."""
     election = run.replica.election
     run.wake_until(lambda: election.phase is Phase.PREVOTE)
-    other = run.replica.ctx.others[0]
-    reply = PreVoteReply(election._ballot, True, run.replica.acceptor.promised)
-    run.feed(run.now_us, Receive(other, [reply]))
+    peer = run.replica.ctx.others[0]
+    granted_reply = PreVoteReply(election._ballot, True, run.replica.acceptor.promised)
+    run.feed(run.now_us, Receive(peer, [granted_reply]))
 
 
 def _searched_messages(sends: list[Send]) -> list[tuple[NodeId, Message]]:
+    """Convert ``sends`` to (receiver, message) pairs, without the types that the search leaves out."""
     return [(to, send.message) for send in sends if type(send.message) not in UNHEARD for to in send.to]
 
 
 # --- keys ----------------------------------------------------------------------------------
 
 
-def _entries(replica: Replica) -> dict[Slot, Any]:
+def _entry_by_slot(replica: Replica) -> dict[Slot, Any]:
+    """The entries of the replica's log."""
     log = replica.acceptor.log
     slots = range(log.floor + 1, log.last + 1)
     return {slot: entry for slot in slots if (entry := log.get(slot)) is not None}
 
 
-def _key(replica: Replica) -> tuple[Any, ...]:
+def _memory_key(replica: Replica) -> tuple[Any, ...]:
+    """The part of a snapshot's key that describes the running replica."""
     acceptor, election, leader, catchup = replica.acceptor, replica.election, replica.leader, replica.catchup
-    entries = _entries(replica)
-    chosen = {slot for slot, entry in entries.items() if entry.chosen}
+    entries = _entry_by_slot(replica)
+    chosen_slots = {slot for slot, entry in entries.items() if entry.chosen}
     log_key = tuple((slot, entry.ballot, entry.chosen, entry.value) for slot, entry in entries.items())
     election_key = None
     if election.phase is not Phase.IDLE:
@@ -260,8 +280,9 @@ def _key(replica: Replica) -> tuple[Any, ...]:
         election_key = (election.phase, election._ballot, election.target, election.source, promises)
     leader_key = None
     if leader is not None:
+        # Once a slot is chosen, it no longer matters which nodes accepted it.
         proposals = tuple(
-            (slot, proposal.value, () if slot in chosen else tuple(sorted(proposal.accepted_by)))
+            (slot, proposal.value, () if slot in chosen_slots else tuple(sorted(proposal.accepted_by)))
             for slot, proposal in leader.in_flight.items()
         )
         leader_key = (leader.ballot, leader.next_slot, leader.view_slot, leader.commit_due_us > 0, proposals)
@@ -278,9 +299,9 @@ def _key(replica: Replica) -> tuple[Any, ...]:
 
 
 def _disk_key(records: tuple[Record, ...], topology: Topology, node: NodeId) -> tuple[Any, ...]:
-    """The state that a restart would recover."""
+    """The part of a snapshot's key that describes what a restart would recover."""
     recovered = rebuild(
-        Recovered(1, bootstrap=False, learner=False, records=list(records)),
+        Recovered(incarnation=1, bootstrap=False, learner=False, records=list(records)),
         topology,
         topology.cluster_by_node[node],
     )

@@ -1,9 +1,11 @@
 """Detects messages that can no longer have an effect, so that the exhaustive search can discard them.
 
-A message is *spent* if, now and in every later state, its arrival changes nothing at its receiver and causes
-no message that has an effect. This relies on three values that never decrease: a node's promise, its accepted
-ballots, and its watermark (the slot up to which it knows the log is chosen). The search verifies that
-assumption. ``tests/simulation/test_exhaustive.py`` compares searches with and without spent messages.
+A message is *spent* if its arrival can no longer matter, now or in any later state. It changes nothing at its
+receiver, and any reply to it changes nothing either.
+
+The detection assumes that three values of a node never decrease: its promise, its accepted ballots, and its
+watermark (the slot up to which it knows that the log is chosen). The search verifies that assumption. In
+addition, ``tests/simulation/test_exhaustive.py`` compares searches with and without spent messages.
 """
 
 from __future__ import annotations
@@ -29,47 +31,54 @@ from consensus.simulation.small_world import Local
 def spent(source: NodeId, message: Message, target: Local, again: bool) -> bool:
     """Whether ``message`` from ``source`` has no further effect on ``target``.
 
-    ``again`` is true if the target may still restart, and so may forget which slots are chosen.
+    ``target`` is the receiver's state. ``again`` is true if the receiver may still restart, and so may forget
+    which slots are chosen.
     """
+    may_restart = again
     match message:
         case Accept():
-            already_accepted = target.promised == message.ballot == target.accepted.get(message.slot)
+            is_already_accepted = target.promised == message.ballot == target.accepted.get(message.slot)
             return message.ballot < target.promised or (
-                already_accepted and _is_known(message.watermark, target, again)
+                is_already_accepted and _knows_watermark(message.watermark, target, may_restart)
             )
         case Commit() | Heartbeat() | NewViewNotice():
-            is_repeat = message.ballot == target.promised and _is_known(message.watermark, target, again)
+            is_repeat = message.ballot == target.promised and _knows_watermark(
+                message.watermark, target, may_restart
+            )
             return message.ballot < target.promised or is_repeat
         case Prepare():
             return message.ballot < target.promised
         case Promise():
-            return message.ballot != target.preparing or source in target.promises
+            is_collecting_promises = message.ballot == target.preparing
+            return not is_collecting_promises or source in target.promises
         case Accepted():
-            acceptors = target.counting.get(message.slot)
+            acceptors = target.counting.get(message.slot)  # None unless votes for the slot are being counted
             return message.ballot != target.ballot or acceptors is None or source in acceptors
         case Chosen():
-            all_known = all(entry.slot in target.chosen for entry in message.entries)
-            return all_known and not again and message.checkpoint <= target.watermark
+            knows_all_entries = all(entry.slot in target.chosen for entry in message.entries)
+            return knows_all_entries and not may_restart and message.checkpoint <= target.watermark
     return False
 
 
 def unwanted(message: Message, target: Local, sender: Local, again: bool) -> bool:
     """Whether a Fetch or Prepare would only produce an answer that ``sender`` no longer needs.
 
-    ``again`` is true if a node may still restart.
+    ``target`` and ``sender`` are the states of the two nodes. ``again`` is true if a node may still restart.
     """
     match message:
         case Fetch():
-            return message.last <= sender.watermark and not again
+            has_all_requested_slots = message.last <= sender.watermark
+            return has_all_requested_slots and not again
         case Prepare():
-            return sender.preparing != message.ballot and target.promised == message.ballot
+            has_stopped_preparing = sender.preparing != message.ballot
+            return has_stopped_preparing and target.promised == message.ballot
     return False
 
 
 QUESTIONS: Final = (Fetch, Prepare)
-"""The message types that :func:`unwanted` examines."""
+"""The types of the requests that :func:`unwanted` examines."""
 
 
-def _is_known(watermark: Slot, target: Local, may_restart: bool) -> bool:
+def _knows_watermark(watermark: Slot, target: Local, may_restart: bool) -> bool:
     """Whether ``target`` knows that the log is chosen up to ``watermark``, and cannot forget it."""
     return watermark <= (0 if may_restart else target.watermark)

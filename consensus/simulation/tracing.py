@@ -1,8 +1,11 @@
 """Records a simulated run in the trace format of real banks, so that the same viewer can play it.
 
 Times are virtual and start in the year 2000. Slots, elections and their messages are traced by the same code
-as on real nodes (:mod:`consensus.trace.slottrace`). Other messages are traced too, since a run is short.
-Tracing does not change a run.
+as on real nodes (:mod:`consensus.trace.slottrace`). The remaining messages are traced too, which is
+affordable because a run is short. Tracing does not change a run.
+
+The trace format has short keys: ``k`` is the kind of event, ``n`` the node, ``s`` a slot, ``b`` a ballot,
+``m`` the type of a message and ``mid`` its id.
 """
 
 from __future__ import annotations
@@ -37,17 +40,23 @@ from consensus.trace.slottrace import SlotTrace
 T0_US: Final = 946_684_800_000_000
 """2000-01-01, UTC."""
 WINDOW_US: Final = 100_000
-"""Interval between the ``agg`` events, which report the status of every node."""
+"""Interval between the ``agg`` (aggregate) events, which report the status of every node."""
 TX_MAX: Final = 8
 """Maximum number of transactions traced per message; each gets its own event."""
 CONNECTION: Final = "sim"
-_NAMES: Final[dict[type[Message], str]] = {
+"""The name of every connection between nodes. It is part of each message id."""
+_TRACE_LEVEL: Final = 1
+"""The level of detail at which replicas are traced. Level 1 includes slots and transactions."""
+_WHOLE_BANK: Final = 0
+"""The node id of an event that concerns the bank as a whole."""
+_NAME_BY_MESSAGE_TYPE: Final[dict[type[Message], str]] = {
     **paxos.TRACE_NAMES,
     **txn.TRACE_NAMES,
     **migration.TRACE_NAMES,
 }
 _SLOT_EVENTS: Final = frozenset(("paxos.accepted", "paxos.chosen", "paxos.applied"))
 _TX_IN_SLOT_EVENTS: Final = frozenset(("tx.apply", "tx.lock"))
+"""Events of a transaction that occur while a slot is applied."""
 _UNTRACED: Final = frozenset((paxos.HeartbeatAck,))
 """Not traced: these make up half of all messages, and the viewer does not show them."""
 _encode: Final = msgspec.json.Encoder().encode
@@ -65,7 +74,7 @@ class Tracer:
 
     Args:
         topology: the run's topology.
-        seed: the run's seed, which is part of its name.
+        seed: the run's seed, which becomes part of the run's name in the trace.
         write: called with each line of the trace, without the newline.
     """
 
@@ -73,22 +82,23 @@ class Tracer:
         self._write = write
         self._numbering = trace.Numbering()
         self._causes = Causes()
-        self._clusters = topology.cluster_by_node
-        self._sequence = dict.fromkeys(topology.nodes, 0)
+        self._cluster_by_node = topology.cluster_by_node
+        self._sequence_by_node = dict.fromkeys(topology.nodes, 0)
         self._life_by_node: dict[NodeId, int] = {}
         """For each node that is up, how many times its process has started."""
         self._now_us = 0
         self._next_status_us = 0
         self._sent_counts: Counter[tuple[NodeId, NodeId]] = Counter()
+        """The number of messages sent on each link (source, target)."""
         self._slot_traces: dict[NodeId, SlotTrace] = {}
         self._election_traces: dict[NodeId, ElectionTrace] = {}
-        self._submitted: dict[tuple[NodeId, str], int] = {}
+        self._submitted_at_us: dict[tuple[NodeId, str], int] = {}
         """The arrival time of each unanswered transaction, by (node, transaction)."""
-        plain = trace.plain_topology(topology.clusters)
-        head = trace.header(run=f"sim-{seed}", source="sim", t0=T0_US, topology=plain, seed=seed)
-        self._write(_encode(head))
+        plain_topology = trace.plain_topology(topology.clusters)
+        header = trace.header(run=f"sim-{seed}", source="sim", t0=T0_US, topology=plain_topology, seed=seed)
+        self._write(_encode(header))
 
-    # --- clock of the events ---------------------------------------------------------------
+    # --- the clock that SlotTrace and ElectionTrace read -----------------------------------
 
     def wall_us(self) -> int:
         return T0_US + self._now_us
@@ -102,33 +112,35 @@ class Tracer:
         """Record the trace events of a node's step."""
         self._now_us = world.now_us
         if node.replica is not None:
-            node.replica.trace_level = 1
+            node.replica.trace_level = _TRACE_LEVEL
         self._write_process_changes(world)
         for event in events:
             kind, fields = event.kind, event.fields
             if kind in _SLOT_EVENTS:
+                # SlotTrace measures the rate of slots. Count each slot once, when it is accepted.
                 self._slot_traces[node.id].passed(1 if kind == "paxos.accepted" else 0)
                 self._slot_traces[node.id].on_event(kind, fields, everything=True)
             elif kind in ELECTION_EVENTS:
                 self._election_traces[node.id].on_event(kind, fields)
             else:
                 if kind in _TX_IN_SLOT_EVENTS:
-                    self._slot_traces[node.id].touched(fields["s"], 1)
+                    self._slot_traces[node.id].touched(fields["s"], _TRACE_LEVEL)
                 elif kind == "tx.submit":
-                    self._submitted.setdefault((node.id, fields["tx"]), world.now_us)
-                self._write_event(node.id, kind, 0, fields)
+                    self._submitted_at_us.setdefault((node.id, fields["tx"]), world.now_us)
+                self._write_event(node.id, kind, min_level=0, fields=fields)
         if world.now_us >= self._next_status_us:
             self._next_status_us = world.now_us + WINDOW_US
             self._write_statuses(world)
 
     def replied(self, world: Watched, node: NodeId, message: Message) -> None:
-        """A node replies to a client; the reply is traced even if the client never receives it."""
+        """Trace a node's reply to a client, even if the client never receives it."""
         if not isinstance(message, Replies):
             return
         for number, outcome in zip(message.numbers, message.outcomes, strict=True):
             tx = str(TxId(message.session, number))
-            submitted_us = self._submitted.pop((node, tx), None)
+            submitted_us = self._submitted_at_us.pop((node, tx), None)
             if submitted_us is not None:
+                # Status 0 means committed. Any other status is the reason for an abort.
                 fields = {
                     "tx": tx,
                     "outcome": "aborted" if outcome.status else "committed",
@@ -137,19 +149,22 @@ class Tracer:
                     "s": outcome.slot,
                     "b": list(outcome.ballot),
                 }
-                self._write_event(node, "tx.reply", 0, fields)
+                self._write_event(node, "tx.reply", min_level=0, fields=fields)
 
     def sent(
         self, world: Watched, source: NodeId, to: NodeId, data: bytes, message: Message, lost: bool
     ) -> int:
-        """Trace a sent message, which will not arrive if ``lost`` is set. Returns its number on the link."""
+        """Trace a sent message, and return its sequence number on the link from ``source`` to ``to``.
+
+        ``data`` is the encoded message. If ``lost`` is set, the message will not arrive.
+        """
         self._now_us = world.now_us
         self._sent_counts[source, to] += 1
         number = self._sent_counts[source, to]
-        kind = type(message)
-        if kind in ELECTION_KINDS:
+        message_type = type(message)
+        if message_type in ELECTION_KINDS:
             self._election_traces[source].sent(to, _message_id(source, to, number), data)
-        elif kind in SLOT_KINDS:
+        elif message_type in SLOT_KINDS:
             self._slot_traces[source].sent(to, CONNECTION, [data], number)
         else:
             self._write_message("msg.send", source, source, to, number, message, len(data))
@@ -158,13 +173,13 @@ class Tracer:
         return number
 
     def received(self, world: Watched, source: NodeId, to: NodeId, message: Message, number: int) -> None:
-        """A message arrives, before it is processed."""
+        """Trace the arrival of a message. Call this before the receiver processes it."""
         self._now_us = world.now_us
         self._write_process_changes(world)
-        kind = type(message)
-        if kind in ELECTION_KINDS:
+        message_type = type(message)
+        if message_type in ELECTION_KINDS:
             self._election_traces[to].received(source, _message_id(source, to, number), message)
-        elif kind in SLOT_KINDS:
+        elif message_type in SLOT_KINDS:
             self._slot_traces[to].received(source, CONNECTION, [message], number)
         else:
             self._write_message("msg.recv", to, source, to, number, message, len(codec.encode(message)))
@@ -172,12 +187,12 @@ class Tracer:
     def lost(
         self, world: Watched, source: NodeId, to: NodeId, data: bytes, message: Message, number: int, why: str
     ) -> None:
-        """A message is lost, or arrives at a node that is down."""
+        """Trace a message that is lost, or that arrives at a node that is down."""
         self._now_us = world.now_us
-        kind = type(message)
-        if kind in ELECTION_KINDS:
+        message_type = type(message)
+        if message_type in ELECTION_KINDS:
             self._election_traces[source].lost(to, data, why)
-        elif kind in SLOT_KINDS:
+        elif message_type in SLOT_KINDS:
             self._slot_traces[source].lost(to, data, why)
         else:
             self._write_message("msg.drop", source, source, to, number, message, len(data), why)
@@ -186,12 +201,14 @@ class Tracer:
         """Write a caption for what follows."""
         self._now_us = world.now_us
         self._write_process_changes(world)
-        self._write_event(0, "mark", 0, {"text": text})
+        self._write_event(_WHOLE_BANK, "mark", min_level=0, fields={"text": text})
 
     def violated(self, world: Watched, name: str, detail: str) -> None:
         """Trace a broken invariant. This is the last event of a failing run."""
         self._now_us = world.now_us
-        self._write_event(0, "check", 0, {"name": name, "ok": False, "detail": detail[:500]})
+        self._write_event(
+            _WHOLE_BANK, "check", min_level=0, fields={"name": name, "ok": False, "detail": detail[:500]}
+        )
 
     # --- writing ---------------------------------------------------------------------------
 
@@ -203,19 +220,28 @@ class Tracer:
         to: NodeId,
         number: int,
         message: Message,
-        size: int,
+        size_bytes: int,
         why: str | None = None,
     ) -> None:
-        """Trace a message that is not about a slot or an election. Each transaction in it gets one event."""
+        """Trace a message that is not about a slot or an election. Each transaction in it gets one event.
+
+        ``reporter`` is the node that records the event: the sender or the receiver.
+        """
         if type(message) in _UNTRACED:
             return
-        fields = {"mid": _message_id(source, to, number), "n": source, "to": to, "bytes": size, "why": why}
-        fields["m"] = _NAMES.get(type(message), "")
+        fields = {
+            "mid": _message_id(source, to, number),
+            "n": source,
+            "to": to,
+            "bytes": size_bytes,
+            "why": why,
+        }
+        fields["m"] = _NAME_BY_MESSAGE_TYPE.get(type(message), "")
         rows = getattr(message, "rows", ()) if isinstance(message, txn.TxnMessage) else ()
-        ids = [str(TxId(row.session, row.number)) for row in islice(rows, TX_MAX)]
-        tx_fields = [{"tx": tx} for tx in ids] or [{}]  # a message without transactions gets one event
+        tx_ids = [str(TxId(row.session, row.number)) for row in islice(rows, TX_MAX)]
+        tx_fields = [{"tx": tx} for tx in tx_ids] or [{}]  # a message without transactions gets one event
         for tx_field in tx_fields:
-            self._write_event(reporter, kind, 0, {**fields, **tx_field})
+            self._write_event(reporter, kind, min_level=0, fields={**fields, **tx_field})
 
     def _write_process_changes(self, world: Watched) -> None:
         """Write which processes have started or crashed since the last step."""
@@ -226,18 +252,18 @@ class Tracer:
                 continue
             if traced_life is not None:
                 del self._life_by_node[node.id]
-                self._write_event(node.id, "node.down", 0, {})
+                self._write_event(node.id, "node.down", min_level=0, fields={})
             if current_life is not None:
                 self._life_by_node[node.id] = current_life
                 self._begin_process(node.id)
-                self._write_event(node.id, "node.up", 0, {})
+                self._write_event(node.id, "node.up", min_level=0, fields={})
 
     def _begin_process(self, node: NodeId) -> None:
         """Create the trace state for a node's new process."""
         write = partial(self._write_event, node)
-        others = tuple(member for member in self._clusters[node].members if member != node)
+        others = tuple(member for member in self._cluster_by_node[node].members if member != node)
         self._slot_traces[node] = SlotTrace(node, others, write, _ignore_dropped, self)
-        self._slot_traces[node].watched(1)
+        self._slot_traces[node].watched(_TRACE_LEVEL)
         self._election_traces[node] = ElectionTrace(node, write, _ignore_dropped, self)
 
     def _write_statuses(self, world: Watched) -> None:
@@ -247,26 +273,28 @@ class Tracer:
                 continue
             status = inspect.status(node.replica)
             nodes[str(node.id)] = {name: status[name] for name in trace.NODE_STATUS if name in status}
-        self._write_event(0, "agg", 0, {"window": WINDOW_US // 1_000, "nodes": nodes})
+        self._write_event(
+            _WHOLE_BANK, "agg", min_level=0, fields={"window": WINDOW_US // 1_000, "nodes": nodes}
+        )
 
     def _write_event(
         self, node: NodeId, kind: str, min_level: int, fields: Mapping[str, Any], ts: int = 0
     ) -> int:
         """Write an event, and return its sequence number on ``node``.
 
-        Node 0 stands for the bank as a whole. ``min_level``, the event's minimum trace level, is ignored.
+        ``ts`` is the event's time; 0 means now. ``min_level`` is ignored: it exists because SlotTrace and
+        ElectionTrace pass the lowest trace level at which the event is wanted.
         """
-        # The trace format's keys: k is the kind, n the node, inc the incarnation, ts the time, cl the
-        # cluster, and ns the node's sequence number.
+        # More keys of the format: inc is the incarnation, cl the cluster, and ns the node's sequence number.
         event: dict[str, Any] = {"k": kind, "n": node, "inc": 1, "ts": ts or self.wall_us()}
-        if node:
-            self._sequence[node] += 1
-            event |= {"cl": self._clusters[node].id, "ns": self._sequence[node]}
+        if node != _WHOLE_BANK:
+            self._sequence_by_node[node] += 1
+            event |= {"cl": self._cluster_by_node[node].id, "ns": self._sequence_by_node[node]}
         event |= {name: value for name, value in fields.items() if value is not None}
         event = self._numbering.number(event)
         self._causes.link(event)
         self._write(_encode(event))
-        return self._sequence.get(node, 0)
+        return self._sequence_by_node.get(node, 0)
 
 
 def _message_id(source: NodeId, to: NodeId, number: int) -> str:
@@ -274,7 +302,10 @@ def _message_id(source: NodeId, to: NodeId, number: int) -> str:
 
 
 def _ignore_dropped(min_level: int) -> None:
-    """Do not count events that the rate limits drop. Those limits are the same as on a real node."""
+    """Callback for an event that a rate limit drops. It does nothing, so drops are not counted.
+
+    The rate limits are the same as on a real node.
+    """
 
 
 @contextmanager
@@ -285,5 +316,5 @@ def tracing(path: Path, topology: Topology, seed: int) -> Iterator[Tracer]:
         OSError: the file cannot be written.
     """
     # Leave the file name and time out of the gzip header, so that the same run gives the same bytes.
-    with path.open("wb") as raw, gzip.GzipFile("", "wb", fileobj=raw, mtime=0) as file:
-        yield Tracer(topology, seed, lambda line: file.write(line + b"\n"))
+    with path.open("wb") as raw_file, gzip.GzipFile("", "wb", fileobj=raw_file, mtime=0) as gzip_file:
+        yield Tracer(topology, seed, lambda line: gzip_file.write(line + b"\n"))

@@ -1,8 +1,14 @@
 """Invariants over all clusters: they agree on every outcome, and no money is lost or created.
 
-Each cluster's model (``model.Bank``) reports the effects of its log here; replicas are not inspected. The
-rules are those of atomic commitment (Gray and Lamport, *Consensus on Transaction Commit*, 2006, section 2):
-no two clusters decide a transaction differently, and a commit requires that every cluster is prepared.
+Each cluster's model (``model.Bank``) reports the effects of its log to :class:`WholeBank`, which does not
+inspect replicas. It checks the two rules of atomic commitment (Gray and Lamport, *Consensus on Transaction
+Commit*, 2006, section 2):
+
+* No two clusters decide a transaction differently.
+* A transaction commits only if every cluster in it is prepared.
+
+A transaction may be tried more than once. Each *attempt* is identified by its coordinator and by the slot in
+which the coordinator prepared it.
 
 Accounts migrate in batches. The source cluster *flips* a batch when it gives up the accounts, and the
 destination *activates* it when it starts to serve them. An *audit cut* is a consistent snapshot of the money
@@ -26,7 +32,8 @@ class WholeBankError(AssertionError):
 class Part(NamedTuple):
     """One cluster's part of a prepared transaction.
 
-    ``legs`` has flat (account, delta) pairs. ``after`` has each account's (version, balance) after a commit.
+    Both fields are flattened pairs. ``legs`` is (account, balance change, account, balance change, ...).
+    ``after`` holds the version and balance that each account will have if the transaction commits.
     """
 
     legs: tuple[int, ...]
@@ -42,7 +49,10 @@ class Carried(NamedTuple):
 
 
 class WholeBank:
-    """Decisions, owners and money of all clusters. ``committed`` and ``aborted`` count decisions."""
+    """Tracks the two-phase commit decisions, the account owners and the money of all clusters.
+
+    ``committed`` and ``aborted`` count decisions. ``money`` is the total that the bank must always hold.
+    """
 
     def __init__(self, topology: Topology) -> None:
         self.clusters = frozenset(cluster.id for cluster in topology.clusters)
@@ -57,49 +67,60 @@ class WholeBank:
         self._aborted_attempts: set[tuple[TxId, ClusterId, int]] = set()
         """Attempts (transaction, coordinator, attempt slot) that a participant aborted."""
         self._client_outcomes: dict[TxId, Any] = {}
+        """The first outcome that a client received for each transaction."""
         self._evicted_by: dict[TxId, set[ClusterId]] = {}
-        """Clusters that evicted a transaction's session while its client still used it."""
-        self._parts: dict[TxId, dict[ClusterId, Part]] = {}
-        self._unapplied: dict[tuple[TxId, ClusterId], int] = {}
+        """Clusters that evicted a transaction's session while the client was still using that session."""
+        self._prepared_parts: dict[TxId, dict[ClusterId, Part]] = {}
+        self._unapplied_changes: dict[tuple[TxId, ClusterId], int] = {}
         """The balance change that a participant has yet to apply, by (committed transaction, participant)."""
         self.ended: dict[ClusterId, dict[TxId, Any]] = {}
-        """All outcomes (``model.Verdict``) by cluster."""
+        """For each cluster, the outcome (``model.Verdict``) of each transaction that finished there."""
         self.moved = 0
         """Number of accounts that have migrated."""
-        self._owner: dict[AccountId, tuple[ClusterId, int]] = {}
+        self._owner_and_epoch: dict[AccountId, tuple[ClusterId, int]] = {}
         """(owner, epoch) of each account that has migrated. The owner is 0 while the account is in flight."""
         self._migrating_batches: dict[tuple[ClusterId, int], tuple[ClusterId, dict[AccountId, Carried]]] = {}
+        """(destination, accounts) of each batch in flight. A batch's id is (source cluster, number)."""
         self._audit_reports: dict[int, dict[ClusterId, AuditReport]] = {}
-        self._last_cut = 0
-        """Number of the last cut that was counted."""
+        """The reports of incomplete cuts, by cut number and cluster."""
+        self._last_cut_number = 0
+        """Identifies the last cut whose total was checked."""
 
     @property
     def in_flight(self) -> int:
         """Net balance change of committed transactions that participants have not applied yet."""
-        return sum(self._unapplied.values())
+        return sum(self._unapplied_changes.values())
 
     # --- decisions -------------------------------------------------------------------
 
     def prepared(self, cluster: ClusterId, tx: TxId, part: Part) -> None:
-        self._parts.setdefault(tx, {})[cluster] = part
+        """Record that ``cluster`` has prepared its part of ``tx``."""
+        self._prepared_parts.setdefault(tx, {})[cluster] = part
 
     def decided(
-        self, own: ClusterId, tx: TxId, at: int, commit: bool, legs: dict[ClusterId, tuple[int, ...]]
+        self,
+        coordinator: ClusterId,
+        tx: TxId,
+        attempt_slot: int,
+        commit: bool,
+        legs: dict[ClusterId, tuple[int, ...]],
     ) -> dict[ClusterId, Part]:
-        """Record that the coordinator ``own`` decided the attempt that it prepared in slot ``at``.
+        """Record that ``coordinator`` decided the attempt that it prepared in ``attempt_slot``.
 
         ``legs`` holds the transaction's legs by cluster. Returns the prepared parts by cluster.
 
         Raises:
             WholeBankError: an earlier decision differs, or this is a commit and a cluster is not prepared.
         """
-        # If another cluster has evicted the outcome, the transaction may run again and end differently.
-        evicted_elsewhere = self._evicted_by.get(tx, {own}) != {own}
-        if evicted_elsewhere:
+        # If another cluster has evicted the session, the transaction may run again with a different outcome.
+        # The new decision then replaces the old one.
+        is_evicted_elsewhere = self._evicted_by.get(tx, {coordinator}) != {coordinator}
+        if is_evicted_elsewhere:
             self._is_committed[tx] = commit
         first_decision = self._is_committed.setdefault(tx, commit)
-        parts = self._parts.get(tx, {})
-        if first_decision != commit or (commit and (tx, own, at) in self._aborted_attempts):
+        parts = self._prepared_parts.get(tx, {})
+        commits_aborted_attempt = commit and (tx, coordinator, attempt_slot) in self._aborted_attempts
+        if first_decision != commit or commits_aborted_attempt:
             raise WholeBankError(f"{tx} commits and aborts")
         if not commit:
             self.aborted += 1
@@ -111,38 +132,38 @@ class WholeBank:
                 raise WholeBankError(f"{tx} commits although cluster {cluster} is not prepared")
             if part.legs != expected_legs:
                 raise WholeBankError(f"{tx}: cluster {cluster} prepared {part.legs}, not {expected_legs}")
-            if cluster != own:
-                self._unapplied[tx, cluster] = sum(expected_legs[1::2])
+            if cluster != coordinator:
+                self._unapplied_changes[tx, cluster] = sum(expected_legs[1::2])  # the balance changes
         return parts
 
     def settled(self, cluster: ClusterId, tx: TxId, attempt: tuple[ClusterId, int], commit: bool) -> None:
-        """A participant applied the decision on ``attempt`` (coordinator and attempt slot).
+        """Record that the participant ``cluster`` applied the decision on ``attempt`` (coordinator, slot).
 
         Raises:
             WholeBankError: the coordinator decided differently, or the participant commits twice.
         """
-        self._parts[tx].pop(cluster, None)
+        self._prepared_parts[tx].pop(cluster, None)
         if commit:
             if not self._is_committed.get(tx):
                 raise WholeBankError(
                     f"{tx} commits in cluster {cluster} without a decision of its coordinator"
                 )
-            if self._unapplied.pop((tx, cluster), None) is None:
+            if self._unapplied_changes.pop((tx, cluster), None) is None:
                 raise WholeBankError(f"{tx} commits twice in cluster {cluster}")
-        elif (tx, cluster) in self._unapplied:
+        elif (tx, cluster) in self._unapplied_changes:
             raise WholeBankError(f"{tx} is committed, but aborts in cluster {cluster}")
         else:
             self._aborted_attempts.add((tx, *attempt))
 
     def outcome_received(self, tx: TxId, verdict: Any) -> None:
-        """A client received the outcome of ``tx``.
+        """Record that a client received ``verdict`` as the outcome of ``tx``.
 
         Raises:
-            WholeBankError: the cluster that owned the paying account earlier reported a different outcome.
+            WholeBankError: a former owner of the paying account gave the client a different outcome.
         """
-        first = self._client_outcomes.setdefault(tx, verdict)
-        if first != verdict and tx not in self._evicted_by:
-            raise WholeBankError(f"a client received {first} for {tx}, and then {verdict}")
+        first_verdict = self._client_outcomes.setdefault(tx, verdict)
+        if first_verdict != verdict and tx not in self._evicted_by:
+            raise WholeBankError(f"a client received {first_verdict} for {tx}, and then {verdict}")
 
     told = outcome_received  # its name in an earlier release
 
@@ -151,28 +172,30 @@ class WholeBank:
         for tx, verdict in self._client_outcomes.items():
             if not verdict.status or tx in self._evicted_by:  # status 0 means committed
                 continue
-            for cluster, ended in self.ended.items():
-                if tx in ended and not ended[tx].status:
+            for cluster, verdict_by_tx in self.ended.items():
+                if tx in verdict_by_tx and not verdict_by_tx[tx].status:
                     raise WholeBankError(
                         f"a client received {verdict} for {tx}, which committed in cluster {cluster}"
                     )
 
-    def forget(self, own: ClusterId, session: SessionId, numbers: Iterable[int]) -> None:
-        """Record that cluster ``own`` evicted a session whose outcomes the client may still ask for.
+    def forget(self, cluster: ClusterId, session: SessionId, numbers: Iterable[int]) -> None:
+        """Record that ``cluster`` evicted a session whose outcomes the client may still ask for.
+
+        ``numbers`` identifies the transactions with these outcomes within the session.
 
         The cluster refuses the session from then on, which is checked elsewhere. But if the paying account
         migrates, its new owner does not get these outcomes and may run the transactions again. Exactly-once
         execution is guaranteed only while the session is stored (``docs/fault-model.md``).
         """
         for number in numbers:
-            self._evicted_by.setdefault(TxId(session, number), set()).add(own)
+            self._evicted_by.setdefault(TxId(session, number), set()).add(cluster)
 
     # --- migrations --------------------------------------------------------------------
 
     def left(
         self, batch: tuple[ClusterId, int], destination: ClusterId, accounts: dict[AccountId, Carried]
     ) -> None:
-        """The source flipped a batch.
+        """Record that the source cluster flipped a batch, so that its accounts are now in flight.
 
         Raises:
             WholeBankError: the source does not own all the accounts, or the batch was flipped before.
@@ -180,17 +203,17 @@ class WholeBank:
         if batch in self._migrating_batches:
             raise WholeBankError(f"batch {batch} is flipped twice")
         source, _ = batch
-        for account, carried in accounts.items():
-            owner, epoch = self._owner.get(account, (source, 0))
-            if (owner, epoch + 1) != (source, carried.epoch):
+        for account, contents in accounts.items():
+            owner, epoch = self._owner_and_epoch.get(account, (source, 0))
+            if (owner, epoch + 1) != (source, contents.epoch):
                 raise WholeBankError(f"cluster {source} flips account {account} of cluster {owner}")
-            self._owner[account] = (0, epoch)
+            self._owner_and_epoch[account] = (0, epoch)  # no owner while in flight
         self._migrating_batches[batch] = (destination, accounts)
 
     def arrived(
         self, batch: tuple[ClusterId, int], destination: ClusterId, accounts: dict[AccountId, Carried]
     ) -> None:
-        """The destination activated a batch.
+        """Record that the destination cluster activated a batch, and now owns its accounts.
 
         Raises:
             WholeBankError: no such batch was flipped to it, or the contents differ.
@@ -201,45 +224,47 @@ class WholeBank:
             )
         del self._migrating_batches[batch]
         self.moved += len(accounts)
-        for account, carried in accounts.items():
-            self._owner[account] = (destination, carried.epoch)
+        for account, contents in accounts.items():
+            self._owner_and_epoch[account] = (destination, contents.epoch)
 
     # --- money -----------------------------------------------------------------------
 
     def cut(self, report: AuditReport) -> None:
-        """A replica reported an audit cut.
+        """Record a replica's report of an audit cut. Once all clusters have reported, check the total.
 
         Raises:
             WholeBankError: replicas of a cluster report differently, or the total is wrong.
         """
-        if report.number <= self._last_cut:
+        if report.number <= self._last_cut_number:
             return
         reports = self._audit_reports.setdefault(report.number, {})
         if reports.setdefault(report.cluster, report) != report:
             raise WholeBankError(f"cut {report.number}: two reports of cluster {report.cluster}")
         if reports.keys() == self.clusters:
-            counted, _ = total(reports.values())
-            if counted != self.money:
-                raise WholeBankError(f"cut {report.number} counts {counted}, not {self.money}")
+            counted_money, _ = total(reports.values())
+            if counted_money != self.money:
+                raise WholeBankError(f"cut {report.number} counts {counted_money}, not {self.money}")
             self.cuts += 1
-            self._last_cut = report.number
+            self._last_cut_number = report.number
             self._audit_reports = {
-                number: pending for number, pending in self._audit_reports.items() if number > report.number
+                number: later_reports
+                for number, later_reports in self._audit_reports.items()
+                if number > report.number
             }
 
-    def at_rest(self, balances: int) -> None:
+    def at_rest(self, total_balance: int) -> None:
         """Run the final checks, once all activity has ceased.
 
-        ``balances`` is the sum over all clusters.
+        ``total_balance`` is the sum of the balances in all clusters.
 
         Raises:
             WholeBankError: money or accounts are still in flight, the sum is wrong, or a client received an
                 abort for a committed transaction.
         """
         self._check_aborts()
-        if self._unapplied:
-            raise WholeBankError(f"committed, but not in every cluster: {sorted(self._unapplied)}")
+        if self._unapplied_changes:
+            raise WholeBankError(f"committed, but not in every cluster: {sorted(self._unapplied_changes)}")
         if self._migrating_batches:
             raise WholeBankError(f"flipped, but not activated: {self._migrating_batches}")
-        if balances != self.money:
-            raise WholeBankError(f"the bank holds {balances}, not {self.money}")
+        if total_balance != self.money:
+            raise WholeBankError(f"the bank holds {total_balance}, not {self.money}")

@@ -1,7 +1,7 @@
 """A simulated run: processes the event queue, injects faults, starts audits and migrations.
 
-A run is a function of its :class:`Config`. Each cluster has its own checker and clients; the attribute
-``whole`` checks the invariants that span clusters.
+A run is fully determined by its :class:`Config`. Each cluster has its own clients and invariant checker. The
+invariants that span clusters are checked by ``World.whole``, a ``WholeBank``.
 """
 
 from __future__ import annotations
@@ -48,12 +48,12 @@ class World(Hosts):
     # --- running ---------------------------------------------------------------------
 
     def run(self, steps: int, end_us: int = FAR_US) -> None:
-        """Process events until ``steps`` steps are done in total, or ``end_us`` has passed.
+        """Process events until the replicas have made ``steps`` steps in total, or time passes ``end_us``.
 
         Raises:
             Violation: an invariant is broken.
         """
-        queue = self._queue  # a heap, ordered by the time at which an event is due
+        queue = self._queue  # a heap; queue[0][0] is the due time of the next event
         while self.steps < steps and queue[0][0] <= end_us:
             self.events += 1
             due_us, _, action, argument = heappop(queue)
@@ -66,21 +66,21 @@ class World(Hosts):
 
         Returns False if it does not hold within ``within_us``.
         """
-        end = self.now_us + within_us
+        end_us = self.now_us + within_us
         while not condition():
-            if self.now_us >= end:
+            if self.now_us >= end_us:
                 return False
             self.run_for(look_us)
         return True
 
     def run_for(self, duration_us: int) -> None:
         """Process the events of the next ``duration_us``."""
-        end = self.now_us + duration_us
-        self.run(STEPS_MAX, end)
-        self.now_us = end
+        end_us = self.now_us + duration_us
+        self.run(STEPS_MAX, end_us)
+        self.now_us = end_us
 
     def _queue_next_fault(self) -> None:
-        """Queue the next fault of the schedule; one at a time keeps the queue short."""
+        """Queue the next fault of the schedule. Queuing one fault at a time keeps the queue short."""
         fault = next(self._faults, None)
         if fault is not None:
             self.push(fault.at_us, self._inject, fault)
@@ -92,7 +92,8 @@ class World(Hosts):
     def _audit(self, number: int) -> None:
         """Start audit ``number`` at one cluster, unless the faults have ended.
 
-        The other clusters join the audit when they receive that cluster's messages.
+        An audit takes a *cut*, a consistent snapshot of all money. The other clusters join the audit when
+        they receive the first cluster's messages.
         """
         if self.injector.ended:
             return
@@ -116,15 +117,18 @@ class World(Hosts):
             return
         rng, clusters = self._migration_rng, self.config.topology.clusters
         source, destination = rng.pick(clusters), rng.pick(clusters)
+        # If the same cluster was picked twice, nothing migrates this time.
         source_members = source.members if source is not destination else ()
         for member in source_members:
             replica = self.nodes[member].replica
             if replica is None or not replica.leads or replica.frozen:
                 continue
-            owned = sorted(replica.machine.state.accounts)
-            if owned:
-                chosen = {rng.pick(owned) for _ in range(rng.between(1, 4))}
-                self.step(self.nodes[member], Move(PLAN, part, destination.id, tuple(sorted(chosen))))
+            owned_accounts = sorted(replica.machine.state.accounts)
+            if owned_accounts:
+                accounts_to_move = {rng.pick(owned_accounts) for _ in range(rng.between(1, 4))}
+                self.step(
+                    self.nodes[member], Move(PLAN, part, destination.id, tuple(sorted(accounts_to_move)))
+                )
                 break
         self.push(self.now_us + self.config.move_every_us, self._move, part + 1)
 
@@ -135,7 +139,7 @@ class World(Hosts):
 
     @property
     def trace_hash(self) -> str:
-        """Hash of all inputs and outputs so far."""
+        """Hash of all inputs and outputs of the replicas so far."""
         self._hash.update(self._pending_hash)
         self._pending_hash.clear()
         return self._hash.hexdigest()

@@ -1,9 +1,9 @@
 """A cluster for the site's stepping page, on which a visitor decides which message arrives when.
 
-A *move* is one action of the visitor, such as delivering a message or restarting a node. As in the exhaustive
-search, three rules let a small set of moves reach everything that can go wrong:
+A *move* is one action of the visitor, such as delivering a message or restarting a node. A few kinds of move
+are enough to reach everything that can go wrong, because the cluster behaves as in the exhaustive search:
 
-* A sent message may arrive now, later, twice or never. So delivery does not remove it.
+* A sent message may arrive now, later, twice or never. So it remains available after it is delivered.
 * A node's clock advances only by the moves of that node, so any timer may be early or late.
 * All writes are synced before the next move, unless the node crashes in between.
 """
@@ -30,16 +30,18 @@ from consensus.simulation.stepping.film import Film
 from consensus.simulation.stepping.unchecked import Unchecked
 
 CLIENT: Final = b"client".ljust(16, b".")
+"""The session id of the only client."""
 ACCOUNTS: Final = 10
 BALANCE: Final = 100
 WAKES_MAX: Final = 200
+"""The most timer steps in a row, after which a node is considered stuck."""
 NODES: Final = 3
 _CONNECTION: Final = 1
-"""The client's connection, which is the default of :meth:`ManualCluster.request`."""
+"""The id of the client's connection. :meth:`ManualCluster.request` uses this id by default."""
 
 
 class MoveError(Exception):
-    """The move is not possible now. The message has no final period; the caller adds it."""
+    """The move is not possible now. The error text has no final period; the caller adds one."""
 
 
 class BrokenError(Exception):
@@ -49,7 +51,8 @@ class BrokenError(Exception):
 class Sent(NamedTuple):
     """A sent message.
 
-    ``name`` is like ``1-2 Accept``, or ``1-2 Accept 2`` for the second one on that link.
+    ``name`` identifies it in moves. The first Accept from node 1 to node 2 is named ``1-2 Accept``, and the
+    second ``1-2 Accept 2``.
     """
 
     name: str
@@ -59,10 +62,13 @@ class Sent(NamedTuple):
 
 
 class SteppedCluster(ManualCluster):
-    """Three nodes. n1 leads, and has proposed a payment that no other node has received yet.
+    """A cluster of three nodes, called n1, n2 and n3.
 
-    ``checked`` enables the invariant checks of simulated runs. They are off when a rule is switched off, so
-    that the cluster continues until the damage is visible. ``filmed`` records a trace of the moves.
+    At the start, n1 leads and has proposed a payment that no other node has received yet.
+
+    ``checked`` enables the invariant checks of simulated runs. Callers disable them when the visitor switches
+    off a safety rule, so that the cluster continues until the damage is visible. With ``filmed``, a trace of
+    the moves is recorded in ``film``.
     """
 
     TOPOLOGY = topology_of(NODES, ACCOUNTS, BALANCE)
@@ -72,19 +78,19 @@ class SteppedCluster(ManualCluster):
         self.film: Film | None = None
         self._step_events: list[Event] = []
         self._step_messages: list[Flight] = []
-        """Events and messages of the current step."""
+        """The messages of the current replica step. ``_step_events`` holds its trace events."""
         self._clocks: dict[NodeId, int] = {}
-        """The time of each node. It is empty during the setup, when all nodes share one clock."""
+        """The time of each node. Empty during the setup in ``__init__``, when all nodes share one clock."""
         self.sent: list[Sent] = []
-        """All distinct messages, oldest first."""
+        """All distinct messages that were sent, oldest first."""
         self.effects: list[str] = []
         """Sentences that describe the effects of the current move."""
         self.chosen: dict[Slot, dict[bytes, NodeId]] = {}
-        """By slot: each value that some node has considered chosen, and the first such node."""
+        """By slot: each value that some node has considered chosen, and the node that did so first."""
         self.answered = False
         """Whether a client has received an outcome."""
-        self._meanings: set[tuple[NodeId, NodeId, object]] = set()
-        """(source, target, :func:`meaning_of`) of each message in ``sent``, to detect duplicates."""
+        self._sent_keys: set[tuple[NodeId, NodeId, object]] = set()
+        """(source, target, :func:`meaning_of` the message) of each entry in ``sent``, to skip duplicates."""
         self.acting = (1, False)
         """The node that makes the current move, and whether that move restarts it."""
         self.payments: list[Item] = []
@@ -94,7 +100,7 @@ class SteppedCluster(ManualCluster):
         self.run(ms=25)
         self._clocks = dict.fromkeys(self.nodes, self.now_us)
         self.in_flight.clear()
-        self.watch = self._note
+        self.watch = self._record_note
         if filmed:
             self.film = Film(self.topology, self.nodes)
         for node in self.nodes:
@@ -112,19 +118,19 @@ class SteppedCluster(ManualCluster):
         return checker_class(topology, cluster, self.whole)
 
     def end_move(self) -> None:
-        """Hook for checks that run after a whole move instead of each step; may raise BrokenError."""
+        """Hook for checks that run once per move, not after each replica step. It may raise BrokenError."""
 
     # --- moves -------------------------------------------------------------------------
 
     def deliver(self, name: str, crash: bool = False) -> None:  # type: ignore[override]
         """Deliver the message ``name``. With ``crash``, the receiver crashes before it syncs its disk."""
-        selected = next((sent for sent in self.sent if sent.name == name), None)
-        if selected is None:
+        sent_message = next((sent for sent in self.sent if sent.name == name), None)
+        if sent_message is None:
             raise MoveError(f"No such message was sent: {name}")
         if self.film is not None:
-            self.film.received(selected.source, selected.target, selected.message)
-        self._check_accept(selected)
-        self.receive(Flight(selected.source, selected.target, selected.message), crash)
+            self.film.received(sent_message.source, sent_message.target, sent_message.message)
+        self._check_incoming_accept(sent_message)
+        self.receive(Flight(sent_message.source, sent_message.target, sent_message.message), crash)
 
     def receive(self, flight: Flight, crash: bool = False) -> None:
         """Deliver a message. With ``crash``, the receiver crashes before it syncs its disk."""
@@ -136,7 +142,7 @@ class SteppedCluster(ManualCluster):
             self._run_due_events(flight.target)
 
     def stand(self, node: NodeId) -> None:
-        """The election timeout of ``node`` expires, and another node grants the pre-vote."""
+        """Make ``node`` stand for election: its election timeout expires, and a peer grants the pre-vote."""
         replica = self.replica(node)
         self.acting = (node, False)
         if replica.leader is not None:
@@ -146,8 +152,8 @@ class SteppedCluster(ManualCluster):
             node, lambda: self.replica(node).leader is not None or election.phase is not Phase.IDLE
         )
         if election.phase is Phase.PREVOTE:
-            granted = PreVoteReply(election._ballot, True, replica.acceptor.promised)
-            self.step(node, Receive(replica.ctx.others[0], [granted]))
+            granted_reply = PreVoteReply(election._ballot, True, replica.acceptor.promised)
+            self.step(node, Receive(replica.ctx.others[0], [granted_reply]))
             self._run_due_events(node)
 
     def announce(self, node: NodeId) -> None:
@@ -174,7 +180,8 @@ class SteppedCluster(ManualCluster):
         leader = self.replica(node).leader
         if leader is None:
             raise MoveError(f"n{node} does not lead: a client would ask another node")
-        self.payments.append(Item(len(self.payments) + 1, (payer, -amount, payee, amount)))
+        payment_number = len(self.payments) + 1
+        self.payments.append(Item(payment_number, (payer, -amount, payee, amount)))
         self._submit_last_payment(node, leader.next_slot)
 
     def retry(self, node: NodeId) -> None:
@@ -187,7 +194,7 @@ class SteppedCluster(ManualCluster):
     def _submit_last_payment(self, node: NodeId, next_slot_before: Slot) -> None:
         """Send the last payment to ``node``. Run until that node proposes it, answers, or steps down."""
         self.acting = (node, False)
-        answers_before = len(self.answers.get(_CONNECTION, ()))
+        answer_count_before = len(self.answers.get(_CONNECTION, ()))
         self.request(node, Submit(CLIENT, 0, self.payments[-1:]))
         self._run_due_events(node)
 
@@ -196,7 +203,7 @@ class SteppedCluster(ManualCluster):
             return (
                 leader is None
                 or leader.next_slot > next_slot_before
-                or len(self.answers.get(_CONNECTION, ())) > answers_before
+                or len(self.answers.get(_CONNECTION, ())) > answer_count_before
             )
 
         self._wake_until(node, is_handled)
@@ -235,20 +242,21 @@ class SteppedCluster(ManualCluster):
         raise AssertionError(f"n{node}: the condition did not come true")
 
     def _send(self, flight: Flight) -> None:
+        """Add a message to ``sent``, unless it is a duplicate or of a type that the search leaves out."""
         if not self._clocks:  # still in the setup
             super()._send(flight)
             return
         source, target, message = flight
-        meaning = (source, target, meaning_of(message))
-        if type(message) in UNHEARD or meaning in self._meanings:
+        message_key = (source, target, meaning_of(message))
+        if type(message) in UNHEARD or message_key in self._sent_keys:
             return
-        self._meanings.add(meaning)
+        self._sent_keys.add(message_key)
         kind = type(message).__name__
-        earlier_of_kind = sum(
+        earlier_count = sum(
             (sent.source, sent.target, type(sent.message)) == (source, target, type(message))
             for sent in self.sent
         )
-        name = f"{source}-{target} {kind}" + (f" {earlier_of_kind + 1}" if earlier_of_kind else "")
+        name = f"{source}-{target} {kind}" + (f" {earlier_count + 1}" if earlier_count else "")
         self.sent.append(Sent(name, source, target, message))
         self._step_messages.append(flight)
 
@@ -269,28 +277,29 @@ class SteppedCluster(ManualCluster):
             BrokenError: two values are chosen for one slot, or an account has paid twice.
         """
         replica = self.replica(node)
-        for account, requested in self._requested_sums().items():
+        for account, requested_total in self._requested_total_by_account().items():
             balance = replica.machine.state.accounts[account].balance
-            if balance < BALANCE - requested:
-                paid = BALANCE - balance
+            if balance < BALANCE - requested_total:
+                paid_total = BALANCE - balance
                 raise BrokenError(
-                    f"Account {account} has paid {paid} at n{node}. Its client asked for {requested}."
+                    f"Account {account} has paid {paid_total} at n{node}."
+                    f" Its client asked for {requested_total}."
                 )
         log = replica.acceptor.log
         for slot in range(log.floor + 1, log.last + 1):
             entry = log.get(slot)
             if entry is None or not entry.chosen:
                 continue
-            values = self.chosen.setdefault(slot, {})
-            values.setdefault(entry.value, node)
-            if len(values) > 1:
-                (first_value, first_node), (second_value, second_node) = list(values.items())[:2]
+            first_node_by_value = self.chosen.setdefault(slot, {})
+            first_node_by_value.setdefault(entry.value, node)
+            if len(first_node_by_value) > 1:
+                (first_value, first_node), (second_value, second_node) = list(first_node_by_value.items())[:2]
                 raise BrokenError(
                     f"Slot {slot} has two values: “{words.value(first_value)}” for n{first_node},"
                     f" “{words.value(second_value)}” for n{second_node}.{self._harm_to_client}"
                 )
 
-    def _check_accept(self, sent: Sent) -> None:
+    def _check_incoming_accept(self, sent: Sent) -> None:
         """Detect an Accept that would replace a chosen value, before the core's own assertions reject it.
 
         Raises:
@@ -313,15 +322,16 @@ class SteppedCluster(ManualCluster):
             " A client was told that its payment is committed, and it can be lost." if self.answered else ""
         )
 
-    def _requested_sums(self) -> dict[AccountId, int]:
+    def _requested_total_by_account(self) -> dict[AccountId, int]:
         """For each account, the total that the client has asked it to pay."""
-        sums: dict[AccountId, int] = {}
+        total_by_account: dict[AccountId, int] = {}
         for payment in self.payments:
             payer, amount = payment.legs[0], payment.legs[3]  # legs: (payer, -amount, payee, amount)
-            sums[payer] = sums.get(payer, 0) + amount
-        return sums
+            total_by_account[payer] = total_by_account.get(payer, 0) + amount
+        return total_by_account
 
-    def _note(self, note: Note) -> None:
+    def _record_note(self, note: Note) -> None:
+        """Describe an output of a node (a journal record, a trace event or a reply) in ``effects``."""
         text = ""
         if note.kind == "persist":
             text = words.record(note.what)

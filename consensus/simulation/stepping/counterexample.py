@@ -24,22 +24,24 @@ MOVE_NAMES = {"campaign": "stand", "commit": "announce", "restart": "restart", "
 """Maps the names of the search's events to the names of moves."""
 
 
-def moves_of(way: Sequence[Event], cluster: SteppedCluster | None = None) -> list[str]:
-    """Convert the path ``way`` to moves, under the rules that are currently on.
+def moves_of(path: Sequence[Event], cluster: SteppedCluster | None = None) -> list[str]:
+    """Convert a search's ``path`` to moves, under the safety rules that are currently switched on.
 
-    The moves are played on ``cluster``, which must be fresh (default: three nodes). The last move is returned
-    but not played, since it causes the violation.
+    The moves are played on ``cluster``, which must be in its initial state. The default is a new cluster of
+    three nodes. The last move is returned but not played, since it causes the violation.
 
     Raises:
         LookupError: the stepped cluster did not send a message of the path.
     """
     cluster = cluster or SteppedCluster(checked=False)
+    # The two-phase commit search runs on TwoClusters itself, so its messages match byte for byte.
     match_exactly = isinstance(cluster, TwoClusters)
     key_of = encode if match_exactly else _match_key
+    # Unlike the Paxos search, a plain stepped cluster uses one slot to open its client's session.
     slot_shift = 0 if isinstance(cluster, SearchedCluster) else 1
     moves: list[str] = []
-    for event in way:
-        is_last = event is way[-1]
+    for event in path:
+        is_last = event is path[-1]
         if event.message is None:
             move_name = MOVE_NAMES[event.name]
             if not is_last:
@@ -47,35 +49,36 @@ def moves_of(way: Sequence[Event], cluster: SteppedCluster | None = None) -> lis
             moves.append(f"{move_name} {event.node}")
             continue
         wanted_key = encode(event.message) if match_exactly else _match_key(event.message, slot_shift)
-        names = [
+        matching_names = [
             sent.name
             for sent in cluster.sent
             if (sent.source, sent.target) == (event.source, event.node) and key_of(sent.message) == wanted_key
         ]
-        if not names:
+        if not matching_names:
             raise LookupError(f"n{event.source} sent no {event.message} to n{event.node}")
         if not is_last:
-            cluster.deliver(names[0], event.crash)
-        moves.append(f"deliver {names[0]}{' crash' if event.crash else ''}")
+            cluster.deliver(matching_names[0], event.crash)
+        moves.append(f"deliver {matching_names[0]}{' crash' if event.crash else ''}")
     return moves
 
 
-def _match_key(message: Message, shift: int = 0) -> tuple[Any, ...]:
+def _match_key(message: Message, slot_shift: int = 0) -> tuple[Any, ...]:
     """A key for matching a message of the search with one of the stepped cluster.
 
-    ``shift`` is added to slot numbers, because the stepped cluster may be one slot ahead: it used one to open
-    its client's session.
+    ``slot_shift`` is added to slot numbers, because the stepped cluster may be one slot ahead of the search.
     """
     if isinstance(message, Commit | Heartbeat | NewViewNotice):
-        return (Heartbeat, message.ballot, message.watermark + shift)
+        # All three announce a watermark (the slot up to which the log is chosen), so they count as one type.
+        return (Heartbeat, message.ballot, message.watermark + slot_shift)
     slot = getattr(message, "slot", None)
-    return (type(message), getattr(message, "ballot", None), None if slot is None else slot + shift)
+    return (type(message), getattr(message, "ballot", None), None if slot is None else slot + slot_shift)
 
 
 class StepBefore(NamedTuple):
     """The moves before a violation, and the last move, which causes it.
 
-    ``hash`` identifies the state before the last move. ``searched`` and ``commit`` are arguments for
+    ``hash`` identifies the state before the last move. ``searched`` (the number of slots in the search) and
+    ``commit`` (whether it searched two-phase commit) are arguments for
     :func:`~consensus.simulation.stepping.play.play`.
     """
 
@@ -94,8 +97,10 @@ def search_of(scope: str, on_progress: Callable[[Found], None]) -> Search | Comm
 def step_before(search: Search | CommitSearch, rule: str = "") -> StepBefore:
     """Convert the violation that ``search`` found into moves. ``rule`` was switched off during the search."""
     is_commit_search = isinstance(search, CommitSearch)
+    # ``asks`` is the number of slots that a Paxos search proposes.
     searched_slots = 1 if is_commit_search else SCOPES[search.found.scope].asks
     with switched_off(rule):
-        *moves, last = moves_of(search.way, begin("", commit=is_commit_search, searched=searched_slots))
+        cluster = begin(rule="", commit=is_commit_search, searched=searched_slots)
+        *moves, last_move = moves_of(search.way, cluster)
     view = play(moves, rule, commit=is_commit_search, searched=searched_slots)
-    return StepBefore(moves, last, view.hash, searched_slots, is_commit_search)
+    return StepBefore(moves, last_move, view.hash, searched_slots, is_commit_search)

@@ -29,12 +29,13 @@ from consensus.simulation.tracing import Tracer
 from consensus.simulation.world import World
 
 SLOTS_SHOWN: Final = 6
+"""How many slots of each node's log the page shows."""
 MOVES_MAX: Final = 100
-CRASH: Final = " crash"
+CRASH_SUFFIX: Final = " crash"
 """Suffix of a move after which the receiver crashes before it syncs its disk."""
-Pending = tuple[int, int, Callable[[Any], None], Any]
-"""An event of the world's queue: time, order, callback and its argument."""
-_NODE_EVENTS: Final = {
+QueuedEvent = tuple[int, int, Callable[[Any], None], Any]
+"""An event of the world's queue: (due time, tie-breaker, callback, the callback's argument)."""
+_MOVE_BY_NODE_CALLBACK: Final = {
     "_wake": "timer",
     "_synced": "written",
     "_checkpoint": "checkpoint",
@@ -42,13 +43,14 @@ _NODE_EVENTS: Final = {
     "_end_turn": "turn",
     "_disconnect": "disconnect",
 }
-"""Maps the names of the simulator's callbacks for one node to the names of their moves."""
+"""The move name for each simulator callback that concerns a single node."""
 
 
 class FailedRun(msgspec.Struct, frozen=True):
     """The data to replay a run.
 
-    Event number ``event`` breaks ``invariant``. ``rule`` names the safety rule that was switched off, if any.
+    ``schedule`` lists its faults, and ``steps`` is its length in replica steps. ``event`` is the number of
+    the event that breaks ``invariant``. ``rule`` names the safety rule that was switched off, if any.
     """
 
     seed: int
@@ -61,6 +63,7 @@ class FailedRun(msgspec.Struct, frozen=True):
 
 
 def failed_run(failure: Failure, rule: str = "") -> FailedRun:
+    """Extract the data for a replay from the report of a failure."""
     schedule = msgspec.convert(failure.schedule, list[Fault])
     return FailedRun(
         failure.seed, failure.steps, failure.event, failure.invariant, schedule, failure.scenario, rule
@@ -71,7 +74,7 @@ class PausedError(Exception):
     """Raised to stop the run once all of the visitor's moves are made."""
 
 
-class _Effects:
+class _EffectCollector:
     """Takes the place of a tracer, and collects sentences that describe the effects of a move."""
 
     def __init__(self) -> None:
@@ -96,58 +99,60 @@ class _Effects:
 class SteppedWorld(World):
     """Runs normally until just before event number ``event``.
 
-    From then on, ``choose`` returns the move to make next, or raises an exception to stop.
+    From then on, ``choose_move`` returns the move to make next, or raises an exception to stop.
     """
 
-    def __init__(self, config: Config, event: int, choose: Callable[[SteppedWorld], str]) -> None:
+    def __init__(self, config: Config, event: int, choose_move: Callable[[SteppedWorld], str]) -> None:
         super().__init__(config)
-        self._pause_at = event - 1
-        self._choose = choose
+        self._events_before_pause = event - 1
+        self._choose_move = choose_move
 
     def run(self, steps: int, end_us: int = FAR_US) -> None:
-        queue = self._queue
+        queue = self._queue  # a heap; queue[0][0] is the due time of the next event
         while self.steps < steps and queue[0][0] <= end_us:
-            if self.events >= self._pause_at:
-                self._make_move(self._choose(self))
+            if self.events >= self._events_before_pause:
+                self._make_move(self._choose_move(self))
             else:
                 self.events += 1
-                at, _, callback, argument = heappop(queue)
-                self.now_us = max(at, self.now_us)
+                due_us, _, callback, argument = heappop(queue)
+                self.now_us = max(due_us, self.now_us)
                 callback(argument)
 
     # --- moves -------------------------------------------------------------------------
 
-    def waiting(self) -> dict[str, Pending]:
+    def next_events(self) -> dict[str, QueuedEvent]:
         """The events that may happen next, keyed by the names of their moves, in the order of the queue."""
-        by_name: dict[str, Pending] = {}
-        for pending in sorted(self._queue, key=lambda pending: pending[:2]):  # by time and order
-            name = self._move_name(pending)
-            if not name or (name in by_name and name.startswith("timer ")):
+        event_by_move: dict[str, QueuedEvent] = {}
+        # Sort by due time and tie-breaker.
+        for queued_event in sorted(self._queue, key=lambda queued_event: queued_event[:2]):
+            name = self._move_name(queued_event)
+            is_repeated_timer = name in event_by_move and name.startswith("timer ")
+            if not name or is_repeated_timer:
                 continue
             # Later events with the same name get the suffixes 2, 3 and so on.
             number = 1
-            while (unique_name := name if number == 1 else f"{name} {number}") in by_name:
+            while (unique_name := name if number == 1 else f"{name} {number}") in event_by_move:
                 number += 1
-            by_name[unique_name] = pending
-        return by_name
+            event_by_move[unique_name] = queued_event
+        return event_by_move
 
-    def _move_name(self, pending: Pending) -> str:
+    def _move_name(self, queued_event: QueuedEvent) -> str:
         """The name of the move that triggers an event.
 
-        It is empty for an obsolete event (such as a timer of a crashed process), unless that event is next in
-        the queue.
+        The name is empty for a stale event, such as a timer of a crashed process. But the event at the head
+        of the queue always gets a name.
         """
-        _, _, callback, argument = pending
+        _, _, callback, argument = queued_event
         callback_name = callback.__name__
-        if callback_name in _NODE_EVENTS:
-            node, life = argument[:2]
+        if callback_name in _MOVE_BY_NODE_CALLBACK:
+            node, life = argument[:2]  # ``life`` was the node's start count when the event was queued
             is_stale = node.life != life or node.replica is None
             if callback_name == "_wake":
                 fires_at_us = argument[2]
                 is_stale = is_stale or fires_at_us != node.wake_us  # another timer took its place
-            if is_stale and pending is not self._queue[0]:
+            if is_stale and queued_event is not self._queue[0]:
                 return ""
-            return f"{_NODE_EVENTS[callback_name]} {node.id}"
+            return f"{_MOVE_BY_NODE_CALLBACK[callback_name]} {node.id}"
         if callback_name in ("_deliver", "_store_idle"):
             source, target, message, _ = argument
             return f"deliver {source}-{target} {type(decoded(message)[0]).__name__}"
@@ -161,24 +166,28 @@ class SteppedWorld(World):
             return f"client {argument.number}"
         if callback_name == "_inject":
             return f"fault {argument.kind.replace('_', '-')}"
-        # All remaining callbacks end a fault.
-        return {"_audit": "audit", "_move": "migrate"}.get(callback_name, "heal")
+        if callback_name == "_audit":
+            return "audit"
+        if callback_name == "_move":
+            return "migrate"
+        return "heal"  # all remaining callbacks end a fault
 
     def _make_move(self, move: str) -> None:
-        """Make a move. An unknown one raises LookupError."""
-        name, _, rest = move.partition(" ")
-        if name == "restart" and rest.isdigit() and int(rest) in self.nodes:
-            self._restart(self.nodes[int(rest)])
+        """Make a move. An unknown move raises LookupError."""
+        verb, _, operands = move.partition(" ")
+        if verb == "restart" and operands.isdigit() and int(operands) in self.nodes:
+            self._restart(self.nodes[int(operands)])
             return
-        pending = self.waiting()[move.removesuffix(CRASH)]
-        self._queue.remove(pending)
+        queued_event = self.next_events()[move.removesuffix(CRASH_SUFFIX)]
+        self._queue.remove(queued_event)
         heapify(self._queue)
         self.events += 1
-        at, _, callback, argument = pending
-        self.now_us = max(self.now_us, at)
+        due_us, _, callback, argument = queued_event
+        self.now_us = max(self.now_us, due_us)
         callback(argument)
-        if move.endswith(CRASH) and name in ("deliver", "request"):
-            receiver = argument[1] if name == "deliver" else argument[0]
+        if move.endswith(CRASH_SUFFIX) and verb in ("deliver", "request"):
+            # The argument starts with (source, target) for a delivery, and with the target for a request.
+            receiver = argument[1] if verb == "deliver" else argument[0]
             self._restart(self.nodes[receiver])
 
     def _restart(self, node: SimNode) -> None:
@@ -187,42 +196,41 @@ class SteppedWorld(World):
         self.boot(node)
 
 
-def play_run(run: FailedRun, ask: Callable[[], list[str]], tracer: Tracer | None = None) -> View:
-    """Replay ``run`` up to the event before the violation, then call ``ask`` for the moves and make them.
+def play_run(run: FailedRun, get_moves: Callable[[], list[str]], tracer: Tracer | None = None) -> View:
+    """Replay ``run`` up to the event before the violation, then make the moves from ``get_moves()``.
 
-    ``ask`` is not called if the run ends earlier, which can happen when the code has changed since the
+    ``get_moves`` is not called if the run ends earlier, which can happen when the code has changed since the
     failure.
     """
     turns: list[Turn] = []
     moves: list[str] | None = None
-    effects = _Effects()
+    effects = _EffectCollector()
     world: SteppedWorld | None = None
 
-    def choose(stepped: SteppedWorld) -> str:
+    def choose_move(paused_world: SteppedWorld) -> str:
         nonlocal moves, world
         if moves is None:  # the first call: the run has reached the event before the violation
-            world = stepped
-            moves = ask()[:MOVES_MAX]
+            world = paused_world
+            moves = get_moves()[:MOVES_MAX]
             if tracer is None:
-                stepped.tracer = effects  # type: ignore[assignment]
-            for node in stepped.nodes.values():
+                paused_world.tracer = effects  # type: ignore[assignment]
+            for node in paused_world.nodes.values():
                 if node.replica is not None:
                     node.replica.trace_level = 1
-        elif turns:
+        elif turns:  # the previous move is complete
             turns[-1].effects, effects.sentences = effects.sentences, []
         if len(turns) == len(moves):
             raise PausedError
-        turns.append(Turn(moves[len(turns)], [], []))
+        turns.append(Turn(moves[len(turns)], effects=[], sent=[]))
         return turns[-1].move
 
     end: End = "over"
     reason = "The run ends here, and every invariant holds."
-    begin = partial(SteppedWorld, event=run.event, choose=choose)
+    create_world = partial(SteppedWorld, event=run.event, choose_move=choose_move)
     with switched_off(run.rule):
         try:
-            final_world, violation = play(
-                config_of(run.seed, run.schedule, run.scenario), run.steps, tracer, COMMITS, begin=begin
-            )
+            config = config_of(run.seed, run.schedule, run.scenario)
+            final_world, violation = play(config, run.steps, tracer, COMMITS, begin=create_world)
             if violation is not None:
                 end, reason = "broken", f"{violation.invariant}: {violation.detail}"
                 if tracer is not None:
@@ -230,10 +238,11 @@ def play_run(run: FailedRun, ask: Callable[[], list[str]], tracer: Tracer | None
             if turns:
                 turns[-1].effects = effects.sentences
         except PausedError:
-            end, reason = "", ""
+            end, reason = "", ""  # the run can continue
         except LookupError as error:
-            end, reason = "impossible", f"“{str(error.args[0])[:60]}” cannot happen now."
-        if world is None:
+            move_excerpt = str(error.args[0])[:60]
+            end, reason = "impossible", f"“{move_excerpt}” cannot happen now."
+        if world is None:  # the run never paused
             assert isinstance(final_world, SteppedWorld)
             world = final_world
             reason = f"The run no longer reaches the event that this link refers to. {reason}"
@@ -241,23 +250,26 @@ def play_run(run: FailedRun, ask: Callable[[], list[str]], tracer: Tracer | None
 
 
 def _view(run: FailedRun, world: SteppedWorld, turns: list[Turn], end: End, reason: str) -> View:
-    waiting = {} if end else world.waiting()
+    """Describe the world for the page, with each possible move listed under its message or node, if any."""
+    event_by_move = {} if end else world.next_events()
     moves_by_node: dict[NodeId, list[str]] = {node: [] for node in world.nodes}
     messages: list[MessageView] = []
     other_moves: list[str] = []
-    for move, (_, _, callback, argument) in waiting.items():
-        name, _, rest = move.partition(" ")
-        if name == "deliver":
-            source, target, message = argument[0], argument[1], decoded(argument[2])[0]
+    for move, (_, _, callback, argument) in event_by_move.items():
+        verb, _, operands = move.partition(" ")
+        if verb == "deliver":
+            source, target, payload, _ = argument
+            message = decoded(payload)[0]
             text = words.message(message)
             messages.append(MessageView(move, source, target, type(message).__name__, text, arrived=0))
-        elif name == "request":
+        elif verb == "request":
             target, connection, requests = argument
             text = " ".join(map(words.message, requests))
             client = world.client_of(connection)
+            # A negative source marks a client.
             messages.append(MessageView(move, -client, target, type(requests[0]).__name__, text, arrived=0))
-        elif callback.__name__ in _NODE_EVENTS:
-            node_id = int(rest.split(" ")[0])
+        elif callback.__name__ in _MOVE_BY_NODE_CALLBACK:
+            node_id = int(operands.split(" ")[0])
             moves_by_node[node_id].append(move)
         else:
             other_moves.append(move)
@@ -265,6 +277,7 @@ def _view(run: FailedRun, world: SteppedWorld, turns: list[Turn], end: End, reas
         node_view(node, world.nodes[node].replica, [*moves, f"restart {node}"], SLOTS_SHOWN)
         for node, moves in moves_by_node.items()
     ]
-    next_move = next((name for name, pending in waiting.items() if pending is world._queue[0]), "")
+    queue_head_moves = (move for move, event in event_by_move.items() if event is world._queue[0])
+    next_move = next(queue_head_moves, "")
     run_view = RunView(run.seed, world.events, world.now_us / 1e3, next_move, other_moves, run.invariant)
     return with_hash(View(nodes, messages, turns, end, reason, run=run_view))

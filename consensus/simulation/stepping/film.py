@@ -1,6 +1,7 @@
 """Records a visitor's moves on a stepped cluster as a trace, which the site's trace viewer can play.
 
-In the trace, the moves are one second apart.
+A move is one action of the visitor, such as delivering a message. It may cause several steps of a replica. In
+the trace, the moves are one second apart.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from consensus.simulation.tracing import Tracer
 
 MOVE_US: Final = 1_000_000
 STEP_US: Final = 20_000
-"""Time between two steps of one move."""
+"""Time in the trace between two replica steps of one move."""
 
 
 class Film:
@@ -31,31 +32,34 @@ class Film:
         self.now_us = 0
         self.nodes = nodes
         self.lines: list[bytes] = []
+        """The trace so far, as lines of JSON."""
         self._move_count = 0
         self._message_numbers: dict[tuple[NodeId, NodeId, int], int] = {}
-        """Each sent message's number in the trace, by (source, target, ``id()`` of the message)."""
-        self._tracer = Tracer(topology, 0, self.lines.append)
+        """The tracer's sequence number for each sent message, by (source, target, ``id(message)``)."""
+        self._tracer = Tracer(topology, seed=0, write=self.lines.append)
 
     def begin_move(self, caption: str) -> None:
+        """Advance the time to the start of the next move, and record its caption."""
         self._move_count += 1
         self.now_us = max(self.now_us + STEP_US, self._move_count * MOVE_US)
         self._tracer.mark(self, caption)
 
-    def stepped(self, node: NodeId, events: list[Event], leaving: list[Flight]) -> None:
+    def stepped(self, node: NodeId, events: list[Event], sent_messages: list[Flight]) -> None:
         """Record a node's step, with its events and the messages that it sent."""
         self.now_us += STEP_US
         self._tracer.stepped(self, self.nodes[node], events)
-        for source, target, message in leaving:
+        for source, target, message in sent_messages:
             number = self._tracer.sent(self, source, target, encode(message), message, lost=False)
             self._message_numbers[source, target, id(message)] = number
 
     def received(self, source: NodeId, target: NodeId, message: Message) -> None:
+        """Record the arrival of a message."""
         self.now_us += STEP_US
-        self._tracer.received(
-            self, source, target, message, self._message_numbers[source, target, id(message)]
-        )
+        number = self._message_numbers[source, target, id(message)]
+        self._tracer.received(self, source, target, message, number)
 
     def replied(self, node: NodeId, message: Message) -> None:
+        """Record a node's reply to the client."""
         self._tracer.replied(self, node, message)
 
     def end(self, reason: str) -> None:

@@ -1,11 +1,11 @@
 """Plays a visitor's moves on a stepped cluster, deterministically, and describes the resulting state.
 
-Moves, as written in the page's URL:
+These are the moves, as written in the URL of the site's stepping page. n1 means node 1.
 
-  deliver 1-2 Accept [crash]   a message arrives; ``crash``: the receiver crashes before it syncs its disk
+  deliver 1-2 Accept [crash]   n1's Accept arrives at n2; with ``crash``, n2 crashes before it syncs its disk
   stand 2                      n2 stands for election
   announce 1                   the leader n1 announces up to which slot the log is chosen
-  wait 2                       ten seconds pass at n2 (two clusters)
+  wait 2                       ten seconds pass at n2 (only when stepping through two-phase commit)
   restart 3                    n3 crashes and starts again from its disk
   retry 1                      the client resends its last payment to n1
   pay 1 3-4 5                  a client asks n1 to move 5 from account 3 to account 4
@@ -32,6 +32,9 @@ AMOUNT_MAX: Final = 1_000
 _NODE_MOVES: Final = ("stand", "announce", "restart", "retry", "wait")
 """The moves whose only argument is a node."""
 _MESSAGE_NAME: Final = re.compile(r"\d-\d [A-Za-z]+( \d+)?")
+"""Source, target and type of a message, and a number if it is not the first of its type on that link."""
+_PAYMENT: Final = re.compile(r"(\d) (\d{1,4})-(\d{1,4}) (\d{1,4})")
+"""The operands of a ``pay`` move: node, payer, payee and amount."""
 
 
 def play(
@@ -43,9 +46,10 @@ def play(
         rule: name of the safety rule to switch off; "" for none.
         filmed: also record a trace.
         commit: use two clusters, to show two-phase commit. A two-phase commit ``rule`` implies this.
-        searched: if nonzero, use the exhaustive search's initial state and checks, with this many slots.
+        searched: if nonzero, use the initial state and the checks of the exhaustive search, in which the
+            leader has proposed this many slots.
 
-    With every rule on, a view whose ``end`` is ``broken`` shows a bug in the core.
+    If the returned view has ``end == "broken"`` although every rule is on, the replica code has a bug.
     """
     with switched_off(rule):
         cluster = begin(rule, filmed, commit, searched)
@@ -54,7 +58,7 @@ def play(
         reason = ""
         for move in moves[:MOVES_MAX]:
             cluster.effects = []
-            sent_before = len(cluster.sent)
+            sent_count_before = len(cluster.sent)
             if cluster.film is not None:
                 cluster.film.begin_move(words.move_in_words(move))
             try:
@@ -68,7 +72,8 @@ def play(
                 end = "broken"
                 detail = f": {error}" if str(error) else ""
                 reason = f"A node found that it contradicts itself{detail}."
-            turns.append(Turn(move, cluster.effects, [sent.name for sent in cluster.sent[sent_before:]]))
+            new_message_names = [sent.name for sent in cluster.sent[sent_count_before:]]
+            turns.append(Turn(move, cluster.effects, new_message_names))
             if end:
                 break
         view = _view(cluster, turns, end, reason)
@@ -80,41 +85,44 @@ def play(
 
 
 def begin(rule: str, filmed: bool = False, commit: bool = False, searched: int = 0) -> SteppedCluster:
-    """The cluster before the first move. The arguments are those of :func:`play`."""
+    """Create the cluster as it is before the first move. The arguments are those of :func:`play`."""
     if commit or (rule and RULES[rule].is_two_phase_commit):
         return TwoClusters(checked=not rule and not searched, filmed=filmed)
-    return SearchedCluster(searched, filmed) if searched else SteppedCluster(checked=not rule, filmed=filmed)
+    if searched:
+        return SearchedCluster(searched, filmed)
+    return SteppedCluster(checked=not rule, filmed=filmed)
 
 
 def play_with_rule_on(moves: list[str], rule: str) -> View:
     """Play ``moves`` with every rule on, and stop at the first move on which ``rule`` makes a difference."""
-    commit = RULES[rule].is_two_phase_commit
-    rule_off, rule_on = play(moves, rule), play(moves, commit=commit)
-    turn_pairs = zip(rule_off.turns, rule_on.turns, strict=False)
-    for move_count, (without_rule, with_rule) in enumerate(turn_pairs, start=1):
-        if without_rule != with_rule or (move_count == len(rule_off.turns) and rule_off.end != rule_on.end):
-            view = play(moves[:move_count], commit=commit)
-            view.end, view.reason = "kept", ""
+    is_two_phase_commit = RULES[rule].is_two_phase_commit
+    view_rule_off, view_rule_on = play(moves, rule), play(moves, commit=is_two_phase_commit)
+    turn_pairs = zip(view_rule_off.turns, view_rule_on.turns, strict=False)
+    for move_count, (turn_rule_off, turn_rule_on) in enumerate(turn_pairs, start=1):
+        is_last_move = move_count == len(view_rule_off.turns)
+        if turn_rule_off != turn_rule_on or (is_last_move and view_rule_off.end != view_rule_on.end):
+            view = play(moves[:move_count], commit=is_two_phase_commit)
+            view.end, view.reason = "kept", ""  # "kept": keeping the rule changed this move's result
             return view
-    return rule_on
+    return view_rule_on
 
 
 def _make_move(cluster: SteppedCluster, move: str) -> None:
     """Make one move. Raises MoveError if the move is impossible or malformed."""
-    name, _, rest = move.partition(" ")
-    if name == "deliver":
-        message_name, crash = rest.removesuffix(" crash"), rest.endswith(" crash")
+    verb, _, operands = move.partition(" ")
+    if verb == "deliver":
+        message_name, crash = operands.removesuffix(" crash"), operands.endswith(" crash")
         if _MESSAGE_NAME.fullmatch(message_name):
             cluster.deliver(message_name, crash)
             return
-    elif name in _NODE_MOVES and move in _available_moves(cluster, rest):
-        getattr(cluster, name)(int(rest))
+    elif verb in _NODE_MOVES and move in _available_moves(cluster, operands):
+        getattr(cluster, verb)(int(operands))
         return
-    elif name == "pay" and (matched := re.fullmatch(r"(\d) (\d{1,4})-(\d{1,4}) (\d{1,4})", rest)):
-        node, payer, payee, amount = map(int, matched.groups())
+    elif verb == "pay" and (payment_match := _PAYMENT.fullmatch(operands)):
+        node, payer, payee, amount = map(int, payment_match.groups())
         if node not in cluster.nodes:
             raise MoveError(f"There is no node n{node}")
-        if not (payer != payee and 1 <= payer <= ACCOUNTS and 1 <= payee <= ACCOUNTS):
+        if payer == payee or not (1 <= payer <= ACCOUNTS and 1 <= payee <= ACCOUNTS):
             raise MoveError(f"A payment needs two different accounts from 1 to {ACCOUNTS}")
         if not 1 <= amount <= AMOUNT_MAX:
             raise MoveError(f"The amount must be from 1 to {AMOUNT_MAX:,}")
@@ -123,15 +131,17 @@ def _make_move(cluster: SteppedCluster, move: str) -> None:
     raise MoveError(f"“{move[:60]}” is not a move")
 
 
-def _available_moves(cluster: SteppedCluster, node: str) -> list[str]:
-    return cluster.moves(int(node)) if node in map(str, cluster.nodes) else []
+def _available_moves(cluster: SteppedCluster, node_text: str) -> list[str]:
+    """The moves of the node whose id is ``node_text``; none if there is no such node."""
+    return cluster.moves(int(node_text)) if node_text in map(str, cluster.nodes) else []
 
 
 def _view(cluster: SteppedCluster, turns: list[Turn], end: End, reason: str) -> View:
     delivery_counts: dict[str, int] = {}
     for turn in turns:
-        name = turn.move.removeprefix("deliver ").removesuffix(" crash")
-        delivery_counts[name] = delivery_counts.get(name, 0) + 1
+        # Other moves are counted too, but never match the name of a message.
+        message_name = turn.move.removeprefix("deliver ").removesuffix(" crash")
+        delivery_counts[message_name] = delivery_counts.get(message_name, 0) + 1
     messages = [
         MessageView(
             sent.name,
@@ -143,6 +153,7 @@ def _view(cluster: SteppedCluster, turns: list[Turn], end: End, reason: str) -> 
         )
         for sent in cluster.sent
     ]
+    # In the exhaustive search, every proposed slot opens a session, so those slots must be visible.
     show_sessions = isinstance(cluster, SearchedCluster)
     nodes = [
         node_view(

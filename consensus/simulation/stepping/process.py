@@ -1,12 +1,15 @@
 """The subprocess that plays moves for the site's stepping page.
 
 It runs as ``python -m consensus.simulation.stepping.process``. It reads a :class:`Request` and writes a
-:class:`~consensus.simulation.stepping.view.View`, each as a line of JSON. Switching off a safety rule patches
-the core for the whole process, which is why the site does not play moves itself. The process exits at the end
-of its input, or after :data:`IDLE_S` without a request.
+:class:`~consensus.simulation.stepping.view.View`, each as a line of JSON. The process exits at the end of its
+input, or after :data:`IDLE_S` seconds without a request.
 
-Replaying a simulated run up to its violation can take seconds. So the process keeps the run in that state,
-and forks for each request about it. The child makes the moves, answers, and exits.
+The site cannot play the moves itself, because switching off a safety rule patches the replica code for the
+whole process.
+
+A request may also continue a failed simulated run, from just before its invariant violation. Replaying the
+run to that point can take seconds. So the process replays it once, pauses there, and forks for each request
+about that run. The child makes the moves, answers, and exits.
 """
 
 from __future__ import annotations
@@ -31,9 +34,13 @@ IDLE_S: Final = 600.0
 class Request(msgspec.Struct):
     """The moves to play, with ``rule`` switched off.
 
-    If ``kept`` is set, the rule stays on, to show what it prevents. With ``run``, the moves continue a
-    simulated run. For ``filmed``, ``commit`` and ``searched``, see
-    :func:`~consensus.simulation.stepping.play.play`.
+    Attributes:
+        rule: the name of a safety rule; "" for none.
+        kept: keep ``rule`` switched on instead, to show what it prevents.
+        filmed: also record a trace.
+        commit: use two clusters, to show two-phase commit.
+        searched: if nonzero, start as the exhaustive search does, with this many proposed slots.
+        run: the failed simulated run that the moves continue, if any.
     """
 
     moves: list[str]
@@ -45,18 +52,18 @@ class Request(msgspec.Struct):
     run: FailedRun | None = None
 
 
-class OtherRequestError(Exception):
-    """There are no more requests about the run that this process has replayed."""
+class _NoMoreRequestsError(Exception):
+    """Raised to leave the paused run when the next request is not for it, or there is no next request."""
 
 
 def main() -> None:
-    request = _read()
+    request = _read_request()
     while request is not None:
         if request.run is not None and not request.filmed:
-            request = _answer_from(request.run, request)
+            request = _answer_requests_about(request.run, request)
         else:
-            _write(_play(request))
-            request = _read()
+            _write_view(_play(request))
+            request = _read_request()
 
 
 def _play(request: Request) -> View:
@@ -69,15 +76,19 @@ def _play(request: Request) -> View:
 
 def _play_with_trace(run: FailedRun, moves: list[str]) -> View:
     """Make the moves in ``run``, and attach a trace of the whole run to the view."""
-    lines: list[bytes] = []
+    trace_lines: list[bytes] = []
     config: Config = config_of(run.seed, run.schedule, run.scenario)
-    view = play_run(run, lambda: moves, Tracer(config.topology, run.seed, lines.append))
-    view.trace = [msgspec.Raw(line) for line in lines]
+    view = play_run(run, lambda: moves, Tracer(config.topology, run.seed, trace_lines.append))
+    view.trace = [msgspec.Raw(line) for line in trace_lines]
     return view
 
 
-def _answer_from(run: FailedRun, request: Request | None) -> Request | None:
-    """Answer consecutive requests about ``run``. Returns the first request that is not handled here."""
+def _answer_requests_about(run: FailedRun, request: Request | None) -> Request | None:
+    """Answer consecutive requests about ``run``. Returns the first request that is not handled here.
+
+    ``play_run`` replays the run, and then calls ``fork_for_moves``. The parent stays inside that call, while
+    each child returns from it and finishes ``play_run``.
+    """
     parent_pid = os.getpid()
 
     def fork_for_moves() -> list[str]:
@@ -90,28 +101,28 @@ def _answer_from(run: FailedRun, request: Request | None) -> Request | None:
             _, wait_status = os.waitpid(child_pid, 0)
             if wait_status != 0:
                 sys.exit(1)  # the child failed; exit too, so that the site does not wait for an answer
-            request = _read()
-        raise OtherRequestError
+            request = _read_request()
+        raise _NoMoreRequestsError
 
     try:
         view = play_run(run, fork_for_moves)
-    except OtherRequestError:
+    except _NoMoreRequestsError:
         return request
-    _write(view)
+    _write_view(view)
     if os.getpid() != parent_pid:
-        os._exit(0)
-    return _read()  # the run did not reach its violation
+        os._exit(0)  # this is a child, and it has answered its request
+    return _read_request()  # the run did not reach its violation, so no child was forked
 
 
-def _read() -> Request | None:
+def _read_request() -> Request | None:
     """The next request; None at the end of the input, or after the idle timeout."""
     stdin = sys.stdin.buffer
-    readable, _, _ = select.select([stdin], [], [], IDLE_S)
-    line = stdin.readline() if readable else b""
+    readable_files, _, _ = select.select([stdin], [], [], IDLE_S)
+    line = stdin.readline() if readable_files else b""
     return msgspec.json.decode(line, type=Request) if line else None
 
 
-def _write(view: View) -> None:
+def _write_view(view: View) -> None:
     stdout = sys.stdout.buffer
     stdout.write(msgspec.json.encode(view) + b"\n")
     stdout.flush()
