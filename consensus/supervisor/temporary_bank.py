@@ -1,4 +1,7 @@
-"""Runs a temporary (*private*) bank for one command, on free ports and in a temporary folder."""
+"""Runs a *private bank*: a bank that exists only while one command runs.
+
+Its nodes listen on free ports and keep their data in a temporary folder.
+"""
 
 from __future__ import annotations
 
@@ -26,10 +29,12 @@ def to_stderr(text: str) -> None:
 
 
 def topology_of(clusters: int, nodes: int, accounts: int, balance: int) -> Topology:
-    """Create a topology of these sizes on free ports of this machine.
+    """Create a topology on free ports of this machine, and print any warnings about its size.
+
+    ``nodes`` is the number of nodes per cluster, and ``balance`` is the initial balance of each account.
 
     Raises:
-        topology_file.TopologyError: a size is invalid; the text names it.
+        topology_file.TopologyError: a size is invalid; the error message says which one.
         OSError: there are too few free ports.
     """
     topology = topology_file.generate(clusters=clusters, nodes=nodes, accounts=accounts, balance=balance)
@@ -50,13 +55,13 @@ async def private_bank(
     """Run a bank in a temporary folder. On exit, or on SIGTERM, stop the bank and delete the folder.
 
     Args:
-        topology: the bank.
+        topology: the bank's clusters, nodes and accounts.
         report: called with each line of startup progress.
-        environment: the environment of its processes; None to inherit it.
-        control_url: the WebSocket URL of a site for the nodes, if there is one.
+        environment: the environment variables of the bank's processes; None to inherit them.
+        control_url: the WebSocket URL at which the nodes connect to the Django site, if there is one.
 
     Raises:
-        StartError, PortBusyError, FolderError: the bank did not start; the text says why.
+        StartError, PortBusyError, FolderError: the bank did not start; the error message says why.
     """
     folder = tempfile.mkdtemp(prefix="paxos-bank-")
     loop, task = asyncio.get_running_loop(), asyncio.current_task()

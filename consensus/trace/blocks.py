@@ -1,13 +1,15 @@
-"""The index of a trace recording, which divides it into blocks of lines that can be read independently.
+"""Indexes a trace recording by dividing it into blocks of lines that can be read independently.
 
 A recording has one JSON value per line: a header, events, and *keyframes* (snapshots of the state that the
-events produce). It is either a *ring*, a folder of segment files whose oldest ones are dropped, or a single
-file. :mod:`consensus.trace.reader` uses the blocks to seek.
+events produce). :mod:`consensus.trace.reader` uses the blocks to seek. There are two types of recording:
 
-Each segment of a ring is one block. A single file, which may hold a gibibyte of uncompressed data, is divided
-into blocks at the first seek. A gzip file can consist of several independently compressed *members*. If the
-file was written that way (by :func:`members`), each block starts at a member. Otherwise each block keeps a
-copy of the decompressor's state at its start.
+* A *ring* is a folder of files called *segments*. As it grows, the oldest segments are deleted. Each segment
+  is one block.
+* A single file may hold a gibibyte of uncompressed data. It is divided into blocks at the first seek.
+
+Decompression cannot start at an arbitrary offset of a gzip file. However, a gzip file can consist of several
+independently compressed *members*, and :func:`members` writes such files. In them, each block starts at a
+member. In other gzip files, each block keeps a copy of the state that the decompressor had at its start.
 
 The most recently used indexes stay in memory. An index is also stored in a file next to the recording, unless
 it contains decompressor states, which cannot be serialized.
@@ -41,8 +43,9 @@ COMPRESSED_PIECE_BYTES: Final = 1 << 14
 LINE_BYTES_MAX: Final = 16 << 20
 """A longer line means that the file is corrupt. Even the largest keyframe is far smaller."""
 RARE_MAX: Final = 64
-"""A block's :class:`Digest` holds the events of a kind only if there are at most this many."""
+"""A kind of event is *rare* in a block if the block has at most this many events of that kind."""
 DIGEST_BYTES_MAX: Final = 1 << 15
+"""Maximum total size of the rare events that a block's summary (:class:`Digest`) holds."""
 SEGMENTS_MAX: Final = 700
 """Maximum number of segments whose digests are cached.
 
@@ -52,12 +55,13 @@ FILES_MAX: Final = 4
 """Maximum number of single files whose index is cached.
 
 One index takes up to 15 MB: 128 blocks, each with a 40 KB decompressor state, a digest and a compressed
-snapshot of the displayed state.
+snapshot of the state that the events produce.
 """
 TAIL_CHUNKS: Final = 40
 """Number of chunks that :func:`end_of` keeps from the end of a file.
 
-They hold a few MB, which is more than the distance between two keyframes.
+A *chunk* is the data of one read, cut at line boundaries. Together, these chunks hold a few MB, which is
+more than the distance between two keyframes.
 """
 GZIP_WBITS: Final = 16 + zlib.MAX_WBITS
 """The ``wbits`` argument with which zlib reads the gzip format."""
@@ -66,9 +70,12 @@ GZIP_WBITS: Final = 16 + zlib.MAX_WBITS
 class Line(msgspec.Struct, gc=False):
     """The fields that are decoded from every line.
 
-    ``v``, the schema version, is set only in headers, and ``k``, the kind, only in events. A keyframe has
-    neither. ``q`` is the event's order number in the run. ``ts`` is the highest timestamp up to this line.
-    The line's own timestamp could go backwards, because the nodes' clocks differ slightly.
+    Attributes:
+        ts: the highest timestamp up to this line. The timestamps in the file can go backwards, because the
+            nodes' clocks differ slightly.
+        k: the kind of the event; empty in a header or a keyframe.
+        q: the event's order number in the run.
+        v: the schema version in a header; 0 in an event or a keyframe.
     """
 
     ts: int = 0
@@ -78,14 +85,20 @@ class Line(msgspec.Struct, gc=False):
 
 
 class Point(NamedTuple):
-    """A position in a recording: the highest time and the highest order number so far."""
+    """A logical position in a recording: the highest time and the highest order number so far."""
 
     ts: int
     q: int
 
 
 class Place(NamedTuple):
-    """Where to start reading: a file offset, the decompressor's state, and the output bytes to skip."""
+    """A physical location in a file, at which reading can start.
+
+    Attributes:
+        offset: the offset in the file.
+        inflate: the zlib decompressor, in its state at ``offset``; None if a new decompressor will do.
+        skip: the number of uncompressed bytes to discard before the first line.
+    """
 
     offset: int = 0
     inflate: Any = None
@@ -97,8 +110,9 @@ class Digest(NamedTuple):
 
     Attributes:
         end: the position after the block.
-        common: the kinds with more than :data:`RARE_MAX` events, or whose events did not fit.
-        rare: all events of the other kinds, in order.
+        common: the kinds of events that the digest leaves out. Such a kind has more than :data:`RARE_MAX`
+            events, or its events did not fit into :data:`DIGEST_BYTES_MAX`.
+        rare: all events of the other kinds, in order, each as its decoded fields and its raw line.
     """
 
     end: Point
@@ -114,7 +128,8 @@ class Block(NamedTuple):
         keyframe: the position of the first keyframe in the block; None if there is none.
         lines: the number of lines; None for all up to the end of the file.
         digest: the block's digest; None until it is needed.
-        folded: caches the compressed state at the block's start once a reader has computed it.
+        folded: a cache for the state that the events before the block produce. The list is empty until a
+            reader appends that state, compressed. None if the block has no such cache.
     """
 
     path: Path
@@ -144,6 +159,7 @@ def _is_keyframe(line: Line) -> bool:
 
 
 def malformed(error: msgspec.DecodeError) -> TraceError:
+    """The error to raise for a line that cannot be decoded."""
     return TraceError(f"a line is not a JSON object of the schema: {error}")
 
 
@@ -153,14 +169,16 @@ class _Decompressor:
     def __init__(self, file: IO[bytes], place: Place, *, is_gzip: bool) -> None:
         self._file = file
         self._is_gzip = is_gzip
-        self._inflate = zlib.decompressobj(GZIP_WBITS) if place.inflate is None else place.inflate.copy()
+        self._zlib_decompressor = (
+            zlib.decompressobj(GZIP_WBITS) if place.inflate is None else place.inflate.copy()
+        )
         self.member_offset: int | None = None
-        """The file offset of the gzip member that began with the last piece; None if none began."""
+        """The file offset of the gzip member that starts with the latest piece; None if no member does."""
         file.seek(place.offset)
 
-    def place(self) -> Place:
+    def next_place(self) -> Place:
         """Where to start reading to get the next piece."""
-        return Place(self._file.tell(), self._inflate.copy())
+        return Place(self._file.tell(), self._zlib_decompressor.copy())
 
     def read_piece(self) -> bytes:
         """The next piece; empty at the end."""
@@ -169,16 +187,16 @@ class _Decompressor:
         piece = b""
         self.member_offset = None
         while not piece:
-            data = b""
-            if self._inflate.eof:  # another gzip member may follow
-                data = self._inflate.unused_data
-                self.member_offset = self._file.tell() - len(data)
-                self._inflate = zlib.decompressobj(GZIP_WBITS)
-            data = data or self._file.read(COMPRESSED_PIECE_BYTES)
-            if not data:
+            compressed_data = b""
+            if self._zlib_decompressor.eof:  # another gzip member may follow
+                compressed_data = self._zlib_decompressor.unused_data
+                self.member_offset = self._file.tell() - len(compressed_data)
+                self._zlib_decompressor = zlib.decompressobj(GZIP_WBITS)
+            compressed_data = compressed_data or self._file.read(COMPRESSED_PIECE_BYTES)
+            if not compressed_data:
                 break
             try:
-                piece = self._inflate.decompress(data)
+                piece = self._zlib_decompressor.decompress(compressed_data)
             except zlib.error:
                 break
         return piece
@@ -186,7 +204,7 @@ class _Decompressor:
 
 def raw(block: Block) -> Iterator[bytes]:
     """The complete lines of a block, without newlines. Yields nothing if the segment has been deleted."""
-    return islice((line for chunk in _chunks(block) for line in _split(chunk)), block.lines)
+    return islice((line for chunk in _chunks(block) for line in _split_lines(chunk)), block.lines)
 
 
 def read(block: Block) -> Iterator[tuple[Line, bytes]]:
@@ -200,7 +218,10 @@ def read(block: Block) -> Iterator[tuple[Line, bytes]]:
 
 
 def _decode_with_rising_times(chunks: Iterable[bytes], highest_ts: int) -> Iterator[tuple[Line, bytes]]:
-    """Decode lines, raising each line's time to the highest time so far, which starts at ``highest_ts``."""
+    """Decode lines, and replace each line's time with the highest time so far.
+
+    ``highest_ts`` is the highest time before the first chunk.
+    """
     for chunk in chunks:
         try:
             lines = _decode_lines(chunk)
@@ -211,60 +232,59 @@ def _decode_with_rising_times(chunks: Iterable[bytes], highest_ts: int) -> Itera
                 line.ts = highest_ts
             else:
                 highest_ts = line.ts
-        yield from zip(lines, _split(chunk), strict=True)
+        yield from zip(lines, _split_lines(chunk), strict=True)
 
 
-def _split(chunk: bytes) -> list[bytes]:
+def _split_lines(chunk: bytes) -> list[bytes]:
     return [raw_line for raw_line in chunk.split(b"\n") if raw_line and not raw_line.isspace()]
 
 
 def _chunks(block: Block) -> Iterator[bytes]:
-    """The data of a file from the start of a block on, in pieces of complete lines."""
+    """The data of a file from the start of a block on, in chunks of complete lines."""
     try:
         file = block.path.open("rb", buffering=0)
     except FileNotFoundError:
         return
     with file:
-        source = _Decompressor(file, block.place, is_gzip=block.path.suffix == ".gz")
-        skip = block.place.skip
+        decompressor = _Decompressor(file, block.place, is_gzip=block.path.suffix == ".gz")
+        bytes_to_skip = block.place.skip
         partial_line = b""
-        while piece := source.read_piece():
-            chunk, newline, partial_line = (partial_line + piece[skip:]).rpartition(b"\n")
-            skip = max(0, skip - len(piece))
+        while piece := decompressor.read_piece():
+            chunk, newline, partial_line = (partial_line + piece[bytes_to_skip:]).rpartition(b"\n")
+            bytes_to_skip = max(0, bytes_to_skip - len(piece))
             if newline:
                 yield chunk
             elif len(partial_line) > LINE_BYTES_MAX:
                 return
 
 
-def _digest(lines: Iterable[tuple[Line, bytes]]) -> Digest:
+def _build_digest(lines: Iterable[tuple[Line, bytes]]) -> Digest:
     end = Point(0, 0)
-    common: set[str] = set()
-    rare: dict[str, list[tuple[Line, bytes]]] = {}
+    common_kinds: set[str] = set()
+    rare_events_by_kind: dict[str, list[tuple[Line, bytes]]] = {}
     for line, raw_line in lines:
         end = Point(line.ts, line.q or end.q)
         kind = line.k
-        if not kind or kind in common:
+        if not kind or kind in common_kinds:
             continue
-        kind_events = rare.setdefault(kind, [])
+        kind_events = rare_events_by_kind.setdefault(kind, [])
         kind_events.append((line, raw_line))
         if len(kind_events) > RARE_MAX:
-            common.add(kind)
-            del rare[kind]
+            common_kinds.add(kind)
+            del rare_events_by_kind[kind]
     # Keep the kinds that need the least space; those that do not fit count as common.
     bytes_left = DIGEST_BYTES_MAX
-    for kind, kind_events in sorted(rare.items(), key=lambda item: _size(item[1])):
-        bytes_left -= _size(kind_events)
+    for kind, kind_events in sorted(rare_events_by_kind.items(), key=lambda item: _total_bytes(item[1])):
+        bytes_left -= _total_bytes(kind_events)
         if bytes_left < 0:
-            common.add(kind)
-            del rare[kind]
-    events = sorted(
-        (event for kind_events in rare.values() for event in kind_events), key=lambda event: event[0].q
-    )
-    return Digest(end, frozenset(common), tuple(events))
+            common_kinds.add(kind)
+            del rare_events_by_kind[kind]
+    events = [event for kind_events in rare_events_by_kind.values() for event in kind_events]
+    events.sort(key=lambda line_and_raw: line_and_raw[0].q)
+    return Digest(end, frozenset(common_kinds), tuple(events))
 
 
-def _size(events: list[tuple[Line, bytes]]) -> int:
+def _total_bytes(events: list[tuple[Line, bytes]]) -> int:
     return sum(len(raw_line) for _, raw_line in events)
 
 
@@ -304,25 +324,25 @@ def digest_of(block: Block) -> Digest:
 
 @lru_cache(SEGMENTS_MAX)
 def _segment_digest(path: Path, size: int, mtime_ns: int) -> Digest:
-    stamp = (size, mtime_ns)
-    digest = index_file.load(path, stamp, Digest)
+    file_stamp = (size, mtime_ns)
+    digest = index_file.load(path, file_stamp, Digest)
     if digest is None:
-        digest = _digest(read(Block(path)))
-        index_file.save(path, stamp, digest)
+        digest = _build_digest(read(Block(path)))
+        index_file.save(path, file_stamp, digest)
     return digest
 
 
 def end_of(path: Path) -> Point:
     """The position after the last line of a file.
 
-    It comes from the stored index or, without an index, from the last keyframe and the lines after it.
-    Without a keyframe near the end, the whole file is read.
+    The stored index has this position. If there is no stored index, the position comes from the last lines.
+    If those lines include no keyframe, the whole file is indexed instead.
     """
-    stored = index_file.load(path, _size_and_mtime(path), list[_StoredBlock])
-    if stored:
-        return stored[-1].digest.end
-    tail = deque(_chunks(Block(path)), TAIL_CHUNKS)
-    lines = [line for line, _ in _decode_with_rising_times(tail, 0)]
+    stored_blocks = index_file.load(path, _size_and_mtime(path), list[_StoredBlock])
+    if stored_blocks:
+        return stored_blocks[-1].digest.end
+    tail_chunks = deque(_chunks(Block(path)), TAIL_CHUNKS)
+    lines = [line for line, _ in _decode_with_rising_times(tail_chunks, 0)]
     if any(_is_keyframe(line) for line in lines):
         return Point(lines[-1].ts, lines[-1].q)
     return digest_of(blocks_of(path)[-1]).end
@@ -332,24 +352,25 @@ def end_of(path: Path) -> Point:
 
 
 def blocks_of(path: Path) -> tuple[Block, ...]:
-    """The blocks of a single file. The first call reads all of it."""
+    """The blocks of a single file. The first call reads the whole file, unless its index is stored."""
     return _divided(path, *_size_and_mtime(path))
 
 
 @lru_cache(FILES_MAX)
 def _divided(path: Path, size: int, mtime_ns: int) -> tuple[Block, ...]:
-    stamp = (size, mtime_ns)
-    stored = index_file.load(path, stamp, list[_StoredBlock])
-    if stored is not None:
+    """Load a file's blocks from its stored index, or else compute them and store the index if possible."""
+    file_stamp = (size, mtime_ns)
+    stored_blocks = index_file.load(path, file_stamp, list[_StoredBlock])
+    if stored_blocks is not None:
         return tuple(
             Block(path, Place(entry.offset), entry.start, entry.keyframe, entry.lines, entry.digest, [])
-            for entry in stored
+            for entry in stored_blocks
         )
     blocks = _read_blocks(path)
     if all(block.place.inflate is None for block in blocks):
         index_file.save(
             path,
-            stamp,
+            file_stamp,
             [
                 (block.place.offset, block.start, block.keyframe, block.lines, block.digest)
                 for block in blocks
@@ -364,33 +385,36 @@ def _read_blocks(path: Path) -> list[Block]:
     for chunks, next_place in _block_chunks(path):
         lines = list(_decode_with_rising_times(chunks, start.ts))
         keyframes = (Point(line.ts, line.q) for line, _ in lines if _is_keyframe(line))
-        digest = _digest(lines)
+        digest = _build_digest(lines)
         blocks.append(Block(path, place, start, next(keyframes, None), len(lines), digest, []))
         start, place = digest.end, next_place
     return blocks
 
 
 def _block_chunks(path: Path) -> Iterator[tuple[list[bytes], Place]]:
-    """Yield a file's lines, about :data:`BLOCK_BYTES` at a time, each with the place of the next block."""
+    """Divide a file into blocks. For each block, yield its chunks and the place of the next block."""
     with path.open("rb", buffering=0) as file:
-        source = _Decompressor(file, Place(), is_gzip=path.suffix == ".gz")
+        decompressor = _Decompressor(file, Place(), is_gzip=path.suffix == ".gz")
         chunks: list[bytes] = []
         partial_line = b""
-        size = 0
+        block_bytes = 0
         while len(partial_line) <= LINE_BYTES_MAX:
-            place = source.place() if size >= BLOCK_BYTES else None
-            piece = source.read_piece()
+            place_if_full = decompressor.next_place() if block_bytes >= BLOCK_BYTES else None
+            piece = decompressor.read_piece()
             if not piece:
                 break
-            if source.member_offset is not None and not partial_line and size >= MEMBER_BYTES:
+            if decompressor.member_offset is not None and not partial_line and block_bytes >= MEMBER_BYTES:
                 # This gzip member begins at the start of a line, so the next block can begin with it.
-                yield chunks, Place(source.member_offset)
-                chunks, size = [], 0
-            elif place is not None and (after_newline := piece.find(b"\n") + 1):
+                yield chunks, Place(decompressor.member_offset)
+                chunks, block_bytes = [], 0
+            elif place_if_full is not None and (after_newline := piece.find(b"\n") + 1):
                 # The block is full. It ends with the first newline of this piece.
-                yield [*chunks, partial_line + piece[: after_newline - 1]], place._replace(skip=after_newline)
-                chunks, partial_line, piece, size = [], b"", piece[after_newline:], 0
-            size += len(piece)
+                yield (
+                    [*chunks, partial_line + piece[: after_newline - 1]],
+                    place_if_full._replace(skip=after_newline),
+                )
+                chunks, partial_line, piece, block_bytes = [], b"", piece[after_newline:], 0
+            block_bytes += len(piece)
             chunk, _, partial_line = (partial_line + piece).rpartition(b"\n")
             chunks.append(chunk)
         yield chunks, Place()
@@ -399,18 +423,19 @@ def _block_chunks(path: Path) -> Iterator[tuple[list[bytes], Place]]:
 def members(lines: Iterable[bytes], file: IO[bytes]) -> Iterator[None]:
     """Write ``lines`` to ``file`` as several gzip members, so that a reader can start at each of them.
 
-    The result is a normal gzip file. This yields after each line, so that the caller can limit the size.
+    The result is a normal gzip file. This generator yields after each line, so that the caller can stop once
+    the file is too large.
     """
     remaining_lines = iter(lines)
     is_done = False
     while not is_done:
-        size = 0
+        member_bytes = 0
         is_done = True
         with gzip.GzipFile(fileobj=file, mode="wb", compresslevel=6, mtime=0) as member:
             for line in remaining_lines:
                 member.write(line)
                 yield
-                size += len(line)
-                if size >= MEMBER_BYTES:
+                member_bytes += len(line)
+                if member_bytes >= MEMBER_BYTES:
                     is_done = False
                     break

@@ -1,8 +1,11 @@
 """Sets the ``cause`` field of trace events to the order number (``q``) of the event that led to them.
 
 A node does not know order numbers, because they are assigned when the events of all nodes are merged. So a
-node numbers its own events in the field ``ns``, and names a cause by putting that cause's ``ns`` in the field
-``by``. The cause of a received message is its send event, if that was reported earlier.
+node numbers its own events in the field ``ns``, and it stores the ``ns`` of an event's cause in the field
+``by``. This module translates ``by`` into ``cause``.
+
+An event for a received message needs no ``by``. Its cause is the send event with the same message id
+(``mid``), provided that the send event was reported first.
 """
 
 from __future__ import annotations
@@ -17,11 +20,14 @@ That is enough because a cause precedes its effect by milliseconds, and nodes re
 
 
 class Causes:
-    """Remembers the order numbers of recent events. It tolerates events that are not validated yet."""
+    """Links events to their causes by remembering the order numbers of recent events."""
 
     def __init__(self) -> None:
         self._recent_orders: dict[tuple[Any, ...], int] = {}
-        """The order number of each recent event, by :func:`_event_key` and, for a send, by message id."""
+        """The order number of each recent event, by :func:`_event_key`.
+
+        A send event is also stored under its message id.
+        """
         self._older_orders: dict[tuple[Any, ...], int] = {}
         """The previous ``_recent_orders``.
 
@@ -31,7 +37,7 @@ class Causes:
     def link(self, event: dict[str, Any]) -> None:
         """Remove the event's ``by`` field, and set ``cause`` if the cause is known.
 
-        The event must have ``q``.
+        The event must have ``q``. Its other fields may be invalid, because validation may come later.
         """
         kind = event.get("k")
         cause_ns, message_id, own_ns = event.pop("by", None), event.get("mid"), event.get("ns")
@@ -42,6 +48,7 @@ class Causes:
             cause = self._order_of((message_id,))
         if cause is not None:
             event["cause"] = cause
+        # An "agg" event only holds the counts of a time window, so it causes nothing.
         if type(own_ns) is int and kind != "agg":
             self._remember(_event_key(event, own_ns), event["q"])
         if kind == "msg.send" and type(message_id) is str:
@@ -58,6 +65,10 @@ class Causes:
 
 
 def _event_key(event: dict[str, Any], ns: int) -> tuple[Any, ...]:
-    """A key for an event: the reporting node, the bank's incarnation, and the event's ``ns``."""
+    """The key of the event number ``ns`` at the node that reported ``event``.
+
+    The key includes the bank's incarnation (``inc``), which changes when the bank is reset.
+    """
+    # In a message event, "n" is the sender and "to" is the receiver.
     reporter = event.get("to") if event.get("k") == "msg.recv" else event.get("n")
     return str(reporter), str(event.get("inc")), ns

@@ -1,4 +1,8 @@
-"""Validates an uploaded recording line by line, before any other code reads it."""
+"""Validates an uploaded trace recording line by line, before any other code reads it.
+
+A recording has one JSON object per line: a header, events, and *keyframes* (snapshots of the state that the
+events produce). :mod:`consensus.trace.events` explains the short field names, such as ``k`` and ``q``.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +27,7 @@ PLAIN_BYTES_MAX: Final = 1 << 30
 """Maximum uncompressed size of a recording. It exceeds the largest recording that the site writes."""
 LINE_BYTES_MAX: Final = 1 << 20
 NODES_MAX: Final = 180
+_GZIP_MAGIC: Final = b"\x1f\x8b"
 
 
 def plain_lines(file: IO[bytes]) -> Iterator[bytes]:
@@ -32,7 +37,7 @@ def plain_lines(file: IO[bytes]) -> Iterator[bytes]:
         TraceError: the file is damaged, its uncompressed size is too large, or a line is too long.
     """
     buffered = io.BufferedReader(cast("io.RawIOBase", file))
-    is_gzip = buffered.peek(2)[:2] == b"\x1f\x8b"
+    is_gzip = buffered.peek(2)[:2] == _GZIP_MAGIC
     readline = _utf8_readline(gzip.GzipFile(fileobj=buffered) if is_gzip else buffered)
     total_bytes = 0
     line_number = 0
@@ -58,92 +63,92 @@ def plain_lines(file: IO[bytes]) -> Iterator[bytes]:
 def _utf8_readline(stream: gzip.GzipFile | io.BufferedReader[Any]) -> Callable[[int], bytes]:
     """A ``readline`` that returns UTF-8, even for a file that an editor or PowerShell has saved in UTF-16."""
     try:
-        start = stream.peek(4)[:4]
+        first_bytes = stream.peek(4)[:4]
     except (EOFError, zlib.error, gzip.BadGzipFile):
-        return stream.readline  # it raises the same error, which the caller handles
-    encoding = encoding_of(start)
+        return stream.readline  # calling it raises the same error again, and the caller handles that
+    encoding = encoding_of(first_bytes)
     if encoding == "utf-8-sig":  # UTF-8, with or without a byte order mark
-        if start.startswith(codecs.BOM_UTF8):
+        if first_bytes.startswith(codecs.BOM_UTF8):
             stream.read(len(codecs.BOM_UTF8))
         return stream.readline
-    text = io.TextIOWrapper(cast("IO[bytes]", stream), encoding, errors="replace")
-    return lambda limit: text.readline(limit).encode()
+    text_stream = io.TextIOWrapper(cast("IO[bytes]", stream), encoding, errors="replace")
+    return lambda limit: text_stream.readline(limit).encode()
 
 
 def checked(file: IO[bytes]) -> Iterator[dict[str, Any]]:
-    """Yield the header and the events of a recording, compressed or not, as they are validated.
+    """Validate a recording, which may be compressed, and yield its header, events and keyframes.
 
-    A keyframe is a snapshot of the state that the events produce. The file's keyframes are replaced by new
-    ones computed from its events, so that a seek cannot show a false state. A truncated recording keeps its
-    first keyframe, because the events before it are missing.
+    The file's keyframes are not trusted. They are replaced by new ones computed from its events, so that a
+    seek cannot show a false state. The exception is a *truncated* recording, whose beginning was deleted. It
+    keeps its first keyframe, because the events from which to compute that keyframe are missing.
 
     Raises:
-        TraceError: a line does not conform to schema v1; the text names the line and the field.
+        TraceError: a line does not conform to schema v1; the message names the line and the field.
     """
     lines = enumerate(plain_lines(file), 1)
-    header = _header(lines)
+    header = _read_header(lines)
     yield header
     state: State = folding.begin(header)
-    needs_keyframe = header["truncated"]
-    last_q = events_since_keyframe = 0
-    for line_number, value in _objects(lines):
-        if "v" in value:  # a repeated header
+    expects_first_keyframe = header["truncated"]
+    last_order_number = events_since_keyframe = 0
+    for line_number, json_object in _decode_objects(lines):
+        if "v" in json_object:  # a repeated header
             continue
-        if "state" in value:  # a keyframe
-            if needs_keyframe:
-                _check_keyframe(line_number, value)
-                state, needs_keyframe = value["state"], False
-                yield value
+        if "state" in json_object:  # a keyframe
+            if expects_first_keyframe:
+                _check_keyframe(line_number, json_object)
+                state, expects_first_keyframe = json_object["state"], False
+                yield json_object
             continue
-        needs_keyframe = False
-        errors = problems(value) or exact_schema_problems(value)
-        q: Any = value.get("q")
-        if type(q) is not int or q <= last_q:
-            errors.append(f"q: must be an integer above {last_q}")
+        expects_first_keyframe = False
+        errors = problems(json_object) or exact_schema_problems(json_object)
+        order_number: Any = json_object.get("q")
+        if type(order_number) is not int or order_number <= last_order_number:
+            errors.append(f"q: must be an integer above {last_order_number}")
         if errors:
             raise TraceError(f"line {line_number}: {'; '.join(errors)}")
         try:
-            state = folding.fold(state, value)
+            state = folding.fold(state, json_object)
         except (KeyError, TypeError, ValueError, AttributeError, IndexError) as error:
             raise TraceError(
-                f"line {line_number}: {value['k']} has a field that cannot be read: {error!r}"
+                f"line {line_number}: {json_object['k']} has a field that cannot be read: {error!r}"
             ) from error
-        last_q = int(q)
-        yield value
+        last_order_number = int(order_number)
+        yield json_object
         events_since_keyframe += 1
         if events_since_keyframe == KEYFRAME_EVENTS:
             events_since_keyframe = 0
-            yield {"q": last_q, "ts": state["ts"], "state": state}
+            yield {"q": last_order_number, "ts": state["ts"], "state": state}
 
 
-def _check_keyframe(number: int, value: dict[str, Any]) -> None:
-    errors = mismatch(value, Keyframe)
+def _check_keyframe(line_number: int, keyframe: dict[str, Any]) -> None:
+    errors = mismatch(keyframe, Keyframe)
     if not errors:
-        for event in value["state"]["feed"]:
+        for event in keyframe["state"]["feed"]:
             errors += problems(event) or exact_schema_problems(event)
     if errors:
-        raise TraceError(f"line {number}: {'; '.join(errors)}")
+        raise TraceError(f"line {line_number}: {'; '.join(errors)}")
 
 
-def _objects(lines: Iterator[tuple[int, bytes]]) -> Iterator[tuple[int, dict[str, Any]]]:
+def _decode_objects(lines: Iterator[tuple[int, bytes]]) -> Iterator[tuple[int, dict[str, Any]]]:
     decode = msgspec.json.Decoder().decode
-    for number, line in lines:
+    for line_number, line in lines:
         if not line.strip():
             continue
         try:
-            value = decode(line)
+            json_object = decode(line)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            raise TraceError(f"line {number}: not JSON: {error}") from error
-        if type(value) is not dict:
-            raise TraceError(f"line {number}: not an object")
-        yield number, value
+            raise TraceError(f"line {line_number}: not JSON: {error}") from error
+        if type(json_object) is not dict:
+            raise TraceError(f"line {line_number}: not an object")
+        yield line_number, json_object
 
 
-def _header(lines: Iterator[tuple[int, bytes]]) -> dict[str, Any]:
-    first = next(_objects(lines), None)
-    if first is None:
+def _read_header(lines: Iterator[tuple[int, bytes]]) -> dict[str, Any]:
+    first_object = next(_decode_objects(lines), None)
+    if first_object is None:
         raise TraceError("the file is empty")
-    _, header = first
+    _, header = first_object
     if header.get("v") != SCHEMA_VERSION:
         raise TraceError(f"line 1: v: must be {SCHEMA_VERSION}")
     errors = mismatch(header, Header)

@@ -8,11 +8,11 @@ from typing import Protocol
 
 class Clock(Protocol):
     def wall_us(self) -> int:
-        """UTC in microseconds."""
+        """The wall-clock time, in microseconds since the Unix epoch."""
         ...
 
     def steady_s(self) -> float:
-        """Monotonic seconds."""
+        """The time of a monotonic clock, in seconds."""
         ...
 
 

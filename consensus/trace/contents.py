@@ -1,4 +1,7 @@
-"""A short summary of a recording, and the time of its first notable event."""
+"""Summarizes a trace recording, and chooses the time at which its playback starts.
+
+:mod:`consensus.trace.events` explains the kinds of events and their short field names.
+"""
 
 from __future__ import annotations
 
@@ -12,28 +15,33 @@ import msgspec
 from consensus.trace.events import JUDGED, TraceEvent
 from consensus.trace.reader import Recording
 
-FAULTS: Final = frozenset(("node.down", "node.fail", "node.pause", "link.cut"))
-NOTABLE: Final = FAULTS | {"paxos.leader", "experiment", "bench.phase", "mig.done"}
-"""The kinds that the summary examines. They are rare, so the index finds them without a full scan."""
-NOTABLE_MAX: Final = 20_000
-FIRST_EVENTS: Final = 5_000
+FAULT_KINDS: Final = frozenset(("node.down", "node.fail", "node.pause", "link.cut"))
+NOTABLE_KINDS: Final = FAULT_KINDS | {"paxos.leader", "experiment", "bench.phase", "mig.done"}
+"""The kinds of events that the summary examines.
+
+They are rare, so the recording's index finds them without a full scan.
+"""
+NOTABLE_EVENTS_MAX: Final = 20_000
+STARTUP_EVENTS_MAX: Final = 5_000
 """The number of initial events in which to look for each node's first status report."""
 LEAD_IN_US: Final = 1_000_000
 """Playback starts this long before the first notable event, so that the viewer sees the earlier state."""
 TITLES_MAX: Final = 2
-LATEST_US: Final = 2**63 - 1
+END_OF_TIME_US: Final = 2**63 - 1
 
 
 class Contents(msgspec.Struct, frozen=True):
     """A summary of a recording.
 
     Attributes:
-        opens: where playback should start, in UTC microseconds. That is after all nodes have reported, just
-            before the first notable event. In a truncated recording, it may precede the first event.
-            For a graded test set, playback starts where the student's program first lost a point.
-        titles: the titles of the first :data:`TITLES_MAX` experiments, or the name of a graded test set.
+        opens: where playback should start, in UTC microseconds. That is just before the first notable event,
+            but not before all nodes have reported their status. If the beginning of the recording was
+            deleted, this time may precede the first remaining event. If the recording shows the autograder
+            running a test case, playback starts where the student's program first lost a point.
+        titles: the titles of the first :data:`TITLES_MAX` experiments (such as scenarios or benchmarks), or
+            the name of the autograder's test case.
         faults, elections: the numbers of faults and elections.
-        seed: the seed of a simulated run; None for others.
+        seed: the seed of a simulated run; None for other runs.
     """
 
     opens: int
@@ -44,7 +52,7 @@ class Contents(msgspec.Struct, frozen=True):
 
     @property
     def name(self) -> str:
-        """A descriptive name; pages show it with the time."""
+        """A descriptive name for the recording. Pages show it together with the recording's time."""
         parts = [*self.titles]
         if self.seed is not None:
             parts.append(f"Simulated run, seed {self.seed}")
@@ -56,8 +64,8 @@ class Contents(msgspec.Struct, frozen=True):
         return text[0].upper() + text[1:]
 
 
-def _count_text(count: int, word: str) -> str:
-    return f"{count:,} {word}{'' if count == 1 else 's'}"
+def _count_text(count: int, noun: str) -> str:
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
 def contents_of(recording: Recording) -> Contents:
@@ -66,12 +74,12 @@ def contents_of(recording: Recording) -> Contents:
     Raises:
         TraceError: the recording cannot be read.
     """
-    start = recording.header["t0"]
-    all_reported_ts = _all_reported_at(recording, start)
+    start_ts = recording.header["t0"]
+    all_reported_ts = _all_reported_at(recording, start_ts)
     titles: dict[str, None] = {}  # an ordered set
     counts: Counter[str] = Counter()
     first_notable_ts = None
-    for event in islice(recording.between(start, LATEST_US, NOTABLE), NOTABLE_MAX):
+    for event in islice(recording.between(start_ts, END_OF_TIME_US, NOTABLE_KINDS), NOTABLE_EVENTS_MAX):
         category = _category(event)
         if not category:
             continue
@@ -81,23 +89,27 @@ def contents_of(recording: Recording) -> Contents:
             counts[category] += 1
             if first_notable_ts is None:
                 first_notable_ts = event["ts"]
-    opens = (
+    playback_start_ts = (
         all_reported_ts if first_notable_ts is None else max(all_reported_ts, first_notable_ts - LEAD_IN_US)
     )
-    if recording.header["src"] == JUDGED:
+    if recording.header["src"] == JUDGED:  # recorded by the autograder
         titles = {recording.header["run"]: None}
-        first_mark = next(recording.between(start, LATEST_US, frozenset(("mark",))), None)
-        if first_mark is not None:
-            opens = first_mark["ts"]
+        first_grading_note = next(recording.between(start_ts, END_OF_TIME_US, frozenset(("mark",))), None)
+        if first_grading_note is not None:
+            playback_start_ts = first_grading_note["ts"]
     is_simulated = recording.header["src"] == "sim"
     seed = recording.header["seed"] if is_simulated else None
-    return Contents(opens, list(titles)[:TITLES_MAX], counts["fault"], counts["election"], seed)
+    return Contents(playback_start_ts, list(titles)[:TITLES_MAX], counts["fault"], counts["election"], seed)
 
 
 def _category(event: Mapping[str, Any]) -> str:
-    """The category in which an event is counted; "" if another event reports the same occurrence."""
+    """The category in which an event is counted, or "" if the event must not be counted.
+
+    Each election and each experiment has several events. Only the new leader's own report and the beginning
+    of the experiment are counted.
+    """
     kind = event["k"]
-    if kind in FAULTS:
+    if kind in FAULT_KINDS:
         return "fault"
     if kind == "paxos.leader":
         return "election" if event["leader"] == event["n"] else ""
@@ -106,19 +118,23 @@ def _category(event: Mapping[str, Any]) -> str:
     return "other"
 
 
-def _all_reported_at(recording: Recording, start: int) -> int:
-    """The time by which every node has reported its state; ``start`` if some node never reports."""
-    missing = {node for cluster in recording.header["topology"]["clusters"] for node in cluster["nodes"]}
+def _all_reported_at(recording: Recording, start_ts: int) -> int:
+    """The time by which every node has reported its status; ``start_ts`` if some node never reports."""
+    unreported_nodes = {
+        node for cluster in recording.header["topology"]["clusters"] for node in cluster["nodes"]
+    }
     if recording.header["truncated"]:
-        return start  # a truncated recording starts with a keyframe
-    for event in islice(recording.events(), FIRST_EVENTS):
-        missing -= _nodes_in(event)
-        if not missing:
-            return max(start, int(event["ts"]))
-    return start
+        return start_ts  # the recording's beginning was deleted, so it starts with a snapshot of the state
+    for event in islice(recording.events(), STARTUP_EVENTS_MAX):
+        unreported_nodes -= _nodes_reported_by(event)
+        if not unreported_nodes:
+            return max(start_ts, int(event["ts"]))
+    return start_ts
 
 
-def _nodes_in(event: TraceEvent) -> set[int]:
+def _nodes_reported_by(event: TraceEvent) -> set[int]:
     if event["k"] == "node.up":
         return {event["n"]}
-    return {int(node) for node in event.get("nodes", ())} if event["k"] == "agg" else set()
+    if event["k"] == "agg":  # a periodic report, which may include the status of nodes
+        return {int(node) for node in event.get("nodes", ())}
+    return set()

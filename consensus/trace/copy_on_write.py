@@ -1,7 +1,7 @@
 """Copy-on-write access to the state that :mod:`consensus.trace.fold` computes from trace events.
 
-An existing state is never modified. Methods that return a *writable* value return a copy that belongs to the
-new state.
+An existing state is never modified. A value is *writable* if it is a copy that belongs only to the new state,
+so the caller may change it. A *part* is a top-level map or list of the state.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ class CopyOnWrite:
 
     def __init__(self, state: State) -> None:
         self.state = dict(state)
-        # The copies made so far, by id. The references keep them alive, so that no other object gets one of
-        # these ids.
+        # The copies made so far, by id. Holding the copies here keeps them alive, so that Python cannot
+        # reuse one of these ids for another object.
         self._copies: dict[int, Any] = {}
 
     def part(self, name: str) -> Any:
-        """The top-level map or list ``name``, writable."""
+        """Return the part ``name`` as a writable value."""
         value = self.state[name]
         if id(value) not in self._copies:
             value = value.copy()
@@ -31,7 +31,7 @@ class CopyOnWrite:
         return value
 
     def entry(self, name: str, key: str) -> dict[str, Any] | None:
-        """The map under ``key`` of the part ``name``, writable; None if there is none."""
+        """Return ``state[name][key]`` as a writable map, or None if there is no such entry."""
         value = self.state[name].get(key)
         if value is None:
             return None
@@ -42,7 +42,7 @@ class CopyOnWrite:
         return value  # type: ignore[no-any-return]
 
     def item(self, name: str, index: int) -> dict[str, Any]:
-        """The map at ``index`` of the list ``name``, writable."""
+        """Return ``state[name][index]`` as a writable map. The part ``name`` is a list."""
         items = self.part(name)
         value = items[index]
         if id(value) not in self._copies:
@@ -52,23 +52,29 @@ class CopyOnWrite:
         return value  # type: ignore[no-any-return]
 
     def row(self, name: str, fresh: dict[str, Any], limit: int, back: int) -> dict[str, Any] | None:
-        """The writable row of the time series ``name`` whose ``ts`` equals ``fresh["ts"]``.
+        """Find or append a row of a time series, and return it as a writable map.
 
-        If that time is newer than all others, ``fresh`` is appended. Only the last ``back`` rows are
-        searched; the result is None if none of them has that time.
+        Args:
+            name: the part that holds the series, a list of rows sorted by their time ``ts``.
+            fresh: an empty row with the wanted time. It is appended if it is newer than all existing rows.
+            limit: the maximum number of rows that the series keeps.
+            back: how many of the newest rows to search for the wanted time.
+
+        Returns:
+            The row, or None if it was neither appended nor found.
         """
         rows = self.state[name]
         if not rows or rows[-1]["ts"] < fresh["ts"]:
             self.push(name, fresh, limit)
             return self.item(name, -1)
-        oldest_searched = max(0, len(rows) - back)
-        for index in range(len(rows) - 1, oldest_searched - 1, -1):
+        oldest_index = max(0, len(rows) - back)
+        for index in range(len(rows) - 1, oldest_index - 1, -1):
             if rows[index]["ts"] == fresh["ts"]:
                 return self.item(name, index)
         return None
 
     def own(self, holder: Any, key: Any) -> Any:
-        """The map or list at ``key`` of ``holder``, writable. ``holder`` must be writable itself."""
+        """Return ``holder[key]`` as a writable map or list. ``holder`` must already be writable."""
         value = holder[key]
         if id(value) not in self._copies:
             value = value.copy()
@@ -77,7 +83,7 @@ class CopyOnWrite:
         return value
 
     def push(self, name: str, value: Any, limit: int) -> None:
-        """Append to a list, and keep only its last ``limit`` entries."""
+        """Append ``value`` to the list ``state[name]``, and keep only its last ``limit`` entries."""
         items = self.part(name)
         items.append(value)
         if len(items) > limit:

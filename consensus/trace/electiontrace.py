@@ -1,7 +1,7 @@
 """Traces the messages and events of elections at one node, and links each to its cause.
 
-Elections are rare, so all of them are traced. A node numbers its events, and an event's ``by`` field holds
-the number of the event that caused it.
+Elections are rare, so they are not sampled. A node numbers its events, and an event's ``by`` field holds
+the number of the event that caused it. :mod:`consensus.trace.events` explains the other fields.
 """
 
 from __future__ import annotations
@@ -17,14 +17,23 @@ from consensus.trace.message_summary import Head, head_of
 from consensus.trace.slottrace import Tell
 
 EVENTS_PER_S: Final = 300
+"""The rate limit: further election events in the same second are dropped."""
 REMEMBERED_MAX: Final = 32
+"""Maximum number of recent events that are remembered as possible causes."""
 KINDS: Final = frozenset(("paxos.ballot", "paxos.leader", "timer.fire"))
+"""The kinds of election events, other than messages."""
+_ALL_WATCHERS: Final = 0
+"""The lowest level of detail. Every *watcher* (subscriber to the node's trace) gets events of this level."""
 
 
 class ElectionTrace:
     """Records one node's part in elections.
 
-    ``me`` is the node. ``tell`` records an event. ``drop`` counts an event that exceeds the rate limit.
+    Args:
+        me: the id of this node.
+        tell: called to record an event; it returns the event's number.
+        drop: called to count an event that exceeds the rate limit, with that event's level of detail.
+        clock: the clock for timestamps and for the rate limit.
     """
 
     def __init__(self, me: NodeId, tell: Tell, drop: Callable[[int], None], clock: Clock = SYSTEM) -> None:
@@ -35,64 +44,72 @@ class ElectionTrace:
         self._event_numbers: dict[tuple[str, tuple[int, ...]], int] = {}
         """The numbers of recent events, by (name, ballot), for use as causes.
 
-        A received message has a name like "got prepare".
+        The name is "timer" for a timeout, "ballot" for a new ballot, and "leader" for a new leader. A
+        received message has a name like "got prepare".
         """
-        self._second = 0
+        self._current_second = 0
         self._events_this_second = 0
 
     def sent(self, peer: NodeId, mid: str, message: bytes) -> None:
         """Record an election message that was sent to ``peer``. ``mid`` is its id in the trace."""
         head = head_of(message)  # the message's name, ballot and other traced fields
-        causes_by_message = {
+        cause_names_by_message = {
             "prevote": ("got prevote", "timer"),
             "prepare": ("ballot",),
             "promise": ("ballot", "got prepare"),
             "newview": ("leader",),
         }
         fields = self._message_fields(mid, self._me, peer, head, len(message))
-        by = self._find_cause(head, *causes_by_message.get(head.name, ()))
-        self._record("msg.send", {**fields, "by": by})
+        cause_number = self._find_message_cause(head, *cause_names_by_message.get(head.name, ()))
+        self._record_within_limit("msg.send", {**fields, "by": cause_number})
 
     def received(self, peer: NodeId, mid: str, message: Message) -> None:
         """Record an election message from ``peer``, before the node processes it."""
         head = head_of(message)
         fields = self._message_fields(mid, peer, self._me, head, len(codec.encode(message)))
-        number = self._record("msg.recv", fields)
+        number = self._record_within_limit("msg.recv", fields)
         self._remember(f"got {head.name}", tuple(head.ballot), number)
 
     def lost(self, peer: NodeId, message: bytes, why: str) -> None:
         """Record an election message that an injected fault dropped."""
         head = head_of(message)
-        self._record("msg.drop", {**self._message_fields("", self._me, peer, head, len(message)), "why": why})
+        fields = self._message_fields("", self._me, peer, head, len(message))
+        self._record_within_limit("msg.drop", {**fields, "why": why})
 
     def on_event(self, kind: str, fields: Mapping[str, Any]) -> None:
-        """Record an event of :data:`KINDS`."""
+        """Record an event whose kind is in :data:`KINDS`."""
         name = kind.partition(".")[2]
         ballot = tuple(fields.get("b", ()))
-        by = None
+        cause_number = None
         if kind == "paxos.ballot":
-            is_own_ballot = ballot[1] == self._me
-            by = self._find(("got prevote", "timer") if is_own_ballot else ("got prepare",), ballot)
+            is_own_ballot = ballot[1] == self._me  # a ballot is (round, node)
+            cause_names = ("got prevote", "timer") if is_own_ballot else ("got prepare",)
+            cause_number = self._find_cause(cause_names, ballot)
         elif kind == "paxos.leader":
-            by = self._find(("got promise", "got newview"), ballot)
-        number = self._record(kind, {**fields, "by": by})
+            cause_number = self._find_cause(("got promise", "got newview"), ballot)
+        number = self._record_within_limit(kind, {**fields, "by": cause_number})
         if kind == "timer.fire":
             self._remember("timer", (), number)
         else:
             self._remember(name, ballot, number)
 
-    happened = on_event  # its name in the first release
+    happened = on_event  # an alias for programs written for the first release
 
     @staticmethod
-    def _message_fields(mid: str, sender: NodeId, to: NodeId, head: Head, size: int) -> dict[str, Any]:
-        return {"mid": mid, "n": sender, "to": to, "m": head.name, "bytes": size, **head.fields()}
+    def _message_fields(
+        mid: str, sender: NodeId, receiver: NodeId, head: Head, size_bytes: int
+    ) -> dict[str, Any]:
+        return {"mid": mid, "n": sender, "to": receiver, "m": head.name, "bytes": size_bytes, **head.fields()}
 
-    def _find_cause(self, head: Head, *names: str) -> int | None:
-        return self._find(names, tuple(head.ballot))
+    def _find_message_cause(self, head: Head, *cause_names: str) -> int | None:
+        return self._find_cause(cause_names, tuple(head.ballot))
 
-    def _find(self, names: tuple[str, ...], ballot: tuple[int, ...]) -> int | None:
-        """The number of the latest event for ``ballot`` with one of ``names``, which are tried in order."""
-        for name in names:
+    def _find_cause(self, cause_names: tuple[str, ...], ballot: tuple[int, ...]) -> int | None:
+        """Try ``cause_names`` in order, and return the number of the first remembered event for ``ballot``.
+
+        A timeout has no ballot, so it matches every ballot.
+        """
+        for name in cause_names:
             number = self._event_numbers.get((name, () if name == "timer" else ballot))
             if number:
                 return number
@@ -104,13 +121,13 @@ class ElectionTrace:
         if len(self._event_numbers) > REMEMBERED_MAX:
             del self._event_numbers[next(iter(self._event_numbers))]
 
-    def _record(self, kind: str, fields: Mapping[str, Any]) -> int:
+    def _record_within_limit(self, kind: str, fields: Mapping[str, Any]) -> int:
         """Record an event and return its number, or 0 if it exceeds the rate limit."""
         second = int(self._clock.steady_s())
-        if second != self._second:
-            self._second, self._events_this_second = second, 0
+        if second != self._current_second:
+            self._current_second, self._events_this_second = second, 0
         self._events_this_second += 1
         if self._events_this_second > EVENTS_PER_S:
-            self._count_dropped(0)
+            self._count_dropped(_ALL_WATCHERS)
             return 0
-        return self._record_event(kind, 0, fields, self._clock.wall_us())
+        return self._record_event(kind, _ALL_WATCHERS, fields, self._clock.wall_us())

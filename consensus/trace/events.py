@@ -1,16 +1,24 @@
 """Trace schema v1: the kinds of events, their fields, validation and numbering (docs/trace.md).
 
 An event is a JSON object. Live pages, recordings and simulations use the same events, and every kind is
-defined here. Times (``ts``) are in UTC microseconds; ``window`` is in milliseconds.
+defined here. Times (``ts``) are in UTC microseconds.
 
 These fields are common to all kinds:
 
-* ``k``: the kind; ``ts``: the time; ``err``: the clock's error in microseconds; ``lc``: the Lamport clock
+* ``k``: the kind
+* ``ts``: the time
+* ``err``: the greatest possible difference between the node's clock and the Django site's, in microseconds
+* ``lc``: the node's Lamport clock
 * ``q``: the event's order number in the whole run, assigned by :class:`Numbering`
-* ``n``: the node (0 or absent for the site); ``ns``: the event's order number at that node
+* ``n``: the node (0 or absent for the site)
+* ``ns``: the event's order number at that node
 * ``inc``: the incarnation, which changes when the bank is reset
-* ``cl``: the cluster; ``b``: the ballot as ``[round, node]``; ``s``: the slot; ``tx``: the transaction
-* ``cause``: the ``q`` of the event that led to this one; ``by``: the ``ns`` of that event
+* ``cl``: the cluster
+* ``b``: the ballot as ``[round, node]``
+* ``s``: the slot
+* ``tx``: the id of the transaction
+* ``cause``: the ``q`` of the event that led to this one
+* ``by``: the ``ns`` of that event. Nodes do not know ``q``, so the site replaces ``by`` with ``cause``.
 """
 
 from __future__ import annotations
@@ -21,8 +29,9 @@ from typing import Any, Final, NamedTuple
 
 SCHEMA_VERSION: Final = 1
 JUDGED: Final = "judged"
-"""The ``src`` of a recording in which the course's autograder tests a third-party program."""
+"""The source of a recording in which the university course's autograder tests a third-party program."""
 SOURCES: Final = ("live", "replay", "sim", JUDGED)
+"""The possible sources of a recording, for the field ``src`` of its header."""
 
 TraceEvent = dict[str, Any]
 
@@ -95,8 +104,10 @@ class Kind(NamedTuple):
 
     Attributes:
         required, optional: the fields besides ``k`` and ``ts``, each with a type name from ``_TYPE_CHECKS``.
-        notable: whether the event feed shows such events; ``narrate`` has a sentence for them.
-        step: whether such events appear only on a transaction's page; ``narrate`` has sentences for them too.
+        notable: whether such events are shown in the feed, the list of recent events on a page.
+        step: whether such events are details, which appear only on a transaction's page.
+
+    :mod:`consensus.trace.narrate` describes both notable events and steps in sentences.
     """
 
     required: Mapping[str, str]
@@ -120,11 +131,12 @@ _TRANSFER: Final = {"from": "int", "to": "int", "amt": "int"}
 _LINK: Final = {"a": "int", "b": "int"}
 _BATCH: Final = {"part": "int", "to": "int", "accounts": "list"}
 _EPOCHS: Final = {"epochs": "list"}
-_SEARCH: Final = {"trial": "flag", "method": "text"}
+_PARTITIONER_RUN: Final = {"trial": "flag", "method": "text"}
 
 KINDS: Final[dict[str, Kind]] = {
-    # Messages. In all three kinds, `n` is the sender and `to` the receiver. A message has one event, with
-    # `tx`, for each fully traced transaction that it carries. Messages within a cluster may also have:
+    # Messages. In all three kinds, `n` is the sender and `to` the receiver. If a message carries fully
+    # traced transactions, it has one event for each of them, and `tx` says which.
+    # Messages within a cluster may also have:
     #   `b`, `s`: the ballot and the slot (for a commit, the last slot that it covers)
     #   `w`: the slot up to which the log is chosen
     #   `again`: in a promise, the slots that have accepted values
@@ -133,9 +145,11 @@ KINDS: Final[dict[str, Kind]] = {
     "msg.send": Kind(_MESSAGE, _MESSAGE_DETAILS, step=True),
     "msg.recv": Kind(_MESSAGE, _MESSAGE_DETAILS, step=True),
     "msg.drop": Kind(_MESSAGE, {"why": "text"} | _MESSAGE_DETAILS, step=True),
-    # Paxos within a cluster. `silent`: the leader that has sent nothing for `since_ms`; `quorum`: the nodes
-    # that promised; `again`: slots that the new leader re-proposes, because promises reported values for
-    # them. `paxos.chosen` means that every slot up to `s` is chosen.
+    # Paxos within a cluster. `paxos.chosen` means that every slot up to `s` is chosen.
+    #   `silent`: the previous leader, from which the node has heard nothing for `since_ms`
+    #   `quorum`: the nodes that promised
+    #   `again`: the slots that the new leader re-proposes, because promises reported values for them
+    #   `count`, `has`: the number of transactions in the slot, and the kinds of its log entries
     "paxos.ballot": Kind(
         {"n": "int", "b": "ballot"}, {"why": "text", "since_ms": "number", "silent": "int"}, notable=True
     ),
@@ -152,14 +166,16 @@ KINDS: Final[dict[str, Kind]] = {
         {"n": "int", "name": "text"}, {"due": "int", "since_ms": "number", "silent": "int"}, step=True
     ),
     "timer.cancel": Kind({"n": "int", "name": "text"}, step=True),
-    # Transactions. `keep`: the transaction is always recorded, because a person sent it.
+    # Transactions. A transfer moves the amount `amt` from the account `from` to the account `to`.
+    # `keep` means that the transaction is always recorded, because a person sent it.
+    # `legs` is a flat list of (account, amount) pairs.
     "tx.submit": Kind(
         {"tx": "text", "from": "int", "to": "int", "amt": "int"},
         {"n": "int", "keep": "flag", "legs": "list"},
         notable=True,
     ),
-    # Each node that has applied the prepare holds the locks; only leaders vote and decide. A `tx.reply`
-    # without `ms` is a refusal.
+    # In two-phase commit, each node that has applied the prepare holds the locks, but only leaders vote and
+    # decide. `ms` is the latency of a reply. A `tx.reply` without it means that the request was refused.
     "tx.lock": Kind({"n": "int", "tx": "text"}, {"accounts": "list"}, step=True),
     "tx.vote": Kind({"n": "int", "tx": "text", "yes": "flag"}, {"why": "text"}, step=True),
     "tx.decide": Kind({"n": "int", "tx": "text", "outcome": "text"}, {"why": "text"}, step=True),
@@ -179,36 +195,42 @@ KINDS: Final[dict[str, Kind]] = {
     "node.fail": Kind(_NODE, notable=True),
     "node.recover": Kind(_NODE, {"why": "text"}, notable=True),
     "node.pause": Kind(_NODE, notable=True),
-    # Here, `b` is the node at the other end of the link, not a ballot.
+    # Faults of the link from node `a` to node `b`; here, `b` is not a ballot. `what` describes the fault.
     "link.cut": Kind(_LINK, {"delay": "number", "loss": "number", "what": "text"}, notable=True),
     "link.heal": Kind(_LINK, notable=True),
-    # Migrations. `map.epoch` reports that the node's cluster now owns `accounts`. `epochs` counts how often
-    # each account has moved; if two reports disagree, the higher epoch wins. `map.moved` reports owners that
-    # the site learned about without an event; its `rows` is a flat list of (account, cluster, epoch).
+    # Migrations of accounts between clusters. An account's epoch counts how often it has moved. If two
+    # reports disagree about its owner, the higher epoch wins.
+    #   `map.epoch`: the node's cluster now owns `accounts`, whose epochs are in `epochs`.
+    #   `map.moved`: the site found moves for which it saw no event. `rows` is a flat list of
+    #     (account, cluster, epoch) triples.
     "map.epoch": Kind({"epoch": "int"}, {"accounts": "list"} | _EPOCHS, step=True),
     "map.moved": Kind({"rows": "list"}, step=True),
     "mig.plan": Kind({"plan": "text"}, {"moves": "int"}, notable=True),
-    # An event with `batch` is about one batch, and comes from the leader of the source cluster. An event
-    # without it is about the whole plan. `mig.flip`: the source has handed the batch over.
+    # A migration plan moves its accounts in batches. An event with `batch` is about one batch, and comes from
+    # the leader of the source cluster. An event without `batch` is about the whole plan.
+    # `mig.chunk` means that a part of the batch was copied.
+    # `mig.flip` means that the source cluster has handed the batch over to the cluster `to`.
     "mig.start": Kind({"plan": "text", "batch": "int"}, _BATCH, step=True),
     "mig.chunk": Kind({"plan": "text", "batch": "int"}, _BATCH, step=True),
     "mig.flip": Kind({"plan": "text", "batch": "int"}, _BATCH | _EPOCHS, step=True),
     "mig.done": Kind({"plan": "text"}, {"batch": "int", "moved": "int"} | _BATCH, notable=True),
     "mig.abort": Kind({"plan": "text"}, {"batch": "int", "why": "text"} | _BATCH, notable=True),
-    # The hypergraph partitioner. `trial` marks a plan that is computed from part of the recent traffic and
-    # evaluated on the rest. `count` is the total number of moves, if `moves` lists only some. `km1` is the
-    # cost of the partition: a transaction that spans k clusters adds k - 1.
+    # The hypergraph partitioner, which computes migration plans.
+    #   `nets`: the number of hyperedges
+    #   `trial`: the plan is computed from part of the recent traffic and evaluated on the rest
+    #   `count`: the total number of moves, if `moves` lists only some
+    #   `km1`: the cost of the partition, to which a transaction that spans k clusters adds k - 1
     "hg.snapshot": Kind({"plan": "text"}, {"vertices": "int", "nets": "int"}, step=True),
     "hg.level": Kind(
-        {"plan": "text", "level": "int"}, _SEARCH | {"vertices": "int", "nets": "int"}, step=True
+        {"plan": "text", "level": "int"}, _PARTITIONER_RUN | {"vertices": "int", "nets": "int"}, step=True
     ),
     "hg.moves": Kind(
-        {"plan": "text", "moves": "list"}, _SEARCH | {"count": "int", "level": "int"}, step=True
+        {"plan": "text", "moves": "list"}, _PARTITIONER_RUN | {"count": "int", "level": "int"}, step=True
     ),
     "hg.quality": Kind(
-        {"plan": "text", "km1": "int", "imbalance": "number"}, _SEARCH | {"final": "flag"}, step=True
+        {"plan": "text", "km1": "int", "imbalance": "number"}, _PARTITIONER_RUN | {"final": "flag"}, step=True
     ),
-    # Exact counts for one time window; see AGG_FIELDS.
+    # Exact counts, aggregated over a time window of `window` milliseconds. AGG_FIELDS describes them.
     "agg": Kind(
         {"window": "int"},
         {
@@ -221,19 +243,23 @@ KINDS: Final[dict[str, Kind]] = {
         },
         step=True,
     ),
-    # An experiment that has exclusive use of the site's running bank, from phase `begin` to `end`. `path` is
-    # the URL path of its page.
+    # An experiment, such as a scenario or a benchmark. It has exclusive use of the site's running bank from
+    # phase `begin` to phase `end`. `path` is the URL path of its page.
     "experiment": Kind({"phase": "text", "what": "text", "title": "text", "path": "text"}, notable=True),
-    # The background transfers of the site: `mode` is `off`, `on`, `silent`, `yielding` or `waiting`.
+    # The site's background transfers. `mode` is `on`, `off`, or the reason for a pause: `silent` (during an
+    # experiment), `yielding` (to heavy traffic) or `waiting` (for a cluster to answer).
     "ambient": Kind({"mode": "text", "rate": "number"}, {"why": "text"}, step=True),
     "bench.phase": Kind({"phase": "text"}, {"name": "text"}, step=True),
     "check": Kind({"name": "text", "ok": "flag"}, {"detail": "text"}, notable=True),
+    # A control command, such as failing a node.
     "ctl": Kind(
         {"actor": "text", "cmd": "text"},
         {"args": "map", "result": "text"},
         notable=True,
     ),
+    # A note in free text.
     "mark": Kind({"text": "text"}, notable=True),
+    # The events with the order numbers `from` through `to` were lost.
     "gap": Kind({"from": "int", "to": "int"}, notable=True),
 }
 
@@ -242,11 +268,12 @@ AGG_FIELDS: Final = {
     "tx": 'answered in the window by this leader: {"committed": 40, "aborted": 1, "reads": 3, "refused": 0}',
     "nodes": 'status of nodes at the end of the window: {"1": {…keys of NODE_STATUS…}}',
     "hist": 'leader latency (arrival to reply), {"<bucket>": count}; bucket bounds: hist_bound_us',
-    "heat": 'uses of accounts at this node, by neighbourhood: {"<bin>": count}; see heat_bins',
+    "heat": 'accesses at this node, by range of accounts: {"<bin>": count}; see heat_bins',
     "topk": "the accounts used most in the same window: [[account, count], …], most used first",
 }
 
 HEAT_WINDOW_US: Final = 2_000_000
+"""The length of the time window in which the heat map counts the accesses to accounts."""
 HEAT_BINS: Final = 90
 
 
@@ -271,10 +298,13 @@ NODE_STATUS: Final = (
 """The fields of a node's status that events contain (in ``agg.nodes``) and pages show."""
 
 HIST_BASE_US: Final = 100.0
+"""The upper bound of the first bucket of the latency histogram."""
 HIST_STEPS: Final = 4
-"""The number of histogram buckets per doubling of the latency."""
+"""The number of histogram buckets per doubling of the latency.
+
+Each bound is 2^(1/4) times the previous one, so a percentile read from the buckets is at most 19 % too high.
+"""
 HIST_BUCKETS_MAX: Final = 72
-"""Buckets grow by 2^(1/4), so that a percentile read from them is at most 19 % too high."""
 
 
 def hist_index(latency_us: float) -> int:
@@ -348,7 +378,7 @@ def header(
         source: one of :data:`SOURCES`.
         t0: the start in UTC microseconds.
         topology: the result of :func:`plain_topology`.
-        sha: the program's commit.
+        sha: the Git commit of the program that made the recording.
         seed: the seed of a simulated run.
         sampling: reserved for a description of how transactions were sampled. The bank always leaves it
             None, even if it samples, and no code reads the field.
@@ -387,7 +417,7 @@ def plain_topology(clusters: Iterable[Any]) -> dict[str, Any]:
 
 
 class Numbering:
-    """Numbers the events of a run from 1 on, in the order of the calls."""
+    """Numbers the events of a run from 1 on, in the order of the calls. ``last`` is the latest number."""
 
     def __init__(self, last: int = 0) -> None:
         assert last >= 0

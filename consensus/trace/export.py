@@ -1,7 +1,7 @@
-"""Exports a section of a recording to the formats of other programs.
+"""Exports a section of a trace recording to the formats of other programs.
 
-Each export is a function of the recording's header, the state before the section, and the events in order. It
-yields text in pieces.
+Each export is a function of the recording's header, the state before the section, and the events in order.
+The function yields the exported text in pieces.
 """
 
 from __future__ import annotations
@@ -17,7 +17,14 @@ Export = Callable[[dict[str, Any], State, Iterable[TraceEvent]], Iterator[str]]
 
 
 class Form(NamedTuple):
-    """An export format: its function, content type, file suffix, and a description for users."""
+    """An export format.
+
+    Attributes:
+        export: the function that produces the text.
+        media_type: the HTTP content type.
+        suffix: the end of the file name.
+        use: tells users what the exported file is for.
+    """
 
     export: Export
     media_type: str

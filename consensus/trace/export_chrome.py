@@ -1,10 +1,17 @@
-"""Exports to Chrome trace JSON (the Trace Event Format), for Perfetto and chrome://tracing.
+"""Exports a recording as Chrome trace JSON (the Trace Event Format), for Perfetto and chrome://tracing.
 
-The viewer draws processes, threads and *slices* (time spans). Each cluster becomes a process, and so does the
-site. Each node becomes a thread, with a slice for each of its terms as leader. A node has extra threads,
-called *lanes* here, for activities that can overlap: slots (from accepted to applied), locks, transactions
-(from arrival to reply) and downtimes. Messages are short slices connected by arrows. Aggregated counts become
-counters. Times are in microseconds since the start of the recording.
+The viewer draws processes, threads and *slices* (time spans). The recording maps to them as follows:
+
+* Each cluster becomes a process, and so does the Django site.
+* Each node has several threads, which are called *lanes* here.
+* A node's first lane has a slice for each of its terms as leader.
+* The next lanes hold the *activities*, which can overlap: slots (from accepted to applied), locks,
+  transactions (from arrival to reply) and downtimes.
+* The last lane holds the messages, as short slices connected by arrows.
+* Aggregated counts become counters.
+
+Times are in microseconds since the start of the recording. :mod:`consensus.trace.events` explains the fields
+of events.
 """
 
 from __future__ import annotations
@@ -19,7 +26,9 @@ from consensus.trace.events import TraceEvent, node_names
 from consensus.trace.narrate import narrate
 
 LANES: Final = 40
-"""Maximum number of threads per node for overlapping activities; the last one takes the overflow."""
+"""Maximum number of activity lanes per node. If all are busy, further activities overlap in the last one."""
+_MESSAGE_LANE: Final = LANES + 1
+_THREAD_IDS_PER_NODE: Final = LANES + 10
 MESSAGE_US: Final = 1
 """The duration of the slice that stands for sending or receiving a message."""
 _DOWN_LABELS: Final = {"node.down": "down", "node.fail": "failed", "node.pause": "paused"}
@@ -37,31 +46,32 @@ Row = dict[str, Any]
 def export(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -> Iterator[str]:
     """The JSON document, with one event per line."""
     writer = _Writer(header, state)
-    yield '{"displayTimeUnit":"ms","otherData":' + _json(writer.metadata) + ',"traceEvents":[\n'
+    yield '{"displayTimeUnit":"ms","otherData":' + _encode_json(writer.metadata) + ',"traceEvents":[\n'
     separator = ""
     for row in writer.rows(events):
-        yield separator + _json(row)
+        yield separator + _encode_json(row)
         separator = ",\n"
     yield "\n]}\n"
 
 
-_json: Final = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False).encode
+_encode_json: Final = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False).encode
 
 
 class _Lanes:
-    """Assigns overlapping activities of one node to the first free thread."""
+    """Assigns overlapping activities of one node to the first free lane."""
 
     def __init__(self) -> None:
-        self._ends: list[int] = []
+        self._busy_until_by_lane: list[int] = []
 
-    def assign(self, start: int, end: int) -> int:
-        for lane, busy_until in enumerate(self._ends):
-            if busy_until <= start:
-                self._ends[lane] = end
+    def assign(self, start_ts: int, end_ts: int) -> int:
+        """Reserve a lane from ``start_ts`` to ``end_ts``, and return its index."""
+        for lane, busy_until in enumerate(self._busy_until_by_lane):
+            if busy_until <= start_ts:
+                self._busy_until_by_lane[lane] = end_ts
                 return lane
-        if len(self._ends) < LANES:
-            self._ends.append(end)
-        return len(self._ends) - 1
+        if len(self._busy_until_by_lane) < LANES:
+            self._busy_until_by_lane.append(end_ts)
+        return len(self._busy_until_by_lane) - 1
 
 
 class _Writer:
@@ -69,28 +79,31 @@ class _Writer:
 
     def __init__(self, header: dict[str, Any], state: State) -> None:
         self.metadata = {name: header[name] for name in ("run", "src", "sha", "seed")}
-        self._start_us = int(header["t0"])
+        self._recording_start_ts = int(header["t0"])
         self._topology = header["topology"]
-        self._cluster_of = {node: c["id"] for c in self._topology["clusters"] for node in c["nodes"]}
+        self._cluster_of = {
+            node: cluster["id"] for cluster in self._topology["clusters"] for node in cluster["nodes"]
+        }
         self._node_names = node_names(header)
-        self._now = max(self._start_us, int(state["ts"]))
+        self._latest_ts = max(self._recording_start_ts, int(state["ts"]))
         self._lanes: dict[int, _Lanes] = {}
         self._named_threads: set[tuple[int, int]] = set()
         self._leader_terms: dict[int, tuple[int, list[int], int]] = {
-            int(key): (cluster["leader"], cluster["ballot"], self._now)
+            int(key): (cluster["leader"], cluster["ballot"], self._latest_ts)
             for key, cluster in state["clusters"].items()
             if cluster["leader"]
         }
         """The current term of each cluster: its leader, its ballot and its start time."""
         self._downtimes: dict[int, tuple[str, int]] = {
-            int(key): (node["up"], self._now)  # "up" holds a state, such as "killed"
+            int(key): (node["up"], self._latest_ts)  # "up" is not a flag but a state, such as "killed"
             for key, node in state["nodes"].items()
             if node["up"] not in ("up", "unknown")
         }
         """For each node that is not up, a label and the start time."""
-        self._accepted_slots: dict[tuple[int, int], TraceEvent] = {}
-        self._submitted: dict[str, TraceEvent] = {}
-        self._locked: dict[tuple[int, str], TraceEvent] = {}
+        # The first event of each unfinished activity.
+        self._accept_events: dict[tuple[int, int], TraceEvent] = {}  # by (node, slot)
+        self._submit_events: dict[str, TraceEvent] = {}  # by transaction
+        self._lock_events: dict[tuple[int, str], TraceEvent] = {}  # by (node, transaction)
         self._handlers: dict[str, Callable[[TraceEvent], Iterator[Row]]] = {
             "agg": self._on_counts,
             "msg.send": self._on_message,
@@ -106,51 +119,57 @@ class _Writer:
         }
 
     def rows(self, events: Iterable[TraceEvent]) -> Iterator[Row]:
-        for cluster in [{"id": 0, "nodes": [0]}, *self._topology["clusters"]]:
+        site_as_cluster = {"id": 0, "nodes": [0]}
+        for cluster in [site_as_cluster, *self._topology["clusters"]]:
             name = f"Cluster {cluster['id']}" if cluster["id"] else "Site"
-            yield self._meta(cluster["id"], 0, "process_name", name=name)
-            yield self._meta(cluster["id"], 0, "process_sort_index", sort_index=cluster["id"])
+            yield self._metadata_row(cluster["id"], 0, "process_name", name=name)
+            yield self._metadata_row(cluster["id"], 0, "process_sort_index", sort_index=cluster["id"])
             for node in cluster["nodes"]:
                 yield from self._declare_thread(node, 0, self._node_name(node))
         for event in events:
-            self._now = max(self._now, event["ts"])
+            self._latest_ts = max(self._latest_ts, event["ts"])
             handler = self._handlers.get(event["k"])
             if handler is not None:
                 yield from handler(event)
             if event["k"] in _INSTANT_KINDS:
                 sentence = narrate(event) or event["k"]
+                # s="t" limits the marker's scope to its thread.
                 yield self._row("i", event.get("n", 0), 0, event["ts"], sentence, s="t", cat=event["k"])
         for cluster_id in list(self._leader_terms):
-            yield from self._end_leader_term(cluster_id, self._now)
+            yield from self._end_leader_term(cluster_id, self._latest_ts)
         for node in list(self._downtimes):
-            yield from self._end_downtime(node, self._now)
+            yield from self._end_downtime(node, self._latest_ts)
 
     # --- rows ----------------------------------------------------------------------
 
     def _node_name(self, node: int) -> str:
         return self._node_names.get(node) or (f"n{node}" if node else "site")
 
-    def _row(self, phase: str, node: int, lane: int, ts: int, name: str, **more: Any) -> Row:
-        """``phase`` is the row's type: X slice, i instant, C counter, s and f an arrow's start and end."""
-        place = {"pid": self._cluster_of.get(node, 0), "tid": _thread_id(node, lane)}
-        return {"ph": phase, "ts": ts - self._start_us, **place, "name": name, **more}
+    def _row(self, phase: str, node: int, lane: int, ts: int, name: str, **extra_fields: Any) -> Row:
+        """Build a row of the type ``phase``.
+
+        The types are "X" for a slice, "i" for an instant marker, "C" for a counter, "s" for the start of an
+        arrow, and "f" for its end.
+        """
+        location = {"pid": self._cluster_of.get(node, 0), "tid": _thread_id(node, lane)}
+        return {"ph": phase, "ts": ts - self._recording_start_ts, **location, "name": name, **extra_fields}
 
     @staticmethod
-    def _meta(pid: int, tid: int, what: str, **args: Any) -> Row:
-        return {"ph": "M", "pid": pid, "tid": tid, "name": what, "args": args}
+    def _metadata_row(pid: int, tid: int, metadata_kind: str, **args: Any) -> Row:
+        return {"ph": "M", "pid": pid, "tid": tid, "name": metadata_kind, "args": args}
 
     def _declare_thread(self, node: int, lane: int, name: str) -> Iterator[Row]:
         pid, tid = self._cluster_of.get(node, 0), _thread_id(node, lane)
         if (pid, tid) not in self._named_threads:
             self._named_threads.add((pid, tid))
-            yield self._meta(pid, tid, "thread_name", name=name)
-            yield self._meta(pid, tid, "thread_sort_index", sort_index=tid)
+            yield self._metadata_row(pid, tid, "thread_name", name=name)
+            yield self._metadata_row(pid, tid, "thread_sort_index", sort_index=tid)
 
-    def _slice(self, node: int, start: int, end: int, name: str, **more: Any) -> Iterator[Row]:
+    def _slice(self, node: int, start_ts: int, end_ts: int, name: str, **extra_fields: Any) -> Iterator[Row]:
         """A slice for an activity that may overlap with others of the same node."""
-        lane = 1 + self._lanes.setdefault(node, _Lanes()).assign(start, end)
+        lane = 1 + self._lanes.setdefault(node, _Lanes()).assign(start_ts, end_ts)
         yield from self._declare_thread(node, lane, f"{self._node_name(node)} work")
-        yield self._row("X", node, lane, start, name, dur=max(1, end - start), **more)
+        yield self._row("X", node, lane, start_ts, name, dur=max(1, end_ts - start_ts), **extra_fields)
 
     # --- handlers ------------------------------------------------------------------
 
@@ -161,13 +180,13 @@ class _Writer:
         yield from self._end_leader_term(cluster, event["ts"])
         self._leader_terms[cluster] = (event["leader"], list(event["b"]), event["ts"])
 
-    def _end_leader_term(self, cluster: int, until: int) -> Iterator[Row]:
-        """A slice for the term of the previous leader."""
+    def _end_leader_term(self, cluster: int, end_ts: int) -> Iterator[Row]:
+        """End the term of the cluster's leader, if it has one, and yield the slice for that term."""
         if cluster not in self._leader_terms:
             return
-        node, ballot, since = self._leader_terms.pop(cluster)
+        node, ballot, start_ts = self._leader_terms.pop(cluster)
         name = f"leads, ballot ({ballot[0]},{ballot[1]})"
-        yield self._row("X", node, 0, since, name, dur=max(1, until - since), cat="leader")
+        yield self._row("X", node, 0, start_ts, name, dur=max(1, end_ts - start_ts), cat="leader")
 
     def _on_node_state(self, event: TraceEvent) -> Iterator[Row]:
         node = event["n"]
@@ -175,73 +194,80 @@ class _Writer:
         if event["k"] in _DOWN_LABELS:
             self._downtimes[node] = (_DOWN_LABELS[event["k"]], event["ts"])
 
-    def _end_downtime(self, node: int, until: int) -> Iterator[Row]:
+    def _end_downtime(self, node: int, end_ts: int) -> Iterator[Row]:
         if node not in self._downtimes:
             return
-        label, since = self._downtimes.pop(node)
-        yield from self._slice(node, since, until, label, cat="fault")
+        label, start_ts = self._downtimes.pop(node)
+        yield from self._slice(node, start_ts, end_ts, label, cat="fault")
 
     def _on_accepted(self, event: TraceEvent) -> Iterator[Row]:
-        self._accepted_slots[event["n"], event["s"]] = event
+        self._accept_events[event["n"], event["s"]] = event
         yield from ()  # no rows, but every handler is a generator
 
     def _on_applied(self, event: TraceEvent) -> Iterator[Row]:
-        begun = self._accepted_slots.pop((event["n"], event["s"]), None)
-        if begun is None:
+        accept_event = self._accept_events.pop((event["n"], event["s"]), None)
+        if accept_event is None:
             return
-        args = {"ballot": begun["b"], "holds": event.get("has", []), "transactions": event.get("count")}
+        args = {
+            "ballot": accept_event["b"],
+            "holds": event.get("has", []),
+            "transactions": event.get("count"),
+        }
         name = f"slot {event['s']}"
-        yield from self._slice(event["n"], begun["ts"], event["ts"], name, cat="slot", args=args)
+        yield from self._slice(event["n"], accept_event["ts"], event["ts"], name, cat="slot", args=args)
 
     def _on_submit_or_lock(self, event: TraceEvent) -> Iterator[Row]:
         if event["k"] == "tx.submit":
-            self._submitted.setdefault(event["tx"], event)
+            self._submit_events.setdefault(event["tx"], event)
         else:
-            self._locked.setdefault((event["n"], event["tx"]), event)
+            self._lock_events.setdefault((event["n"], event["tx"]), event)
         yield from ()  # no rows, but every handler is a generator
 
     def _on_tx_apply(self, event: TraceEvent) -> Iterator[Row]:
-        begun = self._locked.pop((event["n"], event["tx"]), None)
-        if begun is None:
+        lock_event = self._lock_events.pop((event["n"], event["tx"]), None)
+        if lock_event is None:
             return
-        name = f"locks {', '.join(map(str, begun.get('accounts', ())))}".strip()
+        name = f"locks {', '.join(map(str, lock_event.get('accounts', ())))}".strip()
         args = {"tx": event["tx"], "outcome": event["outcome"]}
-        yield from self._slice(event["n"], begun["ts"], event["ts"], name, cat="lock", args=args)
+        yield from self._slice(event["n"], lock_event["ts"], event["ts"], name, cat="lock", args=args)
 
     def _on_reply(self, event: TraceEvent) -> Iterator[Row]:
-        begun = self._submitted.pop(event["tx"], None)
-        if begun is None:
+        submit_event = self._submit_events.pop(event["tx"], None)
+        if submit_event is None:
             return
-        name = f"{begun['amt']} from {begun['from']} to {begun['to']}: {event['outcome']}"
+        name = (
+            f"{submit_event['amt']} from {submit_event['from']} to {submit_event['to']}: {event['outcome']}"
+        )
         args = {key: event[key] for key in ("tx", "outcome", "why", "s", "b", "ms") if key in event}
-        yield from self._slice(begun.get("n", 0), begun["ts"], event["ts"], name, cat="tx", args=args)
+        yield from self._slice(
+            submit_event.get("n", 0), submit_event["ts"], event["ts"], name, cat="tx", args=args
+        )
 
     def _on_message(self, event: TraceEvent) -> Iterator[Row]:
         is_send = event["k"] == "msg.send"
         # In both kinds of event, "n" is the sender and "to" is the receiver.
-        node, other = (event["n"], event["to"]) if is_send else (event["to"], event["n"])
-        name = f"{event['m']} {'to' if is_send else 'from'} {self._node_name(other)}"
+        node, peer = (event["n"], event["to"]) if is_send else (event["to"], event["n"])
+        name = f"{event['m']} {'to' if is_send else 'from'} {self._node_name(peer)}"
         args = {key: event[key] for key in ("s", "b", "tx", "bytes") if key in event}
-        lane = LANES + 1
+        lane = _MESSAGE_LANE
         yield from self._declare_thread(node, lane, f"{self._node_name(node)} messages")
         yield self._row("X", node, lane, event["ts"], name, dur=MESSAGE_US, cat="msg", args=args)
         arrow = {"id": zlib.crc32(f"{event['mid']} {event.get('tx', '')}".encode()), "cat": "msg"}
         arrow_binding = {} if is_send else {"bp": "e"}  # the arrow ends at the enclosing slice
-        yield self._row(
-            "s" if is_send else "f", node, lane, event["ts"], event["m"], **arrow, **arrow_binding
-        )
+        arrow_phase = "s" if is_send else "f"
+        yield self._row(arrow_phase, node, lane, event["ts"], event["m"], **arrow, **arrow_binding)
 
     def _on_counts(self, event: TraceEvent) -> Iterator[Row]:
         node = event.get("n", 0)
         if event.get("tx"):
             args = {name: event["tx"].get(name, 0) for name in ("committed", "aborted", "reads")}
             yield self._row("C", node, 0, event["ts"], f"n{node} answered in {event['window']} ms", args=args)
-        for key, status in event.get("nodes", {}).items():
+        for node_key, status in event.get("nodes", {}).items():
             args = {name: status[name] for name in ("queue", "lag") if name in status}
             if args:
-                yield self._row("C", int(key), 0, event["ts"], f"n{key} waiting", args=args)
+                yield self._row("C", int(node_key), 0, event["ts"], f"n{node_key} waiting", args=args)
 
 
 def _thread_id(node: int, lane: int) -> int:
-    """A unique id. Lane 0 has leader terms, lanes 1 to ``LANES`` activities, and the next one messages."""
-    return node * (LANES + 10) + lane
+    """The unique thread id of a node's lane."""
+    return node * _THREAD_IDS_PER_NODE + lane

@@ -1,9 +1,14 @@
 """Exports users' transfers and commands as a ``bankshell`` script, as REST requests, or as a test set.
 
-The export contains the transfers that people made through forms, single requests and the shell. Their session
-ids start with ``KEPT_PREFIX``, so they are always traced. The export also contains the operator commands that
-succeeded, such as failing a node, cutting a link or resetting the bank. It omits reads, which are not traced,
-and the transfers of benchmarks, experiments and background traffic.
+``bankshell`` is the bank's interactive shell. A *test set* is a test case in the CSV format of the university
+course. An export of a trace recording contains:
+
+* The transfers that people made through forms, single requests and the shell. Their session ids start with
+  ``KEPT_PREFIX``, which makes the nodes trace all of them rather than a sample.
+* The operator commands that succeeded, such as failing a node, cutting a link or resetting the bank.
+
+It omits reads, which are not traced. It also omits the transfers of benchmarks, experiments and background
+traffic. :mod:`consensus.trace.events` explains the fields of events.
 """
 
 from __future__ import annotations
@@ -19,7 +24,8 @@ from consensus.trace.copy_on_write import State
 from consensus.trace.events import TraceError, TraceEvent
 from consensus.trace.schema import Arguments, mismatch
 
-_KEPT_HEX: Final = KEPT_PREFIX.hex()
+_USER_TX_PREFIX: Final = KEPT_PREFIX.hex()
+"""A transaction id starts with its session id in hex, so the ids of users' transfers start with this."""
 _NODE_COMMANDS: Final = ("fail", "recover", "kill", "restart", "pause", "resume")
 _EXPORTED_COMMANDS: Final = (*_NODE_COMMANDS, "link", "heal", "reset")
 _NODE_DOWN_COMMANDS: Final = frozenset(("fail", "kill", "pause"))
@@ -27,7 +33,10 @@ _NODE_DOWN_COMMANDS: Final = frozenset(("fail", "kill", "pause"))
 
 
 class Act(NamedTuple):
-    """A transfer or a command. ``name`` is "transfer" or the command; ``args`` are copied from the event."""
+    """A user's action: a transfer or a command.
+
+    ``name`` is "transfer" or the name of the command. ``args`` are copied from the event.
+    """
 
     ts: int
     name: str
@@ -36,19 +45,23 @@ class Act(NamedTuple):
 
 def acts(events: Iterable[TraceEvent]) -> Iterator[Act]:
     """Users' transfers and commands, in order, without retries."""
-    seen: set[str] = set()
+    exported_tx_ids: set[str] = set()
     for event in events:
-        if event["k"] == "tx.submit" and event["tx"].startswith(_KEPT_HEX) and event["tx"] not in seen:
-            seen.add(event["tx"])
+        if (
+            event["k"] == "tx.submit"
+            and event["tx"].startswith(_USER_TX_PREFIX)
+            and event["tx"] not in exported_tx_ids
+        ):
+            exported_tx_ids.add(event["tx"])
             yield Act(event["ts"], "transfer", {name: event[name] for name in ("from", "to", "amt")})
         elif event["k"] == "ctl" and event["cmd"] in _EXPORTED_COMMANDS and event.get("result") == "ok":
-            yield Act(event["ts"], event["cmd"], _arguments(event))
+            yield Act(event["ts"], event["cmd"], _validated_arguments(event))
 
 
-def _arguments(event: TraceEvent) -> dict[str, Any]:
+def _validated_arguments(event: TraceEvent) -> dict[str, Any]:
     """Validate and return a command's arguments.
 
-    This is needed because earlier releases did not validate them when a recording was uploaded.
+    The recording may have been uploaded to an earlier release, which did not validate arguments on upload.
 
     Raises:
         TraceError: the arguments are invalid.
@@ -73,10 +86,10 @@ def _time_text(ts: int) -> str:
     return f"{datetime.fromtimestamp(ts / 1e6, UTC):%H:%M:%S.%f}"[:-3]  # milliseconds, not microseconds
 
 
-def _title(header: dict[str, Any]) -> str:
+def _title_comment(header: dict[str, Any]) -> str:
     """A comment with the run's name, always on one line."""
-    run = "".join(char if char.isprintable() else " " for char in header["run"])
-    return f"# {run}, {datetime.fromtimestamp(header['t0'] / 1e6, UTC):%Y-%m-%d %H:%M:%S} UTC\n"
+    run_name = "".join(char if char.isprintable() else " " for char in header["run"])
+    return f"# {run_name}, {datetime.fromtimestamp(header['t0'] / 1e6, UTC):%Y-%m-%d %H:%M:%S} UTC\n"
 
 
 def shell(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -> Iterator[str]:
@@ -87,11 +100,11 @@ def shell(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) ->
     Raises:
         TraceError: there is nothing to export.
     """
-    empty = True
+    is_empty = True
     for act in acts(events):
-        if empty:
-            yield _title(header) + "# flush resets the balances first\nflush\n"
-        empty = False
+        if is_empty:
+            yield _title_comment(header) + "# flush resets the balances first\nflush\n"
+        is_empty = False
         args = act.args
         if act.name == "transfer":
             line = f"send {args['from']} {args['to']} {args['amt']}"
@@ -100,24 +113,28 @@ def shell(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) ->
         elif act.name == "reset":
             line = "flush"
         else:
-            line = f"# over REST only: {_request(act)[0]}"
+            path, _ = _single_request(act)
+            line = f"# over REST only: {path}"
         yield f"{line}  # {_time_text(act.ts)}\n"
-    if empty:
+    if is_empty:
         raise _nothing_to_export()
 
 
-def _request(act: Act) -> tuple[str, dict[str, Any] | None]:
+def _single_request(act: Act) -> tuple[str, dict[str, Any] | None]:
     """The request for an act: its path below ``/api/`` and its body."""
     if act.name == "transfer":
         sender, receiver, amount = (act.args[name] for name in ("from", "to", "amt"))
         return "transactions/", {"sender": sender, "receiver": receiver, "amount": amount}
     if act.name in _NODE_COMMANDS:
         return f"nodes/{act.args['node']}/{act.name}/", None
-    return {"heal": "faults/heal/", "reset": "reset/", "link": "links/"}[act.name], None
+    path_by_command = {"heal": "faults/heal/", "reset": "reset/", "link": "links/"}
+    return path_by_command[act.name], None
 
 
 def rest(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -> Iterator[str]:
-    """Yield a shell script of REST requests, with the original pauses between them unless ``PACE=0``.
+    """Yield a shell script of REST requests, with the original pauses between them.
+
+    The script skips the pauses if it is run with the environment variable ``PACE=0``.
 
     Raises:
         TraceError: there is nothing to export.
@@ -125,7 +142,7 @@ def rest(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -> 
     previous_ts: int | None = None
     for act in acts(events):
         if previous_ts is None:
-            yield "#!/bin/sh\n" + _title(header) + _REST_PREAMBLE
+            yield "#!/bin/sh\n" + _title_comment(header) + _REST_PREAMBLE
             previous_ts = act.ts
         if act.ts > previous_ts:
             yield f"wait_for {(act.ts - previous_ts) / 1e6:.3f}\n"
@@ -138,8 +155,9 @@ def rest(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -> 
 
 
 def _requests(act: Act) -> list[tuple[str, dict[str, Any] | None]]:
+    """The requests for an act. A ``link`` command needs one per link; every other act needs just one."""
     if act.name != "link":
-        return [_request(act)]
+        return [_single_request(act)]
     return [
         (
             "links/",
@@ -168,53 +186,59 @@ wait_for() { [ "${PACE:-1}" = 0 ] || sleep "$1"; }
 def testset(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -> Iterator[str]:
     """Yield a CSV file in the course's test set format, starting a new set at each reset of the bank.
 
-    Each set lists the nodes that were up at its start. Kill and pause become F (fail), restart and resume
-    become R (recover), and heal becomes an R for each node that is down. Test sets have no link faults.
+    Each set lists the nodes that were up at its start. The format has only two node commands, F (fail) and
+    R (recover). So ``kill`` and ``pause`` become F, ``restart`` and ``resume`` become R, and ``heal`` becomes
+    an R for each node that is down. Link faults are left out, because the format has none.
 
     Raises:
         TraceError: there is nothing to export.
     """
     nodes = [node for cluster in header["topology"]["clusters"] for node in cluster["nodes"]]
-    down = {int(key) for key, node in state["nodes"].items() if node["up"] not in ("up", "unknown")}
+    # A node's "up" is not a flag but a state, such as "failed".
+    down_nodes = {int(key) for key, node in state["nodes"].items() if node["up"] not in ("up", "unknown")}
     set_number = 1
-    live_cell = _live_nodes_cell(nodes, down)
-    rows: list[str] = []
-    wrote_a_set = False
+    live_cell = _live_nodes_cell(nodes, down_nodes)
+    command_cells: list[str] = []
+    has_written_a_set = False
     for act in acts(events):
         if act.name == "reset":
-            if rows:
-                yield from _set_lines(set_number, live_cell, rows, header_row=not wrote_a_set)
-                wrote_a_set, set_number, rows = True, set_number + 1, []
-            live_cell = _live_nodes_cell(nodes, down)
+            if command_cells:
+                yield from _set_lines(
+                    set_number, live_cell, command_cells, with_header_row=not has_written_a_set
+                )
+                has_written_a_set, set_number, command_cells = True, set_number + 1, []
+            live_cell = _live_nodes_cell(nodes, down_nodes)
         elif act.name == "transfer":
-            rows.append(f'"({act.args["from"]}, {act.args["to"]}, {act.args["amt"]})"')
+            command_cells.append(f'"({act.args["from"]}, {act.args["to"]}, {act.args["amt"]})"')
         elif act.name == "heal":
-            rows += [f"R(n{node})" for node in sorted(down)]
-            down.clear()
+            command_cells += [f"R(n{node})" for node in sorted(down_nodes)]
+            down_nodes.clear()
         elif act.name in _NODE_COMMANDS:
             node = act.args["node"]
             if act.name in _NODE_DOWN_COMMANDS:
-                rows.append(f"F(n{node})")
-                down.add(node)
+                command_cells.append(f"F(n{node})")
+                down_nodes.add(node)
             else:
-                rows.append(f"R(n{node})")
-                down.discard(node)
-    if rows:
-        yield from _set_lines(set_number, live_cell, rows, header_row=not wrote_a_set)
-    elif not wrote_a_set:
+                command_cells.append(f"R(n{node})")
+                down_nodes.discard(node)
+    if command_cells:
+        yield from _set_lines(set_number, live_cell, command_cells, with_header_row=not has_written_a_set)
+    elif not has_written_a_set:
         raise _nothing_to_export()
 
 
 testset.__test__ = False  # type: ignore[attr-defined]  # for pytest: this is not a test
 
 
-def _live_nodes_cell(nodes: list[int], down: set[int]) -> str:
-    names = ", ".join(f"n{node}" for node in nodes if node not in down)
+def _live_nodes_cell(nodes: list[int], down_nodes: set[int]) -> str:
+    names = ", ".join(f"n{node}" for node in nodes if node not in down_nodes)
     return f'"[{names}]"'
 
 
-def _set_lines(number: int, live: str, rows: list[str], *, header_row: bool) -> Iterator[str]:
-    if header_row:
+def _set_lines(
+    set_number: int, live_cell: str, command_cells: list[str], *, with_header_row: bool
+) -> Iterator[str]:
+    if with_header_row:
         yield "Set Number,Transactions,Live Nodes\n"
-    yield f"{number},{rows[0]},{live}\n"
-    yield from (f",{row},\n" for row in rows[1:])
+    yield f"{set_number},{command_cells[0]},{live_cell}\n"
+    yield from (f",{cell},\n" for cell in command_cells[1:])

@@ -1,8 +1,13 @@
-r"""Exports to a ShiViz log: two lines per event, with its vector clock.
+r"""Exports a trace recording as a log for ShiViz, a viewer that draws space-time diagrams.
 
-The log matches ShiViz's default expression, ``(?<event>.*)\n(?<host>\S*) (?<clock>{.*})``. The hosts are the
-nodes and ``site``. The vector clocks are derived from the recorded messages, not from the nodes' clocks.
-Without recorded messages, the events of different hosts are concurrent.
+Each event takes two lines: first its description, then its host and vector clock. This layout matches
+ShiViz's default regular expression, ``(?<event>.*)\n(?<host>\S*) (?<clock>{.*})``. The hosts are the nodes
+and the Django site.
+
+The vector clocks are derived from the recorded messages, not from the nodes' clocks. Without recorded
+messages, the events of different hosts are concurrent.
+
+:mod:`consensus.trace.events` explains the fields of events.
 """
 
 from __future__ import annotations
@@ -28,17 +33,19 @@ def export(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -
     Raises:
         TraceError: there are no events, or too many for ShiViz.
     """
-    exported = [event for event in events if event["k"] not in _OMITTED_KINDS]
-    if not exported:
+    exported_events = [event for event in events if event["k"] not in _OMITTED_KINDS]
+    if not exported_events:
         raise TraceError("this section has no node events")
-    if len(exported) > EVENTS_MAX:
-        raise TraceError(f"{len(exported)} events are too many for ShiViz; narrow it down to {EVENTS_MAX}")
-    clocks: dict[str, dict[str, int]] = defaultdict(dict)
+    if len(exported_events) > EVENTS_MAX:
+        raise TraceError(
+            f"{len(exported_events)} events are too many for ShiViz; narrow it down to {EVENTS_MAX}"
+        )
+    clock_by_host: dict[str, dict[str, int]] = defaultdict(dict)
     clocks_at_send: dict[str, dict[str, int]] = {}
-    names = node_names(header)
-    for event in causally(exported):
-        host = host_of(event, names)
-        clock = clocks[host]
+    name_by_node = node_names(header)
+    for event in causally(exported_events):
+        host = host_of(event, name_by_node)
+        clock = clock_by_host[host]
         if event["k"] == "msg.recv":
             for other_host, count in clocks_at_send.get(_message_key(event), {}).items():
                 clock[other_host] = max(clock.get(other_host, 0), count)
@@ -50,39 +57,53 @@ def export(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -
 
 
 def host_of(event: TraceEvent, names: dict[int, str] | None = None) -> str:
-    """The host of an event. For ``msg.recv``, that is the receiver, although ``n`` is the sender."""
+    """The name of the host at which an event happened. ``names`` overrides the default names of nodes.
+
+    The host is normally the node ``n``. In a ``msg.recv`` event, however, ``n`` is the sender, and the host
+    is the receiver ``to``.
+    """
     node = event["to"] if event["k"] == "msg.recv" else event.get("n", 0)
     return (names or {}).get(node) or (f"n{node}" if node else "site")
 
 
 def causally(events: list[TraceEvent]) -> Iterator[TraceEvent]:
     """Sort the events causally: keep each host's order, and put every send before its receive."""
-    queues: dict[str, deque[TraceEvent]] = defaultdict(deque)
+    queue_by_host: dict[str, deque[TraceEvent]] = defaultdict(deque)
     for event in events:
-        queues[host_of(event)].append(event)
-    unsent = {_message_key(event) for event in events if event["k"] == "msg.send"}
-    while queues:
-        ready = [host for host, queue in queues.items() if not _waits_for_send(queue[0], unsent)]
-        # If all hosts wait for each other, events were recorded out of order; the earliest one goes first.
-        host = min(ready or queues, key=lambda host: (queues[host][0]["ts"], queues[host][0]["q"]))
-        event = queues[host].popleft()
+        queue_by_host[host_of(event)].append(event)
+    unsent_keys = {_message_key(event) for event in events if event["k"] == "msg.send"}
+    while queue_by_host:
+        ready_hosts = [
+            host for host, queue in queue_by_host.items() if not _waits_for_send(queue[0], unsent_keys)
+        ]
+        # Take the earliest event of a ready host. If no host is ready, all hosts wait for each other because
+        # events were recorded out of order. In that case, take the earliest event of any host.
+        host = min(
+            ready_hosts or queue_by_host,
+            key=lambda host: (queue_by_host[host][0]["ts"], queue_by_host[host][0]["q"]),
+        )
+        event = queue_by_host[host].popleft()
         if event["k"] == "msg.send":
-            unsent.discard(_message_key(event))
+            unsent_keys.discard(_message_key(event))
         yield event
-        if not queues[host]:
-            del queues[host]
+        if not queue_by_host[host]:
+            del queue_by_host[host]
 
 
-def _waits_for_send(event: TraceEvent, unsent: set[str]) -> bool:
-    return event["k"] == "msg.recv" and _message_key(event) in unsent
+def _waits_for_send(event: TraceEvent, unsent_keys: set[str]) -> bool:
+    return event["k"] == "msg.recv" and _message_key(event) in unsent_keys
 
 
 def _message_key(event: TraceEvent) -> str:
-    """A key that matches a send with its receive. A message has one event per traced transaction in it."""
+    """A key that matches a send event with its receive event.
+
+    The message id is not enough, because a message has one send event per traced transaction that it carries.
+    """
     return f"{event['mid']} {event.get('tx', '')}"
 
 
 def _fallback_text(event: TraceEvent) -> str:
+    """Describe an event for which ``narrate`` has no sentence, by listing its kind and main fields."""
     parts = [event["k"]]
     parts += [f"{name} {event[name]}" for name in ("m", "name", "s", "tx") if name in event]
     return " ".join(parts)

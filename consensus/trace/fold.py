@@ -2,9 +2,11 @@
 
 ``static/js/reducer.js`` is the same function for the browser, which folds live events. The Python version
 computes keyframes (snapshots of the state inside a recording), the state after a seek, and the state that the
-REST API returns. Both must return the same JSON value, even when they start from a keyframe; the fixtures in
-tests/data/traces test that. So the functions use no clock and no rounding, iterate in a defined order, and
-bound every list.
+REST API returns.
+
+The two versions must return the same JSON value, even when they start from a keyframe. For that reason, they
+use no clock and no rounding, iterate in a defined order, and limit the length of every list. The fixtures in
+tests/data/traces check that they agree.
 
 A state is never modified. Handlers change a ``draft`` (:class:`~consensus.trace.copy_on_write.CopyOnWrite`),
 which copies each part before its first change. :mod:`consensus.trace.events` explains the fields of events.
@@ -20,16 +22,18 @@ from consensus.trace.copy_on_write import CopyOnWrite, State
 from consensus.trace.events import KINDS, NODE_STATUS, SCHEMA_VERSION, TraceEvent
 
 FEED_MAX: Final = 100
+"""Maximum length of the *feed*, the list of recent notable events that pages show."""
 EXPERIMENTS_MAX: Final = 4
 SERIES_MAX: Final = 180
 SERIES_US: Final = 1_000_000
-"""Width of a bucket in ``series``."""
+"""Width of a bucket in ``series``, the time series of transaction counts and latencies."""
 SERIES_BACK: Final = 5
 """Counts that arrive late are still added if their bucket is one of the last ``SERIES_BACK``."""
 
 _NO_BALLOT: Final = [0, 0]
-_COUNTS: Final = ("committed", "aborted", "reads", "refused")
+_COUNTER_NAMES: Final = ("committed", "aborted", "reads", "refused")
 _STATUS_FIELDS: Final = tuple(name for name in NODE_STATUS if name not in ("state", "role"))
+"""The fields of a node's status that are copied unchanged into the state."""
 
 
 def empty() -> State:
@@ -38,27 +42,27 @@ def empty() -> State:
         "v": SCHEMA_VERSION,
         "run": "",
         "src": "",
-        "q": 0,
+        "q": 0,  # the highest order number of any event so far
         "ts": 0,
-        "inc": 0,
+        "inc": 0,  # the incarnation, which increases when the bank is reset
         "clusters": {},
         "nodes": {},
-        "links": {},
-        "cuts": {},
+        "links": {},  # the message counts of each link
+        "cuts": {},  # the faulty links
         "series": [],
         "tx": [],
         "feed": [],
         "checks": {},
         "experiments": [],
-        "ambient": None,
-        "lost": 0,
+        "ambient": None,  # the status of the site's background transfers
+        "lost": 0,  # the number of lost events
         "paxos": {},
         "epoch": 0,
-        "plans": [],
-        "moves": [],
-        "owners": {},
-        "heat": [],
-        "hg": {},
+        "plans": [],  # the migration plans
+        "moves": [],  # the batches of migrating accounts
+        "owners": {},  # the cluster and epoch (number of moves) of each moved account
+        "heat": [],  # the heat map of accesses to accounts
+        "hg": {},  # the hypergraph partitioner's progress
     }
 
 
@@ -81,10 +85,10 @@ def fold(state: State, event: TraceEvent) -> State:
 
 def fold_all(state: State, events: Iterable[TraceEvent]) -> State:
     """The state after all of ``events``, in order."""
-    # A keyframe of an earlier version may lack some fields.
+    # A state without "heat" comes from a keyframe of an earlier release, so add the fields that it lacks.
     draft = CopyOnWrite(state if "heat" in state else {**empty(), **state})
     for event in events:
-        _step(draft, event)
+        _apply_event(draft, event)
     return draft.state
 
 
@@ -92,13 +96,13 @@ def _new_cluster(description: dict[str, Any]) -> dict[str, Any]:
     cluster = {
         "id": description["id"],
         "nodes": list(description["nodes"]),
-        "first": description["first"],
+        "first": description["first"],  # the cluster's initial range of accounts
         "last": description["last"],
         "leader": 0,
         "ballot": list(_NO_BALLOT),
-        "watermark": 0,
+        "watermark": 0,  # the slot up to which the log is chosen
         "elections": 0,
-        "election": None,
+        "election": None,  # the election in progress
     }
     return {**cluster, "names": description["names"]} if "names" in description else cluster
 
@@ -123,14 +127,14 @@ def _new_node(node: int, cluster: int) -> dict[str, Any]:
     }
 
 
-def _step(draft: CopyOnWrite, event: TraceEvent) -> None:
+def _apply_event(draft: CopyOnWrite, event: TraceEvent) -> None:
     state = draft.state
     state["q"] = max(state["q"], event.get("q", 0))
     state["ts"] = max(state["ts"], event["ts"])
     incarnation = event.get("inc", 0)
     if incarnation > 0:
         if incarnation < state["inc"]:
-            return
+            return  # the event is from before the latest reset
         if incarnation > state["inc"]:
             _start_incarnation(draft, incarnation)
     handler = _HANDLERS.get(event["k"])
@@ -154,7 +158,6 @@ def _start_incarnation(draft: CopyOnWrite, incarnation: int) -> None:
 
 
 def _add_to_feed(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """Add an event to the feed."""
     draft.push("feed", event, FEED_MAX)
 
 
@@ -169,12 +172,13 @@ def _on_ballot(draft: CopyOnWrite, event: TraceEvent) -> None:
     ballot = list(event["b"])
     node["ballot"] = max(ballot, node["ballot"])
     cluster = draft.entry("clusters", str(node["cluster"]))
-    is_own_ballot = ballot[1] == event["n"]
+    is_own_ballot = ballot[1] == event["n"]  # a ballot is [round, node]
     if cluster is None or not is_own_ballot or ballot < cluster["ballot"]:
         return
-    # The feed shows a candidacy even if a follower has already reported that this candidate won.
     if ballot > cluster["ballot"]:
         cluster["election"] = {"n": event["n"], "b": ballot, "ts": event["ts"]}
+    # If the ballots are equal, a follower has already reported that this candidate won. The election is over
+    # then, but the feed still shows the candidacy.
     _add_to_feed(draft, event)
 
 
@@ -191,11 +195,14 @@ def _on_leader(draft: CopyOnWrite, event: TraceEvent) -> None:
     if _set_leader(draft, node["cluster"], event["leader"], ballot):
         _add_to_feed(draft, event)
     elif event["n"] == event["leader"]:
-        _prefer_leaders_report(draft, event)
+        _prefer_report_from_leader(draft, event)
 
 
-def _prefer_leaders_report(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """If the feed has a follower's report of this new leader, replace it with the leader's detailed one."""
+def _prefer_report_from_leader(draft: CopyOnWrite, event: TraceEvent) -> None:
+    """Put a new leader's own, more detailed report of its election into the feed.
+
+    It replaces a follower's report of the same election, if the feed has one.
+    """
     feed = draft.part("feed")
     for index in range(len(feed) - 1, -1, -1):
         entry = feed[index]
@@ -240,12 +247,12 @@ def _on_chosen(draft: CopyOnWrite, event: TraceEvent) -> None:
 def _raise_watermark(draft: CopyOnWrite, cluster_id: int, slot: int) -> None:
     cluster = draft.state["clusters"].get(str(cluster_id))
     if cluster is not None and slot > cluster["watermark"]:
-        writable = draft.entry("clusters", str(cluster_id))
-        assert writable is not None
-        writable["watermark"] = slot
+        writable_cluster = draft.entry("clusters", str(cluster_id))
+        assert writable_cluster is not None
+        writable_cluster["watermark"] = slot
 
 
-_STATE_AFTER: Final = {
+_NODE_STATE_AFTER: Final = {
     "node.up": "up",
     "node.recover": "up",
     "node.fail": "failed",
@@ -260,16 +267,17 @@ def _on_node_state(draft: CopyOnWrite, event: TraceEvent) -> None:
     node = draft.entry("nodes", str(event["n"]))
     if node is None:
         return
-    new_state = _STATE_AFTER[event["k"]]
-    changed = node["up"] != new_state
+    new_state = _NODE_STATE_AFTER[event["k"]]
+    has_changed = node["up"] != new_state
     node["up"] = new_state
     if new_state in _EXITED_STATES:
         node["role"], node["queue"], node["in_flight"] = "", 0, 0
-    if changed:
+    if has_changed:
         _add_to_feed(draft, event)
 
 
 def _on_agg(draft: CopyOnWrite, event: TraceEvent) -> None:
+    """Handle the aggregated counts and the node statuses of one time window."""
     for link, counts in event.get("links", {}).items():
         draft.part("links")[link] = {"m": counts, "window": event["window"], "ts": event["ts"]}
     for key, status in event.get("nodes", {}).items():
@@ -300,18 +308,18 @@ def _update_status(draft: CopyOnWrite, node_key: str, status: dict[str, Any], ts
 
 
 def _add_to_series(draft: CopyOnWrite, event: TraceEvent) -> None:
-    start = event["ts"] - event["ts"] % SERIES_US
-    fresh = {"ts": start, "committed": 0, "aborted": 0, "reads": 0, "refused": 0, "hist": {}}
-    bucket = draft.row("series", fresh, SERIES_MAX, SERIES_BACK)
+    bucket_start = event["ts"] - event["ts"] % SERIES_US
+    empty_bucket = {"ts": bucket_start, "committed": 0, "aborted": 0, "reads": 0, "refused": 0, "hist": {}}
+    bucket = draft.row("series", empty_bucket, SERIES_MAX, SERIES_BACK)
     if bucket is None:
         return
     counts = event.get("tx", {})
-    for name in _COUNTS:
+    for name in _COUNTER_NAMES:
         bucket[name] += counts.get(name, 0)
-    hist = dict(bucket["hist"])
+    histogram = dict(bucket["hist"])
     for key, count in event.get("hist", {}).items():
-        hist[key] = hist.get(key, 0) + count
-    bucket["hist"] = hist
+        histogram[key] = histogram.get(key, 0) + count
+    bucket["hist"] = histogram
 
 
 def _on_link_cut(draft: CopyOnWrite, event: TraceEvent) -> None:
@@ -333,19 +341,19 @@ def _on_link_heal(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def _on_check(draft: CopyOnWrite, event: TraceEvent) -> None:
-    before = draft.state["checks"].get(event["name"])
+    previous_result = draft.state["checks"].get(event["name"])
     draft.part("checks")[event["name"]] = {
         "ok": event["ok"],
         "detail": event.get("detail", ""),
         "ts": event["ts"],
     }
-    if before is None or before["ok"] != event["ok"]:
+    if previous_result is None or previous_result["ok"] != event["ok"]:
         _add_to_feed(draft, event)
 
 
 def _on_migration(draft: CopyOnWrite, event: TraceEvent) -> None:
     fold_moves.migration(draft, event)
-    if KINDS[event["k"]].notable and fold_moves.whole(event):  # about the whole plan, not one batch
+    if KINDS[event["k"]].notable and fold_moves.whole(event):
         _add_to_feed(draft, event)
 
 
@@ -355,12 +363,15 @@ def _on_gap(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def _on_experiment(draft: CopyOnWrite, event: TraceEvent) -> None:
-    before = draft.state.get("experiments", [])  # a state of an earlier version lacks the field
-    running = [experiment for experiment in before if experiment["path"] != event["path"]]
+    # A state from an earlier release lacks the field.
+    previous_experiments = draft.state.get("experiments", [])
+    running_experiments = [
+        experiment for experiment in previous_experiments if experiment["path"] != event["path"]
+    ]
     if event["phase"] == "begin":
-        started = {name: event[name] for name in ("what", "title", "path", "ts")}
-        running = [*running, started][-EXPERIMENTS_MAX:]
-    draft.state["experiments"] = running
+        new_experiment = {name: event[name] for name in ("what", "title", "path", "ts")}
+        running_experiments = [*running_experiments, new_experiment][-EXPERIMENTS_MAX:]
+    draft.state["experiments"] = running_experiments
     _add_to_feed(draft, event)
 
 

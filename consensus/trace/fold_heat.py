@@ -1,4 +1,7 @@
-"""Folds account accesses into the heat map of the displayed state (see :mod:`consensus.trace.fold`).
+"""Adds account accesses to the heat map, a part of the state that :mod:`consensus.trace.fold` computes.
+
+The heat map has one row per time window. A row counts the accesses to each range of accounts (``uses``), and
+the accesses to each of the busiest accounts (``top``).
 
 ``static/js/fold/heat.js`` does the same in the browser.
 """
@@ -15,22 +18,26 @@ ROWS_MAX: Final = 30
 ROWS_BACK: Final = 3
 """Counts that arrive late are still added if their row is one of the last ``ROWS_BACK``."""
 TOP_MAX: Final = 60
-"""Maximum number of accounts in a row, from all nodes together."""
+"""Maximum number of accounts in a row's ``top``, which combines the reports of all nodes."""
 
 
 def used(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """Add the accesses in an ``agg`` event: ``heat`` per account range, ``topk`` for the busiest accounts."""
+    """Add the accesses that an ``agg`` (aggregated counts) event reports.
+
+    The event's ``heat`` counts them per range of accounts, and its ``topk`` lists the busiest accounts.
+    """
     window_start = event["ts"] - event["ts"] % HEAT_WINDOW_US
-    row = draft.row("heat", {"ts": window_start, "uses": {}, "top": {}}, ROWS_MAX, ROWS_BACK)
+    empty_row = {"ts": window_start, "uses": {}, "top": {}}
+    row = draft.row("heat", empty_row, ROWS_MAX, ROWS_BACK)
     if row is None:
         return
-    uses = draft.own(row, "uses")
+    count_by_range = draft.own(row, "uses")
     for account_range, count in event["heat"].items():
-        uses[account_range] = uses.get(account_range, 0) + count
-    top = draft.own(row, "top")
+        count_by_range[account_range] = count_by_range.get(account_range, 0) + count
+    count_by_account = draft.own(row, "top")
     for account, count in event.get("topk", ()):
-        top[str(account)] = top.get(str(account), 0) + count
-    if len(top) > TOP_MAX:
+        count_by_account[str(account)] = count_by_account.get(str(account), 0) + count
+    if len(count_by_account) > TOP_MAX:
         # The highest count first; among equal counts, the lowest account.
-        ranked = sorted(top.items(), key=lambda entry: (-entry[1], int(entry[0])))
-        row["top"] = dict(ranked[:TOP_MAX])
+        ranked_entries = sorted(count_by_account.items(), key=lambda entry: (-entry[1], int(entry[0])))
+        row["top"] = dict(ranked_entries[:TOP_MAX])

@@ -1,7 +1,9 @@
-"""Folds the events about timers, account migrations and the partitioner into the displayed state.
+"""Applies trace events about timers, account migrations and the partitioner to the state that pages show.
 
-:mod:`consensus.trace.fold` calls these handlers. An account's *epoch* counts its moves between clusters. If
-two reports disagree about its owner, the higher epoch wins.
+:mod:`consensus.trace.fold` calls these handlers, and :mod:`consensus.trace.events` explains the events.
+
+The partitioner computes a migration *plan*, which moves accounts between clusters in *batches*. An account's
+*epoch* counts its moves. If two reports disagree about the cluster that owns it, the higher epoch wins.
 """
 
 from __future__ import annotations
@@ -16,9 +18,9 @@ TIMERS_MAX: Final = 8
 PLANS_MAX: Final = 10
 BATCHES_MAX: Final = 40
 ACCOUNTS_MAX: Final = 64
-"""Maximum number of accounts per batch."""
+"""Maximum number of accounts that the state lists per batch."""
 OWNERS_MAX: Final = 20_000
-"""Maximum number of moved accounts; further ones are ignored."""
+"""Maximum number of moved accounts whose owner the state records; further ones are ignored."""
 BATCH: Final = {
     "mig.start": "moving",
     "mig.chunk": "moving",
@@ -75,19 +77,22 @@ def _set_owners(draft: CopyOnWrite, event: TraceEvent, cluster: int) -> None:
 def _set_owner(draft: CopyOnWrite, account: int, cluster: int, epoch: int) -> None:
     """Set the owner of an account, unless a report with a higher epoch is known.
 
-    Recordings of an earlier version have no epochs (``epoch`` is 0); their reports apply in the order of
-    their events. An account that has returned to its first cluster stays in the map, because an event of its
-    first move may arrive late.
+    Recordings from an earlier release have no epochs, so ``epoch`` is 0. In that case, the latest report
+    wins.
+
+    An account that has returned to its original cluster stays in ``owners``. Otherwise a late event about its
+    first move would be mistaken for a new move.
     """
     owners = draft.part("owners")
     key = str(account)
-    known = owners.get(key)
-    if known is None:
+    known_owner = owners.get(key)
+    if known_owner is None:
         if len(owners) < OWNERS_MAX:
             owners[key] = [cluster, epoch or 1]
         return
-    known_cluster, known_epoch = known
-    if epoch > known_epoch or (epoch == 0 and cluster != known_cluster):
+    known_cluster, known_epoch = known_owner
+    is_move_without_epoch = epoch == 0 and cluster != known_cluster
+    if epoch > known_epoch or is_move_without_epoch:
         owners[key] = [cluster, epoch or known_epoch + 1]
 
 
@@ -100,13 +105,21 @@ def migration(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``mig.*``: record a plan's progress. Once a plan is done or aborted, it keeps that state."""
     if "accounts" in event and not whole(event):
         _record_batch(draft, event)
-        if event["k"] == "mig.flip":
+        if event["k"] == "mig.flip":  # the source cluster has handed the batch over
             _set_owners(draft, event, event.get("to", 0))
     plans = draft.part("plans")
     index = next((i for i, plan in enumerate(plans) if plan["plan"] == event["plan"]), -1)
     if index < 0:
-        entry = {"plan": event["plan"], "state": "", "batch": 0, "chunks": 0, "flips": 0, "why": "", "ts": 0}
-        draft.push("plans", entry, PLANS_MAX)
+        new_plan = {
+            "plan": event["plan"],
+            "state": "",
+            "batch": 0,
+            "chunks": 0,
+            "flips": 0,
+            "why": "",
+            "ts": 0,
+        }
+        draft.push("plans", new_plan, PLANS_MAX)
         index = len(plans) - 1
     plan = draft.own(plans, index)
     if plan["state"] not in ("done", "aborted"):
@@ -119,15 +132,16 @@ def migration(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def _record_batch(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """Record the accounts of a migrating batch."""
+    """Record the accounts of a migrating batch, and its current state in the field ``is``."""
     batches = draft.part("moves")
-    source = event.get("cl", 0)
+    source_cluster = event.get("cl", 0)
     index = len(batches) - 1
-    while index >= 0 and (batches[index]["from"], batches[index]["batch"]) != (source, event["batch"]):
+    batch_key = (source_cluster, event["batch"])
+    while index >= 0 and (batches[index]["from"], batches[index]["batch"]) != batch_key:
         index -= 1
     if index < 0:
         new_batch = {
-            "plan": event["plan"], "batch": event["batch"], "from": source, "to": event.get("to", 0),
+            "plan": event["plan"], "batch": event["batch"], "from": source_cluster, "to": event.get("to", 0),
             "accounts": list(event["accounts"][:ACCOUNTS_MAX]), "is": "", "ts": 0,
         }  # fmt: skip
         draft.push("moves", new_batch, BATCHES_MAX)
@@ -137,11 +151,18 @@ def _record_batch(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def partitioner(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """Handle ``hg.*``: record the partitioner's progress with its current plan."""
+    """Handle ``hg.*``: record the hypergraph partitioner's progress with its current plan.
+
+    ``km1`` is the cost of the partition, and ``is`` names the partitioner's latest step.
+    """
     progress: dict[str, Any] = draft.state["hg"]
     if progress.get("plan") != event["plan"] or event["k"] == "hg.snapshot":
         progress = {"plan": event["plan"], "level": 0, "moved": 0, "km1": 0, "imbalance": 0, "ts": 0}
     move_count = event.get("count", len(event["moves"])) if event["k"] == "hg.moves" else 0
-    latest = {"is": event["k"].removeprefix("hg."), "trial": event.get("trial", False), "ts": event["ts"]}
-    figures = {name: event[name] for name in ("level", "vertices", "km1", "imbalance") if name in event}
-    draft.state["hg"] = {**progress, **figures, **latest, "moved": progress["moved"] + move_count}
+    latest_step = {
+        "is": event["k"].removeprefix("hg."),
+        "trial": event.get("trial", False),
+        "ts": event["ts"],
+    }
+    statistics = {name: event[name] for name in ("level", "vertices", "km1", "imbalance") if name in event}
+    draft.state["hg"] = {**progress, **statistics, **latest_step, "moved": progress["moved"] + move_count}
