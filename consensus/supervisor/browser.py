@@ -1,4 +1,4 @@
-"""Opens a secret URL in the browser without putting it on a command line, which other users can read."""
+"""Opens a secret URL in the browser without putting it on a command line, where other users could read it."""
 
 from __future__ import annotations
 
@@ -21,11 +21,12 @@ PAGE: Final = """<!doctype html>
 
 
 def open_privately(url: str, page: Path) -> None:
-    """Open ``url`` in the user's browser through ``page``, a file that redirects to it.
+    """Open ``url`` in the user's browser by way of an HTML file that redirects to it.
 
-    Only this user can read the file. It is not deleted here, because the browser may read it after this
-    function returns; the caller must delete it. The browser is opened from a thread, because a terminal
-    browser blocks until it exits.
+    The file is written to the path ``page``, and only this user can read it. The caller must delete it later,
+    because the browser may read it after this function has returned.
+
+    The browser is opened from a thread, because opening a text-mode browser blocks until that browser exits.
 
     Raises:
         OSError: the file cannot be written.

@@ -6,11 +6,11 @@ import os
 from typing import Final, NamedTuple
 
 NODE_BYTES: Final = 60 << 20
-"""Memory of a node after some minutes under load (``make bench-memory``)."""
+"""The memory that a node uses after some minutes under load (measured with ``make bench-memory``)."""
 NODE_CORES: Final = 0.015
-"""Share of a core that an idle node uses for heartbeats and telemetry."""
+"""The fraction of a core that an idle node uses for heartbeats and telemetry."""
 COMFORTABLE_SHARE: Final = 0.5
-"""The share of the machine that nodes may use while leaving room for load, the site and a browser."""
+"""The fraction of the machine that nodes may use. The rest is for load, the Django site and a browser."""
 _GIB: Final = 1 << 30
 
 
@@ -22,19 +22,19 @@ class Machine(NamedTuple):
 
 
 def cores() -> int:
-    """The number of processors that this process may use or, if unknown, the machine's CPU count."""
-    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    """The number of cores that this process may use. If that is unknown, all cores of the machine."""
+    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else (os.cpu_count() or 1)
 
 
 def this_machine() -> Machine:
     """The resources that this process may use."""
-    import psutil  # imported here because most commands start no bank
+    import psutil  # imported here because most commands do not start a bank and never need it
 
     return Machine(cores(), psutil.virtual_memory().available)
 
 
 def warnings(nodes: int, machine: Machine) -> list[str]:
-    """Warnings for a bank of ``nodes`` nodes on ``machine``; none if they fit."""
+    """The warnings for a bank with this many ``nodes`` on ``machine``; an empty list if the bank fits."""
     needed_cores, needed_bytes = nodes * NODE_CORES, nodes * NODE_BYTES
     prefix = f"{nodes} nodes on this machine"
     messages = []

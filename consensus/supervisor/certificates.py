@@ -2,9 +2,9 @@
 
 Layout of the output folder::
 
-    authority/        not to be copied to any host: ca.key signs certificates
+    authority/        holds ca.key, which signs the certificates; do not copy it to any host
     <host>/           nodes.yaml, secret, and tls/ with ca.crt, host.crt and host.key
-    client/           the same without a certificate: enough for clients, which never listen
+    client/           like a host's folder, but without host.crt and host.key, since clients never listen
 """
 
 from __future__ import annotations
@@ -33,24 +33,27 @@ CLIENT: Final = "client"
 TOPOLOGY_FILE: Final = "nodes.yaml"
 CA_KEY_FILE: Final = "ca.key"
 CA_DAYS: Final = 7300
+"""How long the authority's certificate is valid."""
 HOST_DAYS: Final = 3650
-_LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
-"""Included in every certificate, because local programs may connect to their host by these names."""
+"""How long a host's certificate is valid by default."""
+_LOOPBACK_NAMES: Final = ("localhost", "127.0.0.1", "::1")
+"""Every host certificate includes these names, because programs on the host may use them to connect."""
 _CLOCK_SKEW: Final = datetime.timedelta(hours=1)
 """Certificates are backdated by this much, so that hosts with slow clocks accept them."""
 
 
 def hosts_of(topology: Topology) -> list[str]:
-    """The hosts of all nodes and sites."""
-    sites = [urlsplit(url).hostname or "" for url in topology.sites]
-    return list(dict.fromkeys([*(node.host for node in topology.nodes.values()), *sites]))
+    """The hosts that run a node or the Django site, each listed once."""
+    site_hosts = [urlsplit(url).hostname or "" for url in topology.sites]
+    node_hosts = [node.host for node in topology.nodes.values()]
+    return list(dict.fromkeys(node_hosts + site_hosts))
 
 
 def make(hosts: Sequence[str], topology: str, output: Path, days: int = HOST_DAYS) -> list[Path]:
     """Write a folder for each host and one for clients, and return their paths.
 
-    An authority and a secret that exist in ``output`` are used again, so a second call renews the
-    certificates.
+    If ``output`` already has an authority and a shared secret, they are reused. So a second call renews
+    the hosts' keys and certificates.
 
     Args:
         hosts: the names or addresses under which the hosts are reached.
@@ -74,57 +77,61 @@ def make(hosts: Sequence[str], topology: str, output: Path, days: int = HOST_DAY
         (folder / TLS_FOLDER).mkdir(mode=0o700, parents=True, exist_ok=True)
         write_durably(folder / TOPOLOGY_FILE, topology)
         write_durably(folder / SECRET_FILE, secret_path.read_text("utf-8"), mode=0o600)
-        write_durably(folder / TLS_FOLDER / CA_FILE, _pem(ca_certificate))
+        write_durably(folder / TLS_FOLDER / CA_FILE, _certificate_pem(ca_certificate))
         if host != CLIENT:
             host_key = ec.generate_private_key(ec.SECP256R1())
-            host_certificate = _sign_host(host, host_key.public_key(), ca_key, ca_certificate, days)
+            host_certificate = _issue_host_certificate(
+                host, host_key.public_key(), ca_key, ca_certificate, days
+            )
             write_durably(folder / TLS_FOLDER / KEY_FILE, _key_pem(host_key), mode=0o600)
-            write_durably(folder / TLS_FOLDER / CERTIFICATE_FILE, _pem(host_certificate))
+            write_durably(folder / TLS_FOLDER / CERTIFICATE_FILE, _certificate_pem(host_certificate))
         folders.append(folder)
     return folders
 
 
 def _load_or_create_authority(folder: Path) -> tuple[ec.EllipticCurvePrivateKey, x509.Certificate]:
-    """The authority in ``folder``, which the first call creates."""
+    """Return the authority's key and certificate from ``folder``. Create them if they do not exist yet."""
     key_path, certificate_path = folder / CA_KEY_FILE, folder / CA_FILE
     if certificate_path.exists():
         key = serialization.load_pem_private_key(key_path.read_bytes(), None)
         if not isinstance(key, ec.EllipticCurvePrivateKey):
-            raise ValueError(f"{key_path} has another kind of key")
+            raise ValueError(f"{key_path} does not hold an elliptic-curve key")
         return key, x509.load_pem_x509_certificate(certificate_path.read_bytes())
     key = ec.generate_private_key(ec.SECP256R1())
     name = _common_name(f"Paxos Bank {secrets.token_hex(4)}")
     certificate = (
-        _builder(name, name, key.public_key(), key, CA_DAYS)
+        _certificate_builder(
+            subject=name, issuer=name, subject_key=key.public_key(), issuer_key=key, days=CA_DAYS
+        )
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(_key_usage(is_authority=True), critical=True)
         .sign(key, hashes.SHA256())
     )
     write_durably(key_path, _key_pem(key), mode=0o600)
-    write_durably(certificate_path, _pem(certificate))
+    write_durably(certificate_path, _certificate_pem(certificate))
     return key, certificate
 
 
-def _sign_host(
+def _issue_host_certificate(
     host: str,
     host_public_key: ec.EllipticCurvePublicKey,
     ca_key: ec.EllipticCurvePrivateKey,
     ca_certificate: x509.Certificate,
     days: int,
 ) -> x509.Certificate:
-    names = [_general_name(name) for name in dict.fromkeys((host, *_LOOPBACK))]
+    alternative_names = [_alternative_name(name) for name in dict.fromkeys((host, *_LOOPBACK_NAMES))]
     subject = _common_name(host[:64])  # X.509 limits a common name to 64 characters
     return (
-        _builder(subject, ca_certificate.subject, host_public_key, ca_key, days)
+        _certificate_builder(subject, ca_certificate.subject, host_public_key, ca_key, days)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_key_usage(is_authority=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
-        .add_extension(x509.SubjectAlternativeName(names), critical=False)
+        .add_extension(x509.SubjectAlternativeName(alternative_names), critical=False)
         .sign(ca_key, hashes.SHA256())
     )
 
 
-def _builder(
+def _certificate_builder(
     subject: x509.Name,
     issuer: x509.Name,
     subject_key: ec.EllipticCurvePublicKey,
@@ -165,14 +172,15 @@ def _common_name(text: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text)])
 
 
-def _general_name(host: str) -> x509.GeneralName:
+def _alternative_name(host: str) -> x509.GeneralName:
     try:
-        return x509.IPAddress(ipaddress.ip_address(host.partition("%")[0]))  # without an IPv6 zone
+        host_without_zone = host.partition("%")[0]  # an IPv6 address may end in a zone, such as %eth0
+        return x509.IPAddress(ipaddress.ip_address(host_without_zone))
     except ValueError:
         return x509.DNSName(host)
 
 
-def _pem(certificate: x509.Certificate) -> str:
+def _certificate_pem(certificate: x509.Certificate) -> str:
     return certificate.public_bytes(serialization.Encoding.PEM).decode()
 
 

@@ -1,4 +1,12 @@
-"""Chooses the topology of a local bank: its stored one, one from a file, or a new one of given sizes."""
+"""Chooses the topology with which a local bank starts.
+
+The first of these sources that exists is used:
+
+1. a topology file that the user has named,
+2. the topology that is stored in the data folder of an existing bank,
+3. sizes that the user has given, such as the number of clusters,
+4. the default topology.
+"""
 
 from __future__ import annotations
 
@@ -24,6 +32,7 @@ class Sizes(NamedTuple):
     """The number of nodes in each cluster."""
     accounts: int | None = None
     balance: int | None = None
+    """The initial balance of each account."""
 
 
 @renamed.arguments(told="report")
@@ -46,38 +55,46 @@ def choose(
         FolderError: the bank in the folder has different sizes.
         PortBusyError: a port in ``config`` is busy.
     """
+    given_sizes = {name: size for name, size in sizes._asdict().items() if size is not None}
     if config is not None:
-        if any(size is not None for size in sizes):
+        if given_sizes:
             raise topology_file.TopologyError("--config has all sizes; leave the other options out")
         topology = topology_file.load(config)
         for node in topology.nodes.values():
             if ports.is_local(node.host):
                 ports.require_free(node.bind, node.port)
         return topology
-    stored = folder.stored_topology() if folder.created() else None
-    if stored is not None:
-        _require_same_sizes(folder, stored, sizes)
-        return _with_free_ports(stored, report)
-    if any(size is not None for size in sizes):
-        given = {name: size for name, size in sizes._asdict().items() if size is not None}
-        return _with_free_ports(topology_file.generate(**given), report)
-    default = topology_file.load(DEFAULT_FILE) if DEFAULT_FILE.exists() else topology_file.generate()
-    return _with_free_ports(default, report)
+    has_created_nodes = bool(folder.created())
+    stored_topology = folder.stored_topology() if has_created_nodes else None
+    if stored_topology is not None:
+        _require_same_sizes(folder, stored_topology, sizes)
+        return _ensure_free_ports(stored_topology, report)
+    if given_sizes:
+        return _ensure_free_ports(topology_file.generate(**given_sizes), report)
+    default_topology = topology_file.load(DEFAULT_FILE) if DEFAULT_FILE.exists() else topology_file.generate()
+    return _ensure_free_ports(default_topology, report)
 
 
-def _require_same_sizes(folder: DataFolder, stored: Topology, sizes: Sizes) -> None:
+def _require_same_sizes(folder: DataFolder, stored_topology: Topology, sizes: Sizes) -> None:
     stored_sizes = Sizes(
-        len(stored.clusters), len(stored.clusters[0].nodes), stored.accounts, stored.initial_balance
+        clusters=len(stored_topology.clusters),
+        nodes=len(stored_topology.clusters[0].nodes),
+        accounts=stored_topology.accounts,
+        balance=stored_topology.initial_balance,
     )
-    for name, wanted, actual in zip(Sizes._fields, sizes, stored_sizes, strict=True):
-        if wanted is not None and wanted != actual:
+    for name, given_size, stored_size in zip(Sizes._fields, sizes, stored_sizes, strict=True):
+        if given_size is not None and given_size != stored_size:
             raise FolderError(
-                f"--{name}: the bank in {folder.path} was created with {actual}, not {wanted}; "
+                f"--{name}: the bank in {folder.path} was created with {stored_size}, not {given_size}; "
                 "leave the option out to start it, or choose another data folder"
             )
 
 
-def _with_free_ports(topology: Topology, report: Callable[[str], None]) -> Topology:
+def _ensure_free_ports(topology: Topology, report: Callable[[str], None]) -> Topology:
+    """Return ``topology`` if its ports are free, and otherwise a copy in which all nodes have new ports.
+
+    If the nodes are spread over several hosts, a busy port is an error instead.
+    """
     nodes = topology.nodes.values()
     try:
         for node in nodes:

@@ -1,8 +1,11 @@
-"""The Unix socket through which the site and scripts control the supervisor, in JSON lines.
+"""The Unix socket through which the Django site and scripts control the supervisor.
 
-Request: ``{"op": "kill|restart|pause|resume|status", "node": 3}`` (``status`` takes no node). Response:
-``{"ok": true, "body": …}`` or ``{"ok": false, "error": "sentence"}``. The socket's mode 0600 restricts access
-to the owner of the data folder.
+Each request and each response is one line of JSON:
+
+* A request is ``{"op": "kill|restart|pause|resume", "node": 3}`` or ``{"op": "status"}``.
+* A response is ``{"ok": true, "body": …}`` or ``{"ok": false, "error": "<the reason>"}``.
+
+The socket has mode 0600, so only the owner of the bank's data folder can use it.
 """
 
 from __future__ import annotations
@@ -30,7 +33,7 @@ class ControlError(RuntimeError):
 
 
 class SilentError(ControlError):
-    """No supervisor responds. It may have executed the request."""
+    """No response came from the supervisor. It may still have executed the request."""
 
 
 async def serve(path: Path, handler: Handler) -> asyncio.Server:
@@ -43,7 +46,7 @@ async def serve(path: Path, handler: Handler) -> asyncio.Server:
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         with _short_path(path) as address:
-            previous_umask = os.umask(0o177)  # the socket never exists with wider permissions
+            previous_umask = os.umask(0o177)  # gives the socket mode 0600 from the start
             try:
                 sock.bind(address)
             finally:
@@ -71,7 +74,7 @@ async def ask(path: Path, op: str, node: int | None = None, *, timeout_s: float 
             try:
                 writer.write(json.dumps(request).encode() + b"\n")
                 await writer.drain()
-                answer = json.loads(await reader.readline())
+                response = json.loads(await reader.readline())
             finally:
                 writer.close()
     except (OSError, TimeoutError, ValueError) as error:
@@ -79,17 +82,17 @@ async def ask(path: Path, op: str, node: int | None = None, *, timeout_s: float 
         raise SilentError(
             f"no supervisor answers at {path}: {reason}; start the bank with runbank"
         ) from error
-    if not answer.get("ok"):
-        raise ControlError(str(answer.get("error", "the supervisor refused without a reason")))
-    return answer.get("body")
+    if not response.get("ok"):
+        raise ControlError(str(response.get("error", "the supervisor refused without a reason")))
+    return response.get("body")
 
 
 async def _serve_client(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, handler: Handler) -> None:
     try:
         while line := await reader.readline():
-            writer.write(json.dumps(_answer(line, handler)).encode() + b"\n")
+            writer.write(json.dumps(_execute_request(line, handler)).encode() + b"\n")
             await writer.drain()
-    except ValueError:  # the line is too long, so the next request cannot be found
+    except ValueError:  # the line is too long, so the start of the next request cannot be found
         writer.write(b'{"ok": false, "error": "line too long"}\n')
     except OSError:
         return  # the other end has disconnected
@@ -99,24 +102,25 @@ async def _serve_client(reader: asyncio.StreamReader, writer: asyncio.StreamWrit
             await writer.wait_closed()
 
 
-def _answer(line: bytes, handler: Handler) -> dict[str, Any]:
+def _execute_request(line: bytes, handler: Handler) -> dict[str, Any]:
     try:
         request = json.loads(line)
         if not isinstance(request, dict):
             raise ValueError("a request is a JSON object")
         return {"ok": True, "body": handler(request)}
     except (LookupError, ValueError, OSError) as error:
+        # Prefer the plain message, because str() of a KeyError would put quotes around it.
         text = error.args[0] if error.args and isinstance(error.args[0], str) else str(error)
         return {"ok": False, "error": text}
 
 
 @contextlib.contextmanager
 def _short_path(path: Path) -> Iterator[str]:
-    """Yield a path to the socket that fits into a socket address, through a temporary symlink if needed."""
+    """Yield the socket's path. If it does not fit a socket address, shorten it with a temporary symlink."""
     if len(os.fsencode(path)) <= _PATH_BYTES_MAX:
         yield str(path)
         return
     with tempfile.TemporaryDirectory(prefix="paxos-bank-") as folder:
-        link = Path(folder) / "d"
-        link.symlink_to(path.parent.absolute())
-        yield str(link / path.name)
+        symlink = Path(folder) / "d"  # one letter, to keep the path short
+        symlink.symlink_to(path.parent.absolute())
+        yield str(symlink / path.name)

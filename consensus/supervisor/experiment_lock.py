@@ -1,8 +1,10 @@
 """File locks that keep *experiments* (benchmarks, scenarios, redistributions) on one bank from overlapping.
 
-There are two locks, ``load`` and ``placement``. They are taken by the site and by commands that are run with
-``--bank``. A benchmark needs ``load``, a redistribution needs ``placement``, and every other experiment needs
-both. The lock files are in the bank's data folder. A lock is released when its process exits.
+There are two locks. A benchmark needs only ``load``. A redistribution, which moves accounts between clusters,
+needs only ``placement``. So these two kinds may run at the same time. Every other experiment needs both.
+
+Both the Django site and the commands that are run with ``--bank`` take these locks. The lock files are in the
+bank's data folder. A lock is released at the latest when the process that holds it exits.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ from pathlib import Path
 from typing import IO, Any, Final
 
 LOCK_HELD_VARIABLE: Final = "PAXOS_BANK_EXPERIMENT"
-"""This environment variable is set for child processes of the lock's holder, which then skip locking."""
+"""The holder of a lock sets this environment variable for its child processes, so that they skip locking."""
 FOLDER: Final = "experiments"
 LOAD: Final = "load"
 PLACEMENT: Final = "placement"
@@ -27,22 +29,26 @@ POLL_S: Final = 0.5
 
 
 class ExperimentLock:
-    """Exclusive use of a bank for an experiment. :func:`claim` creates it."""
+    """The locks that one experiment holds, as returned by :func:`claim`."""
 
     def __init__(self, locks: ExitStack) -> None:
         self._locks = locks
 
     def release(self) -> None:
-        """Release the bank."""
+        """Release the locks."""
         self._locks.close()
 
 
 def claim(folder: Path, about: dict[str, Any]) -> ExperimentLock | dict[str, Any]:
-    """Lock the bank in ``folder`` for an experiment; if it is in use, return the holder's ``about``.
+    """Lock the bank in ``folder`` for an experiment, without waiting.
 
     Args:
         folder: the bank's data folder.
-        about: describes the experiment: ``what`` (its kind), and a human-readable ``title``.
+        about: describes the experiment. ``what`` is its kind, and ``title`` is its name for people. ``path``
+            is the URL path of its page on the site, if it has one.
+
+    Returns:
+        The lock. If another experiment is in the way, that experiment's ``about`` instead.
 
     Raises:
         OSError: the folder cannot be written.
@@ -74,19 +80,20 @@ def _read_holder_description(file: IO[str]) -> dict[str, Any]:
 
 @asynccontextmanager
 async def claimed(folder: Path, about: dict[str, Any], report: Callable[[str], None]) -> AsyncIterator[None]:
-    """Hold the lock within the ``with`` block. If the bank is in use, say so via ``report``, and wait."""
+    """Hold the lock within the ``with`` block. If the bank is in use, call ``report`` once, and wait."""
     if os.environ.get(LOCK_HELD_VARIABLE):
         yield
         return
-    reported = False
-    while not isinstance(result := claim(folder, about), ExperimentLock):
-        if not reported:
+    has_reported = False
+    while not isinstance(lock_or_holder := claim(folder, about), ExperimentLock):
+        if not has_reported:
+            holder_title = lock_or_holder["title"]
             report(
-                f"{result['title']} is using the bank; this command waits until that is over (Ctrl-C cancels)"
+                f"{holder_title} is using the bank; this command waits until that is over (Ctrl-C cancels)"
             )
-        reported = True
+        has_reported = True
         await asyncio.sleep(POLL_S)
     try:
         yield
     finally:
-        result.release()
+        lock_or_holder.release()

@@ -1,7 +1,7 @@
-"""A bank's data folder: its lock, secrets, topology, and the record of created nodes.
+"""Manages a bank's data folder: its lock, its secrets, its topology, and the record of which nodes have run.
 
-While a bank runs, its process holds a lock on ``supervisor.pid``, which the kernel releases when the process
-exits for any reason. A pid in a file that is not locked is stale.
+While a bank runs, its process holds a lock on the file ``supervisor.pid``. The kernel releases that lock when
+the process exits for any reason. So if the file is not locked, the pid in it is stale.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from consensus.storage.files import Files
 
 LOG_BYTES_MAX: Final = 16 << 20
 """A log above this size is rotated when its process starts. Only one old log is kept."""
+_PID_BYTES_MAX: Final = 32
 
 
 class FolderError(OSError):
@@ -39,7 +40,7 @@ class DataFolder:
         self.pid_path = self.path / "supervisor.pid"
         self.url_path = self.path / "url"
         self._created_path = self.path / "created.json"
-        self._created: set[NodeId] | None = None
+        self._created_nodes: set[NodeId] | None = None
         self._lock_fd: int | None = None
 
     def open(self) -> None:
@@ -49,20 +50,20 @@ class DataFolder:
             FolderError: the folder is not writable, the disk is full, or another bank runs there.
         """
         self.make()
-        with self._folder_errors():
+        with self._translate_os_errors():
             (self.path / "logs").mkdir(exist_ok=True)
             lock_fd = os.open(self.pid_path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             fcntl.flock(lock_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
-            pid = os.pread(lock_fd, 32, 0).decode(errors="replace").strip()
+            pid = os.pread(lock_fd, _PID_BYTES_MAX, 0).decode(errors="replace").strip()
             os.close(lock_fd)
             raise FolderError(
                 f"the bank in {self.path} is running already (process {pid or 'unknown'}); "
                 "stop it or choose another data folder"
             ) from error
         self._lock_fd = lock_fd
-        with self._folder_errors():
+        with self._translate_os_errors():
             os.ftruncate(lock_fd, 0)
             os.pwrite(lock_fd, f"{os.getpid()}\n".encode(), 0)
 
@@ -72,7 +73,7 @@ class DataFolder:
         Raises:
             FolderError: the folder cannot be created.
         """
-        with self._folder_errors():
+        with self._translate_os_errors():
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
 
     def close(self) -> None:
@@ -90,9 +91,9 @@ class DataFolder:
             return None
         try:
             fcntl.flock(lock_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            text = os.pread(lock_fd, 32, 0).strip()
-            return int(text) if text.isdigit() else None
+        except BlockingIOError:  # a running bank holds the lock
+            pid_text = os.pread(lock_fd, _PID_BYTES_MAX, 0).strip()
+            return int(pid_text) if pid_text.isdigit() else None
         else:
             return None
         finally:
@@ -105,13 +106,13 @@ class DataFolder:
             FolderError: the file can be neither read nor created.
         """
         path = self.path / name
-        with self._folder_errors():
+        with self._translate_os_errors():
             if not path.exists():
                 write_durably(path, f"{secrets.token_urlsafe(32)}\n", mode=0o600)
-            text = path.read_text(encoding="utf-8").strip()
-        if not text:
+            secret = path.read_text(encoding="utf-8").strip()
+        if not secret:
             raise FolderError(f"{path} is empty; delete it, and a new one will be created")
-        return text
+        return secret
 
     def stored_topology(self) -> Topology | None:
         """The topology of the bank in this folder; None for a new folder.
@@ -128,63 +129,69 @@ class DataFolder:
             FolderError: the bank in this folder has different members or accounts, or the file cannot be
                 written.
         """
-        stored = self.stored_topology()
-        if stored is not None and self.created() and _fixed_parts(stored) != _fixed_parts(topology):
+        old_topology = self.stored_topology()
+        if (
+            old_topology is not None
+            and self.created()
+            and _fixed_parts(old_topology) != _fixed_parts(topology)
+        ):
             raise FolderError(
-                f"the bank in {self.path} was created as {_describe_size(stored)}, "
+                f"the bank in {self.path} was created as {_describe_size(old_topology)}, "
                 f"not {_describe_size(topology)}; "
                 "leave the sizes out to start it, or choose another data folder"
             )
-        if stored != topology:
-            with self._folder_errors():
+        if old_topology != topology:
+            with self._translate_os_errors():
                 write_durably(self.topology_path, topology_file.dump(topology))
 
     def created(self) -> set[NodeId]:
-        """The nodes that have ever had a folder in this bank. If such a folder is missing, its data was lost.
+        """The ids of the nodes that have ever created their own subfolder in this data folder.
+
+        If the subfolder of such a node is missing, the node has lost its data.
 
         Raises:
             FolderError: ``created.json`` is damaged.
         """
-        if self._created is not None:
-            return self._created
+        if self._created_nodes is not None:
+            return self._created_nodes
         try:
-            with self._folder_errors():
-                exists = self._created_path.exists()
-                document = json.loads(self._created_path.read_bytes()) if exists else {"nodes": []}
-            self._created = {int(node) for node in document["nodes"]}
+            with self._translate_os_errors():
+                file_exists = self._created_path.exists()
+                document = json.loads(self._created_path.read_bytes()) if file_exists else {"nodes": []}
+            self._created_nodes = {int(node) for node in document["nodes"]}
         except (ValueError, KeyError, TypeError) as error:
             raise FolderError(
                 f'{self._created_path} is damaged ({error}); write {{"nodes": [...]}} with every node that '
                 "has ever run in this folder"
             ) from error
-        return self._created
+        return self._created_nodes
 
     def add_created(self, node: NodeId) -> None:
-        """Record durably that ``node`` has created its folder.
+        """Record durably that ``node`` has created its subfolder.
 
-        If that folder is missing later, the node has lost its data. It must then rejoin as a non-voting
-        learner instead of bootstrapping.
+        If that subfolder is missing later, the node has lost its data. It must then rejoin as a non-voting
+        learner instead of bootstrapping (starting empty as a new voting member).
         """
         nodes = self.created()
         if node in nodes:
             return
-        with self._folder_errors():
+        with self._translate_os_errors():
             write_durably(self._created_path, json.dumps({"nodes": sorted(nodes | {node})}) + "\n")
         nodes.add(node)
 
     def log_path(self, name: str) -> Path:
-        """The log file of the process ``name`` (``node-1``, ``site``)."""
+        """The log file of the process ``name`` (for example ``node-1`` or ``site``)."""
         return self.path / "logs" / f"{name}.log"
 
     @contextmanager
-    def _folder_errors(self) -> Iterator[None]:
-        """Convert file system errors to FolderError with advice."""
+    def _translate_os_errors(self) -> Iterator[None]:
+        """Convert a file system error within the block to a FolderError that says what to do."""
         try:
             yield
         except FolderError:
             raise
         except OSError as error:
-            advice = {
+            advice_by_errno = {
                 errno.ENOSPC: "the disk is full; free some space or choose another data folder",
                 errno.EDQUOT: "the disk quota is used up; free some space or choose another data folder",
                 errno.EROFS: "the file system is read-only; choose another data folder",
@@ -192,37 +199,42 @@ class DataFolder:
                 errno.EPERM: "this user may not write there; choose another data folder",
                 errno.ENOTDIR: "a part of the path is a file; choose another data folder",
                 errno.EEXIST: "a file has the name of a required folder; choose another data folder",
-            }.get(error.errno or 0, f"{error.strerror or error}; choose another data folder")
+            }
+            default_advice = f"{error.strerror or error}; choose another data folder"
+            advice = advice_by_errno.get(error.errno or 0, default_advice)
             raise FolderError(f"data folder {self.path} cannot be used: {advice}") from error
 
 
 def write_durably(path: Path, text: str, mode: int = 0o644) -> None:
     """Write a file atomically and durably: after a crash, it has the old or the new content."""
     files = Files()
-    temporary = path.with_name(f".{path.name}.{os.getpid()}.new")
-    fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, mode)
+    temporary_path = path.with_name(f".{path.name}.{os.getpid()}.new")
+    fd = os.open(temporary_path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, mode)
     try:
         with os.fdopen(fd, "w", encoding="utf-8") as file:
             file.write(text)
             file.flush()
             files.sync(file.fileno())
-        temporary.replace(path)
+        temporary_path.replace(path)
     except OSError:
-        temporary.unlink(missing_ok=True)
+        temporary_path.unlink(missing_ok=True)
         raise
     files.sync_folder(path.parent)
 
 
 def _fixed_parts(topology: Topology) -> object:
     """The parts of a topology that are fixed for an existing bank: members and accounts."""
-    clusters = [(c.id, c.members, c.first_account, c.last_account) for c in topology.clusters]
+    clusters = [
+        (cluster.id, cluster.members, cluster.first_account, cluster.last_account)
+        for cluster in topology.clusters
+    ]
     return topology.initial_balance, clusters
 
 
 def _describe_size(topology: Topology) -> str:
-    sizes = sorted({len(cluster.nodes) for cluster in topology.clusters})
-    nodes = "/".join(map(str, sizes))
+    cluster_sizes = sorted({len(cluster.nodes) for cluster in topology.clusters})
+    sizes_text = "/".join(map(str, cluster_sizes))
     return (
-        f"{len(topology.clusters)} clusters of {nodes} nodes with {topology.accounts} accounts of "
+        f"{len(topology.clusters)} clusters of {sizes_text} nodes with {topology.accounts} accounts of "
         f"{topology.initial_balance}"
     )

@@ -1,4 +1,4 @@
-"""Starts nodes quickly, as forks of a *fork server*: a process that has already imported their modules.
+"""Starts nodes quickly, as forks of a *fork server*: a process that has already imported the node's code.
 
 This is the client side, used by the supervisor. The server is :mod:`consensus.supervisor.forkserver`.
 """
@@ -27,32 +27,32 @@ from consensus.supervisor.startup_progress import StartupProgress
 
 PROGRAM: Final = (sys.executable, "-m", "consensus.supervisor.forkserver")
 ANSWER: Final = Packing("<i")
-"""The format of the server's response: a process id, or a negative errno."""
+"""The format of the server's response: a process id, a negated errno, or 0 for its READY message."""
 ANSWER_TIMEOUT_S: Final = 30.0
-"""The timeout for a response. It also limits how long a starting server may make no progress."""
+"""The timeout for a response. A server that is still starting fails after this long without progress."""
 _POLL_READY_S: Final = 0.5
 STATUS_LOST: Final = 255
-"""The exit status to report, as asyncio does, when the kernel has discarded the real one."""
+"""The exit status to report when the kernel has discarded the real one. asyncio uses the same value."""
 _POLL_EXIT_S: Final = 0.005
 
 
 class ForkServer:
-    """Starts nodes from their command lines; see :mod:`consensus.supervisor.forkserver`.
+    """Runs the fork server as a child process, and asks it to start nodes.
 
     Args:
         env: the environment of the nodes.
-        cwd: their working folder.
+        cwd: the working directory of the nodes.
         log_path: the log of the fork server itself.
     """
 
     def __init__(self, env: Mapping[str, str], cwd: Path, log_path: Path) -> None:
-        self._child = Child(
+        self._server = Child(
             "forkserver", PROGRAM, env=env, cwd=cwd, log_path=log_path, start=self._start_server
         )
         self._socket: socket.socket | None = None
-        self._server_ready = False
+        self._is_server_ready = False
         self._request_lock = threading.Lock()
-        """Held from a request to its response."""
+        """Held from sending a request until its response has arrived."""
 
     async def ready(self) -> None:
         """Start the server if it is not running, and wait until it has finished its imports.
@@ -62,52 +62,55 @@ class ForkServer:
         Raises:
             OSError: the server cannot run.
         """
-        link = self._ensure_running()
-        if self._server_ready:
+        server_socket = self._ensure_running()
+        if self._is_server_ready:
             return
-        loop, readable = asyncio.get_running_loop(), asyncio.Event()
-        loop.add_reader(link, readable.set)
-        progress = StartupProgress(self._child)
+        loop = asyncio.get_running_loop()
+        socket_readable = asyncio.Event()  # set when the server sends READY, or exits
+        loop.add_reader(server_socket, socket_readable.set)
+        progress = StartupProgress(self._server)
         try:
             while progress.idle_s() < ANSWER_TIMEOUT_S:
                 with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(readable.wait(), _POLL_READY_S)
+                    await asyncio.wait_for(socket_readable.wait(), _POLL_READY_S)
                     return
             raise self._stop_unresponsive(TimeoutError(errno.ETIMEDOUT, os.strerror(errno.ETIMEDOUT)))
         finally:
-            loop.remove_reader(link)
+            loop.remove_reader(server_socket)
 
     def _ensure_running(self) -> socket.socket:
-        if not self._child.running:
-            self._child.spawn()
+        """Start the server unless it is running, and return the socket that leads to it."""
+        if not self._server.running:
+            self._server.spawn()
         assert self._socket is not None
         return self._socket
 
     def _start_server(self, child: Child, log: BinaryIO) -> Process:
         self._disconnect()
-        ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        ours.settimeout(ANSWER_TIMEOUT_S)
-        self._socket, self._server_ready = ours, False
-        with theirs:
-            return start_program(child, log, theirs.fileno())
+        client_end, server_end = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        client_end.settimeout(ANSWER_TIMEOUT_S)
+        self._socket, self._is_server_ready = client_end, False
+        with server_end:
+            return start_program(child, log, stdin=server_end.fileno())
 
     def fork(self, child: Child, log: BinaryIO) -> Forked:
-        """Start a node. It becomes a child of this process, and is killed when the main thread exits.
+        """Start the node that ``child`` describes, with its output going to ``log``.
 
-        This method is thread-safe.
+        The node becomes a child of this process, and is killed when this process's main thread exits. This
+        method is thread-safe.
 
         Raises:
             OSError: the system cannot create another process, or the server cannot run.
         """
         with self._request_lock:
-            link = self._ensure_running()
+            server_socket = self._ensure_running()
             try:
-                if not self._server_ready:
-                    _receive(link)  # the server's READY message
-                    self._server_ready = True
-                with adopting():
-                    socket.send_fds(link, [msgspec.json.encode(child.command)], [log.fileno()])
-                    pid_or_error = _receive(link)
+                if not self._is_server_ready:
+                    _receive_response(server_socket)  # the server's READY message
+                    self._is_server_ready = True
+                with adopting():  # the server orphans the node, and this process becomes its parent
+                    socket.send_fds(server_socket, [msgspec.json.encode(child.command)], [log.fileno()])
+                    pid_or_error = _receive_response(server_socket)
             except OSError as error:
                 raise self._stop_unresponsive(error) from error
         if pid_or_error < 0:
@@ -115,15 +118,15 @@ class ForkServer:
         return Forked(pid_or_error)
 
     def _stop_unresponsive(self, error: OSError) -> OSError:
-        """Stop a server that does not respond; returns an error with the end of its log."""
+        """Stop a server that does not respond. Return the error to raise, which quotes the server's log."""
         self.close()
-        log_tail = f"the end of {self._child.log_path}:\n{self._child.tail()}"
+        log_tail = f"the end of {self._server.log_path}:\n{self._server.tail()}"
         return OSError(error.errno, f"no response from the fork server ({error}); {log_tail}")
 
     def close(self) -> None:
         """Stop the server. The nodes keep running."""
         self._disconnect()
-        self._child.kill()
+        self._server.kill()
 
     def _disconnect(self) -> None:
         if self._socket is not None:
@@ -131,12 +134,12 @@ class ForkServer:
             self._socket = None
 
 
-def _receive(link: socket.socket) -> int:
+def _receive_response(server_socket: socket.socket) -> int:
     """Wait for the next response."""
-    answer = link.recv(ANSWER.size)
-    if not answer:
-        raise ConnectionResetError(errno.ECONNRESET, "it has ended")
-    pid_or_error: int = ANSWER.unpack(answer)[0]
+    response = server_socket.recv(ANSWER.size)
+    if not response:
+        raise ConnectionResetError(errno.ECONNRESET, "it has exited")
+    pid_or_error: int = ANSWER.unpack(response)[0]
     return pid_or_error
 
 
@@ -145,18 +148,18 @@ class Forked:
 
     def __init__(self, pid: int) -> None:
         self.pid = pid
-        self._status: int | None = None
+        self._exit_status: int | None = None
 
     def poll(self) -> int | None:
-        if self._status is None:
+        if self._exit_status is None:
             try:
-                pid, status = os.waitpid(self.pid, os.WNOHANG)
-            except ChildProcessError:  # this process ignores SIGCHLD
-                self._status = STATUS_LOST
-                return self._status
-            if pid:
-                self._status = os.waitstatus_to_exitcode(status)
-        return self._status
+                exited_pid, wait_status = os.waitpid(self.pid, os.WNOHANG)
+            except ChildProcessError:  # the supervisor ignores SIGCHLD, so the status was discarded
+                self._exit_status = STATUS_LOST
+                return self._exit_status
+            if exited_pid:
+                self._exit_status = os.waitstatus_to_exitcode(wait_status)
+        return self._exit_status
 
     def wait(self, timeout: float) -> int:
         """Wait for the process to exit, and return its status. Raises subprocess.TimeoutExpired."""
@@ -168,6 +171,6 @@ class Forked:
         return status
 
     def send_signal(self, sig: int) -> None:
-        """Send a signal unless the process has exited, since its pid may have been reused."""
+        """Send a signal. Do nothing if the process has exited, since its pid may have been reused."""
         if self.poll() is None:
             os.kill(self.pid, sig)

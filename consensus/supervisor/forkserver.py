@@ -1,12 +1,16 @@
 """``python -m consensus.supervisor.forkserver``: forks the nodes of a local bank.
 
-The server imports all modules of a node in advance, because imports take most of a node's startup time. Only
-:class:`~consensus.supervisor.forking.ForkServer` uses it, over a socket on standard input. After its imports,
-the server sends :data:`READY`. A request is a node's command line with the descriptor of its log. The
-response is the node's process id, or a negative error number.
+Imports take most of a node's startup time. This server therefore imports a node's modules once, and then
+forks itself for each node. Its only client is :class:`~consensus.supervisor.forking.ForkServer` in the
+supervisor. They communicate over a socket, which is the server's standard input:
 
-Each node is double-forked, so that it does not remain a child of this process. The kernel reparents it to the
-supervisor (a subreaper), which then receives its exit status.
+1. After its imports, the server sends :data:`READY`.
+2. The client sends a node's command line, together with the file descriptor of the node's log.
+3. The response is the node's process id, or a negated errno.
+
+Each node is double-forked: the server forks an intermediate process, which forks the node and exits. The
+kernel then reparents the orphaned node to the supervisor, which has registered as a subreaper (prctl(2)). So
+it is the supervisor that receives the node's exit status.
 """
 
 from __future__ import annotations
@@ -21,7 +25,7 @@ import msgspec
 import setproctitle
 import uvloop  # noqa: F401  (imported in advance for the nodes)
 
-from consensus.node import __main__ as node
+from consensus.node_program import __main__ as node_program
 from consensus.supervisor.forking import ANSWER
 from consensus.supervisor.process_lifetime import end_with, keep_exit_statuses
 
@@ -35,42 +39,46 @@ _STDERR: Final = 2
 
 
 def main() -> int:
-    """Serve until the supervisor closes its end. In a forked process, run the node."""
+    """Serve requests until the supervisor disconnects. In each forked process, go on to run the node."""
     supervisor_pid = os.getppid()
     keep_exit_statuses()
-    link = socket.socket(fileno=os.dup(_STDIN))
+    supervisor_socket = socket.socket(fileno=os.dup(_STDIN))
     _redirect(_STDIN, os.open(os.devnull, os.O_RDONLY))
-    gc.freeze()  # a garbage collection would write to the memory pages that the nodes share
-    link.send(READY)
-    command = _serve(link, supervisor_pid)
+    # Garbage collection would otherwise write to memory pages that the nodes share, forcing copies of them.
+    gc.freeze()
+    supervisor_socket.send(READY)
+    command = _serve(supervisor_socket, supervisor_pid)
     if command is None:
         return 0
     setproctitle.setproctitle(" ".join(command))
-    return node.main(command[1 + len(MODULE) :])
+    node_arguments = command[1 + len(MODULE) :]
+    return node_program.main(node_arguments)
 
 
-def _serve(link: socket.socket, supervisor_pid: int) -> list[str] | None:
+def _serve(supervisor_socket: socket.socket, supervisor_pid: int) -> list[str] | None:
     """Serve fork requests.
 
     This function returns in two kinds of process. In each forked node it returns the node's command line. In
     the server it returns None once the supervisor has disconnected.
     """
     while True:
-        request, descriptors, _, _ = socket.recv_fds(link, REQUEST_BYTES_MAX, 1)
+        request, descriptors, _, _ = socket.recv_fds(supervisor_socket, REQUEST_BYTES_MAX, maxfds=1)
         if not request:
             return None
+        # The node waits for EOF on this pipe. The server closes the write end only after the intermediate
+        # process has exited, and by then the supervisor is the node's parent.
         read_end, write_end = os.pipe()
         try:
             intermediate_pid = os.fork()
         except OSError as error:
-            link.send(ANSWER.pack(-(error.errno or 1)))
+            _send_error(supervisor_socket, error)
         else:
             if intermediate_pid == 0:
                 os.close(write_end)
-                _fork_again(link)
-                os.read(read_end, 1)  # returns when the intermediate process has exited
+                _fork_again(supervisor_socket)
+                os.read(read_end, 1)  # only the node gets here; it waits for EOF
                 os.close(read_end)
-                _set_up_node_process(link, supervisor_pid, descriptors[0])
+                _set_up_node_process(supervisor_socket, supervisor_pid, log_fd=descriptors[0])
                 command: list[str] = msgspec.json.decode(request, type=list[str])
                 return command
             os.waitpid(intermediate_pid, 0)
@@ -78,31 +86,36 @@ def _serve(link: socket.socket, supervisor_pid: int) -> list[str] | None:
             os.close(descriptor)
 
 
-def _fork_again(link: socket.socket) -> None:
-    """Continue in a child process, and exit this one."""
+def _fork_again(supervisor_socket: socket.socket) -> None:
+    """Fork the node and exit the intermediate process. This function returns only in the node."""
     try:
         child_pid = os.fork()
     except OSError as error:
-        link.send(ANSWER.pack(-(error.errno or 1)))
+        _send_error(supervisor_socket, error)
         os._exit(1)
     if child_pid:
         os._exit(0)
 
 
-def _set_up_node_process(link: socket.socket, supervisor_pid: int, log_fd: int) -> None:
-    """Set up the node's process as :meth:`~consensus.supervisor.process.Child.spawn` does."""
+def _send_error(supervisor_socket: socket.socket, error: OSError) -> None:
+    error_number = error.errno or 1  # never 0, because the response must be negative
+    supervisor_socket.send(ANSWER.pack(-error_number))
+
+
+def _set_up_node_process(supervisor_socket: socket.socket, supervisor_pid: int, log_fd: int) -> None:
+    """Set up the node as :meth:`~consensus.supervisor.process.Child.spawn` would, and send its pid."""
     end_with(supervisor_pid)
     os.setsid()
     os.dup2(log_fd, _STDOUT)
     _redirect(_STDERR, log_fd)
-    link.send(ANSWER.pack(os.getpid()))
-    link.close()
+    supervisor_socket.send(ANSWER.pack(os.getpid()))
+    supervisor_socket.close()
 
 
-def _redirect(descriptor: int, target: int) -> None:
-    """Make ``descriptor`` refer to the file of ``target``, and close ``target``."""
-    os.dup2(target, descriptor)
-    os.close(target)
+def _redirect(standard_fd: int, file_fd: int) -> None:
+    """Make ``standard_fd`` refer to the file of ``file_fd``, and close ``file_fd``."""
+    os.dup2(file_fd, standard_fd)
+    os.close(file_fd)
 
 
 if __name__ == "__main__":

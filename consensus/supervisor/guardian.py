@@ -1,7 +1,8 @@
 """``python -m consensus.supervisor.guardian``: kills child processes when their parent exits.
 
-:mod:`~consensus.supervisor.process_lifetime` uses it where the kernel cannot do that, as on macOS. It reads
-pids from standard input, one per line. EOF means that the parent, which holds the pipe, has exited.
+The guardian is a helper process for systems whose kernel cannot do that, such as macOS.
+:mod:`~consensus.supervisor.process_lifetime` starts it. The guardian reads the children's pids from standard
+input, one per line. The parent holds the other end of that pipe, so EOF means that the parent has exited.
 """
 
 from __future__ import annotations
@@ -15,12 +16,12 @@ import psutil
 
 def guard(lines: Iterable[str]) -> None:
     """Read process ids until ``lines`` is exhausted, then kill the processes that are still running."""
-    guarded: list[psutil.Process] = []
+    children: list[psutil.Process] = []
     for line in lines:
-        guarded = [process for process in guarded if process.is_running()]
+        children = [process for process in children if process.is_running()]
         with contextlib.suppress(psutil.NoSuchProcess):
-            guarded.append(psutil.Process(int(line)))
-    for process in guarded:
+            children.append(psutil.Process(int(line)))
+    for process in children:
         with contextlib.suppress(psutil.NoSuchProcess):  # also raised if the pid has been reused
             process.kill()
 

@@ -1,4 +1,4 @@
-"""A bank of local node processes, for runbank, benchmarks and tests."""
+"""Runs a bank's nodes as processes on this machine, for the ``runbank`` command, benchmarks and tests."""
 
 from __future__ import annotations
 
@@ -24,7 +24,9 @@ from consensus.supervisor.process_lifetime import ADOPTS, keep_exit_statuses
 from consensus.supervisor.progress import unfailing
 
 SECRET_VARIABLE: Final = "PAXOS_BANK_SECRET"
+"""The environment variable that passes the bank's shared secret to the nodes."""
 PROJECT: Final = project.folder()
+"""The working directory of all child processes."""
 
 READY_TIMEOUT_S: Final = 30.0
 STOP_TIMEOUT_S: Final = 5.0
@@ -35,7 +37,11 @@ Status = dict[str, Any]
 Probe = Callable[[Node, str], Awaitable[Status]]
 """Requests a node's status; raises OSError or TimeoutError while the node does not respond."""
 Command = Callable[[Node, Path, Path, bool], Sequence[str]]
-"""Builds a node's command line from the node, the topology file, the data folder and the bootstrap flag."""
+"""Builds a node's command line from the node, the topology file, the data folder and the bootstrap flag.
+
+With the bootstrap flag, a node that has no data starts as a new voting member. Without it, such a node
+assumes that it has lost its disk.
+"""
 
 
 class StartError(RuntimeError):
@@ -43,7 +49,7 @@ class StartError(RuntimeError):
 
 
 async def probe_status(node: Node, secret: str) -> Status:
-    """Request a node's status over an operator connection."""
+    """Request a node's status over an operator connection, which carries administrative commands."""
     async with Operator(node.host, node.port, secret, name="launcher", tls=node.tls) as operator:
         try:
             status: Status = await operator.call("status", timeout_s=_PROBE_TIMEOUT_S)
@@ -56,14 +62,15 @@ class LocalBank:
     """The processes of all nodes in ``topology`` whose address belongs to this machine.
 
     ``kill``, ``restart``, ``pause`` and ``resume`` take effect immediately. Call ``wait_ready`` afterwards to
-    wait until each cluster has a leader again. A node that crashes stays down;
-    :class:`~consensus.supervisor.supervisor.Supervisor` restarts such nodes. All processes die with the
-    thread that started them.
+    wait until each cluster has a leader again. All processes die with the thread that started them.
+
+    This class does not restart a node that crashes. :class:`~consensus.supervisor.supervisor.Supervisor` adds
+    that.
 
     Args:
-        topology: the bank; its ports must be free.
+        topology: the bank's clusters and nodes. The nodes' ports must be free.
         data_dir: the data folder. It is created if it does not exist, and locked while the bank runs.
-        control_url: the WebSocket URL of the site, if there is one.
+        control_url: the WebSocket URL at which the nodes connect to the Django site, if there is a site.
         progress: called with each line of startup progress.
         environment: the environment of the processes; None to inherit it.
         command: overrides the command line of a node's process, for tests.
@@ -87,10 +94,11 @@ class LocalBank:
         self.secret = ""
         self.children: dict[NodeId, Child] = {}
         self._control_url = control_url
-        self._progress = unfailing(progress)
+        self._report_progress = unfailing(progress)
         self._environment = dict(os.environ if environment is None else environment)
-        self._use_fork_server = command is None and ADOPTS  # this process must adopt the forked nodes
-        self._command = command or self._worker_command
+        # The fork server starts nodes faster, but only works if this process can adopt the forked nodes.
+        self._use_fork_server = command is None and ADOPTS
+        self._build_command = command or self._default_node_command
         self._fork_server: ForkServer | None = None
         self._probe = probe
 
@@ -133,22 +141,23 @@ class LocalBank:
                 ports.require_free(node.bind, node.port)
             if self._use_fork_server:
                 log_path = self.folder.log_path("forkserver")
-                self._fork_server = ForkServer(self._worker_environment(), PROJECT, log_path)
+                self._fork_server = ForkServer(self._node_environment(), PROJECT, log_path)
         except BaseException:
             self.folder.close()
             raise
 
     def note_created(self) -> set[NodeId]:
-        """Record the nodes that have created their folder; returns the local nodes that have not.
+        """Record which local nodes have created their folder. Return the local nodes that have not yet.
 
-        A node renames its data subfolder to ``incarnation-*`` only after writing it completely and durably. A
-        folder with that name therefore proves that the node has data.
+        A node first writes its data completely and durably to a subfolder. Only then does it rename that
+        subfolder to ``incarnation-*`` (an incarnation is the period between two resets of the bank). A
+        subfolder with such a name therefore proves that the node has data.
         """
-        local = {node.id for node in self.local_nodes()}
-        for node_id in local:
+        local_node_ids = {node.id for node in self.local_nodes()}
+        for node_id in local_node_ids:
             if any((self.data_dir / f"node-{node_id}").glob("incarnation-*")):
                 self.folder.add_created(node_id)
-        return local - self.folder.created()
+        return local_node_ids - self.folder.created()
 
     def local_nodes(self) -> list[Node]:
         """The nodes of the topology whose host is this machine."""
@@ -163,7 +172,7 @@ class LocalBank:
             OSError: as for :meth:`spawn`.
         """
         nodes = self.local_nodes()
-        self._progress(f"starting {len(nodes)} nodes")
+        self._report_progress(f"starting {len(nodes)} nodes")
         if self._fork_server is None:
             for node in nodes:
                 self.spawn(node.id)
@@ -171,13 +180,14 @@ class LocalBank:
         await self._fork_server.ready()
         loop = asyncio.get_running_loop()
         for node in nodes:
-            # The nodes that were already started compete for the CPU, so this can be slow. Run it in a
-            # thread, because a site may be running on this event loop.
-            spawning = loop.run_in_executor(None, self.spawn, node.id)
+            # The nodes that were already started compete for the CPU, so spawning can be slow. Do it in a
+            # thread, because the Django site may be running on this event loop.
+            spawn_future = loop.run_in_executor(None, self.spawn, node.id)
             try:
-                await asyncio.shield(spawning)
+                await asyncio.shield(spawn_future)
             finally:
-                await asyncio.wait([spawning])  # even when cancelled, so that stop() finds the process
+                # Wait for the thread even after a cancellation, so that stop() finds the new process.
+                await asyncio.wait([spawn_future])
 
     def spawn(self, node_id: NodeId) -> None:
         """Start the process of one node.
@@ -186,23 +196,28 @@ class LocalBank:
             OSError: the system cannot create another process.
         """
         node = self.topology.nodes[node_id]
-        bootstrap = node_id not in self.folder.created()
+        may_bootstrap = node_id not in self.folder.created()
         child = self.children.get(node_id)
         if child is None:
             name = f"node-{node_id}"
-            child = Child(name, (), env={}, cwd=PROJECT, log_path=self.folder.log_path(name))
+            # The command and the environment are set below, anew for every start.
+            child = Child(name, command=(), env={}, cwd=PROJECT, log_path=self.folder.log_path(name))
             self.children[node_id] = child
-        child.command = list(self._command(node, self.folder.topology_path, self.data_dir, bootstrap))
-        child.env = self._worker_environment()
+        child.command = list(
+            self._build_command(node, self.folder.topology_path, self.data_dir, may_bootstrap)
+        )
+        child.env = self._node_environment()
         child.start = start_program if self._fork_server is None else self._fork_server.fork
         child.spawn()
 
-    def _worker_environment(self) -> dict[str, str]:
+    def _node_environment(self) -> dict[str, str]:
         return {**self._environment, SECRET_VARIABLE: self.secret}
 
-    def _worker_command(self, node: Node, config: Path, data: Path, bootstrap: bool) -> list[str]:
+    def _default_node_command(
+        self, node: Node, topology_path: Path, data_dir: Path, bootstrap: bool
+    ) -> list[str]:
         command = [sys.executable, "-m", "consensus.node"]
-        command += ["--node", str(node.id), "--config", str(config), "--data", str(data)]
+        command += ["--node", str(node.id), "--config", str(topology_path), "--data", str(data_dir)]
         if self._control_url:
             command += ["--control", self._control_url]
         if bootstrap:
@@ -214,45 +229,50 @@ class LocalBank:
     async def wait_ready(
         self, timeout_s: float = READY_TIMEOUT_S, *, clusters: Iterable[ClusterId] | None = None
     ) -> None:
-        """Wait until every running node responds and each cluster (or each of ``clusters``) has a leader.
+        """Wait until every running node responds and every cluster has a leader.
+
+        Paused nodes are ignored. If ``clusters`` is given, only those clusters need a leader.
 
         Raises:
             StartError: a node has exited, or the timeout has expired.
         """
-        wanted_clusters = set(self.topology.cluster_by_id if clusters is None else clusters)
+        required_clusters = set(self.topology.cluster_by_id if clusters is None else clusters)
         running_nodes = {node for node, child in self.children.items() if child.running and not child.paused}
         deadline = time.monotonic() + timeout_s
-        last_text = ""
+        last_progress_line = ""
         while True:
             for node in running_nodes:
                 self._require_alive(node)
             statuses = await self.statuses(running_nodes)
-            with_leader = self.led_clusters(statuses)
+            ready_clusters = self.led_clusters(statuses)
             silent_nodes = {node for node in running_nodes if node not in statuses}
-            if not silent_nodes and wanted_clusters <= with_leader:
+            if not silent_nodes and required_clusters <= ready_clusters:
                 self.note_created()
                 return
-            text = (
+            progress_line = (
                 f"{len(statuses)} of {len(running_nodes)} nodes answer, "
-                f"{len(with_leader)} of {len(wanted_clusters)} clusters have a leader"
+                f"{len(ready_clusters)} of {len(required_clusters)} clusters have a leader"
             )
-            if text != last_text:
-                self._progress(text)
-                last_text = text
+            if progress_line != last_progress_line:
+                self._report_progress(progress_line)
+                last_progress_line = progress_line
             if time.monotonic() > deadline:
                 raise StartError(
-                    self._not_ready_message(timeout_s, silent_nodes, wanted_clusters - with_leader)
+                    self._not_ready_message(timeout_s, silent_nodes, required_clusters - ready_clusters)
                 )
             await asyncio.sleep(_PROBE_EVERY_S)
 
     async def statuses(self, nodes: Iterable[NodeId] | None = None) -> dict[NodeId, Status]:
         """The status of each node that responds."""
         node_ids = list(self.children if nodes is None else nodes)
-        answers = await asyncio.gather(*(self._status_of(node) for node in node_ids))
-        return {node: answer for node, answer in zip(node_ids, answers, strict=True) if answer is not None}
+        replies = await asyncio.gather(*(self._try_probe(node) for node in node_ids))
+        return {node: status for node, status in zip(node_ids, replies, strict=True) if status is not None}
 
     def led_clusters(self, statuses: Mapping[NodeId, Status]) -> set[ClusterId]:
-        """The clusters with an established leader among these nodes."""
+        """The clusters that have an established leader, according to ``statuses``.
+
+        A leader is *established* once it is ready to serve requests.
+        """
         return {
             self.topology.cluster_by_node[node].id
             for node, status in statuses.items()
@@ -267,7 +287,7 @@ class LocalBank:
             if sum(node in self.children for node in cluster.members) >= majority(len(cluster.members))
         }
 
-    async def _status_of(self, node_id: NodeId) -> Status | None:
+    async def _try_probe(self, node_id: NodeId) -> Status | None:
         with contextlib.suppress(OSError, TimeoutError):
             async with asyncio.timeout(_PROBE_TIMEOUT_S):
                 return await self._probe(self.topology.nodes[node_id], self.secret)
@@ -279,32 +299,34 @@ class LocalBank:
             how_it_exited = f"node {node_id} {child.describe_end()}"
             raise StartError(f"{how_it_exited}; the end of {child.log_path}:\n{child.tail()}")
 
-    def _not_ready_message(self, timeout_s: float, silent: set[NodeId], leaderless: set[int]) -> str:
+    def _not_ready_message(
+        self, timeout_s: float, silent_nodes: set[NodeId], leaderless_clusters: set[int]
+    ) -> str:
         parts = [f"not ready after {timeout_s:g} s"]
-        if silent:
-            parts.append(f"nodes {sorted(silent)} do not answer")
-        if leaderless:
-            parts.append(f"clusters {sorted(leaderless)} have no leader")
+        if silent_nodes:
+            parts.append(f"nodes {sorted(silent_nodes)} do not answer")
+        if leaderless_clusters:
+            parts.append(f"clusters {sorted(leaderless_clusters)} have no leader")
         return f"{'; '.join(parts)}; see {self.data_dir / 'logs'}"
 
     # --- control ------------------------------------------------------------
 
     def kill(self, node_id: NodeId) -> None:
         """Kill the node with SIGKILL; returns when its process has exited."""
-        self._child(node_id).kill()
+        self._require_child(node_id).kill()
 
     def restart(self, node_id: NodeId) -> None:
         """Kill the node's process if it runs, and start it again, without waiting until it responds."""
-        self._child(node_id).kill()
+        self._require_child(node_id).kill()
         self.spawn(node_id)
 
     def pause(self, node_id: NodeId) -> None:
         """Suspend the node with SIGSTOP; its connections stay open."""
-        self._child(node_id).pause()
+        self._require_child(node_id).pause()
 
     def resume(self, node_id: NodeId) -> None:
         """Continue a suspended node with SIGCONT."""
-        self._child(node_id).resume()
+        self._require_child(node_id).resume()
 
     async def stop(self, timeout_s: float = STOP_TIMEOUT_S) -> None:
         """Stop every process, first with SIGTERM and then with SIGKILL, and unlock the folder."""
@@ -314,7 +336,7 @@ class LocalBank:
             self._fork_server = None
         self.folder.close()
 
-    def _child(self, node_id: NodeId) -> Child:
+    def _require_child(self, node_id: NodeId) -> Child:
         child = self.children.get(node_id)
         if child is None:
             raise KeyError(f"node {node_id} was not started here; there are {sorted(self.children)}")

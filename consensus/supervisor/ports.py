@@ -1,4 +1,4 @@
-"""Finds free TCP ports on this machine, and checks given ones."""
+"""Finds free TCP ports on this machine, and checks whether a particular port is free."""
 
 from __future__ import annotations
 
@@ -14,10 +14,11 @@ from typing import IO, Final
 
 _LOWEST_PORT: Final = 15_000
 _EPHEMERAL_START_DEFAULT: Final = 32_768
+_CANDIDATE_PORTS_MIN: Final = 1_000
 _TRIES_PER_PORT: Final = 200
 _CLAIMS_MAX: Final = 100
 _claims: dict[int, IO[bytes] | socket.socket] = {}
-"""The sockets or lock files that hold this process's latest port claims. They are released on exit."""
+"""For each port that this process has reserved with :func:`claim`, the claim's socket or lock file."""
 
 
 class PortBusyError(OSError):
@@ -27,37 +28,40 @@ class PortBusyError(OSError):
 def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
     """Return ``count`` different ports that are free now.
 
-    The ports are below the ephemeral range, because an outgoing connection could occupy a port of that range
-    while its node is down. Each port is also *claimed* (see :func:`claim`), so that another bank that starts
-    at the same time gets different ones. Another program can still occupy a port before it is used; the
-    caller has to handle that.
+    The ports are below the ephemeral range, from which the kernel picks the ports of outgoing connections.
+    Otherwise such a connection could occupy a node's port while the node is down.
+
+    Each port is also reserved with :func:`claim`, so that two banks that start at the same time get different
+    ports. An unrelated program can still occupy a port before it is used; the caller has to handle that.
 
     Raises:
         OSError: there are too few free ports, or ``host`` is not an address of this machine.
     """
-    candidates = range(_LOWEST_PORT, _ephemeral_start())
-    with ExitStack() as stack:
+    candidates = range(_LOWEST_PORT, _first_ephemeral_port())
+    with ExitStack() as listeners:
         ports: list[int] = []
         for _ in range(count * _TRIES_PER_PORT):
             if len(ports) == count:
                 return ports
             port = random.choice(candidates)
             try:
-                stack.enter_context(_listen(host, port))
+                listeners.enter_context(_listen(host, port))
             except OSError as error:
                 if error.errno not in (errno.EADDRINUSE, errno.EACCES):
                     raise
             else:
                 if port not in _claims and claim(port):
                     ports.append(port)
-    raise OSError(errno.EADDRINUSE, f"no {count} free ports between {candidates.start} and {candidates.stop}")
+    raise OSError(
+        errno.EADDRINUSE, f"cannot find {count} free ports between {candidates.start} and {candidates.stop}"
+    )
 
 
 def require_free(host: str, port: int) -> None:
     """Check that this process can listen on ``port``.
 
     Raises:
-        PortBusyError: it cannot; the text has the host, the port and the reason.
+        PortBusyError: the port cannot be used. The message gives the host, the port and the reason.
     """
     try:
         _listen(host, port).close()
@@ -72,19 +76,20 @@ def require_free(host: str, port: int) -> None:
 
 
 def claim(port: int) -> bool:
-    """Reserve a port number against other banks on this machine. Returns False if another has it.
+    """Reserve a port number against other banks on this machine. Returns False if another bank has it.
 
-    A claim is advisory and does not bind the port. A process keeps its latest ``_CLAIMS_MAX`` claims until it
-    exits.
+    A claim is advisory and does not bind the port. It lasts until this process exits, or until this process
+    has made ``_CLAIMS_MAX`` newer claims.
     """
     if port in _claims:
         return True
-    handle = _bind_abstract_socket(port) if sys.platform == "linux" else _locked_file(port)
+    handle = _bind_abstract_socket(port) if sys.platform == "linux" else _lock_port_file(port)
     if handle is None:
         return False
     _claims[port] = handle
     if len(_claims) > _CLAIMS_MAX:
-        _claims.pop(next(iter(_claims))).close()
+        oldest_port = next(iter(_claims))
+        _claims.pop(oldest_port).close()
     return True
 
 
@@ -101,12 +106,12 @@ def _bind_abstract_socket(port: int) -> socket.socket | None:
     return sock
 
 
-def _locked_file(port: int) -> IO[bytes] | None:
+def _lock_port_file(port: int) -> IO[bytes] | None:
     """Open and lock the port's lock file; None if another process holds it. The file is never deleted."""
     path = Path(tempfile.gettempdir()) / f"paxos-bank-port-{port}"
     try:
         file = path.open("ab")
-    except PermissionError:  # it belongs to another user
+    except PermissionError:  # the file belongs to another user
         return None
     try:
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -125,20 +130,25 @@ def is_local(host: str) -> bool:
     return True
 
 
-def _ephemeral_start() -> int:
-    """The first ephemeral port, or the default if it is unknown or leaves too few ports below it."""
+def _first_ephemeral_port() -> int:
+    """The first port of the kernel's ephemeral range.
+
+    Returns the default if the range is unknown, or if it starts so low that too few ports are left below it.
+    """
     try:
-        first = int(Path("/proc/sys/net/ipv4/ip_local_port_range").read_text(encoding="ascii").split()[0])
+        range_text = Path("/proc/sys/net/ipv4/ip_local_port_range").read_text(encoding="ascii")
+        first_port = int(range_text.split()[0])
     except (OSError, ValueError, IndexError):
         return _EPHEMERAL_START_DEFAULT
-    return first if first > _LOWEST_PORT + 1_000 else _EPHEMERAL_START_DEFAULT
+    return first_port if first_port > _LOWEST_PORT + _CANDIDATE_PORTS_MIN else _EPHEMERAL_START_DEFAULT
 
 
 def _listen(host: str, port: int) -> socket.socket:
     family, kind, proto, _, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
     sock = socket.socket(family, kind, proto)
     try:
-        # Servers set this option, too: connections of an earlier listener may still be in TIME_WAIT.
+        # The real servers set this option, too. Without it, the port would count as busy while connections of
+        # an earlier listener are still in TIME_WAIT.
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         sock.bind(address)
         sock.listen(1)

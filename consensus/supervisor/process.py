@@ -18,8 +18,9 @@ from consensus.supervisor.folder import LOG_BYTES_MAX
 from consensus.supervisor.process_lifetime import ending_with_this
 
 TAIL_BYTES: Final = 4_096
-LAST_WORDS_LINES: Final = 50
-"""The number of log lines that :meth:`Child.last_words` searches."""
+""":meth:`Child.tail` reads at most this many bytes from the end of a log."""
+EXIT_REASON_LINES: Final = 50
+"""The number of log lines that :meth:`Child.last_words` searches for the reason for an exit."""
 _POLL_S: Final = 0.1
 _KILL_WAIT_S: Final = 10.0
 """How long to wait for a process to exit after SIGKILL."""
@@ -38,14 +39,17 @@ class Process(Protocol):
 class Child:
     """A process that can be restarted.
 
-    Only :meth:`wait` and :meth:`stop` are coroutines; the other methods are synchronous. The kernel kills the
-    process when the thread that started it exits, so call :meth:`spawn` on the main thread.
+    Only :meth:`wait` and :meth:`stop` are coroutines; the other methods are synchronous.
+
+    The kernel kills the process when the thread that started it exits, so call :meth:`spawn` on the main
+    thread.
 
     Args:
-        name: the name in messages.
+        name: the process's name in messages.
         command, env, cwd: as in :class:`subprocess.Popen`.
         log_path: the file for the process's output.
-        start: starts the process, given this object and the open log; None for :func:`start_program`.
+        start: the function that starts the process. It is called with this object and the open log file. The
+            default is :func:`start_program`.
     """
 
     def __init__(
@@ -83,11 +87,11 @@ class Child:
 
     @property
     def exit_status(self) -> int | None:
-        """The last exit status, negative for a signal; None while it runs and before the first start."""
+        """The exit status, negative for a signal. None while the process runs, and before its first start."""
         return None if self._process is None else self._process.poll()
 
     def spawn(self) -> None:
-        """Start the process. Its output is appended to the log, or dropped if that cannot be opened.
+        """Start the process. Its output is appended to the log, or dropped if the log cannot be opened.
 
         Raises:
             OSError: the program cannot be started.
@@ -101,7 +105,7 @@ class Child:
         self.started_at = time.monotonic()
 
     def _open_log(self) -> BinaryIO:
-        """Open the log, after renaming one that is too long. If that fails, open the null device."""
+        """Open the log, rotating it first if it is too long. On any error, open the null device instead."""
         self._log_error = ""
         try:
             self.log_path.parent.mkdir(exist_ok=True)
@@ -121,7 +125,7 @@ class Child:
         """Kill the process with SIGKILL, and wait until it has exited, so that its port and files are free.
 
         Raises:
-            TimeoutError: the process is blocked in the kernel, and will exit when the device responds.
+            TimeoutError: the process is stuck in I/O. It will exit when the disk or network drive responds.
         """
         self.paused = False
         if self._process is None:
@@ -151,27 +155,27 @@ class Child:
         assert process is not None, f"{self.name} was never started"
         try:
             pidfd = os.pidfd_open(process.pid)
-        except (AttributeError, OSError):  # the kernel has no pidfd, or the process has exited
+        except (AttributeError, OSError):  # the system lacks pidfd_open, or the process has exited
             while (status := process.poll()) is None:  # noqa: ASYNC110  (there is no event to wait for)
                 await asyncio.sleep(_POLL_S)
             return status
         loop = asyncio.get_running_loop()
-        exited = asyncio.Event()
-        loop.add_reader(pidfd, exited.set)
+        exit_event = asyncio.Event()
+        loop.add_reader(pidfd, exit_event.set)
         try:
             while (status := process.poll()) is None:
-                await exited.wait()
-                exited.clear()
+                await exit_event.wait()
+                exit_event.clear()
         finally:
             loop.remove_reader(pidfd)
             os.close(pidfd)
         return status
 
     async def stop(self, timeout_s: float) -> None:
-        """Stop the process with SIGTERM and, if it still runs after ``timeout_s``, with SIGKILL.
+        """Stop the process with SIGTERM. If it still runs after ``timeout_s``, send SIGKILL.
 
-        After SIGKILL, this waits at most ten more seconds. A process that is blocked in the kernel may
-        outlast that.
+        After SIGKILL, this method waits at most ten more seconds. A process that is stuck in I/O may still
+        exist when it returns.
         """
         if not self.running:
             return
@@ -198,8 +202,12 @@ class Child:
         return "\n".join(text.splitlines()[-lines:])
 
     def last_words(self) -> str:
-        """The likely reason for the exit: the last log line that is not JSON, or that has error level."""
-        for line in reversed(self.tail(LAST_WORDS_LINES).splitlines()):
+        """The likely reason for the exit, taken from the log; "" if the log shows none.
+
+        Regular log entries are JSON objects. The reason is the last line that is either an entry of level
+        "error" or "critical", or plain text such as the end of a traceback.
+        """
+        for line in reversed(self.tail(EXIT_REASON_LINES).splitlines()):
             try:
                 entry = msgspec.json.decode(line)
             except msgspec.DecodeError:
@@ -229,10 +237,11 @@ class Child:
 
 
 Starter = Callable[[Child, BinaryIO], Process]
+"""A function that starts a child's process, with its output going to the open log file."""
 
 
 def start_program(child: Child, log: BinaryIO, stdin: int = subprocess.DEVNULL) -> Process:
-    """Start the child's command line as a program.
+    """Run the child's command line in a new process, with its output going to ``log``.
 
     Raises:
         OSError: the program does not exist, or the system cannot create another process.
@@ -248,5 +257,6 @@ def start_program(child: Child, log: BinaryIO, stdin: int = subprocess.DEVNULL) 
         # sessions. If the nodes shared one session, together they would get no more CPU time than one busy
         # browser.
         start_new_session=True,
-        preexec_fn=ending_with_this(),  # noqa: PLW1509  (it takes no lock)
+        # This hook makes the child die with this process. It takes no lock, so it is safe despite threads.
+        preexec_fn=ending_with_this(),  # noqa: PLW1509
     )

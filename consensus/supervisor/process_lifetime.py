@@ -1,7 +1,7 @@
 """Makes child processes die with their parent, and lets a process adopt its orphaned descendants.
 
-On Linux, the kernel does both (prctl(2)). Elsewhere, as on macOS, a guardian process kills the children
-(:mod:`consensus.supervisor.guardian`), and orphans cannot be reparented.
+On Linux, the kernel does both (prctl(2)). On other systems, such as macOS, orphans cannot be adopted, and a
+helper process kills the children. That process is the *guardian* (:mod:`consensus.supervisor.guardian`).
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from consensus import project
 _PR_SET_PDEATHSIG: Final = 1
 _PR_SET_CHILD_SUBREAPER: Final = 36
 _PR_GET_CHILD_SUBREAPER: Final = 37
-# Loaded at import time: loading takes a lock, which is unsafe between fork and exec.
+# The C library is loaded now, not on first use. Loading takes a lock, which is unsafe between fork and exec.
 _LIBC: Final = ctypes.CDLL(None, use_errno=True) if sys.platform.startswith("linux") else None
 
 ADOPTS: Final = (
@@ -33,10 +33,10 @@ _guardian: subprocess.Popen[bytes] | None = None
 
 
 def keep_exit_statuses() -> None:
-    """Stop ignoring SIGCHLD, because otherwise the kernel discards the exit statuses of child processes.
+    """Make sure that SIGCHLD is not ignored. If it is, the kernel discards the exit statuses of children.
 
-    A process inherits that setting from its parent (signal(7)). Only the main thread can change it; on
-    another thread, this function does nothing.
+    A process can inherit an ignored SIGCHLD from its parent (signal(7)). Only the main thread can change how
+    a signal is handled, so on any other thread this function does nothing.
     """
     on_main_thread = threading.current_thread() is threading.main_thread()
     if on_main_thread and signal.getsignal(signal.SIGCHLD) is signal.SIG_IGN:
@@ -44,9 +44,10 @@ def keep_exit_statuses() -> None:
 
 
 def end_with(parent: int) -> None:
-    """On Linux, have the kernel kill this process when the parent's thread that started it exits.
+    """On Linux, have the kernel kill this process when its parent exits.
 
-    If ``parent`` has already exited, this process exits immediately.
+    To be exact, the kernel watches the thread in the parent that started this process. ``parent`` is the
+    parent's pid. If the parent has already exited, this process exits immediately.
     """
     if _LIBC is None:
         return
@@ -58,16 +59,16 @@ def end_with(parent: int) -> None:
 def ending_with_this() -> Callable[[], None]:
     """Return a ``preexec_fn`` that makes the child process die when this process exits.
 
-    It takes no lock, so it is safe with other threads.
+    The returned function takes no lock, so it is safe even if this process has other threads.
     """
     if _LIBC is None:
-        return partial(_register_with_guardian, _guardian_input())
+        return partial(_register_with_guardian, _guardian_stdin_fd())
     return partial(end_with, os.getpid())
 
 
-def _guardian_input() -> int:
+def _guardian_stdin_fd() -> int:
     """The descriptor of the guardian's standard input; starts the guardian if it is not running."""
-    global _guardian  # noqa: PLW0603  (one for this process)
+    global _guardian  # noqa: PLW0603  (each process has at most one guardian)
     if _guardian is None or _guardian.poll() is not None:
         command = [sys.executable, "-m", "consensus.supervisor.guardian"]
         # A new session keeps the terminal's Ctrl-C away from the guardian.
@@ -79,6 +80,7 @@ def _guardian_input() -> int:
 
 
 def _register_with_guardian(guardian_fd: int) -> None:
+    """Send this process's pid to the guardian. This runs in the child, between fork and exec."""
     os.write(guardian_fd, b"%d\n" % os.getpid())
 
 

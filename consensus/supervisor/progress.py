@@ -6,15 +6,16 @@ import logging
 from collections.abc import Callable
 
 Report = Callable[[str], None]
-"""Delivers a line of text."""
+"""A callback that shows a line of progress to the user."""
 
 _log = logging.getLogger(__name__)
 
 
 def unfailing(report: Report | None) -> Report:
-    """Wrap ``report`` so that it never raises, for example because of a full disk or a closed pipe.
+    """Wrap ``report`` so that it never raises.
 
-    A line that cannot be delivered is logged instead.
+    If ``report`` fails, for example because of a full disk or a closed pipe, the line is logged instead. If
+    ``report`` is None, all lines are dropped.
     """
 
     def safe_report(text: str) -> None:

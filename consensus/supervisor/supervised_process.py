@@ -15,7 +15,7 @@ from consensus.supervisor.progress import Report, unfailing
 BACKOFF_FIRST_S: Final = 0.25
 BACKOFF_MOST_S: Final = 10.0
 STEADY_S: Final = 30.0
-"""If a process ran for at least this long, the back-off after its next crash starts at the minimum again."""
+"""If a process has run for longer than this when it crashes, the back-off starts at the minimum again."""
 CONFIG_ERROR: Final = 2
 """Exit status of a process with a wrong configuration. Restarting it does not help."""
 
@@ -23,13 +23,15 @@ CONFIG_ERROR: Final = 2
 class SupervisedProcess:
     """Keeps a :class:`Child` in its desired state, up or down.
 
-    After a crash, it restarts the process with a back-off that doubles from a quarter of a second to ten
-    seconds. After :meth:`kill` or a configuration error, the process stays down until :meth:`restart`.
+    A process that crashes is restarted after a delay. This back-off starts at a quarter of a second and
+    doubles with each crash, up to ten seconds.
+
+    After :meth:`kill` or a configuration error, the process stays down until :meth:`restart`.
 
     Args:
         child: the process; it need not be running yet.
         spawn: starts the process.
-        report: called with a line of text on each crash. Exceptions from it are only logged.
+        report: called with a line of text on each crash. If it raises, the error is only logged.
     """
 
     @renamed.arguments(told="report")
@@ -43,27 +45,29 @@ class SupervisedProcess:
         """Why the process is down although it should be up."""
         self._spawn = spawn
         self._report = unfailing(report)
-        self._delay_s = BACKOFF_FIRST_S
+        self._backoff_s = BACKOFF_FIRST_S
         self._command_received = asyncio.Event()
         """Set by :meth:`kill` and :meth:`restart`."""
         self._restart_requested = False
-        """Whether the process's next (or latest) exit is due to :meth:`restart`."""
+        """True from a call of :meth:`restart` until the next start. An exit in that time is not a crash."""
 
     async def watch(self) -> None:
         """Keep the process in its desired state until cancelled."""
         while True:
-            if self.wanted and not self.child.running and not self._start():
-                await self._wait_for_command(self._next_delay())
-                continue
+            if self.wanted and not self.child.running:
+                has_started = self._try_start()
+                if not has_started:
+                    await self._wait_for_command(self._advance_backoff())
+                    continue
             if self.child.running:
                 await self.child.wait()
             self._command_received.clear()
             if not self.wanted:
                 await self._command_received.wait()
             elif not self._restart_requested:
-                await self._after_crash()
+                await self._handle_crash()
 
-    def _start(self) -> bool:
+    def _try_start(self) -> bool:
         self._command_received.clear()
         self._restart_requested = False
         self.reason = ""
@@ -75,32 +79,34 @@ class SupervisedProcess:
             return False
         return True
 
-    async def _after_crash(self) -> None:
+    async def _handle_crash(self) -> None:
+        """Report the crash, and wait until the back-off is over or a command arrives."""
         how_it_exited = self.child.describe_end()
-        last_line = self.child.last_words()
+        error_line = self.child.last_words()
         exited_with_error = (self.child.exit_status or 0) > 0  # a signal gives a negative status
-        cause = f"{how_it_exited}: {last_line}" if last_line and exited_with_error else how_it_exited
+        cause = f"{how_it_exited}: {error_line}" if error_line and exited_with_error else how_it_exited
         if self.child.exit_status == CONFIG_ERROR:
             self.reason = cause
             self._report(f"{self.child.name} {self.reason}; it stays down until restart")
             await self._command_received.wait()
             return
         if time.monotonic() - self.child.started_at > STEADY_S:
-            self._delay_s = BACKOFF_FIRST_S
-        delay_s = self._next_delay()
+            self._backoff_s = BACKOFF_FIRST_S
+        delay_s = self._advance_backoff()
         restart_note = f"starting it again in {delay_s:g} s"
         self.reason = f"{cause}; {restart_note}"
         self._report(
             f"{self.child.name} {how_it_exited}; {restart_note}"
-            + (f"; its last line: {last_line}" if last_line else "")
+            + (f"; its last line: {error_line}" if error_line else "")
         )
         await self._wait_for_command(delay_s)
         if self.wanted and not self._restart_requested:
             self.restarts += 1
 
-    def _next_delay(self) -> float:
-        delay_s = self._delay_s
-        self._delay_s = min(2 * delay_s, BACKOFF_MOST_S)
+    def _advance_backoff(self) -> float:
+        """Return the current back-off in seconds, and double it for the next time."""
+        delay_s = self._backoff_s
+        self._backoff_s = min(2 * delay_s, BACKOFF_MOST_S)
         return delay_s
 
     async def _wait_for_command(self, timeout_s: float) -> None:
@@ -114,15 +120,15 @@ class SupervisedProcess:
         self._command_received.set()
 
     def restart(self) -> None:
-        """Start the process, after killing it if it runs."""
+        """Kill the process if it is running, and have :meth:`watch` start it again."""
         self.wanted = True
         self._restart_requested = True
-        self._delay_s = BACKOFF_FIRST_S
+        self._backoff_s = BACKOFF_FIRST_S
         self.child.kill()
         self._command_received.set()
 
     def status(self) -> dict[str, Any]:
-        """A JSON-like document: state, pid, wanted, restarts, exit, uptime_s, reason."""
+        """The actual and the desired state of the process, as a dict that can be encoded as JSON."""
         child = self.child
         if not child.running:
             state = "down"

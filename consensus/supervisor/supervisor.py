@@ -1,7 +1,7 @@
-"""The parent process of a local bank: it starts the nodes and the site, and restarts them after a crash.
+"""The parent process of a local bank. It starts the nodes and the Django site, and restarts them on a crash.
 
 :mod:`~consensus.supervisor.supervised_process` does the restarts. The site and scripts control the supervisor
-through ``supervisor.sock`` (:mod:`~consensus.supervisor.control_socket`).
+through the Unix socket ``supervisor.sock`` (:mod:`~consensus.supervisor.control_socket`).
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ DISK_FAILURE: Final = 3
 """The exit status of a node whose disk has failed."""
 _POLL_S: Final = 0.1
 _FOLDER_POLL_S: Final = 0.5
-"""The polling interval for node folders that have not been created yet."""
+"""How often to check whether the new nodes have created their folders."""
 _NEW_NODE_RESTARTS_MAX: Final = 2
-"""The start of the bank fails if a new node still exits after this many restarts."""
+"""Starting the bank fails if a node that has no data yet still exits after this many restarts."""
 _SITE_STOP_TIMEOUT_S: Final = 5.0
 _REPORT_EVERY_S: Final = 5.0
 SITE_PROCESSOR_MAX_S: Final = 300.0
-"""CPU time after which the start of the site fails. It normally needs about three seconds."""
+"""Starting the site fails once it has used this much CPU time. It normally needs about three seconds."""
 _HANG_MESSAGE: Final = (
     "it has used no CPU time and logged nothing for {:g} s. Find out what it waits for, such as a database "
     "or a disk that does not respond, and start again"
@@ -64,8 +64,8 @@ class Supervisor:
     Args:
         bank: the bank, not started yet.
         site: the site to run with it, if any.
-        report: called with a line of text for each step of the startup and for each crash. Exceptions from it
-            are only logged.
+        report: called with a line of text for each step of the startup and for each crash. If it raises,
+            the error is only logged.
     """
 
     @renamed.arguments(told="report")
@@ -75,15 +75,16 @@ class Supervisor:
         self.site_process: SupervisedProcess | None = None
         self._site = site
         self._report = unfailing(report)
-        self._watchers: list[asyncio.Task[None]] = []
-        self._server: asyncio.Server | None = None
+        self._background_tasks: list[asyncio.Task[None]] = []
+        self._control_server: asyncio.Server | None = None
 
     async def start(self, timeout_s: float = READY_TIMEOUT_S) -> None:
         """Start the bank and the site; returns when both respond.
 
         If a cluster has no leader after ``timeout_s``, the start still succeeds, with a warning, so that the
-        user can look up the reason on the site. For the site, ``timeout_s`` limits the time without progress,
-        not the whole start.
+        user can look up the reason on the site.
+
+        The site may take longer than ``timeout_s`` to start, but it must not go that long without progress.
 
         Raises:
             FolderError: the data folder cannot be used.
@@ -92,7 +93,7 @@ class Supervisor:
         """
         self.bank.prepare()
         try:
-            self._server = await control_socket.serve(self.bank.folder.socket_path, self.handle)
+            self._control_server = await control_socket.serve(self.bank.folder.socket_path, self.handle)
             self._spawn_site()  # first, because its imports take longest
             await self._start_nodes()
             await self._wait_for_site(timeout_s)
@@ -111,19 +112,21 @@ class Supervisor:
         for node, child in self.bank.children.items():
             process = SupervisedProcess(child, lambda node=node: self.bank.spawn(node), self._report)  # type: ignore[misc]
             self.processes[node] = process
-            self._watch(process)
+            self._start_watching(process)
 
-    def _watch(self, process: SupervisedProcess) -> None:
-        self._watchers.append(asyncio.create_task(process.watch(), name=f"watch {process.child.name}"))
+    def _start_watching(self, process: SupervisedProcess) -> None:
+        self._background_tasks.append(
+            asyncio.create_task(process.watch(), name=f"watch {process.child.name}")
+        )
 
     def _spawn_site(self) -> None:
         if self._site is None:
             return
-        child = self._site_child(self._site.command)
+        child = self._make_site_child(self._site.command)
         self.site_process = SupervisedProcess(child, child.spawn, self._report)
         self._report("starting the site")
         child.spawn()
-        self._watch(self.site_process)
+        self._start_watching(self.site_process)
 
     async def _wait_for_site(self, timeout_s: float) -> None:
         if self._site is None or self.site_process is None:
@@ -147,44 +150,54 @@ class Supervisor:
                 next_report_at += _REPORT_EVERY_S
             await asyncio.sleep(_POLL_S)
 
-    def _site_child(self, command: Sequence[str]) -> Child:
+    def _make_site_child(self, command: Sequence[str]) -> Child:
         assert self._site is not None
         log_path = self.bank.folder.log_path("site")
         return Child("site", command, env=self._site.environment, cwd=PROJECT, log_path=log_path)
 
     async def _wait_for_leaders(self, timeout_s: float) -> None:
-        """Wait until each local cluster has a leader and each node has created its folder."""
+        """Wait until each local cluster has a leader and each node has created its folder.
+
+        A cluster is local if a majority of its nodes run on this machine.
+
+        A timeout is not an error. After a timeout, a background task keeps waiting for the missing folders.
+        """
         deadline = time.monotonic() + timeout_s
-        last_text = ""
+        last_progress_line = ""
         while True:
             self._check_failed_nodes()
             statuses = await self.bank.statuses()
-            with_leader = self.bank.led_clusters(statuses)
-            leaderless = sorted(self.bank.local_clusters() - with_leader)
+            ready_clusters = self.bank.led_clusters(statuses)
+            leaderless_clusters = sorted(self.bank.local_clusters() - ready_clusters)
             nodes_without_folder = self.bank.note_created()
-            if not leaderless and not nodes_without_folder:
+            if not leaderless_clusters and not nodes_without_folder:
                 return
             if time.monotonic() > deadline:
-                if leaderless:
-                    logs = self.bank.data_dir / "logs"
+                if leaderless_clusters:
+                    log_folder = self.bank.data_dir / "logs"
                     self._report(
-                        f"clusters {leaderless} have no leader; see the site and {logs} for the reason"
+                        f"clusters {leaderless_clusters} have no leader; "
+                        f"see the site and {log_folder} for the reason"
                     )
-                self._watchers.append(
+                self._background_tasks.append(
                     asyncio.create_task(self._record_folders_when_created(), name="note created nodes")
                 )
                 return
-            text = (
+            progress_line = (
                 f"{len(statuses)} of {len(self.processes)} nodes respond; "
-                f"no leader yet in clusters {leaderless}"
+                f"no leader yet in clusters {leaderless_clusters}"
             )
-            if text != last_text:
-                self._report(text)
-                last_text = text
+            if progress_line != last_progress_line:
+                self._report(progress_line)
+                last_progress_line = progress_line
             await asyncio.sleep(_POLL_S)
 
     async def _record_folders_when_created(self) -> None:
-        """Record each node's folder once it exists, so that the node never bootstraps again if it is lost."""
+        """Record each node's folder as soon as it exists.
+
+        If a recorded folder is lost later, its node is not allowed to bootstrap, that is, to start empty as a
+        new voting member.
+        """
         last_error = ""
         while True:
             try:
@@ -201,21 +214,22 @@ class Supervisor:
         """Make the start fail if a node cannot run at all, instead of restarting it forever."""
         for node, process in self.processes.items():
             is_new = node not in self.bank.folder.created()
-            status = process.child.exit_status
-            keeps_crashing = status is not None and process.restarts >= _NEW_NODE_RESTARTS_MAX
-            if status == CONFIG_ERROR or (is_new and (status == DISK_FAILURE or keeps_crashing)):
+            exit_status = process.child.exit_status
+            keeps_crashing = exit_status is not None and process.restarts >= _NEW_NODE_RESTARTS_MAX
+            fails_first_start = is_new and (exit_status == DISK_FAILURE or keeps_crashing)
+            if exit_status == CONFIG_ERROR or fails_first_start:
                 raise StartError(f"node {node} {process.child.describe_end()}; {_end_of_log(process.child)}")
 
     async def stop(self) -> None:
         """Stop the site, then the nodes, and unlock the data folder."""
-        for watcher in self._watchers:
-            watcher.cancel()
-        if self._watchers:
-            await asyncio.wait(self._watchers)  # asyncio logs the exceptions
-        self._watchers.clear()
-        if self._server is not None:
-            self._server.close()
-            self._server = None
+        for task in self._background_tasks:
+            task.cancel()
+        if self._background_tasks:
+            await asyncio.wait(self._background_tasks)  # if a task has failed, asyncio logs its exception
+        self._background_tasks.clear()
+        if self._control_server is not None:
+            self._control_server.close()
+            self._control_server = None
             self.bank.folder.socket_path.unlink(missing_ok=True)
         if self.site_process is not None:
             await self.site_process.child.stop(_SITE_STOP_TIMEOUT_S)
@@ -249,7 +263,7 @@ class Supervisor:
         return self.processes[node].status()
 
     def status(self) -> dict[str, Any]:
-        """A JSON document: ``nodes`` by id and ``site``, each as in :meth:`SupervisedProcess.status`."""
+        """The :meth:`SupervisedProcess.status` of every node, by id, and of the site."""
         return {
             "nodes": {str(node): process.status() for node, process in self.processes.items()},
             "site": None if self.site_process is None else self.site_process.status(),
