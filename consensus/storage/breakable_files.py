@@ -1,4 +1,4 @@
-"""A file system with simulated disk faults, for banks under test (``manage.py verify``)."""
+"""A file system that can simulate disk faults. ``manage.py verify`` uses it in the bank that it tests."""
 
 from __future__ import annotations
 
@@ -14,8 +14,9 @@ NEMESIS_VARIABLE: Final = "PAXOS_BANK_NEMESIS"
 STALL: Final = "stall"
 FAIL: Final = "fail"
 FULL: Final = "full"
-_ERRORS: Final = {FAIL: errno.EIO, FULL: errno.ENOSPC}
+_ERRNO_BY_KIND: Final = {FAIL: errno.EIO, FULL: errno.ENOSPC}
 KINDS: Final = ("", STALL, FAIL, FULL)
+"""The kinds of fault. The empty string means no fault."""
 
 
 class BreakableFiles(Files):
@@ -23,25 +24,29 @@ class BreakableFiles(Files):
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._kind = ""
-        self._until_s = 0.0
+        self._fault_kind = ""
+        self._fault_ends_at_s = 0.0
 
     def break_(self, kind: str, span_ms: float) -> None:
-        """For ``span_ms``, make writes block (``stall``) or raise (``fail``, ``full``); "" ends the fault."""
+        """Start a fault that lasts ``span_ms`` and affects :meth:`sync_data` and all writes.
+
+        With ``stall``, these calls block. With ``fail`` they raise an I/O error, and with ``full`` they
+        report a full disk. An empty ``kind`` ends the current fault.
+        """
         assert kind in KINDS
         with self._lock:
-            self._kind = kind
-            self._until_s = time.monotonic() + span_ms / 1e3
+            self._fault_kind = kind
+            self._fault_ends_at_s = time.monotonic() + span_ms / 1e3
 
     def _apply_fault(self) -> None:
         with self._lock:
-            kind, remaining_s = self._kind, self._until_s - time.monotonic()
+            kind, remaining_s = self._fault_kind, self._fault_ends_at_s - time.monotonic()
         if not kind or remaining_s <= 0:
             return
         if kind == STALL:
             time.sleep(remaining_s)
         else:
-            raise OSError(_ERRORS[kind], "simulated fault")
+            raise OSError(_ERRNO_BY_KIND[kind], "simulated fault")
 
     def write(self, fd: int, data: bytes, offset: int) -> None:
         self._apply_fault()

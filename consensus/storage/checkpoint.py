@@ -1,11 +1,11 @@
 """A node's checkpoint: one SQLite file with the state at one slot, written in one transaction.
 
 Other programs may open the file with ``sqlite3`` while the node runs (see :mod:`consensus.storage.database`).
-``synchronous=FULL`` makes the commit durable. The connection is open only while a checkpoint is written;
-closing it merges the WAL into the file.
+SQLite's setting ``synchronous=FULL`` makes the commit durable. The node's connection is open only while a
+checkpoint is written. Closing it merges SQLite's write-ahead log into the file.
 
-A *capture* is the replica's state at one slot, which is read in pieces. Each SQL statement inserts many rows.
-Every call into SQLite releases and reacquires the GIL, so one call per row would slow down the event loop.
+A checkpoint is written from a *capture*: a snapshot of the replica's state at one slot. The event loop reads
+the capture's rows in pieces, and a thread writes each piece to the file.
 """
 
 from __future__ import annotations
@@ -35,6 +35,8 @@ APPLICATION_ID: Final = 0x5042414E  # "PBAN" in ASCII
 PIECE_ROWS: Final = 2_000
 """Maximum number of rows read from a capture in one event-loop iteration."""
 _STATEMENT_ROWS: Final = 500
+"""Maximum number of rows in one SQL statement. Every call into SQLite releases and reacquires the GIL, so one
+statement per row would slow down the event loop."""
 _LOCK_WAIT_S: Final = database_file.LOCK_WAIT_S
 _LOCK_RETRY_S: Final = 0.05
 _ACCESS_ERRORS: Final = frozenset(
@@ -53,11 +55,11 @@ _COLUMNS: Final = {table: tuple(column.split()[0] for column in columns) for tab
 
 
 class CheckpointDamaged(Exception):
-    """The file exists but is not a valid checkpoint; the text says why."""
+    """The file exists but is not a valid checkpoint; the error message says why."""
 
 
 class CheckpointWriter:
-    """Writes captures on a thread, one at a time. Its methods and callbacks run on the event loop.
+    """Writes one capture at a time on a thread. The public methods and the callbacks run on the event loop.
 
     Args:
         path: the SQLite file; created if it does not exist.
@@ -79,7 +81,7 @@ class CheckpointWriter:
         self._on_failure = on_failure
         self._capture: Capture | None = None
         self._pieces: SimpleQueue[list[Row] | None] = SimpleQueue()
-        """Rows for the thread. An empty list ends the capture, and None abandons it."""
+        """Rows for the thread. An empty list means that all rows were sent; None cancels the checkpoint."""
         self._stopping = threading.Event()
         self._thread: threading.Thread | None = None
 
@@ -118,11 +120,12 @@ class CheckpointWriter:
         return True
 
     def _send_piece(self) -> None:
-        """Pass the next piece to the thread."""
+        """Read the next piece of the capture on the event loop, and pass it to the thread."""
         if self._capture is not None:
             self._pieces.put(self._capture.take(PIECE_ROWS))
 
     def _finish(self, slot: Slot, failure: StorageError | None) -> None:
+        """Report the result of a checkpoint, unless :meth:`stop` was called."""
         if self._stopping.is_set():
             return
         self._capture = None
@@ -133,14 +136,14 @@ class CheckpointWriter:
 
     # --- on the thread -----------------------------------------------------------
 
-    def _run(self, slot: Slot, replace: bool, pieces: SimpleQueue[list[Row] | None]) -> None:
+    def _run(self, slot: Slot, is_whole_state: bool, pieces: SimpleQueue[list[Row] | None]) -> None:
         failure: StorageError | None = None
         try:
             database = self._open_transaction()
             if database is None:
                 return
             with closing(database):
-                if not self._write(database, replace, pieces):
+                if not self._write_and_commit(database, is_whole_state, pieces):
                     return
                 database_file.make_room(database, self._path, self._stopping.is_set)
         except sqlite3.Error as error:
@@ -152,7 +155,7 @@ class CheckpointWriter:
 
         Returns None if :meth:`stop` was called during the wait.
         """
-        warned = False
+        has_warned = False
         while not self._stopping.is_set():
             try:
                 database = _connect(database_file.newest(self._path))
@@ -164,23 +167,26 @@ class CheckpointWriter:
             except sqlite3.Error as error:
                 if not database_file.is_busy(error):
                     raise
-                if not warned:
+                if not has_warned:
                     _log.warning("another program keeps %s locked: the checkpoint waits for it", self._path)
-                    warned = True
+                    has_warned = True
                 self._stopping.wait(_LOCK_RETRY_S)  # for some locks, SQLite ignores its busy timeout
             else:
                 return database
         return None
 
-    def _write(
-        self, database: sqlite3.Connection, replace: bool, pieces: SimpleQueue[list[Row] | None]
+    def _write_and_commit(
+        self, database: sqlite3.Connection, is_whole_state: bool, pieces: SimpleQueue[list[Row] | None]
     ) -> bool:
-        """Write all rows and commit. Returns False if :meth:`stop` was called first."""
+        """Write all rows and commit. Returns False if :meth:`stop` was called first.
+
+        The rows are either the whole state or only the changes since the previous checkpoint.
+        """
         _make_tables(database)
-        if replace:
+        if is_whole_state:
             for table in TABLES:
                 database.execute(f"DELETE FROM {table}")
-        # The loop prepares one piece while this thread writes another.
+        # Request two pieces, so that the event loop can prepare one while this thread writes the other.
         self._post(self._send_piece)
         self._post(self._send_piece)
         while rows := pieces.get():
@@ -211,7 +217,7 @@ def create(path: Path, rows: list[Row]) -> None:
 def load(path: Path) -> list[Row]:
     """Read all rows of the checkpoint; an empty list if there is none yet.
 
-    The caller has to check the state against the hash in the rows.
+    The rows include a hash of the state. The caller has to verify that hash.
 
     Raises:
         CheckpointDamaged: the file is not a valid checkpoint.
@@ -222,9 +228,9 @@ def load(path: Path) -> list[Row]:
         return []
     try:
         with closing(_connect(path)) as database:
-            verdict = database.execute("PRAGMA quick_check(1)").fetchone()[0]
-            if verdict != "ok":
-                raise CheckpointDamaged(f"{path}: {verdict}")
+            check_result = database.execute("PRAGMA quick_check(1)").fetchone()[0]
+            if check_result != "ok":
+                raise CheckpointDamaged(f"{path}: {check_result}")
             version = database.execute("PRAGMA user_version").fetchone()[0]
             if version == 0:
                 return []  # the first checkpoint was not completed
@@ -238,7 +244,7 @@ def load(path: Path) -> list[Row]:
 
 
 def slot_in(rows: list[Row]) -> Slot:
-    """The slot of a checkpoint's state; 0 if the rows do not contain it."""
+    """The slot at which the checkpoint with these ``rows`` was taken; 0 if no row gives the slot."""
     for row in rows:
         if row.table == "meta" and row.key == "slot" and row.values and isinstance(row.values[0], int):
             return row.values[0]
@@ -246,18 +252,21 @@ def slot_in(rows: list[Row]) -> Slot:
 
 
 def set_aside(path: Path) -> None:
-    """Rename a damaged file, so that it can be examined. This replaces an earlier damaged file."""
+    """Rename the files of a damaged checkpoint, so that they can be examined later.
+
+    Files that an earlier call set aside are removed.
+    """
     for file in (path, database_file.standby(path)):
         for sqlite_suffix in ("", "-wal", "-shm"):
-            old = file.with_name(file.name + sqlite_suffix)
-            new = file.with_name(f"{file.stem}.damaged{file.suffix}{sqlite_suffix}")
-            new.unlink(missing_ok=True)
-            if old.exists():
-                old.rename(new)
+            current_path = file.with_name(file.name + sqlite_suffix)
+            damaged_path = file.with_name(f"{file.stem}.damaged{file.suffix}{sqlite_suffix}")
+            damaged_path.unlink(missing_ok=True)
+            if current_path.exists():
+                current_path.rename(damaged_path)
 
 
 def write_rows(database: sqlite3.Connection, rows: list[Row]) -> None:
-    """Upsert and delete rows, in order, in the current transaction."""
+    """Upsert ``rows`` in order, in the current transaction. A row whose ``values`` is None is deleted."""
     for (table, is_deletion), group in groupby(rows, key=lambda row: (row.table, row.values is None)):
         columns = _COLUMNS[table]
         group_rows = list(group)
@@ -295,7 +304,7 @@ def _make_tables(database: sqlite3.Connection) -> None:
 
 
 def _storage_error(action: str, path: Path, error: sqlite3.Error) -> StorageError:
-    advice = {
+    advice_by_code = {
         sqlite3.SQLITE_FULL: "the disk is full; free some space and start the node again",
         sqlite3.SQLITE_IOERR: "input/output error; check the disk and its free space",
         sqlite3.SQLITE_BUSY: "another program keeps the file locked; close it and start the node again",
@@ -303,5 +312,6 @@ def _storage_error(action: str, path: Path, error: sqlite3.Error) -> StorageErro
         sqlite3.SQLITE_CANTOPEN: "the file cannot be opened; check the folder's owner and the free space",
         sqlite3.SQLITE_CORRUPT: "the file is damaged; start the node again, and it catches up",
         sqlite3.SQLITE_NOTADB: "the file is damaged; start the node again, and it catches up",
-    }.get(database_file.primary_code(error), str(error))
+    }
+    advice = advice_by_code.get(database_file.primary_code(error), str(error))
     return StorageError(f"{action} the checkpoint {path} failed: {advice}")

@@ -1,9 +1,10 @@
 """Opens the SQLite files of checkpoints, and limits their size while other programs read them.
 
-While a program holds a read transaction, SQLite cannot truncate the WAL, which then grows with every
-checkpoint. Once the WAL is larger than the file, the node copies the newest checkpoint to a second file, the
-*standby*, and continues there. The reader keeps the first file. When the reader has finished, the checkpoint
-moves back. If a standby file exists, it has the newest checkpoint.
+While another program holds a read transaction, SQLite cannot truncate the write-ahead log (WAL), which then
+grows with every checkpoint. Once the WAL is larger than the primary file, the node copies the newest
+checkpoint to a second file, the *standby*, and writes further checkpoints there. The other program continues
+to read the primary file. When it has finished, the node moves the checkpoint back and removes the standby.
+So whenever a standby file exists, it holds the newest checkpoint.
 """
 
 from __future__ import annotations
@@ -19,10 +20,11 @@ from typing import Final
 from consensus.storage.files import Files
 
 LOCK_WAIT_S: Final = 1.0
+"""How long a connection waits by default for another program to release its lock."""
 _PRIMARY_CODE_MASK: Final = 0xFF
 """The low byte of an extended SQLite result code is its primary result code."""
 _COPY_PAGES: Final = 2_000
-"""The number of pages that are copied between two checks of whether the node is stopping."""
+"""The number of pages in one step of a copy. After each step, the copy is aborted if the node is stopping."""
 _BUSY_CODES: Final = frozenset((sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED, sqlite3.SQLITE_PROTOCOL))
 _NO_SHARED_MEMORY_CODES: Final = frozenset(
     {
@@ -43,23 +45,25 @@ def connect(path: Path, wait_s: float = LOCK_WAIT_S) -> sqlite3.Connection:
         sqlite3.Error: the file cannot be opened, or another program keeps it locked for ``wait_s``.
     """
     try:
-        return _open(path, wait_s, "NORMAL")
+        return _open(path, wait_s, locking_mode="NORMAL")
     except sqlite3.Error as error:
         if getattr(error, "sqlite_errorcode", 0) not in _NO_SHARED_MEMORY_CODES:
             raise
-    # Shared folders of virtual machines and some network file systems do not support memory-mapped files.
-    # An exclusive connection does not need them; other programs wait until it is closed.
-    return _open(path, wait_s, "EXCLUSIVE")
+    # WAL mode normally needs a memory-mapped file. Some network file systems and the shared folders of
+    # virtual machines do not support that. An exclusive connection works without such a file, but other
+    # programs must wait until the connection is closed.
+    return _open(path, wait_s, locking_mode="EXCLUSIVE")
 
 
-def _open(path: Path, wait_s: float, locking: str) -> sqlite3.Connection:
+def _open(path: Path, wait_s: float, locking_mode: str) -> sqlite3.Connection:
     database = sqlite3.connect(path, timeout=wait_s, isolation_level=None, check_same_thread=False)
     try:
-        database.execute(f"PRAGMA locking_mode={locking}")
+        database.execute(f"PRAGMA locking_mode={locking_mode}")
         database.execute("PRAGMA journal_mode=WAL")
         database.execute("PRAGMA synchronous=FULL")
         database.execute("PRAGMA fullfsync=ON")  # macOS: a sync flushes the disk's own cache
-        database.execute("SELECT count(*) FROM sqlite_master")  # the first read maps the WAL's index
+        # The first read maps the WAL's index into memory. Read now, so that a failure to map it shows here.
+        database.execute("SELECT count(*) FROM sqlite_master")
     except BaseException:
         database.close()
         raise
@@ -67,7 +71,7 @@ def _open(path: Path, wait_s: float, locking: str) -> sqlite3.Connection:
 
 
 def is_busy(error: sqlite3.Error) -> bool:
-    """Whether another program has the file locked."""
+    """Whether ``error`` means that another program has locked the file."""
     return primary_code(error) in _BUSY_CODES
 
 
@@ -77,65 +81,69 @@ def primary_code(error: sqlite3.Error) -> int:
 
 
 def standby(path: Path) -> Path:
-    """The file for the newest checkpoint while another program reads ``path``."""
+    """The path of the standby file that belongs to the primary file ``path``."""
     return path.with_name(f"{path.stem}.standby{path.suffix}")
 
 
 def newest(path: Path) -> Path:
-    """The file with the newest checkpoint, in which the next one is written."""
+    """The file that holds the newest checkpoint. The next checkpoint is written to the same file."""
     standby_path = standby(path)
     return standby_path if standby_path.exists() else path
 
 
 def make_room(database: sqlite3.Connection, path: Path, stopping: Callable[[], bool]) -> None:
-    """After a checkpoint, empty the WAL, or move the checkpoint to the standby file or back.
+    """Limit the size of the WAL after a checkpoint was written.
 
-    If that fails, the checkpoint stays as it is, and the next call tries again.
+    Normally this truncates the WAL. If a reader prevents that and the WAL has outgrown the primary file, the
+    checkpoint moves to the standby file. It moves back once the reader has finished. After an error, the
+    checkpoint stays as it is, and the next call tries again.
 
     Args:
         database: a connection to ``newest(path)`` without an open transaction.
-        path: the checkpoint's file.
-        stopping: returns whether to stop early.
+        path: the primary file.
+        stopping: returns True if the node is stopping, which aborts a copy.
     """
     standby_path = standby(path)
     try:
         if standby_path.exists():
+            # Move the checkpoint back if the reader has finished. Only then can the WAL be truncated.
             with closing(connect(path, wait_s=0)) as primary:
                 if _truncate_wal(primary):
                     _copy(database, primary, stopping)
                     _truncate_wal(primary)
                     _remove(standby_path)
-        elif not _truncate_wal(database) and _size(path, "-wal") > _size(path):
+        elif not _truncate_wal(database) and _file_size(path, "-wal") > _file_size(path):
             _log.warning("a program keeps reading %s: newer checkpoints go to %s", path, standby_path.name)
             _move_to_standby(database, standby_path, stopping)
     except (sqlite3.Error, OSError) as error:
-        if not (isinstance(error, sqlite3.Error) and is_busy(error)):
+        is_locked = isinstance(error, sqlite3.Error) and is_busy(error)
+        if not is_locked:
             _log.warning("the WAL of %s stays as it is: %s", path, error)
 
 
 def _truncate_wal(database: sqlite3.Connection) -> bool:
-    """Merge the WAL into the file. Returns False if a reader prevents it."""
+    """Merge the WAL into the file, and empty the WAL. Returns False if a reader prevents it."""
     database.execute("PRAGMA busy_timeout=0")
-    busy: int = database.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]
-    return not busy
+    is_blocked: int = database.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]
+    return not is_blocked
 
 
 def _move_to_standby(database: sqlite3.Connection, standby_path: Path, stopping: Callable[[], bool]) -> None:
     """Copy the newest checkpoint to ``standby_path``, through a temporary file and a rename."""
-    temporary = standby_path.with_name(standby_path.name + ".new")
-    for leftover in (temporary, standby_path):
+    temporary_path = standby_path.with_name(standby_path.name + ".new")
+    for leftover in (temporary_path, standby_path):
         _remove(leftover)
-    with closing(sqlite3.connect(temporary, isolation_level=None)) as copy:
-        _copy(database, copy, stopping)
-    temporary.replace(standby_path)
+    with closing(sqlite3.connect(temporary_path, isolation_level=None)) as target:
+        _copy(database, target, stopping)
+    temporary_path.replace(standby_path)
     Files().sync_folder(standby_path.parent)
 
 
 def _copy(source: sqlite3.Connection, target: sqlite3.Connection, stopping: Callable[[], bool]) -> None:
-    """Replace the content of ``target`` in one durable transaction."""
+    """Replace the content of ``target`` with that of ``source``, in one durable transaction."""
 
     def abort_if_needed(status: int, remaining: int, total: int) -> None:
-        if status & _PRIMARY_CODE_MASK in _BUSY_CODES:
+        if (status & _PRIMARY_CODE_MASK) in _BUSY_CODES:
             raise sqlite3.OperationalError("another program has locked it")
         if stopping():
             raise sqlite3.OperationalError("the node stops")
@@ -143,7 +151,7 @@ def _copy(source: sqlite3.Connection, target: sqlite3.Connection, stopping: Call
     source.backup(target, pages=_COPY_PAGES, progress=abort_if_needed)
 
 
-def _size(path: Path, suffix: str = "") -> int:
+def _file_size(path: Path, suffix: str = "") -> int:
     try:
         return os.stat(f"{path}{suffix}").st_size
     except FileNotFoundError:
@@ -151,7 +159,7 @@ def _size(path: Path, suffix: str = "") -> int:
 
 
 def _remove(path: Path) -> None:
-    """Remove a file and its WAL durably: after a crash, it must not reappear as the newest checkpoint."""
+    """Remove a file and its WAL durably, so that a crash cannot bring it back as the newest checkpoint."""
     for suffix in ("", "-wal", "-shm", "-journal"):
         Path(f"{path}{suffix}").unlink(missing_ok=True)
     Files().sync_folder(path.parent)

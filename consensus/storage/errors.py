@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 _UNSUPPORTED_ADVICE: Final = "its file system does not support that; choose a data folder on a local disk"
-_ADVICE: Final = {
+_ADVICE_BY_ERRNO: Final = {
     errno.ENOSPC: "the disk is full; free some space and start the node again",
     errno.EDQUOT: "the disk quota is used up; free some space and start the node again",
     errno.EROFS: "the file system is read-only; mount it writable or choose another data folder",
@@ -29,7 +29,7 @@ class StorageError(Exception):
 
 
 class FolderOutdated(StorageError):
-    """The folder belongs to a node that was replaced."""
+    """The folder is left over from before the node was replaced; the replacement must not use it."""
 
 
 class FolderInUse(StorageError):
@@ -41,9 +41,12 @@ class WrongFolder(StorageError):
 
 
 def storage_error(action: str, path: Path | str, error: OSError) -> StorageError:
-    """Convert ``error``, raised by ``action`` (for example ``writing``) on ``path``, and add advice."""
-    advice = _ADVICE.get(error.errno or 0, error.strerror or str(error))
+    """Convert an OSError into a StorageError whose message includes advice.
+
+    ``action`` says what was being done to ``path``, for example ``writing``.
+    """
+    advice = _ADVICE_BY_ERRNO.get(error.errno or 0, error.strerror or str(error))
     return StorageError(f"{action} {path} failed: {advice}")
 
 
-told = storage_error  # its name in the first release
+told = storage_error  # an alias for programs that use the name from the first release

@@ -1,11 +1,11 @@
-"""The file operations of the storage, in a class that tests can replace.
+"""The file operations of the storage layer, in a class that tests can replace.
 
-All durable writes go through :class:`Files`. A subclass can make a write fail, stall, tear or flip a bit, to
-test how the journal and its recovery handle disk faults.
+All durable writes go through :class:`Files`. A subclass can make a write fail, stall, stop halfway or flip a
+bit, to test how the journal and its recovery handle disk faults.
 
 Sandboxes, containers and network file systems lack some of the fast system calls that make data durable. Each
-of them has a slower, equally durable fallback here. Once a call is refused, the process uses only its
-fallback.
+such call has a slower but equally durable fallback here. Once the system has refused a call, only the
+fallback is used.
 """
 
 from __future__ import annotations
@@ -19,14 +19,18 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-_DSYNC: Final = getattr(os, "RWF_DSYNC", 0)
+# These two flags are 0 on a platform that lacks them.
+_DSYNC_FLAG: Final = getattr(os, "RWF_DSYNC", 0)
 _FULL_SYNC: Final = getattr(fcntl, "F_FULLFSYNC", 0)
 _ZEROS: Final = bytes(1 << 18)
 _UNSUPPORTED_ERRNOS: Final = frozenset(
     (errno.EOPNOTSUPP, errno.ENOTSUP, errno.ENOSYS, errno.EINVAL, errno.ENOTTY, errno.EBADF, errno.EPERM)
 )
-"""Error numbers with which kernels, seccomp filters and file systems refuse an unsupported operation. A write
-that has started never fails with these. If the error has another cause, the fallback fails too."""
+"""Error numbers with which kernels, seccomp filters and file systems refuse an unsupported operation.
+
+It is safe to try the fallback after one of them. A write that has already started never fails with these
+numbers. And if the cause is something other than missing support, the fallback fails too.
+"""
 
 THREADS_ADVICE: Final = "raise the limit of processes (ulimit -u, or the container's pids limit)"
 
@@ -36,10 +40,10 @@ _fdatasync: Final = getattr(os, "fdatasync", os.fsync)  # macOS has only fsync
 
 
 def run_in_thread(work: Callable[[], None], name: str) -> threading.Thread | None:
-    """Run ``work`` on a new thread, or on this one if the system allows no further thread.
+    """Run ``work`` on a new thread, or on the calling thread if the system allows no further thread.
 
     Containers limit the total number of processes and threads. Returns the new thread, or None if the work
-    ran on this one.
+    ran on the calling thread.
     """
     thread = threading.Thread(target=work, name=name, daemon=True)
     try:
@@ -52,36 +56,36 @@ def run_in_thread(work: Callable[[], None], name: str) -> threading.Thread | Non
 
 
 class Files:
-    """Operations on the real file system. All raise OSError."""
+    """Operations on the real file system. Each of them raises OSError if it fails."""
 
-    _can_write_and_sync = bool(_DSYNC)
+    _can_write_and_sync = bool(_DSYNC_FLAG)
     """Whether one system call can write and sync."""
     _can_full_sync = bool(_FULL_SYNC)
     """Whether a sync can flush the disk's own cache (macOS)."""
-    _folders_sync = True
-    """Whether a single folder can be synced."""
+    _can_sync_folder = True
+    """Whether one folder can be synced. If not, all file systems are synced instead."""
 
     def open(self, path: Path) -> int:
         """Create or truncate a file, and open it for reading and writing."""
         return os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o644)
 
     def write(self, fd: int, data: bytes, offset: int) -> None:
-        """Write all of ``data``; durable after the next :meth:`sync`."""
-        view = memoryview(data)
-        while view:
-            count = os.pwrite(fd, view, offset)
-            view = view[count:]
-            offset += count
+        """Write all of ``data``. It is durable after the next :meth:`sync`."""
+        remaining_data = memoryview(data)
+        while remaining_data:
+            bytes_written = os.pwrite(fd, remaining_data, offset)
+            remaining_data = remaining_data[bytes_written:]
+            offset += bytes_written
 
     def write_durably(self, fd: int, data: bytes, offset: int) -> None:
         """Write all of ``data`` and return when it is durable.
 
-        It uses one system call (``pwritev2`` with ``RWF_DSYNC``) if the kernel has it, because each call from
-        a thread releases and reacquires the GIL.
+        If the kernel supports it, a single system call (``pwritev2`` with ``RWF_DSYNC``) both writes and
+        syncs. That is faster than two calls, because each call releases and reacquires the GIL.
         """
         if self._can_write_and_sync:
             try:
-                if os.pwritev(fd, (data,), offset, _DSYNC) == len(data):
+                if os.pwritev(fd, (data,), offset, _DSYNC_FLAG) == len(data):
                     return
             except OSError as error:
                 if error.errno not in _UNSUPPORTED_ERRNOS:
@@ -92,7 +96,11 @@ class Files:
         self.sync_data(fd)
 
     def zero(self, fd: int, start: int, end: int) -> None:
-        """Write zeros, not a hole, so that later writes there do not change the file's metadata."""
+        """Fill the file with zeros from offset ``start`` to offset ``end``.
+
+        Unlike a hole in a sparse file, written zeros occupy disk blocks. Later writes to this range
+        therefore do not change the file's metadata.
+        """
         while start < end:
             size = min(len(_ZEROS), end - start)
             self.write(fd, _ZEROS[:size], start)
@@ -121,7 +129,7 @@ class Files:
 
     def sync_folder(self, path: Path) -> None:
         """Make renames and removals in a folder durable."""
-        if self._folders_sync:
+        if self._can_sync_folder:
             fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
             try:
                 os.fsync(fd)
@@ -129,7 +137,7 @@ class Files:
             except OSError as error:
                 if error.errno not in _UNSUPPORTED_ERRNOS:
                     raise
-                self._folders_sync = False
+                self._can_sync_folder = False
                 _log.warning("cannot sync %s (%s): syncing all file systems instead", path, error.strerror)
             finally:
                 os.close(fd)
@@ -155,12 +163,12 @@ class Files:
 
     def replace_file(self, path: Path, data: bytes) -> None:
         """Replace the content of a small file atomically and durably."""
-        temporary = path.with_name(path.name + ".new")
-        fd = self.open(temporary)
+        temporary_path = path.with_name(path.name + ".new")
+        fd = self.open(temporary_path)
         try:
             self.write(fd, data, 0)
             self.sync(fd)
         finally:
             self.close(fd)
-        self.rename(temporary, path)
+        self.rename(temporary_path, path)
         self.sync_folder(path.parent)

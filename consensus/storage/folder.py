@@ -1,18 +1,19 @@
 """A node's folder: its lock, its incarnations, and their recovery when the node starts.
 
+An *incarnation* is the period between two resets of the bank. Each incarnation has a number and a subfolder.
+The one with the highest number is active, and earlier ones are removed. A new incarnation is first written
+durably under a temporary name. A single rename then activates it, and only after that does the node use it.
+
+A node that may have lost data starts as a *learner*: it does not vote until it has caught up.
+
 Layout::
 
     node-<id>/
       lock                                  locked by the process that uses the folder
       incarnation-<n>/journal/              see segments.py
       incarnation-<n>/checkpoint.sqlite3
-      incarnation-0/may-begin               this node has never voted, and may vote once the bank is formed
-      restored-<n>/checkpoint.sqlite3       the state in which incarnation <n> begins, from a backup
-
-An *incarnation* is the period between two resets of the bank. A *learner* is a node that may have lost data
-and does not vote until it has caught up. A new incarnation is written durably under a temporary name. A
-single rename then activates it, and only after that does the node use it. The highest incarnation is the
-active one; earlier ones are removed.
+      incarnation-0/may-begin               marks a node that has never voted (see NodeFolder.allow_begin)
+      restored-<n>/checkpoint.sqlite3       a state from a backup, with which incarnation <n> will begin
 """
 
 from __future__ import annotations
@@ -39,21 +40,23 @@ _log = logging.getLogger(__name__)
 _MAY_BEGIN_FILE: Final = "may-begin"
 _INCARNATION_NAME: Final = re.compile(r"incarnation-(\d{1,18})")
 UNKNOWN: Final = 0
-"""Placeholder incarnation of a node with an empty folder, until it learns the real number."""
+"""The incarnation number that a node with an empty folder uses until it learns the real number."""
 
 
 class Opened(NamedTuple):
     """An incarnation that is ready to run."""
 
     recovered: Recovered
+    """The checkpoint's rows and the journal's records, from which the replica starts."""
     journal_folder: Path
     journal: Found
+    """The result of the journal's recovery."""
     checkpoint_path: Path
     loss: str
     """A description of the data loss that makes the node a learner; empty if there is none."""
 
     def life_of(self, node: NodeId) -> int:
-        """The highest generation number of ``node`` in the journal; 0 if it was never replaced."""
+        """The *life* of ``node`` according to the journal: how many times that node has been replaced."""
         return self.journal.tracked.lives.get(node, 0)
 
 
@@ -63,8 +66,9 @@ class NodeFolder:
     Args:
         data: the bank's data folder.
         node: the node's id.
-        first: the ballot that counts as promised in a new incarnation.
-        segment_bytes: size of journal segments.
+        first: the first ballot. A new incarnation starts as if the node had promised it.
+        segment_bytes: the size of each of the journal's segment files.
+        files: the file system; by default the real one.
 
     Raises:
         FolderInUse: another process uses the folder.
@@ -112,38 +116,40 @@ class NodeFolder:
         """Open the active incarnation.
 
         Args:
-            bootstrap: whether an empty folder may start incarnation 1. Without it, an empty folder means that
-                everything was lost.
-            life: the node's generation number: how often it was replaced, according to the topology. A
-                replacement begins with an empty folder, as a learner.
+            bootstrap: whether an empty folder may start incarnation 1. If False, an empty folder means that
+                the node has lost all its data.
+            life: how many times this node has been replaced, according to the topology. A replacement
+                begins with an empty folder, as a learner.
 
         Raises:
             StorageError: the disk fails.
-            FolderOutdated: the folder belongs to the replaced node.
+            FolderOutdated: the folder is left over from before the node was replaced.
         """
         try:
-            incarnations = self._incarnations()
+            incarnations = self._incarnation_numbers()
             if incarnations:
-                opened = self._open(max(incarnations))
-                if opened.life_of(self._node) < life:
-                    self.files.close(opened.journal.current.fd)
+                opened_incarnation = self._open(max(incarnations))
+                if opened_incarnation.life_of(self._node) < life:
+                    self.files.close(opened_incarnation.journal.current.fd)
                     raise FolderOutdated(
                         f"{self.path} belongs to the node that was replaced; delete it, so that the "
                         "replacement begins with an empty folder"
                     )
-                return opened
+                return opened_incarnation
         except OSError as error:
             raise storage_error("opening", self.path, error) from error
         if bootstrap and not life:
             return self.begin(1, learner=False)
         lives = {self._node: life} if life else {}
-        return self.begin(UNKNOWN, learner=True, lives=lives)._replace(loss="the node's folder is missing")
+        placeholder = self.begin(UNKNOWN, learner=True, lives=lives)
+        return placeholder._replace(loss="the node's folder is missing")
 
     def allow_begin(self) -> None:
         """Record durably that this node has never voted, so that it need not begin as a learner.
 
-        The record is a file in the folder of incarnation 0. So it disappears when the node starts a real
-        incarnation or loses its disk.
+        This is called while a new bank is being formed. The record is a file in the folder of the
+        placeholder incarnation, :data:`UNKNOWN`. So it disappears when the node starts a real incarnation or
+        loses its disk.
 
         Raises:
             StorageError: the disk fails.
@@ -155,40 +161,43 @@ class NodeFolder:
             raise storage_error("writing", path, error) from error
 
     def may_begin(self) -> bool:
-        """Whether :meth:`allow_begin` was called and no incarnation has begun since."""
+        """Whether :meth:`allow_begin` was called and no real incarnation has begun since."""
         path = self._incarnation_folder(UNKNOWN) / _MAY_BEGIN_FILE
-        return path.exists() and max(self._incarnations()) == UNKNOWN
+        return path.exists() and max(self._incarnation_numbers()) == UNKNOWN
 
     def begin(self, incarnation: int, learner: bool, lives: Mapping[NodeId, int] | None = None) -> Opened:
         """Start a new incarnation durably, and remove the earlier ones.
 
         Args:
-            incarnation: its number, higher than the active one.
-            learner: start as a learner, because the node may have voted in this incarnation before and lost
-                the record of that.
-            lives: the generation numbers of replaced members, which survive a reset.
+            incarnation: the new number, which is higher than that of the active incarnation.
+            learner: whether to start as a learner. That is necessary if the node may have voted in this
+                incarnation before and lost the record of its votes.
+            lives: how many times each member has been replaced. These counts survive a reset.
 
         Raises:
             StorageError: the disk fails.
         """
-        files, restored = self.files, self._restored_folder(incarnation)
-        # If a backup was restored for this incarnation, its folder already has the first checkpoint.
-        staging = restored if restored.exists() and not learner else self.path / "incarnation.new"
+        files, restored_folder = self.files, self._restored_folder(incarnation)
+        # If a backup was restored for this incarnation, use the backup's folder: it has the first checkpoint.
+        uses_backup = restored_folder.exists() and not learner
+        staging_folder = restored_folder if uses_backup else self.path / "incarnation.new"
         try:
-            if staging != restored and staging.exists():
-                shutil.rmtree(staging)  # the process crashed while it wrote this
+            if not uses_backup and staging_folder.exists():
+                shutil.rmtree(staging_folder)  # left over from a crash during an earlier attempt
             promised = BALLOT_NONE if learner else self._first_ballot
-            head = Tracked(promised, watermark=0, learner=learner, lives=lives or {})
-            segments.create(files, staging / "journal", self._node, incarnation, head, self._segment_bytes)
-            files.sync_folder(staging)
-            files.rename(staging, self._incarnation_folder(incarnation))
+            initial_state = Tracked(promised, watermark=0, learner=learner, lives=lives or {})
+            segments.create(
+                files, staging_folder / "journal", self._node, incarnation, initial_state, self._segment_bytes
+            )
+            files.sync_folder(staging_folder)
+            files.rename(staging_folder, self._incarnation_folder(incarnation))
             files.sync_folder(self.path)
-            opened = self._open(incarnation)
-            self._drop_restored()
+            opened_incarnation = self._open(incarnation)
+            self._remove_restored_folders()
         except OSError as error:
             raise storage_error("creating an incarnation in", self.path, error) from error
-        opened.recovered.bootstrap = not learner
-        return opened
+        opened_incarnation.recovered.bootstrap = not learner
+        return opened_incarnation
 
     def restore(self, incarnation: int, rows: list[Row]) -> None:
         """Durably store the initial state of ``incarnation``, replacing any earlier restored state.
@@ -197,12 +206,12 @@ class NodeFolder:
             StorageError: the disk fails.
         """
         try:
-            self._drop_restored()
-            staging = self.path / "restored.new"
-            staging.mkdir()
-            checkpoint.create(staging / "checkpoint.sqlite3", rows)
-            self.files.sync_folder(staging)
-            self.files.rename(staging, self._restored_folder(incarnation))
+            self._remove_restored_folders()
+            staging_folder = self.path / "restored.new"
+            staging_folder.mkdir()
+            checkpoint.create(staging_folder / "checkpoint.sqlite3", rows)
+            self.files.sync_folder(staging_folder)
+            self.files.rename(staging_folder, self._restored_folder(incarnation))
             self.files.sync_folder(self.path)
         except OSError as error:
             raise storage_error("restoring into", self.path, error) from error
@@ -210,12 +219,13 @@ class NodeFolder:
     def _restored_folder(self, incarnation: int) -> Path:
         return self.path / f"restored-{incarnation}"
 
-    def _drop_restored(self) -> None:
+    def _remove_restored_folders(self) -> None:
         for path in self.path.glob("restored*"):
             shutil.rmtree(path)
 
     def _open(self, incarnation: int) -> Opened:
-        for number in self._incarnations():
+        """Remove all earlier incarnations, and recover the checkpoint and the journal of this one."""
+        for number in self._incarnation_numbers():
             if number < incarnation:
                 self._discard(number)
         folder = self._incarnation_folder(incarnation)
@@ -228,17 +238,25 @@ class NodeFolder:
         except checkpoint.CheckpointDamaged as error:
             checkpoint_loss = f"the checkpoint is damaged: {error}"
             checkpoint.set_aside(checkpoint_path)
-        slot = checkpoint.slot_in(rows)
+        checkpoint_slot = checkpoint.slot_in(rows)
         journal = segments.recover(
-            self.files, journal_folder, self._node, incarnation, self._segment_bytes, slot, checkpoint_loss
+            self.files,
+            journal_folder,
+            self._node,
+            incarnation,
+            self._segment_bytes,
+            checkpoint_slot,
+            checkpoint_loss,
         )
-        recovered = Recovered(incarnation, False, journal.tracked.learner, rows, journal.records)
+        recovered = Recovered(
+            incarnation, bootstrap=False, learner=journal.tracked.learner, rows=rows, records=journal.records
+        )
         return Opened(recovered, journal_folder, journal, checkpoint_path, journal.loss)
 
     def _discard(self, incarnation: int) -> None:
         """Remove an earlier incarnation. If that fails, the next start tries again.
 
-        On NFS, a file cannot be removed while another program has it open.
+        A failure is possible on NFS, where a file cannot be removed while another program has it open.
         """
         try:
             shutil.rmtree(self._incarnation_folder(incarnation))
@@ -248,7 +266,6 @@ class NodeFolder:
     def _incarnation_folder(self, incarnation: int) -> Path:
         return self.path / f"incarnation-{incarnation}"
 
-    def _incarnations(self) -> list[int]:
-        """The numbers of the incarnations in the folder."""
+    def _incarnation_numbers(self) -> list[int]:
         matches = map(_INCARNATION_NAME.fullmatch, self.files.names(self.path))
         return [int(match[1]) for match in matches if match]

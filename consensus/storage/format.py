@@ -1,21 +1,27 @@
-"""The binary format of journal segments, without file access: the worker and the simulator share it.
+"""The binary format of the journal's segment files.
 
-A segment is a header and records, in a file that was filled with zeros when it was created::
+This module does not access files, so that both real nodes and the simulator can use it.
 
-    header   64 bytes: magic, version, node, incarnation, number, nonce, CRC-32C of these
-    record   u32: length of type and payload (20 bits), check of that length (12 bits)
+A segment file is filled with zeros when it is created. It holds a header, followed by records::
+
+    header   64 bytes: magic, version, node, incarnation, segment number, nonce, CRC-32C of these fields
+    record   u32: length of type and payload (20 bits), checksum of that length (12 bits)
              u32: CRC-32C over length, type, payload and padding
-             u8 : type, the record's number in consensus.protocol.messages.records
-             payload (msgspec), zeros up to a multiple of 8
+             u8 : type, the number of the record's class in consensus.protocol.messages.records
+             payload (msgspec), padded with zeros so that the record's size is a multiple of 8
 
-All integers are little-endian. Both checks are seeded with the CRC of the segment's header, so that bytes of
-another segment, even of one with the same number, are never read as a record.
+All integers are little-endian. Both checksums of a record are seeded with the CRC of the segment's header.
+So bytes from another segment are never read as a record, even if that segment had the same number.
 
-Recovery must distinguish a torn tail (the last write did not finish) from damage. It relies on two facts: the
-disk writes each sector of 512 bytes completely or not at all, in any order; and one write is in progress at a
-time. So wherever the last write missed a sector, its part of that sector is still zero. Records start at
-multiples of 8, so a record's first eight bytes never span two sectors. After a torn write, these bytes are
-either intact, so that the length passes its check, or they and the rest of their sector are zero. Anything
+Recovery must distinguish a *torn* tail (the last write did not finish) from damage. It relies on three facts:
+
+* Only one write is in progress at a time.
+* The disk writes each sector of 512 bytes completely or not at all, though in any order. If the last write
+  missed a sector, the bytes that it should have put there are still zero.
+* Records start at multiples of 8, so the first eight bytes of a record never span two sectors.
+
+After a torn write, the first eight bytes of a record are therefore in one of two states. Either they are
+intact, and the length matches its checksum. Or they are zero, and so is the rest of their sector. Anything
 else is damage.
 """
 
@@ -45,18 +51,18 @@ VERSION: Final = 1
 HEADER_BYTES: Final = 64
 SECTOR_BYTES: Final = 512
 RECORD_BYTES_MAX: Final = (1 << 20) - 1
-"""Maximum size of a record's type and payload. Values arrive in frames, which are far smaller."""
+"""Maximum size of a record's type and payload. Values arrive in network frames, which are far smaller."""
 COMMIT_BYTES_MAX: Final = 4 << 20
-"""Maximum size of a write between syncs, which bounds the data that can follow a torn record."""
+"""Maximum number of bytes written between two syncs. No more than this can follow a torn record."""
 
 _HEADER: Final = Packing("<8sIIQQQ")
 _U32: Final = Packing("<I")
 _RECORD_PREFIX: Final = Packing("<II")
-"""The first eight bytes of a record: its length with the length's check, and its CRC."""
-_ALIGN: Final = 8
+"""The first eight bytes of a record: the two u32 fields in the layout above."""
+_ALIGNMENT_BYTES: Final = 8
 _LENGTH_BITS: Final = 20
-_CHECK_MASK: Final = 0xFFF
-_TYPES: Final[dict[type[Record], bytes]] = {
+_LENGTH_CHECKSUM_MASK: Final = 0xFFF
+_TYPE_BYTE_BY_CLASS: Final[dict[type[Record], bytes]] = {
     SegmentHead: b"\x01",
     Promised: b"\x02",
     AcceptedValue: b"\x03",
@@ -65,16 +71,20 @@ _TYPES: Final[dict[type[Record], bytes]] = {
     LearnerMark: b"\x06",
     MemberLife: b"\x07",
 }
-_PADDING: Final = tuple(bytes(size) for size in range(_ALIGN))
+_PADDING_BY_SIZE: Final = tuple(bytes(size) for size in range(_ALIGNMENT_BYTES))
 _NOT_TORN: Final = -1
-"""The ``span`` of a :class:`_Stop` whose error cannot come from a torn write."""
+"""Stands in for the size of an invalid record if a torn write cannot explain the error."""
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(Record).decode
 
 
 class SegmentId(NamedTuple):
-    """The identity of a segment. ``nonce`` differs between two files with the same number."""
+    """The identity of a segment.
+
+    ``incarnation`` increases with each reset of the bank. ``nonce`` distinguishes two files that have the
+    same segment ``number``.
+    """
 
     node: NodeId
     incarnation: int
@@ -93,7 +103,11 @@ class Verdict(StrEnum):
 
 
 class Scan(NamedTuple):
-    """The result of :func:`scan_segment`: the records before ``end``, and the reason for the end."""
+    """The result of :func:`scan_segment`.
+
+    ``records`` are the valid records, and ``end`` is the offset after the last of them. ``reason`` says what
+    is wrong at that offset, if anything. ``identity`` is None if the header is invalid.
+    """
 
     verdict: Verdict
     records: list[Record]
@@ -111,21 +125,22 @@ def encode_header(identity: SegmentId) -> bytes:
 
 
 def seed_of(header: bytes) -> int:
-    """The seed for the checks of a segment's records: the CRC of its identity.
+    """The seed for the checksums of a segment's records: the CRC of the header's fields.
 
-    The header's own CRC is excluded: the CRC of data followed by its CRC is a constant.
+    The CRC that is stored in the header is left out. The CRC of any data followed by its own CRC is a
+    constant, so including it would give every segment the same seed.
     """
     return int(crc32c(header[: _HEADER.size]))
 
 
 def encode_record(record: Record, seed: int) -> bytes:
-    """The bytes of a record in the segment with ``seed``. The length is a multiple of 8."""
-    body = _TYPES[type(record)] + _encode(record)
+    """Encode a record for the segment whose seed is ``seed``. The result's size is a multiple of 8."""
+    body = _TYPE_BYTE_BY_CLASS[type(record)] + _encode(record)
     length = len(body)
     assert length <= RECORD_BYTES_MAX, f"a record of {length} bytes is over the limit of {RECORD_BYTES_MAX}"
     length_crc = crc32c(_U32.pack(length), seed)
-    body += _PADDING[-length % _ALIGN]
-    length_word = length | (length_crc & _CHECK_MASK) << _LENGTH_BITS
+    body += _PADDING_BY_SIZE[-length % _ALIGNMENT_BYTES]
+    length_word = length | ((length_crc & _LENGTH_CHECKSUM_MASK) << _LENGTH_BITS)
     return _RECORD_PREFIX.pack(length_word, crc32c(body, length_crc)) + body
 
 
@@ -137,20 +152,22 @@ def slot_of(record: Record) -> Slot:
 def scan_segment(data: bytes) -> Scan:
     """Read a whole segment. It never raises, whatever ``data`` contains.
 
-    The caller may cut off a torn tail only in the last segment; elsewhere it is damage.
+    The caller may cut off a torn tail only in the journal's last segment. In any other segment, it must
+    treat a torn tail as damage.
     """
     identity = _read_header(data)
-    if isinstance(identity, str):
-        return Scan(Verdict.DAMAGED, [], 0, identity)
+    if isinstance(identity, str):  # the reason why the header is invalid
+        return Scan(Verdict.DAMAGED, records=[], end=0, reason=identity)
     seed = seed_of(data[:HEADER_BYTES])
     records: list[Record] = []
     offset = HEADER_BYTES
     while True:
-        result = _read_record(data, offset, seed)
-        if isinstance(result, _Stop):
-            verdict, reason = _classify_stop(data, offset, result)
-            return Scan(verdict, records, offset, reason and f"{reason} at byte {offset}", identity)
-        record, offset = result
+        record_or_stop = _read_record(data, offset, seed)
+        if isinstance(record_or_stop, _ScanStop):
+            verdict, reason = _classify_stop(data, offset, record_or_stop)
+            located_reason = f"{reason} at byte {offset}" if reason else ""
+            return Scan(verdict, records, offset, located_reason, identity)
+        record, offset = record_or_stop
         records.append(record)
 
 
@@ -170,61 +187,61 @@ def _read_header(data: bytes) -> SegmentId | str:
     return SegmentId(*fields)
 
 
-class _Stop(NamedTuple):
-    """The reason why no record was read. ``reason`` is empty if the bytes at that offset are zero."""
+class _ScanStop(NamedTuple):
+    """Why no record could be read at an offset. ``reason`` is empty if the bytes there are zero."""
 
-    span: int
+    record_size: int
     """The record's size according to its length field. It is 0 if there is no length field, and
     ``_NOT_TORN`` if the error cannot come from a torn write.
     """
     reason: str
 
 
-def _read_record(data: bytes, offset: int, seed: int) -> tuple[Record, int] | _Stop:
+def _read_record(data: bytes, offset: int, seed: int) -> tuple[Record, int] | _ScanStop:
     """The record at ``offset`` and the offset of the next one, or the reason why there is none."""
     if len(data) - offset < _RECORD_PREFIX.size:
-        return _Stop(0, "the file ends inside a record" if any(data[offset:]) else "")
+        return _ScanStop(0, "the file ends inside a record" if any(data[offset:]) else "")
     length_word, crc = _RECORD_PREFIX.unpack_from(data, offset)
     if length_word == 0:
-        return _Stop(0, "")
-    length = length_word & RECORD_BYTES_MAX
+        return _ScanStop(0, "")
+    length = length_word & RECORD_BYTES_MAX  # the maximum is also the mask for the low 20 bits
     length_crc = crc32c(_U32.pack(length), seed)
-    if not length or (length_word >> _LENGTH_BITS) != (length_crc & _CHECK_MASK):
-        return _Stop(_NOT_TORN, "a record's length is wrong")
-    span = _RECORD_PREFIX.size + length + (-length % _ALIGN)  # the last term is the padding
-    body = data[offset + _RECORD_PREFIX.size : offset + span]
-    if len(body) + _RECORD_PREFIX.size < span:
-        return _Stop(span, "the file ends inside a record")
+    if not length or (length_word >> _LENGTH_BITS) != (length_crc & _LENGTH_CHECKSUM_MASK):
+        return _ScanStop(_NOT_TORN, "a record's length is wrong")
+    padding_size = -length % _ALIGNMENT_BYTES
+    record_size = _RECORD_PREFIX.size + length + padding_size
+    body = data[offset + _RECORD_PREFIX.size : offset + record_size]
+    if len(body) + _RECORD_PREFIX.size < record_size:
+        return _ScanStop(record_size, "the file ends inside a record")
     if crc32c(body, length_crc) != crc:
-        return _Stop(span, "a record's checksum is wrong")
+        return _ScanStop(record_size, "a record's checksum is wrong")
     try:
-        record = _decode(body[1:length])
+        record = _decode(body[1:length])  # the first byte is the type
     except (msgspec.DecodeError, RecursionError, OverflowError) as error:
-        return _Stop(_NOT_TORN, f"a record cannot be decoded ({error})")
-    if _TYPES[type(record)] != body[:1]:
-        return _Stop(_NOT_TORN, "a record's type is wrong")
-    return record, offset + span
+        return _ScanStop(_NOT_TORN, f"a record cannot be decoded ({error})")
+    if _TYPE_BYTE_BY_CLASS[type(record)] != body[:1]:
+        return _ScanStop(_NOT_TORN, "a record's type is wrong")
+    return record, offset + record_size
 
 
-def _classify_stop(data: bytes, offset: int, stop: _Stop) -> tuple[Verdict, str]:
-    """Decide whether a scan has stopped at ``offset`` because of the end, a torn write or damage."""
-    if stop.span == _NOT_TORN:
+def _classify_stop(data: bytes, offset: int, stop: _ScanStop) -> tuple[Verdict, str]:
+    """Decide whether a scan has stopped at ``offset`` because of a clean end, a torn write or damage."""
+    if stop.record_size == _NOT_TORN:
         return Verdict.DAMAGED, stop.reason
     if data[offset:] == bytes(len(data) - offset):
         return Verdict.CLEAN, ""
-    end = _content_end(data)
-    if end > offset + COMMIT_BYTES_MAX:
+    if _content_end(data) > offset + COMMIT_BYTES_MAX:  # more data follows than one write can hold
         return Verdict.DAMAGED, stop.reason or "records are missing"
-    if offset + max(stop.span, _RECORD_PREFIX.size) > len(data):
+    if offset + max(stop.record_size, _RECORD_PREFIX.size) > len(data):  # the file ends inside the record
         return Verdict.TORN, stop.reason
     # The write was torn if one of the record's sectors was never written, and so is still zero.
-    first_sector = offset - offset % SECTOR_BYTES
-    for sector in range(first_sector, offset + max(stop.span, 1), SECTOR_BYTES):
-        if not any(data[max(offset, sector) : sector + SECTOR_BYTES]):
+    first_sector_start = offset - offset % SECTOR_BYTES
+    for sector_start in range(first_sector_start, offset + max(stop.record_size, 1), SECTOR_BYTES):
+        if not any(data[max(offset, sector_start) : sector_start + SECTOR_BYTES]):
             return Verdict.TORN, stop.reason or "records are missing"
     return Verdict.DAMAGED, stop.reason or "records are missing"
 
 
 def _content_end(data: bytes) -> int:
-    """The offset from which ``data`` is zero."""
+    """The offset after the last nonzero byte of ``data``."""
     return len(data.rstrip(b"\0"))

@@ -1,9 +1,11 @@
-"""A node's journal: a log of records in segments, with group commit.
+"""A node's journal: a write-ahead log with group commit, stored in a series of files called *segments*.
 
-``append`` buffers records. ``flush``, called once per event-loop iteration, passes them to the writer. After
-a sync, ``on_synced(position)`` is called on the event loop. A record's *position* is its sequence number in
-this process, and all records up to ``position`` are then durable. A failure is final: ``on_failure`` gets the
-reason, and no further record is reported as synced.
+``append`` buffers records. ``flush`` is called once per event-loop iteration, and passes them to a
+:class:`Writer`, which writes and syncs them.
+
+A record's *position* is its sequence number since the process started. After a sync, ``on_synced(position)``
+is called on the event loop, and all records up to that position are durable. A failure is final:
+``on_failure`` gets the reason, and no further record is reported as synced.
 """
 
 from __future__ import annotations
@@ -37,16 +39,16 @@ class Journal:
         files: the file system.
         folder: the journal's folder, after recovery.
         found: the result of :func:`consensus.storage.segments.recover`.
-        segment_bytes: size of further segments.
+        segment_bytes: the size of each new segment.
         post: thread-safe; schedules a callback on the loop's thread (``loop.call_soon_threadsafe``).
         on_synced: called with the highest durable position; it may skip positions.
         on_failure: called once, with the first failure.
-        soon: schedules a callback from the loop's own thread (``loop.call_soon``).
+        soon: like ``post``, but called only from the loop's thread (``loop.call_soon``).
 
     Attributes:
-        position: records appended since the process started.
+        position: the number of records appended since the process started.
         synced: how many of these records are durable.
-        bytes_used: size of all closed segments and of the records in the current one.
+        bytes_used: the size of all closed segments and of the records in the current one.
     """
 
     def __init__(
@@ -69,50 +71,60 @@ class Journal:
         self._soon = soon or post
         self._on_synced = on_synced
         self._on_failure = on_failure
-        self._callbacks_ended = False
-        self._callback_scheduled = False
-        self._tracked: Tracked = found.tracked
-        """The state that the next segment repeats at its start, once ``_last_accepted`` is applied to it."""
+        self._callbacks_disabled = False
+        self._is_callback_scheduled = False
+        self._head_state: Tracked = found.tracked
+        """The state that each new segment repeats in its first record, which is called its *head*.
+
+        It includes the promised ballot, which would otherwise be lost when older segments are removed.
+        """
         self._last_accepted: AcceptedValue | None = None
-        self._closed_segments = dict(found.closed)
-        """The highest slot of each closed segment, by segment number, oldest first."""
-        self._identity: SegmentId = found.current.identity
-        self._seed = found.current.seed
+        """The latest accepted value. It is applied to ``_head_state`` only when a new segment starts."""
+        self._highest_slot_by_closed_segment = dict(found.closed)
+        """The keys are segment numbers, oldest first."""
+        self._segment_id: SegmentId = found.current.identity
+        self._checksum_seed = found.current.seed
         self._offset = found.current.offset
         self._highest_slot: Slot = found.current.slot
-        self._segment_start: Position = 0
-        """The position before the current segment's first record."""
+        """The highest slot with a value in the current segment."""
+        self._position_before_segment: Position = 0
+        """The journal's position when the current segment was started; 0 for the recovered segment."""
         self._buffer: list[bytes] = []
         self._buffered_bytes = 0
-        self._flushed_us = 0
-        self._next_segment = self._next_identity()
-        self._entering: SegmentId | None = None
-        """Set when a new segment starts, so that the writer's next job switches files; see
-        :attr:`Job.enter`.
+        self._last_flush_us = 0
+        self._next_segment_id = self._make_next_segment_id()
+        self._segment_to_prepare: SegmentId | None = None
+        """Set from the start of a new segment until the next flush, which passes it on as :attr:`Job.enter`.
+
+        That makes the writer switch to the new segment. The value identifies the segment after the new one.
         """
         self._drop_thread: threading.Thread | None = None
-        self._unsynced: deque[tuple[Position, int]] = deque()
-        """For each flush that is not durable yet: the position of its last record, and its time."""
+        self._unsynced_flushes: deque[tuple[Position, int]] = deque()
+        """For each flush that is not durable yet: the position of its last record, and the flush's time."""
         self._writer = Writer(
-            files, folder, found.current, self._next_segment, self._segment_bytes, self._notify
+            files, folder, found.current, self._next_segment_id, self._segment_bytes, self._notify
         )
         self._writer.start()
 
     @property
     def bytes_used(self) -> int:
-        return len(self._closed_segments) * self._segment_bytes + self._offset
+        return len(self._highest_slot_by_closed_segment) * self._segment_bytes + self._offset
 
     def append(self, record: Record, slot: Slot = 0) -> None:
-        """Append a record; :attr:`position` is then its position. ``slot`` is its value's slot, or 0."""
-        data = encode_record(record, self._seed)
+        """Append a record. Afterwards, :attr:`position` is the position of that record.
+
+        ``slot`` is the slot whose value the record contains, or 0 for a record without a value.
+        """
+        data = encode_record(record, self._checksum_seed)
         if self._offset + len(data) > self._segment_bytes and self._offset > HEADER_BYTES:
-            self._roll()
-            data = encode_record(record, self._seed)  # the new segment has another seed
+            self._start_next_segment()
+            data = encode_record(record, self._checksum_seed)  # the new segment has another seed
         if type(record) is AcceptedValue:
-            # Only the last one counts: its ballot and watermark are at least those of the earlier ones.
+            # The head needs only the latest accepted value, because its ballot and its watermark (the slot
+            # up to which the log is chosen) are at least as high as those of the earlier ones.
             self._last_accepted = record
         else:
-            self._tracked = self._tracked.after(record)
+            self._head_state = self._head_state.after(record)
         self.position += 1
         self._buffer.append(data)
         self._offset += len(data)
@@ -120,10 +132,10 @@ class Journal:
         if slot > self._highest_slot:
             self._highest_slot = slot
         if self._buffered_bytes > HANDOVER_BYTES_MAX:
-            self.flush(self._flushed_us)
+            self.flush(self._last_flush_us)
 
     def flush(self, now_us: int, at_once: bool = False) -> None:
-        """Pass the buffer to the writer; this is cheap if it is empty.
+        """Pass the buffer to the writer; this is cheap if the buffer is empty.
 
         With ``at_once``, the write may run on the caller's thread and block it (:meth:`Writer.put`).
         ``on_synced`` is called later in any case.
@@ -131,92 +143,100 @@ class Journal:
         if not self._buffer:
             return
         parts = self._buffer
-        job = Job(parts[0] if len(parts) == 1 else b"".join(parts), self.position, self._entering)
-        self._entering = None
-        self._flushed_us = now_us
-        self._unsynced.append((self.position, now_us))
+        job = Job(parts[0] if len(parts) == 1 else b"".join(parts), self.position, self._segment_to_prepare)
+        self._segment_to_prepare = None
+        self._last_flush_us = now_us
+        self._unsynced_flushes.append((self.position, now_us))
         self._buffer = []
         self._buffered_bytes = 0
-        if self._writer.put(job, at_once) and not self._callback_scheduled:
-            self._callback_scheduled = True
+        was_written_here = self._writer.put(job, at_once)
+        if was_written_here and not self._is_callback_scheduled:
+            self._is_callback_scheduled = True
             self._soon(self._on_progress)
 
     def oldest_unsynced_us(self, now_us: int) -> int:
         """The time since the oldest unsynced record was flushed; 0 if there is none."""
-        return now_us - self._unsynced[0][1] if self._unsynced else 0
+        if not self._unsynced_flushes:
+            return 0
+        _, flushed_at_us = self._unsynced_flushes[0]
+        return now_us - flushed_at_us
 
     def drop_below(self, slot: Slot) -> None:
-        """Remove the oldest closed segments, up to the first one with a slot above ``slot``.
+        """Remove closed segments, oldest first, and stop at the first one that has a slot above ``slot``.
 
-        Call this only when a checkpoint at or above ``slot`` is durable. It runs on a thread; a second call
-        has no effect while that thread is running.
+        Call this only when a checkpoint at or above ``slot`` is durable. The files are removed on a thread,
+        and a second call has no effect while that thread is running.
         """
         if self._drop_thread is not None and self._drop_thread.is_alive():
             return
-        if self._segment_start and self.synced <= self._segment_start:
+        if self._position_before_segment and self.synced <= self._position_before_segment:
             return  # the current segment's head, which repeats the promise, is not durable yet
-        numbers = list(takewhile(lambda number: self._closed_segments[number] <= slot, self._closed_segments))
-        if not numbers:
+        highest_slots = self._highest_slot_by_closed_segment
+        segment_numbers = list(takewhile(lambda number: highest_slots[number] <= slot, highest_slots))
+        if not segment_numbers:
             return
-        for number in numbers:
-            del self._closed_segments[number]
-        self._drop_thread = run_in_thread(partial(self._drop, numbers, slot), "drop")
+        for number in segment_numbers:
+            del highest_slots[number]
+        self._drop_thread = run_in_thread(partial(self._remove_segments, segment_numbers, slot), "drop")
 
-    def _drop(self, numbers: list[int], slot: Slot) -> None:
+    def _remove_segments(self, segment_numbers: list[int], slot: Slot) -> None:
         try:
-            segments.drop(self._files, self._folder, numbers, numbers[-1] + 1, slot)
+            segments.drop(
+                self._files, self._folder, segment_numbers, keep_from=segment_numbers[-1] + 1, slot=slot
+            )
         except OSError as error:
             self._writer.fail(storage_error("dropping segments of", self._folder, error))
 
     def close(self, timeout_s: float = STOP_TIMEOUT_S) -> bool:
-        """Sync all appended records and stop the thread. Returns False if the disk is too slow.
+        """Sync all appended records and stop the writer's thread. Returns False after a timeout.
 
         No callback is called afterwards.
         """
-        self.flush(self._flushed_us)
-        self._callbacks_ended = True
+        self.flush(self._last_flush_us)
+        self._callbacks_disabled = True
         if self._drop_thread is not None:
             self._drop_thread.join(timeout_s)
         return self._writer.stop(timeout_s)
 
-    def _roll(self) -> None:
-        """Close the current segment and start the next one with the state that it must repeat."""
-        self.flush(self._flushed_us)
-        self._closed_segments[self._identity.number] = self._highest_slot
-        self._identity = self._next_segment
-        self._next_segment = self._entering = self._next_identity()
-        self._seed = seed_of(encode_header(self._identity))
+    def _start_next_segment(self) -> None:
+        """Close the current segment and start the next one with its head."""
+        self.flush(self._last_flush_us)
+        self._highest_slot_by_closed_segment[self._segment_id.number] = self._highest_slot
+        self._segment_id = self._next_segment_id
+        self._next_segment_id = self._segment_to_prepare = self._make_next_segment_id()
+        self._checksum_seed = seed_of(encode_header(self._segment_id))
         if self._last_accepted is not None:
-            self._tracked = self._tracked.after(self._last_accepted)
-        head = encode_record(self._tracked.head(self._identity.incarnation), self._seed)
+            self._head_state = self._head_state.after(self._last_accepted)
+        head = encode_record(self._head_state.head(self._segment_id.incarnation), self._checksum_seed)
         self._buffer = [head]
         self._offset = HEADER_BYTES + len(head)
         self._highest_slot = 0
-        self._segment_start = self.position
+        self._position_before_segment = self.position
 
-    def _next_identity(self) -> SegmentId:
-        node, incarnation, number, _ = self._identity
+    def _make_next_segment_id(self) -> SegmentId:
+        node, incarnation, number, _ = self._segment_id
         return segments.identity_for(node, incarnation, number + 1)
 
     # --- callbacks from the writer ---------------------------------------------
 
     def _notify(self) -> None:
         """Schedule :meth:`_on_progress`, unless it is scheduled already. Runs on the writer's thread."""
-        if not self._callback_scheduled:
-            self._callback_scheduled = True
+        if not self._is_callback_scheduled:
+            self._is_callback_scheduled = True
             self._post(self._on_progress)
 
     def _on_progress(self) -> None:
-        self._callback_scheduled = False
-        if self._callbacks_ended:
+        """Report the writer's failure or its newly synced position. Runs on the event loop."""
+        self._is_callback_scheduled = False
+        if self._callbacks_disabled:
             return
         failure, synced = self._writer.failure, self._writer.synced
         if failure is not None:
-            self._callbacks_ended = True
+            self._callbacks_disabled = True
             self._on_failure(failure)
         elif synced > self.synced:
             self.synced = synced
-            unsynced = self._unsynced
-            while unsynced and unsynced[0][0] <= synced:
-                unsynced.popleft()
+            unsynced_flushes = self._unsynced_flushes
+            while unsynced_flushes and unsynced_flushes[0][0] <= synced:  # the oldest flush is durable
+                unsynced_flushes.popleft()
             self._on_synced(synced)

@@ -1,15 +1,16 @@
 """The files of a journal: creation, recovery after a crash, and removal.
 
-The journal's folder contains:
+A journal is a series of numbered files called *segments*. Records are appended to the last segment, and the
+earlier ones are *closed*. The journal's folder contains:
 
-* ``00000007.segment``: a segment, closed or in use;
-* ``first``: the number of the oldest segment that must exist, and the slot up to which a checkpoint replaces
-  the earlier ones;
-* ``….new``: an unfinished file, which recovery removes;
-* ``….damaged``: a segment that recovery has replaced because of damage.
+* ``00000007.segment`` and so on: the segments;
+* ``first``: a small JSON file about removed segments. It gives the number of the oldest segment that must
+  still exist, and the slot that a checkpoint must have reached to replace the removed ones;
+* ``*.new``: unfinished files, which recovery removes;
+* ``*.damaged``: segments that recovery has set aside because of damage.
 
-A segment gets its final name only when the previous one is closed and synced. So only the last one can have a
-torn tail, and a gap in the numbers means that a file was lost.
+A segment gets its final name only when the previous one is closed and synced. So only the last segment can be
+*torn*, that is, end with an unfinished write. And a gap in the numbers means that a file was lost.
 """
 
 from __future__ import annotations
@@ -51,10 +52,10 @@ _first_file_decoder: Final = msgspec.json.Decoder(dict[str, int])
 
 
 class Tracked(NamedTuple):
-    """The state that each new segment repeats at its start, so that older segments can be deleted.
+    """The state that each new segment repeats in its first record, so that older segments can be deleted.
 
     ``watermark`` is the slot up to which the log is chosen. ``learner`` says whether the node may have lost
-    data and must not vote. ``lives`` has the generation number of each replaced member.
+    data and must not vote. ``lives`` says how many times each member has been replaced.
     """
 
     promised: Ballot = BALLOT_NONE
@@ -86,7 +87,7 @@ class Tracked(NamedTuple):
         return self
 
     def head(self, incarnation: int) -> SegmentHead:
-        """The first record of a new segment."""
+        """The first record of a new segment. ``incarnation`` increases with each reset of the bank."""
         return SegmentHead(incarnation, self.promised, self.watermark, self.learner, dict(self.lives))
 
 
@@ -96,7 +97,9 @@ class OpenSegment(NamedTuple):
     fd: int
     identity: SegmentId
     seed: int
+    """The seed for the checksums of the segment's records."""
     offset: int
+    """Where the next record is written."""
     slot: Slot
     """The highest slot with a record in the segment."""
 
@@ -110,7 +113,7 @@ class Found(NamedTuple):
     """The highest slot of each segment before the current one, by segment number, oldest first."""
     current: OpenSegment
     loss: str
-    """Why synced data may be missing; empty if none is."""
+    """The reason why synced data may be missing; empty if nothing was lost."""
 
 
 def segment_path(folder: Path, number: int) -> Path:
@@ -118,7 +121,7 @@ def segment_path(folder: Path, number: int) -> Path:
 
 
 def identity_for(node: NodeId, incarnation: int, number: int) -> SegmentId:
-    """A new identity for the segment ``number``."""
+    """An identity for the segment ``number``, with a new random nonce."""
     return SegmentId(node, incarnation, number, secrets.randbits(63))
 
 
@@ -147,7 +150,8 @@ def publish(files: Files, folder: Path, number: int) -> None:
 def create(files: Files, folder: Path, node: NodeId, incarnation: int, tracked: Tracked, size: int) -> None:
     """Create the journal of a new incarnation durably: one segment that starts with ``tracked``."""
     folder.mkdir(parents=True, exist_ok=True)
-    segment = _rewrite(files, folder, identity_for(node, incarnation, 1), [tracked.head(incarnation)], size)
+    identity = identity_for(node, incarnation, number=1)
+    segment = _write_segment(files, folder, identity, [tracked.head(incarnation)], size)
     files.close(segment.fd)
 
 
@@ -162,9 +166,11 @@ def recover(
 ) -> Found:
     """Read a journal and prepare it for further records.
 
-    The last segment is rewritten and synced, because data in the page cache after a crash may not be on the
-    disk. A damaged segment and all later ones are renamed, and :attr:`Found.loss` gives the reason. After any
-    loss, the journal marks the node as a learner.
+    The last segment is rewritten and synced, because after a crash of the process, some of its data may be
+    only in the page cache.
+
+    If a segment is damaged, it and all later segments are renamed to ``*.damaged``, and :attr:`Found.loss`
+    gives the reason. After any loss, the journal marks the node as a *learner*, which must not vote.
 
     Args:
         files: the file system.
@@ -172,53 +178,61 @@ def recover(
         node, incarnation: the expected owner of the journal.
         size: size of a segment in bytes.
         checkpoint: the slot of the checkpoint that precedes the records.
-        lost: a loss outside the journal, such as a damaged checkpoint.
+        lost: a description of a loss outside the journal, such as a damaged checkpoint; or empty.
 
     Raises:
         OSError: the disk cannot be read or written.
     """
-    first_number, dropped_to, loss = _read_first(files, folder)
-    numbers = _remove_leftovers(files, folder, first_number)
+    first_number, min_checkpoint_slot, loss = _read_first_file(files, folder)
+    segment_numbers = _remove_leftovers(files, folder, first_number)
     records: list[Record] = []
-    closed: dict[int, Slot] = {}
+    highest_slot_by_closed_segment: dict[int, Slot] = {}
     tracked = Tracked()
     segment_records: list[Record] = []
     number = first_number
-    present = set(numbers)
+    existing_numbers = set(segment_numbers)
     while not loss:
-        if number not in present:
+        if number not in existing_numbers:
             segment_records, loss = [], f"segment {number} of the journal is missing"
             break
-        is_last = number == numbers[-1]
-        expected = SegmentId(node, incarnation, number, nonce=0)
+        is_last = number == segment_numbers[-1]
+        expected_id = SegmentId(node, incarnation, number, nonce=0)
+        # The process may have crashed right after it started a new segment.
         may_be_empty = is_last and number > first_number
-        segment_records, loss = _load(files, folder, expected, may_be_empty, is_last)
+        segment_records, loss = _load_segment(files, folder, expected_id, may_be_empty, is_last)
         for record in segment_records:
             tracked = tracked.after(record)
         records += segment_records
         if loss or is_last:
             break
-        closed[number] = highest(segment_records)
+        highest_slot_by_closed_segment[number] = highest(segment_records)
         number += 1
+    # ``number`` is now the last segment, or the first one that is damaged or missing. It is written anew.
     if loss:
-        _set_aside(files, folder, number, numbers)
-    elif checkpoint < dropped_to:
-        loss = f"the checkpoint is at slot {checkpoint}, but the journal begins after {dropped_to}"
+        _set_aside(files, folder, number, segment_numbers)
+    elif checkpoint < min_checkpoint_slot:
+        loss = f"the checkpoint is at slot {checkpoint}, but the journal begins after {min_checkpoint_slot}"
     loss = lost or loss  # a loss outside the journal is reported first
     tracked = tracked._replace(learner=tracked.learner or bool(loss))
     if not segment_records or not isinstance(segment_records[0], SegmentHead):
         segment_records = [tracked.head(incarnation), *segment_records]
     if loss:
         segment_records = [*segment_records, LearnerMark(True)]
-    current = _rewrite(files, folder, identity_for(node, incarnation, number), segment_records, size)
+    current_segment = _write_segment(
+        files, folder, identity_for(node, incarnation, number), segment_records, size
+    )
     if loss:
-        _write_first(files, folder, first_number, dropped_to)
-    return Found(records, tracked, closed, current, loss)
+        _write_first_file(files, folder, first_number, min_checkpoint_slot)  # in case it was damaged
+    return Found(records, tracked, highest_slot_by_closed_segment, current_segment, loss)
 
 
 def drop(files: Files, folder: Path, numbers: list[int], keep_from: int, slot: Slot) -> None:
-    """Remove the segments ``numbers``, all below ``keep_from``. ``slot`` is the checkpoint's slot."""
-    _write_first(files, folder, keep_from, slot)
+    """Remove the segments with these ``numbers``.
+
+    ``keep_from`` is the number of the oldest segment that remains. ``slot`` is the slot of the checkpoint
+    that replaces the removed segments.
+    """
+    _write_first_file(files, folder, keep_from, slot)
     for number in numbers:
         assert number < keep_from
         files.remove(segment_path(folder, number))
@@ -233,8 +247,13 @@ def highest(records: list[Record]) -> Slot:
     return max(map(slot_of, records), default=0)
 
 
-def _read_first(files: Files, folder: Path) -> tuple[int, Slot, str]:
-    """The oldest segment that must exist, the minimum checkpoint slot, and the reason for a loss or ""."""
+def _read_first_file(files: Files, folder: Path) -> tuple[int, Slot, str]:
+    """Read the file named ``first``.
+
+    Returns:
+        The number of the oldest segment that must exist, the slot that the checkpoint must have reached, and
+        a description of the loss, which is empty unless the file is damaged.
+    """
     try:
         content = _first_file_decoder.decode(files.read(folder / "first"))
         return content["number"], content["slot"], ""
@@ -244,56 +263,62 @@ def _read_first(files: Files, folder: Path) -> tuple[int, Slot, str]:
         return 1, 0, "the journal's file 'first' is damaged"
 
 
-def _write_first(files: Files, folder: Path, number: int, slot: Slot) -> None:
+def _write_first_file(files: Files, folder: Path, number: int, slot: Slot) -> None:
     files.replace_file(folder / "first", msgspec.json.encode({"number": number, "slot": slot}))
 
 
-def _remove_leftovers(files: Files, folder: Path, first: int) -> list[int]:
-    """Remove unfinished files and segments before ``first``; returns the other numbers, ascending."""
+def _remove_leftovers(files: Files, folder: Path, first_number: int) -> list[int]:
+    """Remove all unfinished files, and the segments below ``first_number``.
+
+    Returns the numbers of the remaining segments in ascending order.
+    """
     numbers = []
     for name in files.names(folder):
         match = _SEGMENT_NAME.fullmatch(name)
-        if match is not None and int(match[1]) >= first:
+        if match is not None and int(match[1]) >= first_number:
             numbers.append(int(match[1]))
         elif match is not None or name.endswith(".new"):
             files.remove(folder / name)
     return numbers
 
 
-def _load(
-    files: Files, folder: Path, expected: SegmentId, may_be_empty: bool, is_last: bool
+def _load_segment(
+    files: Files, folder: Path, expected_id: SegmentId, may_be_empty: bool, is_last: bool
 ) -> tuple[list[Record], str]:
-    """The valid records of one segment, and the reason for a loss or ""."""
-    name = f"segment {expected.number} of the journal"
+    """Return the valid records of one segment, and a description of the loss (empty if there is none)."""
+    segment_label = f"segment {expected_id.number} of the journal"
     try:
-        scan = scan_segment(files.read(segment_path(folder, expected.number)))
+        scan = scan_segment(files.read(segment_path(folder, expected_id.number)))
     except OSError as error:
-        return [], f"{name} cannot be read ({error.strerror})"
-    if scan.identity is not None and scan.identity[:3] != expected[:3]:  # all fields but the nonce
-        return [], f"{name} was written by node {scan.identity.node} as {scan.identity.number}"
+        return [], f"{segment_label} cannot be read ({error.strerror})"
+    if scan.identity is not None and scan.identity[:3] != expected_id[:3]:  # all fields but the nonce
+        return [], f"{segment_label} was written by node {scan.identity.node} as {scan.identity.number}"
     if scan.verdict is Verdict.DAMAGED or (scan.verdict is Verdict.TORN and not is_last):
-        return scan.records, f"{name} is damaged: {scan.reason}"
+        return scan.records, f"{segment_label} is damaged: {scan.reason}"
     head = scan.records[0] if scan.records else None
     if head is None and may_be_empty:
         return [], ""  # the first write to this segment did not finish, so no message depended on it
-    if not isinstance(head, SegmentHead) or head.incarnation != expected.incarnation:
-        return [], f"{name} does not start with its head"
+    if not isinstance(head, SegmentHead) or head.incarnation != expected_id.incarnation:
+        return [], f"{segment_label} does not start with its head"
     return scan.records, ""
 
 
-def _set_aside(files: Files, folder: Path, number: int, numbers: list[int]) -> None:
-    """Rename ``number`` and all later segments, newest first; remove those renamed by an earlier recovery."""
+def _set_aside(files: Files, folder: Path, damaged_number: int, numbers: list[int]) -> None:
+    """Rename the damaged segment and all later ones to ``*.damaged``, newest first.
+
+    ``numbers`` are all existing segments. Files that an earlier recovery set aside are removed.
+    """
     for name in files.names(folder):
         if name.endswith(".damaged"):
             files.remove(folder / name)
-    for later in sorted(numbers, reverse=True):
-        if later >= number:
-            path = segment_path(folder, later)
+    for number in sorted(numbers, reverse=True):
+        if number >= damaged_number:
+            path = segment_path(folder, number)
             files.rename(path, path.with_suffix(".damaged"))
     files.sync_folder(folder)
 
 
-def _rewrite(
+def _write_segment(
     files: Files, folder: Path, identity: SegmentId, records: list[Record], size: int
 ) -> OpenSegment:
     """Write a segment with ``records``, replacing the one with the same number."""

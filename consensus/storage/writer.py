@@ -1,8 +1,10 @@
-"""Writes the journal's bytes to the disk: one write with a sync at a time, in order.
+"""Writes the journal's bytes to its segment files, in order. Each write is synced before the next one starts.
 
-The event loop queues jobs, and a thread writes them. All jobs that are queued during a sync are written with
-the next one (group commit). If the event loop may block and the disk is fast, the loop's thread writes
-instead, because passing a job to the thread and back costs more CPU time than the write.
+The event loop queues jobs, and the writer's thread writes them. Jobs that are queued during one write are
+merged into the next write (group commit).
+
+If the event loop is allowed to block and the disk is fast, the loop writes a job itself. Passing the job to
+the thread and the result back would cost more CPU time than the write.
 """
 
 from __future__ import annotations
@@ -21,25 +23,31 @@ from consensus.storage.files import Files, run_in_thread
 from consensus.storage.format import HEADER_BYTES, SegmentId
 
 BATCH_BYTES_MAX: Final = 1 << 20
-"""Jobs are merged into one write up to this size. One more job still fits ``format.COMMIT_BYTES_MAX``."""
+"""Jobs are merged into one write until it reaches this size.
+
+The last job may take the write beyond this size, but not beyond ``format.COMMIT_BYTES_MAX``.
+"""
 SLOW_NS: Final = 5_000_000
+"""A write that takes longer than this counts as slow."""
 SLOW_FOR_NS: Final = 1_000_000_000
-"""After a write that took longer than ``SLOW_NS``, all writes go to the writer's thread for this long."""
+"""After a slow write, all writes go to the writer's thread for this long."""
 
 
 class Job(NamedTuple):
-    """Bytes to append to the current segment or, with ``enter``, to write at the start of the next one."""
+    """Bytes to append to the journal."""
 
     data: bytes
     position: Position
-    """The position of the last record in ``data``."""
+    """The position (sequence number in the journal) of the last record in ``data``."""
     enter: SegmentId | None = None
-    """If set, the writer switches to the next segment first. The value identifies the segment after that one,
-    which the writer prepares in advance.
+    """If set, the writer enters the next segment before it writes ``data``.
+
+    The value does not identify that segment but the one after it, which the writer then prepares in advance.
     """
 
 
 _STOP: Final = Job(b"", -1)
+"""Tells the writer's thread to exit."""
 
 
 class Writer:
@@ -51,7 +59,7 @@ class Writer:
         segment: the current segment.
         following: the identity of the next segment.
         size: size of a segment in bytes.
-        notify: called on the writer's thread when it has changed :attr:`synced` or :attr:`failure`.
+        notify: called on the writer's thread after that thread has changed :attr:`synced` or :attr:`failure`.
     """
 
     def __init__(
@@ -64,20 +72,21 @@ class Writer:
         notify: Callable[[], None],
     ) -> None:
         self.synced: Position = 0
+        """All records up to this position are durable."""
         self.failure: StorageError | None = None
         self._files = files
         self._folder = folder
         self._fd = segment.fd
-        self._number = segment.identity.number
+        self._segment_number = segment.identity.number
         self._next_segment = following
         self._offset = segment.offset
         self._segment_bytes = size
         self._notify = notify
         self._last_job_position: Position = 0
-        """The position of the last job. Once it is synced, the thread is idle until the next job."""
+        """The position of the last job. When ``synced`` reaches it, the writer's thread is idle."""
         self._slow_until_ns = 0
         self._jobs: SimpleQueue[Job] = SimpleQueue()
-        self._preparer: _Preparer | None = None
+        self._preparer: _SegmentPreparer | None = None
         self._thread = threading.Thread(target=self._run, name="journal", daemon=True)
 
     def start(self) -> None:
@@ -86,18 +95,18 @@ class Writer:
     def put(self, job: Job, at_once: bool = False) -> bool:
         """Write a job after the earlier ones. After a failure, nothing is written.
 
-        With ``at_once``, the calling thread writes, unless the writer is busy, a segment ends, or the disk
-        was slow.
+        With ``at_once``, the calling thread writes the job itself. But it queues the job as usual if the
+        writer's thread is busy, if the job starts a new segment, or if a recent write was slow.
 
         Returns:
-            Whether this thread has written, so that :attr:`synced` or :attr:`failure` has changed.
+            Whether the calling thread did the write. If so, :attr:`synced` or :attr:`failure` has changed.
         """
         if self.failure is not None:
             return False
-        idle = self.synced == self._last_job_position
+        is_idle = self.synced == self._last_job_position
         self._last_job_position = job.position
         disk_is_fast = time.monotonic_ns() >= self._slow_until_ns
-        if not at_once or not idle or not disk_is_fast or job.enter is not None:
+        if not at_once or not is_idle or not disk_is_fast or job.enter is not None:
             self._jobs.put(job)
             return False
         try:
@@ -107,7 +116,7 @@ class Writer:
         return True
 
     def stop(self, timeout_s: float) -> bool:
-        """Write the queued jobs and join the thread. Returns False after ``timeout_s``."""
+        """Write the queued jobs and join the thread. Returns False after a timeout."""
         self._jobs.put(_STOP)
         self._thread.join(timeout_s)
         return not self._thread.is_alive()
@@ -116,52 +125,53 @@ class Writer:
 
     def _run(self) -> None:
         try:
-            self._write_all()
+            self._write_jobs_until_stopped()
             self._files.close(self._fd)
             if self._preparer is not None:
-                self._files.close(self._preparer.take())
+                self._files.close(self._preparer.wait_for_fd())
         except OSError as error:
             self.fail(self._storage_error(error))
         except StorageError as error:
             self.fail(error)
 
     def _storage_error(self, error: OSError) -> StorageError:
-        return storage_error("writing", segments.segment_path(self._folder, self._number), error)
+        return storage_error("writing", segments.segment_path(self._folder, self._segment_number), error)
 
     def _write(self, data: bytes, position: Position) -> None:
-        """Write and sync. It runs on either thread, but only one at a time."""
-        started = time.monotonic_ns()
+        """Write and sync. This runs on the writer's thread or on the loop's, but never on both at once."""
+        started_ns = time.monotonic_ns()
         self._files.write_durably(self._fd, data, self._offset)
-        ended = time.monotonic_ns()
-        if ended - started > SLOW_NS:
-            self._slow_until_ns = ended + SLOW_FOR_NS
+        ended_ns = time.monotonic_ns()
+        if ended_ns - started_ns > SLOW_NS:
+            self._slow_until_ns = ended_ns + SLOW_FOR_NS
         self._offset += len(data)
+        # Start to create the next segment once the current one is half full.
         if self._preparer is None and self._offset > self._segment_bytes // 2:
-            self._preparer = _Preparer(
+            self._preparer = _SegmentPreparer(
                 self._files, self._folder, self._next_segment, self._segment_bytes, self.fail
             )
         self.synced = position
 
-    def _write_all(self) -> None:
+    def _write_jobs_until_stopped(self) -> None:
         jobs = self._jobs
-        deferred: Job | None = None  # taken from the queue, but could not join the previous write
+        deferred_job: Job | None = None  # taken from the queue, but could not join the previous write
         while True:
-            job = deferred or jobs.get()
-            deferred = None
+            job = deferred_job or jobs.get()
+            deferred_job = None
             if job is _STOP:
                 return
             if job.enter is not None:
                 self._switch_segment(job.enter)
             data, position = job.data, job.position
             if not jobs.empty():
-                parts, size = [data], len(data)
-                while size < BATCH_BYTES_MAX and not jobs.empty():
+                parts, batch_bytes = [data], len(data)
+                while batch_bytes < BATCH_BYTES_MAX and not jobs.empty():
                     job = jobs.get()
                     if job is _STOP or job.enter is not None:
-                        deferred = job
+                        deferred_job = job
                         break
                     parts.append(job.data)
-                    size += len(job.data)
+                    batch_bytes += len(job.data)
                     position = job.position
                 data = b"".join(parts)
             self._write(data, position)
@@ -170,14 +180,14 @@ class Writer:
     def _switch_segment(self, segment_after_next: SegmentId) -> None:
         """Switch to the next segment. All earlier writes are synced."""
         identity, self._next_segment = self._next_segment, segment_after_next
-        preparer = self._preparer or _Preparer(
+        preparer = self._preparer or _SegmentPreparer(
             self._files, self._folder, identity, self._segment_bytes, self.fail
         )
         self._preparer = None
-        fd = preparer.take()
+        fd = preparer.wait_for_fd()
         self._files.close(self._fd)
         segments.publish(self._files, self._folder, identity.number)
-        self._fd, self._number, self._offset = fd, identity.number, HEADER_BYTES
+        self._fd, self._segment_number, self._offset = fd, identity.number, HEADER_BYTES
 
     def fail(self, error: StorageError) -> None:
         """Record the first failure; nothing is written after it. Thread-safe."""
@@ -185,26 +195,31 @@ class Writer:
         self._notify()
 
 
-class _Preparer:
+class _SegmentPreparer:
     """Creates the next segment on a thread while the journal uses the current one."""
 
     def __init__(
-        self, files: Files, folder: Path, identity: SegmentId, size: int, fail: Callable[[StorageError], None]
+        self,
+        files: Files,
+        folder: Path,
+        identity: SegmentId,
+        size: int,
+        on_failure: Callable[[StorageError], None],
     ) -> None:
         self._fd = -1
         self.failure: StorageError | None = None
 
-        def run() -> None:
+        def prepare_segment() -> None:
             try:
                 self._fd = segments.prepare(files, folder, identity, size)
             except OSError as error:
                 self.failure = storage_error("creating a segment in", folder, error)
-                fail(self.failure)
+                on_failure(self.failure)
 
-        self._thread = run_in_thread(run, "segment")
+        self._thread = run_in_thread(prepare_segment, "segment")
 
-    def take(self) -> int:
-        """Wait until the segment is ready; returns its descriptor.
+    def wait_for_fd(self) -> int:
+        """Wait until the segment is ready, and return its file descriptor.
 
         Raises:
             StorageError: the segment could not be created.

@@ -1,6 +1,7 @@
-"""A cluster for the stepping page, with the same initial state and checks as the exhaustive search.
+"""A cluster with the same initial state and checks as the exhaustive search for Paxos violations.
 
-A visitor can therefore replay a path that the search found, and gets the same violation.
+On the site's stepping page, a visitor makes one *move* at a time, such as delivering a message or restarting
+a node. With this cluster, the visitor can replay moves that the search found, and gets the same violation.
 """
 
 from __future__ import annotations
@@ -30,18 +31,22 @@ class NodeState(NamedTuple):
 
 
 class SearchChecker(Unchecked):
-    """Collects votes (synced accepted values). :meth:`moved` checks them after each move."""
+    """Replaces the checks of simulated runs with those of the search (see :meth:`check_move`).
+
+    It collects *votes*: accepted values that a node has synced to its disk.
+    """
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self._votes: list[Vote] = []
-        """Votes before the current move."""
+        self._checked_votes: list[Vote] = []
+        """The votes from before the current move."""
         self._new_votes: list[Vote] = []
+        """The votes of the current move."""
         self._node_states: dict[NodeId, NodeState] = {}
 
-    def begin(self, replicas: Mapping[NodeId, Any]) -> None:
+    def record_initial_state(self, replicas: Mapping[NodeId, Any]) -> None:
         """Record the initial votes and node states, before the first move."""
-        self._votes, self._new_votes = self._new_votes, []
+        self._checked_votes, self._new_votes = self._new_votes, []
         for node, replica in replicas.items():
             self.record_state(node, replica)
 
@@ -53,61 +58,72 @@ class SearchChecker(Unchecked):
         ]
 
     def record_state(self, node: NodeId, replica: Any) -> NodeState:
-        """Remember the state of ``node``."""
+        """Store the current state of ``node``, and return it."""
         log = replica.acceptor.log
         entries = {slot: log.get(slot) for slot in range(log.floor + 1, log.last + 1)}
         chosen = {slot: entry.value for slot, entry in entries.items() if entry is not None and entry.chosen}
         state = self._node_states[node] = NodeState(node, replica.acceptor.promised, chosen)
         return state
 
-    def moved(self, node: NodeId, replica: Any, restarted: bool) -> None:
+    def check_move(self, node: NodeId, replica: Any, restarted: bool) -> None:
         """Check the invariants after a move by ``node``.
 
         Raises:
-            ViolationError: it breaks an invariant.
+            ViolationError: the move has broken an invariant.
         """
-        before, after = self._node_states[node], self.record_state(node, replica)
+        state_before = self._node_states[node]
+        state_after = self.record_state(node, replica)
         new_votes, self._new_votes = self._new_votes, []
-        self._votes += new_votes
-        check_node(before, after, new_votes, restarted)
-        chosen, _ = decide(self._votes, self.majority)
-        check_chosen(after, chosen)
+        self._checked_votes += new_votes
+        check_node(state_before, state_after, new_votes, restarted)
+        chosen_by_majority, _ = decide(self._checked_votes, self.majority)
+        check_chosen(state_after, chosen_by_majority)
 
 
 class SearchedCluster(SteppedCluster):
-    """Begins as the search does: n1 leads, has sent a heartbeat, and has proposed ``asks`` slots."""
+    """Begins as the search does: node 1 leads, has sent heartbeats, and has proposed some slots.
+
+    Args:
+        asks: the number of client requests that the leader has proposed, one in each slot.
+        filmed: whether to record a trace of the moves.
+    """
 
     def __init__(self, asks: int, filmed: bool = False) -> None:
         self._slot_count = asks
-        self._heartbeats: dict[NodeId, Flight] = {}
-        """The last heartbeats before the first move, by target."""
+        self._setup_heartbeats: dict[NodeId, Flight] = {}
+        """The last heartbeat that was sent to each node during the setup, before the first move."""
         super().__init__(checked=False, filmed=filmed)
 
     def make_checker(self, topology: Topology, cluster: Any) -> Checker:
-        self._invariants = SearchChecker(topology, cluster, self.whole)
-        return self._invariants
+        self._search_checker = SearchChecker(topology, cluster, self.whole)
+        return self._search_checker
 
     def _open_session(self) -> None:
         """Do nothing: the search makes no payments, so it needs no session for them."""
 
     def _begin_payment(self) -> None:
-        """Make no payment. Like the search, send the heartbeats and fill each slot by opening a session."""
-        for flight in self._heartbeats.values():
+        """Set up the search's initial state instead of a payment.
+
+        Send the heartbeats again. Then make the leader propose each slot, by asking it to open a session.
+        """
+        for flight in self._setup_heartbeats.values():
             self._send(flight)
         for number in range(self._slot_count):
             leader = self.replica(1).leader
             slot = leader.next_slot
-            self.request(1, Open(bytes([number]) * 16))
+            session_id = bytes([number]) * 16
+            self.request(1, Open(session_id))
             self._wake_until(1, lambda leader=leader, slot=slot: leader.next_slot > slot)
-        self._invariants.begin({node: self.replica(node) for node in self.nodes})
+        self._search_checker.record_initial_state({node: self.replica(node) for node in self.nodes})
 
     def _send(self, flight: Flight) -> None:
-        in_setup = not self._clocks
-        if in_setup and isinstance(flight.message, Heartbeat):
-            self._heartbeats[flight.target] = flight
+        is_in_setup = not self._clocks  # the nodes get separate clocks when the setup is over
+        if is_in_setup and isinstance(flight.message, Heartbeat):
+            self._setup_heartbeats[flight.target] = flight
         super()._send(flight)
 
     def moves(self, node: NodeId) -> list[str]:
+        """The usual moves except ``retry``, because there is no payment to retry."""
         return [move for move in super().moves(node) if not move.startswith("retry")]
 
     def pay(self, node: NodeId, payer: AccountId, payee: AccountId, amount: int) -> None:
@@ -116,7 +132,7 @@ class SearchedCluster(SteppedCluster):
     def end_move(self) -> None:
         node, restarted = self.acting
         try:
-            self._invariants.moved(node, self.replica(node), restarted)
+            self._search_checker.check_move(node, self.replica(node), restarted)
         except ViolationError as error:
             text = str(error)
             raise BrokenError(f"{text[0].upper()}{text[1:]}.") from error

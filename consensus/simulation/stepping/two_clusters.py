@@ -1,4 +1,7 @@
-"""Two one-node clusters and a payment between them, so that a visitor can step through two-phase commit."""
+"""Two one-node clusters and a payment between them, for the site's stepping page.
+
+A visitor steps through two-phase commit one *move* at a time, such as delivering a message or waiting.
+"""
 
 from __future__ import annotations
 
@@ -16,16 +19,17 @@ from consensus.simulation.stepping.cluster import (
 )
 
 WAIT_US: Final = 10_000_000
-"""The time that a ``wait`` move lets pass. It is longer than a coordinator waits for votes."""
+"""The time that a ``wait`` move lets pass. It exceeds the coordinator's timeout for votes."""
 PAYER: Final = 1
 PAYEE: Final = ACCOUNTS + 2
+"""An account of the second cluster. Each cluster has ``ACCOUNTS`` accounts."""
 AMOUNT: Final = 5
-SIDES: Final[dict[NodeId, tuple[AccountId, int]]] = {1: (PAYER, -AMOUNT), 2: (PAYEE, AMOUNT)}
-"""By node: its account in the payment, and how the balance changes."""
+LEG_BY_NODE: Final[dict[NodeId, tuple[AccountId, int]]] = {1: (PAYER, -AMOUNT), 2: (PAYEE, AMOUNT)}
+"""Each node's part of the payment: the account, and the change to its balance."""
 
 
 class TwoClusters(SteppedCluster):
-    """n1 coordinates the payment, and has asked n2 to take part."""
+    """At the start, node 1 coordinates the payment and has asked node 2 to prepare it."""
 
     TOPOLOGY = topology_of(1, ACCOUNTS, BALANCE, clusters=2)
 
@@ -34,11 +38,11 @@ class TwoClusters(SteppedCluster):
 
     def wait(self, node: NodeId) -> None:
         """Let ten seconds pass at ``node``, and run its timers that expire in that time."""
-        end = self._clocks[node] + WAIT_US
-        while (due := self.replica(node).wake_at_us) <= end:
-            self._clocks[node] = max(self._clocks[node], due)
+        end_us = self._clocks[node] + WAIT_US
+        while (due_us := self.replica(node).wake_at_us) <= end_us:
+            self._clocks[node] = max(self._clocks[node], due_us)
             self._run_due_events(node)
-        self._clocks[node] = end
+        self._clocks[node] = end_us
 
     def restart(self, node: NodeId) -> None:
         super().restart(node)
@@ -48,7 +52,7 @@ class TwoClusters(SteppedCluster):
         return [f"wait {node}", f"restart {node}"]
 
     def _check(self, node: NodeId) -> None:
-        """Compare the state of the payment in both clusters.
+        """Compare the state of the payment in both clusters, unless a node is down or does not lead yet.
 
         Raises:
             BrokenError: one cluster has committed it, and the other has neither committed nor prepared it.
@@ -58,10 +62,14 @@ class TwoClusters(SteppedCluster):
         check_payment(self.payment_state(1), self.payment_state(2))
 
     def payment_state(self, node: NodeId) -> str:
-        """The state of the payment at ``node``: ``open``, ``prepared`` or ``committed``."""
-        account, change = SIDES[node]
+        """The state of the payment at ``node``: ``prepared``, ``committed`` or ``open``.
+
+        ``open`` covers both a payment that has not been prepared yet and one that was aborted.
+        """
+        account, change = LEG_BY_NODE[node]
         state: BankState = self.replica(node).machine.state
-        if TxId(CLIENT, 1) in state.cross.prepared:
+        payment_id = TxId(CLIENT, 1)
+        if payment_id in state.cross.prepared:
             return "prepared"
         return "committed" if state.accounts[account].balance == BALANCE + change else "open"
 

@@ -1,6 +1,7 @@
-"""A checker that checks nothing.
+"""An invariant checker that checks nothing, for the site's stepping page.
 
-With a safety rule switched off, it lets the cluster continue until the damage is visible.
+A visitor of that page can switch off a safety rule. The normal checker would stop the cluster at the first
+violated invariant. This one lets the cluster continue until the damage is visible.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from consensus.simulation.invariants import Checker
 
 
 class Unchecked(Checker):
-    """Checks nothing."""
+    """Ignores the events that the simulator reports to a :class:`Checker`."""
 
     def appended(self, record: Any) -> None: ...
     def synced(self, node: NodeId, records: list[Record]) -> None: ...

@@ -1,6 +1,7 @@
 """The data that the stepping page shows: nodes, messages, and the visitor's moves with their effects.
 
-The subprocess :mod:`consensus.simulation.stepping.process` sends it to the site.
+A *move* is one action of the visitor, such as delivering a message or restarting a node. The cluster runs in
+a subprocess (:mod:`consensus.simulation.stepping.process`), which sends this data to the site.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from consensus.protocol.types import NodeId
 from consensus.simulation.stepping import words
 
 End = Literal["", "broken", "impossible", "kept", "over"]
+"""Why no further move is possible; :class:`View` explains the values."""
 
 
 class Entry(msgspec.Struct):
@@ -29,8 +31,8 @@ class Entry(msgspec.Struct):
 class NodeView(msgspec.Struct):
     """A node after the last move.
 
-    ``stands`` is true if it is a candidate in an election. ``moves`` lists its available moves, other than
-    message deliveries.
+    ``stands`` is true if the node is a candidate in an election. ``promised`` is the ballot that it has
+    promised. ``moves`` lists its available moves, other than message deliveries.
     """
 
     id: NodeId
@@ -48,7 +50,10 @@ class NodeView(msgspec.Struct):
 
 
 class MessageView(msgspec.Struct):
-    """A message that may arrive. ``arrived`` counts its deliveries; a negative ``source`` is a client."""
+    """A message that the visitor can deliver.
+
+    ``arrived`` is the number of times that it has been delivered. A negative ``source`` stands for a client.
+    """
 
     name: str
     source: NodeId
@@ -67,7 +72,10 @@ class Turn(msgspec.Struct):
 
 
 class RunView(msgspec.Struct):
-    """The current position in a simulated run. ``next`` is the move that the run itself would make next."""
+    """The current position in a simulated run that the visitor replays.
+
+    ``event`` is the number of events so far. ``next`` is the move that the simulator would make next.
+    """
 
     seed: int
     event: int
@@ -76,19 +84,22 @@ class RunView(msgspec.Struct):
     others: list[str]
     """Other possible moves, such as client actions and faults."""
     invariant: str
+    """The invariant that the original run violated."""
 
 
 class View(msgspec.Struct):
-    """The cluster after all moves, or after the move that ended the game.
+    """The cluster after all moves, or after the first move that makes further moves impossible.
 
-    ``end`` is empty if more moves are possible. Otherwise ``reason`` explains the ending, which is one of:
+    ``end`` is empty if more moves are possible. Otherwise it has one of these values, and ``reason`` may
+    give details:
 
     * ``broken``: a safety property is violated, or an assertion of the core failed.
     * ``impossible``: the last move cannot be made.
-    * ``kept``: the moves were replayed with the safety rule on, and it changed the last move's result.
+    * ``kept``: moves that were made with a safety rule switched off were replayed with that rule kept on.
+      The last move is the first one whose result differs.
     * ``over``: the simulated run ends here without a violation.
 
-    ``hash`` is a hash of the rest of the view, without the trace.
+    ``hash`` covers all other fields except ``trace``.
     """
 
     nodes: list[NodeView]
@@ -98,13 +109,13 @@ class View(msgspec.Struct):
     reason: str = ""
     hash: str = ""
     trace: list[msgspec.Raw] = []
-    """Lines of a recording, if one was asked for."""
+    """The lines of a trace of the moves, if a trace was requested."""
     run: RunView | None = None
     """Set if the cluster belongs to a simulated run."""
 
 
 def with_hash(view: View) -> View:
-    """Set the hash of a view, which must be complete except for its trace."""
+    """Set the hash of ``view``, and return the view. All other fields except ``trace`` must be set."""
     view.hash = sha256(msgspec.json.encode(view)).hexdigest()[:16]
     return view
 
@@ -119,22 +130,27 @@ def node_view(
 ) -> NodeView:
     """Describe a node.
 
-    If ``slots_shown`` is nonzero, the log is limited to that many slots around the last chosen slot. If
-    ``initial_balance`` is nonzero, the accounts whose balance differs from it are listed. Slots that only
-    open a session are omitted unless ``show_sessions`` is set.
+    Args:
+        node: the node's id.
+        replica: the node's replica; None if the node is down.
+        moves: the moves that are available to the node.
+        slots_shown: if nonzero, show only this many slots, around the last chosen slot.
+        initial_balance: if nonzero, list the accounts whose balance differs from it. Otherwise list none.
+        show_sessions: whether to show the slots that only open a client's session.
     """
     if replica is None:
         return NodeView(
             node, leads=False, stands=False, promised="", log=[], balances={}, moves=moves, up=False
         )
     log, leader = replica.acceptor.log, replica.leader
-    first, last = log.floor + 1, log.last
+    first_slot, last_slot = log.floor + 1, log.last
     if slots_shown:
-        first = max(first, min(last - slots_shown + 1, log.watermark - 1))
-        last = min(last, first + slots_shown - 1)
+        # Show the end of the log, but start no later than one slot before the last chosen slot.
+        first_slot = max(first_slot, min(last_slot - slots_shown + 1, log.watermark - 1))
+        last_slot = min(last_slot, first_slot + slots_shown - 1)
     entries = [
         Entry(slot, str(entry.ballot), words.value(entry.value), entry.chosen)
-        for slot in range(first, last + 1)
+        for slot in range(first_slot, last_slot + 1)
         if (entry := log.get(slot)) is not None
         and (show_sessions or words.value(entry.value) != words.SESSION)
     ]

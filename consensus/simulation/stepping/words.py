@@ -1,4 +1,8 @@
-"""Describes slot values, messages, moves and their effects in plain English, for the stepping page."""
+"""Describes slot values, messages, moves and their effects in plain English, for the stepping page.
+
+On that page of the site, a visitor makes one *move* at a time, such as delivering a message or restarting a
+node. The texts call node 1 ``n1``, and so on.
+"""
 
 from __future__ import annotations
 
@@ -37,46 +41,49 @@ from consensus.protocol.messages.txn import TxAck, TxDecision, TxPending, TxPrep
 
 NOTHING: Final = "nothing"
 SESSION: Final = "a client begins"
+"""The description of a log entry that opens a client's session."""
 
 
 def value(batch: bytes) -> str:
     """Describe the content of a slot, for example ``5 from account 1 to 2``."""
-    return ", ".join(filter(None, map(_entry, decode_batch(batch).entries))) or NOTHING
+    descriptions = map(_describe_entry, decode_batch(batch).entries)
+    return ", ".join(filter(None, descriptions)) or NOTHING
 
 
-def _entry(entry: Any) -> str:
+def _describe_entry(entry: Any) -> str:
     if isinstance(entry, Transact):
-        return ", ".join(_payment(item) for item in entry.items)
+        return ", ".join(_describe_payment(item) for item in entry.items)
     if isinstance(entry, NewView):
         return f"n{entry.ballot.node} begins to lead"
     if isinstance(entry, CrossPrepare | PartPrepare):
         rows: list[Any] = entry.items if isinstance(entry, CrossPrepare) else entry.rows
-        return "prepare: " + ", ".join(_legs(row.legs) for row in rows)
-    if isinstance(entry, Decide):
+        return "prepare: " + ", ".join(_describe_legs(row.legs) for row in rows)
+    if isinstance(entry, Decide):  # a nonzero status is the reason to abort
         return ", ".join("abort" if row.status else "commit" for row in entry.rows)
     if isinstance(entry, PartDecide):
         return ", ".join("commit" if row.commit else "abort" for row in entry.rows)
-    names: dict[type, str] = {OpenSession: SESSION, Finish: "the payment is over", Audit: "audit"}
-    return names.get(type(entry), type(entry).__name__)
+    text_by_type: dict[type, str] = {OpenSession: SESSION, Finish: "the payment is over", Audit: "audit"}
+    return text_by_type.get(type(entry), type(entry).__name__)
 
 
-def _payment(item: Item) -> str:
-    payer, _, payee, amount = item.legs[:4]
+def _describe_payment(item: Item) -> str:
+    payer, _, payee, amount = item.legs[:4]  # (payer, -amount, payee, amount)
     return f"{amount} from account {payer} to {payee}"
 
 
-def _accounts(accounts: tuple[int, ...]) -> str:
+def _describe_accounts(accounts: tuple[int, ...]) -> str:
     noun = "accounts" if len(accounts) > 1 else "account"
     return f"{noun} {', '.join(map(str, accounts))}"
 
 
-def _legs(legs: tuple[int, ...]) -> str:
+def _describe_legs(legs: tuple[int, ...]) -> str:
+    """Describe the legs of a transaction: a flat tuple in which accounts and balance changes alternate."""
     return ", ".join(
         f"account {account} {change:+}" for account, change in zip(legs[::2], legs[1::2], strict=True)
     )
 
 
-def _values(entries: list[SlotValue]) -> str:
+def _describe_values(entries: list[SlotValue]) -> str:
     parts = [
         f"slot {entry.slot}: {value(entry.value)}" + (" (chosen)" if entry.chosen else f" in {entry.ballot}")
         for entry in entries
@@ -84,59 +91,69 @@ def _values(entries: list[SlotValue]) -> str:
     return "; ".join(parts) or NOTHING
 
 
-def message(sent: Message) -> str:
+def message(sent_message: Message) -> str:
     """Describe a message as a sentence that its sender says to its receiver."""
-    match sent:
+    match sent_message:
         case Prepare():
-            return f"Promise me ballot {sent.ballot}."
+            return f"Promise me ballot {sent_message.ballot}."
         case Promise():
-            return f"I promise {sent.ballot}. I have accepted {_values(sent.entries)}."
+            return (
+                f"I promise {sent_message.ballot}. I have accepted {_describe_values(sent_message.entries)}."
+            )
         case Accept():
-            return f"Accept in {sent.ballot}, slot {sent.slot}: {value(sent.value)}."
+            return f"Accept in {sent_message.ballot}, slot {sent_message.slot}: {value(sent_message.value)}."
         case Accepted():
-            return f"I have accepted slot {sent.slot} in {sent.ballot}."
+            return f"I have accepted slot {sent_message.slot} in {sent_message.ballot}."
         case Commit() | Heartbeat() | NewViewNotice():
-            return f"I lead in {sent.ballot}. Everything up to slot {sent.watermark} is chosen."
+            return (
+                f"I lead in {sent_message.ballot}. Everything up to slot {sent_message.watermark} is chosen."
+            )
         case Fetch():
-            return f"Send me what is chosen in slots {sent.first} to {sent.last}."
+            return f"Send me what is chosen in slots {sent_message.first} to {sent_message.last}."
         case Chosen():
-            return f"Chosen: {_values(sent.entries)}."
+            return f"Chosen: {_describe_values(sent_message.entries)}."
         case TxPrepare():
-            return f"Can you commit {'; '.join(_legs(row.legs) for row in sent.rows)}?"
-        case TxVote():
-            return " ".join("No, I cannot." if row.status else "Yes, I can." for row in sent.rows)
+            return f"Can you commit {'; '.join(_describe_legs(row.legs) for row in sent_message.rows)}?"
+        case TxVote():  # a nonzero status is the reason to vote no
+            return " ".join("No, I cannot." if row.status else "Yes, I can." for row in sent_message.rows)
         case TxDecision():
             return " ".join(
-                "Commit the payment." if row.commit else "Abort the payment." for row in sent.rows
+                "Commit the payment." if row.commit else "Abort the payment." for row in sent_message.rows
             )
         case TxAck():
             return "I have applied the decision."
         case TxResolve():
             return "What was decided about the payment?"
         case Submit():
-            return f"Change {'; '.join(_legs(item.legs) for item in sent.items)}."
+            return f"Change {'; '.join(_describe_legs(item.legs) for item in sent_message.items)}."
         case Read():
-            return f"Read {'; '.join(_accounts(item.accounts) for item in sent.items)}."
+            return f"Read {'; '.join(_describe_accounts(item.accounts) for item in sent_message.items)}."
         case ResolveRequest():
-            return f"What became of {', '.join(map(str, sent.numbers))}?"
+            return f"What became of {', '.join(map(str, sent_message.numbers))}?"
         case Open():
             return "Begin a session."
         case TxPending():
             return "The payment is not decided yet."
         case _:
-            return type(sent).__name__
+            return type(sent_message).__name__
 
 
 def move_in_words(move: str) -> str:
-    """Describe a move from the page's URL."""
-    name, _, rest = move.partition(" ")
-    if name == "deliver":
-        link, _, kind = rest.removesuffix(" crash").partition(" ")
+    """Describe a move that is written as in the page's URL.
+
+    Examples are ``deliver 1-2 Accept``, ``pay 1 3-4 5`` and ``restart 2``.
+    """
+    verb, _, arguments = move.partition(" ")
+    if verb == "deliver":
+        link, _, message_name = arguments.removesuffix(" crash").partition(" ")
         source, _, target = link.partition("-")
-        crash = f", then n{target} crashes before syncing its disk" if rest.endswith(" crash") else ""
-        return f"{kind} from n{source} arrives at n{target}{crash}"
-    if name == "pay":
-        node, accounts, amount = [*rest.split(" "), "", ""][:3]  # padded, since the move may be malformed
+        crash_clause = (
+            f", then n{target} crashes before syncing its disk" if arguments.endswith(" crash") else ""
+        )
+        return f"{message_name} from n{source} arrives at n{target}{crash_clause}"
+    if verb == "pay":
+        # Pad with empty strings, because a malformed move may have too few arguments.
+        node, accounts, amount = [*arguments.split(" "), "", ""][:3]
         return f"A client asks n{node} to move {amount} from account {accounts.replace('-', ' to ')}"
     node_actions = {
         "stand": "stands for election",
@@ -145,54 +162,58 @@ def move_in_words(move: str) -> str:
         "wait": "waits for ten seconds",
         "retry": "is asked for the last payment again",
     }
-    if name in node_actions:
-        return f"n{rest} {node_actions[name]}"
-    return _event_in_words(name, rest) or move
+    if verb in node_actions:
+        return f"n{arguments} {node_actions[verb]}"
+    return _describe_simulator_move(verb, arguments) or move
 
 
-def _event_in_words(name: str, rest: str) -> str:
+def _describe_simulator_move(verb: str, arguments: str) -> str:
     """Describe a move that triggers an event of a simulated run; empty for any other move."""
-    who, _, what = rest.partition(" ")
-    source, _, target = who.partition("-")
+    # Depending on the verb, the subject is a node, a client, a kind of fault, or a link such as "1-2".
+    subject, _, message_name = arguments.partition(" ")
+    source, _, target = subject.partition("-")
     sentences = {
-        "timer": f"A timer of n{who} expires",
-        "written": f"The disk of n{who} finishes a write",
-        "checkpoint": f"n{who} continues its checkpoint",
-        "turn": f"n{who} processes what has arrived",
-        "disconnect": f"n{who} loses a client's connection",
-        "request": f"{what} from client {source} arrives at n{target}",
-        "reply": f"{what} from n{source} arrives at client {target}",
-        "client": f"Client {who} sends its due requests",
-        "fault": f"Fault: {who.replace('-', ' ')}",
+        "timer": f"A timer of n{subject} expires",
+        "written": f"The disk of n{subject} finishes a write",
+        "checkpoint": f"n{subject} continues its checkpoint",
+        "turn": f"n{subject} processes what has arrived",
+        "disconnect": f"n{subject} loses a client's connection",
+        "request": f"{message_name} from client {source} arrives at n{target}",
+        "reply": f"{message_name} from n{source} arrives at client {target}",
+        "client": f"Client {subject} sends its due requests",
+        "fault": f"Fault: {subject.replace('-', ' ')}",
         "heal": "A fault ends",
         "audit": "An audit begins",
         "migrate": "Accounts begin to move",
     }
-    return sentences.get(name, "")
+    return sentences.get(verb, "")
 
 
-def record(written: Record) -> str:
+def record(journal_record: Record) -> str:
     """Describe the effect of a journal record; empty for bookkeeping records."""
-    if isinstance(written, Promised):
-        return f"promises {written.ballot}"
-    if isinstance(written, AcceptedValue):
-        return f"accepts in {written.ballot}, slot {written.slot}: {value(written.value)}"
+    if isinstance(journal_record, Promised):
+        return f"promises {journal_record.ballot}"
+    if isinstance(journal_record, AcceptedValue):
+        return (
+            f"accepts in {journal_record.ballot}, slot {journal_record.slot}: {value(journal_record.value)}"
+        )
     return ""
 
 
-def event(node: int, traced: Event) -> str:
-    """Describe a trace event; empty for events that only repeat a record or a message."""
-    fields = dict(traced.fields)
-    if traced.kind == "paxos.chosen":
-        return f"considers everything up to slot {fields['s']} chosen"
-    if traced.kind == "paxos.leader" and fields["leader"] == node:
+def event(node: int, trace_event: Event) -> str:
+    """Describe a trace event of ``node``; empty for events that only repeat a record or a message."""
+    fields = dict(trace_event.fields)
+    if trace_event.kind == "paxos.chosen":
+        slot = fields["s"]
+        return f"considers everything up to slot {slot} chosen"
+    if trace_event.kind == "paxos.leader" and fields["leader"] == node:
         return "leads"
     return ""
 
 
-def reply(sent: Message) -> str:
+def reply(sent_message: Message) -> str:
     """Describe a reply that carries outcomes of payments; empty for any other message."""
-    if not isinstance(sent, Replies):
+    if not isinstance(sent_message, Replies):
         return ""
-    statuses = [Status(outcome.status).name.lower().replace("_", " ") for outcome in sent.outcomes]
+    statuses = [Status(outcome.status).verb.lower().replace("_", " ") for outcome in sent_message.outcomes]
     return f"answers the client: {', '.join(statuses)}" if statuses else ""
