@@ -215,5 +215,5 @@ def reply(sent_message: Message) -> str:
     """Describe a reply that carries outcomes of payments; empty for any other message."""
     if not isinstance(sent_message, Replies):
         return ""
-    statuses = [Status(outcome.status).verb.lower().replace("_", " ") for outcome in sent_message.outcomes]
+    statuses = [Status(outcome.status).name.lower().replace("_", " ") for outcome in sent_message.outcomes]
     return f"answers the client: {', '.join(statuses)}" if statuses else ""
