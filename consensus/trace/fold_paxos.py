@@ -1,15 +1,18 @@
-"""Folds Paxos events into the displayed state; :mod:`consensus.trace.fold` calls these handlers.
+"""Applies trace events about Paxos to the state that pages show.
 
-``state["paxos"][cluster]`` has five bounded, ordered lists:
+:mod:`consensus.trace.fold` calls these handlers. Each one changes ``draft``, a copy-on-write version of the
+state. A *writable* value is a copy that belongs to the draft, so a handler may change it.
 
-* ``slots``, by number: ``{"s", "b", "ts", "has", "count", "tx", "at"}``. ``at[node]`` is the slot's state at
-  that node: ``{"b", "accepted", "chosen", "applied"}``, with times or 0. If a slot is chosen at a node, all
-  lower ones are, so one event may change several slots.
-* ``views``, by ballot: the candidate, its reason, the nodes that promised, and the result. ``n`` is the
-  candidate, and ``led`` is the time at which it became leader, or 0.
-* ``messages`` (about slots) and ``elections`` (messages of elections), in the order of their first event.
-  ``sent`` and ``got`` are the times of sending and receipt, or 0 if not reported.
-* ``pace``: the last chosen and applied slot of each node, for each quarter of a second.
+Events and the state use the same short keys: ``k`` is the kind of event, ``n`` the node, ``s`` the slot,
+``b`` the ballot as ``[round, node]``, and ``ts`` the time. :mod:`consensus.trace.events` explains the others.
+
+``state["paxos"][cluster]`` holds five lists of limited length:
+
+* ``slots``: the latest log slots, sorted by number.
+* ``views``: the latest elections, one per ballot, sorted by ballot.
+* ``messages``: the latest messages about slots, in the order in which they were first reported.
+* ``elections``: the same for the messages of elections.
+* ``pace``: the last chosen and the last applied slot of each node, for each quarter of a second.
 """
 
 from __future__ import annotations
@@ -21,17 +24,19 @@ from consensus.trace.events import TraceEvent
 
 SLOTS_MAX: Final = 48
 SLOT_TX_MAX: Final = 8
+"""Maximum number of transactions that are listed per slot."""
 VIEWS_MAX: Final = 20
 MESSAGES_MAX: Final = 160
 """Maximum length of each message list: ``messages`` and ``elections``."""
 MESSAGES_BACK: Final = 80
-"""How many recent messages are searched to match a send with its receive."""
+"""How many recent messages are searched to match the sending of a message with its receipt."""
 PACE_MAX: Final = 48
 PACE_US: Final = 250_000
+"""The length of the period that one entry of ``pace`` covers."""
 
 _ELECTION_MESSAGES: Final = frozenset(("prevote", "prepare", "promise", "newview", "nack"))
 _SLOT_MESSAGES: Final = frozenset(("accept", "accepted", "commit", "heartbeat"))
-_OPTIONAL_FIELDS: Final = ("w", "again", "first", "last", "granted", "body")
+_OPTIONAL_MESSAGE_FIELDS: Final = ("w", "again", "first", "last", "granted", "body")
 
 
 def fresh() -> dict[str, Any]:
@@ -41,10 +46,10 @@ def fresh() -> dict[str, Any]:
 
 def _cluster_state(draft: CopyOnWrite, node: int) -> dict[str, Any] | None:
     """The writable Paxos state of the cluster of ``node``; None for an unknown node."""
-    known = draft.state["nodes"].get(str(node))
-    if known is None:
+    node_state = draft.state["nodes"].get(str(node))
+    if node_state is None:
         return None
-    key = str(known["cluster"])
+    key = str(node_state["cluster"])
     if key not in draft.state["paxos"]:
         draft.part("paxos")[key] = fresh()
     return draft.entry("paxos", key)
@@ -53,18 +58,26 @@ def _cluster_state(draft: CopyOnWrite, node: int) -> dict[str, Any] | None:
 # --- slots -----------------------------------------------------------------------------------------
 
 
-def _slot(draft: CopyOnWrite, paxos: dict[str, Any], event: TraceEvent) -> dict[str, Any] | None:
-    """The entry of the event's slot, writable, created if necessary; None if the slot is too old."""
-    number = event["s"]
+def _slot_entry(draft: CopyOnWrite, paxos: dict[str, Any], event: TraceEvent) -> dict[str, Any] | None:
+    """Find or create the writable entry of the event's slot. Returns None if the slot is too old."""
+    slot_number = event["s"]
     slots = draft.own(paxos, "slots")
     index = len(slots)
-    while index > 0 and slots[index - 1]["s"] > number:
+    while index > 0 and slots[index - 1]["s"] > slot_number:
         index -= 1
-    if index > 0 and slots[index - 1]["s"] == number:
+    if index > 0 and slots[index - 1]["s"] == slot_number:
         return draft.own(slots, index - 1)  # type: ignore[no-any-return]
     if index == 0 and len(slots) >= SLOTS_MAX:
         return None
-    entry = {"s": number, "b": [0, 0], "ts": event["ts"], "has": [], "count": 0, "tx": [], "at": {}}
+    entry = {
+        "s": slot_number,
+        "b": [0, 0],
+        "ts": event["ts"],
+        "has": [],  # the kinds of log entries in the slot
+        "count": 0,  # the number of transactions in the slot
+        "tx": [],
+        "at": {},  # the state of the slot at each node
+    }
     slots.insert(index, entry)
     if len(slots) > SLOTS_MAX:
         del slots[0]
@@ -72,30 +85,36 @@ def _slot(draft: CopyOnWrite, paxos: dict[str, Any], event: TraceEvent) -> dict[
     return draft.own(slots, index)  # type: ignore[no-any-return]
 
 
-def _slot_at_node(draft: CopyOnWrite, entry: dict[str, Any], node: int) -> dict[str, Any]:
-    """The state of a slot at ``node``, writable."""
-    at = draft.own(entry, "at")
+def _writable_slot_at_node(draft: CopyOnWrite, entry: dict[str, Any], node: int) -> dict[str, Any]:
+    """Find or create the writable state of a slot at ``node``.
+
+    ``accepted``, ``chosen`` and ``applied`` are the times at which the slot reached these stages, or 0.
+    """
+    state_by_node = draft.own(entry, "at")
     key = str(node)
-    if key not in at:
-        at[key] = {"b": [0, 0], "accepted": 0, "chosen": 0, "applied": 0}
-    return draft.own(at, key)  # type: ignore[no-any-return]
+    if key not in state_by_node:
+        state_by_node[key] = {"b": [0, 0], "accepted": 0, "chosen": 0, "applied": 0}
+    return draft.own(state_by_node, key)  # type: ignore[no-any-return]
 
 
 def accepted(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``paxos.accepted``: record that a node accepted a slot, and in which ballot."""
     paxos = _cluster_state(draft, event["n"])
-    entry = _slot(draft, paxos, event) if paxos is not None else None
+    entry = _slot_entry(draft, paxos, event) if paxos is not None else None
     if entry is None:
         return
-    cell = _slot_at_node(draft, entry, event["n"])
+    slot_at_node = _writable_slot_at_node(draft, entry, event["n"])
     ballot = list(event["b"])
-    if cell["accepted"] == 0 or ballot > cell["b"]:
-        cell["b"], cell["accepted"] = ballot, event["ts"]
+    if slot_at_node["accepted"] == 0 or ballot > slot_at_node["b"]:
+        slot_at_node["b"], slot_at_node["accepted"] = ballot, event["ts"]
     entry["b"] = max(entry["b"], ballot)
 
 
 def reached(draft: CopyOnWrite, node: int, slot: int, field: str, ts: int) -> None:
-    """Mark every slot up to ``slot`` as chosen or applied (``field``) at ``node``."""
+    """Record that every slot up to ``slot`` has reached a stage at ``node``.
+
+    ``field`` names the stage: "chosen" or "applied".
+    """
     paxos = _cluster_state(draft, node)
     if paxos is None:
         return
@@ -105,19 +124,19 @@ def reached(draft: CopyOnWrite, node: int, slot: int, field: str, ts: int) -> No
         entry = slots[index]
         if entry["s"] > slot:
             continue
-        known = entry["at"].get(key)
-        if known is not None and known[field]:
+        existing_state = entry["at"].get(key)
+        if existing_state is not None and existing_state[field]:
             return  # all lower slots are marked already
         slots = draft.own(paxos, "slots")
-        cell = _slot_at_node(draft, draft.own(slots, index), node)
-        cell[field] = ts
-        cell["chosen"] = cell["chosen"] or ts  # an applied slot is also chosen
+        slot_at_node = _writable_slot_at_node(draft, draft.own(slots, index), node)
+        slot_at_node[field] = ts
+        slot_at_node["chosen"] = slot_at_node["chosen"] or ts  # an applied slot is also chosen
 
 
 def applied(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``paxos.applied``: record the slot's contents, and mark slots up to it as applied."""
     paxos = _cluster_state(draft, event["n"])
-    entry = _slot(draft, paxos, event) if paxos is not None else None
+    entry = _slot_entry(draft, paxos, event) if paxos is not None else None
     if entry is not None and "has" in event:
         entry["has"], entry["count"] = list(event["has"]), event.get("count", 0)
     reached(draft, event["n"], event["s"], "applied", event["ts"])
@@ -126,7 +145,7 @@ def applied(draft: CopyOnWrite, event: TraceEvent) -> None:
 def holds(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``tx.apply`` and ``tx.lock``: add the transaction to its slot."""
     paxos = _cluster_state(draft, event.get("n", 0)) if "s" in event else None
-    entry = _slot(draft, paxos, event) if paxos is not None else None
+    entry = _slot_entry(draft, paxos, event) if paxos is not None else None
     if entry is not None and event["tx"] not in entry["tx"] and len(entry["tx"]) < SLOT_TX_MAX:
         entry["tx"] = [*entry["tx"], event["tx"]]
 
@@ -134,8 +153,8 @@ def holds(draft: CopyOnWrite, event: TraceEvent) -> None:
 # --- ballots ---------------------------------------------------------------------------------------
 
 
-def _view(draft: CopyOnWrite, event: TraceEvent) -> dict[str, Any] | None:
-    """The entry of the event's ballot, writable, created if necessary; None if the ballot is too old."""
+def _view_entry(draft: CopyOnWrite, event: TraceEvent) -> dict[str, Any] | None:
+    """Find or create the writable entry of the event's ballot. Returns None if the ballot is too old."""
     paxos = _cluster_state(draft, event["n"])
     if paxos is None:
         return None
@@ -149,9 +168,19 @@ def _view(draft: CopyOnWrite, event: TraceEvent) -> dict[str, Any] | None:
     if index == 0 and len(views) >= VIEWS_MAX:
         return None
     entry = {
-        "b": ballot, "n": ballot[1], "ts": event["ts"], "q": event.get("q", 0), "why": "", "since_ms": 0,
-        "silent": 0, "promised": [], "led": 0, "w": 0, "quorum": [], "again": [],
-    }  # fmt: skip
+        "b": ballot,
+        "n": ballot[1],  # the candidate
+        "ts": event["ts"],
+        "q": event.get("q", 0),  # the event's order number
+        "why": "",  # why the candidate started the election
+        "since_ms": 0,  # for how long it had not heard from the previous leader
+        "silent": 0,  # that previous leader
+        "promised": [],  # the nodes that have reported their promise
+        "led": 0,  # the time at which the candidate became leader, or 0
+        "w": 0,  # the slot up to which the log was chosen at that time
+        "quorum": [],  # the nodes whose promises made it leader
+        "again": [],  # the slots that it proposed again
+    }
     views.insert(index, entry)
     if len(views) > VIEWS_MAX:
         del views[0]
@@ -161,10 +190,10 @@ def _view(draft: CopyOnWrite, event: TraceEvent) -> dict[str, Any] | None:
 
 def ballot(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``paxos.ballot``: a node has become a candidate, or has promised a candidate's ballot."""
-    view = _view(draft, event)
+    view = _view_entry(draft, event)
     if view is None:
         return
-    if event["n"] == view["n"]:
+    if event["n"] == view["n"]:  # the event comes from the candidate
         view["ts"], view["why"] = event["ts"], event.get("why", "")
         view["since_ms"], view["silent"] = event.get("since_ms", 0), event.get("silent", 0)
         view["q"] = event.get("q", 0)
@@ -177,10 +206,10 @@ def leader(draft: CopyOnWrite, event: TraceEvent) -> None:
     candidate = event["b"][1]  # a ballot is (round, node)
     if event["leader"] != candidate:
         return
-    view = _view(draft, event)
+    view = _view_entry(draft, event)
     if view is None:
         return
-    if event["n"] == view["n"]:
+    if event["n"] == candidate:
         view["led"], view["w"] = event["ts"], event["w"]
         view["quorum"], view["again"] = list(event.get("quorum", ())), list(event.get("again", ()))
     view["led"] = view["led"] or event["ts"]
@@ -192,8 +221,11 @@ def leader(draft: CopyOnWrite, event: TraceEvent) -> None:
 def message(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``msg.send``, ``msg.recv`` and ``msg.drop`` between the nodes of a cluster.
 
-    All messages of a third-party program are stored. For this bank, only messages about slots and elections
-    are stored.
+    Of this bank's messages, only those about slots and elections are stored. A trace can also come from a
+    third-party program, whose messages are all stored.
+
+    ``m`` is the message's type and ``mid`` its id. In the stored entry, ``sent`` and ``got`` are the times of
+    sending and receipt, or 0 if not reported. ``lost`` is the reason why the message was dropped.
     """
     if event["m"] in _ELECTION_MESSAGES:
         list_name = "elections"
@@ -205,13 +237,13 @@ def message(draft: CopyOnWrite, event: TraceEvent) -> None:
     if paxos is None:
         return
     messages = draft.own(paxos, list_name)
-    index = _find(messages, event["mid"])
+    index = _index_of_message(messages, event["mid"])
     if index < 0:
         new_entry = {
             "mid": event["mid"], "m": event["m"], "n": event["n"], "to": event["to"], "s": event.get("s", 0),
             "b": list(event.get("b", (0, 0))), "sent": 0, "got": 0, "lost": "",
         }  # fmt: skip
-        new_entry |= {field: event[field] for field in _OPTIONAL_FIELDS if field in event}
+        new_entry |= {field: event[field] for field in _OPTIONAL_MESSAGE_FIELDS if field in event}
         messages.append(new_entry)
         if len(messages) > MESSAGES_MAX:
             del messages[0]
@@ -227,12 +259,12 @@ def message(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 def _is_third_party(draft: CopyOnWrite, node: int) -> bool:
     """Whether a node belongs to a third-party program. Only such nodes have names in the topology."""
-    known = draft.state["nodes"].get(str(node))
-    return known is not None and "names" in draft.state["clusters"][str(known["cluster"])]
+    node_state = draft.state["nodes"].get(str(node))
+    return node_state is not None and "names" in draft.state["clusters"][str(node_state["cluster"])]
 
 
-def _find(messages: list[dict[str, Any]], mid: str) -> int:
-    """The index of the entry for message ``mid``; -1 if neither sender nor receiver has reported it yet."""
+def _index_of_message(messages: list[dict[str, Any]], mid: str) -> int:
+    """The index of the entry for message ``mid``; -1 if it is not among the recent messages."""
     if not mid:
         return -1
     oldest_searched = max(0, len(messages) - MESSAGES_BACK)
@@ -246,7 +278,7 @@ def _find(messages: list[dict[str, Any]], mid: str) -> int:
 
 
 def status(draft: CopyOnWrite, node: dict[str, Any], ts: int) -> None:
-    """Record the progress that a node has reported in its status."""
+    """Record the progress that a node has reported. Its ``watermark`` is its last chosen slot."""
     paxos = _cluster_state(draft, node["id"])
     if paxos is None:
         return
@@ -259,5 +291,5 @@ def status(draft: CopyOnWrite, node: dict[str, Any], ts: int) -> None:
         if len(pace) > PACE_MAX:
             del pace[0]
     if pace[-1]["ts"] == period_start:
-        by_node = draft.own(draft.own(pace, len(pace) - 1), "at")
-        by_node[str(node["id"])] = [node["watermark"], node["applied"]]
+        progress_by_node = draft.own(draft.own(pace, len(pace) - 1), "at")
+        progress_by_node[str(node["id"])] = [node["watermark"], node["applied"]]

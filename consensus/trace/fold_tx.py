@@ -1,7 +1,9 @@
-"""Folds transaction events into the displayed list of recent transactions.
+"""Applies trace events about transactions to the list of recent transactions that pages show.
 
-:mod:`consensus.trace.fold` calls these handlers. *Ambient* transactions are the site's own background
-transfers, which keep an idle bank busy. :mod:`consensus.trace.events` explains the short field names.
+:mod:`consensus.trace.fold` calls these handlers. Each one changes ``draft``, a copy-on-write version of the
+state. :mod:`consensus.trace.events` explains the short field names of events.
+
+*Ambient* transactions are background transfers that the Django site sends, so that the bank is never idle.
 """
 
 from __future__ import annotations
@@ -17,48 +19,50 @@ TRANSACTIONS_MAX: Final = 100
 AMBIENT_MAX: Final = 20
 """Maximum number of ambient transactions in the list, so that they do not displace users' transactions."""
 APPLIED_MAX: Final = 16
-"""Maximum number of nodes in a transaction's ``applied``."""
-_AMBIENT_HEX: Final = AMBIENT_PREFIX.hex()
+"""Maximum number of nodes that are listed as having applied a transaction."""
+_AMBIENT_ID_PREFIX: Final = AMBIENT_PREFIX.hex()
 
 
-def _find(draft: CopyOnWrite, tx: str) -> int:
-    items = draft.state["tx"]
-    for index in range(len(items) - 1, -1, -1):
-        if items[index]["id"] == tx:
+def _index_of_transaction(draft: CopyOnWrite, tx: str) -> int:
+    entries = draft.state["tx"]
+    for index in range(len(entries) - 1, -1, -1):
+        if entries[index]["id"] == tx:
             return index
     return -1
 
 
-def _transaction(draft: CopyOnWrite, event: TraceEvent) -> dict[str, Any]:
-    """The entry of the event's transaction, writable, created if necessary."""
-    index = _find(draft, event["tx"])
+def _transaction_entry(draft: CopyOnWrite, event: TraceEvent) -> dict[str, Any]:
+    """Find or create the entry of the event's transaction. The caller may change the entry."""
+    index = _index_of_transaction(draft, event["tx"])
     if index >= 0:
         return draft.item("tx", index)
-    if event["tx"].startswith(_AMBIENT_HEX):
-        _make_room(draft)
+    if event["tx"].startswith(_AMBIENT_ID_PREFIX):
+        _make_room_for_ambient(draft)
     new_entry = {
         "id": event["tx"],
         "ts": event["ts"],
-        "from": 0,
+        "from": 0,  # the paying account
         "to": 0,
         "amt": 0,
-        "cl": 0,
-        "s": 0,
-        "b": [0, 0],
+        "cl": 0,  # the cluster
+        "s": 0,  # the slot
+        "b": [0, 0],  # the ballot
         "outcome": "",
         "why": "",
-        "ms": 0,
-        "n": 0,
-        "applied": [],
-        "q": 0,
+        "ms": 0,  # the latency of the reply
+        "n": 0,  # the node that received the transaction or replied
+        "applied": [],  # the nodes that have applied the outcome
+        "q": 0,  # the order number of one of the transaction's events
     }
     draft.push("tx", new_entry, TRANSACTIONS_MAX)
     return draft.item("tx", len(draft.state["tx"]) - 1)
 
 
-def _make_room(draft: CopyOnWrite) -> None:
-    """Drop the oldest ambient transaction if the list already holds the maximum."""
-    ambient_indexes = [i for i, entry in enumerate(draft.state["tx"]) if entry["id"].startswith(_AMBIENT_HEX)]
+def _make_room_for_ambient(draft: CopyOnWrite) -> None:
+    """Drop the oldest ambient transaction if the list already holds ``AMBIENT_MAX`` of them."""
+    ambient_indexes = [
+        i for i, entry in enumerate(draft.state["tx"]) if entry["id"].startswith(_AMBIENT_ID_PREFIX)
+    ]
     if len(ambient_indexes) >= AMBIENT_MAX:
         del draft.part("tx")[ambient_indexes[0]]
 
@@ -72,16 +76,16 @@ def _copy_details(entry: dict[str, Any], event: TraceEvent) -> None:
 
 
 def submit(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """``tx.submit``: a leader received the transaction."""
-    entry = _transaction(draft, event)
+    """Handle ``tx.submit``: a leader received the transaction."""
+    entry = _transaction_entry(draft, event)
     _copy_details(entry, event)
     entry["ts"], entry["n"], entry["q"] = event["ts"], event.get("n", 0), event.get("q", 0)
     entry["cl"] = _cluster_of(draft, event)
 
 
 def apply(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """``tx.apply``: a node applied the outcome."""
-    entry = _transaction(draft, event)
+    """Handle ``tx.apply``: a node applied the outcome."""
+    entry = _transaction_entry(draft, event)
     _copy_details(entry, event)
     entry["s"], entry["outcome"], entry["why"] = event["s"], event["outcome"], event.get("why", "")
     entry["cl"] = _cluster_of(draft, event)
@@ -93,8 +97,8 @@ def apply(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def reply(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """``tx.reply``: a node sent the outcome to the client."""
-    entry = _transaction(draft, event)
+    """Handle ``tx.reply``: a node sent the outcome to the client."""
+    entry = _transaction_entry(draft, event)
     _copy_details(entry, event)
     entry["outcome"], entry["why"], entry["ms"] = event["outcome"], event.get("why", ""), event.get("ms", 0)
     entry["n"], entry["q"] = event.get("n", 0), event.get("q", 0)
@@ -104,6 +108,7 @@ def reply(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def _cluster_of(draft: CopyOnWrite, event: TraceEvent) -> int:
+    """The cluster that the event names, or else the cluster of its node; 0 if neither is known."""
     if "cl" in event:
         return int(event["cl"])
     node = draft.state["nodes"].get(str(event.get("n", 0)))

@@ -1,7 +1,9 @@
-"""Stores the index of a recording in a file next to the recording, so that other processes can reuse it.
+"""Stores the index of a trace recording in a file next to it, so that other processes can reuse the index.
 
-The index lets :mod:`consensus.trace.blocks` seek in a recording. The file is only a cache: if it is missing,
-damaged, out of date or cannot be written, the index is built again.
+The index lets :mod:`consensus.trace.blocks` seek in a recording. The index file is only a cache. If it is
+missing, damaged or out of date, the index is built again. A failure to write it is therefore not an error.
+
+In these functions, ``file`` is the recording's file, not the index file.
 """
 
 from __future__ import annotations
@@ -34,31 +36,37 @@ def path_of(file: Path) -> Path:
 
 
 def load(file: Path, stamp: tuple[int, int], kind: type[T]) -> T | None:
-    """The value stored for ``file``; None unless it was stored with this ``stamp`` (size, mtime in ns)."""
+    """Load the index of ``file`` as a value of the type ``kind``. Returns None if there is no usable index.
+
+    ``stamp`` is the current size and modification time (in nanoseconds) of ``file``. An index that was saved
+    with a different stamp is out of date.
+    """
     try:
         data = path_of(file).read_bytes()
         stored_checksum, body = data[:CHECKSUM_BYTES], data[CHECKSUM_BYTES:]
         if stored_checksum != _checksum(body):
             return None
-        version, size, mtime_ns, value = msgspec.msgpack.decode(body, type=tuple[int, int, int, msgspec.Raw])
+        version, size, mtime_ns, raw_index = msgspec.msgpack.decode(
+            body, type=tuple[int, int, int, msgspec.Raw]
+        )
         if (version, size, mtime_ns) != (VERSION, *stamp):
             return None
-        return msgspec.msgpack.decode(value, type=kind)
+        return msgspec.msgpack.decode(raw_index, type=kind)
     except (OSError, msgspec.DecodeError):
         return None
 
 
 def save(file: Path, stamp: tuple[int, int], value: Any) -> None:
-    """Store ``value`` for the next process."""
-    temporary = path_of(file).with_suffix(f".{os.getpid()}-{threading.get_ident()}.part")
+    """Store ``value`` as the index of ``file``. ``stamp`` is the same as for :func:`load`."""
+    temporary_path = path_of(file).with_suffix(f".{os.getpid()}-{threading.get_ident()}.part")
     try:
         try:
             body = msgspec.msgpack.encode((VERSION, *stamp, value))
-            temporary.write_bytes(_checksum(body) + body)
-            if file.exists():  # the recorder may have deleted this segment by now
-                temporary.replace(path_of(file))
+            temporary_path.write_bytes(_checksum(body) + body)
+            if file.exists():  # the recorder may have deleted the file by now
+                temporary_path.replace(path_of(file))
         finally:
-            temporary.unlink(missing_ok=True)
+            temporary_path.unlink(missing_ok=True)
     except OSError as error:
         _log.info("the index of %s is not stored: %s", file.name, error)
 

@@ -1,7 +1,9 @@
 """Extracts from a Paxos message the fields that a trace shows: ballot, slot and watermark.
 
-A watermark is the slot up to which the log is known to be chosen. The sender reads the fields from the
-encoded bytes, without copying the proposed value. The receiver reads them from the decoded message.
+A watermark is the slot up to which the log is known to be chosen.
+
+The sending node has the message as encoded bytes, and reads the fields from them without copying the proposed
+value. The receiving node reads the fields from the decoded message.
 """
 
 from __future__ import annotations
@@ -17,14 +19,20 @@ from consensus.protocol.messages.base import Message
 from consensus.protocol.types import Ballot, Slot
 
 AGAIN_MAX: Final = 32
-"""Maximum number of slots that a promise's event lists in ``again`` (accepted, but not known as chosen)."""
+"""Maximum number of slots in the field ``again`` of a promise's trace event.
+
+The field lists the slots that the sender has accepted but does not know to be chosen.
+"""
 
 
 class Head(NamedTuple):
-    """The trace fields of a message.
+    """The summary of a message: the fields that a trace shows.
 
-    ``slot`` is 0 if the message is not about a single slot. ``watermark`` is 0 if the message reports no
-    chosen slots. ``more`` holds the fields that only this type of message has.
+    Attributes:
+        name: the type of the message, such as "accept".
+        slot: 0 if the message is not about a single slot.
+        watermark: 0 if the message reports no chosen slots.
+        more: the fields that only this type of message has.
     """
 
     name: str
@@ -34,14 +42,17 @@ class Head(NamedTuple):
     more: Mapping[str, Any] = MappingProxyType({})
 
     def fields(self) -> dict[str, Any]:
-        """The fields for ``msg.*`` events. The slot of a commit is its watermark."""
+        """The fields for ``msg.*`` events. For a commit or a heartbeat, the watermark serves as the slot."""
         slot = self.slot or (self.watermark if self.name in TELLS_CHOSEN else 0)
-        common = {"b": list(self.ballot), "s": slot or None, "w": self.watermark or None}
-        return {**common, **self.more}
+        common_fields = {"b": list(self.ballot), "s": slot or None, "w": self.watermark or None}
+        return {**common_fields, **self.more}
 
 
 class AcceptHead(Message, frozen=True, tag=6):
-    """The first fields of an :class:`~consensus.protocol.messages.paxos.Accept`, without its value."""
+    """The first fields of an :class:`~consensus.protocol.messages.paxos.Accept`, without its value.
+
+    It has the same type tag as ``Accept``, so an encoded ``Accept`` can be decoded as this class.
+    """
 
     ballot: Ballot
     slot: Slot
@@ -65,14 +76,14 @@ TELLS_CHOSEN: Final = frozenset(("commit", "heartbeat"))
 """Messages that have no slot field, and only report how far the log is chosen."""
 
 
-def _promise(message: paxos.Promise) -> Head:
-    unchosen_slots = [value.slot for value in message.entries if not value.chosen][:AGAIN_MAX]
+def _summarize_promise(message: paxos.Promise) -> Head:
+    unchosen_slots = [entry.slot for entry in message.entries if not entry.chosen][:AGAIN_MAX]
     return Head("promise", message.ballot, 0, message.watermark, {"again": unchosen_slots or None})
 
 
-def _new_view(message: paxos.NewViewNotice) -> Head:
-    more = {"first": message.first, "last": message.last}
-    return Head("newview", message.ballot, 0, message.watermark, more)
+def _summarize_new_view(message: paxos.NewViewNotice) -> Head:
+    reproposed_range = {"first": message.first, "last": message.last}
+    return Head("newview", message.ballot, 0, message.watermark, reproposed_range)
 
 
 _SLOT_SUMMARIZERS: Final[dict[type[Message], Callable[[Any], Head]]] = {
@@ -86,13 +97,14 @@ _ELECTION_SUMMARIZERS: Final[dict[type[Message], Callable[[Any], Head]]] = {
     paxos.PreVote: lambda m: Head("prevote", m.ballot, 0, m.watermark),
     paxos.PreVoteReply: lambda m: Head("prevote", m.ballot, 0, 0, {"granted": m.granted}),
     paxos.Prepare: lambda m: Head("prepare", m.ballot, 0, m.watermark),
-    paxos.Promise: _promise,
-    paxos.NewViewNotice: _new_view,
+    paxos.Promise: _summarize_promise,
+    paxos.NewViewNotice: _summarize_new_view,
     paxos.Nack: lambda m: Head("nack", m.ballot, 0, 0),
 }
 _SUMMARIZERS: Final = {**_SLOT_SUMMARIZERS, **_ELECTION_SUMMARIZERS}
 SLOT_KINDS: Final = frozenset(_SLOT_SUMMARIZERS)
 ELECTION_KINDS: Final = frozenset(_ELECTION_SUMMARIZERS)
+# A tag is the number that identifies the class of an encoded message.
 SLOT_TAGS: Final = frozenset(kind.__struct_config__.tag for kind in SLOT_KINDS)
 ELECTION_TAGS: Final = frozenset(kind.__struct_config__.tag for kind in ELECTION_KINDS)
 

@@ -1,12 +1,16 @@
-"""Describes events in sentences, from templates, at three levels of detail.
+"""Describes trace events in sentences, using the templates in ``sentences.json``.
 
-``static/js/narrate.js`` uses the same templates (``sentences.json``). The level ``plain`` describes the
-event, ``course`` adds its meaning, and ``paper`` adds a reference. If the last two have no template for an
-event, they use the plain sentence.
+``static/js/narrate.js`` uses the same templates. There are three levels of detail:
 
-A kind of event may have several template variants per level, and the first matching variant is used. A
-variant's ``if`` lists field values that the event must have, and its ``has`` lists fields that must not be
-empty.
+* ``plain`` says what happened.
+* ``course`` adds an explanation for students.
+* ``paper`` adds a reference to the literature.
+
+If ``course`` or ``paper`` has no template for an event, the plain sentence is used.
+
+A kind of event may have several template variants per level. The first variant whose conditions hold is used.
+The conditions are under two keys: ``if`` lists field values that the event must have, and ``has`` lists
+fields that must not be empty.
 """
 
 from __future__ import annotations
@@ -24,30 +28,34 @@ SENTENCES: Final[dict[str, Any]] = json.loads(
     (Path(__file__).parent / "sentences.json").read_text(encoding="utf-8")
 )
 _PLACEHOLDER: Final = re.compile(r"\{(\w+)\}")
-_LIST_PREFIXES: Final = {"accounts": "", "again": "", "has": "", "quorum": "n"}
-"""The fields that hold lists, each with the prefix for its elements. Any other list is a ballot."""
+_ELEMENT_PREFIX_BY_LIST_FIELD: Final = {"accounts": "", "again": "", "has": "", "quorum": "n"}
+"""The event fields that hold lists, each with the prefix for its elements: node 3 is shown as "n3".
+
+A list in any other field is a ballot.
+"""
 PLAN_CHARS: Final = 8
-"""A plan's id is shortened to this many characters."""
+"""A migration plan's id is shortened to this many characters."""
 LIST_MAX: Final = 8
+"""Maximum number of elements of a list that a sentence shows."""
 PLAIN: Final = "plain"
 """The placeholder for the plain sentence in a template of another level."""
-_ONE_DECIMAL: Final = frozenset({"ms", "since_ms"})
+_ONE_DECIMAL_FIELDS: Final = frozenset({"ms", "since_ms"})
 
 
 def narrate(event: TraceEvent, level: str = "plain") -> str | None:
     """The sentence for ``event``; None if its kind has no template.
 
     Raises:
-        KeyError: the event lacks a field of the template, so it is not valid.
+        KeyError: the event is invalid, because it lacks a field that the template needs.
     """
     templates = SENTENCES["kinds"].get(event["k"])
     if templates is None:
         return None
     fields = _template_fields(event)
-    plain = _render(templates["plain"], fields)
-    if level == "plain" or plain is None:
-        return plain
-    return _render(templates.get(level, ()), {**fields, PLAIN: plain}) or plain
+    plain_sentence = _render(templates["plain"], fields)
+    if level == "plain" or plain_sentence is None:
+        return plain_sentence
+    return _render(templates.get(level, ()), {**fields, PLAIN: plain_sentence}) or plain_sentence
 
 
 def _render(variants: Iterable[Mapping[str, Any]], fields: Mapping[str, Any]) -> str | None:
@@ -62,8 +70,9 @@ def _template_fields(event: Mapping[str, Any]) -> dict[str, Any]:
     """The event's fields, plus the computed ones that templates use."""
     fields = dict(event)
     if event["k"] == "paxos.ballot":
-        fields["own"] = event["b"][1] == event["n"]  # the reporting node is the ballot's candidate
-    if event["k"] == "ctl":
+        candidate = event["b"][1]  # a ballot is [round, node]
+        fields["own"] = candidate == event["n"]  # whether the node reports its own ballot
+    if event["k"] == "ctl":  # a control command, such as failing a node
         args = event.get("args", {})
         fields |= {"target": args.get("node"), "scenario": args.get("scenario")}
     return fields
@@ -76,16 +85,18 @@ def _applies(variant: Mapping[str, Any], fields: Mapping[str, Any]) -> bool:
 
 
 def _format_field(name: str, value: Any) -> str:
-    if name in _ONE_DECIMAL:
+    if name in _ONE_DECIMAL_FIELDS:
         return f"{value:.1f}"
-    if name in _LIST_PREFIXES:
-        more = f" and {len(value) - LIST_MAX} more" if len(value) > LIST_MAX else ""
-        return ", ".join(f"{_LIST_PREFIXES[name]}{part}" for part in value[:LIST_MAX]) + more
+    if name in _ELEMENT_PREFIX_BY_LIST_FIELD:
+        overflow_note = f" and {len(value) - LIST_MAX} more" if len(value) > LIST_MAX else ""
+        prefix = _ELEMENT_PREFIX_BY_LIST_FIELD[name]
+        return ", ".join(f"{prefix}{element}" for element in value[:LIST_MAX]) + overflow_note
     if name == "plan":
         return str(value)[:PLAN_CHARS]
-    if isinstance(value, list | tuple):
-        return f"({','.join(str(part) for part in value)})"
+    if isinstance(value, list | tuple):  # a ballot
+        return f"({','.join(str(element) for element in value)})"
     if name == PLAIN:
         return str(value)
     text = str(value)
+    # A code such as "insufficient_funds" is replaced by its phrase.
     return str(SENTENCES["words"].get(text, text))

@@ -1,11 +1,16 @@
-"""Reads recordings: a folder of segments, or one ``.ndjson`` or ``.ndjson.gz`` file.
+"""Reads recordings of trace events.
 
-A recording holds events and *keyframes*, which are snapshots of the state that the events produce. The state
-at any point is computed by folding the events after the last keyframe (:mod:`consensus.trace.fold`). ``q`` is
-an event's order number, and ``k`` is its kind.
+A recording is either one ``.ndjson`` or ``.ndjson.gz`` file, or a *ring*: a folder of files called
+*segments*, in which new segments replace the oldest ones. To seek, the reader uses *blocks*, which are runs
+of lines that can be read independently (:mod:`consensus.trace.blocks`).
 
-A recording may still be in progress, or interrupted by a crash. So an incomplete last line, or truncated gzip
-data, is treated as the end of the segment and not as an error.
+Each file starts with a header. The other lines are events and *keyframes*, which are snapshots of the state
+that the events produce. The state at any point is computed by *folding* (applying) the events that follow the
+last keyframe; see :mod:`consensus.trace.fold`. An event has an order number ``q``, a time ``ts`` and a kind
+``k``.
+
+A recording may still be in progress, or a crash may have interrupted it. An incomplete last line or truncated
+gzip data is therefore treated as the end of the file, not as an error.
 """
 
 from __future__ import annotations
@@ -48,7 +53,7 @@ class Recording:
         self._paths = sorted(path.glob(f"*{SEGMENT_SUFFIX}")) if self._is_ring else [path]
         if not self._paths or not self._paths[0].exists():
             raise TraceError(f"{path}: there is no recording")
-        header = next(_lines(self._paths[0]), None)
+        header = next(_decoded_lines(self._paths[0]), None)
         if header is None or header.get("v") != SCHEMA_VERSION or "topology" not in header:
             raise TraceError(f"{path}: does not start with a header of schema {SCHEMA_VERSION}")
         self.header = header
@@ -59,7 +64,7 @@ class Recording:
     def lines(self, paths: list[Path] | None = None) -> Iterator[dict[str, Any]]:
         """The events and keyframes in order, without headers; only from the segments ``paths``, if given."""
         for path in self._paths if paths is None else paths:
-            for line in _lines(path):
+            for line in _decoded_lines(path):
                 if "v" not in line:  # only headers have a schema version
                     yield line
 
@@ -68,7 +73,8 @@ class Recording:
     ) -> Iterator[TraceEvent]:
         """The events with ``first <= q <= last``, limited to ``kinds`` if that is given."""
         for line in self.lines():
-            if "state" in line or line["q"] < first:
+            is_keyframe = "state" in line
+            if is_keyframe or line["q"] < first:
                 continue
             if last is not None and line["q"] > last:
                 return
@@ -79,47 +85,53 @@ class Recording:
         return [Block(path) for path in self._paths] if self._is_ring else blocks.blocks_of(self._paths[0])
 
     def _blocks_from(self, ts: int, q: int = -1) -> Sequence[Block]:
-        """The last block that starts at or before time ``ts`` or number ``q``, and all later blocks.
+        """The last block that starts at or before time ``ts`` or event ``q``, and all later blocks.
 
         Pass -1 for the criterion that should not apply.
         """
         all_blocks = self._blocks()
-        first, beyond = 0, len(all_blocks)
-        while beyond - first > 1:
-            middle = (first + beyond) // 2
-            start = blocks.opened(all_blocks[middle]).start
-            if start is not None and (start.ts <= ts or start.q <= q):
-                first = middle
+        # Binary search: the wanted block's index is at least `low` and less than `high`.
+        low, high = 0, len(all_blocks)
+        while high - low > 1:
+            middle = (low + high) // 2
+            block_start = blocks.opened(all_blocks[middle]).start
+            if block_start is not None and (block_start.ts <= ts or block_start.q <= q):
+                low = middle
             else:
-                beyond = middle
-        return all_blocks[first:]
+                high = middle
+        return all_blocks[low:]
 
     def between(self, first: int, last: int, kinds: Collection[str] | None = None) -> Iterator[TraceEvent]:
         """The events from time ``first`` to ``last`` (UTC microseconds), limited to ``kinds`` if given.
 
-        An event's time here is the highest ``ts`` up to that event. The clocks of nodes differ slightly, and
-        a seek needs times that never decrease.
+        A seek needs times that never decrease, but the clocks of nodes differ slightly. For this search, the
+        time of an event is therefore the highest ``ts`` among that event and all events before it.
         """
         for _, raw in self.raw_between(first, last, kinds):
-            yield _decoded(raw)
+            yield _decode_line(raw)
 
     def raw_between(
         self, first: int, last: int, kinds: Collection[str] | None = None, after: int = 0
     ) -> Iterator[tuple[int, bytes]]:
         """Like :meth:`between`, but yield (order number, JSON line), for order numbers above ``after``."""
-        for line, raw in self._lines_for_kinds(self._blocks_from(first - 1, after), kinds):
+        for line, raw in self._lines_for_kinds(self._blocks_from(ts=first - 1, q=after), kinds):
             if line.ts > last:
                 return
+            # Only events have a kind `k`; headers and keyframes do not.
             if line.ts >= first and line.q > after and line.k and (kinds is None or line.k in kinds):
                 yield line.q, raw
 
     def _lines_for_kinds(
-        self, selected: Sequence[Block], kinds: Collection[str] | None
+        self, selected_blocks: Sequence[Block], kinds: Collection[str] | None
     ) -> Iterator[tuple[Line, bytes]]:
-        """The lines of the given blocks. A block is not read if its cached digest holds all wanted events."""
-        for block in selected:
+        """Lines of the given blocks, including at least all events of ``kinds``.
+
+        A block's *digest* is a cached summary that holds its events of rare kinds. If only such kinds are
+        wanted, the events come from the digest, and the block is not read.
+        """
+        for block in selected_blocks:
             # The newest segment may still grow, so it has no digest.
-            if kinds is None or (self._is_ring and block is selected[-1]):
+            if kinds is None or (self._is_ring and block is selected_blocks[-1]):
                 yield from blocks.read(block)
                 continue
             digest = blocks.digest_of(block)
@@ -127,18 +139,18 @@ class Recording:
             yield from digest.rare if wants_only_rare_kinds else blocks.read(block)
 
     def having(self, part: bytes, after: int = 0, quiet: int | None = None) -> Iterator[TraceEvent]:
-        """The events with ``q > after`` whose line contains ``part``, in order.
+        """The events with ``q > after`` whose line contains the bytes ``part``, in order.
 
-        Other lines are not decoded. If ``quiet`` is given, the search stops once that many lines have passed
-        since the last match.
+        Other lines are not decoded. ``quiet`` limits the search: after a match, it stops when that many
+        lines in a row do not match.
         """
         lines_since_match = 0
         has_matched = False
-        for block in self._blocks_from(-1, after):
+        for block in self._blocks_from(ts=-1, q=after):
             for raw in blocks.raw(block):
                 lines_since_match += 1
                 if part in raw:
-                    line = _decoded(raw)
+                    line = _decode_line(raw)
                     if "k" in line and line["q"] > after:
                         has_matched, lines_since_match = True, 0
                         yield line
@@ -146,12 +158,12 @@ class Recording:
                     return
 
     def state_at_time(self, at: int) -> State:
-        """The state at ``at`` (UTC microseconds), folded from the last keyframe before it.
+        """The state at the time ``at`` (UTC microseconds), folded from the last keyframe before it.
 
         Raises:
             TraceError: the recording starts later.
         """
-        return self._state("ts", at, from_start=at >= self.header["t0"])
+        return self._compute_state("ts", at, may_start_at_header=at >= self.header["t0"])
 
     def state_at(self, q: int) -> State:
         """The state after the event ``q``, folded from the last keyframe before it.
@@ -159,84 +171,98 @@ class Recording:
         Raises:
             TraceError: the recording starts after ``q``.
         """
-        return self._state("q", q, from_start=True)
+        return self._compute_state("q", q, may_start_at_header=True)
 
-    def _state(self, name: str, value: int, *, from_start: bool) -> State:
-        """The state after the last line whose field ``name`` is not above ``value``."""
-        state = folding.begin(self.header) if from_start and not self.header["truncated"] else None
-        pending: list[bytes] = []
-        for block in self._blocks_for_state(name, value):
-            # `block.folded` caches the state at the block's start: an empty list until that is computed,
-            # or None if the block has no cache.
+    def _compute_state(self, field: str, limit: int, *, may_start_at_header: bool) -> State:
+        """The state after the last line whose ``field`` ("ts" or "q") is at most ``limit``.
+
+        ``may_start_at_header`` is false if the wanted point is earlier than the header's start time ``t0``.
+        """
+        state = folding.begin(self.header) if may_start_at_header and not self.header["truncated"] else None
+        pending_events: list[bytes] = []
+        for block in self._blocks_for_state(field, limit):
+            # `block.folded` is a list that caches the compressed state at the block's start. The list is
+            # empty until that state has been computed. A block without a cache has None instead.
             if block.folded:
-                state, pending = _decode(zlib.decompress(block.folded[0])), []
+                state, pending_events = _decode(zlib.decompress(block.folded[0])), []
             elif block.folded is not None and state is not None:
-                state, pending = _folded(state, pending), []
+                state, pending_events = _fold_raw_events(state, pending_events), []
                 block.folded.append(zlib.compress(_encode(state), 1))
             for line, raw in blocks.read(block):
-                if getattr(line, name) > value:
-                    return _folded(state, pending)
+                if getattr(line, field) > limit:
+                    return _fold_raw_events(state, pending_events)
                 if line.k:  # an event
-                    pending.append(raw)
-                elif not line.v:  # not a header either, so a keyframe
-                    state, pending = _decoded(raw)["state"], []
-                if state is not None and len(pending) >= PENDING_MAX:
-                    state, pending = _folded(state, pending), []
-        return _folded(state, pending)
+                    pending_events.append(raw)
+                elif not line.v:  # a keyframe, because a header would have a schema version `v`
+                    state, pending_events = _decode_line(raw)["state"], []
+                if state is not None and len(pending_events) >= PENDING_MAX:
+                    state, pending_events = _fold_raw_events(state, pending_events), []
+        return _fold_raw_events(state, pending_events)
 
-    def _blocks_for_state(self, name: str, value: int) -> Sequence[Block]:
-        """The blocks to read for the state at which the field ``name`` reaches ``value``.
+    def _blocks_for_state(self, field: str, limit: int) -> Sequence[Block]:
+        """The blocks to read in order to compute the state at the point where ``field`` reaches ``limit``.
 
         Reading starts at the last block with a keyframe or a cached state at or before that point. If there
         is no such block, it starts at the first one.
         """
         all_blocks = self._blocks()
-        later_blocks = self._blocks_from(value) if name == "ts" else self._blocks_from(-1, value)
-        first = len(all_blocks) - len(later_blocks)
-        while first and not all_blocks[first].folded:
-            keyframe = blocks.opened(all_blocks[first]).keyframe
-            if keyframe is not None and getattr(keyframe, name) <= value:
+        later_blocks = self._blocks_from(limit) if field == "ts" else self._blocks_from(ts=-1, q=limit)
+        first_index = len(all_blocks) - len(later_blocks)
+        while first_index and not all_blocks[first_index].folded:
+            keyframe = blocks.opened(all_blocks[first_index]).keyframe
+            if keyframe is not None and getattr(keyframe, field) <= limit:
                 break
-            first -= 1
-        return all_blocks[first:]
+            first_index -= 1
+        return all_blocks[first_index:]
 
     def raw(self) -> Iterator[bytes]:
-        """The lines of all events and keyframes in order, without headers."""
+        """The undecoded lines of all events and keyframes in order, without headers."""
         for path in self._paths:
             for line, raw in blocks.read(Block(path)):
-                if not line.v:
+                if not line.v:  # only headers have a schema version
                     yield raw + b"\n"
 
     def span(self) -> tuple[int, int, int, int]:
-        """The first and last time (UTC microseconds), and the first and last order number."""
-        first = next(self.lines(), None)
-        last = blocks.end_of(self._paths[-1])
-        start = self.header["t0"] if first is None or not self.header["truncated"] else first["ts"]
-        first_q = 0 if first is None else first["q"]
-        return start, max(last.ts, start), first_q, last.q
+        """Return (first time, last time, first order number, last order number).
+
+        The times are in UTC microseconds.
+        """
+        first_line = next(self.lines(), None)
+        end_position = blocks.end_of(self._paths[-1])
+        if first_line is not None and self.header["truncated"]:
+            start_ts = first_line["ts"]
+        else:
+            start_ts = self.header["t0"]
+        first_q = 0 if first_line is None else first_line["q"]
+        return start_ts, max(end_position.ts, start_ts), first_q, end_position.q
 
     def stamp(self) -> tuple[str, str, int, int]:
         """A value that changes whenever :meth:`span` may change, because segments grow or are dropped."""
-        last = self._paths[-1].stat()
-        return self._paths[0].name, self._paths[-1].name, last.st_size, last.st_mtime_ns
+        newest_file_stat = self._paths[-1].stat()
+        return (
+            self._paths[0].name,
+            self._paths[-1].name,
+            newest_file_stat.st_size,
+            newest_file_stat.st_mtime_ns,
+        )
 
 
 _decode: Final = msgspec.json.Decoder(dict[str, Any]).decode
 _encode: Final = msgspec.json.Encoder().encode
 
 
-def _lines(path: Path) -> Iterator[dict[str, Any]]:
-    return map(_decoded, blocks.raw(Block(path)))
+def _decoded_lines(path: Path) -> Iterator[dict[str, Any]]:
+    return map(_decode_line, blocks.raw(Block(path)))
 
 
-def _decoded(raw: bytes) -> dict[str, Any]:
+def _decode_line(raw: bytes) -> dict[str, Any]:
     try:
         return _decode(raw)
     except msgspec.DecodeError as error:
         raise blocks.malformed(error) from error
 
 
-def _folded(state: State | None, events: list[bytes]) -> State:
+def _fold_raw_events(state: State | None, events: list[bytes]) -> State:
     if state is None:
         raise TraceError("the time is before the start of the recording")
-    return folding.fold_all(state, list(map(_decoded, events)))
+    return folding.fold_all(state, list(map(_decode_line, events)))

@@ -1,8 +1,13 @@
-"""Records a run's trace events in a folder, as a ring of gzipped segment files with one JSON value per line.
+"""Records a run's trace events in a folder.
 
-Every segment starts with the header and a *keyframe*, a snapshot of the state that the events so far have
-produced. When the ring is full, the oldest segments are dropped, and the keyframes keep the rest readable.
-Calls block on the disk; the site makes them from a thread, one at a time.
+The folder is a *ring* of *segments*: gzipped files with one JSON value per line. When the ring reaches its
+size limit, the oldest segments are deleted.
+
+Every segment starts with the recording's header and a *keyframe*, a snapshot of the state that the events so
+far have produced. A segment can therefore be read without the ones before it. Computing the state from events
+is called *folding* (:mod:`consensus.trace.fold`).
+
+The methods block on disk I/O. The Django site calls them from a thread, one call at a time.
 """
 
 from __future__ import annotations
@@ -25,7 +30,7 @@ SEGMENT_SUFFIX: Final = ".ndjson.gz"
 SEGMENT_BYTES: Final = 4 << 20
 RING_BYTES: Final = 64 << 20
 KEYFRAME_EVENTS: Final = 5_000
-"""Number of events between two keyframes, and so the most that a reader must replay after a seek."""
+"""Number of events between two keyframes. A reader replays at most this many events after a seek."""
 
 _encode: Final = msgspec.json.Encoder().encode
 _encode_lines: Final = msgspec.json.Encoder().encode_lines
@@ -70,26 +75,26 @@ class Recorder:
             raise FileExistsError(f"{folder} contains a recording already; choose an empty folder")
         self.folder = folder
         self._state = folding.begin(header)
-        self._unfolded: list[TraceEvent] = []
+        self._unfolded_events: list[TraceEvent] = []
         self._header = dict(header)
         self._segment_bytes = segment_bytes
         self._ring_bytes = ring_bytes
         self._keyframe_events = keyframe_events
         self._segment_number = 0
-        self._since_keyframe = 0
+        self._events_since_keyframe = 0
         self._bytes_in_segment = 0
-        self._files = ExitStack()
+        self._open_files = ExitStack()
         self._file: gzip.GzipFile | None = None
         self._open_segment()
 
     def write(self, events: Iterable[TraceEvent]) -> None:
-        """Append events, which must have their ``q``, in order. Readers of the folder then see them."""
+        """Append events in order, and flush them for readers. Each event must have its order number ``q``."""
         for event in events:
             assert "q" in event, "events are numbered before they are recorded"
             self._write_line(event)
-            self._since_keyframe += 1
-            self._unfolded.append(event)
-            self._roll_or_keyframe()
+            self._events_since_keyframe += 1
+            self._unfolded_events.append(event)
+            self._start_segment_or_keyframe_if_due()
         self._flush()
 
     def write_lines(self, lines: bytes, count: int, state: State) -> None:
@@ -98,27 +103,31 @@ class Recorder:
         ``state`` is the state after these events.
         """
         self._append(lines)
-        self._since_keyframe += count
-        self._state, self._unfolded = state, []
-        self._roll_or_keyframe()
+        self._events_since_keyframe += count
+        self._state, self._unfolded_events = state, []
+        self._start_segment_or_keyframe_if_due()
         self._flush()
 
-    def _roll_or_keyframe(self) -> None:
-        """Start another segment or write a keyframe if it is due."""
+    def _start_segment_or_keyframe_if_due(self) -> None:
+        """Start a new segment if this one is full. Otherwise, write a keyframe if one is due."""
         if self._bytes_in_segment >= self._segment_bytes:
             self._close_segment()
-            # Index the finished segment now, so that a page can find its rare events without reading it.
+            # Compute the finished segment's digest (a stored summary) now. With the digest, a reader can find
+            # events of rare kinds without reading the segment.
             blocks.digest_of(blocks.Block(self.folder / _segment_name(self._segment_number)))
             self._open_segment()
-        elif self._since_keyframe >= self._keyframe_events:
+        elif self._events_since_keyframe >= self._keyframe_events:
             self._write_keyframe()
 
     @property
     def state(self) -> State:
-        """The state after all written events. It is computed lazily, because folding in bulk copies less."""
-        if self._unfolded:
-            self._state = folding.fold_all(self._state, self._unfolded)
-            self._unfolded = []
+        """The state after all written events.
+
+        It is computed only on demand, because folding many events together needs fewer copies of the state.
+        """
+        if self._unfolded_events:
+            self._state = folding.fold_all(self._state, self._unfolded_events)
+            self._unfolded_events = []
         return self._state
 
     def resync(self, state: State) -> None:
@@ -126,7 +135,7 @@ class Recorder:
 
         Call this when events were skipped, to correct the recorded state.
         """
-        self._unfolded = []
+        self._unfolded_events = []
         self._state = state
         self._write_keyframe()
 
@@ -149,34 +158,37 @@ class Recorder:
     def _write_keyframe(self) -> None:
         state = self.state
         self._write_line({"q": state["q"], "ts": state["ts"], "state": state})
-        self._since_keyframe = 0
+        self._events_since_keyframe = 0
 
     def _open_segment(self) -> None:
         self._segment_number += 1
         path = self.folder / _segment_name(self._segment_number)
-        raw = self._files.enter_context(path.open("xb"))
-        self._file = self._files.enter_context(
-            gzip.GzipFile(fileobj=raw, mode="wb", compresslevel=3, mtime=0)
+        raw_file = self._open_files.enter_context(path.open("xb"))
+        self._file = self._open_files.enter_context(
+            gzip.GzipFile(fileobj=raw_file, mode="wb", compresslevel=3, mtime=0)
         )
         self._bytes_in_segment = 0
-        self._header["truncated"] = self._trim()
+        self._header["truncated"] = self._drop_oldest_segments()
         self._write_line(self._header)
         self._write_keyframe()
 
     def _close_segment(self) -> None:
-        self._files.close()
+        self._open_files.close()
         self._file = None
 
-    def _trim(self) -> bool:
-        """Drop the oldest segments until the rest fit the limit. Returns whether any was ever dropped."""
+    def _drop_oldest_segments(self) -> bool:
+        """Drop the oldest segments until the rest fit the limit.
+
+        Returns whether the recording has lost its first segment, now or earlier.
+        """
         segments = sorted(self.folder.glob(f"*{SEGMENT_SUFFIX}"))
         sizes = [os.path.getsize(path) for path in segments]
-        total = sum(sizes)
+        total_bytes = sum(sizes)
         for path, size in zip(segments[:-1], sizes[:-1], strict=True):
-            if total <= self._ring_bytes:
+            if total_bytes <= self._ring_bytes:
                 break
             path.unlink()
             index_file.forget(path)
-            total -= size
-        oldest = min(self.folder.glob(f"*{SEGMENT_SUFFIX}"))
-        return oldest.name != _segment_name(1)
+            total_bytes -= size
+        oldest_segment = min(self.folder.glob(f"*{SEGMENT_SUFFIX}"))
+        return oldest_segment.name != _segment_name(1)

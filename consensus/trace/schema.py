@@ -1,9 +1,9 @@
-"""Schema v1 with exact types and limits, for uploaded recordings.
+"""Checks uploaded trace recordings against exact types and limits (trace schema v1).
 
-:data:`~consensus.trace.events.KINDS` gives the fields of each kind with rough types such as "list", which is
-enough for the events that this program writes. Pages and exports rely on more, for example that list elements
-are numbers or that a name is one line. Uploaded files may violate that, so they are checked against this
-schema.
+:data:`~consensus.trace.events.KINDS` lists the fields of each kind of event with *rough* types such as
+"list". That is enough for the events that this program writes. However, pages and exports make further
+assumptions, for example that list elements are numbers or that a name is one line. An uploaded file may break
+these assumptions, so it is also checked against the exact types in this module.
 """
 
 from __future__ import annotations
@@ -16,39 +16,43 @@ from msgspec import UNSET, Meta, Struct, UnsetType
 from consensus.trace.events import COMMON, KINDS, NODE_STATUS
 
 YEAR_10000_US: Final = 253_402_300_800_000_000
+"""The start of the year 10000 in UTC microseconds. Python's ``datetime`` ends there."""
 WORD_CHARS_MAX: Final = 300
 TEXT_CHARS_MAX: Final = 20_000
 
-_LINE: Final = r"^[^\x00-\x1f\x7f-\x9f\u2028\u2029]*\Z"
-_PATH: Final = r"^/(?![/\\])[!-~]*\Z"
-_DIGITS: Final = r"^[0-9]{1,19}\Z"
-_DESCRIPTIONS: Final = {
-    _LINE: "in one line, without control characters",
-    _PATH: "that is an address of this site",
-    _DIGITS: "of digits",
+_LINE_PATTERN: Final = r"^[^\x00-\x1f\x7f-\x9f\u2028\u2029]*\Z"
+# Printable ASCII after one slash. A browser would read a second slash or a backslash as the start of a host.
+_PATH_PATTERN: Final = r"^/(?![/\\])[!-~]*\Z"
+_DIGITS_PATTERN: Final = r"^[0-9]{1,19}\Z"
+_DESCRIPTION_BY_PATTERN: Final = {
+    _LINE_PATTERN: "in one line, without control characters",
+    _PATH_PATTERN: "that is an address of this site",
+    _DIGITS_PATTERN: "of digits",
 }
+"""Phrases that replace the regular expressions in error messages, after the words "expected `str`"."""
 
 Int = Annotated[int, Meta(ge=-(2**63), le=2**63 - 1)]
 Time = Annotated[int, Meta(ge=0, lt=YEAR_10000_US)]
-Word = Annotated[str, Meta(max_length=WORD_CHARS_MAX, pattern=_LINE)]
+Word = Annotated[str, Meta(max_length=WORD_CHARS_MAX, pattern=_LINE_PATTERN)]
 """A name or an id: one line."""
 Text = Annotated[str, Meta(max_length=TEXT_CHARS_MAX)]
 """Human-readable text; it may have several lines."""
-Path = Annotated[str, Meta(max_length=WORD_CHARS_MAX, pattern=_PATH)]
+Path = Annotated[str, Meta(max_length=WORD_CHARS_MAX, pattern=_PATH_PATTERN)]
 """The URL path of a page of this site."""
-Digits = Annotated[str, Meta(pattern=_DIGITS)]
+Digits = Annotated[str, Meta(pattern=_DIGITS_PATTERN)]
 """A number as the key of a JSON object."""
 Number = Int | float
 Ballot = tuple[Int, Int]
 Counts = dict[Word, Int]
 Bins = dict[Digits, Int]
-"""Counts by the number of a histogram's bin, or by account."""
+"""Counts whose keys are numbers: the index of a histogram's bin, or an account."""
 
 
-class Members(Struct):
-    """A cluster in the topology of a header. ``names`` is set if its nodes are external programs.
+class TopologyCluster(Struct):
+    """A cluster, as a recording's header describes it.
 
-    ``first`` and ``last`` are the ends of its initial range of accounts.
+    ``first`` and ``last`` are the bounds of its initial range of accounts. ``names`` holds the names of its
+    nodes, and is present only if they belong to a third-party program.
     """
 
     id: Int
@@ -59,11 +63,14 @@ class Members(Struct):
 
 
 class Topology(Struct):
-    clusters: list[Members]
+    clusters: list[TopologyCluster]
 
 
 class Header(Struct):
-    """The first line of a recording. ``sampling`` is not checked, because no code reads it."""
+    """The first line of a recording; :func:`consensus.trace.events.header` explains the fields.
+
+    A header also has the field ``sampling``, which is not checked because no code reads it.
+    """
 
     run: Word
     src: Word
@@ -74,8 +81,8 @@ class Header(Struct):
     truncated: bool
 
 
-class Status(Struct):
-    """The status of a node in an ``agg`` event. Each field may be missing or null."""
+class NodeStatus(Struct):
+    """The status of a node in an ``agg`` (aggregated counts) event. Each field may be missing or null."""
 
     role: Word | None = None
     state: Word | None = None
@@ -90,7 +97,7 @@ class Status(Struct):
     in_flight: Int | None = None
 
 
-class Link(Struct):
+class LinkFault(Struct):
     """A link fault in the arguments of the command ``link``."""
 
     source: Int
@@ -101,13 +108,13 @@ class Link(Struct):
 
 
 class Arguments(Struct):
-    """The arguments of a command (a ``ctl`` event).
+    """The arguments of a control command, in a ``ctl`` event.
 
     Unlisted arguments are allowed, because no code reads them.
     """
 
     node: Int | UnsetType = UNSET
-    links: list[Link] | UnsetType = UNSET
+    links: list[LinkFault] | UnsetType = UNSET
 
 
 _TYPE_BY_ROUGH_TYPE: Final[dict[str, Any]] = {
@@ -141,7 +148,7 @@ _STRICTER_TYPES: Final[dict[tuple[str, str], Any]] = {
     ("list", "moves"): list[list[Int]],
     ("list", "topk"): list[tuple[Int, Int]],
     ("map", "links"): dict[Word, Counts],
-    ("map", "nodes"): dict[Digits, Status],
+    ("map", "nodes"): dict[Digits, NodeStatus],
     ("map", "hist"): Bins,
     ("map", "heat"): Bins,
     ("map", "args"): Arguments,
@@ -149,29 +156,31 @@ _STRICTER_TYPES: Final[dict[tuple[str, str], Any]] = {
 """Stricter types for some fields, keyed by (rough type, field name)."""
 
 
-def _struct_for(kind: str) -> type[Struct]:
+def _build_event_struct(kind: str) -> type[Struct]:
+    """Define a struct with the exact types of the fields of one kind of event."""
     required, optional = KINDS[kind].required, {**COMMON, **KINDS[kind].optional}
     fields: list[Any] = [(name, _exact_type(required[name], name)) for name in required]
     fields += [
-        (name, _exact_type(rough, name) | UnsetType, UNSET)
-        for name, rough in optional.items()
+        (name, _exact_type(rough_type, name) | UnsetType, UNSET)
+        for name, rough_type in optional.items()
         if name not in required
     ]
     return msgspec.defstruct(kind.replace(".", "_"), fields, kw_only=True)
 
 
-def _exact_type(rough: str, name: str) -> Any:
-    return _STRICTER_TYPES.get((rough, name), _TYPE_BY_ROUGH_TYPE[rough])
+def _exact_type(rough_type: str, name: str) -> Any:
+    return _STRICTER_TYPES.get((rough_type, name), _TYPE_BY_ROUGH_TYPE[rough_type])
 
 
-assert set(NODE_STATUS) == set(Status.__struct_fields__)
-EVENTS: Final[dict[str, type[Struct]]] = {kind: _struct_for(kind) for kind in KINDS}
+assert set(NODE_STATUS) == set(NodeStatus.__struct_fields__)
+EVENTS: Final[dict[str, type[Struct]]] = {kind: _build_event_struct(kind) for kind in KINDS}
+"""The exact schema of each kind of event."""
 
 
 def exact_schema_problems(event: dict[str, Any]) -> list[str]:
-    """Check an event against the exact schema. Returns its first violation, or an empty list.
+    """Check an event against the exact schema. Returns a list with the first violation, or an empty list.
 
-    The event must have passed :func:`~consensus.trace.events.problems`.
+    Call this only for an event in which :func:`~consensus.trace.events.problems` has found nothing.
     """
     return mismatch(event, EVENTS[event["k"]])
 
@@ -181,9 +190,10 @@ def mismatch(value: Any, schema: Any) -> list[str]:
     try:
         msgspec.convert(value, schema)
     except msgspec.ValidationError as error:
-        text, _, place = str(error).partition(" - at `$")
-        for pattern, description in _DESCRIPTIONS.items():
-            text = text.replace(f"matching regex {pattern!r}", description)
-        field_path = place.strip("`.") or "it"  # "it" stands for the value as a whole
-        return [f"{field_path}: {text[:1].lower()}{text[1:]}"]
+        # msgspec's message looks like "Expected `int`, got `str` - at `$.links[0].source`".
+        error_text, _, error_location = str(error).partition(" - at `$")
+        for pattern, description in _DESCRIPTION_BY_PATTERN.items():
+            error_text = error_text.replace(f"matching regex {pattern!r}", description)
+        field_path = error_location.strip("`.") or "it"  # "it" stands for the value as a whole
+        return [f"{field_path}: {error_text[:1].lower()}{error_text[1:]}"]
     return []

@@ -1,8 +1,13 @@
 """The exact types of the state in a keyframe, for validating uploaded recordings.
 
-A keyframe is a snapshot of the state that :mod:`consensus.trace.fold` computes from events. A truncated
-recording starts with a keyframe. That keyframe cannot be recomputed from events, so it must be validated
-before pages show it. :mod:`consensus.trace.events` explains the short field names.
+A keyframe is a snapshot of the state that :mod:`consensus.trace.fold` computes from events. If the oldest
+events of a recording were deleted, its first keyframe cannot be recomputed from events. That keyframe must
+therefore be validated before pages show it.
+
+The most common short field names are ``n`` (node), ``b`` (ballot), ``s`` (slot), ``ts`` (time) and ``q`` (an
+event's order number). A ``watermark``, or ``w``, is the slot up to which the log is chosen. Of the imported
+types, ``Word`` is one line of text, ``Digits`` is a number used as a JSON key, and ``Bins`` holds counts
+under such keys.
 """
 
 from __future__ import annotations
@@ -17,6 +22,8 @@ Ints = list[Int]
 
 
 class Election(Struct):
+    """An election in progress, with the candidate ``n``."""
+
     n: Int
     b: Ballot
     ts: Time
@@ -25,17 +32,19 @@ class Election(Struct):
 class Cluster(Struct):
     id: Int
     nodes: Ints
-    first: Int
+    first: Int  # `first` and `last` bound the cluster's initial range of accounts
     last: Int
     leader: Int
     ballot: Ballot
     watermark: Int
-    elections: Int
+    elections: Int  # the number of changes of leader
     election: Election | None
-    names: dict[Digits, Word] | UnsetType = UNSET
+    names: dict[Digits, Word] | UnsetType = UNSET  # the node names of a third-party program
 
 
 class Timer(Struct):
+    """A timer of a node. ``is`` holds its state: "set", "fired" or "cancelled"."""
+
     is_: Word = field(name="is")
     ts: Time
     due: Int
@@ -44,7 +53,7 @@ class Timer(Struct):
 class Node(Struct):
     id: Int
     cluster: Int
-    up: Word
+    up: Word  # the state of the process, such as "up", "failed" or "down"
     role: Word
     ballot: Ballot
     leader: Int
@@ -52,32 +61,32 @@ class Node(Struct):
     applied: Int
     proposed: Int
     checkpoint: Int
-    lag: Number
+    lag: Number  # the number of chosen slots that the node has yet to apply
     queue: Int
     in_flight: Int
     ts: Time
     timers: dict[Word, Timer] = {}
 
 
-class Messages(Struct):
+class LinkTraffic(Struct):
     """The messages of one link in one time window; ``m`` counts them by type."""
 
     m: Counts
-    window: Number
+    window: Number  # in milliseconds
     ts: Time
 
 
-class Cut(Struct):
+class LinkFault(Struct):
     """A faulty link from node ``a`` to node ``b``."""
 
     a: Int
     b: Int
     delay: Number
     loss: Number
-    what: Text = ""
+    what: Text = ""  # a description of the fault
 
 
-class Second(Struct):
+class SecondStatistics(Struct):
     """The counts and the latency histogram of one second."""
 
     ts: Time
@@ -93,25 +102,29 @@ class Transaction(Struct):
     ts: Time
     from_: Int = field(name="from")
     to: Int
-    amt: Int
-    cl: Int
+    amt: Int  # the amount
+    cl: Int  # the cluster
     s: Int
     b: Ballot
     outcome: Word
     why: Text
-    ms: Number | None
+    ms: Number | None  # the latency of the reply
     n: Int
-    applied: Ints
+    applied: Ints  # the nodes that have applied the outcome
     q: Int
 
 
 class Check(Struct):
+    """The latest result of a correctness check."""
+
     ok: bool
     detail: Text
     ts: Time
 
 
 class Experiment(Struct):
+    """A running scenario, benchmark or other experiment. ``path`` is the URL path of its page."""
+
     what: Text
     title: Text
     path: Path
@@ -126,8 +139,8 @@ class Ambient(Struct):
     why: Text
 
 
-class Cell(Struct):
-    """The state of a slot at one node."""
+class SlotAtNode(Struct):
+    """The state of a slot at one node: the times at which it reached each stage, or 0."""
 
     b: Ballot
     accepted: Int
@@ -139,10 +152,10 @@ class Slot(Struct):
     s: Int
     b: Ballot
     ts: Time
-    has: list[Word]
-    count: Int
+    has: list[Word]  # the kinds of log entries in the slot
+    count: Int  # the number of transactions in the slot
     tx: list[Word]
-    at: dict[Digits, Cell]
+    at: dict[Digits, SlotAtNode]  # by node
 
 
 class View(Struct):
@@ -153,21 +166,25 @@ class View(Struct):
     ts: Time
     q: Int
     why: Text
-    since_ms: Number
-    silent: Int
+    since_ms: Number  # for how long the candidate had not heard from the previous leader
+    silent: Int  # that previous leader
     promised: Ints
     led: Int
     w: Int
     quorum: Ints
-    again: Ints
+    again: Ints  # the slots that the new leader proposed again
 
 
 class Message(Struct):
-    """A message between nodes. ``sent`` and ``got`` are times, or 0; ``lost`` is why it was dropped."""
+    """A message between nodes.
 
-    mid: Word
-    m: Word
-    n: Int
+    ``sent`` and ``got`` are the times of sending and receipt, or 0 if not reported. ``lost`` is the reason
+    why the message was dropped.
+    """
+
+    mid: Word  # the message's id
+    m: Word  # the message's type
+    n: Int  # the sender
     to: Int
     s: Int
     b: Ballot
@@ -175,11 +192,11 @@ class Message(Struct):
     got: Int
     lost: Text
     w: Int = 0
-    again: Ints = []
-    first: Int = 0
+    again: Ints = []  # in a promise: the slots that are accepted but not known to be chosen
+    first: Int = 0  # `first` and `last` bound the slots that a new leader proposes again
     last: Int = 0
-    granted: bool = False
-    body: Text = ""
+    granted: bool = False  # the answer to a pre-vote
+    body: Text = ""  # the text of a third-party program's message
 
 
 class Pace(Struct):
@@ -190,10 +207,12 @@ class Pace(Struct):
 
 
 class Paxos(Struct):
+    """The recent Paxos activity of one cluster."""
+
     slots: list[Slot]
     views: list[View]
-    messages: list[Message]
-    elections: list[Message]
+    messages: list[Message]  # the messages about slots
+    elections: list[Message]  # the messages of elections
     pace: list[Pace]
 
 
@@ -203,13 +222,15 @@ class Plan(Struct):
     plan: Word
     state: Word
     batch: Int
-    chunks: Int
+    chunks: Int  # the number of parts of batches that were copied
     flips: Int
     why: Text
     ts: Time
 
 
 class Batch(Struct):
+    """Accounts that migrate together between two clusters. ``is`` holds the state of the batch."""
+
     plan: Word
     batch: Int
     from_: Int = field(name="from")
@@ -228,17 +249,17 @@ class Heat(Struct):
 
 
 class Partitioner(Struct):
-    """The partitioner's progress. All fields are absent before its first run."""
+    """The progress of the partitioner, which computes migration plans. It is empty before the first run."""
 
     plan: Word = ""
     level: Int = 0
     moved: Int = 0
-    km1: Int = 0
+    km1: Int = 0  # the cost of the partition, to which a transaction that spans k clusters adds k - 1
     imbalance: Number = 0
     vertices: Int = 0
     ts: Time = 0
     is_: Word = field(name="is", default="")
-    trial: bool = False
+    trial: bool = False  # whether the plan is computed from part of the traffic and evaluated on the rest
 
 
 class StateSchema(Struct):
@@ -246,28 +267,29 @@ class StateSchema(Struct):
 
     q: Int
     ts: Time
-    v: Int
+    v: Int  # the schema version
     run: Word
-    src: Word
-    inc: Int
+    src: Word  # the source of the recording, such as "live" or "sim"
+    inc: Int  # the incarnation, which increases when the bank is reset
     clusters: dict[Digits, Cluster]
     nodes: dict[Digits, Node]
-    links: dict[Word, Messages]
-    cuts: dict[Word, Cut]
-    series: list[Second]
+    links: dict[Word, LinkTraffic]
+    cuts: dict[Word, LinkFault]
+    series: list[SecondStatistics]
     tx: list[Transaction]
-    feed: list[dict[str, Any]]
+    feed: list[dict[str, Any]]  # the recent notable events
     checks: dict[Word, Check]
-    lost: Int
+    lost: Int  # the number of lost events
     epoch: Int
     plans: list[Plan]
     experiments: list[Experiment] = []
     ambient: Ambient | None = None
     paxos: dict[Digits, Paxos] = {}
     moves: list[Batch] = []
+    # The cluster and the epoch (number of moves) of each moved account.
     owners: dict[Digits, tuple[Int, Int]] = {}
     heat: list[Heat] = []
-    hg: Partitioner | None = None
+    hg: Partitioner | None = None  # "hg" stands for hypergraph
 
 
 class Keyframe(Struct):

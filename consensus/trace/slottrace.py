@@ -1,13 +1,18 @@
 """Traces selected log slots at one node, with their messages, and links each event to its cause.
 
-A slot is *open* while its events and messages are recorded. When this node accepts a slot, the slot opens in
-two cases: its Accept is flagged as traced, or traffic is light and a watcher wants every transaction. The
-leader flags a slot that contains a user's transaction or a sampled one, so all nodes of a cluster record the
-same slots. Other slots cost nothing.
+The trace goes to subscribers, called *watchers*. Each watcher asks for a level of detail, and receives the
+events whose minimum level is at most that level. Users' transactions have the minimum level 0. A sample of
+the other transactions is also traced, with the minimum level 1.
 
-A *watcher* is a subscriber to the node's trace. Each watcher asks for a level of detail, and receives the
-events whose minimum level is at or below that level. A *watermark* is the slot up to which the log is chosen.
-``mid`` is a message's id. An event's field ``by`` is the number of the event that caused it.
+A slot is *open* while its events and messages are recorded. A slot opens when this node accepts it, if one of
+these conditions holds:
+
+* The leader has flagged the Accept as traced, because the slot contains a user's transaction or a sampled
+  one. The flag makes all nodes of a cluster record the same slots.
+* Traffic is light, and a watcher wants every transaction.
+
+Each recorded event gets a number. A later event names its cause by that number, in the field ``by``.
+A *watermark* is the slot up to which the log is chosen, and ``mid`` stands for "message id".
 """
 
 from __future__ import annotations
@@ -22,6 +27,7 @@ from consensus.trace.clock import SYSTEM, Clock
 from consensus.trace.message_summary import SLOT_KINDS, SLOT_TAGS, Head, head_of
 
 OPEN_MAX: Final = 64
+"""Maximum number of open slots."""
 OPEN_S: Final = 5.0
 """Maximum time that a slot stays open before it is applied."""
 AFTER_S: Final = 0.5
@@ -29,11 +35,13 @@ AFTER_S: Final = 0.5
 SLOTS_PER_S: Final = 50
 """Traffic is light up to this many slots per second.
 
-In light traffic, every slot's events are recorded, but messages only for open slots. In heavier traffic, only
-open slots are recorded.
+In light traffic, the node records when it accepts, learns and applies any slot. In heavier traffic, it does
+so only for open slots. Messages are always recorded only for open slots.
 """
 EVENTS_PER_S: Final = 1_500
+"""The rate limit: further events in the same second are dropped."""
 MIDS_MAX: Final = 1_024
+"""How many message ids are remembered, so that no message is recorded twice."""
 
 
 class Tell(Protocol):
@@ -46,9 +54,9 @@ class Tell(Protocol):
 
 
 class Frame(NamedTuple):
-    """Messages that were sent to ``peer`` (if ``sent``) or received from it.
+    """A batch of messages that was sent to ``peer`` (if ``sent`` is true) or received from it.
 
-    ``first`` is the number of the first message on the connection.
+    The messages on a connection are numbered. ``first`` is the number of this frame's first message.
     """
 
     ts: int
@@ -60,7 +68,11 @@ class Frame(NamedTuple):
 
     def heads(self) -> list[tuple[int, Head]]:
         """The summaries of the messages about slots, with their index in the frame."""
-        return [(i, head_of(m)) for i, m in enumerate(self.messages) if _is_slot_message(m)]
+        return [
+            (index, head_of(message))
+            for index, message in enumerate(self.messages)
+            if _is_slot_message(message)
+        ]
 
 
 def _is_slot_message(message: Message | bytes) -> bool:
@@ -77,21 +89,25 @@ class Open:
         self.least = least
         """The minimum level that a watcher needs in order to receive this slot's events."""
         self.until_s = until_s
+        """The time on the steady clock at which the slot expires and is closed."""
         self.got = 0
         """The number of the event in which the Accept was received."""
         self.chosen_by = 0
-        """The number of the last receive event that contributed to the slot being chosen."""
+        """The number of the event in which the last vote for the slot, or news that it is chosen, arrived."""
         self.accepted = 0
         """The number of the event in which this node accepted the slot."""
         self.chosen = 0
         """The number of the event in which this node learned that the slot is chosen."""
         self.applied = False
         self.owed: set[tuple[str, NodeId]] = set()
-        """The messages that a leader has yet to receive, ("accepted", peer), or to send, ("commit", peer)."""
+        """At a leader, the messages about this slot that are outstanding.
+
+        ("accepted", peer) has yet to be received from the peer, and ("commit", peer) has yet to be sent.
+        """
 
     @property
     def heard(self) -> int:
-        """The name of ``chosen_by`` in an earlier release."""
+        """An alias of ``chosen_by``, for programs written for an earlier release."""
         return self.chosen_by
 
 
@@ -101,7 +117,7 @@ class SlotTrace:
     Args:
         me, others: this node and the other members of its cluster.
         tell: records an event.
-        drop: counts an event above the rate limit; its argument is the event's level.
+        drop: counts an event that was dropped by the rate limit. Its argument is the event's minimum level.
         clock: the clock for time stamps and limits.
     """
 
@@ -116,26 +132,27 @@ class SlotTrace:
         self._clock = clock
         self._wall_us = clock.wall_us
         self.level = -1
+        """The highest level among the watchers, or -1 if there is no watcher."""
         self.open: dict[Slot, Open] = {}
         self._me = me
         self._others = frozenset(others)
         self._report_event = tell
-        self._drop = drop
+        self._count_dropped = drop
         self._last_frame: tuple[Any, ...] | None = None
-        """The last received frame: sender, connection, messages, index of the first one."""
-        self._mids: dict[str, int] = {}
-        """The ids of recently recorded messages, with the numbers of their events."""
+        """The last received frame: (sender, connection, messages, number of the first message)."""
+        self._event_number_by_mid: dict[str, int] = {}
+        """The event number of each recently recorded message."""
         self._peer_watermark: dict[NodeId, Slot] = dict.fromkeys(others, 0)
         """By peer: the highest watermark in a message from or to it."""
-        self._highest_opened: Slot = 0
+        self._highest_opened_slot: Slot = 0
         self._recorded_watermark: Slot = 0
         """The highest watermark in a recorded event."""
-        self._second = 0
+        self._current_second = 0
         self._slots_this_second = 0
         self._events_this_second = 0
         self.light_traffic = True
         """Whether traffic is light, so that every slot is recorded."""
-        self._last_expiry_s = 0.0
+        self._last_expiry_check_s = 0.0
 
     def watched(self, level: int) -> None:
         """Set the highest level among the watchers; -1 means that there is no watcher."""
@@ -147,9 +164,9 @@ class SlotTrace:
         """Close all slots. Call this when the bank is reset or the last watcher has left."""
         self.open.clear()
         self._last_frame = None
-        self._mids.clear()
+        self._event_number_by_mid.clear()
         self._peer_watermark = dict.fromkeys(self._others, 0)
-        self._highest_opened = self._recorded_watermark = 0
+        self._highest_opened_slot = self._recorded_watermark = 0
 
     # --- messages ------------------------------------------------------------------------
 
@@ -171,94 +188,103 @@ class SlotTrace:
                 self._record_message(frame, index, head)
 
     def _is_relevant(self, head: Head, peer: NodeId) -> bool:
-        """Whether a message is about an open slot, or is the first on this link to report one as chosen."""
-        previous = self._peer_watermark[peer]
+        """Whether to record a message that was exchanged with ``peer``. Also updates the peer's watermark.
+
+        A message is relevant if it is about an open slot. It is also relevant if its watermark covers an open
+        slot that no earlier message between the two nodes has reported as chosen.
+        """
+        previous_watermark = self._peer_watermark[peer]
         reports_open_slot_chosen = False
-        if head.watermark > previous:
+        if head.watermark > previous_watermark:
             self._peer_watermark[peer] = head.watermark
-            reports_open_slot_chosen = self._highest_opened > previous and any(
-                previous < slot <= head.watermark for slot in self.open
+            reports_open_slot_chosen = self._highest_opened_slot > previous_watermark and any(
+                previous_watermark < slot <= head.watermark for slot in self.open
             )
         return reports_open_slot_chosen or head.slot in self.open
 
     def lost(self, to: NodeId, message: bytes, why: str) -> bool:
-        """Record a message that a fault dropped. Returns False if it is not about an open slot."""
+        """Record a message that an injected fault dropped. Returns False if it is not about an open slot."""
         if not self.open or message[1] not in SLOT_TAGS:
             return False
         head = head_of(message)
-        entry = self.open.get(head.slot)
-        if entry is None:
+        open_slot = self.open.get(head.slot)
+        if open_slot is None:
             return False
         fields = {"mid": "", "to": to, "m": head.name, "bytes": len(message), "why": why, **head.fields()}
-        self._record_limited("msg.drop", entry.least, fields, self._clock.wall_us())
+        self._record_within_rate_limit("msg.drop", open_slot.least, fields, self._clock.wall_us())
         return True
 
     def was_traced(self, mid: str) -> bool:
         """Whether the message was recorded already."""
-        return mid in self._mids
+        return mid in self._event_number_by_mid
 
     was_told = was_traced  # its name in the first release
 
     def _record_message(self, frame: Frame, index: int, head: Head) -> None:
-        sent = frame.sent
-        sender, receiver = (self._me, frame.peer) if sent else (frame.peer, self._me)
+        """Record message ``index`` of the frame unless it is recorded already, and update the open slots."""
+        is_sent = frame.sent
+        sender, receiver = (self._me, frame.peer) if is_sent else (frame.peer, self._me)
         mid = f"{frame.connection}.{sender}.{receiver}.{frame.first + index}"
-        chosen_slots = [entry for slot, entry in self.open.items() if slot <= head.watermark]
-        number = self._mids.get(mid)
-        if number is None:
+        chosen_slots = [open_slot for slot, open_slot in self.open.items() if slot <= head.watermark]
+        event_number = self._event_number_by_mid.get(mid)
+        if event_number is None:
             message = frame.messages[index]
             size = len(message) if isinstance(message, bytes) else len(codec.encode(message))
             fields = {"mid": mid, "n": sender, "to": receiver, "m": head.name, "bytes": size, **head.fields()}
-            if sent:
+            if is_sent:
                 fields["by"] = self._cause_of_sending(head, chosen_slots)
-            own_slot = self.open.get(head.slot)
+            message_slot = self.open.get(head.slot)
             min_level = min(
-                (entry.least for entry in [own_slot, *chosen_slots] if entry is not None), default=1
+                (open_slot.least for open_slot in [message_slot, *chosen_slots] if open_slot is not None),
+                default=1,
             )
-            number = self._record_limited("msg.send" if sent else "msg.recv", min_level, fields, frame.ts)
-            self._mids[mid] = number
-            if len(self._mids) > MIDS_MAX:
-                del self._mids[next(iter(self._mids))]
-        if not sent:
-            self._note_causes(frame.peer, head, chosen_slots, number)
+            event_number = self._record_within_rate_limit(
+                "msg.send" if is_sent else "msg.recv", min_level, fields, frame.ts
+            )
+            self._event_number_by_mid[mid] = event_number
+            if len(self._event_number_by_mid) > MIDS_MAX:
+                del self._event_number_by_mid[next(iter(self._event_number_by_mid))]
+        if not is_sent:
+            self._note_causes(frame.peer, head, chosen_slots, event_number)
         elif head.name == "accept" and head.slot in self.open:
             self.open[head.slot].owed |= {("accepted", frame.peer), ("commit", frame.peer)}
-        if sent and chosen_slots:
+        if is_sent and chosen_slots:
             for slot in [slot for slot in self.open if slot <= head.watermark]:
                 self._close_if_done(slot, ("commit", frame.peer))
 
-    def _note_causes(self, peer: NodeId, head: Head, chosen_slots: list[Open], number: int) -> None:
+    def _note_causes(self, peer: NodeId, head: Head, chosen_slots: list[Open], event_number: int) -> None:
         """Remember a received message as the cause of later events."""
-        for entry in chosen_slots:
-            entry.chosen_by = number
-        own_slot = self.open.get(head.slot)
-        if own_slot is not None and head.name == "accept":
-            own_slot.got = number
-        elif own_slot is not None:
-            own_slot.chosen_by = number
+        for open_slot in chosen_slots:
+            open_slot.chosen_by = event_number
+        message_slot = self.open.get(head.slot)
+        if message_slot is not None and head.name == "accept":
+            message_slot.got = event_number
+        elif message_slot is not None:
+            message_slot.chosen_by = event_number
             if head.name == "accepted":
                 self._close_if_done(head.slot, ("accepted", peer))
 
-    def _close_if_done(self, slot: Slot, completed: tuple[str, NodeId] | None = None) -> None:
-        """Check off the message ``completed``.
+    def _close_if_done(self, slot: Slot, completed_message: tuple[str, NodeId] | None = None) -> None:
+        """Close the slot if it is applied and no message about it is outstanding.
 
-        Close the slot if it is applied and no message is outstanding.
+        ``completed_message``, if given, is first removed from the outstanding messages.
         """
-        entry = self.open[slot]
-        if completed is not None:
-            entry.owed.discard(completed)
-        if entry.applied and not entry.owed:
+        open_slot = self.open[slot]
+        if completed_message is not None:
+            open_slot.owed.discard(completed_message)
+        if open_slot.applied and not open_slot.owed:
             del self.open[slot]
 
     def _cause_of_sending(self, head: Head, chosen_slots: list[Open]) -> int | None:
+        """The number of the event that caused this node to send a message; None if it is not known."""
         if head.slot in self.open:
             return self.open[head.slot].accepted or None
-        return max((entry.chosen for entry in chosen_slots), default=0) or None
+        return max((open_slot.chosen for open_slot in chosen_slots), default=0) or None
 
     # --- events ------------------------------------------------------------------------------
 
     def passed(self, slots: int) -> None:
-        """Count ``slots`` accepted or applied slots towards the traffic rate."""
+        """Add to the measured traffic. ``slots`` is the number of newly accepted or applied slots."""
         self._slots_this_second += slots
         self._advance_second()
 
@@ -270,7 +296,7 @@ class SlotTrace:
         self._advance_second()
         slot: Slot = fields["s"]
         if kind == "paxos.accepted":
-            if fields.get("keep"):
+            if fields.get("keep"):  # the slot contains a user's transaction
                 self._open_slot(slot, min_level=0)
             elif self.level > 0 and (fields.get("traced") or (everything and self.light_traffic)):
                 self._open_slot(slot, min_level=1)
@@ -280,25 +306,34 @@ class SlotTrace:
     happened = on_event  # its name in the first release
 
     def touched(self, slot: Slot, least: int) -> None:
-        """Note that ``slot``, which is being applied, contains a transaction traced at level ``least``."""
-        entry = self.open.get(slot)
-        if entry is not None:
-            entry.least = min(entry.least, least)
-            entry.until_s = self._clock.steady_s() + AFTER_S
+        """Note that a slot that is being applied contains a traced transaction.
+
+        ``least`` is the minimum level of that transaction's events.
+        """
+        open_slot = self.open.get(slot)
+        if open_slot is not None:
+            open_slot.least = min(open_slot.least, least)
+            open_slot.until_s = self._clock.steady_s() + AFTER_S
 
     def _open_slot(self, slot: Slot, min_level: int) -> None:
-        """Open ``slot``, and record any messages about it (such as its Accept) in the last frame received."""
-        entry = self.open.get(slot)
-        if entry is not None:
-            entry.least = min(entry.least, min_level)
+        """Open ``slot``, and record the messages about it that arrived in the last frame.
+
+        These messages, such as the slot's Accept, were skipped on arrival because the slot was not open yet.
+        """
+        open_slot = self.open.get(slot)
+        if open_slot is not None:
+            open_slot.least = min(open_slot.least, min_level)
             return
         self._close_expired()
         if len(self.open) >= OPEN_MAX:
-            del self.open[next(iter(self.open))]
+            del self.open[next(iter(self.open))]  # the slot that was opened first
         self.open[slot] = Open(min_level, self._clock.steady_s() + OPEN_S)
-        self._highest_opened = max(self._highest_opened, slot)
-        if self._last_frame is not None and self._last_frame[0] in self._others:
-            frame = Frame(self._wall_us(), False, *self._last_frame)
+        self._highest_opened_slot = max(self._highest_opened_slot, slot)
+        if self._last_frame is None:
+            return
+        sender, connection, messages, first_number = self._last_frame
+        if sender in self._others:
+            frame = Frame(self._wall_us(), False, sender, connection, messages, first_number)
             for index, head in frame.heads():
                 if head.slot == slot or head.watermark >= slot:
                     self._record_message(frame, index, head)
@@ -309,57 +344,64 @@ class SlotTrace:
         if kind == "paxos.chosen":
             self._record_chosen(slot, fields)
             return
-        entry = self.open.get(slot)
-        if entry is None and not self.light_traffic:
+        open_slot = self.open.get(slot)
+        if open_slot is None and not self.light_traffic:
             return
         cause = None
-        if entry is not None:
-            cause = (entry.got if kind == "paxos.accepted" else entry.chosen) or None
-        event = {**fields, "by": cause, "traced": None}
-        number = self._record_limited(kind, entry.least if entry else 1, event, self._wall_us())
-        if entry is not None and kind == "paxos.accepted":
-            entry.accepted = number
-        elif entry is not None:
-            entry.until_s = min(entry.until_s, self._clock.steady_s() + AFTER_S)
-            entry.applied = True
+        if open_slot is not None:
+            cause = (open_slot.got if kind == "paxos.accepted" else open_slot.chosen) or None
+        event = {**fields, "by": cause, "traced": None}  # the flag "traced" is internal, so clear it
+        min_level = open_slot.least if open_slot else 1
+        event_number = self._record_within_rate_limit(kind, min_level, event, self._wall_us())
+        if open_slot is not None and kind == "paxos.accepted":
+            open_slot.accepted = event_number
+        elif open_slot is not None:  # the kind is "paxos.applied"
+            open_slot.until_s = min(open_slot.until_s, self._clock.steady_s() + AFTER_S)
+            open_slot.applied = True
             self._close_if_done(slot)
 
     def _record_chosen(self, slot: Slot, fields: Mapping[str, Any]) -> None:
+        """Record that all slots up to ``slot`` are chosen, if one of them is open or traffic is light."""
         if slot <= self._recorded_watermark:
             return
-        chosen_slots = [entry for s, entry in self.open.items() if self._recorded_watermark < s <= slot]
+        chosen_slots = [
+            open_slot for s, open_slot in self.open.items() if self._recorded_watermark < s <= slot
+        ]
         if not chosen_slots and not self.light_traffic:
             return
         self._recorded_watermark = slot
-        cause = max((entry.chosen_by for entry in chosen_slots), default=0) or None
-        min_level = min((entry.least for entry in chosen_slots), default=1)
-        number = self._record_limited("paxos.chosen", min_level, {**fields, "by": cause}, self._wall_us())
-        for entry in chosen_slots:
-            entry.chosen = number
+        cause = max((open_slot.chosen_by for open_slot in chosen_slots), default=0) or None
+        min_level = min((open_slot.least for open_slot in chosen_slots), default=1)
+        event_number = self._record_within_rate_limit(
+            "paxos.chosen", min_level, {**fields, "by": cause}, self._wall_us()
+        )
+        for open_slot in chosen_slots:
+            open_slot.chosen = event_number
 
     # --- limits ------------------------------------------------------------------------------
 
-    def _record_limited(self, kind: str, min_level: int, fields: Mapping[str, Any], ts: int) -> int:
+    def _record_within_rate_limit(self, kind: str, min_level: int, fields: Mapping[str, Any], ts: int) -> int:
         self._advance_second()
         self._events_this_second += 1
         if self._events_this_second > EVENTS_PER_S:
-            self._drop(min_level)
+            self._count_dropped(min_level)
             return 0
         return self._report_event(kind, min_level, fields, ts)
 
     def _advance_second(self) -> None:
         """When a new second has begun, reassess whether traffic is light, and reset the counters."""
         second = int(self._clock.steady_s())
-        if second != self._second:
-            self.light_traffic = self._slots_this_second <= SLOTS_PER_S * max(1, second - self._second)
+        if second != self._current_second:
+            elapsed_s = max(1, second - self._current_second)
+            self.light_traffic = self._slots_this_second <= SLOTS_PER_S * elapsed_s
             self._slots_this_second = self._events_this_second = 0
-            self._second = second
+            self._current_second = second
 
     def _close_expired(self) -> None:
-        """Close expired slots, a few times a second."""
+        """Close expired slots. The check runs at most a few times per second."""
         now_s = self._clock.steady_s()
-        if now_s - self._last_expiry_s < AFTER_S / 2:
+        if now_s - self._last_expiry_check_s < AFTER_S / 2:
             return
-        self._last_expiry_s = now_s
-        for slot in [slot for slot, entry in self.open.items() if entry.until_s <= now_s]:
+        self._last_expiry_check_s = now_s
+        for slot in [slot for slot, open_slot in self.open.items() if open_slot.until_s <= now_s]:
             del self.open[slot]

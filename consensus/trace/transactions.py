@@ -1,4 +1,8 @@
-"""Collects the transactions of a recording from its events, one row each."""
+"""Builds a table of the transactions in a trace recording, with one row per transaction.
+
+In an event, ``k`` is the kind, ``ts`` the time, ``q`` the order number in the run, ``n`` the node, and ``tx``
+the transaction's id. :mod:`consensus.trace.events` explains the other fields.
+"""
 
 from __future__ import annotations
 
@@ -9,13 +13,13 @@ from consensus.protocol.types import AMBIENT_PREFIX, KEPT_PREFIX
 from consensus.trace.events import TraceEvent
 
 KINDS: Final = frozenset(("tx.submit", "tx.lock", "tx.vote", "tx.decide", "tx.apply", "tx.reply"))
-"""The events from which rows are built."""
+"""The kinds of events from which rows are built."""
 ROWS_MAX: Final = 20_000
 """Maximum number of rows; the oldest ones are dropped first."""
 OUTCOMES: Final = ("committed", "aborted", "unknown")
-"""The outcomes of a row. It is ``unknown`` if no event reports the outcome."""
-_AMBIENT_HEX: Final = AMBIENT_PREFIX.hex()
-_KEPT_HEX: Final = KEPT_PREFIX.hex()
+"""The possible outcomes in a row. The outcome is ``unknown`` if no event reports it."""
+_AMBIENT_ID_PREFIX: Final = AMBIENT_PREFIX.hex()
+_KEPT_ID_PREFIX: Final = KEPT_PREFIX.hex()
 
 
 class Row:
@@ -26,10 +30,7 @@ class Row:
         clusters: the cluster of each node.
 
     Attributes:
-        about: the row's JSON fields. ``ts`` and ``q`` come from the event with the earliest time, which may
-            not be the first one reported. ``ms`` is the latency that the leader measured, or None.
-            ``kept`` marks a transaction that every node traces in full, and ``ambient`` one of the site's
-            background transfers.
+        about: the row's JSON fields.
         accounts: the accounts of the transaction that its events mention.
         first_event: the order number of the first reported event.
     """
@@ -38,12 +39,13 @@ class Row:
         tx = event["tx"]
         self.accounts: set[int] = set()
         self.first_event: int = event["q"]
-        self._clusters = clusters
-        self._received_by: list[int] = []
-        self._processed_by: set[int] = set()
+        self._cluster_by_node = clusters
+        self._receiving_clusters: list[int] = []
+        self._processing_clusters: set[int] = set()
         self._coordinator = 0
         self.about: dict[str, Any] = {
             "id": tx,
+            # `ts` and `q` come from the event with the earliest time, which may be reported after others.
             "ts": event["ts"],
             "q": event["q"],
             "from": 0,
@@ -51,9 +53,9 @@ class Row:
             "amt": 0,
             "outcome": "unknown",
             "why": "",
-            "ms": None,
-            "kept": tx.startswith(_KEPT_HEX),
-            "ambient": tx.startswith(_AMBIENT_HEX),
+            "ms": None,  # the latency that the leader measured
+            "kept": tx.startswith(_KEPT_ID_PREFIX),  # whether every node traces it in full
+            "ambient": tx.startswith(_AMBIENT_ID_PREFIX),  # whether the site sent it as background traffic
         }
 
     def add(self, event: TraceEvent) -> None:
@@ -64,18 +66,18 @@ class Row:
         if "from" in event:
             fields["from"], fields["to"], fields["amt"] = event["from"], event["to"], event["amt"]
             self.accounts.update((event["from"], event["to"]))
-        # `legs` is a flat list of (account, amount) pairs.
-        listed = [*event.get("legs", ())[::2], *event.get("accounts", ())]
-        self.accounts.update(account for account in listed if type(account) is int)
+        # `legs` is a flat list of (account, amount) pairs, so every second element is an account.
+        listed_accounts = [*event.get("legs", ())[::2], *event.get("accounts", ())]
+        self.accounts.update(account for account in listed_accounts if type(account) is int)
         if "outcome" in event:
             fields["outcome"], fields["why"] = event["outcome"], event.get("why", fields["why"])
         if kind == "tx.reply":
             fields["ms"] = event.get("ms")
-        cluster = self._clusters.get(event.get("n", 0), 0)
+        cluster = self._cluster_by_node.get(event.get("n", 0), 0)
         if cluster and kind == "tx.submit":
-            self._received_by.append(cluster)
+            self._receiving_clusters.append(cluster)
         elif cluster:
-            self._processed_by.add(cluster)
+            self._processing_clusters.add(cluster)
         if cluster and kind in ("tx.decide", "tx.reply"):
             self._coordinator = cluster
 
@@ -83,19 +85,22 @@ class Row:
     def clusters(self) -> list[int]:
         """The clusters of the transaction, the coordinator first.
 
-        The coordinator is the cluster that decided or replied, or else the last one that received the
-        transaction. A cluster that received the transaction but never processed it must have refused it. It
-        is listed only if no cluster processed the transaction.
+        A cluster has *received* the transaction if it reported ``tx.submit``, and has *processed* it if it
+        reported any other event. A cluster that only received the transaction must have refused it. Such
+        clusters are left out, unless all clusters refused. In that case, the last one to refuse is listed.
+
+        The coordinator is the cluster that decided or replied. If none did, it is the last of the listed
+        clusters to receive the transaction.
         """
-        if not self._processed_by:
-            return self._received_by[-1:]
-        receivers = [cluster for cluster in self._received_by if cluster in self._processed_by]
-        fallback = receivers[-1] if receivers else min(self._processed_by)
-        coordinator = self._coordinator or fallback
-        return [coordinator, *sorted(self._processed_by - {coordinator})]
+        if not self._processing_clusters:
+            return self._receiving_clusters[-1:]
+        receivers = [cluster for cluster in self._receiving_clusters if cluster in self._processing_clusters]
+        fallback_coordinator = receivers[-1] if receivers else min(self._processing_clusters)
+        coordinator = self._coordinator or fallback_coordinator
+        return [coordinator, *sorted(self._processing_clusters - {coordinator})]
 
     def to_json(self) -> dict[str, Any]:
-        """The complete row."""
+        """The complete row. ``parties`` is the number of accounts involved."""
         return {**self.about, "parties": len(self.accounts), "clusters": self.clusters}
 
     told = to_json  # its name in the first release
@@ -109,13 +114,13 @@ class Rows:
 
     Attributes:
         last: the order number of the last event.
-        left_out: the number of dropped rows.
+        left_out: the number of rows that were dropped because of ``ROWS_MAX``.
     """
 
     def __init__(self, clusters: Mapping[int, int]) -> None:
         self.last = 0
         self.left_out = 0
-        self._clusters = clusters
+        self._cluster_by_node = clusters
         self._rows: dict[str, Row] = {}
 
     def take(self, events: Iterable[TraceEvent]) -> None:
@@ -127,7 +132,7 @@ class Rows:
                 if len(rows) >= ROWS_MAX:
                     del rows[next(iter(rows))]
                     self.left_out += 1
-                row = rows[event["tx"]] = Row(event, self._clusters)
+                row = rows[event["tx"]] = Row(event, self._cluster_by_node)
             row.add(event)
             self.last = event["q"]
 
@@ -136,7 +141,7 @@ class Rows:
         return self._rows.get(tx)
 
     def since(self, q: int) -> list[Row]:
-        """The rows whose order number is at least ``q``, sorted by it."""
+        """The rows whose order number is at least ``q``, in ascending order of that number."""
         return sorted(
             [row for row in self._rows.values() if row.about["q"] >= q], key=lambda row: row.about["q"]
         )

@@ -1,7 +1,8 @@
-"""Descriptions of the codes in outcomes, refusals and events.
+"""Turns codes such as ``insufficient_funds`` into text for people.
 
-The texts are under the keys ``words`` and ``explained`` in ``sentences.json``. ``static/js/words.js`` uses
-the same texts in the browser.
+The codes occur in the outcomes of transactions, in refusals of requests and in trace events.
+``sentences.json`` has short phrases for them under the key ``words``, and full sentences under ``explained``.
+``static/js/words.js`` uses the same texts in the browser.
 """
 
 from __future__ import annotations
@@ -10,10 +11,10 @@ from consensus.trace.narrate import SENTENCES
 
 
 def in_words(code: str) -> str:
-    """Describe ``code`` for use after a colon ("aborted: …"). An unknown code is returned unchanged."""
+    """A phrase for ``code``, to follow text such as "aborted:". An unknown code is returned unchanged."""
     return str(SENTENCES["words"].get(code, code))
 
 
 def explained(code: str) -> str:
-    """Explain the outcome ``code`` in a sentence without a full stop; "" for an unknown code."""
+    """Explain the outcome ``code`` in a sentence without a full stop. Returns "" for an unknown code."""
     return str(SENTENCES["explained"].get(code, ""))

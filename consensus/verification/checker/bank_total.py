@@ -1,4 +1,8 @@
-"""Checks that need no order of operations: money is conserved, and answers do not contradict each other."""
+"""Checks that a history conserves money, and that its answers do not contradict each other.
+
+These checks do not depend on the order of the operations. An *audit* is an operation that sums all balances.
+A transfer's *legs* are its changes to the balances of single accounts.
+"""
 
 from __future__ import annotations
 
@@ -11,13 +15,14 @@ INSUFFICIENT = "insufficient_funds"
 def check(history: History) -> list[Anomaly]:
     """Find wrong audit totals, contradictory answers, log positions used twice, and unjustified aborts."""
     anomalies: list[Anomaly] = []
+    # The genesis is the state of the accounts at the start of the history.
     initial_total = sum(account.balance for account in history.genesis.values())
-    by_position: dict[tuple[int, int, int], Operation] = {}
+    transfer_by_position: dict[tuple[int, int, int], Operation] = {}
     for operation in history.operations:
         for answer in operation.contradictions:
-            second = f"the second answer, at {answer.t_ns} ns: {answer.type}, {answer.accounts}"
+            second_answer = f"the second answer, at {answer.t_ns} ns: {answer.type}, {answer.accounts}"
             text = f"{operation.id} was answered twice, differently"
-            anomalies.append(Anomaly("doubled_acknowledgement", text, (operation.words(), second)))
+            anomalies.append(Anomaly("doubled_acknowledgement", text, (operation.words(), second_answer)))
         if operation.answer is None:
             continue
         if operation.invoke.op == AUDIT:
@@ -28,14 +33,19 @@ def check(history: History) -> list[Anomaly]:
                 anomalies.append(Anomaly("money_created", text, (operation.words(),)))
             for position in operation.answer.positions:
                 key = (position.cluster, position.slot, position.index)
-                other = by_position.setdefault(key, operation)
-                if other is not operation:
+                first_transfer = transfer_by_position.setdefault(key, operation)
+                if first_transfer is not operation:
                     cluster, slot, index = key
                     text = f"cluster {cluster}, slot {slot}, index {index} holds two transfers"
-                    anomalies.append(Anomaly("shared_position", text, (other.words(), operation.words())))
+                    anomalies.append(
+                        Anomaly("shared_position", text, (first_transfer.words(), operation.words()))
+                    )
         elif operation.invoke.op == TRANSFER and operation.answer.reason == INSUFFICIENT and operation.seen:
+            # `seen` holds the balances in the answer. The abort is wrong if they cover the transfer.
             deltas = operation.deltas
-            balances_after = (seen.balance + deltas.get(a, 0) for a, seen in operation.seen.items())
+            balances_after = (
+                reported.balance + deltas.get(account, 0) for account, reported in operation.seen.items()
+            )
             if all(balance >= 0 for balance in balances_after):
                 text = f"{operation.id} was aborted for insufficient funds, but its answer shows enough"
                 anomalies.append(Anomaly("wrong_abort", text, (operation.words(),)))
@@ -44,10 +54,13 @@ def check(history: History) -> list[Anomaly]:
 
 def _check_audit(audit: Operation, history: History, initial_total: int) -> list[Anomaly]:
     assert audit.answer is not None
-    counted = audit.answer.total
-    if counted is None and len(audit.seen) == len(history.genesis):
-        counted = sum(seen.balance for seen in audit.seen.values())
-    if audit.outcome != "ok" or counted is None or counted == initial_total:
+    counted_total = audit.answer.total
+    # If the answer has no total but lists every account, add up the balances.
+    if counted_total is None and len(audit.seen) == len(history.genesis):
+        counted_total = sum(account.balance for account in audit.seen.values())
+    if audit.outcome != "ok" or counted_total is None or counted_total == initial_total:
         return []
-    kind = "money_created" if counted > initial_total else "money_lost"
-    return [Anomaly(kind, f"audit {audit.id} counted {counted}; the accounts began with {initial_total}")]
+    kind = "money_created" if counted_total > initial_total else "money_lost"
+    return [
+        Anomaly(kind, f"audit {audit.id} counted {counted_total}; the accounts began with {initial_total}")
+    ]

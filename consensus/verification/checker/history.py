@@ -1,9 +1,12 @@
 """Reads and writes histories: one JSON line per event, paired into operations.
 
-A history records what clients requested and what the bank answered. The first line is the *genesis*, the
-initial state: its ``op`` is ``genesis``, its ``type`` is ``ok``, and ``accounts`` has every account's version
-and balance. Each operation has a line of type ``invoke``, and a later line with the same id. As in Jepsen,
-the type of that line is ``ok``, ``fail`` (it had no effect) or ``info`` (the outcome is unknown).
+A history records what clients requested and what the bank answered.
+
+The first line is the *genesis*, the initial state. Its ``op`` is ``genesis`` and its ``type`` is ``ok``. Its
+``accounts`` field has every account's balance and *version*, which counts the account's committed changes.
+
+Each operation has a line of type ``invoke``, and later an answer with the same id. As in Jepsen, the answer's
+type is ``ok``, ``fail`` (the operation had no effect) or ``info`` (the outcome is unknown).
 """
 
 from __future__ import annotations
@@ -19,12 +22,13 @@ READ: Final = "read"
 AUDIT: Final = "audit"
 GENESIS: Final = "genesis"
 ACKNOWLEDGED: Final = "committed"
-"""The reason in an ``info`` event for a commit that was acknowledged without versions."""
+"""The ``reason`` of an ``info`` event if the bank acknowledged a commit but reported no account versions."""
 FOREVER_NS: Final = 2**62
 """End time of an operation without a known outcome."""
 UNVERSIONED: Final = -1
-"""Placeholder for an answer that has no version. Only the ``linearizability`` module accepts it."""
+"""Stands in for the version if an answer has none. Only the ``linearizability`` module accepts it."""
 _DELTA_MAX: Final = 2**62
+_DESCRIBED_ACCOUNTS_MAX: Final = 8
 
 
 class HistoryError(Exception):
@@ -39,7 +43,7 @@ class Seen(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Position(msgspec.Struct, frozen=True):
-    """The place of an outcome in a cluster's log. The verdict does not depend on ballots."""
+    """The place of a transfer's outcome in a cluster's log. It omits the ballot, which no check needs."""
 
     cluster: int
     slot: int
@@ -49,11 +53,13 @@ class Position(msgspec.Struct, frozen=True):
 class Event(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     """One line of a history.
 
-    ``t_ns`` is the time on one monotonic clock for the whole file. ``legs`` are a transfer's (account,
-    change of balance) pairs. ``total`` is the sum that an audit counted.
-
-    ``via`` is "rest" for a transfer that used the REST API instead of the client library. A transfer that
-    ends with ``info`` and the reason ``committed`` was acknowledged, but without its new account versions.
+    Attributes:
+        process: the client. It has at most one unanswered operation at a time.
+        t_ns: the time, on one monotonic clock for the whole file.
+        legs: a transfer's (account, change of balance) pairs.
+        reason: why the operation failed or has no known outcome; see also :data:`ACKNOWLEDGED`.
+        total: the sum of all balances that an audit counted.
+        via: "rest" for a transfer that used the REST API instead of the client library.
     """
 
     process: str
@@ -70,10 +76,13 @@ class Event(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
 
 
 class Operation(msgspec.Struct):
-    """An operation from its invocation to its answer; ``outcome`` is ``ok``, ``fail`` or ``info``.
+    """An operation from its invocation to its answer.
 
-    ``acknowledged_ns`` is the time of an answer that reported a commit without account versions.
-    ``contradictions`` holds later answers that contradict an earlier one.
+    Attributes:
+        outcome: ``ok``, ``fail`` or ``info``.
+        answer: the first answer of type ``ok`` or ``fail``, if there is one.
+        contradictions: later answers that contradict an earlier one.
+        acknowledged_ns: the time of an answer that reported a commit without account versions.
     """
 
     invoke: Event
@@ -105,11 +114,14 @@ class Operation(msgspec.Struct):
         return {} if self.answer is None else self.answer.accounts
 
     def words(self) -> str:
-        """Describe the operation for an anomaly's evidence."""
+        """Describe the operation in one line, as evidence in the report of an anomaly."""
         legs = ", ".join(f"{account} {delta:+d}" for account, delta in self.invoke.legs) or "no legs"
-        accounts = ", ".join(f"{a} v{s.version} = {s.balance}" for a, s in sorted(self.seen.items())[:8])
-        end = "open" if self.end_ns == FOREVER_NS else str(self.end_ns)
-        text = f"{self.invoke.op} {self.id} by {self.invoke.process} [{self.invoke.t_ns}, {end}] ns"
+        accounts = ", ".join(
+            f"{account} v{reported.version} = {reported.balance}"
+            for account, reported in sorted(self.seen.items())[:_DESCRIBED_ACCOUNTS_MAX]
+        )
+        end_text = "open" if self.end_ns == FOREVER_NS else str(self.end_ns)
+        text = f"{self.invoke.op} {self.id} by {self.invoke.process} [{self.invoke.t_ns}, {end_text}] ns"
         text += f" ({legs})" if self.invoke.op == TRANSFER else ""
         return f"{text}: {self.outcome}" + (f", saw {accounts}" if accounts else "")
 
@@ -149,25 +161,25 @@ def collect(events: Iterable[tuple[int, Event]]) -> History:
     genesis: dict[int, Seen] | None = None
     operations: dict[str, Operation] = {}
     # The id of each process's unanswered operation.
-    pending: dict[str, str] = {}
-    for line, event in events:
+    pending_id_by_process: dict[str, str] = {}
+    for line_number, event in events:
         if event.op == GENESIS:
             if genesis is not None or event.type != "ok" or not event.accounts:
                 raise HistoryError(
-                    f"line {line}: the genesis must be the first event, with type ok and accounts"
+                    f"line {line_number}: the genesis must be the first event, with type ok and accounts"
                 )
             genesis = event.accounts
             continue
         if genesis is None:
-            raise HistoryError(f"line {line}: the first event must be the genesis")
-        mentioned = (*event.accounts, *(account for account, _ in event.legs))
-        unknown = [account for account in mentioned if account not in genesis]
-        if unknown:
-            raise HistoryError(f"line {line}: account {unknown[0]} is not in the genesis")
+            raise HistoryError(f"line {line_number}: the first event must be the genesis")
+        mentioned_accounts = (*event.accounts, *(account for account, _ in event.legs))
+        unknown_accounts = [account for account in mentioned_accounts if account not in genesis]
+        if unknown_accounts:
+            raise HistoryError(f"line {line_number}: account {unknown_accounts[0]} is not in the genesis")
         if event.type == "invoke":
-            _add_invocation(line, event, operations, pending)
+            _add_invocation(line_number, event, operations, pending_id_by_process)
         else:
-            _add_answer(line, event, operations, pending)
+            _add_answer(line_number, event, operations, pending_id_by_process)
     if genesis is None:
         raise HistoryError("line 1: the history is empty")
     return History(genesis, sorted(operations.values(), key=lambda operation: operation.invoke.t_ns))
@@ -175,42 +187,46 @@ def collect(events: Iterable[tuple[int, Event]]) -> History:
 
 def _decode(lines: Iterable[bytes | str]) -> Iterator[tuple[int, Event]]:
     decoder = msgspec.json.Decoder(Event)
-    for line, text in enumerate(lines, 1):
+    for line_number, text in enumerate(lines, 1):
         if text.isspace():
             continue
         try:
             event = decoder.decode(text)
         except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-            raise HistoryError(f"line {line}: {error}") from error
+            raise HistoryError(f"line {line_number}: {error}") from error
         if not 0 <= event.t_ns < FOREVER_NS or any(abs(delta) > _DELTA_MAX for _, delta in event.legs):
-            raise HistoryError(f"line {line}: a number is out of range")
-        yield line, event
+            raise HistoryError(f"line {line_number}: a number is out of range")
+        yield line_number, event
 
 
 def _add_invocation(
-    line: int, event: Event, operations: dict[str, Operation], pending: dict[str, str]
+    line_number: int, event: Event, operations: dict[str, Operation], pending_id_by_process: dict[str, str]
 ) -> None:
     if event.id in operations:
-        raise HistoryError(f"line {line}: {event.id} was invoked before")
-    if event.process in pending:
-        other = pending[event.process]
+        raise HistoryError(f"line {line_number}: {event.id} was invoked before")
+    if event.process in pending_id_by_process:
+        pending_id = pending_id_by_process[event.process]
         raise HistoryError(
-            f"line {line}: process {event.process} has an operation without an answer, {other}"
+            f"line {line_number}: process {event.process} has an operation without an answer, {pending_id}"
         )
     if event.op == TRANSFER and not event.legs:
-        raise HistoryError(f"line {line}: a transfer needs legs")
+        raise HistoryError(f"line {line_number}: a transfer needs legs")
     operations[event.id] = Operation(event)
-    pending[event.process] = event.id
+    pending_id_by_process[event.process] = event.id
 
 
-def _add_answer(line: int, event: Event, operations: dict[str, Operation], pending: dict[str, str]) -> None:
+def _add_answer(
+    line_number: int, event: Event, operations: dict[str, Operation], pending_id_by_process: dict[str, str]
+) -> None:
     operation = operations.get(event.id)
     if operation is None or operation.invoke.op != event.op:
-        raise HistoryError(f"line {line}: {event.id} was not invoked as {event.op}")
+        raise HistoryError(f"line {line_number}: {event.id} was not invoked as {event.op}")
     if event.t_ns < operation.invoke.t_ns:
-        raise HistoryError(f"line {line}: {event.id} has an answer that is earlier than its invocation")
-    if pending.get(event.process) == event.id:
-        del pending[event.process]
+        raise HistoryError(
+            f"line {line_number}: {event.id} has an answer that is earlier than its invocation"
+        )
+    if pending_id_by_process.get(event.process) == event.id:
+        del pending_id_by_process[event.process]
     if event.type == "info":
         if event.reason == ACKNOWLEDGED:
             operation.acknowledged_ns = event.t_ns
@@ -218,11 +234,17 @@ def _add_answer(line: int, event: Event, operations: dict[str, Operation], pendi
                 operation.contradictions.append(event)
         return
     if event.op == TRANSFER and event.type == "ok" and set(event.accounts) != set(operation.deltas):
-        raise HistoryError(f"line {line}: a committed transfer must name the version of each of its accounts")
+        raise HistoryError(
+            f"line {line_number}: a committed transfer must name the version of each of its accounts"
+        )
     if operation.acknowledged_ns is not None and event.type == "fail":
         operation.contradictions.append(event)
-    first = operation.answer
-    if first is None:
+    first_answer = operation.answer
+    if first_answer is None:
         operation.answer, operation.outcome, operation.end_ns = event, event.type, event.t_ns
-    elif (first.type, first.accounts, first.positions) != (event.type, event.accounts, event.positions):
+    elif (
+        first_answer.type != event.type
+        or first_answer.accounts != event.accounts
+        or first_answer.positions != event.positions
+    ):
         operation.contradictions.append(event)

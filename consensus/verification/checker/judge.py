@@ -1,4 +1,4 @@
-"""Runs all checks on a history."""
+"""Runs all checks on a history, the record of what clients requested and what the bank answered."""
 
 from __future__ import annotations
 
@@ -12,5 +12,5 @@ from consensus.verification.checker.verdict import Verdict
 def judge(history: History) -> Verdict:
     """Run every check on ``history`` and collect the anomalies."""
     anomalies = bank_total.check(history) + version_order.check(history) + payments.check(history)
-    outcomes = Counter(operation.outcome for operation in history.operations)
-    return Verdict(len(history.operations), dict(outcomes), anomalies)
+    count_by_outcome = Counter(operation.outcome for operation in history.operations)
+    return Verdict(operations=len(history.operations), outcomes=dict(count_by_outcome), anomalies=anomalies)

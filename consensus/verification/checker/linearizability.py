@@ -23,14 +23,17 @@ def linearizable(history: History) -> bool:
     operations = history.operations
     if len(operations) > OPERATIONS_MAX:
         raise ValueError(f"{len(operations)} operations; at most {OPERATIONS_MAX} can be searched")
-    initial = {account: (seen.version, seen.balance) for account, seen in history.genesis.items()}
+    initial_state = {
+        account: (initial.version, initial.balance) for account, initial in history.genesis.items()
+    }
     result = order_exists(
         operations,
+        # An operation without an answer may never have taken effect, so an order may leave it out.
         needed=lambda operation: operation.answer is not None,
-        begin=initial,
+        begin=initial_state,
         apply=_apply,
-        # Versions and balances are sums, so the state after a set of operations does not depend on their
-        # order, and all states can share one memoization key.
+        # The search memoizes the set of operations done, plus this key for the state. Versions and balances
+        # are sums, so the set alone determines the state, and a constant key is enough.
         memory=lambda state: None,
     )
     return result is True
@@ -39,7 +42,7 @@ def linearizable(history: History) -> bool:
 def _apply(operation: Operation, state: dict[int, tuple[int, int]]) -> dict[int, tuple[int, int]] | None:
     """The state after an operation, or None when its answer contradicts ``state``.
 
-    A state maps each account to (version, balance).
+    A state maps each account to (version, balance). The version counts the changes of the account.
     """
     if operation.invoke.op == TRANSFER and operation.outcome != "fail":
         state = dict(state)
@@ -48,8 +51,8 @@ def _apply(operation: Operation, state: dict[int, tuple[int, int]]) -> dict[int,
             if balance + delta < 0:
                 return None
             state[account] = (version + 1, balance + delta)
-    matches_answer = all(
-        state[a][1] == seen.balance and seen.version in (state[a][0], UNVERSIONED)
-        for a, seen in operation.seen.items()
-    )
-    return state if matches_answer else None
+    for account, reported in operation.seen.items():  # the accounts in the answer
+        version, balance = state[account]
+        if reported.balance != balance or reported.version not in (version, UNVERSIONED):
+            return None
+    return state

@@ -1,9 +1,14 @@
-"""Compares the answers to payments over REST with the balances.
+"""Checks that the answers to payments (transfers through the REST API) agree with the balances.
 
-:mod:`~consensus.verification.checker.version_order` finds every change of a balance that no answer explains.
-This module identifies the payment behind such a change: one that ran twice, was lost, or ran although it was
-reported as failed. That is possible because each REST client has private accounts, uses a different amount
-for each payment, and switches to new accounts after a payment with an unknown outcome.
+:mod:`~consensus.verification.checker.version_order` builds a *chain* of the versions of each account. It
+finds every *gap* in a chain: a change of the balance that no answer explains.
+
+This module identifies the payment at fault: one that ran twice, was lost, or ran although it was reported as
+failed. The payment can be identified because each REST client follows three rules:
+
+* It uses accounts that no other client uses.
+* It uses a different amount for each payment.
+* It switches to new accounts after a payment with an unknown outcome.
 """
 
 from __future__ import annotations
@@ -16,81 +21,94 @@ from consensus.verification.checker.verdict import Anomaly
 from consensus.verification.checker.version_order import Chain, VersionGap, chains_of
 
 SUSPECTS_MAX: Final = 15
-"""How many of the latest payments before a balance change are tried, alone or combined, to explain it."""
+"""To explain a gap, this many of the latest payments before it are tried, alone or combined."""
 
 
 def check(history: History) -> list[Anomaly]:
-    """Find payments that were done twice, lost, or done although they were reported as not done."""
-    rest_payments = [operation for operation in history.operations if operation.invoke.via]
-    accounts = {account for payment in rest_payments for account in payment.deltas}
-    if not accounts:
+    """Find payments that ran twice, were lost, or ran although they were reported as failed."""
+    rest_payments = [operation for operation in history.operations if operation.invoke.via == "rest"]
+    rest_accounts = {account for payment in rest_payments for account in payment.deltas}
+    if not rest_accounts:
         return []
-    payments: dict[int, list[Operation]] = {account: [] for account in accounts}
-    last_read: dict[int, Operation] = {}
+    payments_by_account: dict[int, list[Operation]] = {account: [] for account in rest_accounts}
+    last_read_by_account: dict[int, Operation] = {}
     for operation in history.operations:
         if operation.invoke.op == TRANSFER:
-            for account in accounts & operation.deltas.keys():
-                payments[account].append(operation)
+            for account in rest_accounts & operation.deltas.keys():
+                payments_by_account[account].append(operation)
         elif operation.invoke.op == READ:
-            last_read |= dict.fromkeys(accounts & operation.seen.keys(), operation)
-    anomalies: dict[str, Anomaly] = {}
-    for account, chain in sorted(chains_of(history, accounts).items()):
+            last_read_by_account |= dict.fromkeys(rest_accounts & operation.seen.keys(), operation)
+    anomaly_by_payment_id: dict[str, Anomaly] = {}
+    for account, chain in sorted(chains_of(history, rest_accounts).items()):
         for gap in chain.unexplained:
-            for operation in _explaining_payments(gap, account, payments[account]):
-                anomalies.setdefault(operation.id, _anomaly_of(operation, gap, payments[account]))
-        if account in last_read:
-            for operation in _lost_payments(chain, last_read[account], payments[account]):
-                text = f"{operation.id} was acknowledged, but its money did not move"
-                evidence = (operation.words(), last_read[account].words())
-                anomalies.setdefault(operation.id, Anomaly("payment_lost", text, evidence))
-    return list(anomalies.values())
+            for payment in _explaining_payments(gap, account, payments_by_account[account]):
+                anomaly_by_payment_id.setdefault(
+                    payment.id, _describe_anomaly(payment, gap, payments_by_account[account])
+                )
+        if account in last_read_by_account:
+            for payment in _lost_payments(chain, last_read_by_account[account], payments_by_account[account]):
+                text = f"{payment.id} was acknowledged, but its money did not move"
+                evidence = (payment.words(), last_read_by_account[account].words())
+                anomaly_by_payment_id.setdefault(payment.id, Anomaly("payment_lost", text, evidence))
+    return list(anomaly_by_payment_id.values())
 
 
 def _explaining_payments(gap: VersionGap, account: int, payments: list[Operation]) -> tuple[Operation, ...]:
-    """Find payments that explain ``gap`` if they ran, or ran twice. Refused payments are tried first."""
+    """Find payments whose amounts add up to the change of the balance across ``gap``.
+
+    Each of them must have run once more than its answer admits. Refused payments are tried first.
+    """
+    # `gap.source` is the operation whose answer revealed the gap.
     gap_observed_ns = FOREVER_NS if gap.source is None else gap.source.end_ns
-    earlier = [payment for payment in payments if payment.invoke.t_ns < gap_observed_ns]
-    # An abort whose answer has account versions was decided by the bank, so it is not a suspect.
-    refused = [payment for payment in earlier if payment.outcome == "fail" and not payment.seen]
-    others = [payment for payment in earlier if payment.outcome != "fail"]
-    refused, others = refused[-SUSPECTS_MAX:], others[-SUSPECTS_MAX:]
-    for suspects in (refused, others + refused):
-        for subset in combinations(reversed(suspects), gap.high - gap.low):
+    earlier_payments = [payment for payment in payments if payment.invoke.t_ns < gap_observed_ns]
+    # If a failed payment's answer lists account versions (`seen`), the bank itself aborted the payment, so it
+    # is not a suspect. The other failed payments count as refused.
+    refused_payments = [
+        payment for payment in earlier_payments if payment.outcome == "fail" and not payment.seen
+    ]
+    ok_or_unknown_payments = [payment for payment in earlier_payments if payment.outcome != "fail"]
+    refused_payments = refused_payments[-SUSPECTS_MAX:]
+    ok_or_unknown_payments = ok_or_unknown_payments[-SUSPECTS_MAX:]
+    missing_version_count = gap.high - gap.low  # each payment creates one version
+    for suspects in (refused_payments, ok_or_unknown_payments + refused_payments):
+        for subset in combinations(reversed(suspects), missing_version_count):
             if sum(payment.deltas[account] for payment in subset) == gap.change:
                 return subset
     return ()
 
 
-def _anomaly_of(operation: Operation, gap: VersionGap, payments: list[Operation]) -> Anomaly:
-    evidence = [operation.words()] + ([] if gap.source is None else [gap.source.words()])
-    if operation.outcome != "fail":
-        text = f"{operation.id} was acknowledged at most once, but moved its money twice"
+def _describe_anomaly(culprit: Operation, gap: VersionGap, payments: list[Operation]) -> Anomaly:
+    evidence = [culprit.words()] + ([] if gap.source is None else [gap.source.words()])
+    if culprit.outcome != "fail":
+        text = f"{culprit.id} was acknowledged at most once, but moved its money twice"
         return Anomaly("paid_twice", text, tuple(evidence))
-    resent = [
+    successful_retries = [
         payment
         for payment in payments
-        if payment.invoke.legs == operation.invoke.legs and payment.outcome == "ok"
+        if payment.invoke.legs == culprit.invoke.legs and payment.outcome == "ok"
     ]
-    if not resent:
-        text = f"{operation.id} was reported as not done, but its money moved"
+    if not successful_retries:
+        text = f"{culprit.id} was reported as not done, but its money moved"
         return Anomaly("told_aborted", text, tuple(evidence))
-    text = f"{operation.id} was reported as not done and sent again as {resent[0].id}; both moved the money"
-    return Anomaly("paid_twice", text, (evidence[0], resent[0].words()))
+    retry = successful_retries[0]
+    text = f"{culprit.id} was reported as not done and sent again as {retry.id}; both moved the money"
+    return Anomaly("paid_twice", text, (evidence[0], retry.words()))
 
 
 def _lost_payments(chain: Chain, last_read: Operation, payments: list[Operation]) -> list[Operation]:
-    """Find payments that were acknowledged before the last read and are missing in its balance."""
+    """Find payments that were acknowledged before the last read but are missing from the balance it saw."""
     read_version, read_begin_ns = last_read.seen[chain.account].version, last_read.invoke.t_ns
-    lost = []
+    lost_payments = []
     for payment in payments:
         if payment.outcome == "ok" and payment.end_ns < read_begin_ns:
             written_version = payment.seen[chain.account].version
             if written_version > read_version or chain.writers[written_version] is not payment:
-                lost.append(payment)
+                lost_payments.append(payment)
         elif (
             payment.outcome == "info"
             and (payment.acknowledged_ns or FOREVER_NS) < read_begin_ns
             and payment in chain.unknown
         ):
-            lost.append(payment)
-    return lost
+            # The payment was acknowledged without versions, and no version in the chain is attributed to it.
+            lost_payments.append(payment)
+    return lost_payments

@@ -37,49 +37,52 @@ def order_exists(
 
     Args:
         operations: in any order.
-        needed: whether an operation is known to have taken effect; the others may be left out.
-        begin: the state before all of them.
+        needed: whether an operation must be part of the order. The others may be left out.
+        begin: the state before the first operation.
         apply: the state after an operation, or None when its answer contradicts the state before it.
         memory: returns a state's memoization key. Two orders of the same operations count as equivalent if
             their states have the same key.
         states_max: the search gives up after this many states and returns None.
     """
     operations = sorted(operations, key=lambda item: item.begin_ns)
-    # `required` and `done` are bit sets: bit i stands for operations[i].
-    required = sum(1 << index for index, operation in enumerate(operations) if needed(operation))
+    # `required_bits` and `done_bits` are bit sets: bit i stands for operations[i].
+    required_bits = sum(1 << index for index, operation in enumerate(operations) if needed(operation))
     visited: set[tuple[int, Hashable]] = set()
     stack = [(0, begin)]
     while stack:
-        done, state = stack.pop()
-        if (done & required) == required:
+        done_bits, state = stack.pop()
+        if (done_bits & required_bits) == required_bits:
             return True
-        key = done, memory(state)
+        key = done_bits, memory(state)
         if key in visited:
             continue
         if states_max is not None and len(visited) >= states_max:
             return None
         visited.add(key)
-        # The operation that ends first is tried first: it is pushed last.
-        for index in sorted(_next_candidates(operations, done), key=lambda i: -operations[i].end_ns):
-            after = apply(operations[index], state)
-            if after is not None:
-                stack.append((done | (1 << index), after))
+        # Push the operation with the earliest answer last, so that it is tried first.
+        for index in sorted(_next_candidates(operations, done_bits), key=lambda i: -operations[i].end_ns):
+            next_state = apply(operations[index], state)
+            if next_state is not None:
+                stack.append((done_bits | (1 << index), next_state))
     return False
 
 
-def _next_candidates(operations: Sequence[Timed], done: int) -> list[int]:
-    """The operations that may come next, because no remaining operation ended before they began.
+def _next_candidates(operations: Sequence[Timed], done_bits: int) -> list[int]:
+    """The operations that may come next, as indexes into ``operations``, which is sorted by ``begin_ns``.
 
-    ``done`` is a bit set of the operations that are already ordered.
+    ``done_bits`` is a bit set of the operations that are already ordered. One of the others may come next if
+    no remaining operation was answered before it began.
     """
     candidates: list[int] = []
-    lowest_unset_bit = ~done & (done + 1)
+    lowest_unset_bit = ~done_bits & (done_bits + 1)
     index = lowest_unset_bit.bit_length() - 1  # the first remaining operation
-    earliest_end: int | None = None
-    while index < len(operations) and (earliest_end is None or operations[index].begin_ns <= earliest_end):
-        if not (done >> index) & 1:
+    earliest_end_ns: int | None = None
+    while index < len(operations) and (
+        earliest_end_ns is None or operations[index].begin_ns <= earliest_end_ns
+    ):
+        if not (done_bits >> index) & 1:
             candidates.append(index)
-            end = operations[index].end_ns
-            earliest_end = end if earliest_end is None else min(earliest_end, end)
+            end_ns = operations[index].end_ns
+            earliest_end_ns = end_ns if earliest_end_ns is None else min(earliest_end_ns, end_ns)
         index += 1
     return candidates

@@ -1,4 +1,4 @@
-"""The result of a check: anomalies, each with a counterexample in words."""
+"""The result of checking a history of operations: the anomalies that were found, with their evidence."""
 
 from __future__ import annotations
 
@@ -13,7 +13,8 @@ class Anomaly(msgspec.Struct, frozen=True):
     Attributes:
         kind: the name of the anomaly; docs/explanation/checker.md lists the names.
         text: a sentence that says what is wrong.
-        evidence: the operations that prove it, each with the reason why it precedes the next.
+        evidence: descriptions of the operations that prove the anomaly. If they form a cycle, each
+            description also says why the operation precedes the next.
     """
 
     kind: str
@@ -22,7 +23,12 @@ class Anomaly(msgspec.Struct, frozen=True):
 
 
 class Verdict(msgspec.Struct, frozen=True):
-    """The verdict on one history, with counts of its operations."""
+    """The verdict on one history.
+
+    Attributes:
+        operations: the number of operations in the history.
+        outcomes: the number of operations with each outcome.
+    """
 
     operations: int
     outcomes: dict[str, int]
@@ -33,12 +39,12 @@ class Verdict(msgspec.Struct, frozen=True):
         return not self.anomalies
 
     def to_json(self) -> dict[str, Any]:
-        """The output of ``--json``."""
+        """The verdict as a JSON object, which the command line option ``--json`` prints."""
         return {"verdict": "ok" if self.ok else "violation", **msgspec.to_builtins(self)}
 
     def words(self) -> list[str]:
-        """The verdict as text; the smallest counterexample comes first."""
-        counts = ", ".join(f"{count} {name}" for name, count in sorted(self.outcomes.items()))
+        """The verdict as lines of text. The anomaly with the shortest evidence comes first."""
+        counts = ", ".join(f"{count} {outcome}" for outcome, count in sorted(self.outcomes.items()))
         lines = [f"{'ok' if self.ok else 'violation'}: {self.operations} operations ({counts})"]
         for anomaly in sorted(self.anomalies, key=lambda anomaly: len(anomaly.evidence)):
             lines.append(f"{anomaly.kind}: {anomaly.text}")
