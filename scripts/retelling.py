@@ -3,7 +3,7 @@
 HTTP requests pass through unchanged. Only the websocket that streams live events is served by the proxy.
 
 The proxy uses a real websocket, so that a page does the same work as it would for a user. Intercepting the
-websocket with Playwright would cost more than the page itself.
+websocket with Playwright would take more time than the page's own work.
 """
 
 from __future__ import annotations
@@ -31,13 +31,14 @@ CHUNK_BYTES = 1 << 16
 class ReplayProxy:
     """A proxy for the site at ``url``. It sends ``events`` to each connected page in an endless loop.
 
-    While it is running, :attr:`url` is the proxy's own URL.
+    The events are sent in frames (websocket messages) of ``per_frame`` events each. While the proxy is
+    running, the attribute :attr:`url` holds the address of the proxy, not that of the site.
     """
 
     def __init__(self, url: str, events: list[dict[str, Any]], per_frame: int, frames_per_s: int) -> None:
-        self._site = urlsplit(url).netloc
+        self._site_host_port = urlsplit(url).netloc
         self._events = events
-        self._per_frame = per_frame
+        self._events_per_frame = per_frame
         self._frames_per_s = frames_per_s
         self._loop: asyncio.AbstractEventLoop | None = None
         self.url = ""
@@ -45,25 +46,25 @@ class ReplayProxy:
     @contextlib.contextmanager
     def running(self) -> Iterator[ReplayProxy]:
         """Run the proxy in a separate thread for the duration of the ``with`` block."""
-        listening, stop = threading.Event(), asyncio.Event()
-        thread = threading.Thread(target=lambda: asyncio.run(self._serve(listening, stop)))
+        listening_event, stop_event = threading.Event(), asyncio.Event()
+        thread = threading.Thread(target=lambda: asyncio.run(self._serve(listening_event, stop_event)))
         thread.start()
-        listening.wait()
+        listening_event.wait()
         try:
             yield self
         finally:
             assert self._loop is not None
-            self._loop.call_soon_threadsafe(stop.set)
+            self._loop.call_soon_threadsafe(stop_event.set)
             thread.join()
 
-    async def _serve(self, listening: threading.Event, stop: asyncio.Event) -> None:
+    async def _serve(self, listening_event: threading.Event, stop_event: asyncio.Event) -> None:
         async with serve(self._serve_page, HOST, 0, compression=None) as replay_server:
             replay_port = replay_server.sockets[0].getsockname()[1]
             proxy = await asyncio.start_server(lambda *streams: self._forward(replay_port, *streams), HOST, 0)
             self.url = f"http://{HOST}:{proxy.sockets[0].getsockname()[1]}"
             self._loop = asyncio.get_running_loop()
-            listening.set()
-            await stop.wait()
+            listening_event.set()
+            await stop_event.wait()
             proxy.close()
 
     async def _forward(
@@ -71,7 +72,7 @@ class ReplayProxy:
     ) -> None:
         """Forward one connection to the replay server if it requests the live websocket, else to the site."""
         first_chunk = await reader.read(CHUNK_BYTES)
-        host, port = self._site.split(":")
+        host, port = self._site_host_port.split(":")
         if first_chunk.startswith(LIVE_SOCKET_REQUEST):
             port = str(replay_port)
         upstream_reader, upstream_writer = await asyncio.open_connection(host, int(port))
@@ -81,32 +82,32 @@ class ReplayProxy:
             await asyncio.gather(_copy(reader, upstream_writer), _copy(upstream_reader, writer))
 
     async def _serve_page(self, page: ServerConnection) -> None:
-        """Send a page the real site's key frame (a snapshot of the state), and then replay the events."""
+        """Send a page the real site's keyframe (a snapshot of the state), and then replay the events."""
         assert page.request is not None
-        cookie = page.request.headers["Cookie"]
-        address, origin = f"ws://{self._site}/ws/live/", Origin(f"http://{self._site}")
-        headers = {"Cookie": cookie}
+        address = f"ws://{self._site_host_port}/ws/live/"
+        origin = Origin(f"http://{self._site_host_port}")
+        headers = {"Cookie": page.request.headers["Cookie"]}
         async with connect(address, origin=origin, additional_headers=headers, max_size=None) as site:
-            key_frame = json.loads(await site.recv())
-        assert key_frame["type"] == "key", key_frame["type"]
-        draining = asyncio.ensure_future(_drain(page))
+            keyframe = json.loads(await site.recv())
+        assert keyframe["type"] == "key", keyframe["type"]
+        drain_task = asyncio.ensure_future(_drain(page))
         with contextlib.suppress(ConnectionClosed):
-            await page.send(json.dumps(key_frame))
-            await self._replay(page, key_frame["q"])
-        await draining
+            await page.send(json.dumps(keyframe))
+            await self._replay(page, sequence_number=keyframe["q"])
+        await drain_task
 
-    async def _replay(self, page: ServerConnection, q: int) -> None:
-        """Send the events in an endless loop, with current times and with sequence numbers after ``q``."""
+    async def _replay(self, page: ServerConnection, sequence_number: int) -> None:
+        """Send the events in an endless loop, timestamped anew and numbered from ``sequence_number + 1``."""
         events = itertools.cycle(self._events)
-        begun = time.monotonic()
-        for number in itertools.count():
-            await asyncio.sleep(begun + number / self._frames_per_s - time.monotonic())
+        started_at = time.monotonic()
+        for frame_number in itertools.count():
+            await asyncio.sleep(started_at + frame_number / self._frames_per_s - time.monotonic())
             now_us = time.time_ns() // 1_000
             batch = []
-            for event in itertools.islice(events, self._per_frame):
-                q += 1
-                batch.append({**event, "q": q, "ts": now_us})
-            frame = {"type": "frame", "f": number, "events": batch, "dropped": 0}
+            for event in itertools.islice(events, self._events_per_frame):
+                sequence_number += 1
+                batch.append({**event, "q": sequence_number, "ts": now_us})
+            frame = {"type": "frame", "f": frame_number, "events": batch, "dropped": 0}
             await page.send(json.dumps(frame, separators=(",", ":")))
 
 

@@ -20,30 +20,29 @@ from playwright.sync_api import APIRequestContext, Browser  # noqa: E402
 
 from tests.browser.bank import chromium, running_bank  # noqa: E402
 
-IMAGES = ROOT / "docs" / "images"
-FOLDER = "pages"
+IMAGES_DIR = ROOT / "docs" / "images"
+PAGES_SUBFOLDER = "pages"
 WIDE = {"width": 1280, "height": 900}
 NARROW = {"width": 390, "height": 844}
 THEMES = ("light", "dark")
-QUALITY = 80
-WAIT_MS = 30_000
+JPEG_QUALITY = 80
+BROWSER_TIMEOUT_MS = 30_000
 JOB_TIMEOUT_S = 180
-LIVE_MS = 1_500
+LIVE_DATA_WAIT_MS = 1_500
 """How long to wait after loading a page, so that its charts have some live data."""
-SETTLE_MS = 500
+REDRAW_WAIT_MS = 500
 """How long to wait for the page to redraw after a change of width or theme."""
-ROUNDS = 40
-ROUND_MS = 300
+TRANSFER_ROUNDS = 40
+ROUND_PAUSE_MS = 300
 """The pause between rounds of transfers. All rounds together fill the charts and feeds with 12 s of data."""
-LOAD_S = 50
-"""The duration of the "communities" benchmark.
-
-After ``PLAN_AFTER_S`` there is enough traffic for a redistribution, which runs while the load continues.
-"""
+BENCHMARK_S = 50
+"""The duration of the first benchmark, which provides the traffic for a redistribution of accounts."""
 PLAN_AFTER_S = 12
+"""How long that benchmark runs before the redistribution is planned. It keeps running afterwards."""
 ALSO_AS_PNG = ("cluster-light", "consensus-light", "transactions-light")
 """Screenshots that are also saved as PNG files, for use in other pages of the documentation."""
-
+FAILING_NODE = 4
+"""A cluster's leader, which is made to fail during the transfers."""
 
 ACCOUNT_PAGE_TEXT = (
     " Account numbers on the other pages of the running bank link here. The page:\n\n"
@@ -73,23 +72,23 @@ class Site:
     """A REST client for the running site."""
 
     def __init__(self, url: str, request: APIRequestContext) -> None:
-        self.base, _, token = url.partition("/?token=")
+        self.base_url, _, token = url.partition("/?token=")
         self._request = request
         self._headers = {"Authorization": f"Token {token}"}
 
     def get(self, path: str) -> Any:
-        answer = self._request.get(f"{self.base}/api/{path}", headers=self._headers)
-        assert answer.ok, (path, answer.text())
-        return answer.json()
+        response = self._request.get(f"{self.base_url}/api/{path}", headers=self._headers)
+        assert response.ok, (path, response.text())
+        return response.json()
 
     def post(self, path: str, body: Any = None) -> Any:
-        answer = self._request.post(
-            f"{self.base}/api/{path}", headers=self._headers, data=body, timeout=JOB_TIMEOUT_S * 1e3
+        response = self._request.post(
+            f"{self.base_url}/api/{path}", headers=self._headers, data=body, timeout=JOB_TIMEOUT_S * 1e3
         )
-        assert answer.ok, (path, answer.text())
-        return answer.json() if answer.text() else None
+        assert response.ok, (path, response.text())
+        return response.json() if response.text() else None
 
-    def wait_for(self, path: str) -> Any:
+    def wait_for_job(self, path: str) -> Any:
         """Poll the job at ``path`` until it has finished, and return its final state."""
         deadline = time.monotonic() + JOB_TIMEOUT_S
         while (job := self.get(path))["status"] in ("queued", "planning", "running"):
@@ -101,43 +100,47 @@ class Site:
 def send_traffic(site: Site) -> str:
     """Send transfers while a leader fails and recovers. Returns the id of a cross-cluster transfer."""
     cross_cluster_id = ""
-    for number in range(ROUNDS):
-        if number == ROUNDS // 2:
-            site.post("nodes/4/fail/")
-        if number == ROUNDS * 3 // 4:
-            site.post("nodes/4/recover/")
-        for base in (0, 3000, 6000):  # each cluster has 3,000 accounts
-            body = {"sender": base + 21 + number, "receiver": base + 700 + number, "amount": 1 + number % 3}
-            site.post("transactions/", body)
+    for round_number in range(TRANSFER_ROUNDS):
+        if round_number == TRANSFER_ROUNDS // 2:
+            site.post(f"nodes/{FAILING_NODE}/fail/")
+        if round_number == TRANSFER_ROUNDS * 3 // 4:
+            site.post(f"nodes/{FAILING_NODE}/recover/")
+        for account_offset in (0, 3000, 6000):  # each cluster has 3,000 accounts
+            sender = account_offset + 21 + round_number
+            receiver = account_offset + 700 + round_number
+            amount = 1 + round_number % 3
+            site.post("transactions/", {"sender": sender, "receiver": receiver, "amount": amount})
         cross_cluster_id = site.post(
-            "transactions/", {"sender": 30 + number, "receiver": 7000 + number, "amount": 1}
+            "transactions/", {"sender": 30 + round_number, "receiver": 7000 + round_number, "amount": 1}
         )["id"]
-        time.sleep(ROUND_MS / 1e3)
+        time.sleep(ROUND_PAUSE_MS / 1e3)
     return cross_cluster_id
 
 
-def prepare(site: Site) -> list[Page]:
+def fill_site(site: Site) -> list[Page]:
     """Use each feature of the site once, and return the pages to capture."""
-    bench = site.post("benchmarks/", {"preset": "communities", "duration": LOAD_S, "bank": "shown"})
+    # The bank "shown" is the one that the site displays. A "private" bank is started for one job only.
+    bench = site.post("benchmarks/", {"preset": "communities", "duration": BENCHMARK_S, "bank": "shown"})
     time.sleep(PLAN_AFTER_S)
     plan = site.post("redistributions/", {"dry_run": True, "wait_s": 60})
-    plan = site.wait_for(f"redistributions/{plan['id']}/")
+    plan = site.wait_for_job(f"redistributions/{plan['id']}/")
     if plan["status"] == "planned":
         site.post(f"redistributions/{plan['id']}/apply/")
-        plan = site.wait_for(f"redistributions/{plan['id']}/")
+        plan = site.wait_for_job(f"redistributions/{plan['id']}/")
     partition = site.post("partitions/?parts=3&name=groups.hgr", three_group_hypergraph())
-    partition = site.wait_for(f"partitions/{partition['id']}/")
-    bench = site.wait_for(f"benchmarks/{bench['id']}/")
+    partition = site.wait_for_job(f"partitions/{partition['id']}/")
+    bench = site.wait_for_job(f"benchmarks/{bench['id']}/")
     second_bench = site.post(
         "benchmarks/", {"preset": "high-throughput", "transactions": 40_000, "bank": "private"}
     )
-    second_bench = site.wait_for(f"benchmarks/{second_bench['id']}/")
+    second_bench = site.wait_for_job(f"benchmarks/{second_bench['id']}/")
+    # A verdict is the result of a run in the lab, here a simulation.
     verdict = site.post("verdicts/", {"kind": "simulation", "seed": 7})
-    verdict = site.wait_for(f"verdicts/{verdict['id']}/")
-    tests = site.post("testsets/", {"file": "course-testcases.csv"})
-    site.post(f"testsets/{tests['id']}/next/")
+    verdict = site.wait_for_job(f"verdicts/{verdict['id']}/")
+    test_set = site.post("testsets/", {"file": "course-testcases.csv"})
+    site.post(f"testsets/{test_set['id']}/next/")
     cross_cluster_id = send_traffic(site)
-    run = next(row["id"] for row in site.get("recordings/")["results"] if row["src"] == "live")
+    live_recording_id = next(row["id"] for row in site.get("recordings/")["results"] if row["src"] == "live")
     return [
         Page(
             "cluster",
@@ -192,7 +195,9 @@ def prepare(site: Site) -> list[Page]:
             "Test sets: run the test cases of a university course, or upload your own",
         ),
         Page(
-            "testset", f"/testsets/{tests['id']}/", "A test set: the result of each command in one test case"
+            "testset",
+            f"/testsets/{test_set['id']}/",
+            "A test set: the result of each command in one test case",
         ),
         Page("lab", "/lab/", "The lab: simulations, fault injection and guided scenarios"),
         Page(
@@ -214,17 +219,17 @@ def prepare(site: Site) -> list[Page]:
         Page("recordings", "/recordings/", "Recordings: save, download or upload the bank's events"),
         Page(
             "recording",
-            f"/recordings/{run}/",
+            f"/recordings/{live_recording_id}/",
             "A recording: play back the recorded events, or step through them",
         ),
         Page(
             "recorded-map",
-            f"/recordings/{run}/?t={now_us()}#map",
+            f"/recordings/{live_recording_id}/?t={now_us()}#map",
             "A recorded shard map: which cluster owned each account at the selected time",
         ),
         Page(
             "recorded-transaction",
-            f"/recordings/{run}/?tx={cross_cluster_id}#steps",
+            f"/recordings/{live_recording_id}/?tx={cross_cluster_id}#steps",
             "A recorded transaction: the steps of one transaction, rebuilt from a recording",
         ),
         Page("help", "/help/", "Help: symbols, terms and keyboard shortcuts"),
@@ -232,42 +237,43 @@ def prepare(site: Site) -> list[Page]:
 
 
 def three_group_hypergraph() -> str:
-    """An hMETIS hypergraph: three groups of 30 vertices, with many nets inside and few between them."""
+    """A hypergraph in hMETIS format: three groups of 30 vertices, with many edges inside and few between."""
     rng = random.Random(1)
-    nets = [rng.sample(range(first, first + 30), 2) for first in (1, 31, 61) for _ in range(90)]
-    nets += [rng.sample(range(1, 91), 2) for _ in range(12)]
-    return "\n".join([f"{len(nets)} 90", *(f"{first} {second}" for first, second in nets)])
+    edges = [rng.sample(range(start, start + 30), 2) for start in (1, 31, 61) for _ in range(90)]
+    edges += [rng.sample(range(1, 91), 2) for _ in range(12)]
+    header = f"{len(edges)} 90"  # the numbers of edges and vertices
+    return "\n".join([header, *(f"{first} {second}" for first, second in edges)])
 
 
 def now_us() -> int:
-    """The current time in UTC microseconds. In a recording that is still running, this selects its end."""
+    """The current time in UTC microseconds. As a position in a recording in progress, it selects the end."""
     return time.time_ns() // 1_000
 
 
 def take_screenshots(browser: Browser, url: str) -> list[Page]:
     """Capture every page in each width and theme, and return the pages."""
     context = browser.new_context(viewport=WIDE, reduced_motion="reduce")  # type: ignore[arg-type]
-    page = context.new_page()
-    page.set_default_timeout(WAIT_MS)
-    page.goto(url)
+    tab = context.new_page()
+    tab.set_default_timeout(BROWSER_TIMEOUT_MS)
+    tab.goto(url)
     site = Site(url, context.request)
-    pages = prepare(site)
-    for entry in pages:
-        page.goto(f"{site.base}{entry.path}")
-        page.locator("main h1").wait_for()
-        page.wait_for_timeout(LIVE_MS)
+    pages = fill_site(site)
+    for page in pages:
+        tab.goto(f"{site.base_url}{page.path}")
+        tab.locator("main h1").wait_for()
+        tab.wait_for_timeout(LIVE_DATA_WAIT_MS)
         for size in (WIDE, NARROW):
-            page.set_viewport_size(size)  # type: ignore[arg-type]
+            tab.set_viewport_size(size)  # type: ignore[arg-type]
             for theme in THEMES:
-                page.emulate_media(color_scheme=theme)  # type: ignore[arg-type]
-                page.wait_for_timeout(SETTLE_MS)
-                path = IMAGES / FOLDER / f"{entry.name}-{theme}-{size['width']}.jpg"
-                page.screenshot(path=path, type="jpeg", quality=QUALITY)
-                name = f"{entry.name}-{theme}"
+                tab.emulate_media(color_scheme=theme)  # type: ignore[arg-type]
+                tab.wait_for_timeout(REDRAW_WAIT_MS)
+                path = IMAGES_DIR / PAGES_SUBFOLDER / f"{page.name}-{theme}-{size['width']}.jpg"
+                tab.screenshot(path=path, type="jpeg", quality=JPEG_QUALITY)
+                name = f"{page.name}-{theme}"
                 if name in ALSO_AS_PNG and size is WIDE:
-                    page.screenshot(path=IMAGES / f"{name}.png")
+                    tab.screenshot(path=IMAGES_DIR / f"{name}.png")
                 print(path.relative_to(ROOT), flush=True)
-        page.set_viewport_size(WIDE)  # type: ignore[arg-type]
+        tab.set_viewport_size(WIDE)  # type: ignore[arg-type]
     context.close()
     return pages
 
@@ -283,27 +289,26 @@ def write_index(pages: list[Page]) -> None:
         "",
         "`make screenshots` generates the pictures and this file (`scripts/screenshots.py`).",
     ]
-    for entry in pages:
-        title, _, description = entry.caption.partition(": ")
-        lines += ["", f"## {title}", "", f"{description[0].upper()}{description[1:]}.{entry.extra_text}", ""]
-        lines += [f"![{entry.caption}]({picture_of(entry, 'light', 1280)})", ""]
+    for page in pages:
+        title, _, description = page.caption.partition(": ")
+        lines += ["", f"## {title}", "", f"{description[0].upper()}{description[1:]}.{page.extra_text}", ""]
+        lines += [f"![{page.caption}]({image_link(page, 'light', 1280)})", ""]
         lines += ["| dark | narrow | narrow, dark |", "|---|---|---|"]
         cells = (("dark", 1280), ("light", 390), ("dark", 390))
         row = " | ".join(
-            f"![{entry.caption}; {theme}, {width}]({picture_of(entry, theme, width)})"
-            for theme, width in cells
+            f"![{page.caption}; {theme}, {width}]({image_link(page, theme, width)})" for theme, width in cells
         )
         lines.append(f"| {row} |")
     (ROOT / "docs" / "pages.md").write_text("\n".join(lines) + "\n", encoding="utf-8")
 
 
-def picture_of(entry: Page, theme: str, width: int) -> str:
-    return f"images/{FOLDER}/{entry.name}-{theme}-{width}.jpg"
+def image_link(page: Page, theme: str, width: int) -> str:
+    return f"images/{PAGES_SUBFOLDER}/{page.name}-{theme}-{width}.jpg"
 
 
 def main() -> None:
     """Start a bank, take the screenshots and write docs/pages.md."""
-    (IMAGES / FOLDER).mkdir(parents=True, exist_ok=True)
+    (IMAGES_DIR / PAGES_SUBFOLDER).mkdir(parents=True, exist_ok=True)
     with (
         tempfile.TemporaryDirectory() as folder,
         running_bank(Path(folder) / "bank", "--balance", "100000") as url,

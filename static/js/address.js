@@ -3,7 +3,7 @@
 /** The value of a query parameter; "" when there is none. */
 export const queryParameter = (name) => new URLSearchParams(location.search).get(name) ?? "";
 
-/** The page's URL with parameters set, or removed if the value is "". */
+/** A copy of the page's URL with the query parameters in `values` set. A value of "" removes the parameter. */
 export function addressWith(values) {
   const address = new URL(location.href);
   for (const [name, value] of Object.entries(values)) {

@@ -1,8 +1,8 @@
 /**
  * Computes recent account activity for the shard map, from a state of reducer.js.
  *
- * Trace events count accesses per bin, which is a range of adjacent accounts, and list the busiest accounts.
- * `state.heat` sums these counts in rows, one row per two seconds. All functions here are pure.
+ * Accesses are counted per bin, which is a range of adjacent accounts. `state.heat` has one row per two seconds. A row
+ * holds the counts by bin (`uses`) and the counts of the busiest accounts (`top`). All functions here are pure.
  */
 
 import { ROW_US, ROWS_MAX } from "./fold/heat.js";
@@ -15,18 +15,18 @@ export const RECENT_S = (RECENT_ROWS * ROW_US) / 1e6;
 /** How many accounts `hottestAt` returns. */
 const HOTTEST_MAX = 10;
 
-const binCount = (accounts) => Math.min(BINS, accounts);
+const binCount = (accountCount) => Math.min(BINS, accountCount);
 
 /** The number of accounts per bin, or 0 if every account has a bin to itself. */
-export const accountsPerBin = (accounts) => (accounts > BINS ? Math.ceil(accounts / BINS) : 0);
+export const accountsPerBin = (accountCount) => (accountCount > BINS ? Math.ceil(accountCount / BINS) : 0);
 
 /** The start time of the row that contains `state.ts`. When it changes, cached results of this module are stale. */
 export const currentRowStart = (state) => state.ts - (state.ts % ROW_US);
 
-/** Access counts by row (newest first) and bin, as `drawHistory` needs them. Returns null if there is no data. */
-export function historyAt(state, accounts) {
+/** Access counts by row (newest first) and bin, for the history chart. Returns null if there is no data. */
+export function historyAt(state, accountCount) {
   if (!state.heat?.length) return null;
-  const bins = binCount(accounts);
+  const bins = binCount(accountCount);
   const rows = Array.from({ length: ROWS_MAX }, () => new Array(bins).fill(0));
   for (const { ts, uses } of state.heat) {
     const row = rows[(currentRowStart(state) - ts) / ROW_US];
@@ -45,10 +45,10 @@ export function heatAt(state, { accounts, per_cell: perCell, cells }) {
   const history = historyAt(state, accounts);
   if (!history) return null;
   const { bins, rows } = history;
-  const recent = new Array(bins).fill(0);
-  for (const row of rows.slice(0, RECENT_ROWS)) row.forEach((count, bin) => (recent[bin] += count));
+  const binSums = new Array(bins).fill(0);
+  for (const row of rows.slice(0, RECENT_ROWS)) row.forEach((count, bin) => (binSums[bin] += count));
   const binOfCell = (cell) => Math.floor((cell * perCell * bins) / accounts);
-  return Array.from({ length: cells }, (_, cell) => recent[binOfCell(cell)]);
+  return Array.from({ length: cells }, (_, cell) => binSums[binOfCell(cell)]);
 }
 
 /** The accounts used most in the last `RECENT_S` seconds, most used first: `[[account, count], …]`. */

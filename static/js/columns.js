@@ -1,7 +1,9 @@
 /**
  * Rebuilds the events of a recording that was saved as a single HTML file. The file stores them by column, which
- * compresses better. `q` (sequence number) and `ts` (time) are stored as differences from the previous event.
- * `in_columns` in bankweb/observatory/saved_page.py describes the format.
+ * compresses better. `in_columns` in bankweb/observatory/saved_page.py writes this format.
+ *
+ * Events with the same kind and fields share a table. `order` holds the index of each event's table. `q` (sequence
+ * number) and `ts` (time) are stored as differences from the previous event.
  */
 
 export function fromColumns({ tables, order }) {

@@ -9,7 +9,7 @@ export function text(element, value) {
   if (element && element.textContent !== content) element.textContent = content;
 }
 
-/** Set an attribute, or remove it for null and false. */
+/** Set an attribute, or remove it if `value` is null or false. */
 export function attribute(element, name, value) {
   if (!element) return;
   if (value === null || value === false) {
@@ -23,7 +23,7 @@ export function show(element, visible) {
   if (element && element.hidden === visible) element.hidden = !visible;
 }
 
-/** Elements under `root` by their `data-f` name. */
+/** The elements under `root` that have a `data-f` (field name) attribute, keyed by that name. */
 export function fields(root) {
   return Object.fromEntries(findAll("[data-f]", root).map((element) => [element.dataset.f, element]));
 }

@@ -9,7 +9,7 @@ const dateFormat = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "sh
 /** 12345 → "12,345" */
 export const count = (value) => wholeNumberFormat.format(value);
 
-// Thresholds such as 9.95 are the values at which rounding would reach the next power of ten.
+// The thresholds below allow for rounding: with one decimal, 9.95 would already round to 10.0.
 
 /** Format a rate with one decimal below ten and as a whole number above. Null gives a dash. */
 export function rate(value) {
@@ -24,15 +24,15 @@ export function millis(value) {
   return value < 99.95 ? value.toFixed(1) : wholeNumberFormat.format(value);
 }
 
-/** [2, 5] → "(2,5)"; a dash for no ballot yet. */
+/** [2, 5] → "(2,5)"; round 0 means no ballot yet, and gives a dash. */
 export const ballot = ([round, node]) => (round === 0 ? "–" : `(${round},${node})`);
 
 /** UTC microseconds → local time of day. */
 export const timeOfDay = (micros) => timeFormat.format(new Date(micros / 1000));
 
 /**
- * Format a timestamp as the time of day, to the millisecond. Two sources get the seconds since `start` instead: "sim"
- * (a simulated run) and "judged" (a test run of an external program, such as a student's).
+ * Format a timestamp as the time of day, to the millisecond. The result is the seconds since `start` instead if
+ * `source` is "sim" (a simulated run) or "judged" (a test run of an external program, such as a student's).
  */
 export function moment(micros, source = "live", start = 0) {
   if (["sim", "judged"].includes(source)) return `${((micros - start) / 1e6).toFixed(3)} s`;

@@ -7,19 +7,19 @@
  *   into pieces; the pieces that are glossary terms have `term` set
  */
 export function termFinder({ marked }) {
-  // Longest first, so that a phrase wins over a word that it begins with.
-  const words = Object.keys(marked).sort((a, b) => b.length - a.length);
-  const escaped = words.map((word) => word.replace(/[.*+?^${}()|[\]\\]/g, "\\$&"));
+  // Longest first, so that a whole phrase matches rather than only its first word.
+  const phrases = Object.keys(marked).sort((a, b) => b.length - a.length);
+  const escaped = phrases.map((phrase) => phrase.replace(/[.*+?^${}()|[\]\\]/g, "\\$&"));
   const pattern = new RegExp(`(?<![\\w-])(${escaped.join("|")})(?![\\w-])`, "gi");
   return (text) => {
     const pieces = [];
-    let from = 0;
+    let position = 0;
     for (const match of text.matchAll(pattern)) {
-      if (match.index > from) pieces.push({ text: text.slice(from, match.index) });
+      if (match.index > position) pieces.push({ text: text.slice(position, match.index) });
       pieces.push({ text: match[0], term: marked[match[0].toLowerCase()] });
-      from = match.index + match[0].length;
+      position = match.index + match[0].length;
     }
-    if (from < text.length) pieces.push({ text: text.slice(from) });
+    if (position < text.length) pieces.push({ text: text.slice(position) });
     return pieces;
   };
 }

@@ -14,7 +14,7 @@ function storedLevel() {
     const stored = localStorage.getItem(STORAGE_KEY);
     return LEVELS.includes(stored) ? stored : LEVELS[0];
   } catch {
-    return LEVELS[0]; // Storage may be blocked; the choice then lasts as long as the page.
+    return LEVELS[0]; // The browser may block storage.
   }
 }
 
@@ -24,8 +24,8 @@ function storedLevel() {
  */
 export const leveled = (narrate) => (event, level = currentLevel) => narrate(event, level);
 
-/** Connect every `[data-level]` control to the level. `changed` is called whenever the visitor picks one. */
-export function startLevels(changed) {
+/** Connect every `[data-level]` control to the level. `onChange` is called whenever the visitor picks one. */
+export function startLevels(onChange) {
   const updateControls = () => findAll("[data-level]").forEach((control) => {
     control.value = currentLevel;
   });
@@ -36,10 +36,10 @@ export function startLevels(changed) {
     try {
       localStorage.setItem(STORAGE_KEY, currentLevel);
     } catch {
-      // Storage may be blocked; the choice then lasts as long as the page.
+      // The browser may block storage. The choice then applies to this page only.
     }
     updateControls();
-    changed();
+    onChange();
   });
   updateControls();
 }

@@ -1,8 +1,8 @@
 /**
  * The websocket over which the site streams trace events to a page. It reconnects with backoff.
  *
- * The site first sends a key frame, which is a snapshot of the whole displayed state. Frames of events follow, and the
- * page acknowledges each one. A gap message means that events were skipped and that a new key frame follows.
+ * The site first sends a keyframe, which is a snapshot of the whole displayed state. Frames of events follow, and the
+ * page acknowledges each one. A gap message means that events were skipped and that a new keyframe follows.
  */
 
 const RETRY_MS_MIN = 500;
@@ -14,7 +14,7 @@ export const STALE_MS = 2_500;
 
 /**
  * @typedef {object} Handlers
- * @property {(frame: object) => void} key
+ * @property {(frame: object) => void} key a keyframe
  * @property {(frame: object) => void} frame
  * @property {(frame: object) => void} gap
  * @property {(frame: object) => void} [history] called if the bank's history differs from what this tab saw before,
@@ -25,16 +25,16 @@ export class Live {
   /**
    * @param {string} url of the websocket
    * @param {Handlers} handlers
-   * @param {{Socket?: typeof WebSocket, now?: () => number, later?: typeof setTimeout}} [parts] replaced in tests
+   * @param {{Socket?: typeof WebSocket, now?: () => number, later?: typeof setTimeout}} [testDoubles]
    */
-  constructor(url, handlers, parts = {}) {
+  constructor(url, handlers, testDoubles = {}) {
     this.url = url;
     this.handlers = handlers;
-    this.Socket = parts.Socket ?? globalThis.WebSocket;
-    this.now = parts.now ?? (() => performance.now());
-    this.later = parts.later ?? ((callback, ms) => setTimeout(callback, ms));
-    /** The connection's state: "waiting" (for a key frame), "live" or "signed-out". */
-    this.link = "waiting";
+    this.Socket = testDoubles.Socket ?? globalThis.WebSocket;
+    this.now = testDoubles.now ?? (() => performance.now());
+    this.schedule = testDoubles.later ?? ((callback, ms) => setTimeout(callback, ms));
+    /** "waiting" (for a keyframe), "live" or "signed-out". */
+    this.phase = "waiting";
     this.lastMessageAt = null;
     this.retryMs = RETRY_MS_MIN;
     this.lastFrame = 0;
@@ -47,7 +47,7 @@ export class Live {
 
   /** "live", "stale", "waiting" or "signed-out". */
   status() {
-    if (this.link !== "live") return this.link;
+    if (this.phase !== "live") return this.phase;
     return this.now() - this.lastMessageAt > STALE_MS ? "stale" : "live";
   }
 
@@ -62,11 +62,11 @@ export class Live {
     };
   }
 
-  /** Drop the connection and ask for a fresh key frame. */
+  /** Drop the connection and ask for a fresh keyframe. */
   restart() {
     const socket = this.socket;
     this.socket = null;
-    this.link = "waiting";
+    this.phase = "waiting";
     socket?.close();
     this.connect();
   }
@@ -82,16 +82,16 @@ export class Live {
     }
     this.lastMessageAt = this.now();
     if (frame.type === "key") {
-      this.link = "live";
+      this.phase = "live";
       this.retryMs = RETRY_MS_MIN;
       this.handlers.key(frame);
-    } else if (frame.type === "frame" && this.link === "live") {
+    } else if (frame.type === "frame" && this.phase === "live") {
       this.handlers.frame(frame);
       this.lastFrame = frame.f;
       this.send({ type: "ack", f: frame.f });
     } else if (frame.type === "gap") {
-      // No frame can be applied until the next key frame.
-      this.link = "waiting";
+      // No frame can be applied until the next keyframe.
+      this.phase = "waiting";
       this.handlers.gap(frame);
     } else if (frame.type === "history") this.handlers.history?.(frame);
   }
@@ -104,14 +104,14 @@ export class Live {
   #onClose(code) {
     this.socket = null;
     if (code === CLOSE_SIGNED_OUT) {
-      this.link = "signed-out";
+      this.phase = "signed-out";
       return;
     }
-    this.link = "waiting";
+    this.phase = "waiting";
     const delayMs = this.retryMs;
     this.retryMs = Math.min(2 * this.retryMs, RETRY_MS_MAX);
-    this.later(() => {
-      if (this.socket === null && this.link === "waiting") this.connect();
+    this.schedule(() => {
+      if (this.socket === null && this.phase === "waiting") this.connect();
     }, delayMs);
   }
 }

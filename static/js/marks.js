@@ -22,12 +22,13 @@ export const MARK_WORDS = {
 };
 
 /**
- * The class of an event's mark, or "" if it gets none. An election gets two marks, both from the candidate's own
- * events: one when it starts and one when it wins.
+ * The class of an event's mark, or "" if it gets none. Several nodes report an election, but only the candidate's
+ * events are marked: one when the election starts, and one when the candidate wins.
  */
 export function markOf(event) {
   const cls = CLASS_OF[event.k] ?? "";
   if (cls !== "election") return cls;
+  // `b` is a ballot, [round, node]. `n` is the reporting node.
   const candidate = event.k === "paxos.ballot" ? event.b[1] : event.leader;
   return candidate === event.n ? cls : "";
 }
@@ -36,25 +37,25 @@ export function markOf(event) {
 export const landmarkOf = (state) => (state.src === "judged" ? "note" : "election");
 
 /**
- * The page's word for the marks that `landmarkOf` selects. A failure of an external program is a "finding" if the
- * recording has node names, and otherwise a "lost mark" (points lost in grading).
+ * The page's word for the marks that `landmarkOf` selects. A failure of an external program is called a "finding" if
+ * the recording names its nodes. Otherwise it is a "lost mark", where "mark" means a point in grading.
  */
 export function landmarkWord(state) {
   if (landmarkOf(state) !== "note") return "election";
   return Object.values(state.clusters).some((cluster) => "names" in cluster) ? "finding" : "lost mark";
 }
 
-/** Older marks of one class are merged if they are this close, because a ten-minute bar cannot separate them. */
+/** Older marks of one class are merged if they are this close. On a bar that spans ten minutes, they would overlap. */
 const MERGE_WITHIN_US = 5_000_000;
-/** How many marks are kept when a finished recording is played. It may be hours long. */
+/** How many marks are kept for a finished recording, which may be hours long. */
 export const RECORDED_MAX = 5_000;
 
 /**
  * @typedef {object} Mark
  * @property {string} cls
- * @property {object} first the first event that it covers
- * @property {object} last the last one; usually the same
- * @property {number} eventCount how many events the mark stands for
+ * @property {object} first the first event that the mark covers
+ * @property {object} last the last such event; usually the same
+ * @property {number} eventCount how many events the mark covers
  */
 
 /**
@@ -63,44 +64,45 @@ export const RECORDED_MAX = 5_000;
  */
 export class Marks {
   /**
-   * @param {number} newest how many of the newest marks are never merged
-   * @param {number} older how many more marks are stored
+   * @param {number} newestMax how many of the newest marks are never merged
+   * @param {number} olderMax how many older marks are stored
    */
-  constructor(newest = 100, older = 600) {
-    this.newest = newest;
-    this.older = older;
+  constructor(newestMax = 100, olderMax = 600) {
+    this.newestMax = newestMax;
+    this.olderMax = olderMax;
     /** In the order of `q`. @type {Mark[]} */
     this.marks = [];
     /** Once there are more marks than this, older ones are merged. */
-    this.limit = 2 * newest;
+    this.mergeAbove = 2 * newestMax;
     /** Incremented on each change, so that callers can tell when to redraw. */
     this.version = 0;
   }
 
   /** Add marks for `events`, which may include duplicates and older events. */
   add(events) {
-    const fresh = [];
+    const incoming = [];
     for (const event of events) {
       const cls = markOf(event);
-      if (cls !== "") fresh.push({ cls, first: event, last: event, eventCount: 1 });
+      if (cls !== "") incoming.push({ cls, first: event, last: event, eventCount: 1 });
     }
-    if (fresh.length === 0) return;
+    if (incoming.length === 0) return;
     this.version += 1;
     const highestQ = this.marks.reduce((highest, { last }) => Math.max(highest, last.q), -1);
-    const previousQ = (index) => (index === 0 ? highestQ : fresh[index - 1].first.q);
-    const allNewAndInOrder = fresh.every((mark, index) => mark.first.q > previousQ(index));
+    const previousQ = (index) => (index === 0 ? highestQ : incoming[index - 1].first.q);
+    const allNewAndInOrder = incoming.every((mark, index) => mark.first.q > previousQ(index));
     if (allNewAndInOrder) {
-      this.marks = [...this.marks, ...fresh];
+      this.marks = [...this.marks, ...incoming];
     } else {
-      const seen = new Set();
-      const unknown = fresh.filter(({ cls, first: { q } }) => {
-        const known = seen.has(q) || this.marks.some((mark) => mark.cls === cls && mark.first.q <= q && q <= mark.last.q);
-        seen.add(q);
-        return !known;
+      const seenQs = new Set();
+      const newMarks = incoming.filter(({ cls, first: { q } }) => {
+        const coversEvent = (mark) => mark.cls === cls && mark.first.q <= q && q <= mark.last.q;
+        const isDuplicate = seenQs.has(q) || this.marks.some(coversEvent);
+        seenQs.add(q);
+        return !isDuplicate;
       });
-      this.marks = [...this.marks, ...unknown].sort((a, b) => a.first.q - b.first.q);
+      this.marks = [...this.marks, ...newMarks].sort((a, b) => a.first.q - b.first.q);
     }
-    if (this.marks.length > this.limit) this.#thin();
+    if (this.marks.length > this.mergeAbove) this.#mergeAndTrim();
   }
 
   /** How many events of each class the marks cover. @returns {Record<string, number>} */
@@ -112,16 +114,16 @@ export class Marks {
 
   clear() {
     this.marks = [];
-    this.limit = 2 * this.newest;
+    this.mergeAbove = 2 * this.newestMax;
     this.version += 1;
   }
 
   /**
    * The marks to draw between the times `from` and `to`, as `[class, event, event count]`. The period is divided into
-   * `places` intervals, and marks of one class in the same interval are combined.
+   * `intervals` equal parts, and marks of one class in the same part are combined.
    */
-  between(from, to, places = 100) {
-    const width = Math.max(1, (to - from) / places);
+  between(from, to, intervals = 100) {
+    const width = Math.max(1, (to - from) / intervals);
     const combined = new Map();
     for (const { cls, first, eventCount } of this.marks) {
       if (first.ts < from || first.ts > to) continue;
@@ -133,23 +135,23 @@ export class Marks {
     return [...combined.values()];
   }
 
-  /** The first marked event of a class after (`direction` 1) or before (-1) sequence number `q`, or null. */
+  /** The nearest marked event of a class after (`direction` 1) or before (-1) sequence number `q`, or null. */
   next(q, direction, cls) {
     if (direction > 0) {
-      const mark = this.marks.find((one) => one.cls === cls && one.last.q > q);
+      const mark = this.marks.find((other) => other.cls === cls && other.last.q > q);
       if (!mark) return null;
       return mark.first.q > q ? mark.first : mark.last;
     }
-    const mark = this.marks.findLast((one) => one.cls === cls && one.first.q < q);
+    const mark = this.marks.findLast((other) => other.cls === cls && other.first.q < q);
     if (!mark) return null;
     return mark.last.q < q ? mark.last : mark.first;
   }
 
   /** Merge older marks that are close together, and drop the oldest. */
-  #thin() {
+  #mergeAndTrim() {
     const merged = [];
     const latestByClass = {};
-    for (const mark of this.marks.slice(0, -this.newest)) {
+    for (const mark of this.marks.slice(0, -this.newestMax)) {
       const previous = latestByClass[mark.cls];
       if (previous && mark.last.ts - previous.first.ts < MERGE_WITHIN_US) {
         previous.last = mark.last;
@@ -159,7 +161,7 @@ export class Marks {
         merged.push(latestByClass[mark.cls]);
       }
     }
-    this.marks = [...merged.slice(-this.older), ...this.marks.slice(-this.newest)];
-    this.limit = this.marks.length + this.newest;
+    this.marks = [...merged.slice(-this.olderMax), ...this.marks.slice(-this.newestMax)];
+    this.mergeAbove = this.marks.length + this.newestMax;
   }
 }

@@ -11,10 +11,11 @@ import { speedOf } from "./player.js";
 export const NORMAL_POSITION = 77;
 /** Debounce delay for URL updates, which browsers rate-limit. */
 const URL_DEBOUNCE_MS = 250;
+/** `t` is a time, and `q` is an event's sequence number. */
 const PARAMETERS = ["recording", "t", "q", "speed", "play"];
 
 /** A numeric query parameter; null when there is none. */
-export function numberOf(parameters, name) {
+export function numberParam(parameters, name) {
   const value = parameters.get(name);
   return value !== null && /^\d{1,17}$/.test(value) ? Number(value) : null;
 }
@@ -22,23 +23,23 @@ export function numberOf(parameters, name) {
 export class PlaybackControls {
   /**
    * @param {import("./store.js").Store} store
-   * @param {{page: string, replays: boolean, say: (words: string) => void}} options `page` is the URL of the page that
-   *   can show any recording. `replays` is true if the current page can do so too. `say` shows a notice.
+   * @param {{page: string, replays: boolean, say: (text: string) => void}} options `page` is the URL of a page that
+   *   can replay any recording. `replays` is true if the current page can do so too. `say` shows a notice.
    */
   constructor(store, { page, replays, say }) {
     this.store = store;
-    this.page = page;
-    this.replays = replays;
-    this.say = say;
+    this.replayPageUrl = page;
+    this.canReplayHere = replays;
+    this.showNotice = say;
     this.marks = new Marks();
-    this.addressTimer = 0;
-    this.animating = false;
-    const positionInUrl = numberOf(new URLSearchParams(location.search), "speed");
-    this.#useSpeed(positionInUrl !== null && positionInUrl <= 100 ? positionInUrl : NORMAL_POSITION);
+    this.urlTimer = 0;
+    this.isAnimating = false;
+    const positionInUrl = numberParam(new URLSearchParams(location.search), "speed");
+    this.#applySpeed(positionInUrl !== null && positionInUrl <= 100 ? positionInUrl : NORMAL_POSITION);
     this.acts = {
       play: () => this.play(store.paused),
-      back: () => this.#move(store.step(-1), "Nothing older is recorded."),
-      forward: () => this.#move(store.step(1), "Nothing newer is recorded."),
+      back: () => this.#finishMove(store.step(-1), "Nothing older is recorded."),
+      forward: () => this.#finishMove(store.step(1), "Nothing newer is recorded."),
       earlier: () => this.#jump(-1),
       later: () => this.#jump(1),
       live: () => this.resume(),
@@ -46,11 +47,11 @@ export class PlaybackControls {
   }
 
   setSpeed(position) {
-    this.#useSpeed(position);
-    this.keepAddress();
+    this.#applySpeed(position);
+    this.updateUrlSoon();
   }
 
-  #useSpeed(position) {
+  #applySpeed(position) {
     this.speedPosition = position;
     // No slider position is exactly 1×, so the nearest one snaps to it.
     this.speed = position === NORMAL_POSITION ? 1 : speedOf(position);
@@ -61,32 +62,33 @@ export class PlaybackControls {
   hold() {
     this.store.pause();
     this.store.timeline.speed = this.speed;
-    this.keepAddress();
+    this.updateUrlSoon();
   }
 
+  /** Follow the live bank again. A recording must load another page for that. */
   resume() {
     if (!this.store.live) {
-      location.assign(this.page);
+      location.assign(this.replayPageUrl);
       return;
     }
     this.store.resume();
-    this.keepAddress();
+    this.updateUrlSoon();
   }
 
-  play(on) {
+  play(shouldPlay) {
     if (!this.store.view.run) return;
     // A live view is already moving, so it can only be paused.
     if (!this.store.held) return this.hold();
     const { timeline } = this.store;
-    if (on && !this.store.live && timeline.clock >= timeline.end) timeline.seek(timeline.start);
-    this.store.play(on);
-    if (!on) this.keepAddress();
-    if (!on || this.animating) return;
-    this.animating = true;
+    if (shouldPlay && !this.store.live && timeline.clock >= timeline.end) timeline.seek(timeline.start);
+    this.store.play(shouldPlay);
+    if (!shouldPlay) this.updateUrlSoon();
+    if (!shouldPlay || this.isAnimating) return;
+    this.isAnimating = true;
     let previousFrameAt = performance.now();
     const onFrame = (now) => {
-      this.animating = this.store.timeline?.playing ?? false;
-      if (!this.animating) return;
+      this.isAnimating = this.store.timeline?.playing ?? false;
+      if (!this.isAnimating) return;
       const reachedEnd = this.store.timeline.tick(now - previousFrameAt);
       previousFrameAt = now;
       requestAnimationFrame(onFrame);
@@ -100,21 +102,21 @@ export class PlaybackControls {
   async seek(time) {
     this.hold();
     await this.store.timeline.seek(time);
-    this.keepAddress();
+    this.updateUrlSoon();
   }
 
   /** Go to the event with sequence number `q` at `time`, or only to `time` if `q` is null. */
   async goto(time, q) {
     this.hold();
     await (q === null ? this.store.timeline.seek(time) : this.store.timeline.goto(time, q));
-    this.keepAddress();
+    this.updateUrlSoon();
   }
 
-  async #move(pendingMove, notice) {
+  async #finishMove(pendingMove, notice) {
     const moved = await pendingMove;
     this.store.timeline.speed = this.speed;
-    this.keepAddress();
-    if (!moved) this.say(this.store.timeline.error || notice);
+    this.updateUrlSoon();
+    if (!moved) this.showNotice(this.store.timeline.error || notice);
   }
 
   /**
@@ -124,13 +126,14 @@ export class PlaybackControls {
   #jump(direction) {
     this.hold();
     const word = landmarkWord(this.store.view);
-    this.#move(this.store.timeline.goToLandmark(direction, this.marks), `No ${direction < 0 ? "earlier" : "later"} ${word} is recorded.`);
+    const notice = `No ${direction < 0 ? "earlier" : "later"} ${word} is recorded.`;
+    this.#finishMove(this.store.timeline.goToLandmark(direction, this.marks), notice);
   }
 
   /** A shareable URL of the current moment. */
   link() {
     const { view, timeline } = this.store;
-    const url = new URL(this.page, location.href);
+    const url = new URL(this.replayPageUrl, location.href);
     url.search = new URLSearchParams({
       recording: this.store.source?.id ?? view.run, t: Math.round(timeline ? timeline.clock : view.ts), q: view.q,
     });
@@ -138,25 +141,25 @@ export class PlaybackControls {
   }
 
   /** Store the view in the URL, so that a reload restores it. */
-  keepAddress() {
-    clearTimeout(this.addressTimer);
-    this.addressTimer = setTimeout(() => this.#writeAddress(), URL_DEBOUNCE_MS);
+  updateUrlSoon() {
+    clearTimeout(this.urlTimer);
+    this.urlTimer = setTimeout(() => this.#writeUrl(), URL_DEBOUNCE_MS);
   }
 
-  #writeAddress() {
+  #writeUrl() {
     const { timeline, view, live, source } = this.store;
-    const address = new URL(location.href);
-    const parameters = address.searchParams;
+    const url = new URL(location.href);
+    const parameters = url.searchParams;
     if (timeline?.playing) return;
     for (const name of PARAMETERS) parameters.delete(name);
     if (timeline && view.run) {
-      if (this.replays) parameters.set("recording", source?.id ?? view.run);
+      if (this.canReplayHere) parameters.set("recording", source?.id ?? view.run);
       parameters.set("t", Math.round(timeline.clock));
       parameters.set("q", view.q);
     } else if (!live) {
       return;
     }
     if (this.speedPosition !== NORMAL_POSITION) parameters.set("speed", this.speedPosition);
-    if (address.href !== location.href) history.replaceState(history.state, "", address);
+    if (url.href !== location.href) history.replaceState(history.state, "", url);
   }
 }

@@ -4,16 +4,17 @@
  */
 
 const PLACEHOLDER = /\{(\w+)\}/g;
-const NODE = /\bn(\d+)\b/g;
+const NODE_ID = /\bn(\d+)\b/g;
 /** The event fields that hold lists, each with the prefix to print before an element. Any other array is a ballot. */
 const LIST_PREFIXES = { accounts: "", again: "", has: "", quorum: "n" };
 const LIST_MAX = 8;
-/** A plan's id is shortened to this many characters. */
+/** The id of a redistribution plan is shortened to this many characters. */
 const PLAN_CHARS = 8;
+/** "plain" is brief, "course" adds an explanation, and "paper" adds a citation. */
 export const LEVELS = ["plain", "course", "paper"];
 /** Templates of the other levels include the plain sentence through this placeholder. */
-const PLAIN = "plain";
-const ONE_DECIMAL = new Set(["ms", "since_ms"]);
+const PLAIN_FIELD = "plain";
+const ONE_DECIMAL_FIELDS = new Set(["ms", "since_ms"]);
 
 /**
  * @param {object} sentences the parsed sentences.json
@@ -32,25 +33,26 @@ export function narrator(sentences) {
     };
     const plain = render(templates.plain);
     if (level === "plain" || plain === null) return plain;
-    fields[PLAIN] = plain;
+    fields[PLAIN_FIELD] = plain;
     return render(templates[level] ?? []) ?? plain;
   };
 }
 
-/** Returns a predicate: whether an event belongs in event lists. The kinds in `sentences.steps` are too frequent. */
+/** Returns a test of whether an event belongs in event lists. The kinds in `sentences.steps` are too frequent to list. */
 export function notability(sentences) {
-  const steps = new Set(sentences.steps);
-  return (event) => event.k in sentences.kinds && !steps.has(event.k);
+  const frequentKinds = new Set(sentences.steps);
+  return (event) => event.k in sentences.kinds && !frequentKinds.has(event.k);
 }
 
 /** Replace node ids such as "n3" in a sentence with node names. Only nodes of external programs have names. */
 export function named(text, view) {
   const names = Object.assign({}, ...Object.values(view.clusters).map((cluster) => cluster.names ?? {}));
-  return text && text.replace(NODE, (word, id) => names[id] ?? word);
+  return text && text.replace(NODE_ID, (word, id) => names[id] ?? word);
 }
 
 /** A copy of the event with the extra fields that some templates need. */
 function templateFields(event) {
+  // A ballot `b` is [round, node].
   if (event.k === "paxos.ballot") return { ...event, own: event.b[1] === event.n };
   if (event.k === "ctl") return { ...event, target: event.args?.node, scenario: event.args?.scenario };
   return { ...event };
@@ -68,15 +70,15 @@ function isEmpty(value) {
   return value === undefined || value === null || value === "" || value === 0 || value?.length === 0;
 }
 
-function formatField(words, name, value) {
-  if (ONE_DECIMAL.has(name)) return value.toFixed(1);
+function formatField(labels, name, value) {
+  if (ONE_DECIMAL_FIELDS.has(name)) return value.toFixed(1);
   if (name in LIST_PREFIXES) {
     const more = value.length > LIST_MAX ? ` and ${value.length - LIST_MAX} more` : "";
     return value.slice(0, LIST_MAX).map((part) => `${LIST_PREFIXES[name]}${part}`).join(", ") + more;
   }
   if (name === "plan") return value.slice(0, PLAN_CHARS);
-  if (name === PLAIN) return value;
+  if (name === PLAIN_FIELD) return value;
   if (Array.isArray(value)) return `(${value.join(",")})`;
   const text = String(value);
-  return words[text] ?? text;
+  return labels[text] ?? text;
 }

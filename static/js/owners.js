@@ -1,6 +1,6 @@
 /**
  * Computes the shard map for a state of reducer.js: which cluster owns each account, and how busy the account is.
- * Owners follow from each cluster's initial range of accounts plus later moves. An account's "home" is its first owner.
+ * An account's first owner, its "home", is the cluster whose range (`first` to `last`) contains it. It may move later.
  *
  * In a large bank, adjacent accounts share one cell of the map. The cell shows the owner of its first account. The
  * server's map of the running bank follows the same rule.
@@ -34,9 +34,12 @@ export class OwnersMap {
  * @returns {{accounts: number, clusters: {id: number, accounts: number, first: number, came: number, left: number}[],
  *   per_cell: number, cells: number[], homes: number[], heat: number[] | null, recent_s: number, near: number,
  *   moving: {account: number, from: number, to: number}[],
- *   away: {account: number, home: number, cluster: number}[], full: boolean}} `away` lists the accounts that are
- *   not at home. `full` is true if the state has reached its limit of moved accounts, so that `away` may be incomplete.
- *   `heat` has each cell's accesses in the last `recent_s` seconds, counted over a range of `near` accounts.
+ *   away: {account: number, home: number, cluster: number}[], full: boolean}}
+ *   - `came` and `left` count the accounts that moved into and out of a cluster.
+ *   - `cells` and `homes` hold the ids of each cell's owner and home.
+ *   - `heat` has each cell's accesses in the last `recent_s` seconds, counted over a range of `near` accounts.
+ *   - `away` lists the accounts that are not at home. It may be incomplete if `full` is true, because the state stores
+ *     a limited number of moved accounts.
  */
 export function ownersAt(state, maxCells = CELLS_MAX) {
   const clusters = Object.values(state.clusters).map(({ id, first, last }) =>
@@ -53,11 +56,11 @@ export function ownersAt(state, maxCells = CELLS_MAX) {
   }
   const cells = [...homes];
   const away = [];
-  const byId = new Map(clusters.map((cluster) => [cluster.id, cluster]));
+  const clusterById = new Map(clusters.map((cluster) => [cluster.id, cluster]));
   for (const [key, [ownerId]] of Object.entries(state.owners ?? {})) {
     const account = Number(key);
     const home = homeOf(account);
-    const owner = byId.get(ownerId);
+    const owner = clusterById.get(ownerId);
     if (!home || !owner || home === owner) continue;
     away.push({ account, home: home.id, cluster: ownerId });
     owner.accounts += 1;
@@ -66,7 +69,7 @@ export function ownersAt(state, maxCells = CELLS_MAX) {
     home.left += 1;
     if ((account - 1) % perCell === 0) cells[(account - 1) / perCell] = ownerId;
   }
-  const moving = (state.moves ?? []).filter(({ is }) => is === "moving")
+  const moving = (state.moves ?? []).filter(({ is: status }) => status === "moving")
     .flatMap(({ accounts: batch, from, to }) => batch.map((account) => ({ account, from, to })));
   return {
     accounts, clusters, per_cell: perCell, cells, homes, moving, away,

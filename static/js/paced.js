@@ -4,37 +4,37 @@ export class Paced {
   /**
    * @param {(view: object) => void} draw
    * @param {number} everyMs the minimum interval between draws; `this.everyMs` may be changed at any time
-   * @param {{now?: () => number, later?: typeof setTimeout}} [parts] replaced in tests
+   * @param {{now?: () => number, later?: typeof setTimeout}} [testDoubles]
    */
-  constructor(draw, everyMs, parts = {}) {
+  constructor(draw, everyMs, testDoubles = {}) {
     this.draw = draw;
     this.everyMs = everyMs;
-    this.now = parts.now ?? (() => performance.now());
-    this.later = parts.later ?? ((callback, ms) => setTimeout(callback, ms));
+    this.now = testDoubles.now ?? (() => performance.now());
+    this.schedule = testDoubles.later ?? ((callback, ms) => setTimeout(callback, ms));
     this.drawnAt = -Infinity;
-    this.view = null;
-    this.scheduled = false;
+    this.pendingView = null;
+    this.isScheduled = false;
   }
 
   /** @param {boolean} [atOnce] draw now, ignoring the throttle */
   update(view, atOnce = false) {
-    this.view = view;
-    const wait = this.drawnAt + this.everyMs - this.now();
-    if (atOnce || wait <= 0) {
+    this.pendingView = view;
+    const waitMs = this.drawnAt + this.everyMs - this.now();
+    if (atOnce || waitMs <= 0) {
       this.#draw();
-    } else if (!this.scheduled) {
-      this.scheduled = true;
-      this.later(() => {
-        this.scheduled = false;
-        // An update with `atOnce` may have drawn the newest view while the timer was running.
-        if (this.view) this.#draw();
-      }, wait);
+    } else if (!this.isScheduled) {
+      this.isScheduled = true;
+      this.schedule(() => {
+        this.isScheduled = false;
+        // An immediate update may have drawn the newest view while the timer was running.
+        if (this.pendingView) this.#draw();
+      }, waitMs);
     }
   }
 
   #draw() {
-    const { view } = this;
-    this.view = null;
+    const view = this.pendingView;
+    this.pendingView = null;
     this.drawnAt = this.now();
     this.draw(view);
   }

@@ -6,7 +6,8 @@
  */
 
 /**
- * The progress of a state: its run id, its incarnation (which a reset increments), and each cluster's last chosen slot.
+ * The progress of a state. `run` is the id of the bank's current recording, and `inc` is
+ * the bank's incarnation, which each reset increments. `slots` has each cluster's last chosen slot.
  */
 export function progressOf({ run, inc, clusters }) {
   const slots = Object.fromEntries(Object.values(clusters).map(({ id, watermark }) => [id, watermark]));

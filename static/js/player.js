@@ -2,8 +2,10 @@
  * Plays a contiguous part of a recording that is held in memory. `goto(index)` computes the state after the first
  * `index` events by applying them with reducer.js.
  *
- * Events can be slightly out of order, so an event's time here is the highest `ts` up to and including it. A snapshot
- * of the state (a keyframe) is cached every `KEYFRAME_EVENTS` events, so that a seek applies at most that many.
+ * Events can be slightly out of order, so the player gives each event the highest timestamp (`ts`) seen so far.
+ *
+ * A snapshot of the state (a keyframe) is cached every `KEYFRAME_EVENTS` events. A seek starts from the nearest
+ * earlier keyframe.
  *
  * `agg` events carry periodic counters. They are frequent, so stepping skips them.
  */
@@ -33,7 +35,7 @@ export class Player {
     this.state = state;
   }
 
-  /** How many events are not later than `time` (UTC microseconds). */
+  /** How many events happened at or before `time` (UTC microseconds). */
   indexAt(time) {
     let low = 0;
     let high = this.times.length;
@@ -51,12 +53,12 @@ export class Player {
     if (target >= this.index && target - this.index <= KEYFRAME_EVENTS) {
       this.state = foldAll(this.state, this.events.slice(this.index, target));
     } else {
-      const keyframe = Math.floor(target / KEYFRAME_EVENTS);
-      while (this.keyframes.length <= keyframe) {
+      const keyframeIndex = Math.floor(target / KEYFRAME_EVENTS);
+      while (this.keyframes.length <= keyframeIndex) {
         const from = (this.keyframes.length - 1) * KEYFRAME_EVENTS;
         this.keyframes.push(foldAll(this.keyframes.at(-1), this.events.slice(from, from + KEYFRAME_EVENTS)));
       }
-      this.state = foldAll(this.keyframes[keyframe], this.events.slice(keyframe * KEYFRAME_EVENTS, target));
+      this.state = foldAll(this.keyframes[keyframeIndex], this.events.slice(keyframeIndex * KEYFRAME_EVENTS, target));
     }
     this.index = target;
     return this.state;
@@ -76,7 +78,7 @@ export class Player {
     }
   }
 
-  /** Index after the last event that is not an `agg`; 0 when there is none. */
+  /** The current index, moved back over any `agg` events just before it. */
   #visibleIndex() {
     let index = this.index;
     while (index > 0 && !isVisible(this.events[index - 1])) index -= 1;
@@ -88,12 +90,12 @@ export class Player {
     return this.events[this.#visibleIndex() - 1] ?? null;
   }
 
-  /** Time of the state. */
+  /** The time of the current state. */
   get time() {
     return this.index === 0 ? this.start : this.times[this.index - 1];
   }
 
-  /** Go to the next (1) or previous (-1) event that `isWanted` accepts; false when there is none. */
+  /** Go to the next (1) or previous (-1) event that `isWanted` accepts. Returns false if there is none. */
   step(direction, isWanted = isVisible) {
     let index = (direction < 0 ? this.#visibleIndex() : this.index) + direction;
     while (index > 0 && index <= this.events.length && !isWanted(this.events[index - 1])) index += direction;
@@ -118,13 +120,12 @@ export class Player {
     return index >= 0;
   }
 
-  /** The last events up to the state, oldest first. */
+  /** The last `limit` events that have been applied, oldest first. */
   recent(limit) {
     return this.events.slice(Math.max(0, this.index - limit), this.index);
   }
 }
 
-/** Stepping skips the frequent `agg` events. */
 const isVisible = (event) => event.k !== "agg";
 
 const SPEED_MIN_LOG10 = -4;

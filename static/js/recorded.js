@@ -1,18 +1,18 @@
 /**
  * Fetches a recording over REST for timeline.js. It loads one stretch at a time: a state and the events that follow it.
- * It also loads the events that the time bar marks.
+ * It also loads the events that get a mark on the time bar.
  */
 
 import { MARKED_KINDS } from "./marks.js";
 import { Player } from "./player.js";
 
-/** How much of a run is fetched around a time, in microseconds. */
+/** How far a stretch reaches before and after the requested time. */
 const BEFORE_US = 20_000_000;
 const AFTER_US = 100_000_000;
 const PAGE_EVENTS = 20_000;
 /** Maximum events per stretch; the rest go into the next one. */
 const EVENTS_MAX = 60_000;
-/** The last events of a live run may not be on disk yet. */
+/** While a run is being recorded, events younger than this may not be on disk yet. */
 const UNWRITTEN_US = 300_000;
 const MARKS_MAX = 5_000;
 
@@ -29,7 +29,7 @@ export class Recorded {
    * @param {{id: string, start: number, grows?: boolean}} metadata `grows` is true if the run is still being recorded
    */
   constructor(base, { id, start, grows = false }) {
-    this.base = base;
+    this.baseUrl = base;
     this.id = id;
     this.start = start;
     this.grows = grows;
@@ -41,15 +41,15 @@ export class Recorded {
     return { metadata, recorded: new Recorded(base, { ...metadata, ...options }) };
   }
 
-  /** The stretch around `time`; `end` is the run's current end. */
+  /** Fetch the stretch around `time`: a player, and the period that it covers. `end` is the recording's current end. */
   async stretch(time, end) {
     const from = Math.max(this.start, Math.floor(time - BEFORE_US));
     const until = Math.min(end, Math.ceil(time + AFTER_US));
-    const { state, q } = await fetchJson(`${this.base}state?t=${from}`);
+    const { state, q } = await fetchJson(`${this.baseUrl}state?t=${from}`);
     const events = [];
     let cursor = q;
     while (cursor !== null && events.length < EVENTS_MAX) {
-      const page = await fetchJson(`${this.base}events?to=${until}&after=${cursor}&limit=${PAGE_EVENTS}`);
+      const page = await fetchJson(`${this.baseUrl}events?to=${until}&after=${cursor}&limit=${PAGE_EVENTS}`);
       events.push(...page.events);
       cursor = page.next;
     }
@@ -62,7 +62,7 @@ export class Recorded {
 
   /** Fetch the events that get a mark on the time bar, starting at the time `from`. */
   async marks(from) {
-    const page = await fetchJson(`${this.base}events?from=${Math.floor(from)}&kinds=${MARKED_KINDS.join(",")}&limit=${MARKS_MAX}`);
+    const page = await fetchJson(`${this.baseUrl}events?from=${Math.floor(from)}&kinds=${MARKED_KINDS.join(",")}&limit=${MARKS_MAX}`);
     return page.events;
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Finds the steps of a scenario in a recording, and decides when their playback pauses or skips ahead. The scenario
- * runner writes two `mark` events per step: one with the step's caption, and then one with its result.
+ * Finds the steps of a scenario (a guided experiment) in a recording, and decides when playback pauses or skips ahead.
+ * Each step has two `mark` events: one with the step's caption, and then one with its result.
  */
 
 /** The prefix of a mark that holds a result. It must equal RESULT in consensus/scenarios/runner.py. */
@@ -29,20 +29,20 @@ export function stepsOf(marks) {
 export const stepAt = (steps, time) => steps.findLastIndex(({ ts }) => ts <= time);
 
 /**
- * The time at which playback must wait, given that step `index` has been shown for `shownMs`. Returns Infinity once the
- * step has been shown long enough to read it.
+ * The latest time that playback may reach, given that step `index` has been shown for `shownMs`. Playback waits just
+ * before the next step until the visitor has had time to read this one. After that, the result is Infinity.
  */
 export function playableUntil(steps, index, shownMs, speed) {
-  const isRead = shownMs >= READ_MS / Math.max(1, speed);
-  return index < 0 || isRead || index + 1 >= steps.length ? Infinity : steps[index + 1].ts - 1;
+  const hadTimeToRead = shownMs >= READ_MS / Math.max(1, speed);
+  return index < 0 || hadTimeToRead || index + 1 >= steps.length ? Infinity : steps[index + 1].ts - 1;
 }
 
 /**
  * What playback should do at `time`:
  * - null: continue.
- * - `{next}`: skip the wait and go to the step with that index.
- * - `{stop}`: stop at that time. It is the end of the step that is played alone, and always before the next step.
- * @param {number} soloStep index of the step that is played alone; -1 while all are played
+ * - `{next}`: skip ahead to the step with that index.
+ * - `{stop}`: stop at that time, because step `soloStep` is over. The time is always before the next step.
+ * @param {number} soloStep the index of the only step to play, or -1 to play all steps
  */
 export function nextPlaybackAction(steps, time, soloStep) {
   const index = soloStep < 0 ? stepAt(steps, time) : soloStep;

@@ -2,14 +2,14 @@
  * The reducer: computes the state that a page shows, as a pure function of trace events (docs/trace.md). To "fold" an
  * event is to apply it to a state. consensus/trace/fold.py is the same code in Python.
  *
- * Both must produce the same JSON value. Continuing from a snapshot of the state (a keyframe) must also give the same
- * result as starting from the beginning. The traces in tests/data/traces test both rules. The code therefore reads no
- * clock, does no rounding, avoids iteration whose order could differ, and bounds every list.
+ * The two must produce the same JSON value. Continuing from a snapshot of the state (a keyframe) must also give the
+ * same result as starting from the beginning. The code therefore reads no clock, does no rounding, avoids iteration
+ * whose order could differ, and bounds every list. The traces in tests/data/traces test both rules.
  *
  * A state is never changed in place: a Draft copies each part before the first write to it.
  *
  * Common event fields are `k` (kind), `q` (sequence number), `ts` (time in microseconds), `n` (node), `s` (slot), `b`
- * (ballot) and `inc` (incarnation, which a reset of the bank increments).
+ * (ballot, as [round, node]) and `inc` (incarnation, which a reset of the bank increments).
  */
 
 import { compareBallots } from "./fold/ballots.js";
@@ -23,11 +23,11 @@ export const SCHEMA_VERSION = 1;
 export const FEED_MAX = 100;
 const EXPERIMENTS_MAX = 4;
 export const SERIES_MAX = 180;
-/** Width of a bucket of `series`, in microseconds. */
+/** `state.series` holds transaction counts and latencies in buckets of this many microseconds. */
 export const SERIES_US = 1_000_000;
 /** Counts that arrive late are still added if their bucket is among this many newest buckets. */
 const LATE_BUCKETS_MAX = 5;
-const COUNTS = ["committed", "aborted", "reads", "refused"];
+const COUNT_FIELDS = ["committed", "aborted", "reads", "refused"];
 const STATUS_FIELDS = [
   "ballot", "leader", "watermark", "applied", "proposed", "checkpoint", "lag", "queue", "in_flight",
 ];
@@ -65,7 +65,7 @@ export function fold(state, event) {
 export function foldAll(state, events) {
   // A keyframe of an earlier version may lack some fields, such as `heat`.
   const draft = new Draft("heat" in state ? state : { ...empty(), ...state });
-  for (const event of events) step(draft, event);
+  for (const event of events) applyEvent(draft, event);
   return draft.state;
 }
 
@@ -87,7 +87,7 @@ function freshNode(id, cluster) {
 /** Add an event to the feed, the list of notable events that pages show. */
 const addToFeed = (draft, event) => draft.push("feed", event, FEED_MAX);
 
-function step(draft, event) {
+function applyEvent(draft, event) {
   const state = draft.state;
   state.q = Math.max(state.q, event.q ?? 0);
   state.ts = Math.max(state.ts, event.ts);
@@ -126,7 +126,8 @@ function onBallot(draft, event) {
   const cluster = draft.entry("clusters", node.cluster);
   const isCandidate = ballot[1] === event.n;
   if (!cluster || !isCandidate || compareBallots(ballot, cluster.ballot) < 0) return;
-  // A follower may have reported the winner first; the candidacy is still an event to show.
+  // If the ballots are equal, a follower has already reported that this candidate won. The election is then over, but
+  // the event still goes into the feed.
   if (compareBallots(ballot, cluster.ballot) > 0) cluster.election = { n: event.n, b: ballot, ts: event.ts };
   addToFeed(draft, event);
 }
@@ -197,14 +198,14 @@ const UP_AFTER = {
 };
 const STOPPED = new Set(["down", "killed"]);
 
-function onProcess(draft, event) {
+function onUpOrDown(draft, event) {
   const node = draft.entry("nodes", event.n);
   if (!node) return;
   const up = UP_AFTER[event.k];
-  const changed = node.up !== up;
+  const hasChanged = node.up !== up;
   node.up = up;
   if (STOPPED.has(up)) Object.assign(node, { role: "", queue: 0, in_flight: 0 });
-  if (changed) addToFeed(draft, event);
+  if (hasChanged) addToFeed(draft, event);
 }
 
 /** Handle `agg`, the periodic report of message counts, node status, transaction counts and account accesses. */
@@ -243,18 +244,19 @@ function addCounts(draft, event) {
   const emptyBucket = { ts: start, committed: 0, aborted: 0, reads: 0, refused: 0, hist: {} };
   const bucket = draft.row("series", emptyBucket, SERIES_MAX, LATE_BUCKETS_MAX);
   if (!bucket) return;
-  for (const name of COUNTS) bucket[name] += event.tx?.[name] ?? 0;
+  for (const name of COUNT_FIELDS) bucket[name] += event.tx?.[name] ?? 0;
   const hist = { ...bucket.hist };
   for (const [key, value] of Object.entries(event.hist ?? {})) hist[key] = (hist[key] ?? 0) + value;
   bucket.hist = hist;
 }
 
+/** Record a fault on the link from node `a` to node `b`. */
 function onCut(draft, event) {
   const key = `${event.a}>${event.b}`;
   const cut = { a: event.a, b: event.b, delay: event.delay ?? 0, loss: event.loss ?? 0 };
   if (event.what !== undefined) cut.what = event.what;
-  const before = draft.state.cuts[key];
-  if (before && before.delay === cut.delay && before.loss === cut.loss && before.what === cut.what) return;
+  const oldCut = draft.state.cuts[key];
+  if (oldCut && oldCut.delay === cut.delay && oldCut.loss === cut.loss && oldCut.what === cut.what) return;
   draft.part("cuts")[key] = cut;
   addToFeed(draft, event);
 }
@@ -267,9 +269,9 @@ function onHeal(draft, event) {
 }
 
 function onCheck(draft, event) {
-  const before = draft.state.checks[event.name];
+  const previous = draft.state.checks[event.name];
   draft.part("checks")[event.name] = { ok: event.ok, detail: event.detail ?? "", ts: event.ts };
-  if (!before || before.ok !== event.ok) addToFeed(draft, event);
+  if (!previous || previous.ok !== event.ok) addToFeed(draft, event);
 }
 
 function onGap(draft, event) {
@@ -279,12 +281,12 @@ function onGap(draft, event) {
 
 function onMigration(draft, event) {
   moves.migration(draft, event);
-  if (moves.whole(event)) addToFeed(draft, event);
+  if (moves.whole(event)) addToFeed(draft, event); // a whole plan, not a batch
 }
 
 function onExperiment(draft, event) {
-  const before = draft.state.experiments ?? []; // a state of an earlier version has none
-  let running = before.filter((experiment) => experiment.path !== event.path);
+  const experiments = draft.state.experiments ?? []; // a state of an earlier version has none
+  let running = experiments.filter((experiment) => experiment.path !== event.path);
   if (event.phase === "begin") {
     const { what, title, path, ts } = event;
     running = [...running, { what, title, path, ts }].slice(-EXPERIMENTS_MAX);
@@ -293,6 +295,7 @@ function onExperiment(draft, event) {
   addToFeed(draft, event);
 }
 
+/** Record the mode of the background traffic. */
 function onAmbient(draft, event) {
   draft.state.ambient = { mode: event.mode, rate: event.rate, why: event.why ?? "" };
 }
@@ -307,11 +310,11 @@ const HANDLERS = {
   "paxos.accepted": paxos.accepted,
   "paxos.chosen": onChosen,
   "paxos.applied": onApplied,
-  "node.up": onProcess,
-  "node.down": onProcess,
-  "node.fail": onProcess,
-  "node.recover": onProcess,
-  "node.pause": onProcess,
+  "node.up": onUpOrDown,
+  "node.down": onUpOrDown,
+  "node.fail": onUpOrDown,
+  "node.recover": onUpOrDown,
+  "node.pause": onUpOrDown,
   "link.cut": onCut,
   "link.heal": onHeal,
   "msg.send": paxos.message,

@@ -1,6 +1,6 @@
 /** Reads and polls the site's REST API, authenticated by the page's session cookie. */
 
-/** The JSON at a path below /api/; throws the site's error on failure. */
+/** Fetch the JSON at a path below /api/. On failure, throws an error with the site's message. */
 export async function read(path) {
   const response = await fetch(`/api/${path}`, { headers: { accept: "application/json" } });
   const body = await response.json();
@@ -9,17 +9,18 @@ export async function read(path) {
 }
 
 /**
- * Call `step` every `intervalMs`, without overlap, while the page is visible. It stops when `step` returns false.
- * @param {() => Promise<boolean|void>} step
+ * Call `task` repeatedly while the page is visible, with a pause of `intervalMs` between calls. Polling stops when
+ * `task` returns false.
+ * @param {() => Promise<boolean|void>} task
  * @param {(error: Error) => void} onError called with each failure; polling continues
  */
-export function repeat(step, intervalMs, onError) {
+export function repeat(task, intervalMs, onError) {
   let timer = 0;
   async function poll() {
     let shouldContinue = true;
     if (!document.hidden) {
       try {
-        shouldContinue = (await step()) !== false;
+        shouldContinue = (await task()) !== false;
       } catch (error) {
         onError(error);
       }

@@ -23,7 +23,7 @@ class SavedSite {
   }
 
   /** The response body for a URL, or undefined if the saved page has none. */
-  answer({ pathname, searchParams }) {
+  responseBody({ pathname, searchParams }) {
     const name = pathname.split("/").at(-1);
     if (name === "") return this.recording;
     if (name === "state") {
@@ -40,16 +40,18 @@ class SavedSite {
     const afterSequence = numberParameter("after", 0);
     const kinds = parameters.get("kinds")?.split(",");
     const { times } = this.player;
-    const events = this.events.filter((event, index) => (
-      event.q > afterSequence && times[index] >= fromTime && times[index] <= toTime && (!kinds || kinds.includes(event.k))));
+    const events = this.events.filter(({ q, k: kind }, index) => {
+      const isInPeriod = times[index] >= fromTime && times[index] <= toTime;
+      return q > afterSequence && isInPeriod && (!kinds || kinds.includes(kind));
+    });
     return { events, next: null };
   }
 }
 
-const site = unpack().then((contents) => new SavedSite(contents));
+const sitePromise = unpack().then((contents) => new SavedSite(contents));
 
 globalThis.fetch = async (url) => {
-  const body = (await site).answer(new URL(url, "https://saved.invalid/"));
+  const body = (await sitePromise).responseBody(new URL(url, "https://saved.invalid/"));
   return body === undefined
     ? Response.json({ detail: "not available in a saved page" }, { status: 404 })
     : { ok: true, status: 200, json: async () => body };

@@ -2,7 +2,7 @@
  * Pure functions that derive what pages display from a state of reducer.js.
  *
  * A node's `up` field is "up", "unknown" or a fault such as "failed". A watermark is the slot up to which the log is
- * chosen. A state whose `src` is "judged" shows a test set that was run against an external program.
+ * chosen. A state whose `src` is "judged" shows a test of an external program.
  */
 
 import { ballot, count } from "./format.js";
@@ -18,7 +18,11 @@ const CANDIDACY_US = 3 * SECOND_US;
 /** Seconds that the current metrics are averaged over. */
 const AVERAGE_SECONDS = 5;
 
-/** The class of each message type `m`. Types that start with "tx." are "twopc", and all others are "repair". */
+const FAULT_WORDS = {
+  failed: "failed", paused: "paused", down: "down", killed: "killed",
+};
+
+/** The class of each message type. A type not listed here is "twopc" if it starts with "tx.", and otherwise "repair". */
 const CLASS_OF = {
   accept: "accept", accepted: "accepted", heartbeat: "heartbeat",
   prepare: "election", promise: "election", prevote: "election", newview: "election", nack: "election",
@@ -37,14 +41,14 @@ export function leaderOf(state, clusterId) {
 export function stateWord(state, node) {
   if (node.up !== "up") return node.up;
   if (node.id === leaderOf(state, node.cluster)) return "leader";
-  // A deposed leader may still report itself as leader; the cluster follows another ballot.
+  // A deposed leader may still report the role "leader", so that role is ignored here.
   if (node.role !== "leader" && node.role !== "") return node.role;
   return state.src === "judged" ? "up" : "follower";
 }
 
 /**
- * How many chosen slots a node has not applied. It is measured against the cluster's watermark, which the node may not
- * know yet, so that it matches the other numbers on the page.
+ * How many chosen slots a node has not applied. The node may not know the cluster's watermark yet. That watermark is
+ * used anyway, so that the lag matches the other numbers on the page.
  */
 export function lagOf(state, node) {
   return Math.max(node.lag, (state.clusters[node.cluster]?.watermark ?? 0) - node.applied);
@@ -54,11 +58,11 @@ export function lagOf(state, node) {
 function reachesMajority(state, node) {
   const members = Object.values(state.nodes).filter(({ cluster }) => cluster === node.cluster);
   const isCut = ({ id }) => [faultOf(state, node.id, id), faultOf(state, id, node.id)].includes("cut");
-  const reached = members.filter((other) => !(other.up in FAULT_WORDS) && !isCut(other));
-  return !(node.up in FAULT_WORDS) && 2 * reached.length > members.length;
+  const reachable = members.filter((other) => !(other.up in FAULT_WORDS) && !isCut(other));
+  return !(node.up in FAULT_WORDS) && 2 * reachable.length > members.length;
 }
 
-/** Whether any node of a cluster can get a majority: without one, the cluster decides nothing. */
+/** Whether any node of a cluster can reach a majority. If none can, the cluster decides nothing. */
 export function hasMajority(state, clusterId) {
   return Object.values(state.nodes).some((node) => node.cluster === clusterId && reachesMajority(state, node));
 }
@@ -82,10 +86,6 @@ export function isElecting(state, cluster) {
   return cluster.election !== null && state.ts - cluster.election.ts < CANDIDACY_US;
 }
 
-const FAULT_WORDS = {
-  failed: "failed", paused: "paused", down: "down", killed: "killed",
-};
-
 /** Sentences for the active faults. */
 export function activeFaults(state) {
   const nodes = Object.values(state.nodes)
@@ -95,7 +95,7 @@ export function activeFaults(state) {
   return [...nodes, ...links];
 }
 
-/** What is wrong with the link from one node to another: "cut", "delayed by 200 ms"; "" for nothing. */
+/** The fault on the link from node `a` to node `b`, such as "cut" or "delayed by 200 ms". Returns "" if it has none. */
 export function faultOf(state, a, b) {
   const fault = state.cuts[`${a}>${b}`];
   if (!fault) return "";
@@ -106,7 +106,7 @@ export function faultOf(state, a, b) {
   return parts.join(", ");
 }
 
-/** Actions that make sense for a node now, as the site offers them. */
+/** The actions that the site offers for a node in its current state. */
 export function actionsFor(node) {
   switch (node.up) {
     case "up": return ["fail", "kill", "restart", "pause"];
@@ -118,28 +118,28 @@ export function actionsFor(node) {
   }
 }
 
-/** Messages per second by link and class: {"1>2": {accept: 12, …}}; silent links are left out. */
+/** Messages per second by link and class: {"1>2": {accept: 12, …}}. Idle links are left out. */
 export function linkRates(state) {
   const rates = {};
   for (const [key, link] of Object.entries(state.links)) {
     if (state.ts - link.ts > IDLE_LINK_US) continue;
     const row = Object.fromEntries(CLASSES.map((name) => [name, 0]));
-    for (const [name, messages] of Object.entries(link.m)) {
-      row[classOf(name)] += (messages * 1000) / link.window;
+    for (const [type, messageCount] of Object.entries(link.m)) {
+      row[classOf(type)] += (messageCount * 1000) / link.window; // `window` is in ms
     }
     rates[key] = row;
   }
   return rates;
 }
 
-/** A latency percentile in ms; null for an empty histogram. */
+/** A latency percentile in ms, with `share` from 0 to 1. Returns null for an empty histogram. */
 export function percentile(hist, share) {
-  const buckets = Object.entries(hist).map(([key, value]) => [Number(key), value]);
+  const buckets = Object.entries(hist).map(([key, samples]) => [Number(key), samples]);
   buckets.sort((a, b) => a[0] - b[0]);
-  const total = buckets.reduce((sum, [, value]) => sum + value, 0);
+  const total = buckets.reduce((sum, [, samples]) => sum + samples, 0);
   let remaining = share * total;
-  for (const [index, value] of buckets) {
-    remaining -= value;
+  for (const [index, samples] of buckets) {
+    remaining -= samples;
     if (remaining <= 1e-9) return (HIST_BASE_US * 2 ** (index / HIST_STEPS)) / 1000;
   }
   return null;
@@ -167,7 +167,7 @@ export function chartSeries(state, seconds) {
   return rows;
 }
 
-/** Current metrics: averages over the last whole seconds; null where there is no count. */
+/** The current metrics. Transaction rates and latencies cover the last `AVERAGE_SECONDS`, and are null without data. */
 export function figures(state) {
   const end = Math.floor(state.ts / SECOND_US) * SECOND_US;
   const recent = state.series.filter((bucket) => bucket.ts < end && bucket.ts >= end - AVERAGE_SECONDS * SECOND_US);
@@ -193,16 +193,17 @@ export function figures(state) {
 
 /** The cluster that owns an account; undefined when there is no such account. */
 export function clusterOf(state, account) {
+  // `state.owners` has [cluster id, epoch] for each account that has moved.
   const newOwner = state.clusters[state.owners?.[account]?.[0]];
   return newOwner ?? Object.values(state.clusters).find((cluster) => cluster.first <= account && account <= cluster.last);
 }
 
 /** A cluster's initial range of accounts and the changes since: "accounts 1–3000, 40 moved out, 12 moved in". */
 export function rangeWords(state, { id, first, last }) {
-  const isOwn = (account) => first <= account && account <= last;
+  const isInRange = (account) => first <= account && account <= last;
   const moved = Object.entries(state.owners ?? {}).map(([account, [owner]]) => [Number(account), owner]);
-  const movedOut = moved.filter(([account, owner]) => isOwn(account) && owner !== id).length;
-  const movedIn = moved.filter(([account, owner]) => !isOwn(account) && owner === id).length;
+  const movedOut = moved.filter(([account, owner]) => isInRange(account) && owner !== id).length;
+  const movedIn = moved.filter(([account, owner]) => !isInRange(account) && owner === id).length;
   return [`accounts ${first}–${last}`, movedOut && `${count(movedOut)} moved out`, movedIn && `${count(movedIn)} moved in`]
     .filter(Boolean).join(", ");
 }
@@ -211,9 +212,11 @@ export function rangeWords(state, { id, first, last }) {
 const NEWS_US = 30_000_000;
 
 /**
- * The id of the leader whose missing heartbeats caused an election. `views` has an entry for each of the cluster's
- * ballots, and `view` is the entry of this election. Returns 0 if the candidate blamed no node, or blamed one that was
- * not the most recent leader.
+ * The id of the leader whose missing heartbeats caused an election. Returns 0 if the candidate blamed no node, or
+ * blamed one that was not the most recent leader.
+ *
+ * `views` has an entry for each of the cluster's ballots, and `view` is the entry of this election. In an entry, `n` is
+ * the candidate, `silent` is the node that it blamed, and `led` is when it became leader (0 if it has not).
  */
 export function silentBefore(views, view) {
   const previousLeader = views.slice(0, views.indexOf(view)).findLast(({ led }) => led);
@@ -225,25 +228,25 @@ export function leaderNews(state, cluster) {
   const views = state.paxos?.[cluster.id]?.views ?? [];
   const view = views.at(-1);
   if (!view?.led || state.ts - view.led > NEWS_US || leaderOf(state, cluster.id) !== view.n) return "";
-  const silent = silentBefore(views, view);
-  if (!silent) return "";
+  const silentId = silentBefore(views, view);
+  if (!silentId) return "";
   const silence = `silent for ${count(view.since_ms)} ms`;
-  if (state.nodes[silent].up === "up") return `n${view.n} leads now: n${silent} was too slow, ${silence}`;
-  return `n${view.n} leads now, because n${silent} was ${silence}`;
+  if (state.nodes[silentId].up === "up") return `n${view.n} leads now: n${silentId} was too slow, ${silence}`;
+  return `n${view.n} leads now, because n${silentId} was ${silence}`;
 }
 
 /**
- * Estimate from `events` what share of the answered transactions is traced individually. `share` is "all", "some"
- * (about 1 in `of`), or "none" if no transaction was answered or traced.
+ * Estimate from `events` what share of the answered transactions is traced individually. In the result, `share` is
+ * "all", "some" (about one in every `of`), or "none" if no transaction was answered or traced.
  */
 export function sampling(events) {
-  const traced = new Set();
-  let answered = 0;
+  const tracedIds = new Set();
+  let answeredCount = 0;
   for (const event of events) {
-    if (event.k === "tx.reply") traced.add(event.tx);
-    else if (event.k === "agg" && event.tx) answered += (event.tx.committed ?? 0) + (event.tx.aborted ?? 0);
+    if (event.k === "tx.reply") tracedIds.add(event.tx);
+    else if (event.k === "agg" && event.tx) answeredCount += (event.tx.committed ?? 0) + (event.tx.aborted ?? 0);
   }
-  if (answered === 0 || traced.size === 0) return { share: "none", of: 0 };
-  const of = Math.round(answered / traced.size);
+  if (answeredCount === 0 || tracedIds.size === 0) return { share: "none", of: 0 };
+  const of = Math.round(answeredCount / tracedIds.size);
   return of <= 1 ? { share: "all", of: 1 } : { share: "some", of };
 }

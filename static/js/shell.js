@@ -2,8 +2,8 @@
  * The entry point of every page. It sets up what all pages share (theme, keyboard, status header, time bar), feeds the
  * store from the live websocket or from a recording, and starts the page's own module from pages/.
  *
- * `moves` is the playback controller, and `narrate` turns a trace event into a sentence. A run is one recording of the
- * bank; a "moment" is a point in time within it.
+ * `narrate` turns a trace event into a sentence. A "run" is one recording of the bank, and a "moment" is a point in
+ * time within it. `store.head` is the bank's newest state, and `store.view` is the displayed state.
  */
 
 import { writeToUrl } from "./address.js";
@@ -11,7 +11,7 @@ import { find, findAll, show } from "./dom.js";
 import { leveled, startLevels } from "./level.js";
 import { Live } from "./live.js";
 import { RECORDED_MAX } from "./marks.js";
-import { PlaybackControls, numberOf } from "./moves.js";
+import { PlaybackControls, numberParam } from "./moves.js";
 import { named, narrator, notability } from "./narrate.js";
 import { startCopy } from "./parts/copy.js";
 import { startAnnouncements } from "./parts/announce.js";
@@ -52,10 +52,10 @@ const themeListeners = [];
 const levelListeners = [];
 /** The live connection of the page, if it has one. @type {Live | null} */
 let live = null;
-const { page, live: livePath, replay: replayBase, recordings: recordingsUrl, moment: momentPageUrl } = document.body.dataset;
+const { page, live: livePath, replay: replayUrl, recordings: recordingsUrl, moment: momentPageUrl } = document.body.dataset;
 const store = new Store();
-const moves = new PlaybackControls(store, {
-  page: momentPageUrl ?? "/", replays: find("[data-replays]") !== null, say: (words) => toast(words),
+const playback = new PlaybackControls(store, {
+  page: momentPageUrl ?? "/", replays: find("[data-replays]") !== null, say: (text) => toast(text),
 });
 
 /** Load sentences.json. Returns `narrate`, and `isNotable`, which tests whether an event belongs in event lists. */
@@ -70,15 +70,15 @@ async function loadNarrator() {
 /**
  * Open the recording of the live run. It supplies older events when the visitor seeks back, and the time bar's marks.
  */
-async function useRecording(run) {
+async function openLiveRecording(run) {
   store.source = null;
-  moves.marks.clear();
+  playback.marks.clear();
   try {
     const { recorded } = await Recorded.open(`${recordingsUrl}${run}/`, { id: run, grows: true });
     if (store.head.run !== run) return;
     store.source = recorded;
     if (store.timeline) store.timeline.source = recorded;
-    moves.marks.add(await recorded.marks(Math.max(recorded.start, store.head.ts - RANGE_US)));
+    playback.marks.add(await recorded.marks(Math.max(recorded.start, store.head.ts - RANGE_US)));
   } catch (error) {
     console.info(`the recording of this run cannot be read: ${error.message}`);
   }
@@ -93,7 +93,7 @@ function startLive(path, narrate) {
   live = new Live(url.href, {
     key: async (frame) => {
       if (wasSignedOut) {
-        // Forms from the expired session would be rejected; reload to get valid ones.
+        // Forms from the expired session would be rejected. Save what the visitor has typed, and reload.
         keepTyped(true);
         location.reload();
         return;
@@ -106,17 +106,17 @@ function startLive(path, narrate) {
       if (earlierProgress && earlierProgress.run !== frame.run) {
         live.send({ type: "seen", inc: earlierProgress.inc, slots: earlierProgress.slots });
       }
-      const isFirst = run === "";
+      const isFirstKeyframe = run === "";
       run = frame.run;
-      await useRecording(run);
-      if (isFirst) openMoment();
+      await openLiveRecording(run);
+      if (isFirstKeyframe) openMoment();
     },
     frame: (frame) => store.applyFrame(frame),
     history: ({ text }) => toast(text, "bad"),
     // The header shows how many events were skipped.
     gap: (frame) => store.gap(frame),
   });
-  store.onEvents((events) => moves.marks.add(events));
+  store.onEvents((events) => playback.marks.add(events));
   const announce = startAnnouncements(narrate);
   store.subscribe((view) => {
     showBadge(store, live);
@@ -138,20 +138,21 @@ function startLive(path, narrate) {
 /** Go to the moment in the URL, if any. */
 function openMoment() {
   const query = new URLSearchParams(location.search);
-  const time = numberOf(query, "t");
-  return time === null ? null : moves.goto(time, numberOf(query, "q"));
+  const time = numberParam(query, "t");
+  return time === null ? null : playback.goto(time, numberParam(query, "q"));
 }
 
-async function startReplay(base, narrate) {
+async function startReplay(recordingUrl, narrate) {
   show(find("#held"), true);
   find("[data-live=what]").textContent = "Recording";
   find("[data-live=where]").textContent = "Loading…";
   startExports(store);
-  const { metadata, recorded } = await Recorded.open(base);
-  // Do not autoplay a recorded test of an external program: it opens at the first failure and often lasts under a
-  // second.
-  const autoplays = new URLSearchParams(location.search).get("play") === "1" && metadata.src !== "judged";
-  const requestedTime = numberOf(new URLSearchParams(location.search), "t") ?? metadata.opens ?? metadata.start;
+  const { metadata, recorded } = await Recorded.open(recordingUrl);
+  const query = new URLSearchParams(location.search);
+  // Do not autoplay a "judged" recording, which is a test of an external program. It opens at the first failure and
+  // often lasts under a second.
+  const autoplays = query.get("play") === "1" && metadata.src !== "judged";
+  const requestedTime = numberParam(query, "t") ?? metadata.opens ?? metadata.start;
   const time = Math.max(metadata.start, Math.min(metadata.end, requestedTime));
   const stretch = await recorded.stretch(time, metadata.end);
   store.replay(new Timeline(stretch, { source: recorded, end: metadata.end }));
@@ -159,20 +160,20 @@ async function startReplay(base, narrate) {
     showBadge(store, null);
     showHeld(store, narrate);
   });
-  await moves.goto(time, numberOf(new URLSearchParams(location.search), "q"));
-  moves.marks.older = RECORDED_MAX;
-  moves.marks.add(await recorded.marks(metadata.start));
+  await playback.goto(time, numberParam(new URLSearchParams(location.search), "q"));
+  playback.marks.olderMax = RECORDED_MAX;
+  playback.marks.add(await recorded.marks(metadata.start));
   store.wake();
   document.body.dataset.replayReady = "";
   if (autoplays) {
     // A reload must not start playback again.
     writeToUrl({ play: "" });
-    moves.play(true);
+    playback.play(true);
   }
 }
 
 async function copyLink(link) {
-  moves.hold();
+  playback.hold();
   try {
     await navigator.clipboard.writeText(link.href);
     toast("The link to this moment is in the clipboard.", "good");
@@ -194,13 +195,13 @@ async function takePicture() {
 
 function startActions() {
   const actions = {
-    ...moves.acts,
-    pause: () => (store.held ? moves.resume() : moves.hold()),
+    ...playback.acts,
+    pause: () => (store.held ? playback.resume() : playback.hold()),
     keys: () => find("#keys").showModal(),
     close: closeDrawer,
     picture: takePicture,
   };
-  // Without a time bar there is no playback: the key pauses and resumes the view.
+  // Without a time bar there is no playback, so the play key pauses and resumes the view.
   if (!find("#timebar")) actions.play = actions.pause;
   document.addEventListener("click", (event) => {
     const button = event.target.closest("[data-do]");
@@ -218,7 +219,7 @@ function startActions() {
     toast("The site cannot be reached. The bank may still be running; try again.", "bad");
   });
   for (const button of findAll("[data-do=keys], [data-do=picture]")) button.hidden = false;
-  if (livePath || replayBase) startKeyboard(actions);
+  if (livePath || replayUrl) startKeyboard(actions);
 }
 
 async function start() {
@@ -230,22 +231,22 @@ async function start() {
   startCopy();
   document.addEventListener("htmx:afterSwap", () => startCopy());
   startActions();
-  if (!livePath && !replayBase) return;
+  if (!livePath && !replayUrl) return;
   const [{ narrate, isNotable }] = await Promise.all([loadNarrator(), startTerms()]);
   if (page in PAGES) {
     const module = await import(PAGES[page]);
     module.start({
-      store, narrate, isNotable, moves,
+      store, narrate, isNotable, moves: playback,
       onTheme: (listener) => themeListeners.push(listener), onLevel: (listener) => levelListeners.push(listener),
     });
   }
-  const why = new Why(store, narrate, momentPageUrl ?? "/");
-  levelListeners.push(() => why.redrawText(), store.wake);
+  const whyPanel = new Why(store, narrate, momentPageUrl ?? "/");
+  levelListeners.push(() => whyPanel.redrawText(), store.wake);
   startLevels(() => levelListeners.forEach((listener) => listener()));
   // The header and the time bar have room for only one line, so they always use the plain level of detail.
   const narrateBriefly = (event) => narrate(event, "plain");
   const timeBarRoot = find("#timebar");
-  const timeBar = timeBarRoot && new TimeBar(timeBarRoot, store, { narrate: narrateBriefly, moves });
+  const timeBar = timeBarRoot && new TimeBar(timeBarRoot, store, { narrate: narrateBriefly, moves: playback });
   find("#live").hidden = false;
   store.subscribe((view) => {
     timeBar?.update();
@@ -260,7 +261,7 @@ async function start() {
     return;
   }
   try {
-    await startReplay(replayBase, narrateBriefly);
+    await startReplay(replayUrl, narrateBriefly);
   } catch (error) {
     find("[data-live=where]").textContent = `It cannot be played: ${error.message}`;
   }
