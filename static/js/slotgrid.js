@@ -2,8 +2,8 @@
  * Computes the slot grid of the Consensus page: one cluster's log, with a row per replica and a column per slot. When
  * slots are chosen too fast to see, the page shows a heat strip of rates instead.
  *
- * The functions are pure. They take a state of reducer.js, in which `s` is a slot number, `b` a ballot, and a node's
- * watermark the slot up to which its log is chosen. parts/slotgrid.js draws the result.
+ * The functions are pure. In their state (reducer.js), `s` is a slot number, `b` a ballot, and `pace` the nodes'
+ * progress over time. A node's log is chosen up to its `watermark`. parts/slotgrid.js draws the result.
  */
 
 import { ballot } from "./format.js";
@@ -19,7 +19,7 @@ export const GRID_BELOW = 150;
 /** Rates are averages over this time, in microseconds. */
 const RATE_US = 1_000_000;
 /** A cluster without events for this long is idle. */
-const QUIET_US = 2_000_000;
+const IDLE_US = 2_000_000;
 
 /** A cluster's Paxos state; empty lists if unknown. */
 export function groupOf(state, cluster) {
@@ -45,10 +45,7 @@ export function cellOf(slot, node) {
 }
 
 /**
- * The last slots, oldest first, and the one that comes next.
- * @param {object} state
- * @param {number} cluster
- * @param {number} maxColumns maximum column count
+ * The grid's columns: the most recent slots, oldest first, and then the next slot.
  * @returns {{nodes: object[], columns: object[]}} a column has the slot's fields, such as `has` (the kinds of entries
  *   in it) and `count` (its transactions). It also has `cells` (one per node), `missing` (how many slots just before it
  *   were not recorded) and `next` (true for the slot that is not proposed yet).
@@ -59,10 +56,10 @@ export function slotGrid(state, cluster, maxColumns) {
   const recentSlots = slots.slice(-Math.max(1, maxColumns - 1));
   const highestSlot = Math.max(0, recentSlots.at(-1)?.s ?? 0, ...nodes.map((node) => node.watermark));
   const next = { s: highestSlot + 1, b: [0, 0], has: [], count: 0, tx: [], at: {}, ts: 0 };
-  let before = null;
+  let previousSlot = null;
   const columns = [...recentSlots, next].map((slot) => {
-    const missing = before === null ? 0 : slot.s - before - 1;
-    before = slot.s;
+    const missing = previousSlot === null ? 0 : slot.s - previousSlot - 1;
+    previousSlot = slot.s;
     return { ...slot, missing, next: slot === next, cells: nodes.map((node) => cellOf(slot, node)) };
   });
   return { nodes, columns };
@@ -80,7 +77,7 @@ export function ballotAges(columns) {
 /** A cluster's recent rate of chosen slots per second. */
 export function slotRate(state, cluster) {
   const { pace } = groupOf(state, cluster);
-  if (pace.length < 2 || state.ts - pace.at(-1).ts > QUIET_US) return 0;
+  if (pace.length < 2 || state.ts - pace.at(-1).ts > IDLE_US) return 0;
   const progress = [];
   let highestSlot = 0;
   for (const { ts, at } of pace) {
@@ -96,7 +93,7 @@ export function slotRate(state, cluster) {
 export const wantsStrip = (rate, isStripShown, paused) => !paused && rate > (isStripShown ? GRID_BELOW : STRIP_ABOVE);
 
 /**
- * Slots applied per second, by replica and quarter of a second.
+ * The heat strip: slots applied per second, for each replica and each 250 ms.
  * @returns {{nodes: object[], times: number[], rows: (number | null)[][], most: number}} a rate is null if the node
  *   had reported nothing yet; `most` is the highest rate
  */
@@ -109,12 +106,12 @@ export function paceStrip(state, cluster) {
   const times = [];
   for (let ts = start; ts <= end && pace.length > 0; ts += PACE_US) times.push(ts);
   const rows = nodes.map((node) => {
-    let before = null;
+    let previous = null;
     return times.map((ts) => {
       // A node's report is [watermark, applied].
-      const applied = reports.get(ts)?.[node.id]?.[1] ?? before;
-      const rate = before === null || applied === null ? null : (Math.max(0, applied - before) * 1e6) / PACE_US;
-      before = applied;
+      const applied = reports.get(ts)?.[node.id]?.[1] ?? previous;
+      const rate = previous === null || applied === null ? null : (Math.max(0, applied - previous) * 1e6) / PACE_US;
+      previous = applied;
       return rate;
     });
   });
@@ -123,7 +120,7 @@ export function paceStrip(state, cluster) {
 
 // --- words ---------------------------------------------------------------------------------------------
 
-/** The label under a column: how many transactions, or what else is in the slot. */
+/** The label under a column: how many transactions, "NV" for a new view, or a dot for other entries. */
 export function contents(column) {
   if (column.next) return "next";
   if (column.count > 0) return String(column.count);

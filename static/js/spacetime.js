@@ -2,8 +2,9 @@
  * Computes a space-time diagram of a cluster. Each replica has a horizontal line (a lane), its events are points on
  * that line, and messages connect points. parts/spacetime.js draws the result.
  *
- * The functions are pure. Their input, `group`, is one cluster's entry in `state.paxos` (reducer.js). Times come from
- * each replica's clock, so a message between hosts may seem to arrive before it was sent.
+ * The functions are pure. Their input, `group`, is one cluster's entry in `state.paxos` (fold/paxos.js).
+ * A message of type `m` goes from node `n` to node `to`. `sent` and `got` are its times, or 0 if not reported.
+ * Times come from each replica's clock, so a message between hosts may seem to arrive before it was sent.
  */
 
 /** The order of simultaneous events on one replica. "stood" means that it became a candidate. */
@@ -14,6 +15,7 @@ const LINEAR_MS = 1;
 export const WAIT_MS = 1.5;
 
 /**
+ * In the result, a message's `start` and `end` are indices into `points`, or -1.
  * @param {{slots: object[], views: object[], messages: object[], elections: object[]}} group
  * @param {number[]} nodes lanes, in order
  * @param {{slot?: number, ballot?: number[], most?: number}} wanted one slot, one election, or else the last `most` messages
@@ -21,14 +23,14 @@ export const WAIT_MS = 1.5;
 export function spaceTime(group, nodes, wanted) {
   const messages = selectedMessages(group, wanted).filter(({ n, to }) => nodes.includes(n) && nodes.includes(to));
   const points = [];
-  const add = (node, ts, what, label, message = -1) => {
+  const addPoint = (node, ts, what, label, message = -1) => {
     if (ts > 0 && nodes.includes(node)) points.push({ node, ts, what, label, message });
   };
   messages.forEach((message, index) => {
-    add(message.n, message.sent, message.lost ? "lost" : "sent", message.m, index);
-    add(message.to, message.got, "got", message.m, index);
+    addPoint(message.n, message.sent, message.lost ? "lost" : "sent", message.m, index);
+    addPoint(message.to, message.got, "got", message.m, index);
   });
-  for (const { node, ts, what, label } of localEvents(group, wanted, messages)) add(node, ts, what, label);
+  for (const { node, ts, what, label } of localEvents(group, wanted, messages)) addPoint(node, ts, what, label);
   points.sort((a, b) => a.ts - b.ts || RANK[a.what] - RANK[b.what] || a.node - b.node);
   const ends = messages.map(() => ({ start: -1, end: -1 }));
   points.forEach((point, index) => {
@@ -68,10 +70,11 @@ function messagesOfSlot(messages, { s: slot, at }) {
  * covers the slot (`w` is the sender's last chosen slot), and it had arrived when the receiver marked the slot as
  * chosen.
  */
-function isNotice(message, slot, cell) {
+function isNotice(message, slot, receiverSlot) {
   const isCommit = message.m === "commit" || message.m === "heartbeat";
   if (message.got === 0) return isCommit && message.s === slot;
-  return (message.w ?? (isCommit ? message.s : 0)) >= slot && (cell?.chosen ?? 0) >= message.got;
+  const chosenUpTo = message.w ?? (isCommit ? message.s : 0);
+  return chosenUpTo >= slot && (receiverSlot?.chosen ?? 0) >= message.got;
 }
 
 /** The replicas' local events for the slot, the election, or the period of the messages. */
@@ -113,33 +116,33 @@ export function cone(diagram, messageIndex) {
 }
 
 function reachable(starts, neighbours) {
-  const seen = new Set(starts.filter((index) => index >= 0));
-  const waiting = [...seen];
-  while (waiting.length > 0) {
-    for (const index of neighbours[waiting.pop()]) {
-      if (seen.has(index)) continue;
-      seen.add(index);
-      waiting.push(index);
+  const visited = new Set(starts.filter((index) => index >= 0));
+  const toVisit = [...visited];
+  while (toVisit.length > 0) {
+    for (const index of neighbours[toVisit.pop()]) {
+      if (visited.has(index)) continue;
+      visited.add(index);
+      toVisit.push(index);
     }
   }
-  return seen;
+  return visited;
 }
 
-/** For each point its direct causes. */
+/** For each point, the indices of its direct causes. */
 function directCauses({ points, messages }) {
   const lastOnNode = new Map();
   return points.map((point, index) => {
     const causes = lastOnNode.has(point.node) ? [lastOnNode.get(point.node)] : [];
     lastOnNode.set(point.node, index);
-    const sent = point.what === "got" ? messages[point.message].start : -1;
-    return sent >= 0 ? [...causes, sent] : causes;
+    const sendIndex = point.what === "got" ? messages[point.message].start : -1;
+    return sendIndex >= 0 ? [...causes, sendIndex] : causes;
   });
 }
 
 function directEffects(diagram) {
-  const after = diagram.points.map(() => []);
-  directCauses(diagram).forEach((causes, index) => causes.forEach((cause) => after[cause].push(index)));
-  return after;
+  const effects = diagram.points.map(() => []);
+  directCauses(diagram).forEach((causes, index) => causes.forEach((cause) => effects[cause].push(index)));
+  return effects;
 }
 
 /** Whether all recorded ends of a message are in `points`, which is the `past` or `future` that cone() returned. */
@@ -169,8 +172,8 @@ export function axis(times) {
     if (index < 0) return 0;
     if (distinctTimes.length === 1) return 0.5;
     if (index === distinctTimes.length - 1) index -= 1;
-    const share = Math.min(1, (ts - distinctTimes[index]) / (distinctTimes[index + 1] - distinctTimes[index]));
-    return (offsets[index] + share * (offsets[index + 1] - offsets[index])) / totalLength;
+    const fraction = Math.min(1, (ts - distinctTimes[index]) / (distinctTimes[index + 1] - distinctTimes[index]));
+    return (offsets[index] + fraction * (offsets[index + 1] - offsets[index])) / totalLength;
   };
   const waits = [];
   for (let index = 1; index < distinctTimes.length; index += 1) {
@@ -181,13 +184,13 @@ export function axis(times) {
 }
 
 /**
- * The newest slot whose messages are complete, because every replica that is up has applied it. The fallbacks are the
+ * The number of the newest slot that has messages and that every running replica has applied. The fallbacks are the
  * newest slot with any messages, then the newest known slot, then 0.
  */
 export function newestWhole(group, nodes) {
-  const up = nodes.filter((node) => node.up === "up").map((node) => node.id);
+  const upIds = nodes.filter((node) => node.up === "up").map((node) => node.id);
   const slotsWithMessages = new Set(group.messages.map(({ s }) => s));
-  const isComplete = ({ s, at }) => slotsWithMessages.has(s) && up.length > 0 && up.every((node) => at[node]?.applied);
+  const isComplete = ({ s, at }) => slotsWithMessages.has(s) && upIds.length > 0 && upIds.every((node) => at[node]?.applied);
   const slot = group.slots.findLast(isComplete)
     ?? group.slots.findLast(({ s }) => slotsWithMessages.has(s))
     ?? group.slots.at(-1);

@@ -21,7 +21,7 @@ export const AHEAD_EVENTS_MAX = 5_000;
 const PAST_FRAMES_MAX = 200;
 
 /** Stepping skips `agg` events, which carry periodic counters. */
-const isVisible = (event) => event.k !== "agg";
+const isSteppable = (event) => event.k !== "agg";
 
 export class Store {
   /** @param {(callback: () => void) => void} schedule runs the callback in the next animation frame */
@@ -43,6 +43,7 @@ export class Store {
     this.listeners = new Set();
     this.eventListeners = new Set();
     this.isScheduled = false;
+    /** Schedules a call of the listeners. */
     this.wake = () => this.#wake();
   }
 
@@ -51,7 +52,7 @@ export class Store {
     return this.timeline ? this.timeline.state : this.head;
   }
 
-  /** Whether the view does not follow the head. */
+  /** Whether the view is detached from the head. */
   get held() {
     return this.timeline !== null;
   }
@@ -66,10 +67,10 @@ export class Store {
     return this.timeline?.event ?? null;
   }
 
-  /** The last events before the view, oldest first, as far as this page still has them. */
+  /** Up to `limit` of the events that led to the displayed state, oldest first. */
   recent(limit) {
     if (this.timeline) return this.timeline.player.recent(limit);
-    return this.pastFrames.flatMap((entry) => entry.events).slice(-limit);
+    return this.pastFrames.flatMap((frame) => frame.events).slice(-limit);
   }
 
   /** Calls `listener(view, store)` after changes; returns an unsubscribe function. */
@@ -79,7 +80,7 @@ export class Store {
     return () => this.listeners.delete(listener);
   }
 
-  /** Calls `listener(events)` for each batch that comes in, held or not; returns an unsubscribe function. */
+  /** Calls `listener(events)` for each new frame, even if the view is held; returns an unsubscribe function. */
   onEvents(listener) {
     this.eventListeners.add(listener);
     return () => this.eventListeners.delete(listener);
@@ -90,7 +91,7 @@ export class Store {
     this.head = frame.state;
     this.pastFrames = [];
     this.pastEventCount = 0;
-    // Later events do not continue those that the timeline holds, so it takes no more; only its end time advances.
+    // Events before a keyframe may be missing, so the timeline must not append later ones. Only its end time advances.
     this.timeline?.close();
     this.timeline?.extend([], this.head.ts, 0);
     this.#wake();
@@ -100,12 +101,12 @@ export class Store {
   applyFrame({ events, dropped = 0 }) {
     this.missing += dropped;
     if (events.length > 0) {
-      const before = this.head;
-      this.head = foldAll(before, events);
-      this.#rememberFrame(before, events);
+      const previousHead = this.head;
+      this.head = foldAll(previousHead, events);
+      this.#rememberFrame(previousHead, events);
       if (this.timeline) {
-        this.eventsSincePause += events.filter(isVisible).length;
-        this.timeline.extend(events, this.head.ts, this.heldEventsMax);
+        this.eventsSincePause += events.filter(isSteppable).length;
+        this.timeline.extend(events, this.head.ts, this.timelineEventsMax);
       }
       for (const listener of this.eventListeners) listener(events);
     }
@@ -124,9 +125,9 @@ export class Store {
       this.timeline.playing = false;
     } else {
       this.eventsSincePause = 0;
-      const player = new Player(this.pastFrames[0]?.state ?? this.head, this.pastFrames.flatMap((entry) => entry.events));
+      const player = new Player(this.pastFrames[0]?.state ?? this.head, this.pastFrames.flatMap((frame) => frame.events));
       player.goto(player.events.length);
-      this.heldEventsMax = player.events.length + AHEAD_EVENTS_MAX;
+      this.timelineEventsMax = player.events.length + AHEAD_EVENTS_MAX;
       this.timeline = new Timeline(
         { player, from: player.start, to: player.end }, { source: this.source, open: true, changed: this.wake },
       );

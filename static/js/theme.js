@@ -4,8 +4,9 @@
   try {
     theme = localStorage.getItem("theme");
   } catch {
-    // Storage may be blocked; then the system's scheme applies.
+    // Storage may be blocked; then the system's colour scheme applies.
   }
   if (theme === "light" || theme === "dark") document.documentElement.dataset.theme = theme;
+  // Tells the CSS that JavaScript is on.
   document.documentElement.classList.add("script");
 })();

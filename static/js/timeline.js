@@ -7,7 +7,7 @@
 
 import { landmarkOf } from "./marks.js";
 
-/** How near to the end of a live run counts as having caught up with it, in microseconds. */
+/** Playback this close to the end of a live run has caught up with it. */
 const CAUGHT_UP_US = 400_000;
 
 /**
@@ -35,14 +35,15 @@ export class Timeline {
     this.open = open;
     this.end = Math.max(end, stretch.to);
     this.changed = changed;
+    /** The playback position, in UTC microseconds. */
     this.clock = stretch.player.time;
     this.playing = false;
     this.speed = 1;
     /** Playback waits at this time until the limit is raised. */
     this.until = Infinity;
-    /** Why the last stretch could not be fetched; "" when it could. */
+    /** The error message of the last fetch, or "" if it succeeded. */
     this.error = "";
-    this.pendingTime = null;
+    this.timeToFetch = null;
     this.fetching = null;
   }
 
@@ -67,13 +68,13 @@ export class Timeline {
     return this.fetching !== null;
   }
 
-  /** Append live events to an open stretch. It is closed once it would exceed `maxEvents`. */
+  /** Append live events to an open stretch. The stretch closes when they no longer fit in `maxEvents`. */
   extend(events, end, maxEvents) {
     this.end = Math.max(this.end, end);
     if (!this.open) return;
-    const accepted = events.slice(0, Math.max(0, maxEvents - this.player.events.length));
-    this.player.append(accepted);
-    if (accepted.length < events.length) this.close();
+    const eventsThatFit = events.slice(0, Math.max(0, maxEvents - this.player.events.length));
+    this.player.append(eventsThatFit);
+    if (eventsThatFit.length < events.length) this.close();
     else this.stretch.to = this.end;
   }
 
@@ -93,7 +94,7 @@ export class Timeline {
     this.changed();
   }
 
-  /** Go to the event with sequence number `q` at `time`. The time alone is not enough, because events may share one. */
+  /** Go to the event with sequence number `q` at `time`. Several events may have the same time. */
   async goto(time, q) {
     await this.seek(time);
     if (this.player.goToSequence(q)) this.#syncClock();
@@ -102,9 +103,10 @@ export class Timeline {
   /** Step one event back or forward; false when there is none. */
   async step(direction) {
     this.playing = false;
-    // Step from the target of a pending seek.
+    // Let a pending seek finish first.
     await this.fetching;
     if (this.player.step(direction)) return this.#syncClock();
+    // Continue in the neighbouring stretch.
     const justOutside = direction < 0 ? this.stretch.from - 1 : this.stretch.to + 1;
     if (this.source === null || justOutside < this.start || justOutside > this.end) return false;
     const { q } = this.state;
@@ -117,7 +119,8 @@ export class Timeline {
 
   /**
    * Go to the previous (-1) or next (1) election. In a recorded test of an external program, go to a failure of that
-   * program instead. `marks` (marks.js) is searched if the stretch has none. Resolves to false if nothing is found.
+   * program instead. If the stretch has no such event, search `marks`, the run's notable events (marks.js).
+   * Resolves to false if nothing is found.
    */
   async goToLandmark(direction, marks = null) {
     this.playing = false;
@@ -145,22 +148,22 @@ export class Timeline {
     return true;
   }
 
-  /** Load the stretch around a time. Only one request runs at a time; of those that wait, only the newest is sent. */
+  /** Load the stretch around a time. Requests run one by one, and a waiting request is replaced by a newer one. */
   async #fetch(time) {
     if (this.source === null) return;
-    this.pendingTime = time;
+    this.timeToFetch = time;
     this.fetching ??= this.#fetchPending();
     this.changed();
     await this.fetching;
   }
 
   async #fetchPending() {
-    while (this.pendingTime !== null) {
-      const time = this.pendingTime;
-      this.pendingTime = null;
+    while (this.timeToFetch !== null) {
+      const time = this.timeToFetch;
+      this.timeToFetch = null;
       try {
         const stretch = await this.source.stretch(time, this.end);
-        // During the request, another seek may have moved back into the current stretch. In that case, keep it.
+        // During the request, another seek may have moved back into the current stretch. If so, do not replace it.
         if (covers(stretch, this.clock) || !covers(this.stretch, this.clock)) {
           this.stretch = stretch;
           this.player.seek(this.clock);

@@ -1,9 +1,9 @@
 /**
  * Pure functions for the list of a cluster's ballots. A `view` is one ballot's entry in `state.paxos[cluster].views`
- * (reducer.js). Its `n` is the candidate, and `led` is the time at which it became leader, or 0.
+ * (reducer.js). Its `n` is the candidate, `why` the election's cause, and `led` the time of victory, or 0.
  */
 
-/** Reconstruct the trace events of a ballot, with the fields that its entry still has, so that they can be narrated. */
+/** Rebuild a ballot's trace events (candidacy, promises, victory), so that narrate.js can describe them. */
 export function eventsOf(view, cluster) {
   const common = { cl: cluster, b: view.b, ts: view.ts };
   const events = [];
@@ -21,13 +21,13 @@ export function eventsOf(view, cluster) {
 
 const FAILED = "failed";
 
-/** How a ballot ended, in a word. */
+/** A ballot's status. The newest ballot is "leads" or still "open"; an older one is "led" or "failed". */
 export function endOf(view, views) {
   if (view.led) return views.at(-1) === view ? "leads" : "led";
   return views.at(-1) === view ? "open" : FAILED;
 }
 
-/** Ballots, newest first; consecutive failed ones form one group. */
+/** Group the ballots, newest first. Only consecutive failed ballots share a group. */
 export function groupsOf(views) {
   const groups = [];
   for (const view of [...views].reverse()) {

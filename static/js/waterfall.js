@@ -4,6 +4,8 @@
  *
  * The functions are pure. Times in the result are milliseconds since the first event. They come from each node's clock,
  * so a message between hosts may seem to arrive before it was sent.
+ *
+ * An event has a kind `k` and a node `n`. For a message, `n` is the sender, `m` the type and `mid` the id.
  */
 
 /** What a bar stands for, in the order of the protocol. */
@@ -25,6 +27,7 @@ export const MARKS = {
 export const MESSAGES = { "tx.prepare": "prepare", "tx.vote": "vote", "tx.decision": "decision", "tx.ack": "ack" };
 
 const CLIENT = "client";
+const CLIENT_LANE = 0;
 
 /**
  * @param {object[]} steps trace events of one transaction, by time
@@ -45,7 +48,7 @@ export function waterfall(steps, clusters) {
     bars,
     marks: marksOf(events, laneOf, elapsedMs),
     arrows: arrowsOf(events, laneOf, elapsedMs),
-    rows: events.filter(isRow).map((event) => ({ at: elapsedMs(event), node: placeOf(event), event, late: isLate(event, events) })),
+    rows: events.filter(isRow).map((event) => ({ at: elapsedMs(event), node: placeOf(event), event, late: isLateVote(event, events) })),
     span: Math.max(0.001, ...events.map(elapsedMs)),
     missing: lanes.map((lane) => lane.node).filter((node) => node !== CLIENT && !hasApplied(events, node)),
     outcome: events.findLast((event) => event.outcome)?.outcome ?? "",
@@ -54,10 +57,10 @@ export function waterfall(steps, clusters) {
 
 const hasApplied = (events, node) => events.some((event) => event.k === "tx.apply" && event.n === node);
 
-/** The node at which an event was seen. */
+/** The node at which an event happened. */
 export const placeOf = (event) => (event.k === "msg.recv" ? event.to : event.n);
 
-/** A message has one row: its arrival or, if it never arrived, its sending. */
+/** A message gets one table row: its arrival or, if it never arrived, its sending. */
 function isRow(event, _, events) {
   if (event.k !== "msg.send") return true;
   return !events.some((other) => other.k === "msg.recv" && other.mid === event.mid);
@@ -66,7 +69,7 @@ function isRow(event, _, events) {
 /**
  * Whether an event is a yes vote cast after another cluster refused. Clusters vote in parallel, so this can happen.
  */
-function isLate(event, events) {
+function isLateVote(event, events) {
   const isRefusal = (other) => other.yes === false || other.outcome === "aborted";
   return event.k === "tx.vote" && event.yes && events.slice(0, events.indexOf(event)).some(isRefusal);
 }
@@ -96,46 +99,47 @@ function leaderIn(events, cluster) {
 function barsOf(lane, events, elapsedMs) {
   if (lane.node === CLIENT) return clientBars(events, elapsedMs);
   const nodeEvents = events.filter((event) => placeOf(event) === lane.node);
-  const time = (event) => (event ? elapsedMs(event) : null);
-  const firstOf = (kind, message) => time(nodeEvents.find((event) => event.k === kind && (!message || event.m === message)));
-  const lastOf = (kind, message) => time(nodeEvents.findLast((event) => event.k === kind && (!message || event.m === message)));
-  const locked = firstOf("tx.lock");
-  const applied = firstOf("tx.apply");
+  const timeOf = (event) => (event ? elapsedMs(event) : null);
+  const firstTimeOf = (kind, message) => timeOf(nodeEvents.find((event) => event.k === kind && (!message || event.m === message)));
+  const lastTimeOf = (kind, message) => timeOf(nodeEvents.findLast((event) => event.k === kind && (!message || event.m === message)));
+  const lockedAt = firstTimeOf("tx.lock");
+  const appliedAt = firstTimeOf("tx.apply");
   const bars = [];
   const addBar = (phase, from, to) => {
     if (from !== null && to !== null && to >= from) bars.push({ phase, from, to });
   };
   if (lane.role === "coordinator") {
-    const submitted = firstOf("tx.submit");
-    const decided = firstOf("tx.decide") ?? applied;
-    addBar(locked === null ? "order" : "prepare", submitted, locked ?? applied);
-    addBar("votes", locked, decided);
-    addBar("acks", decided, lastOf("msg.recv", "tx.ack"));
+    const submittedAt = firstTimeOf("tx.submit");
+    const decidedAt = firstTimeOf("tx.decide") ?? appliedAt;
+    addBar(lockedAt === null ? "order" : "prepare", submittedAt, lockedAt ?? appliedAt);
+    addBar("votes", lockedAt, decidedAt);
+    addBar("acks", decidedAt, lastTimeOf("msg.recv", "tx.ack"));
   } else if (lane.role === "participant") {
-    const decisionReceived = firstOf("msg.recv", "tx.decision");
-    addBar("prepare", firstOf("msg.recv", "tx.prepare"), locked ?? firstOf("tx.vote"));
-    addBar("doubt", locked, decisionReceived ?? applied);
-    addBar("decide", decisionReceived, applied);
+    const notifiedAt = firstTimeOf("msg.recv", "tx.decision");
+    addBar("prepare", firstTimeOf("msg.recv", "tx.prepare"), lockedAt ?? firstTimeOf("tx.vote"));
+    addBar("doubt", lockedAt, notifiedAt ?? appliedAt);
+    addBar("decide", notifiedAt, appliedAt);
   }
-  addBar("locks", locked, applied);
+  addBar("locks", lockedAt, appliedAt);
   return bars;
 }
 
 function clientBars(events, elapsedMs) {
-  const submitted = events.find((event) => event.k === "tx.submit");
-  const answered = events.find((event) => event.k === "tx.reply" && event.outcome !== "refused");
-  return submitted && answered ? [{ phase: "wait", from: elapsedMs(submitted), to: elapsedMs(answered) }] : [];
+  const request = events.find((event) => event.k === "tx.submit");
+  const reply = events.find((event) => event.k === "tx.reply" && event.outcome !== "refused");
+  return request && reply ? [{ phase: "wait", from: elapsedMs(request), to: elapsedMs(reply) }] : [];
 }
 
+/** At most one mark per node and kind. `no` flags a no vote or an abort. */
 function marksOf(events, laneOf, elapsedMs) {
-  const seen = new Set();
+  const markedKeys = new Set();
   const marks = [];
   for (const event of events) {
     const name = event.k.startsWith("tx.") ? event.k.slice(3) : "";
     const key = `${name} ${event.n}`;
-    if (!(name in MARKS) || seen.has(key) || laneOf[event.n] === undefined) continue;
-    seen.add(key);
-    const lane = name === "submit" || name === "reply" ? 0 : laneOf[event.n];
+    if (!(name in MARKS) || markedKeys.has(key) || laneOf[event.n] === undefined) continue;
+    markedKeys.add(key);
+    const lane = name === "submit" || name === "reply" ? CLIENT_LANE : laneOf[event.n];
     marks.push({ lane, at: elapsedMs(event), mark: name, no: event.yes === false || event.outcome === "aborted" });
   }
   return marks;
@@ -152,9 +156,9 @@ function arrowsOf(events, laneOf, elapsedMs) {
       if (lane === undefined || laneOf[event.to] === undefined) continue;
       arrows.push({ from: lane, to: laneOf[event.to], sent: elapsedMs(send), got: elapsedMs(event), m: event.m });
     } else if (event.k === "tx.submit" && lane !== undefined) {
-      arrows.push({ from: 0, to: lane, sent: elapsedMs(event), got: elapsedMs(event), m: "submit" });
+      arrows.push({ from: CLIENT_LANE, to: lane, sent: elapsedMs(event), got: elapsedMs(event), m: "submit" });
     } else if (event.k === "tx.reply" && lane !== undefined) {
-      arrows.push({ from: lane, to: 0, sent: elapsedMs(event), got: elapsedMs(event), m: "reply" });
+      arrows.push({ from: lane, to: CLIENT_LANE, sent: elapsedMs(event), got: elapsedMs(event), m: "reply" });
     }
   }
   return arrows;
@@ -162,9 +166,9 @@ function arrowsOf(events, laneOf, elapsedMs) {
 
 /** Tick positions at round numbers, for an axis of `span` milliseconds with at most `maxIntervals` intervals. */
 export function ticks(span, maxIntervals) {
-  const rough = span / Math.max(1, maxIntervals);
-  const power = 10 ** Math.floor(Math.log10(rough));
-  const step = power * [1, 2, 5, 10].find((factor) => factor * power >= rough);
+  const minStep = span / Math.max(1, maxIntervals);
+  const power = 10 ** Math.floor(Math.log10(minStep));
+  const step = power * [1, 2, 5, 10].find((factor) => factor * power >= minStep);
   const positions = [];
   for (let index = 0; index * step <= span; index += 1) positions.push(index * step);
   return positions;

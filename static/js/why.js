@@ -1,11 +1,12 @@
 /**
  * Answers the "Why?" buttons with a chain of causes, from an effect back to its origin. parts/why.js shows the chain.
  *
- * A chain is `{title, links}`. Each link is either `{event}`, a trace event for narrate.js to describe, or `{words,
- * ts}`, a finished sentence with its time. Some events are reconstructed from the state. The chain stops where the page
- * has no older events.
+ * A chain is `{title, links}`. A link is either `{event}`, a trace event for narrate.js to describe, or
+ * `{words, ts}`, a finished sentence with its time. Some events are reconstructed from the state. The chain stops where
+ * the page has no older events.
  *
- * The functions are pure. They take the displayed state, in which a cluster's `views` are its ballots.
+ * The functions are pure. They take the displayed state, whose `feed` lists recent events. A cluster's `views`
+ * are its ballots (fold/paxos.js).
  */
 
 import { ballot, count, timeOfDay } from "./format.js";
@@ -20,39 +21,38 @@ const LATE_REPORT_US = 2_000_000;
 /** The reasons for an abort or refusal that a missing majority can cause. */
 const NO_MAJORITY_REASONS = new Set(["coordinator_timeout", "participant_unavailable", "unavailable", "no_majority"]);
 /** How far before a transaction to look for a period without a majority. */
-const OUTAGE_US = 60_000_000;
+const OUTAGE_LOOKBACK_US = 60_000_000;
 /** The kinds of event that take a node out of service, and those that bring it back. */
-const GONE = { "node.fail": "failed", "node.down": "down", "node.pause": "paused" };
-const BACK = new Set(["node.up", "node.recover"]);
+const DOWN_KINDS = new Set(["node.fail", "node.down", "node.pause"]);
+const UP_KINDS = new Set(["node.up", "node.recover"]);
 /** The operator commands that can cause each kind of event. */
 const COMMANDS = {
   "node.fail": ["fail"], "node.down": ["kill", "restart"], "node.pause": ["pause"], "node.recover": ["recover", "heal"],
   "node.up": ["restart", "resume", "heal"],
 };
 
-const findLast = (feed, matches) => feed.findLast(matches) ?? null;
-
 /** Why a node is leader, follower, candidate or down. */
 export function whyNode(state, id) {
   const node = state.nodes[id];
   if (!node) return null;
   if (node.up !== "up" && node.up !== "unknown") {
-    return { title: `Why is n${id} ${node.up}?`, links: whyGone(state, id, state.ts) };
+    return { title: `Why is n${id} ${node.up}?`, links: whySilent(state, id, state.ts) };
   }
   if (!hasMajority(state, node.cluster)) return whyNoMajority(state, node.cluster);
   const cluster = state.clusters[node.cluster];
-  const leads = cluster.leader === id;
-  if (leads) return { title: `Why does n${id} lead cluster ${node.cluster}?`, links: whyLeads(state, node.cluster) };
+  if (cluster.leader === id) {
+    return { title: `Why does n${id} lead cluster ${node.cluster}?`, links: whyLeads(state, node.cluster) };
+  }
   const links = [];
   if (cluster.leader) {
     links.push(sentenceLink(node.ts, `n${id} follows n${cluster.leader}: a cluster has one leader at a time`));
     links.push(...whyLeads(state, node.cluster));
   } else {
     links.push(sentenceLink(node.ts, `n${id} follows no node: there is no leader in cluster ${node.cluster}`));
-    if (cluster.election) links.push(...whyStood(state, node.cluster, cluster.election.b));
+    if (cluster.election) links.push(...whyCandidate(state, node.cluster, cluster.election.b));
   }
-  const back = findLast(state.feed, (event) => event.n === id && BACK.has(event.k));
-  if (back) links.push({ event: back }, ...commandOf(state, back));
+  const comeback = state.feed.findLast((event) => event.n === id && UP_KINDS.has(event.k));
+  if (comeback) links.push({ event: comeback }, ...commandLinks(state, comeback));
   return { title: `Why does n${id} not lead?`, links };
 }
 
@@ -60,12 +60,12 @@ export function whyNode(state, id) {
 function whyNoMajority(state, cluster) {
   const members = Object.values(state.nodes).filter((node) => node.cluster === cluster);
   const majority = Math.floor(members.length / 2) + 1;
-  const gone = members.filter(({ up }) => up !== "up" && up !== "unknown");
+  const downNodes = members.filter(({ up }) => up !== "up" && up !== "unknown");
   return {
     title: `Why does cluster ${cluster} decide nothing?`,
     links: [
       sentenceLink(state.ts, `Each decision needs a majority, ${majority} of its ${members.length} nodes, but fewer are up and connected`),
-      ...gone.flatMap(({ id }) => whyGone(state, id, state.ts)),
+      ...downNodes.flatMap(({ id }) => whySilent(state, id, state.ts)),
     ],
   };
 }
@@ -81,24 +81,25 @@ export function whyLeads(state, cluster) {
       sentenceLink(state.ts, "this page no longer has the events of its election"),
     ];
   }
-  const led = {
+  const leaderEvent = {
     k: "paxos.leader", n: election.n, cl: Number(cluster), b: election.b, leader: election.n, w: election.w, ts: election.led,
     quorum: election.quorum, again: election.again,
   };
-  return [...(election.led ? [{ event: led }] : []), ...whyStood(state, cluster, election.b)];
+  return [...(election.led ? [{ event: leaderEvent }] : []), ...whyCandidate(state, cluster, election.b)];
 }
 
 /** Why a node stood for election: which leader was silent, and why. */
-export function whyStood(state, cluster, b) {
+export function whyCandidate(state, cluster, b) {
   const election = ballotEntry(state, cluster, b);
   if (!election) return [];
-  const stood = { k: "paxos.ballot", n: election.n, b: election.b, ts: election.ts, q: election.q };
-  const silent = silentBefore(state.paxos[cluster].views, election);
-  for (const name of ["why", ...(silent ? ["since_ms", "silent"] : [])]) if (election[name]) stood[name] = election[name];
-  const links = [{ event: stood }];
-  if (silent) {
-    const causes = whyGone(state, silent, election.ts);
-    const guess = `n${silent} was silent, although this page knows of no fault: its machine was busy, or its connection slow`;
+  const candidacy = { k: "paxos.ballot", n: election.n, b: election.b, ts: election.ts, q: election.q };
+  const silentLeader = silentBefore(state.paxos[cluster].views, election);
+  const causeFields = silentLeader ? ["why", "since_ms", "silent"] : ["why"];
+  for (const name of causeFields) if (election[name]) candidacy[name] = election[name];
+  const links = [{ event: candidacy }];
+  if (silentLeader) {
+    const causes = whySilent(state, silentLeader, election.ts);
+    const guess = `n${silentLeader} was silent, although this page knows of no fault: its machine was busy, or its connection slow`;
     links.push(...(causes.length ? causes : [sentenceLink(election.ts, guess)]));
   }
   return links;
@@ -108,21 +109,23 @@ const ballotEntry = (state, cluster, b) =>
   state.paxos?.[cluster]?.views.find((view) => compareBallots(view.b, b) === 0) ?? null;
 
 /** Why a node was silent at the time `ts`: the event that took it down or cut its link, and the command behind that. */
-function whyGone(state, id, ts) {
-  const gone = findLast(state.feed, (event) => event.n === id && event.ts <= ts && (event.k in GONE || BACK.has(event.k)));
-  if (gone && gone.k in GONE) return [{ event: gone }, ...commandOf(state, gone)];
-  const cut = findLast(state.feed, (event) =>
+function whySilent(state, id, ts) {
+  const lastChange = state.feed.findLast((event) =>
+    event.n === id && event.ts <= ts && (DOWN_KINDS.has(event.k) || UP_KINDS.has(event.k)));
+  if (lastChange && DOWN_KINDS.has(lastChange.k)) return [{ event: lastChange }, ...commandLinks(state, lastChange)];
+  const linkCut = state.feed.findLast((event) =>
     event.k === "link.cut" && event.a === id && event.ts <= ts && ts - event.ts < CAUSE_WINDOW_US);
-  if (cut) return [{ event: cut }, ...commandOf(state, cut)];
+  if (linkCut) return [{ event: linkCut }, ...commandLinks(state, linkCut)];
   // A dead process cannot report its death. The event is written when its connection closes, which may be just after
   // the election began.
-  const after = state.feed.find((event) => event.n === id && event.k in GONE && event.ts > ts && event.ts - ts < LATE_REPORT_US);
-  return after ? [{ event: after }, ...commandOf(state, after)] : [];
+  const lateReport = state.feed.find((event) =>
+    event.n === id && DOWN_KINDS.has(event.k) && event.ts > ts && event.ts - ts < LATE_REPORT_US);
+  return lateReport ? [{ event: lateReport }, ...commandLinks(state, lateReport)] : [];
 }
 
-/** The user command that caused `effect`, if any. */
-function commandOf(state, effect) {
-  const command = findLast(state.feed, (event) => {
+/** The link for the operator command (`ctl`) that caused `effect`, if any. */
+function commandLinks(state, effect) {
+  const command = state.feed.findLast((event) => {
     if (event.k !== "ctl" || event.ts > effect.ts + LATE_REPORT_US || effect.ts - event.ts > CAUSE_WINDOW_US) return false;
     if (effect.k === "link.cut") return event.cmd === "link";
     return COMMANDS[effect.k]?.includes(event.cmd) && (event.args?.node === effect.n || event.cmd === "heal");
@@ -137,27 +140,26 @@ export function whySlot(state, cluster, slotNumber) {
   if (!slot) return { title, links: [sentenceLink(state.ts, "The history on this page does not reach back that far")] };
   const members = state.clusters[cluster].nodes;
   const nodesThatHave = (name) => members.filter((node) => slot.at[node]?.[name]);
-  const names = (nodes) => nodes.map((node) => `n${node}`).join(", ");
+  const listNodes = (nodes) => nodes.map((node) => `n${node}`).join(", ");
   const links = [];
-  const applied = nodesThatHave("applied");
-  if (applied.length) links.push(sentenceLink(slot.ts, `${names(applied)} applied it, after all slots before it`));
-  const accepted = nodesThatHave("accepted");
+  const appliedBy = nodesThatHave("applied");
+  if (appliedBy.length) links.push(sentenceLink(slot.ts, `${listNodes(appliedBy)} applied it, after all slots before it`));
+  const acceptedBy = nodesThatHave("accepted");
   const majority = Math.floor(members.length / 2) + 1;
-  if (accepted.length >= majority) {
-    links.push(sentenceLink(slot.ts, `Chosen in ballot ${ballot(slot.b)}: ${names(accepted)} accepted it, `
-      + `${count(accepted.length)} of ${count(members.length)} and so a majority`));
+  if (acceptedBy.length >= majority) {
+    links.push(sentenceLink(slot.ts, `Chosen in ballot ${ballot(slot.b)}: ${listNodes(acceptedBy)} accepted it, `
+      + `${count(acceptedBy.length)} of ${count(members.length)} and so a majority`));
   } else if (nodesThatHave("chosen").length) {
-    links.push(sentenceLink(slot.ts, `Chosen: ${names(nodesThatHave("chosen"))} learned this from the leader`));
+    links.push(sentenceLink(slot.ts, `Chosen: ${listNodes(nodesThatHave("chosen"))} learned this from the leader`));
   } else {
-    links.push(sentenceLink(slot.ts, `Not chosen yet: ${accepted.length ? names(accepted) : "nobody"} accepted it, ${count(majority)} are needed`));
+    links.push(sentenceLink(slot.ts, `Not chosen yet: ${acceptedBy.length ? listNodes(acceptedBy) : "nobody"} accepted it, ${count(majority)} are needed`));
   }
-  const group = state.paxos[cluster];
-  const reproposal = group.views.findLast((view) => view.again.includes(slotNumber));
+  const reproposal = state.paxos[cluster].views.findLast((view) => view.again.includes(slotNumber));
   links.push(sentenceLink(slot.ts, reproposal
     ? `n${reproposal.n} proposed it again in ballot ${ballot(reproposal.b)}, because a promise reported it: it may have been chosen before`
     : `n${slot.b[1]} proposed it: it led with ballot ${ballot(slot.b)}`));
   const election = ballotEntry(state, cluster, slot.b);
-  if (election) links.push(...whyStood(state, cluster, slot.b));
+  if (election) links.push(...whyCandidate(state, cluster, slot.b));
   return { title, links };
 }
 
@@ -168,57 +170,56 @@ export function whySlot(state, cluster, slotNumber) {
 export function whyTransaction(state, id, recent) {
   const entry = state.tx.find((tx) => tx.id === id);
   const steps = recent.filter((event) => event.tx === id && !event.k.startsWith("msg."));
-  const seen = new Set();
+  const linkedKeys = new Set();
   const links = [];
   for (const event of steps.toReversed()) {
     // Every replica reports locking and applying, so show only one report per cluster.
     const key = ["tx.apply", "tx.lock"].includes(event.k) ? `${event.k} ${event.cl}` : `${event.k} ${event.n}`;
-    if (seen.has(key)) continue;
-    seen.add(key);
+    if (linkedKeys.has(key)) continue;
+    linkedKeys.add(key);
     links.push({ event });
   }
   if (!links.length && entry) links.push({ event: { ...entry, k: "tx.reply", tx: id } });
   if (!links.length) links.push(sentenceLink(state.ts, "The history on this page does not reach back that far"));
-  else links.splice(1, 0, ...whyEnded(state, entry, steps));
+  else links.splice(1, 0, ...whyRejected(state, entry, steps));
   const verb = { aborted: "abort", committed: "commit" }[entry?.outcome] ?? "go on";
   return { title: entry?.outcome ? `Why did the transaction ${verb}?` : "Where is the transaction?", links };
 }
 
-/** What the reason of an abort or a refusal means, and which nodes were missing if that was the cause. */
-function whyEnded(state, entry, steps) {
-  // A transaction that its client has given up on gets no reply. Its outcome is then in the replicas' `tx.apply`
-  // events.
-  const reply = steps.findLast(({ outcome, why }) => outcome && why) ?? entry;
-  if (!reply || !["aborted", "refused"].includes(reply.outcome)) return [];
-  const sentence = explain(reply.why) || explain(reply.outcome);
-  const links = sentence ? [sentenceLink(reply.ts, sentence)] : [];
-  if (!NO_MAJORITY_REASONS.has(reply.why)) return links;
-  const since = Math.min(reply.ts, ...steps.map(({ ts }) => ts)) - OUTAGE_US;
-  return [...links, ...outages(state, since, reply.ts)];
+/** Explain the reason for an abort or a refusal. If a lost majority can cause it, add which nodes were down. */
+function whyRejected(state, entry, steps) {
+  // If the client has given up, there is no reply, and the outcome comes from the replicas' `tx.apply` events.
+  const result = steps.findLast(({ outcome, why }) => outcome && why) ?? entry;
+  if (!result || !["aborted", "refused"].includes(result.outcome)) return [];
+  const sentence = explain(result.why) || explain(result.outcome);
+  const links = sentence ? [sentenceLink(result.ts, sentence)] : [];
+  if (!NO_MAJORITY_REASONS.has(result.why)) return links;
+  const since = Math.min(result.ts, ...steps.map(({ ts }) => ts)) - OUTAGE_LOOKBACK_US;
+  return [...links, ...outageLinks(state, since, result.ts)];
 }
 
 /**
  * For each cluster, links that describe its last period without a majority before `until`: when it ended and which
  * nodes were missing. Periods that ended before `since` are left out.
  */
-function outages(state, since, until) {
+function outageLinks(state, since, until) {
   return Object.entries(state.clusters).flatMap(([cluster, { nodes }]) => {
-    const gone = new Map();
+    const downEvents = new Map();
     let outage = null;
     for (const event of state.feed) {
-      if (event.ts > until || !nodes.includes(event.n) || !(event.k in GONE || BACK.has(event.k))) continue;
-      const lackedMajority = 2 * gone.size >= nodes.length;
-      if (event.k in GONE) gone.set(event.n, event);
-      else gone.delete(event.n);
-      const lacksMajority = 2 * gone.size >= nodes.length;
-      if (lacksMajority) outage = { missing: [...gone.values()], end: null };
+      if (event.ts > until || !nodes.includes(event.n) || !(DOWN_KINDS.has(event.k) || UP_KINDS.has(event.k))) continue;
+      const lackedMajority = 2 * downEvents.size >= nodes.length;
+      if (DOWN_KINDS.has(event.k)) downEvents.set(event.n, event);
+      else downEvents.delete(event.n);
+      const lacksMajority = 2 * downEvents.size >= nodes.length;
+      if (lacksMajority) outage = { missing: [...downEvents.values()], end: null };
       else if (lackedMajority) outage.end = event.ts;
     }
     if (!outage || (outage.end ?? until) < since) return [];
     const when = outage.end === null ? "had no majority" : `had no majority until ${timeOfDay(outage.end)}`;
     return [
       sentenceLink(outage.end ?? until, `Cluster ${cluster} ${when}`),
-      ...outage.missing.flatMap((event) => [{ event }, ...commandOf(state, event)]),
+      ...outage.missing.flatMap((event) => [{ event }, ...commandLinks(state, event)]),
     ];
   });
 }

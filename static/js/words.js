@@ -3,17 +3,17 @@
  * same code in Python.
  */
 
-let table = {};
+let descriptions = {};
 let explanations = {};
 
 /** @param {{words: Record<string, string>, explained?: Record<string, string>}} sentences the parsed sentences.json */
 export const useSentences = ({ words, explained = {} }) => {
-  table = words;
+  descriptions = words;
   explanations = explained;
 };
 
-/** A code's description, for use after a colon ("aborted: …"); other text is unchanged. */
-export const inWords = (code) => (Object.hasOwn(table, code) ? table[code] : code);
+/** A code's description, for use after a colon ("aborted: …"). An unknown code is returned as it is. */
+export const inWords = (code) => (Object.hasOwn(descriptions, code) ? descriptions[code] : code);
 
 /** A sentence, without its full stop, that explains why a transaction gets this code. Returns "" if there is none. */
 export const explain = (code) => (Object.hasOwn(explanations, code) ? explanations[code] : "");

@@ -9,16 +9,16 @@ export class Draft {
     this.copies = new Set();
   }
 
-  /** Return a writable `holder[key]` (a map or list), or undefined if there is none. `holder` must be writable. */
-  own(holder, key) {
-    const value = holder[key];
+  /** Return a writable `parent[key]` (a map or list), or undefined if there is none. `parent` must be writable. */
+  own(parent, key) {
+    const value = parent[key];
     if (value === undefined || this.copies.has(value)) return value;
     const copy = Array.isArray(value) ? value.slice() : { ...value };
     this.copies.add(copy);
-    return (holder[key] = copy);
+    return (parent[key] = copy);
   }
 
-  /** A top-level map or list that may be written to. */
+  /** Return a writable `state[name]`. */
   part(name) {
     return this.own(this.state, name);
   }
@@ -32,7 +32,7 @@ export class Draft {
    * Return the writable row with time `newRow.ts` from the list `state[name]`, which is sorted by time.
    *
    * If that time is newer than every row, `newRow` is appended and the list is trimmed to `limit` rows. Otherwise
-   * only the last `searchDepth` rows are searched, and the result is undefined if none matches.
+   * only the last `searchDepth` rows are searched, and the result is undefined if none has that time.
    */
   row(name, newRow, limit, searchDepth) {
     const rows = this.state[name];

@@ -7,17 +7,17 @@
 export const ROW_US = 2_000_000;
 /** Enough rows for the last minute. */
 export const ROWS_MAX = 30;
-/** Counts that arrive late are still added if their row is among this many newest rows. */
-const ROWS_BACK = 3;
+/** How many of the newest rows still accept late counts. */
+const SEARCHED_ROWS = 3;
 /** How many of the busiest accounts a row stores, for all nodes together. */
 const TOP_MAX = 60;
 
 /**
  * Add the accesses that one node reported. `event.heat` counts them per bin (a range of accounts), and `event.topk`
- * lists the busiest accounts.
+ * lists the busiest accounts. `draft.own` makes a writable copy.
  */
 export function used(draft, event) {
-  const row = draft.row("heat", { ts: event.ts - (event.ts % ROW_US), uses: {}, top: {} }, ROWS_MAX, ROWS_BACK);
+  const row = draft.row("heat", { ts: event.ts - (event.ts % ROW_US), uses: {}, top: {} }, ROWS_MAX, SEARCHED_ROWS);
   if (!row) return;
   const uses = draft.own(row, "uses");
   for (const [bin, count] of Object.entries(event.heat)) uses[bin] = (uses[bin] ?? 0) + count;

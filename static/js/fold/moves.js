@@ -1,6 +1,8 @@
 /**
  * The part of reducer.js that tracks node timers, account migrations and the partitioner's progress. A redistribution
  * plan migrates accounts in batches. consensus/trace/fold_moves.py is the same code in Python.
+ *
+ * Fields: `k` is an event's kind, `n` a node, `cl` a cluster, and `is` a status.
  */
 
 const TIMERS_MAX = 8;
@@ -10,7 +12,7 @@ const BATCHES_MAX = 40;
 const ACCOUNTS_MAX = 64;
 /** How many moved accounts `state.owners` stores. Once it is full, no further accounts are added. */
 export const OWNERS_MAX = 20_000;
-/** The status of a batch after each kind of event. "back" means rolled back. */
+/** A batch's status after each kind of event. A "flip" hands the batch to its new cluster; "back" is rolled back. */
 const BATCH_STATUS = {
   "mig.start": "moving", "mig.chunk": "moving", "mig.flip": "moved", "mig.done": "moved", "mig.abort": "back",
 };
@@ -54,22 +56,22 @@ function setOwner(draft, { accounts, epochs = [] }, cluster) {
  * Update `state.owners`. Each claim is `[account, new owner, epoch]`, where the epoch counts the account's moves.
  *
  * Reports may arrive out of order, so the claim with the higher epoch wins. Claims without an epoch, from older
- * recordings, are applied in order. An account that has returned to its first cluster keeps its entry. Otherwise a late
- * report of an earlier move would be accepted.
+ * recordings, are applied in order. An account that has returned to its first cluster keeps its entry, so that late
+ * reports of earlier moves are still rejected.
  */
 function applyClaims(draft, claims) {
   const owners = draft.part("owners");
-  let room = OWNERS_MAX - Object.keys(owners).length;
+  let freeEntries = OWNERS_MAX - Object.keys(owners).length;
   for (const [account, cluster, epoch] of claims) {
-    const known = owners[account];
-    if (known === undefined) {
-      if (room > 0) owners[account] = [cluster, epoch || 1];
-      room -= 1;
+    const storedClaim = owners[account];
+    if (storedClaim === undefined) {
+      if (freeEntries > 0) owners[account] = [cluster, epoch || 1];
+      freeEntries -= 1;
       continue;
     }
-    const [knownCluster, knownEpoch] = known;
-    if (epoch > knownEpoch || (epoch === 0 && cluster !== knownCluster)) {
-      owners[account] = [cluster, epoch || knownEpoch + 1];
+    const [storedCluster, storedEpoch] = storedClaim;
+    if (epoch > storedEpoch || (epoch === 0 && cluster !== storedCluster)) {
+      owners[account] = [cluster, epoch || storedEpoch + 1];
     }
   }
 }
@@ -86,8 +88,8 @@ export function migration(draft, event) {
   const plans = draft.part("plans");
   let index = plans.findIndex((plan) => plan.plan === event.plan);
   if (index < 0) {
-    const fresh = { plan: event.plan, state: "", batch: 0, chunks: 0, flips: 0, why: "", ts: 0 };
-    draft.push("plans", fresh, PLANS_MAX);
+    const newPlan = { plan: event.plan, state: "", batch: 0, chunks: 0, flips: 0, why: "", ts: 0 };
+    draft.push("plans", newPlan, PLANS_MAX);
     index = plans.length - 1;
   }
   const plan = draft.own(plans, index);
@@ -105,11 +107,11 @@ function recordBatch(draft, event) {
   const source = event.cl ?? 0;
   let index = batches.findLastIndex((entry) => entry.from === source && entry.batch === event.batch);
   if (index < 0) {
-    const fresh = {
+    const newBatch = {
       plan: event.plan, batch: event.batch, from: source, to: event.to ?? 0,
       accounts: event.accounts.slice(0, ACCOUNTS_MAX), is: "", ts: 0,
     };
-    draft.push("moves", fresh, BATCHES_MAX);
+    draft.push("moves", newBatch, BATCHES_MAX);
     index = batches.length - 1;
   }
   Object.assign(draft.own(batches, index), { is: BATCH_STATUS[event.k], ts: event.ts });
@@ -124,9 +126,9 @@ export function partitioner(draft, event) {
   if (progress.plan !== event.plan || event.k === "hg.snapshot") {
     progress = { plan: event.plan, level: 0, moved: 0, km1: 0, imbalance: 0, ts: 0 };
   }
-  const moves = event.k === "hg.moves" ? (event.count ?? event.moves.length) : 0;
+  const moveCount = event.k === "hg.moves" ? (event.count ?? event.moves.length) : 0;
   const latest = { is: event.k.slice("hg.".length), trial: event.trial ?? false, ts: event.ts };
-  const reported = ["level", "vertices", "km1", "imbalance"].filter((name) => name in event);
-  const figures = Object.fromEntries(reported.map((name) => [name, event[name]]));
-  draft.state.hg = { ...progress, ...figures, ...latest, moved: progress.moved + moves };
+  const fields = ["level", "vertices", "km1", "imbalance"].filter((name) => name in event);
+  const figures = Object.fromEntries(fields.map((name) => [name, event[name]]));
+  draft.state.hg = { ...progress, ...figures, ...latest, moved: progress.moved + moveCount };
 }

@@ -2,8 +2,11 @@
  * The part of reducer.js that tracks Paxos. Each cluster has an entry in `state.paxos`, called a `group` here. It holds
  * the cluster's `slots`, its `views` (one per ballot), its messages, and its `pace` (each node's progress over time).
  *
+ * Fields: `s` is a slot number, `b` a ballot as [round, node], `n` a node, `m` a message type, and `w` the last
+ * chosen slot. `at` maps each node to its progress.
+ *
  * "Writable" means already copied by the copy-on-write `draft`. consensus/trace/fold_paxos.py is the same code in
- * Python, and describes the fields.
+ * Python, and describes more fields.
  */
 
 import { compareBallots } from "./ballots.js";
@@ -17,7 +20,7 @@ export const VIEWS_MAX = 20;
  */
 export const MESSAGES_MAX = 160;
 /** How many recent messages are searched to match a send with its receive. */
-const MESSAGES_BACK = 80;
+const SEARCHED_MESSAGES = 80;
 export const PACE_MAX = 48;
 /** The period that one entry of `pace` covers, in microseconds. */
 export const PACE_US = 250_000;
@@ -32,22 +35,22 @@ export const fresh = () => ({ slots: [], views: [], messages: [], elections: [],
 
 /** The writable state of a node's cluster; undefined for an unknown node. */
 function groupOf(draft, node) {
-  const known = draft.state.nodes[node];
-  if (!known) return undefined;
-  if (!(known.cluster in draft.state.paxos)) draft.part("paxos")[known.cluster] = fresh();
-  return draft.entry("paxos", known.cluster);
+  const nodeState = draft.state.nodes[node];
+  if (!nodeState) return undefined;
+  if (!(nodeState.cluster in draft.state.paxos)) draft.part("paxos")[nodeState.cluster] = fresh();
+  return draft.entry("paxos", nodeState.cluster);
 }
 
 /**
- * Return the writable entry of a sorted list for which `order(entry)` is 0, inserting `make()` if there is none.
+ * Return the writable entry of a sorted list for which `compare(entry)` is 0. If it is missing, insert `makeEntry()`.
  * Returns undefined if the list is full and the new entry would be its oldest.
  */
-function findOrInsert(draft, list, order, make, limit) {
+function findOrInsert(draft, list, compare, makeEntry, limit) {
   let index = list.length;
-  while (index > 0 && order(list[index - 1]) > 0) index -= 1;
-  if (index > 0 && order(list[index - 1]) === 0) return draft.own(list, index - 1);
+  while (index > 0 && compare(list[index - 1]) > 0) index -= 1;
+  if (index > 0 && compare(list[index - 1]) === 0) return draft.own(list, index - 1);
   if (index === 0 && list.length >= limit) return undefined;
-  list.splice(index, 0, make());
+  list.splice(index, 0, makeEntry());
   if (list.length > limit) {
     list.shift();
     index -= 1;
@@ -58,8 +61,8 @@ function findOrInsert(draft, list, order, make, limit) {
 // --- slots ------------------------------------------------------------------------------------------
 
 function slotOf(draft, group, event) {
-  const make = () => ({ s: event.s, b: [0, 0], ts: event.ts, has: [], count: 0, tx: [], at: {} });
-  return findOrInsert(draft, draft.own(group, "slots"), (entry) => entry.s - event.s, make, SLOTS_MAX);
+  const makeEntry = () => ({ s: event.s, b: [0, 0], ts: event.ts, has: [], count: 0, tx: [], at: {} });
+  return findOrInsert(draft, draft.own(group, "slots"), (entry) => entry.s - event.s, makeEntry, SLOTS_MAX);
 }
 
 function slotAtNode(draft, entry, node) {
@@ -95,6 +98,7 @@ export function reached(draft, node, slot, field, ts) {
   }
 }
 
+/** `has` lists the kinds of entries in the applied slot, and `count` counts its transactions. */
 export function applied(draft, event) {
   const group = groupOf(draft, event.n);
   const entry = group && slotOf(draft, group, event);
@@ -114,11 +118,11 @@ export function holds(draft, event) {
 function viewOf(draft, event) {
   const group = groupOf(draft, event.n);
   if (!group) return undefined;
-  const make = () => ({
+  const makeEntry = () => ({
     b: [...event.b], n: event.b[1], ts: event.ts, q: event.q ?? 0, why: "", since_ms: 0,
     silent: 0, promised: [], led: 0, w: 0, quorum: [], again: [],
   });
-  return findOrInsert(draft, draft.own(group, "views"), (view) => compareBallots(view.b, event.b), make, VIEWS_MAX);
+  return findOrInsert(draft, draft.own(group, "views"), (view) => compareBallots(view.b, event.b), makeEntry, VIEWS_MAX);
 }
 
 /** Handle `paxos.ballot`: a node has become a candidate, or has promised a candidate's ballot. */
@@ -133,7 +137,7 @@ export function ballot(draft, event) {
   if (!view.promised.includes(event.n)) view.promised = [...view.promised, event.n];
 }
 
-/** Handle `paxos.leader`: the candidate of a ballot has become the leader. */
+/** Handle `paxos.leader`: a candidate has won. `led` is the time, and `again` lists the slots that it re-proposes. */
 export function leader(draft, event) {
   const view = event.leader === event.b[1] ? viewOf(draft, event) : undefined;
   if (!view) return;
@@ -147,10 +151,10 @@ export function leader(draft, event) {
 
 // --- messages ---------------------------------------------------------------------------------------
 
-/** Whether a node belongs to an external program under test rather than to this bank. Only such nodes have names. */
+/** Whether a node belongs to an external program under test rather than to this bank. Only external clusters have `names`. */
 function isExternal({ state }, node) {
-  const known = state.nodes[node];
-  return known !== undefined && "names" in state.clusters[known.cluster];
+  const nodeState = state.nodes[node];
+  return nodeState !== undefined && "names" in state.clusters[nodeState.cluster];
 }
 
 /** Record a message within a cluster. For the bank's own nodes, only slot and election messages are kept. */
@@ -161,7 +165,7 @@ export function message(draft, event) {
   const group = groupOf(draft, event.n);
   if (!group) return;
   const messages = draft.own(group, isElection ? "elections" : "messages");
-  let index = find(messages, event.mid);
+  let index = findMessage(messages, event.mid);
   if (index < 0) {
     const present = OPTIONAL_FIELDS.filter((name) => name in event);
     const optional = Object.fromEntries(present.map((name) => [name, event[name]]));
@@ -178,8 +182,8 @@ export function message(draft, event) {
 }
 
 /** The index of the recent message with the id `mid`, or -1. */
-function find(messages, mid) {
-  const oldestSearched = Math.max(0, messages.length - MESSAGES_BACK);
+function findMessage(messages, mid) {
+  const oldestSearched = Math.max(0, messages.length - SEARCHED_MESSAGES);
   for (let index = messages.length - 1; mid !== "" && index >= oldestSearched; index -= 1) {
     if (messages[index].mid === mid) return index;
   }
@@ -194,13 +198,13 @@ export function status(draft, node, ts) {
   if (!group) return;
   reached(draft, node.id, node.applied, "applied", ts);
   reached(draft, node.id, node.watermark, "chosen", ts);
-  const start = ts - (ts % PACE_US);
+  const periodStart = ts - (ts % PACE_US);
   const pace = draft.own(group, "pace");
-  if (pace.length === 0 || pace.at(-1).ts < start) {
-    pace.push({ ts: start, at: {} });
+  if (pace.length === 0 || pace.at(-1).ts < periodStart) {
+    pace.push({ ts: periodStart, at: {} });
     if (pace.length > PACE_MAX) pace.shift();
   }
-  if (pace.at(-1).ts !== start) return;
+  if (pace.at(-1).ts !== periodStart) return;
   const byNode = draft.own(draft.own(pace, pace.length - 1), "at");
   byNode[node.id] = [node.watermark, node.applied];
 }

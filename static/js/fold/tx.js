@@ -1,12 +1,14 @@
 /**
  * The part of reducer.js that tracks the most recent transactions. Ambient transactions are the background traffic that
  * the site generates itself. consensus/trace/fold_tx.py is the same code in Python.
+ *
+ * Fields: `cl` is a cluster, `s` a slot, `b` a ballot, `n` a node, and `q` an event's sequence number.
  */
 
 import { holds as addToSlot } from "./paxos.js";
 
 export const TRANSACTIONS_MAX = 100;
-/** How many of the stored transactions may be ambient. The limit stops them from pushing out those of visitors. */
+/** How many of the stored transactions may be ambient. The limit keeps room for the visitors' transactions. */
 export const AMBIENT_MAX = 20;
 /** Id prefix of ambient transactions (consensus/protocol/types.py, AMBIENT_PREFIX). */
 const AMBIENT_HEX = "616d6269";
@@ -17,10 +19,10 @@ const APPLIED_MAX = 16;
 export const isAmbient = (tx) => typeof tx === "string" && tx.startsWith(AMBIENT_HEX);
 
 /** Return the writable entry of the event's transaction, creating it if it is missing. */
-function transaction(draft, event) {
+function writableEntry(draft, event) {
   let index = draft.state.tx.findLastIndex((entry) => entry.id === event.tx);
   if (index < 0) {
-    if (isAmbient(event.tx)) makeRoom(draft);
+    if (isAmbient(event.tx)) makeRoomForAmbient(draft);
     const newEntry = {
       id: event.tx, ts: event.ts, from: 0, to: 0, amt: 0, cl: 0, s: 0, b: [0, 0],
       outcome: "", why: "", ms: 0, n: 0, applied: [], q: 0,
@@ -32,7 +34,7 @@ function transaction(draft, event) {
 }
 
 /** Drop the oldest ambient transaction if their limit is reached. */
-function makeRoom(draft) {
+function makeRoomForAmbient(draft) {
   const indices = draft.state.tx.flatMap((entry, index) => (isAmbient(entry.id) ? [index] : []));
   if (indices.length >= AMBIENT_MAX) draft.part("tx").splice(indices[0], 1);
 }
@@ -44,13 +46,13 @@ function copyDetails(entry, event) {
 }
 
 export function submit(draft, event) {
-  const entry = transaction(draft, event);
+  const entry = writableEntry(draft, event);
   copyDetails(entry, event);
   Object.assign(entry, { ts: event.ts, n: event.n ?? 0, q: event.q ?? 0, cl: clusterOf(draft, event) });
 }
 
 export function apply(draft, event) {
-  const entry = transaction(draft, event);
+  const entry = writableEntry(draft, event);
   copyDetails(entry, event);
   entry.s = event.s;
   entry.outcome = event.outcome;
@@ -64,7 +66,7 @@ export function apply(draft, event) {
 }
 
 export function reply(draft, event) {
-  const entry = transaction(draft, event);
+  const entry = writableEntry(draft, event);
   copyDetails(entry, event);
   entry.outcome = event.outcome;
   entry.why = event.why ?? "";

@@ -1,6 +1,6 @@
 /**
  * The page of one benchmark, running or finished: throughput and latency over time, as charts and as a table. In the
- * REST response and the `data-` attributes, `course` is that time series.
+ * REST response and the `data-` attributes, `course` is that time series. Its rows are [time, rate, p50, p99].
  */
 
 import { find, findAll } from "../dom.js";
@@ -34,7 +34,7 @@ export function start({ onTheme }) {
   repeat(async () => {
     const benchmark = await read(`benchmarks/${key}/`);
     for (const chart of Object.values(charts)) chart.show(benchmark.course);
-    fillTable(find("[data-course-rows]"), benchmark.course, [(at) => `${at}`, count, millis, millis]);
+    fillTable(find("[data-course-rows]"), benchmark.course, [(time) => `${time}`, count, millis, millis]);
     const keepPolling = !["done", "failed", "cancelled"].includes(benchmark.status);
     return keepPolling;
   }, POLL_MS, () => {});

@@ -16,7 +16,7 @@ import { startTransfer } from "../parts/transfer.js";
 import { figures, sampling } from "../select.js";
 
 /** Minimum redraw intervals that keep the metrics and the node cards readable. */
-const FIGURES_MS = 500;
+const METRICS_MS = 500;
 const NODES_MS = 100;
 
 /** How many recent events are used to estimate what share of the transactions is traced. */
@@ -28,6 +28,7 @@ export function start({ store, narrate, moves, onTheme, onLevel }) {
   // The page has no dialog if links cannot be changed: in a recording, or for a read-only user.
   const dialog = find("#link-picker");
   const picker = dialog && new LinkPicker(dialog);
+  // The stage draws nodes and links; particles are the moving messages.
   const stage = new Stage(find("#stage"), picker && ((a, b) => picker.open(a, b)));
   const particles = new Particles(find("[data-particles]"), stage);
   const charts = startCharts();
@@ -36,17 +37,17 @@ export function start({ store, narrate, moves, onTheme, onLevel }) {
   const updateRates = startRates();
   const updateTransferForm = startTransfer();
   const updateHosts = startHosts();
-  const nodes = new Paced((view) => {
+  const pacedNodes = new Paced((view) => {
     stage.update(view);
     picker?.update(view);
     updateTransferForm(view);
     updateHosts(view);
   }, NODES_MS);
-  const metrics = new Paced((view) => {
+  const pacedMetrics = new Paced((view) => {
     showFigures(figures(view));
     showScale(particles);
     showSampling(store.recent(SAMPLE_EVENTS));
-  }, FIGURES_MS);
+  }, METRICS_MS);
   startDrawers();
   startStory({ store, moves });
   show(find("[data-legend]"), true);
@@ -57,8 +58,8 @@ export function start({ store, narrate, moves, onTheme, onLevel }) {
   store.subscribe((view) => {
     if (!view.run) return;
     // While the view is paused or replaying (`held`), skip the throttle so that every step is drawn.
-    nodes.update(view, store.held);
-    metrics.update(view, store.paused);
+    pacedNodes.update(view, store.held);
+    pacedMetrics.update(view, store.paused);
     particles.update(view, store.paused, store.timeline?.speed);
     charts.update(view);
     feed.update(view);
@@ -69,7 +70,7 @@ export function start({ store, narrate, moves, onTheme, onLevel }) {
 
 /** Update the legend's note on transaction sampling. */
 function showSampling(events) {
-  const sampled = sampling(events);
-  const words = { none: "", all: "every transaction is recorded", some: `1 of ≈ ${sampled.of} transactions is recorded` };
-  text(find("[data-legend=sampling]"), words[sampled.share]);
+  const estimate = sampling(events);
+  const noteByShare = { none: "", all: "every transaction is recorded", some: `1 of ≈ ${estimate.of} transactions is recorded` };
+  text(find("[data-legend=sampling]"), noteByShare[estimate.share]);
 }

@@ -15,16 +15,16 @@ function loadPlotly(address) {
   });
 }
 
-/** The chart includes the title, so that an exported image has one. */
-function layout(title, x, y) {
-  const text = colour("--text");
-  const line = colour("--line");
-  const axis = { gridcolor: line, linecolor: line, zerolinecolor: line, automargin: true };
+/** The title is part of the chart, so that exported images include it. */
+function layout(title, xAxis, yAxis) {
+  const textColour = colour("--text");
+  const lineColour = colour("--line");
+  const axisStyle = { gridcolor: lineColour, linecolor: lineColour, zerolinecolor: lineColour, automargin: true };
   return {
     title: { text: title, font: { size: 13 }, x: 0.01, xanchor: "left" }, showlegend: true,
     paper_bgcolor: colour("--surface"), plot_bgcolor: colour("--surface"), margin: { t: 40, r: 16, b: 50, l: 60 },
-    font: { family: "Inter Variable, sans-serif", size: 12, color: text }, legend: { orientation: "h", y: -0.3 },
-    xaxis: { ...axis, ...x }, yaxis: { ...axis, ...y }, height: 350,
+    font: { family: "Inter Variable, sans-serif", size: 12, color: textColour }, legend: { orientation: "h", y: -0.3 },
+    xaxis: { ...axisStyle, ...xAxis }, yaxis: { ...axisStyle, ...yAxis }, height: 350,
   };
 }
 
@@ -39,15 +39,15 @@ function needsLogScale(runs) {
 
 /** @param {{onTheme: (listener: () => void) => void}} shell */
 export async function start({ onTheme }) {
-  const box = find("[data-compare]");
-  const keys = box.dataset.compare.split(",").filter(Boolean);
+  const root = find("[data-compare]");
+  const keys = root.dataset.compare.split(",").filter(Boolean);
   if (!keys.length) return;
-  const titles = JSON.parse(box.dataset.titles);
+  const titles = JSON.parse(root.dataset.titles);
   const runs = await Promise.all(keys.map((key) => read(`benchmarks/${key}/`)));
-  const plotly = await loadPlotly(box.dataset.plotly);
+  const plotly = await loadPlotly(root.dataset.plotly);
   const settings = { responsive: true, displaylogo: false, showSendToCloud: false, toImageButtonOptions: { format: "png" } };
 
-  function style(index) {
+  function curveStyle(index) {
     return {
       line: { color: colour(HUES[index % HUES.length]), width: 2, dash: DASHES[index % DASHES.length] },
       marker: { color: colour(HUES[index % HUES.length]), size: 6 },
@@ -59,7 +59,7 @@ export async function start({ onTheme }) {
       x: run.result.distribution.map(([percentile]) => axisPosition(percentile)),
       y: run.result.distribution.map(([, ms]) => ms),
       text: run.result.distribution.map(([percentile]) => `p${percentile}`),
-      hovertemplate: "%{text}: %{y} ms", name: titles[index], mode: "lines", ...style(index),
+      hovertemplate: "%{text}: %{y} ms", name: titles[index], mode: "lines", ...curveStyle(index),
     }));
     plotly.react(find("[data-plot=distribution]"), curves, layout(
       "Waiting time by share of operations",
@@ -68,19 +68,19 @@ export async function start({ onTheme }) {
       needsLogScale(runs) ? { title: { text: "waiting time, ms (log scale)" }, type: "log" }
         : { title: { text: "waiting time, ms" }, rangemode: "tozero" },
     ), settings);
+    // A sweep repeats the benchmark at rising load.
     const sweepRuns = runs.map((run, index) => ({ run, index })).filter(({ run }) => run.result.sweep?.length);
     show(find("[data-plot=sweep]"), sweepRuns.length > 0);
     show(find("[data-plot-text]"), sweepRuns.length === 0);
     if (!sweepRuns.length) return;
     plotly.react(find("[data-plot=sweep]"), sweepRuns.map(({ run, index }) => ({
       x: run.result.sweep.map((row) => row.throughput_tps), y: run.result.sweep.map((row) => row.p99),
-      name: titles[index], mode: "lines+markers", hovertemplate: "%{x:.0f}/s: p99 %{y} ms", ...style(index),
+      name: titles[index], mode: "lines+markers", hovertemplate: "%{x:.0f}/s: p99 %{y} ms", ...curveStyle(index),
     })), layout(
       "Waiting time at rising load",
       { title: { text: "operations done each second" }, rangemode: "tozero" },
       { title: { text: "99 of 100 took less than, ms" }, rangemode: "tozero" },
-    ),
-    settings);
+    ), settings);
   }
   draw();
   onTheme(draw);

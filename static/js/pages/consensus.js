@@ -13,18 +13,21 @@ import { newestWhole } from "../spacetime.js";
 
 /** The diagram moves on to a newer slot at most this often, so that it can be read. */
 const FOLLOW_MS = 1_500;
-/** How many messages the diagram shows when no slot or ballot is selected. */
+/** How many messages the diagram shows in the "last messages" mode. */
 const RECENT_MESSAGES = 30;
-const RECENT_NAME = "the last moment";
+const RECENT_LABEL = "the last moment";
 
-/** The selection: the newest slot, the last messages, one slot, or one ballot. It is stored in the URL. */
+/**
+ * What the visitor has selected: a slot, a ballot, or the last messages (`last`). It is stored in the URL.
+ * Without a selection, the page follows the newest slot.
+ */
 class UrlSelection {
   constructor() {
     const parameters = new URLSearchParams(location.search);
     const slot = Number(parameters.get("slot"));
-    const parts = (parameters.get("ballot") ?? "").split(".").map(Number);
+    const ballotParts = (parameters.get("ballot") ?? "").split(".").map(Number);
     this.slot = Number.isSafeInteger(slot) && slot > 0 ? slot : 0;
-    this.ballot = !this.slot && parts.length === 2 && parts.every(Number.isSafeInteger) ? parts : null;
+    this.ballot = !this.slot && ballotParts.length === 2 && ballotParts.every(Number.isSafeInteger) ? ballotParts : null;
     this.last = parameters.get("show") === "last";
   }
 
@@ -52,13 +55,13 @@ class ConsensusPage {
   constructor(root, { store, narrate, moves }) {
     this.root = root;
     this.store = store;
-    this.moves = moves;
+    this.playback = moves;
     this.cluster = Number(root.dataset.consensus);
     this.selected = new UrlSelection();
-    /** While no slot is selected, the page shows `slot` (since the time `at`). `newer` counts later chosen slots. */
-    this.followed = { slot: 0, newer: 0, at: -FOLLOW_MS };
+    /** The slot that is shown while none is selected, and how many later slots are already chosen. */
+    this.followed = { slot: 0, newerCount: 0, shownSince: -FOLLOW_MS };
     /** A copy of the selected slot, because the state holds only the most recent slots and may drop it. */
-    this.remembered = null;
+    this.slotCopy = null;
     this.grid = new SlotGrid(find("[data-panel=grid]"), (slot) => this.select({ slot }));
     this.detail = new SlotDetail(find("[data-panel=slot]"), root.dataset.transaction);
     this.diagram = new SpaceTime(find("[data-panel=spacetime]"));
@@ -71,9 +74,9 @@ class ConsensusPage {
     this.grid.point(this.selected.slot);
   }
 
-  select(what) {
-    this.selected.set(what);
-    this.remembered = null;
+  select(selection) {
+    this.selected.set(selection);
+    this.slotCopy = null;
     this.grid.point(this.selected.slot);
     this.show();
   }
@@ -83,7 +86,7 @@ class ConsensusPage {
     if (!view.run) return;
     const nodes = replicasOf(view, this.cluster);
     const group = groupOf(view, this.cluster);
-    this.#follow(group, nodes);
+    this.#followNewestSlot(group, nodes);
     this.#showHeading(view, nodes);
     this.grid.update(view, this.cluster, this.store.paused);
     this.#showSlot(group, nodes);
@@ -93,14 +96,14 @@ class ConsensusPage {
     this.root.dataset.ready = "";
   }
 
-  #follow(group, nodes) {
+  #followNewestSlot(group, nodes) {
     const { followed } = this;
     const now = performance.now();
-    if (!this.store.held && now - followed.at < FOLLOW_MS) return;
+    if (!this.store.held && now - followed.shownSince < FOLLOW_MS) return;
     const newest = newestWhole(group, nodes);
-    if (newest !== followed.slot) followed.at = now;
+    if (newest !== followed.slot) followed.shownSince = now;
     followed.slot = newest;
-    followed.newer = newest ? Math.max(0, lastChosenSlot(nodes) - newest) : 0;
+    followed.newerCount = newest ? Math.max(0, lastChosenSlot(nodes) - newest) : 0;
   }
 
   #showHeading(view, nodes) {
@@ -112,17 +115,17 @@ class ConsensusPage {
 
   /** While the view is paused or replaying, make the tabs of the other clusters link to the same point in time. */
   #updateTabLinks() {
-    const search = this.store.held ? new URL(this.moves.link()).search : "";
+    const search = this.store.held ? new URL(this.playback.link()).search : "";
     for (const tab of findAll("[data-tab]")) attribute(tab, "href", `${tab.dataset.tab}${search}`);
   }
 
   /** Show the details of the selected slot, or else of the slot that the diagram follows. */
   #showSlot({ slots }, nodes) {
-    const number = this.selected.slot || this.followed.slot;
-    const found = slots.find(({ s }) => s === number) ?? null;
-    if (found && this.selected.slot) this.remembered = found;
-    this.detail.update(number, found ?? this.remembered, nodes, {
-      isGone: found === null && this.remembered !== null, newer: this.selected.slot ? 0 : this.followed.newer,
+    const slotNumber = this.selected.slot || this.followed.slot;
+    const slotInState = slots.find(({ s }) => s === slotNumber) ?? null;
+    if (slotInState && this.selected.slot) this.slotCopy = slotInState;
+    this.detail.update(slotNumber, slotInState ?? this.slotCopy, nodes, {
+      isGone: slotInState === null && this.slotCopy !== null, newer: this.selected.slot ? 0 : this.followed.newerCount,
     });
   }
 
@@ -130,21 +133,22 @@ class ConsensusPage {
     const { slot, ballot: selectedBallot, last } = this.selected;
     for (const button of findAll("[data-show]")) {
       const isLastButton = button.dataset.show === "last";
-      attribute(button, "aria-pressed", String(!slot && !selectedBallot && isLastButton === last));
+      const isPressed = !slot && !selectedBallot && isLastButton === last;
+      attribute(button, "aria-pressed", String(isPressed));
     }
-    const [filter, name] = this.#selection();
-    text(find("[data-spacetime=title]"), name === RECENT_NAME ? "The last messages" : `Messages of ${name}`);
+    const [filter, name] = this.#diagramFilter();
+    text(find("[data-spacetime=title]"), name === RECENT_LABEL ? "The last messages" : `Messages of ${name}`);
     const showsSlotOrBallot = filter.most === undefined;
     // The live state may drop a slot's messages while the slot is still shown. `grows` keeps them in the diagram.
     this.diagram.update(group, nodes, filter, { name, grows: !this.store.held && showsSlotOrBallot });
   }
 
-  /** What the diagram shows, and its name. */
-  #selection() {
+  /** Which messages the diagram shows, and their name. */
+  #diagramFilter() {
     const { selected, followed } = this;
     if (selected.slot) return [{ slot: selected.slot }, `slot ${count(selected.slot)}`];
     if (selected.ballot) return [{ ballot: selected.ballot }, `ballot ${ballot(selected.ballot)}`];
-    const recent = [{ most: RECENT_MESSAGES }, RECENT_NAME];
+    const recent = [{ most: RECENT_MESSAGES }, RECENT_LABEL];
     if (selected.last) return recent;
     return followed.slot ? [{ slot: followed.slot }, `slot ${count(followed.slot)}, the newest reported`] : recent;
   }

@@ -21,10 +21,10 @@ const TAG_CLASSES = {
 
 function showNodes(state) {
   const rows = Object.values(state.nodes).map((node) => {
-    const word = stateWord(state, node);
+    const status = stateWord(state, node);
     return make("tr", {},
       make("th", { scope: "row" }, `n${node.id}`), make("td", {}, `C${node.cluster}`),
-      make("td", {}, make("span", { class: `tag ${TAG_CLASSES[word] ?? ""}` }, word)),
+      make("td", {}, make("span", { class: `tag ${TAG_CLASSES[status] ?? ""}` }, status)),
       make("td", { class: "num" }, ballot(node.ballot)), make("td", { class: "num" }, count(node.applied)),
       make("td", { class: "num" }, count(lagOf(state, node))), make("td", { class: "num" }, count(node.queue)));
   });
@@ -47,54 +47,54 @@ function describePosition(currentEvent, view, narrate) {
   return `${currentEvent ? "event" : "after event"} ${count(event.q)}: ${narrate(event) ?? fallbackText(event)}`;
 }
 
-/** Show how many time bar marks of each class (faults, elections and so on) the recording has. */
+/** Show how many marks the time bar has of each class: faults, elections and so on. */
 function showTally(marks) {
   const { counts } = marks;
-  const entries = Object.entries(MARK_WORDS).filter(([cls]) => counts[cls])
-    .map(([cls, word]) => make("span", {}, make("i", { class: `time-mark mark-of-${cls}` }), `${word}: ${count(counts[cls])}`));
+  const entries = Object.entries(MARK_WORDS).filter(([markClass]) => counts[markClass])
+    .map(([markClass, label]) => make("span", {}, make("i", { class: `time-mark mark-of-${markClass}` }), `${label}: ${count(counts[markClass])}`));
   find("[data-tally]").replaceChildren(...entries);
 }
 
 /** @param {{store: import("../store.js").Store, narrate: Function, moves: import("../moves.js").PlaybackControls, onLevel: Function, onTheme: Function}} shell */
 export function start(shell) {
   const { store, narrate, moves, onLevel, onTheme } = shell;
-  const shown = { state: null, marksVersion: -1 };
+  const lastDrawn = { state: null, marksVersion: -1 };
   const momentLink = find("[data-same-moment]");
   // A recording saved as a single HTML file has no list of transactions, because no server is there to provide it.
-  const list = find("[data-steps]") && new RecordedList(shell, document.body.dataset.replay.replace(/^\/api\//, ""));
-  const diagram = find("[data-panel=spacetime]");
-  const messages = diagram && new RecordedMessages(diagram);
+  const txList = find("[data-steps]") && new RecordedList(shell, document.body.dataset.replay.replace(/^\/api\//, ""));
+  const diagramPanel = find("[data-panel=spacetime]");
+  const messages = diagramPanel && new RecordedMessages(diagramPanel);
   // A recording of an external program has a message diagram instead of a map of accounts.
-  const map = diagram ? null : new RecordedMap();
+  const accountMap = diagramPanel ? null : new RecordedMap();
   const stage = new Stage(find("#stage"));
   const particles = new Particles(find("[data-particles]"), stage);
   startDrawers();
   onTheme(() => {
-    map?.draw();
+    accountMap?.draw();
     particles.recolour();
   });
-  let isListed = false;
+  let isListOpen = false;
   onLevel(() => {
-    shown.state = null;
-    list?.steps.redrawText();
+    lastDrawn.state = null;
+    txList?.steps.redrawText();
   });
   store.subscribe((view) => {
     if (!view.run) return;
     // Listing the transactions makes the site read the whole recording, so wait until the player has loaded.
-    if (list && !isListed && "replayReady" in document.body.dataset) {
-      isListed = true;
-      list.open();
+    if (txList && !isListOpen && "replayReady" in document.body.dataset) {
+      isListOpen = true;
+      txList.open();
     }
     if (momentLink) attribute(momentLink, "href", moves.link());
-    if (moves.marks.version !== shown.marksVersion) showTally(moves.marks);
-    shown.marksVersion = moves.marks.version;
+    if (moves.marks.version !== lastDrawn.marksVersion) showTally(moves.marks);
+    lastDrawn.marksVersion = moves.marks.version;
     particles.update(view, store.paused, store.timeline?.speed);
-    if (shown.state === view) return;
+    if (lastDrawn.state === view) return;
     stage.update(view);
-    shown.state = view;
+    lastDrawn.state = view;
     text(find("[data-at]"), describePosition(store.currentEvent, view, narrate));
     showNodes(view);
-    map?.update(view);
+    accountMap?.update(view);
     messages?.update(view);
     showFeed(view, narrate, store.timeline.start);
   });

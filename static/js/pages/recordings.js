@@ -5,10 +5,10 @@
 
 import { find, show, text } from "../dom.js";
 
-/** Send a file; resolves with the site's answer, decoded. */
-function send(form, file, onProgress) {
+/** Upload a file. Resolves with the site's JSON response. */
+function uploadFile(form, file, onProgress) {
   return new Promise((resolve, reject) => {
-    // fetch does not report how much of a body was sent.
+    // fetch() cannot report upload progress.
     const request = new XMLHttpRequest();
     request.open("POST", `${form.action}?${new URLSearchParams({ name: file.name })}`);
     request.setRequestHeader("Content-Type", file.name.endsWith(".gz") ? "application/gzip" : "application/x-ndjson");
@@ -29,7 +29,7 @@ export function start() {
   const button = find("button", form);
   const progressBar = find("progress", form);
   const statusLine = find("[data-upload-said]");
-  const list = find("#uploads");
+  const uploadList = find("#uploads");
   let uploadKey = "";
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
@@ -39,8 +39,8 @@ export function start() {
     show(progressBar, true);
     text(statusLine, `Sending ${file.name}: stay on this page until it has arrived.`);
     try {
-      const upload = await send(form, file, (sentShare) => {
-        progressBar.value = sentShare;
+      const upload = await uploadFile(form, file, (fractionSent) => {
+        progressBar.value = fractionSent;
       });
       uploadKey = upload.key;
       text(statusLine, "");
@@ -53,8 +53,8 @@ export function start() {
     button.disabled = false;
   });
   // Open the uploaded recording as soon as it is ready. A visitor who has left the page finds it in the list later.
-  list.addEventListener("htmx:afterSettle", () => {
-    const row = uploadKey && find(`[data-upload-key="${uploadKey}"]`, list);
+  uploadList.addEventListener("htmx:afterSettle", () => {
+    const row = uploadKey && find(`[data-upload-key="${uploadKey}"]`, uploadList);
     if (row?.dataset.recording) location.assign(`/?recording=${encodeURIComponent(row.dataset.recording)}&play=1`);
   });
 }

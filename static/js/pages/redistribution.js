@@ -1,6 +1,7 @@
 /**
- * The page of one redistribution. It charts the share of cross-shard transactions, and animates the hypergraph of the
- * traffic (accounts are vertices, transactions are hyperedges or "nets") as the plan moves accounts between clusters.
+ * The page of one redistribution. It charts the share of cross-shard transactions, and animates the hypergraph of
+ * the traffic as the plan moves accounts between clusters. Accounts are the vertices, and transactions are the
+ * hyperedges, or "nets". A vertex's "home" is its cluster.
  */
 
 import { attribute, colour, find, show, text } from "../dom.js";
@@ -12,15 +13,15 @@ import { Stepper } from "../parts/stepper.js";
 import { read, repeat } from "../rest.js";
 
 const POLL_MS = 1_000;
-const HUES = 6;
+const HUE_COUNT = 6;
 /** Room for the name of a cluster beside its accounts. */
 const LABEL_PX = 20;
-/** Length of the animation, and its maximum number of batches. */
+/** The animation lasts this long, and shows the moves in at most this many batches. */
 const ANIMATION_MS = 8_000;
-const BATCHES = 60;
+const BATCHES_MAX = 60;
 /** How long an account takes to slide to its new position. */
 const GLIDE_MS = 220;
-const hue = (cluster) => `--c${((cluster - 1) % HUES) + 1}`;
+const hue = (cluster) => `--c${((cluster - 1) % HUE_COUNT) + 1}`;
 const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
 
 /**
@@ -28,13 +29,13 @@ const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
  * and `movesShown` counts how many of them the picture includes so far.
  */
 class Graph {
-  constructor(canvas, levels, redistribution, onShown) {
+  constructor(canvas, { snapshot }, redistribution, onShown) {
     this.canvas = canvas;
     this.planMoveCount = redistribution.moves.length;
     /** Called with the number of the plan's moves drawn so far. */
     this.onShown = onShown;
-    this.snapshot = levels.snapshot;
-    this.film = film(levels.snapshot, redistribution.moves);
+    this.snapshot = snapshot;
+    this.film = film(snapshot, redistribution.moves);
     this.clusters = [...new Set([
       ...this.film.homes, ...this.film.moves.map(({ to }) => to),
     ])].sort((a, b) => a - b);
@@ -46,23 +47,23 @@ class Graph {
 
   /** Show the state after the first `moveCount` moves of `film`. Animate unless reduced motion is preferred. */
   show(moveCount) {
-    const before = this.points();
+    const oldPositions = this.currentPositions();
     this.movesShown = Math.min(moveCount, this.film.moves.length);
     const isComplete = this.movesShown === this.film.moves.length;
     const planMovesShown = isComplete ? this.planMoveCount : this.film.moves[this.movesShown - 1]?.at;
     this.onShown(planMovesShown ?? 0);
-    this.glideFrom = reducedMotion.matches ? null : before;
+    this.glideFrom = reducedMotion.matches ? null : oldPositions;
     this.glideStartedAt = performance.now();
     this.#animate();
   }
 
-  points() {
+  currentPositions() {
     return positions(homesAfter(this.film, this.movesShown), this.clusters);
   }
 
   play() {
     const total = this.film.moves.length;
-    const batchSize = Math.max(1, Math.ceil(total / BATCHES));
+    const batchSize = Math.max(1, Math.ceil(total / BATCHES_MAX));
     clearInterval(this.timer);
     this.show(0);
     this.timer = setInterval(() => {
@@ -87,23 +88,24 @@ class Graph {
     const radius = Math.min(canvas.width, canvas.height) / 2 - LABEL_PX * ratio;
     const homes = homesAfter(this.film, this.movesShown);
     const targets = positions(homes, this.clusters);
-    const pixels = targets.map(([x, y], place) => {
-      const [fromX, fromY] = this.glideFrom?.[place] ?? [x, y];
+    const pixels = targets.map(([x, y], vertex) => {
+      const [fromX, fromY] = this.glideFrom?.[vertex] ?? [x, y];
       return [canvas.width / 2 + radius * (fromX + (x - fromX) * glideProgress),
         canvas.height / 2 + radius * (fromY + (y - fromY) * glideProgress)];
     });
-    const heaviest = Math.max(1, ...this.snapshot.nets.map(([weight]) => weight));
+    const maxWeight = Math.max(1, ...this.snapshot.nets.map(([weight]) => weight));
     // Nets that cross clusters are drawn last, on top of the others.
-    for (const crossing of [false, true]) {
-      context.strokeStyle = colour(crossing ? "--bad" : "--line-strong");
-      for (const [weight, ...ends] of this.snapshot.nets) {
-        if (ends.some((end) => homes[end] !== homes[ends[0]]) !== crossing) continue;
-        context.globalAlpha = crossing ? 0.35 + 0.4 * (weight / heaviest) : 0.25;
-        context.lineWidth = ratio * (crossing ? 1.4 : 0.6);
+    for (const isCrossingPass of [false, true]) {
+      context.strokeStyle = colour(isCrossingPass ? "--bad" : "--line-strong");
+      for (const [weight, ...vertices] of this.snapshot.nets) {
+        const isCrossing = vertices.some((vertex) => homes[vertex] !== homes[vertices[0]]);
+        if (isCrossing !== isCrossingPass) continue;
+        context.globalAlpha = isCrossing ? 0.35 + 0.4 * (weight / maxWeight) : 0.25;
+        context.lineWidth = ratio * (isCrossing ? 1.4 : 0.6);
         context.beginPath();
-        for (const end of ends.slice(1)) {
-          context.moveTo(...pixels[ends[0]]);
-          context.lineTo(...pixels[end]);
+        for (const vertex of vertices.slice(1)) {
+          context.moveTo(...pixels[vertices[0]]);
+          context.lineTo(...pixels[vertex]);
         }
         context.stroke();
       }
@@ -113,10 +115,10 @@ class Graph {
     for (const cluster of this.clusters) {
       context.fillStyle = colour(hue(cluster));
       context.beginPath();
-      homes.forEach((home, place) => {
+      homes.forEach((home, vertex) => {
         if (home !== cluster) return;
-        context.moveTo(pixels[place][0] + dotRadius, pixels[place][1]);
-        context.arc(pixels[place][0], pixels[place][1], dotRadius, 0, 2 * Math.PI);
+        context.moveTo(pixels[vertex][0] + dotRadius, pixels[vertex][1]);
+        context.arc(pixels[vertex][0], pixels[vertex][1], dotRadius, 0, 2 * Math.PI);
       });
       context.fill();
     }
@@ -155,11 +157,11 @@ export function start({ store, onTheme }) {
   const stepper = new Stepper(key);
   store.subscribe((view) => stepper.update(view));
   const shareChart = new ShareChart(find("[data-share]"));
-  const button = find("[data-graph=play]");
+  const playButton = find("[data-graph=play]");
   let graph = null;
   let courseChart = null;
-  show(button, false);
-  button.addEventListener("click", () => graph?.play());
+  show(playButton, false);
+  playButton.addEventListener("click", () => graph?.play());
   onTheme(() => {
     shareChart.draw();
     graph?.draw();
@@ -169,9 +171,10 @@ export function start({ store, onTheme }) {
   async function loadGraph(redistribution) {
     const levels = await read(`redistributions/${key}/levels/`);
     if (!levels.snapshot?.vertices?.length) return;
+    // `course` is the plan's cost and balance as its moves are made.
     if (levels.course.length) courseChart = new CourseChart(find("[data-course]"), levels.course);
     graph = new Graph(find("[data-graph=canvas]"), levels, redistribution, (movesMade) => courseChart?.show(movesMade));
-    show(button, redistribution.moves.length > 0);
+    show(playButton, redistribution.moves.length > 0);
   }
 
   repeat(async () => {

@@ -20,6 +20,7 @@ export function start({ store, onTheme }) {
   const canvas = find("[data-map=canvas]");
   const shardMap = new ShardMap(canvas, find("[data-map=cursor]"));
   canvas.addEventListener("click", () => {
+    // Cells count from 0, and accounts from 1.
     if (shardMap.cursor !== null && shardMap.map.per_cell === 1) location.assign(`/accounts/${shardMap.cursor + 1}/`);
   });
   // The `account` query parameter sets where the cursor starts.
@@ -36,10 +37,10 @@ export function start({ store, onTheme }) {
       + (shards.moving.length ? " A hatched cell is moving to the cluster of that colour." : ""));
     attribute(canvas, "aria-label",
       `Map of ${count(shards.accounts)} accounts: ${clusterSizes}. ${shards.moving.length} moving. Arrow keys move the cursor.`);
-    const picture = find("[data-map=picture]");
-    if (picture) {
-      // The first map replaces the server-rendered image.
-      picture.remove();
+    const serverImage = find("[data-map=picture]");
+    if (serverImage) {
+      // On the first draw, the canvas replaces the server-rendered image.
+      serverImage.remove();
       text(find("[data-map=cursor]"), "");
       show(canvas, true);
     }
@@ -51,7 +52,8 @@ export function start({ store, onTheme }) {
     if (!store.held) return;
     const heldShards = owners.at(view);
     if (heldShards === shownShards) return;
-    draw(heldShards, `at the time shown${heldShards.heat ? "; the stronger the colour, the busier its neighbourhood" : ""}`);
+    const heatNote = heldShards.heat ? "; the stronger the colour, the busier its neighbourhood" : "";
+    draw(heldShards, `at the time shown${heatNote}`);
     drawHistory(find("[data-map=history]"), historyAt(view, heldShards.accounts), heldShards.accounts);
   });
   const showError = (error) => text(find("[data-map=cursor]"), error.message);

@@ -13,27 +13,30 @@ export function start(shell) {
   const root = find("[data-steps]");
   if (!root) return;
   show(root, true);
-  follow(root, new Steps(root, shell));
+  pollSteps(root, new Steps(root, shell));
 }
 
-async function follow(root, steps) {
+async function pollSteps(root, stepsPanel) {
   let shownCount = -1;
   let awaitsNodes = true;
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt += 1) {
     const reply = await fetchSteps(root.dataset.steps);
     if (reply.problem) {
-      steps.say(`The steps could not be fetched: ${reply.problem}`);
+      stepsPanel.say(`The steps could not be fetched: ${reply.problem}`);
     } else if (reply.steps.length > 0) {
-      steps.say("");
-      if (reply.steps.length !== shownCount) awaitsNodes = steps.update(reply.steps, reply.clusters).missing.length > 0;
+      stepsPanel.say("");
+      if (reply.steps.length !== shownCount) {
+        const { missing: missingNodes } = stepsPanel.update(reply.steps, reply.clusters);
+        awaitsNodes = missingNodes.length > 0;
+      }
       shownCount = reply.steps.length;
     }
     if (reply.settled) root.dataset.stepsReady = "";
-    // A node that is cut off or slow may report much later than the others.
+    // Even if the site expects no more steps (`settled`), a slow or cut-off node may report later.
     if (reply.settled && (!awaitsNodes || reply.steps.length === 0)) break;
-    await new Promise((resume) => setTimeout(resume, POLL_MS));
+    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
   }
-  if (shownCount < 0) steps.say(NOT_RECORDED);
+  if (shownCount < 0) stepsPanel.say(NOT_RECORDED);
   root.dataset.stepsReady = "";
 }
 

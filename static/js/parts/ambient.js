@@ -2,8 +2,8 @@
 
 import { attribute, find, text } from "../dom.js";
 
-/** @param {{mode: string, rate: number, why: string}} ambient */
-export function ambientWords({ mode, rate, why }) {
+/** The status text. `why` names what has silenced or paused the traffic. */
+export function ambientStatusText({ mode, rate, why }) {
   if (mode === "on") return `${rate} transfers/s`;
   if (mode === "off") return "off";
   return mode === "silent" ? `silent during ${why}` : `paused: ${why}`;
@@ -13,5 +13,5 @@ export function ambientWords({ mode, rate, why }) {
 export function showAmbient(view) {
   if (!view.ambient) return;
   attribute(find("#ambient"), "data-mode", view.ambient.mode);
-  text(find("[data-ambient]"), ambientWords(view.ambient));
+  text(find("[data-ambient]"), ambientStatusText(view.ambient));
 }

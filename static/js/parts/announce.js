@@ -5,8 +5,9 @@ import { find, text } from "../dom.js";
 const ANNOUNCED_KINDS = new Set([
   "paxos.leader", "node.up", "node.down", "node.fail", "node.recover", "node.pause", "check", "link.cut",
 ]);
+const SENTENCES_MAX = 3;
 
-/** @returns {(view: object) => void} */
+/** Returns a state listener. */
 export function startAnnouncements(narrate) {
   let lastSequence = null;
   return (view) => {
@@ -14,6 +15,7 @@ export function startAnnouncements(narrate) {
     const newEvents = lastSequence === null ? []
       : view.feed.filter((event) => event.q > lastSequence && ANNOUNCED_KINDS.has(event.k));
     lastSequence = Math.max(lastSequence ?? 0, view.q);
-    if (newEvents.length > 0) text(find("[data-announce]"), newEvents.slice(-3).map((event) => narrate(event)).join(". "));
+    const sentences = newEvents.slice(-SENTENCES_MAX).map((event) => narrate(event));
+    if (sentences.length > 0) text(find("[data-announce]"), sentences.join(". "));
   };
 }
