@@ -1,6 +1,8 @@
 """Run a bank in the background: ``background.py start|stop|status DATA [options of runbank]``.
 
-A running bank holds a lock on ``supervisor.pid`` in its data folder. If the file is not locked, the pid in it
+DATA is the bank's data folder. ``start`` passes the options on to ``manage.py runbank``, which runs the bank.
+
+A running bank holds a lock on the file ``supervisor.pid`` in DATA. If the file is not locked, the pid in it
 is stale and is ignored.
 """
 
@@ -23,7 +25,7 @@ from consensus.supervisor.folder import DataFolder, FolderError  # noqa: E402
 from consensus.supervisor.process_lifetime import keep_exit_statuses  # noqa: E402
 
 NO_OUTPUT_TIMEOUT_S = 90.0
-"""While it starts, runbank logs its progress every few seconds. Stop waiting if it is silent this long."""
+"""How long ``start`` waits for new log output. A starting runbank logs its progress every few seconds."""
 STOP_TIMEOUT_S = 30.0
 POLL_S = 0.1
 
@@ -31,34 +33,41 @@ POLL_S = 0.1
 def start(folder: DataFolder, options: list[str]) -> int:
     """Start runbank detached, and wait until it writes its URL or exits.
 
-    If stderr is a terminal, runbank's log is copied there while it starts.
+    If stderr is a terminal, runbank's log is copied to stderr during the wait.
     """
     pid = folder.running_pid()
     if pid is not None:
-        print(f"already running (process {pid}): {url_of(folder)}")
+        print(f"already running (process {pid}): {read_url(folder)}")
         return 0
     log_path = folder.log_path("runbank")
     try:
         folder.path.mkdir(mode=0o700, parents=True, exist_ok=True)
         log_path.parent.mkdir(exist_ok=True)
-        log = log_path.open("wb")
+        log_file = log_path.open("wb")
     except OSError as error:
         print(f"start: {log_path.parent} cannot be written: {error.strerror}", file=sys.stderr)
         return 2
     folder.url_path.unlink(missing_ok=True)
     command = [sys.executable, "manage.py", "runbank", "--no-open", "--data-dir", str(folder.path), *options]
-    with log:
+    with log_file:
         process = subprocess.Popen(
-            command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
+            command,
+            cwd=ROOT,
+            stdin=subprocess.DEVNULL,
+            stdout=log_file,
+            stderr=log_file,
+            start_new_session=True,
         )
     bytes_read, last_output_at = 0, time.monotonic()
     while process.poll() is None and time.monotonic() < last_output_at + NO_OUTPUT_TIMEOUT_S:
         if folder.url_path.exists() and folder.running_pid() == process.pid:
-            print(f"started (process {process.pid}): {url_of(folder)}")
+            print(f"started (process {process.pid}): {read_url(folder)}")
             return 0
-        new_lines = log_path.read_bytes()[bytes_read:].rpartition(b"\n")[0]
+        new_output = log_path.read_bytes()[bytes_read:]
+        new_lines, newline, _unfinished_line = new_output.rpartition(b"\n")
         if new_lines:
-            bytes_read, last_output_at = bytes_read + len(new_lines) + 1, time.monotonic()
+            bytes_read += len(new_lines) + len(newline)
+            last_output_at = time.monotonic()
             if sys.stderr.isatty():
                 print(new_lines.decode(errors="replace"), file=sys.stderr)
         time.sleep(POLL_S)
@@ -67,6 +76,7 @@ def start(folder: DataFolder, options: list[str]) -> int:
             f"start: no progress for {NO_OUTPUT_TIMEOUT_S:g} s, still trying; see {log_path}", file=sys.stderr
         )
         return 1
+    # runbank has exited. Print the part of its log that the user has not seen yet.
     bytes_shown = bytes_read if sys.stderr.isatty() else 0
     rest_of_log = log_path.read_bytes()[bytes_shown:]
     print(rest_of_log.decode(errors="replace").rstrip(), file=sys.stderr)
@@ -91,7 +101,7 @@ def stop(folder: DataFolder) -> int:
 
 
 def status(folder: DataFolder) -> int:
-    """Print the state of each process.
+    """Print the state of each of the bank's processes: the nodes and the Django site.
 
     As in init scripts, the exit status is 3 if the bank is not running.
     """
@@ -100,13 +110,13 @@ def status(folder: DataFolder) -> int:
         print("not running")
         return 3
     try:
-        body: dict[str, Any] = asyncio.run(control_socket.ask(folder.socket_path, "status", timeout_s=5))
+        reply: dict[str, Any] = asyncio.run(control_socket.ask(folder.socket_path, "status", timeout_s=5))
     except control_socket.ControlError as error:
         print(f"process {pid} is running but does not answer: {error}")
         return 1
-    print(f"running (process {pid}): {url_of(folder)}")
-    nodes = [(f"node {node}", process) for node, process in body["nodes"].items()]
-    for name, process in [*nodes, ("site", body["site"])]:
+    print(f"running (process {pid}): {read_url(folder)}")
+    node_processes = [(f"node {node}", process) for node, process in reply["nodes"].items()]
+    for name, process in [*node_processes, ("site", reply["site"])]:
         if process is not None:
             detail = (
                 f"pid {process['pid']}, {process['uptime_s']:.0f} s" if process["pid"] else process["reason"]
@@ -115,8 +125,8 @@ def status(folder: DataFolder) -> int:
     return 0
 
 
-def url_of(folder: DataFolder) -> str:
-    """The URL that the bank wrote when it was ready."""
+def read_url(folder: DataFolder) -> str:
+    """The URL that the bank writes to its folder once it is ready, or "starting" before that."""
     try:
         return folder.url_path.read_text(encoding="utf-8").strip()
     except OSError:
@@ -125,7 +135,7 @@ def url_of(folder: DataFolder) -> str:
 
 def main(arguments: list[str]) -> int:
     """Run the subcommand and return its exit status."""
-    keep_exit_statuses()
+    keep_exit_statuses()  # if SIGCHLD were ignored, the kernel would discard the exit status of runbank
     try:
         match arguments:
             case ["start", data, *options]:

@@ -1,7 +1,7 @@
 """List the page controls (buttons, links, fields) that no browser test has used.
 
-The argument is the folder in which a full run of the browser tests has left its JSON files. Each test process
-writes the controls that it saw and used (tests/browser/controls.py).
+Each process that runs browser tests writes a JSON report of the controls that it saw and of those that it
+used; see tests/browser/controls.py. The argument of this script is the folder with the reports of a full run.
 """
 
 from __future__ import annotations
@@ -20,32 +20,35 @@ A key is a regex that must match the control's whole description, as this script
 """
 
 
-def unused(files: list[Path]) -> list[str]:
+def unused(report_files: list[Path]) -> list[str]:
     """The controls that some test saw but no test used, sorted."""
-    seen: set[str] = set()
-    used: set[str] = set()
-    for file in files:
+    seen_controls: set[str] = set()
+    used_controls: set[str] = set()
+    for file in report_files:
         report = json.loads(file.read_text(encoding="utf-8"))
-        seen |= set(report["seen"])
-        used |= set(report["used"])
-    return sorted(key for key in seen - used if not any(re.fullmatch(pattern, key) for pattern in EXCEPTIONS))
+        seen_controls |= set(report["seen"])
+        used_controls |= set(report["used"])
+    return sorted(control for control in seen_controls - used_controls if not _needs_no_test(control))
+
+
+def _needs_no_test(control: str) -> bool:
+    return any(re.fullmatch(pattern, control) for pattern in EXCEPTIONS)
 
 
 def main(folder: str) -> int:
     """Print the unused controls. The exit status is 1 if there are any, or if the folder has no reports."""
-    files = sorted(Path(folder).glob("*.json"))
-    if not files:
+    report_files = sorted(Path(folder).glob("*.json"))
+    if not report_files:
         print("no browser test has reported any control")
         return 1
-    unused_controls = unused(files)
-    for key in unused_controls:
-        print(f"no test uses  {key}")
-    print(
-        f"{len(unused_controls)} controls are used by no test"
-        if unused_controls
-        else "every control of every page is used"
-    )
-    return 1 if unused_controls else 0
+    unused_controls = unused(report_files)
+    for control in unused_controls:
+        print(f"no test uses  {control}")
+    if unused_controls:
+        print(f"{len(unused_controls)} controls are used by no test")
+        return 1
+    print("every control of every page is used")
+    return 0
 
 
 if __name__ == "__main__":

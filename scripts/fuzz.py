@@ -1,12 +1,18 @@
 """Fuzz a real bank's REST API with valid and invalid requests generated from its OpenAPI document.
 
-``fuzz.py [--examples N] [--seed N] [--light]`` starts a bank and its site in a temporary folder, and runs
-schemathesis three times: on the harmless endpoints, on those that start long jobs, and last on those that
-inject faults. It then heals all faults and audits the total of all balances.
+``fuzz.py [--examples N] [--seed N] [--light]`` starts a bank and its site in a temporary folder. It runs the
+API fuzzer schemathesis on three groups of endpoints, in this order:
+
+1. the harmless endpoints, which are in neither of the other groups;
+2. the endpoints that start long jobs, such as benchmarks;
+3. the endpoints that inject faults.
+
+The script then heals all faults and checks the total of all balances.
 
 The exit status is 0 if every response matched the document, there was no 5xx while the bank was healthy, and
-no money was lost. With ``--light``, the endpoints that start long jobs get only invalid requests, so no such
-job starts.
+no money was lost.
+
+With ``--light``, the second group gets only invalid requests, so that no long job starts.
 """
 
 from __future__ import annotations
@@ -42,19 +48,19 @@ FAULT_PATHS: Final = (
 LONG_JOB_PATHS: Final = r"/api/(benchmarks|verdicts|testsets|scenarios|redistributions|partitions)/$"
 
 
-class Bank:
+class BankApi:
     """A REST client for a running bank."""
 
     def __init__(self, url: str) -> None:
-        self.base, _, self.token = url.partition("/?token=")
+        self.base_url, _, self.token = url.partition("/?token=")
 
-    def ask(self, method: str, path: str, body: Any = None, accept: str = "application/json") -> Any:
+    def request_json(self, method: str, path: str, body: Any = None, accept: str = "application/json") -> Any:
         """Send a request to ``/api/<path>`` and return the JSON response, whatever its status."""
         headers = {"Authorization": f"Token {self.token}", "Accept": accept}
         data = None if body is None else json.dumps(body).encode()
         if data is not None:
             headers["Content-Type"] = "application/json"
-        request = urllib.request.Request(f"{self.base}/api/{path}", data, headers, method=method)
+        request = urllib.request.Request(f"{self.base_url}/api/{path}", data, headers, method=method)
         try:
             with urllib.request.urlopen(request, timeout=60) as response:
                 return json.loads(response.read())
@@ -62,14 +68,14 @@ class Bank:
             return json.loads(error.read())
 
 
-def prepare(bank: Bank) -> dict[str, str]:
-    """Create a transaction, a redistribution and a recording, so that paths with their ids can be fuzzed.
+def prepare(bank: BankApi) -> dict[str, str]:
+    """Create a transaction, a redistribution and a recording, so that the fuzzer has ids that exist.
 
     Returns the ids as the environment variables that ``schemathesis.toml`` refers to.
     """
-    transfer = bank.ask("POST", "transactions/", {"sender": 1, "receiver": 3001, "amount": 1})
-    plan = bank.ask("POST", "redistributions/", {})
-    recording = bank.ask("POST", "recordings/", {})
+    transfer = bank.request_json("POST", "transactions/", {"sender": 1, "receiver": 3001, "amount": 1})
+    plan = bank.request_json("POST", "redistributions/", {})
+    recording = bank.request_json("POST", "recordings/", {})
     return {
         "FUZZ_TRANSACTION": transfer["id"],
         "FUZZ_REDISTRIBUTION": plan["id"],
@@ -77,7 +83,7 @@ def prepare(bank: Bank) -> dict[str, str]:
     }
 
 
-def fuzz(bank: Bank, folder: Path, environment: dict[str, str], *options: str) -> bool:
+def fuzz(bank: BankApi, folder: Path, environment: dict[str, str], *options: str) -> bool:
     """Run schemathesis once. Returns True if it found no failure."""
     command = [
         str(Path(sys.executable).with_name("schemathesis")),
@@ -86,38 +92,40 @@ def fuzz(bank: Bank, folder: Path, environment: dict[str, str], *options: str) -
         "run",
         str(folder / "schema.json"),
         "--url",
-        bank.base,
+        bank.base_url,
         *options,
     ]
     return subprocess.run(command, cwd=folder, env=os.environ | environment, check=False).returncode == 0
 
 
-def heal(bank: Bank) -> str:
-    """Heal all faults, restart dead nodes and audit the money.
+def heal(bank: BankApi) -> str:
+    """Heal all faults, restart dead nodes and check the total of all balances.
 
     Returns an error message, or "" if all is well.
     """
     deadline = time.monotonic() + HEAL_TIMEOUT_S
-    restarted: set[int] = set()
+    restarted_nodes: set[int] = set()
     while True:
-        bank.ask("POST", "faults/heal/")
-        states = {row["id"]: row["state"] for row in bank.ask("GET", "nodes/")["results"]}
-        for node, state in states.items():
-            if state in ("down", "killed") and node not in restarted:
-                restarted.add(node)  # restart only once, because the node needs time to come up
-                bank.ask("POST", f"nodes/{node}/restart/")
-        audit = bank.ask("GET", "audit/?totals=1")
-        if set(states.values()) == {"up"} and "total" in audit:
+        bank.request_json("POST", "faults/heal/")
+        state_by_node = {row["id"]: row["state"] for row in bank.request_json("GET", "nodes/")["results"]}
+        for node, state in state_by_node.items():
+            if state in ("down", "killed") and node not in restarted_nodes:
+                restarted_nodes.add(node)  # restart only once, because the node needs time to come up
+                bank.request_json("POST", f"nodes/{node}/restart/")
+        audit = bank.request_json("GET", "audit/?totals=1")
+        is_every_node_up = set(state_by_node.values()) == {"up"}
+        if is_every_node_up and "total" in audit:  # an audit that failed has no total
             return "" if audit["total"] == audit["expected"] else f"the audit counts {audit}"
         if time.monotonic() > deadline:
-            return f"not healed after {HEAL_TIMEOUT_S:g} s: {states}, {audit}"
+            return f"not healed after {HEAL_TIMEOUT_S:g} s: {state_by_node}, {audit}"
         time.sleep(POLL_S)
 
 
 @contextmanager
-def running(folder: Path) -> Iterator[Bank]:
+def running(folder: Path) -> Iterator[BankApi]:
     """Start a bank and its site in ``folder``, and save the OpenAPI document there as ``schema.json``."""
-    # Compile the partitioner now. Otherwise the first request for a plan would have to wait for that.
+    # Redistribution plans come from a partitioner that Numba compiles on first use. Compile it now, so that
+    # the first request for a plan does not have to wait.
     asyncio.run(compile_first(to_stderr))
     data_folder = DataFolder(folder / "bank")
     (port,) = ports.free_ports(1)
@@ -126,12 +134,12 @@ def running(folder: Path) -> Iterator[Bank]:
     with (folder / "runbank.log").open("wb") as log:
         process = subprocess.Popen(command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
     try:
-        while not data_folder.url_path.exists():  # no timeout: runbank exits if its start stalls
+        while not data_folder.url_path.exists():  # no timeout: runbank exits if its startup stalls
             if process.poll() is not None:
                 raise RuntimeError("the bank did not start")
             time.sleep(POLL_S)
-        bank = Bank(data_folder.url_path.read_text(encoding="utf-8").strip())
-        document = bank.ask("GET", "schema/", accept="application/vnd.oai.openapi+json")
+        bank = BankApi(data_folder.url_path.read_text(encoding="utf-8").strip())
+        document = bank.request_json("GET", "schema/", accept="application/vnd.oai.openapi+json")
         # Pass the token in a file, because other users can read command lines.
         headers = f'headers = {{ Authorization = "Token {bank.token}" }}\n'
         config = headers + (ROOT / "schemathesis.toml").read_text(encoding="utf-8")
@@ -144,26 +152,31 @@ def running(folder: Path) -> Iterator[Bank]:
 
 
 def everything(
-    bank: Bank, folder: Path, examples: int, seed: int, light: bool, phases: str = "coverage,fuzzing"
+    bank: BankApi, folder: Path, examples: int, seed: int, light: bool, phases: str = "coverage,fuzzing"
 ) -> list[str]:
     """Run schemathesis on all three groups of endpoints, heal the bank, and return a line per problem.
 
-    ``phases`` selects the schemathesis phases, and is used only if ``light`` is true.
+    If ``light`` is true, no long job starts, and schemathesis runs only the given ``phases``. The requests
+    are then deterministic, and ``seed`` is not used.
     """
-    ids = prepare(bank)
-    common = ["--max-examples", str(examples)]
+    id_variables = prepare(bank)
+    common_options = ["--max-examples", str(examples)]
     long_job_options: list[str] = []
     if light:
-        common += ["--no-shrink", "--generation-deterministic", "--phases", phases]
-        long_job_options += ["--mode", "negative"]
+        common_options += ["--no-shrink", "--generation-deterministic", "--phases", phases]
+        long_job_options += ["--mode", "negative"]  # only invalid requests
     else:
-        common += ["--seed", str(seed)]
-    runs = {
+        common_options += ["--seed", str(seed)]
+    options_by_group = {
         "harmless endpoints": ("--exclude-path-regex", f"{FAULT_PATHS}|{LONG_JOB_PATHS}"),
         "endpoints that start long jobs": (*long_job_options, "--include-path-regex", LONG_JOB_PATHS),
         "endpoints that inject faults": ("--include-path-regex", FAULT_PATHS),
     }
-    problems = [name for name, options in runs.items() if not fuzz(bank, folder, ids, *common, *options)]
+    problems = []
+    for group, group_options in options_by_group.items():
+        has_passed = fuzz(bank, folder, id_variables, *common_options, *group_options)
+        if not has_passed:
+            problems.append(group)
     heal_error = heal(bank)
     return [*problems, heal_error] if heal_error else problems
 
@@ -175,8 +188,8 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--light", action="store_true", help="start no long jobs")
     options = parser.parse_args(arguments)
-    with tempfile.TemporaryDirectory(prefix="paxos-bank-fuzz-") as name, running(Path(name)) as bank:
-        problems = everything(bank, Path(name), options.examples, options.seed, options.light)
+    with tempfile.TemporaryDirectory(prefix="paxos-bank-fuzz-") as folder, running(Path(folder)) as bank:
+        problems = everything(bank, Path(folder), options.examples, options.seed, options.light)
     for line in problems:
         print(f"fuzz: {line}")
     return 1 if problems else 0

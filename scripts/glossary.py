@@ -1,4 +1,7 @@
-"""Write static/js/glossary.json from docs/glossary.md: definitions that pages show on hover and on focus."""
+"""Generate static/js/glossary.json from docs/glossary.md.
+
+The site's pages use the JSON file to show a term's definition in a tooltip, on hover and on focus.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,8 @@ from typing import Final
 ROOT: Final = Path(__file__).resolve().parents[1]
 SOURCE: Final = ROOT / "docs" / "glossary.md"
 TARGET: Final = ROOT / "static" / "js" / "glossary.json"
-_ROW: Final = re.compile(r"^\| \*\*(?P<words>[^*]+)\*\* \| (?P<means>.*) \|$")
+_TABLE_ROW: Final = re.compile(r"^\| \*\*(?P<terms>[^*]+)\*\* \| (?P<definition>.*) \|$")
+"""Matches a row of a glossary table: ``| **term, other term** | definition |``."""
 
 TOOLTIP_WORDS: Final = {
     "ballot": ("ballot", "ballots"),
@@ -54,11 +58,11 @@ TOOLTIP_WORDS: Final = {
     "shard": ("shard", "shards"),
     "lock": ("lock", "locks", "locked"),
     "replica": ("replica", "replicas"),
-    "events not shown": (),
+    "events not shown": (),  # no word triggers it; templates/base.html refers to the term directly
 }
 """The glossary terms that get a tooltip on pages, each with the words that trigger it.
 
-Terms that are also everyday words are left out.
+Some glossary terms are left out, because the pages also use them as everyday words.
 """
 
 
@@ -70,28 +74,32 @@ def terms(text: str) -> dict[str, str]:
     """
     definitions: dict[str, str] = {}
     for line in text.splitlines():
-        row = _ROW.match(line)
+        row = _TABLE_ROW.match(line)
         if row is None:
             continue
-        words = [word.strip() for word in row["words"].split(",")]
-        definition = row["means"].replace("`", "").replace("*", "")
+        row_terms = [term.strip() for term in row["terms"].split(",")]
+        definition = row["definition"].replace("`", "").replace("*", "")
         parts = [part.strip() for part in definition.rstrip(".").split(";")]
-        one_part_per_term = len(words) > 1 and len(parts) == len(words)
-        for index, word in enumerate(words):
-            definitions[word] = f"{parts[index]}.".capitalize() if one_part_per_term else definition
+        has_one_part_per_term = len(row_terms) > 1 and len(parts) == len(row_terms)
+        for index, term in enumerate(row_terms):
+            definitions[term] = f"{parts[index]}.".capitalize() if has_one_part_per_term else definition
     return definitions
 
 
 def document() -> str:
     """The contents of glossary.json.
 
+    Its key ``terms`` maps each term to its definition. Its key ``marked`` maps each word that triggers a
+    tooltip to the word's term.
+
     Raises:
-        KeyError: a marked term is not in the glossary.
+        KeyError: a term of ``TOOLTIP_WORDS`` is not in the glossary.
     """
     definitions = terms(SOURCE.read_text(encoding="utf-8"))
-    tooltips = {term: definitions[term] for term in TOOLTIP_WORDS}
-    marked = {word: term for term, words in TOOLTIP_WORDS.items() for word in words}
-    return json.dumps({"terms": tooltips, "marked": marked}, ensure_ascii=False, indent=1) + "\n"
+    definition_by_term = {term: definitions[term] for term in TOOLTIP_WORDS}
+    term_by_word = {word: term for term, words in TOOLTIP_WORDS.items() for word in words}
+    contents = {"terms": definition_by_term, "marked": term_by_word}
+    return json.dumps(contents, ensure_ascii=False, indent=1) + "\n"
 
 
 def main() -> int:

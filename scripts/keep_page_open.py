@@ -1,6 +1,7 @@
-"""Keeps the Cluster page open in Chromium until stdin is closed. The first line of stdin is the page's URL.
+"""Keeps the site's Cluster page open in Chromium, on behalf of another program.
 
-It prints ``live`` once the page shows live data, and at the end the number of animation frames drawn.
+The script reads the page's URL from the first line of stdin, and prints ``live`` once the page shows live
+data. When stdin is closed, it prints the number of animation frames that the page has drawn, and exits.
 """
 
 from __future__ import annotations
@@ -13,10 +14,10 @@ sys.path.insert(0, str(ROOT))
 
 from tests.browser.bank import chromium  # noqa: E402
 
-WAIT_MS = 60_000
+PAGE_TIMEOUT_MS = 60_000
 COUNT_FRAMES_JS = """() => {
-  window.__drawn = 0;
-  const tick = () => { window.__drawn += 1; requestAnimationFrame(tick); };
+  window.__frameCount = 0;
+  const tick = () => { window.__frameCount += 1; requestAnimationFrame(tick); };
   requestAnimationFrame(tick);
 }"""
 
@@ -25,13 +26,13 @@ def main() -> int:
     url = sys.stdin.readline().strip()
     with chromium() as browser:
         page = browser.new_page(viewport={"width": 1280, "height": 900})
-        page.set_default_timeout(WAIT_MS)
+        page.set_default_timeout(PAGE_TIMEOUT_MS)
         page.goto(url)
-        page.locator("#live[data-link=live]").wait_for()
+        page.locator("#live[data-link=live]").wait_for()  # the page is receiving live data
         page.evaluate(COUNT_FRAMES_JS)
         print("live", flush=True)
-        sys.stdin.read()
-        print(page.evaluate("window.__drawn"), flush=True)
+        sys.stdin.read()  # blocks until stdin is closed
+        print(page.evaluate("window.__frameCount"), flush=True)
     return 0
 
 

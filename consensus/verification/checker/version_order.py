@@ -1,11 +1,13 @@
-"""Checks strict serializability by version order, in time proportional to the history.
+"""Checks strict serializability by version order, in time proportional to the length of the history.
 
-Every reply includes account versions, so the order of an account's writers is known and need not be searched
-(Adya, Weak Consistency, 1999, section 4.2; Kingsbury and Alvaro, Elle, 2020). The operations on each account
-form a chain: the writer of a version precedes its readers, which precede the writer of the next version. Real
-time adds a second order. If the two orders together have no cycle, a topological order is a serial execution
-that respects real time. Checking the balances along each chain then proves that this execution gives the
-recorded answers.
+Each committed change gives an account its next version number, and every reply includes these versions. So
+the order of an account's writers is known, and the checker need not search for it. The method follows Adya
+(Weak Consistency, 1999, section 4.2) and Kingsbury and Alvaro (Elle, 2020).
+
+The operations on each account form a *chain*: the writer of a version precedes its readers, and they precede
+the writer of the next version. Real time adds a second order. If the two orders together have no cycle, then
+any topological order of the operations is a serial execution that respects real time. Checking the balances
+along each chain proves that this execution gives the recorded answers.
 """
 
 from __future__ import annotations
@@ -19,16 +21,18 @@ from consensus.verification.checker.history import TRANSFER, History, Operation
 from consensus.verification.checker.verdict import Anomaly
 
 SUBSET_MAX: Final = 12
-"""Limit for trying subsets of an account's unanswered transfers to explain a gap in its versions.
+"""The largest number of unanswered transfers on an account for which the check tries all subsets.
 
-With more such transfers, the check only requires that there are enough of them to fill the gap.
+The check looks for a subset that explains a gap in the account's versions. Above this limit, it only requires
+at least as many unanswered transfers as there are versions in the gap.
 """
 
 
 class VersionGap(NamedTuple):
     """The versions above ``low``, up to and including ``high``, for which no writer is known.
 
-    ``change`` is the balance change across the gap. ``source`` is the operation that revealed ``high``.
+    ``change`` is the balance change across the gap. ``source`` is the operation whose reply revealed
+    the balance at version ``high``.
     """
 
     low: int
@@ -43,6 +47,7 @@ class Chain:
     def __init__(self, account: int, version: int, balance: int) -> None:
         self.account = account
         self.first = version
+        """The account's version at the start of the history."""
         self.writers: dict[int, Operation] = {}
         self.readers: dict[int, list[Operation]] = {}
         self.balances: dict[int, tuple[int, Operation | None]] = {version: (balance, None)}
@@ -50,19 +55,24 @@ class Chain:
         self.unknown: list[Operation] = []
         """Transfers without an answer. :meth:`fill` removes those to which it attributes a version."""
         self.unexplained: list[VersionGap] = []
+        """The gaps that no unanswered transfer can explain."""
         self.anomalies: list[Anomaly] = []
 
     def write(self, operation: Operation, version: int, balance: int) -> None:
-        """Record that ``operation`` made ``version``. Its delta gives the balance of the version before."""
-        other = self.writers.setdefault(version, operation)
-        if other is not operation:
+        """Record that ``operation`` wrote ``version``, which has ``balance``.
+
+        Subtracting the operation's change also reveals the balance of the previous version.
+        """
+        first_writer = self.writers.setdefault(version, operation)
+        if first_writer is not operation:
             text = f"two committed transfers made version {version} of account {self.account}"
-            self.anomalies.append(Anomaly("lost_update", text, (other.words(), operation.words())))
+            self.anomalies.append(Anomaly("lost_update", text, (first_writer.words(), operation.words())))
             return
         self._record_balance(operation, version, balance)
         self._record_balance(operation, version - 1, balance - operation.deltas[self.account])
 
     def read(self, operation: Operation, version: int, balance: int) -> None:
+        """Record that ``operation`` saw ``balance`` at ``version``, without changing the account."""
         self.readers.setdefault(version, []).append(operation)
         self._record_balance(operation, version, balance)
 
@@ -71,11 +81,14 @@ class Chain:
             text = f"account {self.account} has version {version} with balance {balance}"
             self.anomalies.append(Anomaly("impossible_value", text, (operation.words(),)))
             return
-        known, source = self.balances.setdefault(version, (balance, operation))
-        if known != balance:
-            text = f"version {version} of account {self.account} has balance {known} and balance {balance}"
-            description = "the genesis" if source is None else source.words()
-            self.anomalies.append(Anomaly("wrong_balance", text, (description, operation.words())))
+        known_balance, source = self.balances.setdefault(version, (balance, operation))
+        if known_balance != balance:
+            text = (
+                f"version {version} of account {self.account} "
+                f"has balance {known_balance} and balance {balance}"
+            )
+            known_from = "the genesis" if source is None else source.words()
+            self.anomalies.append(Anomaly("wrong_balance", text, (known_from, operation.words())))
 
     def fill(self) -> None:
         """Attribute each version without a writer to an unanswered transfer, or report that none fits."""
@@ -83,34 +96,36 @@ class Chain:
         for low, high in pairwise(versions):
             if high in self.writers:
                 continue
-            change, version_count = self.balances[high][0] - self.balances[low][0], high - low
+            low_balance, _ = self.balances[low]
+            high_balance, source = self.balances[high]
+            change, version_count = high_balance - low_balance, high - low
             unanswered = self.unknown
             if version_count == 1:
-                fitting = [transfer for transfer in unanswered if transfer.deltas[self.account] == change]
-                if len(fitting) == 1:
-                    self.writers[high] = fitting[0]
-                    unanswered.remove(fitting[0])
-                possible = bool(fitting)
+                matching_transfers = [
+                    transfer for transfer in unanswered if transfer.deltas[self.account] == change
+                ]
+                if len(matching_transfers) == 1:
+                    self.writers[high] = matching_transfers[0]
+                    unanswered.remove(matching_transfers[0])
+                is_explainable = bool(matching_transfers)
             elif len(unanswered) <= SUBSET_MAX:
                 matching_subsets = (
                     subset
                     for subset in combinations(unanswered, version_count)
                     if self._total_change(subset) == change
                 )
-                fitting_sets = list(islice(matching_subsets, 2))
-                if len(fitting_sets) == 1:
-                    self.unknown = unanswered = [
-                        transfer for transfer in unanswered if transfer not in fitting_sets[0]
-                    ]
-                possible = bool(fitting_sets)
+                # Two matches are enough to show that the choice is ambiguous.
+                first_matches = list(islice(matching_subsets, 2))
+                if len(first_matches) == 1:
+                    self.unknown = [transfer for transfer in unanswered if transfer not in first_matches[0]]
+                is_explainable = bool(first_matches)
             else:
-                possible = len(unanswered) >= version_count
-            if not possible:
+                is_explainable = len(unanswered) >= version_count
+            if not is_explainable:
                 text = (
                     f"account {self.account} went from version {low} to {high} with {change:+d}, and no "
                     "committed or unanswered transfer did that"
                 )
-                source = self.balances[high][1]
                 self.unexplained.append(VersionGap(low, high, change, source))
                 self.anomalies.append(
                     Anomaly("aborted_read", text, () if source is None else (source.words(),))
@@ -122,48 +137,54 @@ class Chain:
 
 def chains_of(history: History, accounts: Iterable[int]) -> dict[int, Chain]:
     """Build the chain of each account."""
-    chains = {a: Chain(a, history.genesis[a].version, history.genesis[a].balance) for a in accounts}
+    initial = history.genesis  # each account's state at the start of the history
+    chains = {
+        account: Chain(account, initial[account].version, initial[account].balance) for account in accounts
+    }
     for operation in history.operations:
         is_transfer = operation.invoke.op == TRANSFER
         if is_transfer and operation.answer is None:
             for account in operation.deltas.keys() & chains.keys():
                 chains[account].unknown.append(operation)
-        for account, seen in operation.seen.items():
+        for account, state in operation.seen.items():
             if account not in chains:
                 continue
             if is_transfer and operation.outcome == "ok":
-                chains[account].write(operation, seen.version, seen.balance)
+                chains[account].write(operation, state.version, state.balance)
             else:
-                chains[account].read(operation, seen.version, seen.balance)
+                chains[account].read(operation, state.version, state.balance)
     for chain in chains.values():
         chain.fill()
     return chains
 
 
 def check(history: History) -> list[Anomaly]:
-    """Find anomalies in the chains, and a cycle in version order combined with real time.
+    """Find the anomalies within each chain, and look for a cycle among the chains and the real-time order.
 
-    Every reported anomaly is real. If all transfers were answered, no anomaly is missed. Otherwise one may
-    be: a version is left without a writer if several unanswered transfers could have written it.
+    Every reported anomaly is real. If all transfers were answered, every anomaly is found. Otherwise the
+    check may miss some, because it assigns no writer to a version that several unanswered transfers could
+    have written.
     """
     chains = chains_of(history, history.genesis)
     anomalies = [anomaly for chain in chains.values() for anomaly in chain.anomalies]
-    cycle = _graph(history, chains).smallest_cycle()
+    cycle = _build_precedence_graph(history, chains).smallest_cycle()
     if cycle:
         text = f"{len(cycle)} operations form a cycle: each must precede the next"
-        lines = tuple(f"{operation.words()}; precedes the next by {why}" for operation, why in cycle)
-        anomalies.append(Anomaly("cycle", text, lines))
+        evidence = tuple(f"{operation.words()}; precedes the next by {reason}" for operation, reason in cycle)
+        anomalies.append(Anomaly("cycle", text, evidence))
     return anomalies
 
 
-def _graph(history: History, chains: dict[int, Chain]) -> Graph[Operation]:
+def _build_precedence_graph(history: History, chains: dict[int, Chain]) -> Graph[Operation]:
+    """Build the graph of which operation must precede which, according to the chains and to real time."""
     graph = Graph(history.operations)
     for chain in chains.values():
-        previous_end = -1
-        why = f"the versions of account {chain.account}"
+        previous_end = -1  # -1 until the first version has been added
+        reason = f"the versions of account {chain.account}"
         for version in sorted(chain.readers.keys() | chain.writers.keys()):
-            # The version's writer precedes `begin`, and its readers lie between `begin` and `end`.
-            begin, end = graph.helper(why), graph.helper(why)
+            # `begin` and `end` are extra nodes that stand for no operation. The version's writer
+            # precedes `begin`, and its readers lie between `begin` and `end`.
+            begin, end = graph.helper(reason), graph.helper(reason)
             graph.edge(begin, end)
             writer = chain.writers.get(version)
             if previous_end >= 0:

@@ -1,4 +1,8 @@
-"""Injects and reverts each kind of fault at one node. ``consensus/protocol/faults.py`` declares the kinds."""
+"""Injects a fault at one node of a real bank, and reverts it.
+
+The kinds of fault are declared in ``consensus/protocol/faults.py``. Faults of the Django site and of the
+whole network are only named here; ``site.py`` and ``network.py`` inject them.
+"""
 
 from __future__ import annotations
 
@@ -19,10 +23,11 @@ SITE: Final = "site"
 DATABASE: Final = "database"
 NETWORK: Final = "network"
 ALL_KINDS: Final = faults.names(faults.VERIFY)
+"""The kinds of fault that ``manage.py verify`` can inject."""
 SITE_KINDS: Final = faults.names(faults.VERIFY, faults.SITE)
 NODE_KINDS: Final = tuple(kind for kind in ALL_KINDS if kind not in (*SITE_KINDS, NETWORK))
 KINDS: Final = (*NODE_KINDS, *SITE_KINDS)
-"""The default faults of a run. They work on every machine."""
+"""The default kinds of a run: all but ``network``, which does not work on every machine."""
 CUT_DESCRIPTIONS: Final = {
     "cut": "no message passes between n{} and the others",
     "in": "no message reaches n{}",
@@ -33,13 +38,18 @@ PARTITION_VARIANTS: Final = (
     *CUT_DESCRIPTIONS,
     *(argument.name for argument in LINK_ARGUMENTS if argument.name not in CUT_DESCRIPTIONS),
 )
+"""What a ``partition`` fault can do to a node's links: one of the cuts, or another fault such as delay."""
 SKEWS_MS: Final = (-5_000.0, -300.0, 300.0, 5_000.0)
+"""The errors that a ``clock`` fault can add to a node's wall clock."""
 DISK_VARIANTS: Final = ("stall", "fail", "full")
 CALL_TIMEOUT_S: Final = 2.0
 VOTING_ROLES: Final = ("leader", "follower")
 """Roles in which a node takes part in its cluster."""
 REJOIN_TIMEOUT_S: Final = 20.0
 """Timeout for a node to rejoin its cluster after its fault was reverted."""
+
+Undo = Callable[[], Awaitable[None]]
+"""An async function that reverts a fault."""
 
 
 class Injected(NamedTuple):
@@ -48,16 +58,18 @@ class Injected(NamedTuple):
     kind: str
     what: str
     node: NodeId
-    undo: Callable[[], Awaitable[None]]
+    undo: Undo
 
 
 class Injector:
     """Injects faults into one bank.
 
-    Each kind is implemented by the method of that name, such as ``_kill``.
+    Each kind is implemented by a private method named after it: ``_kill`` for ``kill``, and so on. The method
+    returns the fault's description and its undo function.
 
     Args:
-        bank: started by this process, with ``PAXOS_BANK_NEMESIS`` in its environment.
+        bank: a bank that this process has started. Its nodes accept disk and clock faults only if
+            ``PAXOS_BANK_NEMESIS`` is set in their environment.
         fleet: admin connections to the bank's nodes.
         random: picks the variant of each fault.
     """
@@ -68,13 +80,13 @@ class Injector:
         self._random = random
 
     async def inject(self, kind: str, node: NodeId, span_s: float) -> Injected:
-        """Cause a fault of ``kind`` at ``node`` that will be undone after about ``span_s``.
+        """Cause a fault of ``kind`` at ``node``. The caller is expected to undo it after about ``span_s``.
 
         Raises:
             TimeoutError, ConnectionError, OperatorError: a node did not confirm the fault.
         """
-        what, undo = await getattr(self, f"_{kind}")(node, span_s)
-        return Injected(kind, what, node, undo)
+        description, undo = await getattr(self, f"_{kind}")(node, span_s)
+        return Injected(kind, description, node, undo)
 
     async def back(self, node: NodeId) -> None:
         """Wait until ``node`` has rejoined its cluster as leader or follower.
@@ -82,27 +94,27 @@ class Injector:
         Raises:
             TimeoutError: the node did not rejoin in time.
         """
-        until_s = time.monotonic() + REJOIN_TIMEOUT_S
+        deadline_s = time.monotonic() + REJOIN_TIMEOUT_S
         while True:
             status = await self._try_call(node, "status")
             if status is not None and status["state"] == "up" and status["role"] in VOTING_ROLES:
                 return
-            if time.monotonic() > until_s:
+            if time.monotonic() > deadline_s:
                 raise TimeoutError(
                     f"n{node} has not rejoined {REJOIN_TIMEOUT_S:g} s after its fault; its status is {status}"
                 )
             await asyncio.sleep(0.05)
 
-    async def _try_call(self, node: NodeId, name: str, **arguments: Any) -> Any:
+    async def _try_call(self, node: NodeId, command: str, **arguments: Any) -> Any:
         """Send an admin command to a node. Returns None if the call fails."""
         try:
-            return await self._admin.call(node, name, timeout_s=CALL_TIMEOUT_S, **arguments)
+            return await self._admin.call(node, command, timeout_s=CALL_TIMEOUT_S, **arguments)
         except (TimeoutError, ConnectionError, OperatorError):
             return None
 
-    # --- kinds -------------------------------------------------------------------------
+    # --- one method for each kind of fault ---------------------------------------------
 
-    async def _kill(self, node: NodeId, span_s: float) -> tuple[str, Callable[[], Awaitable[None]]]:
+    async def _kill(self, node: NodeId, span_s: float) -> tuple[str, Undo]:
         self._bank.kill(node)
 
         async def undo() -> None:
@@ -110,7 +122,7 @@ class Injector:
 
         return f"SIGKILL of n{node}", undo
 
-    async def _pause(self, node: NodeId, span_s: float) -> tuple[str, Callable[[], Awaitable[None]]]:
+    async def _pause(self, node: NodeId, span_s: float) -> tuple[str, Undo]:
         self._bank.pause(node)
 
         async def undo() -> None:
@@ -118,7 +130,8 @@ class Injector:
 
         return f"SIGSTOP of n{node}", undo
 
-    async def _fail(self, node: NodeId, span_s: float) -> tuple[str, Callable[[], Awaitable[None]]]:
+    async def _fail(self, node: NodeId, span_s: float) -> tuple[str, Undo]:
+        """Make the node act as if it were disconnected, while its process keeps running."""
         await self._admin.call(node, "fail", timeout_s=CALL_TIMEOUT_S)
 
         async def undo() -> None:
@@ -126,16 +139,20 @@ class Injector:
 
         return f"n{node} acts disconnected", undo
 
-    async def _partition(self, node: NodeId, span_s: float) -> tuple[str, Callable[[], Awaitable[None]]]:
-        """Cut the node off in one direction or both, or cause another link fault in both directions."""
+    async def _partition(self, node: NodeId, span_s: float) -> tuple[str, Undo]:
+        """Cut the node off in one or both directions, or make its links slow or lossy in both."""
         variant = self._random.choice(PARTITION_VARIANTS)
+        # `LinkFault.usual` builds a fault of typical strength.
         fault = LinkFault(cut=True) if variant in CUT_DESCRIPTIONS else LinkFault.usual(variant)
+        affects_outgoing, affects_incoming = variant != "in", variant != "out"
         links: list[tuple[NodeId, NodeId]] = []
-        for other in self._bank.topology.nodes:
-            if other != node and variant != "in":
-                links.append((node, other))
-            if other != node and variant != "out":
-                links.append((other, node))
+        for peer in self._bank.topology.nodes:
+            if peer == node:
+                continue
+            if affects_outgoing:
+                links.append((node, peer))
+            if affects_incoming:
+                links.append((peer, node))
         for source, target in links:
             await self._try_call(source, "link", to=target, **fault.arguments())
 
@@ -146,7 +163,7 @@ class Injector:
         template = CUT_DESCRIPTIONS.get(variant, "links of n{} are faulty: {}")
         return template.format(node, fault), undo
 
-    async def _clock(self, node: NodeId, span_s: float) -> tuple[str, Callable[[], Awaitable[None]]]:
+    async def _clock(self, node: NodeId, span_s: float) -> tuple[str, Undo]:
         skew_ms = self._random.choice(SKEWS_MS)
         await self._admin.call(node, "nemesis", timeout_s=CALL_TIMEOUT_S, skew_ms=skew_ms)
 
@@ -155,14 +172,14 @@ class Injector:
 
         return f"clock of n{node} wrong by {skew_ms / 1_000:+g} s", undo
 
-    async def _disk(self, node: NodeId, span_s: float) -> tuple[str, Callable[[], Awaitable[None]]]:
+    async def _disk(self, node: NodeId, span_s: float) -> tuple[str, Undo]:
         variant = self._random.choice(DISK_VARIANTS)
         await self._admin.call(
             node, "nemesis", timeout_s=CALL_TIMEOUT_S, disk=variant, span_ms=span_s * 1_000
         )
 
         async def undo() -> None:
-            if variant != "stall":
+            if variant != "stall":  # a stall ends by itself after `span_s`
                 # A node exits when its disk fails; restart it with a working disk.
                 self._bank.restart(node)
 

@@ -1,4 +1,7 @@
-"""Drops packets on the loopback interface with ``tc``, inside a private network namespace."""
+"""Drops packets on the loopback interface with ``tc``, inside a private network namespace.
+
+The namespace keeps the packet filter from affecting other programs on the machine.
+"""
 
 from __future__ import annotations
 
@@ -14,34 +17,42 @@ from typing import Final
 
 _CLONE_NEWUSER: Final = 0x10000000
 _CLONE_NEWNET: Final = 0x40000000
-_DROP_ALL: Final = "1,6 0 0 2"
-"""A classic BPF program (bpf(4)) that drops every packet by returning TC_ACT_SHOT."""
-_OPTION: Final = "--faults network"
-_ALTERNATIVE: Final = "or leave network out of --faults"
+_DROP_ALL_PROGRAM: Final = "1,6 0 0 2"
+"""A classic BPF program (bpf(4)) that drops every packet by returning TC_ACT_SHOT.
+
+In the notation of ``tc``, the number of instructions comes first. The instructions follow, after commas.
+"""
+_ERROR_PREFIX: Final = "--faults network"
+_FALLBACK_ADVICE: Final = "or leave network out of --faults"
 
 
 class NetworkError(RuntimeError):
-    """This process cannot get a network namespace. The message says why and what to do."""
+    """The network namespace or its packet filter cannot be set up. The message says why and what to do."""
 
 
 def enter_own_network() -> None:
     """Move this process, with every process and thread it starts later, into a new network namespace.
 
     Root can do this directly. Other users also need a new user namespace, which the system may forbid.
-    The move is irreversible; call this before creating any socket. The function also tries out a packet
+
+    The move is irreversible. Call this function before creating any socket. It also tries out a packet
     filter, so a successful return means that packets can be dropped.
 
     Raises:
         NetworkError: the namespace or the filter cannot be set up.
     """
     if not sys.platform.startswith("linux"):
-        raise NetworkError(f"{_OPTION}: only Linux has network namespaces; run it there, {_ALTERNATIVE}")
+        raise NetworkError(
+            f"{_ERROR_PREFIX}: only Linux has network namespaces; run it there, {_FALLBACK_ADVICE}"
+        )
     for program in ("ip", "tc"):
         if shutil.which(program) is None:
-            raise NetworkError(f"{_OPTION}: {program} was not found; install iproute2, {_ALTERNATIVE}")
+            raise NetworkError(
+                f"{_ERROR_PREFIX}: {program} was not found; install iproute2, {_FALLBACK_ADVICE}"
+            )
     _unshare()
-    _run("ip", "link", "set", "lo", "up")
-    _run("tc", "qdisc", "add", "dev", "lo", "clsact")
+    _run_command("ip", "link", "set", "lo", "up")
+    _run_command("tc", "qdisc", "add", "dev", "lo", "clsact")  # the queueing discipline that holds filters
     drop(())  # a trial filter that matches no port
     restore()
 
@@ -52,8 +63,10 @@ def drop(ports: Collection[int] | None) -> None:
     Raises:
         NetworkError: ``tc`` refused.
     """
-    program = _DROP_ALL if ports is None else _program(ports)
-    _run("tc", "filter", "add", "dev", "lo", "ingress", "pref", "1", "bpf", "da", "bytecode", program)
+    program = _DROP_ALL_PROGRAM if ports is None else _build_drop_program(ports)
+    # `restore` deletes the filter by its priority, "pref 1". With "da" (direct action), the program's return
+    # value decides whether a packet is dropped.
+    _run_command("tc", "filter", "add", "dev", "lo", "ingress", "pref", "1", "bpf", "da", "bytecode", program)
 
 
 def restore() -> None:
@@ -62,60 +75,66 @@ def restore() -> None:
     Raises:
         NetworkError: ``tc`` refused.
     """
-    _run("tc", "filter", "del", "dev", "lo", "ingress", "pref", "1")
+    _run_command("tc", "filter", "del", "dev", "lo", "ingress", "pref", "1")
 
 
-def _program(ports: Collection[int]) -> str:
+def _build_drop_program(ports: Collection[int]) -> str:
     """Build a classic BPF program that drops IPv4 TCP packets from or to ``ports``, and passes all others.
 
-    Each instruction is "opcode jump-if-true jump-if-false constant". Offsets refer to the Ethernet frame.
+    Each instruction is "opcode jump-if-true jump-if-false constant". A jump is the number of instructions to
+    skip. The constant of a load is an offset into the Ethernet frame.
     """
     port_count = len(ports)
-    # The number of instructions between the load of the source port and the first return.
-    comparison_steps = 2 * port_count + 1
-    lines = [
-        "40 0 0 12",  # the frame's protocol
-        f"21 0 {comparison_steps + 4} 2048",  # IPv4, or pass
-        "48 0 0 23",  # the packet's protocol
-        f"21 0 {comparison_steps + 2} 6",  # TCP, or pass
-        "177 0 0 14",  # X: length of the IP header
-        "72 0 0 14",  # source port
-        *(f"21 {comparison_steps - i} 0 {port}" for i, port in enumerate(ports)),  # if equal, drop
-        "72 0 0 16",  # destination port
+    # Count the instructions between the load of the source port and the first return: two comparisons for
+    # each port, and the load of the destination port.
+    port_check_length = 2 * port_count + 1
+    instructions = [
+        "40 0 0 12",  # load the frame's protocol
+        f"21 0 {port_check_length + 4} 2048",  # if it is not IPv4, jump to "pass"
+        "48 0 0 23",  # load the packet's protocol
+        f"21 0 {port_check_length + 2} 6",  # if it is not TCP, jump to "pass"
+        "177 0 0 14",  # load the length of the IP header into register X
+        "72 0 0 14",  # load the source port, which follows the IP header
+        *(f"21 {port_check_length - i} 0 {port}" for i, port in enumerate(ports)),  # if equal, drop
+        "72 0 0 16",  # load the destination port
         *(f"21 {port_count - i} 0 {port}" for i, port in enumerate(ports)),  # if equal, drop
         "6 0 0 0",  # return TC_ACT_OK: pass
         "6 0 0 2",  # return TC_ACT_SHOT: drop
     ]
-    return ",".join((str(len(lines)), *lines))
+    return ",".join((str(len(instructions)), *instructions))
 
 
 def _unshare() -> None:
-    """Call unshare(2).
+    """Enter a new network namespace with unshare(2).
 
-    A non-root user becomes root in a new user namespace, in order to own the new network.
+    A non-root user also enters a new user namespace and becomes root there, to be allowed to configure the
+    new network.
     """
-    user, group = os.geteuid(), os.getegid()
-    flags = _CLONE_NEWNET if user == 0 else _CLONE_NEWNET | _CLONE_NEWUSER
-    if ctypes.CDLL(None, use_errno=True).unshare(flags):
+    user_id, group_id = os.geteuid(), os.getegid()
+    flags = _CLONE_NEWNET if user_id == 0 else _CLONE_NEWNET | _CLONE_NEWUSER
+    libc = ctypes.CDLL(None, use_errno=True)
+    if libc.unshare(flags) != 0:
         error_number = ctypes.get_errno()
-        why = (
+        reason = (
             "this process has threads already" if error_number == errno.EINVAL else os.strerror(error_number)
         )
         raise NetworkError(
-            f"{_OPTION}: no network namespace for this user ({why}); run it as root, in a container with "
-            f"--cap-add=SYS_ADMIN --cap-add=NET_ADMIN, {_ALTERNATIVE}"
+            f"{_ERROR_PREFIX}: no network namespace for this user ({reason}); run it as root, "
+            f"in a container with --cap-add=SYS_ADMIN --cap-add=NET_ADMIN, {_FALLBACK_ADVICE}"
         )
-    if user != 0:
+    if user_id != 0:
+        # Map the user and the group to root. The kernel accepts the group map only once setgroups is denied.
         Path("/proc/self/setgroups").write_text("deny", encoding="ascii")
-        Path("/proc/self/uid_map").write_text(f"0 {user} 1", encoding="ascii")
-        Path("/proc/self/gid_map").write_text(f"0 {group} 1", encoding="ascii")
+        Path("/proc/self/uid_map").write_text(f"0 {user_id} 1", encoding="ascii")
+        Path("/proc/self/gid_map").write_text(f"0 {group_id} 1", encoding="ascii")
 
 
-def _run(*command: str) -> None:
+def _run_command(*command: str) -> None:
     result = subprocess.run(command, capture_output=True, text=True, check=False)
     if result.returncode:
         reason = " ".join(result.stderr.split()) or f"status {result.returncode}"
+        command_start = " ".join(command[:7])  # leaves out the long BPF program
         raise NetworkError(
-            f"{_OPTION}: `{' '.join(command[:7])}` failed: {reason}; run it as root on a kernel that has "
-            f"sch_ingress and cls_bpf, {_ALTERNATIVE}"
+            f"{_ERROR_PREFIX}: `{command_start}` failed: {reason}; run it as root on a kernel that has "
+            f"sch_ingress and cls_bpf, {_FALLBACK_ADVICE}"
         )

@@ -12,13 +12,14 @@ from consensus.verification.nemesis.faults import NETWORK
 from consensus.verification.nemesis.probe import Gap
 
 EVERYWHERE = 0
-"""The cluster id for a fault that affects no cluster, or all clusters."""
+"""The cluster id of a fault that targets no single cluster: a fault of the site or of the whole network."""
 
 
 class Period(msgspec.Struct, frozen=True):
-    """A fault, from its start until its target worked again, in monotonic seconds.
+    """The record of one fault, from its start until its target worked again.
 
-    ``what`` describes the fault. ``leader`` is true if it was aimed at the cluster's leader.
+    ``what`` describes the fault. ``leader`` is true if the fault was aimed at the cluster's leader. The times
+    are seconds on the monotonic clock.
     """
 
     kind: str
@@ -31,7 +32,7 @@ class Period(msgspec.Struct, frozen=True):
 
 
 class Outage(msgspec.Struct, frozen=True):
-    """A period in which none of these clusters had a reachable majority, so they could not answer."""
+    """A time during which each of ``clusters`` lacked a reachable majority, and so could not answer."""
 
     clusters: tuple[ClusterId, ...]
     begin_s: float
@@ -41,8 +42,9 @@ class Outage(msgspec.Struct, frozen=True):
 class RestCounters(msgspec.Struct):
     """Counters of the REST clients.
 
-    ``repeated`` counts resent requests, ``followed`` the unknown outcomes that were polled, and ``answers``
-    the responses by HTTP status. ``unfinished`` describes payments that got no final answer.
+    ``repeated`` counts the requests that were sent again. ``followed`` counts the payments whose outcome was
+    unknown at first and had to be polled. ``answers`` counts the responses by HTTP status. ``unfinished``
+    describes the payments that got no final answer.
     """
 
     payments: int = 0
@@ -55,8 +57,11 @@ class RestCounters(msgspec.Struct):
 class Outcome(msgspec.Struct):
     """The result of a run.
 
-    ``events`` is the history for the checker. ``gaps`` has the intervals between successive commits of each
-    cluster's probe client. ``conserved`` is whether the final audit found the initial total.
+    ``events`` is the history for the checker. ``conserved`` is true if all balances still added up to the
+    initial total at the end.
+
+    Each cluster has a *probe*, a client that sends it transfers continuously. ``gaps`` holds the intervals
+    between the successive commits of each probe.
     """
 
     events: list[Event]
@@ -68,35 +73,43 @@ class Outcome(msgspec.Struct):
 
     @property
     def injected(self) -> dict[str, int]:
+        """The number of injected faults of each kind."""
         return dict(sorted(Counter(fault.kind for fault in self.faults).items()))
 
     def unavailable_ms(self) -> dict[str, float]:
-        """For each kind of fault, the longest gap between commits in a cluster that had such a fault.
+        """For each kind of fault, the longest gap between commits that overlapped such a fault.
 
         Gaps that overlap no fault are reported under ``none``. The part of a gap that falls into an
         :class:`Outage` does not count, since no cluster can commit without a majority.
         """
-        worst: dict[str, float] = {}
+        longest_ms_by_kind: dict[str, float] = {}
         for cluster, gaps in self.gaps.items():
             cluster_faults = [
-                f
-                for f in self.faults
-                if f.cluster == cluster or (f.kind == NETWORK and f.cluster == EVERYWHERE)
+                fault
+                for fault in self.faults
+                if fault.cluster == cluster or (fault.kind == NETWORK and fault.cluster == EVERYWHERE)
             ]
             outages = [outage for outage in self.outages if cluster in outage.clusters]
-            for gap in (part for full_gap in gaps for part in _outside(full_gap, outages)):
-                overlapping = [f for f in cluster_faults if f.begin_s <= gap.end_s and f.end_s >= gap.begin_s]
-                for kind in {fault.kind for fault in overlapping} or {"none"}:
-                    worst[kind] = max(worst.get(kind, 0.0), round(gap.ms, 1))
-        return dict(sorted(worst.items()))
+            gaps_outside_outages = (part for gap in gaps for part in _subtract_outages(gap, outages))
+            for gap in gaps_outside_outages:
+                overlapping_kinds = {
+                    fault.kind
+                    for fault in cluster_faults
+                    if fault.begin_s <= gap.end_s and fault.end_s >= gap.begin_s
+                }
+                for kind in overlapping_kinds or {"none"}:
+                    longest_ms_by_kind[kind] = max(longest_ms_by_kind.get(kind, 0.0), round(gap.ms, 1))
+        return dict(sorted(longest_ms_by_kind.items()))
 
 
-def _outside(gap: Gap, outages: list[Outage]) -> list[Gap]:
-    """The parts of ``gap`` that lie outside all ``outages``, which are in order."""
-    parts, begin_s = [], gap.begin_s
+def _subtract_outages(gap: Gap, outages: list[Outage]) -> list[Gap]:
+    """The parts of ``gap`` that lie outside all ``outages``. The outages must be sorted by time."""
+    parts, remainder_begin_s = [], gap.begin_s
     for outage in outages:
-        if outage.begin_s < gap.end_s and outage.end_s > begin_s:
-            if outage.begin_s > begin_s:
-                parts.append(Gap(begin_s, outage.begin_s))
-            begin_s = outage.end_s
-    return [*parts, Gap(begin_s, gap.end_s)] if begin_s < gap.end_s else parts
+        if outage.begin_s < gap.end_s and outage.end_s > remainder_begin_s:
+            if outage.begin_s > remainder_begin_s:
+                parts.append(Gap(remainder_begin_s, outage.begin_s))
+            remainder_begin_s = outage.end_s
+    if remainder_begin_s < gap.end_s:
+        parts.append(Gap(remainder_begin_s, gap.end_s))
+    return parts

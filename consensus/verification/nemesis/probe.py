@@ -1,4 +1,7 @@
-"""Measures how long a cluster is unavailable, by repeating a transfer between two reserved accounts."""
+"""Measures how long a cluster is unavailable, from the intervals between the commits of a probe.
+
+A *probe* is a client that sends money back and forth between two accounts that no other client uses.
+"""
 
 from __future__ import annotations
 
@@ -11,6 +14,7 @@ from consensus.protocol.types import AccountId, ClusterId
 from consensus.verification.nemesis.recorder import Recorder
 
 PAUSE_S = 0.01
+"""The pause between two transfers of a probe."""
 
 
 class Gap(NamedTuple):
@@ -27,29 +31,30 @@ class Gap(NamedTuple):
 class Probe:
     """Sends transfers to one cluster continuously.
 
-    ``gaps`` collects the intervals between its commits, and ``last_s`` is the time of the latest commit.
+    ``gaps`` collects the intervals between the probe's commits. ``last_commit_s`` is the monotonic time of
+    the latest commit.
     """
 
     def __init__(self, cluster: ClusterId, recorder: Recorder, accounts: tuple[AccountId, AccountId]) -> None:
         self.cluster = cluster
         self.gaps: list[Gap] = []
-        self.last_s = 0.0
+        self.last_commit_s = 0.0
         self._recorder = recorder
         self._accounts = accounts
 
     async def run(self, stop: asyncio.Event) -> None:
-        """Send transfers until ``stop`` is set. The final, unfinished gap counts, too."""
-        self.last_s = time.monotonic()
+        """Send transfers until ``stop`` is set. The time after the last commit counts as a gap too."""
+        self.last_commit_s = time.monotonic()
         sender, receiver = self._accounts
         while not stop.is_set():
-            result = await self._recorder.transfer(sender, receiver, 1)
+            result = await self._recorder.transfer(sender, receiver, amount=1)
             sender, receiver = receiver, sender
             if result.outcome == COMMITTED:
-                self._end_gap()
+                self._record_gap()
             await asyncio.sleep(PAUSE_S)
-        self._end_gap()
+        self._record_gap()
 
-    def _end_gap(self) -> None:
+    def _record_gap(self) -> None:
         now_s = time.monotonic()
-        self.gaps.append(Gap(self.last_s, now_s))
-        self.last_s = now_s
+        self.gaps.append(Gap(self.last_commit_s, now_s))
+        self.last_commit_s = now_s

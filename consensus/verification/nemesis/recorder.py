@@ -26,23 +26,34 @@ KINDS: Final[dict[str, Literal["ok", "fail", "info"]]] = {
     REFUSED: "fail",
     UNKNOWN: "info",
 }
-"""The type of the history event for each outcome of a transfer."""
+"""The type of the history event for each outcome of a transfer. As in Jepsen, "info" means unknown."""
 REST: Final = "rest"
+"""Marks a transfer that was sent over the REST API."""
 
 
 class Recorder:
     """Records the transfers and reads that are sent through it.
 
-    Use it from one event loop only.
+    ``events`` is the history so far. Use a recorder from one event loop only.
 
     Args:
-        client: a started client. No other client may change the bank without being recorded.
+        client: a started client. Transfers that other clients send must be recorded too, with
+            :meth:`record_transfer_request` and :meth:`record_transfer_answer`.
         genesis: every account's balance before the first change.
     """
 
     def __init__(self, client: BankClient, genesis: dict[AccountId, int]) -> None:
-        initial = {account: Seen(0, balance) for account, balance in genesis.items()}
-        self.events = [Event("bank", "ok", GENESIS, GENESIS, time.monotonic_ns(), accounts=initial)]
+        initial_states = {account: Seen(version=0, balance=balance) for account, balance in genesis.items()}
+        self.events = [
+            Event(
+                process="bank",
+                type="ok",
+                op=GENESIS,
+                id=GENESIS,
+                t_ns=time.monotonic_ns(),
+                accounts=initial_states,
+            )
+        ]
         self.operations = 0
         """Number of transfers and reads that were sent."""
         self._client = client
@@ -50,52 +61,77 @@ class Recorder:
     async def transfer(self, sender: AccountId, receiver: AccountId, amount: int) -> TxResult:
         """Send a transfer with :meth:`BankClient.transfer`, and record the request and its answer."""
         tx_id = self._client.new_tx_id()
-        self.paying(str(tx_id), [(sender, -amount), (receiver, amount)])
+        self.record_transfer_request(str(tx_id), [(sender, -amount), (receiver, amount)])
         result = await self._client.transfer(sender, receiver, amount, tx_id=tx_id)
-        self.paid(str(tx_id), result.to_json())
+        self.record_transfer_answer(str(tx_id), result.to_json())
         return result
 
     async def read(self, accounts: Sequence[AccountId]) -> bool:
         """Read accounts of one cluster linearizably; returns whether the read was answered."""
         self.operations += 1
-        name = f"read-{self.operations}"
-        # Each operation counts as a separate process, so `name` is both the process and the id.
-        self.events.append(Event(name, "invoke", READ, name, time.monotonic_ns()))
+        operation_id = f"read-{self.operations}"
+        # In the history, each operation is its own process, so its id also serves as the process name.
+        self.events.append(Event(operation_id, "invoke", READ, operation_id, time.monotonic_ns()))
         result = await self._client.read(accounts)
-        answered = result.outcome == "ok"
-        seen = {account: Seen(*value) for account, value in result.values.items()} if answered else {}
-        kind: Literal["ok", "fail"] = "ok" if answered else "fail"
-        self.events.append(
-            Event(name, kind, READ, name, time.monotonic_ns(), accounts=seen, reason=result.reason)
+        is_answered = result.outcome == "ok"
+        account_states = (
+            {account: Seen(*value) for account, value in result.values.items()} if is_answered else {}
         )
-        return answered
+        event_type: Literal["ok", "fail"] = "ok" if is_answered else "fail"
+        self.events.append(
+            Event(
+                operation_id,
+                event_type,
+                READ,
+                operation_id,
+                time.monotonic_ns(),
+                accounts=account_states,
+                reason=result.reason,
+            )
+        )
+        return is_answered
 
     # --- transfers of any client -------------------------------------------------------
 
-    def paying(self, name: str, legs: list[tuple[int, int]], via: Literal["", "rest"] = "") -> None:
-        """Record a transfer before it is sent."""
+    def record_transfer_request(
+        self, operation_id: str, legs: list[tuple[int, int]], via: Literal["", "rest"] = ""
+    ) -> None:
+        """Record a transfer before it is sent. ``legs`` are its (account, change of balance) pairs."""
         self.operations += 1
-        self.events.append(Event(name, "invoke", TRANSFER, name, time.monotonic_ns(), legs=legs, via=via))
+        self.events.append(
+            Event(operation_id, "invoke", TRANSFER, operation_id, time.monotonic_ns(), legs=legs, via=via)
+        )
 
-    def paid(self, name: str, body: Mapping[str, Any]) -> None:
-        """Record the answer to a transfer; ``body`` has the form of :meth:`TxResult.to_json`, as in REST."""
+    def record_transfer_answer(self, operation_id: str, body: Mapping[str, Any]) -> None:
+        """Record the answer to a transfer.
+
+        ``body`` is a result of the REST API or of :meth:`TxResult.to_json`, which have the same form.
+        """
         outcome, reason = body["outcome"], body["reason"]
-        kind = KINDS[outcome]
-        seen: dict[int, Seen] = {}
+        event_type = KINDS[outcome]
+        account_states: dict[int, Seen] = {}
         if outcome == COMMITTED or reason == INSUFFICIENT:
-            seen = {int(a): Seen(v["version"], v["balance"]) for a, v in body["accounts"].items()}
-        if outcome == COMMITTED and not seen:
-            # An answer that was looked up by id alone has the outcome and no versions.
-            kind, reason = "info", ACKNOWLEDGED
-        positions = [Position(p["cluster"], p["slot"], p["index"]) for p in body["positions"][:1]]
+            account_states = {
+                int(account): Seen(state["version"], state["balance"])
+                for account, state in body["accounts"].items()
+            }
+        if outcome == COMMITTED and not account_states:
+            # A transaction that was looked up by its id alone has an outcome but no account versions.
+            # An "ok" event needs versions, so record an "info" event whose reason says that it committed.
+            event_type, reason = "info", ACKNOWLEDGED
+        # Keep only the first of the transaction's positions in the clusters' logs.
+        positions = [
+            Position(position["cluster"], position["slot"], position["index"])
+            for position in body["positions"][:1]
+        ]
         event = Event(
-            name,
-            kind,
+            operation_id,
+            event_type,
             TRANSFER,
-            name,
+            operation_id,
             time.monotonic_ns(),
-            positions=positions if kind != "info" else [],
-            accounts=seen,
+            positions=positions if event_type != "info" else [],
+            accounts=account_states,
             reason=reason,
         )
         self.events.append(event)

@@ -14,10 +14,16 @@ from consensus.verification.nemesis.site import HOST, SiteProcess
 
 RETRY_AFTER_S: Final = 0.5
 """Delay before a retry, unless the response has a Retry-After header."""
+NO_RESPONSE: Final = 0
+"""Stands in for the HTTP status of a request that got no valid response."""
 
 
 class Answer(NamedTuple):
-    """An HTTP response; ``status`` is 0 if there was none. ``sent`` is false only if connecting failed."""
+    """The result of an HTTP request.
+
+    ``status`` is ``NO_RESPONSE`` if no valid response arrived. ``location`` is the Location header. ``sent``
+    is true if the site may have received the request, and false if no connection could be made.
+    """
 
     status: int
     body: Any = None
@@ -27,15 +33,15 @@ class Answer(NamedTuple):
 
 
 class RestClient:
-    """Sends up to ``count`` concurrent requests to a site.
+    """Sends requests to the Django site, up to ``concurrency`` at a time.
 
-    ``answers`` counts the responses by status, with 0 for no response.
+    ``answers`` counts the responses by status, including ``NO_RESPONSE``.
     """
 
-    def __init__(self, site: SiteProcess, count: int) -> None:
+    def __init__(self, site: SiteProcess, concurrency: int) -> None:
         self.answers: Counter[int] = Counter()
         self._site = site
-        self._threads = ThreadPoolExecutor(count, thread_name_prefix="rest")
+        self._threads = ThreadPoolExecutor(concurrency, thread_name_prefix="rest")
 
     async def __aenter__(self) -> Self:
         return self
@@ -44,16 +50,18 @@ class RestClient:
         self._threads.shutdown(wait=False, cancel_futures=True)
 
     async def post(self, path: str, body: Any, timeout_s: float, key: str = "") -> Answer:
-        """Send a JSON body, with ``key`` as its Idempotency-Key if given."""
-        headers = {"Content-Type": "application/json"} | ({"Idempotency-Key": key} if key else {})
+        """Send a JSON body, with ``key`` as its Idempotency-Key unless ``key`` is empty."""
+        headers = {"Content-Type": "application/json"}
+        if key:
+            headers["Idempotency-Key"] = key
         return await self._request_in_thread("POST", path, json.dumps(body), headers, timeout_s)
 
     async def get(self, path: str, timeout_s: float) -> Answer:
         return await self._request_in_thread("GET", path, None, {}, timeout_s)
 
-    async def _request_in_thread(self, *request: Any) -> Answer:
+    async def _request_in_thread(self, *arguments: Any) -> Answer:
         answer = await asyncio.get_running_loop().run_in_executor(
-            self._threads, self._request_blocking, *request
+            self._threads, self._request_blocking, *arguments
         )
         self.answers[answer.status] += 1
         return answer
@@ -62,18 +70,18 @@ class RestClient:
         self, method: str, path: str, body: str | None, headers: Mapping[str, str], timeout_s: float
     ) -> Answer:
         connection = HTTPConnection(HOST, self._site.port, timeout=timeout_s)
-        sent = False
+        was_connected = False
         try:
             connection.connect()
-            sent = True
+            was_connected = True
             connection.request(method, path, body, {"Authorization": f"Token {self._site.token}", **headers})
             response = connection.getresponse()
-            document = json.loads(response.read())
+            response_body = json.loads(response.read())
         except (OSError, HTTPException, ValueError):
             # Only a failure to connect proves that the site did not receive the request.
-            return Answer(0, sent=sent)
+            return Answer(NO_RESPONSE, sent=was_connected)
         finally:
             connection.close()
         location = response.getheader("Location", "")
-        wait_s = float(response.getheader("Retry-After") or RETRY_AFTER_S)
-        return Answer(response.status, document, location, wait_s)
+        retry_after_s = float(response.getheader("Retry-After") or RETRY_AFTER_S)
+        return Answer(response.status, response_body, location, retry_after_s)

@@ -1,4 +1,11 @@
-"""Runs a bank under load and faults, and collects the history for the checker."""
+"""Runs a bank under load and faults, and collects the history for the checker.
+
+Three kinds of client run during the faults:
+
+* Load clients send random reads and transfers.
+* One probe per cluster sends transfers continuously, to measure how long the cluster is unavailable.
+* Payers make payments over REST, if the run includes the Django site.
+"""
 
 from __future__ import annotations
 
@@ -17,13 +24,14 @@ from consensus.supervisor.launcher import LocalBank
 from consensus.verification.checker.history import Event
 from consensus.verification.nemesis.faults import SITE_KINDS
 from consensus.verification.nemesis.outcome import Outage, Outcome, Period, RestCounters
-from consensus.verification.nemesis.payers import PAYERS, SHARED_ACCOUNTS, Payer, payers
+from consensus.verification.nemesis.payers import PAYER_COUNT, SHARED_ACCOUNTS, Payer, payers
 from consensus.verification.nemesis.probe import Probe
 from consensus.verification.nemesis.recorder import Recorder
 from consensus.verification.nemesis.rest_client import RestClient
 from consensus.verification.nemesis.schedule import CALM_S, LEADER_SHARE, SPAN_S, Schedule
 from consensus.verification.nemesis.site import SiteProcess
 
+# The names other than `break_bank` are re-exported from the `outcome` and `schedule` modules.
 __all__ = ["CALM_S", "LEADER_SHARE", "SPAN_S", "Outage", "Outcome", "Period", "RestCounters", "break_bank"]
 
 READ_SHARE: Final = 0.3
@@ -36,6 +44,7 @@ SETTLE_S: Final = 30.0
 READ_ATTEMPTS_MAX: Final = 10
 
 OnFault = Callable[[dict[str, Any]], None]
+"""Called with a report when a fault begins, and again when it ends."""
 
 
 async def break_bank(
@@ -47,41 +56,44 @@ async def break_bank(
     on_fault: OnFault,
     site: SiteProcess | None = None,
 ) -> Outcome:
-    """Run load and faults on a bank for ``duration_s``.
+    """Run load and faults on a bank for ``duration_s``, then let it recover and read all accounts.
 
-    Then let the bank recover, and read all accounts.
+    ``kinds`` are the kinds of fault to inject, and ``clients`` is the number of load clients.
 
     Raises:
-        TimeoutError, StartError: a node, a cluster or the site did not come back.
+        TimeoutError, StartError: a node, a cluster or the site did not recover from a fault.
     """
-    assert site is not None or not set(kinds) & set(SITE_KINDS), "there is no site to break"
+    if site is None:
+        assert set(kinds).isdisjoint(SITE_KINDS), "there is no site to break"
     run = _Run(bank, site, kinds, clients, seed, on_fault)
     try:
-        return await run.go(duration_s)
+        return await run.execute(duration_s)
     except ExceptionGroup as group:
         # One of many tasks failed, and the others were cancelled because of that.
-        raise _first_leaf(group) from group
+        raise _first_ungrouped_error(group) from group
 
 
-def _first_leaf(error: Exception) -> Exception:
+def _first_ungrouped_error(error: Exception) -> Exception:
     while isinstance(error, ExceptionGroup):
         error = error.exceptions[0]
     return error
 
 
 class _Run:
+    """The state of one call of :func:`break_bank`."""
+
     def __init__(
         self,
         bank: LocalBank,
         site: SiteProcess | None,
         kinds: tuple[str, ...],
-        clients: int,
+        client_count: int,
         seed: int,
         on_fault: OnFault,
     ) -> None:
         self._bank = bank
         self._site = site
-        self._clients = clients
+        self._client_count = client_count
         self._random = Random(seed)
         self._on_fault = on_fault
         self._stop = asyncio.Event()
@@ -89,7 +101,7 @@ class _Run:
         self._started_s = 0.0
         self._recorder: Recorder | None = None
 
-    async def go(self, duration_s: float) -> Outcome:
+    async def execute(self, duration_s: float) -> Outcome:
         bank = self._bank
         topology = bank.topology
         all_accounts = list(range(1, topology.accounts + 1))
@@ -101,22 +113,22 @@ class _Run:
                 client, dict.fromkeys(all_accounts, topology.initial_balance)
             )
             probes = [
-                Probe(c.id, recorder, (c.first_account, c.first_account + 1)) for c in topology.clusters
+                Probe(cluster.id, recorder, (cluster.first_account, cluster.first_account + 1))
+                for cluster in topology.clusters
             ]
             rest_payers: list[Payer] = []
             if self._site is not None:
-                rest = await stack.enter_async_context(RestClient(self._site, PAYERS))
+                rest = await stack.enter_async_context(RestClient(self._site, PAYER_COUNT))
                 rest_payers = payers(topology, rest, recorder, self._random)
-            shared = self._shared_accounts()
+            shared_accounts = self._shared_accounts()
             self._started_s = time.monotonic()
             schedule = Schedule(
                 bank, self._site, admin, probes, self._kinds, self._random, self._report_fault
             )
             async with asyncio.TaskGroup() as group:
-                for number in range(self._clients):
-                    group.create_task(
-                        self._send_load(recorder, shared, Random(f"{self._random.random()}/{number}"))
-                    )
+                for number in range(self._client_count):
+                    client_random = Random(f"{self._random.random()}/{number}")
+                    group.create_task(self._send_load(recorder, shared_accounts, client_random))
                 for probe in probes:
                     group.create_task(probe.run(self._stop))
                 for payer in rest_payers:
@@ -126,23 +138,28 @@ class _Run:
                 self._stop.set()
             await bank.wait_ready(SETTLE_S)
             for account in all_accounts:
-                await self._read(recorder, account)
-            conserved = await self._audit(recorder, admin)
+                await self._read_with_retries(recorder, account)
+            is_total_conserved = await self._audit(recorder, admin)
         gaps = {probe.cluster: probe.gaps for probe in probes}
-        paid = _rest_counters(rest_payers, rest) if rest_payers else RestCounters()
-        return Outcome(recorder.events, schedule.faults, gaps, conserved, schedule.outages, paid)
+        rest_counters = _sum_rest_counters(rest_payers, rest) if rest_payers else RestCounters()
+        return Outcome(
+            recorder.events, schedule.faults, gaps, is_total_conserved, schedule.outages, rest_counters
+        )
 
     def _shared_accounts(self) -> list[AccountId]:
-        """Accounts that are reserved for neither probes nor REST clients."""
+        """The accounts that the load clients share: all except those of the probes and the payers."""
         accounts: list[AccountId] = []
         for cluster in self._bank.topology.clusters:
-            first = cluster.first_account + 2  # the probe has the first two accounts
-            last = cluster.last_account if self._site is None else cluster.first_account + SHARED_ACCOUNTS - 1
-            accounts += range(first, last + 1)
+            first_account = cluster.first_account + 2  # the probe has the first two accounts
+            if self._site is None:
+                last_account = cluster.last_account
+            else:
+                last_account = cluster.first_account + SHARED_ACCOUNTS - 1  # the payers have the rest
+            accounts += range(first_account, last_account + 1)
         return accounts
 
-    async def _read(self, recorder: Recorder, account: AccountId) -> None:
-        """Read an account, retrying on failure; the client library waits for leaders itself."""
+    async def _read_with_retries(self, recorder: Recorder, account: AccountId) -> None:
+        """Read an account. Retries need no pause, because the client library itself waits for a leader."""
         async with asyncio.timeout(SETTLE_S):
             for _ in range(READ_ATTEMPTS_MAX):
                 if await recorder.read([account]):
@@ -167,29 +184,36 @@ class _Run:
     async def _audit(self, recorder: Recorder, admin: AdminClient) -> bool:
         """Sum all balances in a consistent snapshot, and return whether the total is right.
 
-        A snapshot that fails, as it may during an election, returns False but is not recorded as a violation.
+        The snapshot may fail, for example during an election. The result is then False, but the history
+        records only a failed audit, which is not a violation.
         """
         topology = self._bank.topology
-        name = f"audit-{len(recorder.events)}"
-        recorder.events.append(Event(name, "invoke", "audit", name, time.monotonic_ns()))
+        audit_id = f"audit-{len(recorder.events)}"
+        recorder.events.append(Event(audit_id, "invoke", "audit", audit_id, time.monotonic_ns()))
         try:
-            cut = await take_cut(topology, admin.ask_one, lambda cluster: cluster.members, accounts=False)
+            snapshot = await take_cut(
+                topology, admin.ask_one, lambda cluster: cluster.members, accounts=False
+            )
         except CutError as error:
-            recorder.events.append(Event(name, "fail", "audit", name, time.monotonic_ns(), reason=str(error)))
+            recorder.events.append(
+                Event(audit_id, "fail", "audit", audit_id, time.monotonic_ns(), reason=str(error))
+            )
             return False
-        recorder.events.append(Event(name, "ok", "audit", name, time.monotonic_ns(), total=cut.total))
-        return cut.total == topology.accounts * topology.initial_balance
+        recorder.events.append(
+            Event(audit_id, "ok", "audit", audit_id, time.monotonic_ns(), total=snapshot.total)
+        )
+        return snapshot.total == topology.accounts * topology.initial_balance
 
     # --- faults ------------------------------------------------------------------------
 
-    def _report_fault(self, kind: str, what: str, node: NodeId, phase: str) -> None:
+    def _report_fault(self, kind: str, description: str, node: NodeId, phase: str) -> None:
         at_s = round(time.monotonic() - self._started_s, 2)
-        operations = self._recorder.operations if self._recorder is not None else 0
-        fault = {"at_s": at_s, "kind": kind, "what": what, "node": node, "phase": phase}
-        self._on_fault({**fault, "operations": operations})
+        operation_count = self._recorder.operations if self._recorder is not None else 0
+        report = {"at_s": at_s, "kind": kind, "what": description, "node": node, "phase": phase}
+        self._on_fault({**report, "operations": operation_count})
 
 
-def _rest_counters(rest_payers: list[Payer], rest: RestClient) -> RestCounters:
+def _sum_rest_counters(rest_payers: list[Payer], rest: RestClient) -> RestCounters:
     return RestCounters(
         payments=sum(payer.payments for payer in rest_payers),
         repeated=sum(payer.repeated for payer in rest_payers),

@@ -1,10 +1,12 @@
-"""Schedules the faults of a run.
+"""Decides when and where faults are injected during a run of ``manage.py verify``.
 
 Each cluster has its own sequence of faults, and so do the site and the network.
 
-At most a minority of a cluster is under a fault at any time, and the cluster's next fault begins only after
-the previous target has rejoined. So every cluster keeps a healthy majority, and the bank must stay available.
-Only a network cut may leave a cluster without a majority; the cluster gets no other fault during the cut.
+A node fault hits one node of a cluster, and the cluster's next fault begins only after that node has
+rejoined. So every cluster keeps a healthy majority, and the bank must stay available.
+
+The exception is a network cut, which may leave a cluster without a majority. The cluster gets no other fault
+during the cut.
 """
 
 from __future__ import annotations
@@ -42,20 +44,21 @@ CALM_S: Final = (0.2, 0.8)
 """The shortest and longest pause after a node has rejoined, before the next fault in its cluster."""
 LEADER_SHARE: Final = 0.4
 """Probability that a node's fault is aimed at the leader."""
-SITE_SPAN_S: Final = (0.5, 4.0)
-SITE_CALM_S: Final = (1.0, 6.0)
-"""The range of the pause between two faults of the site, long enough for clients to use it."""
-DATABASE_SPANS_S: Final = (1.0, 4.0, 13.0)
-"""The lengths of database faults. The last one exceeds the site's timeout for a lock."""
-NETWORK_SPAN_S: Final = (2.0, 8.0)
-NETWORK_CALM_S: Final = (2.0, 6.0)
+SITE_FAULT_RANGE_S: Final = (0.5, 4.0)
+SITE_PAUSE_RANGE_S: Final = (1.0, 6.0)
+"""The shortest and longest pause between two faults of the site. Clients need that time to use the site."""
+DATABASE_FAULT_DURATIONS_S: Final = (1.0, 4.0, 13.0)
+"""The possible durations of a database fault. The longest exceeds the site's timeout for a database lock."""
+NETWORK_FAULT_RANGE_S: Final = (2.0, 8.0)
+NETWORK_PAUSE_RANGE_S: Final = (2.0, 6.0)
+_NO_NODE: Final = 0
 
 OnFault = Callable[[str, str, NodeId, str], None]
-"""Called with kind, description, node and ``begin`` or ``end`` of each fault."""
+"""Called as ``on_fault(kind, description, node, phase)``, where the phase is "begin" or "end"."""
 
 
 class ShuffledCycle:
-    """Returns all values in random order, then reshuffles, so that all are equally frequent."""
+    """An endless sequence of the values, reshuffled after each round, so that all are equally frequent."""
 
     def __init__(self, values: Sequence[Any], random: Random) -> None:
         self._values = values
@@ -69,7 +72,14 @@ class ShuffledCycle:
 
 
 class Schedule:
-    """Injects the faults of one run. ``faults`` and ``outages`` list those that have ended, oldest first."""
+    """Injects the faults of one run.
+
+    ``faults`` lists the faults that have ended, oldest first. ``outages`` lists the times during which a
+    network cut left clusters without a majority.
+
+    ``probes`` are clients that send transfers continuously, one for each cluster. They show when a cluster
+    commits again after a network cut.
+    """
 
     def __init__(
         self,
@@ -100,13 +110,13 @@ class Schedule:
         """Cause faults for ``duration_s``; returns when the last one is over.
 
         Raises:
-            TimeoutError, StartError: a node, or the site, did not come back.
+            TimeoutError, StartError: a node or the site did not recover from a fault.
         """
         async with asyncio.TaskGroup() as group:
             if any(kind in NODE_KINDS for kind in self._kinds):
                 for cluster in self._topology.clusters:
                     if len(cluster.members) >= 3:  # a smaller cluster has no node to spare
-                        group.create_task(self._break_nodes(cluster))
+                        group.create_task(self._break_nodes_repeatedly(cluster))
             if self._site is not None and any(kind in SITE_KINDS for kind in self._kinds):
                 group.create_task(self._break_site(self._site))
             if NETWORK in self._kinds:
@@ -114,26 +124,27 @@ class Schedule:
             await asyncio.sleep(duration_s)
             self._stop.set()
 
-    async def _sleep(self, seconds: float) -> None:
-        """Sleep, or return earlier when the run ends."""
+    async def _sleep_unless_stopped(self, seconds: float) -> None:
+        """Sleep for ``seconds``, or until the run ends if that is sooner."""
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(self._stop.wait(), seconds)
 
     # --- nodes -------------------------------------------------------------------------
 
-    async def _break_nodes(self, cluster: Cluster) -> None:
+    async def _break_nodes_repeatedly(self, cluster: Cluster) -> None:
         while not self._stop.is_set():
-            await self._sleep(self._random.uniform(*CALM_S))
+            await self._sleep_unless_stopped(self._random.uniform(*CALM_S))
             async with self._fault_locks[cluster.id]:
                 if self._stop.is_set():
                     return
-                leader = leaders_in(await self._admin.statuses(cluster.members)).get(cluster.id, 0)
+                statuses = await self._admin.statuses(cluster.members)
+                leader = leaders_in(statuses).get(cluster.id, _NO_NODE)
                 followers = [member for member in cluster.members if member != leader]
-                targets_leader = bool(leader) and self._random.random() < LEADER_SHARE
+                targets_leader = leader != _NO_NODE and self._random.random() < LEADER_SHARE
                 node = leader if targets_leader else self._random.choice(followers)
-                await self._break_node(cluster, node, targets_leader)
+                await self._break_one_node(cluster, node, targets_leader)
 
-    async def _break_node(self, cluster: Cluster, node: NodeId, is_leader: bool) -> None:
+    async def _break_one_node(self, cluster: Cluster, node: NodeId, is_leader: bool) -> None:
         kind, span_s = self._node_kinds.next(), self._random.uniform(*SPAN_S)
         begin_s = time.monotonic()
         try:
@@ -147,87 +158,92 @@ class Schedule:
         await self._injector.back(node)
         self._record_end(injected, cluster.id, is_leader, begin_s)
 
-    def _record_end(self, injected: Injected, cluster: int, is_leader: bool, begin_s: float) -> None:
-        kind, what, node, _ = injected
-        self._on_fault(kind, what, node, "end")
-        self.faults.append(Period(kind, what, cluster, node, is_leader, begin_s, time.monotonic()))
+    def _record_end(self, injected: Injected, cluster_id: int, is_leader: bool, begin_s: float) -> None:
+        kind, description, node = injected.kind, injected.what, injected.node
+        self._on_fault(kind, description, node, "end")
+        self.faults.append(Period(kind, description, cluster_id, node, is_leader, begin_s, time.monotonic()))
 
     # --- the site ----------------------------------------------------------------------
 
     async def _break_site(self, site: SiteProcess) -> None:
         site_kinds = ShuffledCycle([kind for kind in self._kinds if kind in SITE_KINDS], self._random)
-        spans = ShuffledCycle(DATABASE_SPANS_S, self._random)
+        database_spans = ShuffledCycle(DATABASE_FAULT_DURATIONS_S, self._random)
         while not self._stop.is_set():
-            await self._sleep(self._random.uniform(*SITE_CALM_S))
+            await self._sleep_unless_stopped(self._random.uniform(*SITE_PAUSE_RANGE_S))
             if self._stop.is_set():
                 return
             kind, begin_s = site_kinds.next(), time.monotonic()
             try:
                 injected = await site.inject(kind, self._random)
             except sqlite3.OperationalError:
-                # The site holds the lock at the moment; try again later.
+                # The fault needs the database's write lock, but the site holds it. Try again later.
                 continue
-            self._on_fault(kind, injected.what, 0, "begin")
-            await self._sleep(spans.next() if kind == DATABASE else self._random.uniform(*SITE_SPAN_S))
+            self._on_fault(kind, injected.what, _NO_NODE, "begin")
+            span_s = database_spans.next() if kind == DATABASE else self._random.uniform(*SITE_FAULT_RANGE_S)
+            await self._sleep_unless_stopped(span_s)
             await injected.undo()
             await site.wait_until_healthy()
-            self._record_end(injected, EVERYWHERE, False, begin_s)
+            self._record_end(injected, EVERYWHERE, is_leader=False, begin_s=begin_s)
 
     # --- the network -------------------------------------------------------------------
 
     async def _break_network(self) -> None:
         """Repeatedly drop the packets of the whole bank, of one cluster, or of one node."""
         scopes = ShuffledCycle(("everything", "cluster", "node"), self._random)
-        await self._sleep(self._random.uniform(*CALM_S))
+        await self._sleep_unless_stopped(self._random.uniform(*CALM_S))
         while not self._stop.is_set():
             scope = scopes.next()
-            affected = list(self._topology.clusters)
+            affected_clusters = list(self._topology.clusters)
             if scope != "everything":
-                affected = [self._random.choice(affected)]
+                affected_clusters = [self._random.choice(affected_clusters)]
             async with contextlib.AsyncExitStack() as locks:
-                for cluster in affected:
+                for cluster in affected_clusters:
                     await locks.enter_async_context(self._fault_locks[cluster.id])
                 if not self._stop.is_set():
-                    await self._cut(scope, affected)
-            await self._sleep(self._random.uniform(*NETWORK_CALM_S))
+                    await self._cut_network(scope, affected_clusters)
+            await self._sleep_unless_stopped(self._random.uniform(*NETWORK_PAUSE_RANGE_S))
 
-    async def _cut(self, scope: str, affected: list[Cluster]) -> None:
-        cluster, node, ports, what = EVERYWHERE, 0, None, "every packet is dropped"
+    async def _cut_network(self, scope: str, affected_clusters: list[Cluster]) -> None:
+        """Drop the packets of ``scope`` for a while, then wait until the affected clusters have recovered."""
+        # These values apply to the scope "everything".
+        cluster_id, node, ports, description = EVERYWHERE, _NO_NODE, None, "every packet is dropped"
         if scope == "cluster":
-            cluster = affected[0].id
-            ports = [member.port for member in affected[0].nodes]
-            what = f"packets from and to the ports of cluster {cluster} are dropped"
+            cluster_id = affected_clusters[0].id
+            ports = [member.port for member in affected_clusters[0].nodes]
+            description = f"packets from and to the ports of cluster {cluster_id} are dropped"
         elif scope == "node":
-            cluster, node = affected[0].id, self._random.choice(affected[0].members)
+            cluster_id, node = affected_clusters[0].id, self._random.choice(affected_clusters[0].members)
             ports = [self._topology.nodes[node].port]
-            what = f"packets from and to the port of n{node} are dropped"
+            description = f"packets from and to the port of n{node} are dropped"
         begin_s = time.monotonic()
         await asyncio.to_thread(network.drop, ports)
-        self._on_fault(NETWORK, what, node, "begin")
+        self._on_fault(NETWORK, description, node, "begin")
         try:
-            await self._sleep(self._random.uniform(*NETWORK_SPAN_S))
+            await self._sleep_unless_stopped(self._random.uniform(*NETWORK_FAULT_RANGE_S))
         finally:
             network.restore()
         end_s = time.monotonic()
+        affected_ids = [cluster.id for cluster in affected_clusters]
         if scope != "node":
-            self.outages.append(Outage(tuple(target.id for target in affected), begin_s, end_s))
-        await self._wait_for_commits([target.id for target in affected], end_s)
-        for target in affected:
-            for member in target.members:
-                await self._injector.back(member)  # wait until it has rejoined
-        self._record_end(Injected(NETWORK, what, node, _nothing), cluster, False, begin_s)
+            self.outages.append(Outage(tuple(affected_ids), begin_s, end_s))
+        await self._wait_for_commits(affected_ids, end_s)
+        for cluster in affected_clusters:
+            for member in cluster.members:
+                await self._injector.back(member)
+        injected = Injected(NETWORK, description, node, undo=_undo_nothing)
+        self._record_end(injected, cluster_id, is_leader=False, begin_s=begin_s)
 
     async def _wait_for_commits(self, clusters: list[int], since_s: float) -> None:
         """Wait until each cluster has a commit after ``since_s``, for at most ``REJOIN_TIMEOUT_S``.
 
-        A timeout is not an error here: the time without commits is checked after the run.
+        A timeout is not an error here. How long each cluster went without commits is checked after the run.
         """
-        until_s = since_s + REJOIN_TIMEOUT_S
-        while any(self._probes[cluster].last_s <= since_s for cluster in clusters):
-            if time.monotonic() > until_s:
+        deadline_s = since_s + REJOIN_TIMEOUT_S
+        while any(self._probes[cluster].last_commit_s <= since_s for cluster in clusters):
+            if time.monotonic() > deadline_s:
                 return
             await asyncio.sleep(0.02)
 
 
-async def _nothing() -> None:
+async def _undo_nothing() -> None:
     """Do nothing: the network is already restored."""

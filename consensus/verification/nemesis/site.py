@@ -1,4 +1,4 @@
-"""Runs the site of a temporary bank as a process, and injects faults into the process and its database."""
+"""Runs the Django site of a temporary bank, and injects faults into the site's process and database."""
 
 from __future__ import annotations
 
@@ -9,35 +9,39 @@ import resource
 import sqlite3
 import sys
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from http.client import HTTPConnection, HTTPException
 from random import Random
 from typing import Final
 
 from consensus.supervisor.launcher import PROJECT, SECRET_VARIABLE, LocalBank, StartError
 from consensus.supervisor.process import Child
-from consensus.verification.nemesis.faults import DATABASE, SITE, Injected
+from consensus.verification.nemesis.faults import DATABASE, SITE, Injected, Undo
 
 HOST: Final = "127.0.0.1"
 HEALTH_PATH: Final = "/api/health/live/"
 START_TIMEOUT_S: Final = 120.0
-"""Longest wait for the site to answer; a busy machine takes half a minute to import it."""
+"""Longest wait for the site to answer; on a busy machine, its imports alone take half a minute."""
 STOP_TIMEOUT_S: Final = 5.0
+# The descriptions of the four faults. `SiteProcess.inject` also uses them as keys.
 KILLED, PAUSED = "SIGKILL of the site", "SIGSTOP of the site"
-LOCKED, FULL = "the site's database is locked", "the site cannot write to its disk"
-DATABASE_FAULTS: Final = (LOCKED, FULL) if hasattr(resource, "prlimit") else (LOCKED,)
-KILL_SHARE: Final = 0.4
-"""Share of database faults that end with killing the site."""
+LOCKED, DISK_FULL = "the site's database is locked", "the site cannot write to its disk"
+# Simulating a full disk needs prlimit(2), which only Linux has.
+DATABASE_FAULTS: Final = (LOCKED, DISK_FULL) if hasattr(resource, "prlimit") else (LOCKED,)
+KILL_PROBABILITY: Final = 0.4
+"""Probability that the site is killed just before a database fault is undone."""
 _SETTINGS_PREFIX: Final = "PAXOS_BANK_"
 _POLL_S: Final = 0.1
 _HEALTH_TIMEOUT_S: Final = 5.0
 _LOCK_TIMEOUT_S: Final = 20.0
 
-Undo = Callable[[], Awaitable[None]]
-
 
 def environment_of(bank: LocalBank, inherited: Mapping[str, str]) -> dict[str, str]:
-    """The environment of ``bank``'s site, without the settings of other banks in ``inherited``."""
+    """The environment variables for the site of ``bank``.
+
+    They are based on ``inherited``, whose ``PAXOS_BANK_*`` variables are dropped because they may describe
+    another bank.
+    """
     return {
         **{name: value for name, value in inherited.items() if not name.startswith(_SETTINGS_PREFIX)},
         "DJANGO_SETTINGS_MODULE": "bankweb.settings.local",
@@ -105,27 +109,29 @@ class SiteProcess:
     async def inject(self, kind: str, random: Random) -> Injected:
         """Inject a fault; ``kind`` is ``site`` or ``database``.
 
-        After undoing it, call :meth:`wait_until_healthy`.
+        After undoing the fault, call :meth:`wait_until_healthy`.
 
         Raises:
             OSError, sqlite3.Error: the fault cannot be injected.
         """
         assert kind in (SITE, DATABASE)
-        what = random.choice((KILLED, PAUSED) if kind == SITE else DATABASE_FAULTS)
-        injectors = {KILLED: self._kill, PAUSED: self._pause, LOCKED: self._lock, FULL: self._fill_disk}
-        undo = await injectors[what]()
-        if kind == DATABASE and random.random() < KILL_SHARE:
-            return Injected(
-                kind, f"{what}, and the site is killed during the fault", 0, self._with_kill(undo)
-            )
-        return Injected(kind, what, 0, undo)
+        description = random.choice((KILLED, PAUSED) if kind == SITE else DATABASE_FAULTS)
+        injectors = {KILLED: self._kill, PAUSED: self._pause, LOCKED: self._lock, DISK_FULL: self._fill_disk}
+        undo = await injectors[description]()
+        if kind == DATABASE and random.random() < KILL_PROBABILITY:
+            description += ", and the site is killed during the fault"
+            undo = self._add_kill_to_undo(undo)
+        return Injected(kind, description, node=0, undo=undo)
 
-    def _with_kill(self, heal: Undo) -> Undo:
-        """Return an undo that kills the site before it heals the database, so unsaved answers are lost."""
+    def _add_kill_to_undo(self, repair_database: Undo) -> Undo:
+        """Return an undo function that kills the site, repairs the database, and restarts the site.
+
+        Killing comes first, so that the site loses the answers that it could not save during the fault.
+        """
 
         async def undo() -> None:
             self._child.kill()
-            await heal()
+            await repair_database()
             self._child.spawn()
 
         return undo
@@ -168,14 +174,15 @@ class SiteProcess:
         return connection
 
     async def _fill_disk(self) -> Undo:
-        """Limit the size of files to 0, so that each write of the site fails as on a full disk."""
+        """Set the site's limit on file sizes to 0, so that each of its writes fails as on a full disk."""
         pid = self._child.pid
         assert pid is not None, "the site is running, because its previous fault has been undone"
-        soft, hard = resource.prlimit(pid, resource.RLIMIT_FSIZE)
-        resource.prlimit(pid, resource.RLIMIT_FSIZE, (0, hard))
+        soft_limit, hard_limit = resource.prlimit(pid, resource.RLIMIT_FSIZE)
+        resource.prlimit(pid, resource.RLIMIT_FSIZE, (0, hard_limit))
 
         async def undo() -> None:
-            with contextlib.suppress(ProcessLookupError):  # it exited, which ``wait_until_healthy`` reports
-                resource.prlimit(pid, resource.RLIMIT_FSIZE, (soft, hard))
+            # If the site has exited, `wait_until_healthy` reports that.
+            with contextlib.suppress(ProcessLookupError):
+                resource.prlimit(pid, resource.RLIMIT_FSIZE, (soft_limit, hard_limit))
 
         return undo
