@@ -244,12 +244,12 @@ class Bank(ModelState):
                 self._decide_as_coordinator(decision, changed_accounts)
         elif isinstance(entry, PartDecide):
             self._advance_finished_below(entry.coordinator, entry.finished_below)
-            for decision in entry.rows:
+            for part_decision in entry.rows:
                 self._decide_as_participant(
                     entry.coordinator,
-                    TxId(decision.session, decision.number),
-                    decision.attempt_slot,
-                    decision.commit,
+                    TxId(part_decision.session, part_decision.number),
+                    part_decision.attempt_slot,
+                    part_decision.commit,
                     changed_accounts,
                 )
         elif isinstance(entry, Finish):

@@ -25,7 +25,7 @@ import msgspec
 import setproctitle
 import uvloop  # noqa: F401  (imported in advance for the nodes)
 
-from consensus.node_program import __main__ as node_program
+from consensus.node import __main__ as node_program
 from consensus.supervisor.forking import ANSWER
 from consensus.supervisor.process_lifetime import end_with, keep_exit_statuses
 
