@@ -51,7 +51,7 @@ from bankweb.observatory.consumers import LiveConsumer
 from bankweb.observatory.live import live_feed
 from bankweb.orchestration.clocks import clocks
 from bankweb.orchestration.consumers import WorkerConsumer
-from bankweb.orchestration.startup import at_first_worker
+from bankweb.orchestration.startup import run_at_first_connection
 from bankweb.redistribution import owners
 from bankweb.redistribution.partitions import partitions
 from bankweb.redistribution.partitions import records as partition_records
@@ -109,14 +109,14 @@ class Handler(ASGIHandler):
 def _is_api_call_with_token(scope: Scope) -> bool:
     """Whether an ASGI scope is a REST request with a token.
 
-    :func:`bankweb.middleware.is_program` makes the same check on a Django request.
+    :func:`bankweb.middleware.is_token_request` makes the same check on a Django request.
     """
     return scope["path"].startswith("/api/") and any(
         name == b"authorization" and value.startswith(b"Token ") for name, value in scope["headers"]
     )
 
 
-class Nowhere(AsyncWebsocketConsumer):
+class UnknownPathConsumer(AsyncWebsocketConsumer):
     """Closes websockets opened on an unknown path."""
 
     async def connect(self) -> None:
@@ -202,17 +202,17 @@ redistributions().start()
 runs.runs().restore()
 
 # These functions run when the first node (a "worker") connects.
-at_first_worker(lazy_imports.preload_packages)
-at_first_worker(_tune_garbage_collector)
-at_first_worker(trigger().begin)
-at_first_worker(benchmark_records.fail_unfinished)
-at_first_worker(lab_records.fail_unfinished)
-at_first_worker(partition_records.fail_unfinished)
-at_first_worker(live_feed().record)
-at_first_worker(clocks().begin)
-at_first_worker(ambient().begin)
+run_at_first_connection(lazy_imports.preload_packages)
+run_at_first_connection(_tune_garbage_collector)
+run_at_first_connection(trigger().start_if_enabled)
+run_at_first_connection(benchmark_records.fail_unfinished)
+run_at_first_connection(lab_records.fail_unfinished)
+run_at_first_connection(partition_records.fail_unfinished)
+run_at_first_connection(live_feed().record)
+run_at_first_connection(clocks().begin)
+run_at_first_connection(ambient().begin)
 # Find out the outcomes of transactions that were still unknown when the site last stopped.
-at_first_worker(resolver.resolve_inherited)
+run_at_first_connection(resolver.resolve_inherited)
 
 _close_with_daphne()
 _adapt_daphne()
@@ -220,7 +220,7 @@ _adapt_daphne()
 SOCKETS: Final = [
     path("ws/worker/", open_to_all(WorkerConsumer.as_asgi())),  # the consumer checks the nodes' secret
     path("ws/live/", open_to_viewers(Paced(LiveConsumer.as_asgi()))),
-    re_path(r"", open_to_all(Nowhere.as_asgi())),
+    re_path(r"", open_to_all(UnknownPathConsumer.as_asgi())),
 ]
 
 application = ProtocolTypeRouter(

@@ -36,7 +36,7 @@ _UNREACHABLE: Final = "it cannot be reached; start it, or wait until the network
 _UNKNOWN_REASON: Final = "the site's log says why"
 
 
-def described(error: BaseException) -> str:
+def describe_database_error(error: BaseException) -> str:
     """The reason for a failure and its remedy, as a clause in which "it" is the database.
 
     The driver's error is at the end of the ``__cause__`` chain of ``error``.

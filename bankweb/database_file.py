@@ -17,7 +17,7 @@ _thread_state = threading.local()
 """Its attribute ``file_id`` is the device and inode of the file that the thread's connection has opened."""
 
 
-def follow() -> None:
+def reconnect_if_stale() -> None:
     """Reconnect this thread if the database file has been replaced or the database server has restarted.
 
     Raises:
@@ -35,7 +35,7 @@ def follow() -> None:
         stat = os.stat(database.settings_dict["NAME"])
     except OSError as error:
         database.close()
-        # Imitate the error of the driver, so that ``database_errors.described`` finds the remedy.
+        # Imitate the error of the driver, so that ``database_errors.describe_database_error`` finds the remedy.
         cause = sqlite3.OperationalError(str(error))
         cause.sqlite_errorname = "SQLITE_CANTOPEN"
         raise OperationalError("the database's file is gone") from cause

@@ -26,7 +26,7 @@ CONFIRM_TIMEOUT_S: Final = 15.0
 """Maximum time in seconds that a response waits for the database to confirm a write."""
 
 
-async def stored(write: Awaitable[Any], is_there: Callable[[], bool]) -> None:
+async def write_and_confirm(write: Awaitable[Any], is_there: Callable[[], bool]) -> None:
     """Await ``write``. If it reports an error, find out whether the decision was stored anyway.
 
     ``is_there`` is a query that returns whether the database has the decision. It is repeated until the
@@ -61,7 +61,7 @@ async def write_until_stored(write: Callable[[], Awaitable[Any]]) -> None:
             return
 
 
-async def decided(work: Coroutine[Any, Any, T]) -> T:
+async def carry_out_decision(work: Coroutine[Any, Any, T]) -> T:
     """Run ``work``, which stores a decision and then acts on it, and return its result.
 
     If ``work`` takes longer than :data:`CONFIRM_TIMEOUT_S`, this function raises, and ``work`` continues in

@@ -18,9 +18,9 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.views.decorators.csrf import requires_csrf_token
 
-from bankweb.database_errors import described
-from bankweb.identity.gate import is_api, page_of
-from bankweb.ledger.unsent import form_of, is_transfer, resume_url
+from bankweb.database_errors import describe_database_error
+from bankweb.identity.gate import is_api, originating_page_url
+from bankweb.ledger.unsent import form_with_values, is_transfer, resume_url
 from bankweb.rest.problems import KINDS, RETRY_AFTER_S, Problem, to_response
 from bankweb.store import StoreError
 
@@ -64,7 +64,9 @@ def internal(request: HttpRequest) -> HttpResponse:
     error = sys.exception()
     if isinstance(error, DatabaseError | StoreError):
         _log.error("%s %s: the site's database: %s", request.method, request.path, error)
-        response = _error_response(request, "unavailable", f"The site's database failed: {described(error)}.")
+        response = _error_response(
+            request, "unavailable", f"The site's database failed: {describe_database_error(error)}."
+        )
         response["Retry-After"] = str(RETRY_AFTER_S)
         response._has_been_logged = True  # stops Django from logging a traceback
         return response
@@ -80,9 +82,9 @@ def csrf_failure(request: HttpRequest, reason: str = "") -> HttpResponse:
     if getattr(request, "actor", "") and is_transfer(request):
         if request.headers.get("HX-Request"):
             return HttpResponse(status=403, headers={"HX-Redirect": resume_url(request)})
-        return render(request, "unsent.html", {"form": form_of(request.POST)}, status=403)
+        return render(request, "unsent.html", {"form": form_with_values(request.POST)}, status=403)
     detail = (
         "The form is older than your session, as after signing in again in another tab. Nothing was done;"
         f" go back to the form and send it again ({reason.rstrip('.')})."
     )
-    return _error_response(request, "forbidden", detail, page_of(request))
+    return _error_response(request, "forbidden", detail, originating_page_url(request))

@@ -31,7 +31,7 @@ from bankweb.rest.body_limit import exceeded_limit, refusal
 Handler = Callable[[HttpRequest], Awaitable[HttpResponse]]
 
 
-def is_program(request: HttpRequest) -> bool:
+def is_token_request(request: HttpRequest) -> bool:
     """Whether this is a REST request with a token (valid or not). Such a request needs no cookies."""
     authorization = request.META.get("HTTP_AUTHORIZATION", "")
     return request.path_info.startswith("/api/") and authorization.startswith("Token ")
@@ -45,7 +45,7 @@ class Inline:
     get_response: Handler
 
     async def __acall__(self, request: HttpRequest) -> Any:
-        if self.browsers_only and is_program(request):
+        if self.browsers_only and is_token_request(request):
             return await self.get_response(request)
         request_hook = getattr(self, "process_request", None)
         response_hook = getattr(self, "process_response", None)
@@ -62,7 +62,7 @@ class Sessions(Inline, SessionMiddleware):
     """
 
     async def __acall__(self, request: HttpRequest) -> Any:
-        if is_program(request):
+        if is_token_request(request):
             return await self.get_response(request)
         self.process_request(request)
         response = await self.get_response(request)

@@ -18,7 +18,7 @@ from typing import Any, Final, TypeVar
 from django.db import Error, InterfaceError, OperationalError, connection, transaction
 
 from bankweb import database_file
-from bankweb.database_errors import described
+from bankweb.database_errors import describe_database_error
 
 _log = logging.getLogger(__name__)
 
@@ -123,7 +123,7 @@ class Writer:
 
     def _commit(self, group: list[_Write]) -> None:
         try:
-            database_file.follow()  # reconnects if the database was replaced or restarted
+            database_file.reconnect_if_stale()  # reconnects if the database was replaced or restarted
             results = _apply(group)
         except Exception as error:
             connection.close_if_unusable_or_obsolete()
@@ -149,7 +149,7 @@ class Writer:
 def _to_store_error(error: Exception) -> StoreError:
     message = f"the site could not write: {type(error).__name__}"
     if isinstance(error, Error):
-        message = f"the site's database does not accept writes: {described(error)}"
+        message = f"the site's database does not accept writes: {describe_database_error(error)}"
     failure = StoreError(message)
     failure.__cause__ = error
     return failure
@@ -203,13 +203,13 @@ def _reader() -> ThreadPoolExecutor:
 
 async def read(query: Callable[..., Result], *args: Any) -> Result:
     """Run a function that reads the database, on the reader's thread and connection."""
-    return await asyncio.get_running_loop().run_in_executor(_reader(), _ask, query, *args)
+    return await asyncio.get_running_loop().run_in_executor(_reader(), _run_query, query, *args)
 
 
-def _ask(query: Callable[..., Result], *args: Any) -> Result:
+def _run_query(query: Callable[..., Result], *args: Any) -> Result:
     """The part of :func:`read` that runs on the reader's thread."""
     try:
-        database_file.follow()
+        database_file.reconnect_if_stale()
         return query(*args)
     except Error:
         connection.close_if_unusable_or_obsolete()

@@ -1,6 +1,6 @@
 """Reads files written by spreadsheets and Windows programs, with their encodings, separators and numbers.
 
-Small files of any kind are read through :func:`decoded`, large ones through :mod:`consensus.text_files`.
+Small files of any kind are read through :func:`decode_file`, large ones through :mod:`consensus.text_files`.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class NoTextError(ValueError):
     """A file is not text; the message says what it is, as in "is a PDF"."""
 
 
-def decoded(data: bytes) -> str:
+def decode_file(data: bytes) -> str:
     """The text of a whole file, with all line endings converted to line feeds.
 
     Bytes that are not UTF-8 are read as Windows-1252, which older programs in Western Europe write.
@@ -57,7 +57,7 @@ def decoded(data: bytes) -> str:
         text = data.decode(encoding, error_handler)
     except UnicodeDecodeError as error:
         raise NoTextError(f"is not text, though it begins like {encoding.upper()}") from error
-    return printable(text).replace("\r\n", "\n").replace("\r", "\n")
+    return repair_legacy_encoding(text).replace("\r\n", "\n").replace("\r", "\n")
 
 
 def check_text(start: bytes) -> None:
@@ -74,7 +74,7 @@ def check_text(start: bytes) -> None:
         raise NoTextError("is not text")
 
 
-def printable(text: str) -> str:
+def repair_legacy_encoding(text: str) -> str:
     """Repair text that was decoded as UTF-8 with the error handler ``surrogateescape``.
 
     If some bytes were not valid UTF-8, the whole text is decoded again as Windows-1252.

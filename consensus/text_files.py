@@ -17,7 +17,7 @@ DECOMPRESSION_ERRORS: Final = (OSError, EOFError, zlib.error, lzma.LZMAError)
 """Errors raised when reading a compressed file that is damaged or incomplete."""
 
 
-def opened(path: str | Path) -> io.TextIOWrapper:
+def open_as_text(path: str | Path) -> io.TextIOWrapper:
     """Open a file as a text stream; see :func:`as_text`.
 
     Raises:
@@ -36,7 +36,7 @@ def as_text(file: IO[bytes]) -> io.TextIOWrapper:
     """A text stream over ``file``, compressed or not, with all line endings converted to line feeds.
 
     Bytes that are not UTF-8 become lone surrogates. That way, two different names in a legacy encoding
-    stay different, and the encoding need not be guessed. :func:`.spreadsheets.printable` turns the
+    stay different, and the encoding need not be guessed. :func:`.spreadsheets.repair_legacy_encoding` turns the
     surrogates into letters.
 
     Raises:

@@ -68,7 +68,7 @@ class BankApi:
             return json.loads(error.read())
 
 
-def prepare(bank: BankApi) -> dict[str, str]:
+def create_sample_resources(bank: BankApi) -> dict[str, str]:
     """Create a transaction, a redistribution and a recording, so that the fuzzer has ids that exist.
 
     Returns the ids as the environment variables that ``schemathesis.toml`` refers to.
@@ -122,7 +122,7 @@ def heal(bank: BankApi) -> str:
 
 
 @contextmanager
-def running(folder: Path) -> Iterator[BankApi]:
+def running_bank(folder: Path) -> Iterator[BankApi]:
     """Start a bank and its site in ``folder``, and save the OpenAPI document there as ``schema.json``."""
     # Redistribution plans come from a partitioner that Numba compiles on first use. Compile it now, so that
     # the first request for a plan does not have to wait.
@@ -151,7 +151,7 @@ def running(folder: Path) -> Iterator[BankApi]:
         process.wait()
 
 
-def everything(
+def fuzz_all_endpoints(
     bank: BankApi, folder: Path, examples: int, seed: int, light: bool, phases: str = "coverage,fuzzing"
 ) -> list[str]:
     """Run schemathesis on all three groups of endpoints, heal the bank, and return a line per problem.
@@ -159,7 +159,7 @@ def everything(
     If ``light`` is true, no long job starts, and schemathesis runs only the given ``phases``. The requests
     are then deterministic, and ``seed`` is not used.
     """
-    id_variables = prepare(bank)
+    id_variables = create_sample_resources(bank)
     common_options = ["--max-examples", str(examples)]
     long_job_options: list[str] = []
     if light:
@@ -188,8 +188,8 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--light", action="store_true", help="start no long jobs")
     options = parser.parse_args(arguments)
-    with tempfile.TemporaryDirectory(prefix="paxos-bank-fuzz-") as folder, running(Path(folder)) as bank:
-        problems = everything(bank, Path(folder), options.examples, options.seed, options.light)
+    with tempfile.TemporaryDirectory(prefix="paxos-bank-fuzz-") as folder, running_bank(Path(folder)) as bank:
+        problems = fuzz_all_endpoints(bank, Path(folder), options.examples, options.seed, options.light)
     for line in problems:
         print(f"fuzz: {line}")
     return 1 if problems else 0

@@ -66,7 +66,7 @@ Some glossary terms are left out, because the pages also use them as everyday wo
 """
 
 
-def terms(text: str) -> dict[str, str]:
+def parse_definitions(text: str) -> dict[str, str]:
     """Map each term in the glossary's tables to its definition.
 
     A row may list several terms. If semicolons split the definition into one part per term, each term gets
@@ -86,7 +86,7 @@ def terms(text: str) -> dict[str, str]:
     return definitions
 
 
-def document() -> str:
+def build_json() -> str:
     """The contents of glossary.json.
 
     Its key ``terms`` maps each term to its definition. Its key ``marked`` maps each word that triggers a
@@ -95,7 +95,7 @@ def document() -> str:
     Raises:
         KeyError: a term of ``TOOLTIP_WORDS`` is not in the glossary.
     """
-    definitions = terms(SOURCE.read_text(encoding="utf-8"))
+    definitions = parse_definitions(SOURCE.read_text(encoding="utf-8"))
     definition_by_term = {term: definitions[term] for term in TOOLTIP_WORDS}
     term_by_word = {word: term for term, words in TOOLTIP_WORDS.items() for word in words}
     contents = {"terms": definition_by_term, "marked": term_by_word}
@@ -103,7 +103,7 @@ def document() -> str:
 
 
 def main() -> int:
-    TARGET.write_text(document(), encoding="utf-8")
+    TARGET.write_text(build_json(), encoding="utf-8")
     print(TARGET)
     return 0
 

@@ -24,7 +24,7 @@ from bankweb.identity.action_log import actor_of
 from bankweb.rest import bodies
 from bankweb.rest.bodies import members, read_body
 from bankweb.rest.cursors import CURSOR, LIMIT, newest_page
-from bankweb.rest.fields import no_body, read_query
+from bankweb.rest.fields import read_query, require_empty_body
 from bankweb.rest.parsers import read_bytes
 from bankweb.rest.problems import Problem, brief, invalid
 from bankweb.rest.schema import documented
@@ -32,12 +32,12 @@ from bankweb.rest.views import BankView, answer
 from consensus.benchmark import csvfile, htmlfile
 from consensus.benchmark.distribution import ZIPF
 from consensus.benchmark.engines import COMMAND, COMMAND_LINE_ONLY, PAXOS, TITLES
-from consensus.benchmark.engines.missing import missing
+from consensus.benchmark.engines.missing import missing_engines
 from consensus.benchmark.generator import LoadError
-from consensus.benchmark.options import chosen
-from consensus.benchmark.parameters import BANK, BY_NAME, FILE, names
-from consensus.benchmark.ycsb import ANY
-from consensus.benchmark.ycsb_file import PropertyFile, parse_workload, refusal
+from consensus.benchmark.options import build_options
+from consensus.benchmark.parameters import BANK, BY_NAME, FILE, site_parameter_names
+from consensus.benchmark.ycsb import CONFIGURABLE_WORKLOAD
+from consensus.benchmark.ycsb_file import PropertyFile, parse_workload, unsupported_message
 
 _SETTINGS_IN_NAME_MAX: Final = 4
 """The maximum number of numeric parameters in the generated name of a run."""
@@ -60,18 +60,18 @@ def parameters_of(body: dict[str, Any]) -> dict[str, Any]:
         parameters["sweep"] = True
     if "transactions" in parameters and "duration" in parameters:
         raise invalid("duration", "give transactions or duration, not both")
-    if "skewness" in parameters and chosen(parameters).distribution != ZIPF:
+    if "skewness" in parameters and build_options(parameters).distribution != ZIPF:
         raise invalid("skewness", f"goes with distribution {ZIPF} only")
     if request_fields["replay"] is not None:
         replays.check(parameters)
         parameters["replay"] = request_fields["replay"]
-    for name in names(FILE):  # the parameters that say how to read a replayed file
+    for name in site_parameter_names(FILE):  # the parameters that say how to read a replayed file
         if name in parameters and "replay" not in parameters:
             raise invalid(name, "goes with a file to replay only")
     if "\x00" in parameters.get("columns", ""):
         raise invalid("columns", f"must be text without zero bytes, not {brief(parameters['columns'])}")
     try:
-        load = chosen(parameters)  # fills in the preset and the defaults
+        load = build_options(parameters)  # fills in the preset and the defaults
         load.check()
     except LoadError as error:
         option, _, reason = str(error).partition(": ")  # the message starts with a command-line option
@@ -91,7 +91,7 @@ def _check_engine(parameters: dict[str, Any]) -> None:
         raise invalid("generators", f"more than one goes with engine {PAXOS} only")
 
 
-def checked(body: dict[str, Any]) -> tuple[dict[str, Any], str]:
+def validate_request(body: dict[str, Any]) -> tuple[dict[str, Any], str]:
     """Validate the request, and return its parameters and its ``bank`` value.
 
     Raises:
@@ -105,7 +105,7 @@ def checked(body: dict[str, Any]) -> tuple[dict[str, Any], str]:
         if problem.field in fields_from_file:
             raise invalid("workload", problem.detail) from problem
         raise
-    if install_hint := missing().get(parameters.get("engine", PAXOS)):
+    if install_hint := missing_engines().get(parameters.get("engine", PAXOS)):
         raise invalid("engine", install_hint)
     return parameters, bank
 
@@ -132,7 +132,7 @@ def with_workload(body: dict[str, Any]) -> tuple[dict[str, Any], set[str]]:
     except LoadError as error:
         raise invalid("workload", str(error)) from error
     if properties.impossible:  # operations that the bank does not offer
-        raise invalid("workload", refusal(properties))
+        raise invalid("workload", unsupported_message(properties))
     merged_body = merge_parameters(properties, explicit_fields)
     return merged_body, merged_body.keys() - explicit_fields.keys()
 
@@ -148,15 +148,17 @@ def merge_parameters(properties: PropertyFile, explicit_fields: Mapping[str, Any
     return parameters
 
 
-async def started(body: dict[str, Any], actor: str) -> Benchmark:
+async def queue_benchmark(body: dict[str, Any], actor: str) -> Benchmark:
     """Queue the run that ``body`` describes.
 
     Raises:
         Problem: the body is invalid (400), or the queue is full (503).
     """
-    parameters, bank = await asyncio.to_thread(checked, body)
+    parameters, bank = await asyncio.to_thread(validate_request, body)
     if "replay" in parameters:
-        parameters["replay"] = await asyncio.to_thread(replays.take, parameters["replay"], parameters)
+        parameters["replay"] = await asyncio.to_thread(
+            replays.store_for_run, parameters["replay"], parameters
+        )
         await store.read(replays.prune)
     return await benchmarks().begin(parameters, name_of(body, parameters), bank, actor)
 
@@ -174,7 +176,7 @@ def name_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
         return name
     if "replay" in parameters:
         load_kind = "replay"
-    elif parameters.get("mix") == ANY:  # the mix that a YCSB property file selects
+    elif parameters.get("mix") == CONFIGURABLE_WORKLOAD:  # the mix that a YCSB property file selects
         load_kind = "YCSB"
     else:
         load_kind = "custom"
@@ -201,7 +203,7 @@ def bank_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
     if bank == SHOWN:
         if parameters.get("engine", PAXOS) != PAXOS:
             raise invalid("engine", "is started for the run; it cannot be the live bank")
-        for name in names(BANK):  # the parameters that set the size of a private bank
+        for name in site_parameter_names(BANK):  # the parameters that set the size of a private bank
             if name in parameters:
                 raise invalid(name, "is fixed for the live bank; leave it out, or use a private bank")
     return str(bank)
@@ -261,7 +263,7 @@ class BenchmarkList(BankView):
             if problem.field == "engine" and f"'{COMMAND}" in problem.detail:
                 raise invalid("engine", COMMAND_LINE_ONLY) from problem
             raise
-        row = await started(body, actor_of(request))
+        row = await queue_benchmark(body, actor_of(request))
         return answer(summary(row))
 
 
@@ -276,7 +278,7 @@ class BenchmarkDetail(BankView):
     async def delete(self, request: HttpRequest, benchmark: int) -> HttpResponse:
         """Stops the run or removes it from the queue. A finished run does not change."""
         read_query(request)
-        no_body(request, read_bytes(request))
+        require_empty_body(request, read_bytes(request))
         row = await benchmarks().cancel(await records.find(benchmark), actor_of(request))
         return answer(summary(row))
 

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from consensus.benchmark.engines import PAXOS, TITLES
 from consensus.benchmark.explain import number
-from consensus.benchmark.words import LABELS, label, meaning
+from consensus.benchmark.words import LABELS, format_value, label
 
 NOISE_FACTOR: Final = 1.05
 """Throughputs within this factor count as equal, because repeated runs vary that much."""
@@ -23,7 +23,7 @@ def title(row: dict[str, Any]) -> str:
     return f"{row['id']}: {row['name']} on {system}" if should_add_system else f"{row['id']}: {row['name']}"
 
 
-def differing(rows: Sequence[dict[str, Any]]) -> list[tuple[str, list[str]]]:
+def differing_parameters(rows: Sequence[dict[str, Any]]) -> list[tuple[str, list[str]]]:
     """Parameters in which the runs differ: the label of each, and its value for every run."""
     parameters_per_run = [row["result"]["parameters"] for row in rows]
     names = {name for parameters in parameters_per_run for name in parameters}
@@ -33,13 +33,13 @@ def differing(rows: Sequence[dict[str, Any]]) -> list[tuple[str, list[str]]]:
         name: [parameters.get(name) for parameters in parameters_per_run] for name in ordered_names
     }
     return [
-        (label(name), [meaning(name, value) for value in values])
+        (label(name), [format_value(name, value) for value in values])
         for name, values in values_by_name.items()
         if any(value != values[0] for value in values)
     ]
 
 
-def finding(rows: Sequence[dict[str, Any]]) -> str:
+def comparison_sentence(rows: Sequence[dict[str, Any]]) -> str:
     """A sentence that compares the highest throughput with the lowest; empty for a single run."""
     runs_by_throughput = sorted(rows, key=lambda row: float(row["result"]["throughput_tps"]))
     if len(runs_by_throughput) < 2:

@@ -13,9 +13,17 @@ from django import forms
 from bankweb.benchmarks.plan import NO_PRESET, Plan
 from bankweb.rest.file_input import LimitedFileInput
 from consensus.benchmark.engines import COMMAND, COMMAND_LINE_ONLY, ENGINES, PAXOS, TITLES
-from consensus.benchmark.engines.missing import missing
-from consensus.benchmark.parameters import BANK, BY_NAME, DRAWN, LOAD, PARAMETERS, Parameter, names
-from consensus.spreadsheets import NoTextError, printable
+from consensus.benchmark.engines.missing import missing_engines
+from consensus.benchmark.parameters import (
+    BANK,
+    BY_NAME,
+    DRAWN,
+    LOAD,
+    PARAMETERS,
+    Parameter,
+    site_parameter_names,
+)
+from consensus.spreadsheets import NoTextError, repair_legacy_encoding
 from consensus.text_files import DECOMPRESSION_ERRORS, as_text
 
 TEXT_CHARS_MAX = 64 << 20
@@ -73,7 +81,7 @@ class BenchmarkForm(forms.Form):
 
     def _offer_engines(self) -> None:
         """Offer the installed engines; the help text says what to install for the others."""
-        install_hints = missing()
+        install_hints = missing_engines()
         self.fields["engine"] = EngineField(
             choices=[
                 ("", TITLES[PAXOS]),
@@ -88,9 +96,15 @@ class BenchmarkForm(forms.Form):
             help_text=" ".join(f"{hint}." for hint in install_hints.values()),
         )
 
-    def show(self, plan: Plan) -> None:
+    def set_placeholders(self, plan: Plan) -> None:
         """Set each field's placeholder to the value that applies if the field stays empty."""
-        for name in ("preset", *names(LOAD), *names(DRAWN), *names(BANK), "speed"):
+        for name in (
+            "preset",
+            *site_parameter_names(LOAD),
+            *site_parameter_names(DRAWN),
+            *site_parameter_names(BANK),
+            "speed",
+        ):
             field = self.fields[name]
             if isinstance(field, forms.ChoiceField):
                 field.choices = [
@@ -116,7 +130,7 @@ class BenchmarkForm(forms.Form):
         return "shown_for" in self.data and self.data["shown_for"] != self.data.get("preset", "")
 
     @property
-    def given(self) -> dict[str, Any]:
+    def filled_in_values(self) -> dict[str, Any]:
         """The values of the fields that are filled in and valid."""
         # Drop empty fields and unticked boxes, so that the preset applies to them. Keep 0, which is a value.
         filled_values = {name: value for name, value in self.cleaned_data.items() if value not in ("", None)}
@@ -137,7 +151,7 @@ class BenchmarkForm(forms.Form):
             raise forms.ValidationError(
                 f"{upload.name} has more than {TEXT_CHARS_MAX >> 20} MB when unpacked"
             )
-        text = printable(raw_text)  # decodes as Windows-1252 if the file is not valid UTF-8
+        text = repair_legacy_encoding(raw_text)  # decodes as Windows-1252 if the file is not valid UTF-8
         # If the first byte is not valid UTF-8, accept the file only if that byte is a letter in
         # Windows-1252. Otherwise the file is probably binary.
         starts_with_invalid_byte = "\udc80" <= raw_text[:1] <= "\udcff"  # decoded as a surrogate escape
@@ -155,7 +169,7 @@ class BenchmarkForm(forms.Form):
 
         If an uploaded file has changed the form's values, pass the changed values as ``given``.
         """
-        body = self.given if given is None else given
+        body = self.filled_in_values if given is None else given
         if "engine" not in body:
             return [body]
         paxos_bank_body = {name: value for name, value in body.items() if name != "engine"}
@@ -168,17 +182,17 @@ class BenchmarkForm(forms.Form):
     @property
     def load(self) -> list[Any]:
         """The fields that control how many operations are sent, and how fast."""
-        return self.group(names(LOAD))
+        return self.group(site_parameter_names(LOAD))
 
     @property
     def drawn(self) -> list[Any]:
         """The fields that control the random choice of operations and accounts."""
-        return self.group(names(DRAWN))
+        return self.group(site_parameter_names(DRAWN))
 
     @property
     def size(self) -> list[Any]:
         """The fields that set the size of the temporary bank that is started for the run."""
-        return self.group(names(BANK))
+        return self.group(site_parameter_names(BANK))
 
 
 def _make_field(parameter: Parameter) -> forms.Field:

@@ -16,21 +16,21 @@ from django.shortcuts import redirect, render
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from bankweb.benchmarks import api
-from bankweb.benchmarks.comparing import differing, finding, title
+from bankweb.benchmarks.comparing import comparison_sentence, differing_parameters, title
 from bankweb.benchmarks.forms import BenchmarkForm
-from bankweb.benchmarks.plan import planned
-from bankweb.benchmarks.progress import now, share
+from bankweb.benchmarks.plan import preview_run
+from bankweb.benchmarks.progress import describe_progress, fraction_completed
 from bankweb.benchmarks.records import records
-from bankweb.benchmarks.service import SHOWN, shell
+from bankweb.benchmarks.service import SHOWN, shell_command
 from bankweb.benchmarks.service import benchmarks as service
 from bankweb.benchmarks.uploads import File, file_of_form, file_with_unknown_columns
 from bankweb.identity.action_log import actor_of
 from bankweb.rest.problems import Problem
-from bankweb.rest.snippets import posting
-from bankweb.runs.records import OVER
+from bankweb.rest.snippets import post_snippets
+from bankweb.runs.records import FINAL_STATUSES
 from consensus.benchmark.engines import PAXOS
-from consensus.benchmark.explain import cut_short, explained, format_latency
-from consensus.benchmark.options import chosen
+from consensus.benchmark.explain import explain_result, explain_unfinished_run, format_latency
+from consensus.benchmark.options import build_options
 
 RUNS_LISTED_MAX: Final = 100
 COMPARED_MAX: Final = 8
@@ -74,15 +74,15 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
     POST returns ``partials/benchmark_plan.html`` with ``form``, ``plan`` and ``file``.
     """
     form = BenchmarkForm(initial={"preset": DEFAULT_PRESET, "bank": "private"})
-    plan = planned({"preset": DEFAULT_PRESET})
+    plan = preview_run({"preset": DEFAULT_PRESET})
     file = None
     must_show_plan = False
     if request.method == "POST":
         form = BenchmarkForm(request.POST, request.FILES)
         await asyncio.to_thread(form.is_valid)  # in a thread, because validation reads the uploaded file
         file = await _uploaded_file(request, form)
-        plan = file.plan(form.given) if file else planned(form.given)
-        must_show_plan = file.waits if file else form.has_changed_preset
+        plan = file.plan(form.filled_in_values) if file else preview_run(form.filled_in_values)
+        must_show_plan = file.needs_preview if file else form.has_changed_preset
         # The button "look" asks for a preview, and "forget" removes the uploaded file.
         is_start_request = not request.POST.keys() & {"look", "forget"}
         if is_start_request and not form.errors and not must_show_plan:
@@ -90,12 +90,12 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
                 return await _start_runs(request, form, file)
             except Problem as problem:
                 _add_error(form, problem)
-    form.show(plan)
+    form.set_placeholders(plan)
     form.focus_first_error()
     if request.method == "POST" and request.headers.get("HX-Request"):
         return render(request, "partials/benchmark_plan.html", {"form": form, "plan": plan, "file": file})
     rows = list(map(api.summary, await records.newest(RUNS_LISTED_MAX)))
-    has_unfinished_runs = any(row["status"] not in OVER for row in rows)
+    has_unfinished_runs = any(row["status"] not in FINAL_STATUSES for row in rows)
     if request.headers.get("HX-Request"):
         return render(
             request, "partials/benchmark_rows.html", {"rows": rows, "unfinished": has_unfinished_runs}
@@ -122,7 +122,7 @@ async def _uploaded_file(request: HttpRequest, form: BenchmarkForm) -> File | No
         return None
     text = form.cleaned_data.get("replay")
     try:
-        file = await asyncio.to_thread(file_of_form, text, request.POST, file_name, form.given)
+        file = await asyncio.to_thread(file_of_form, text, request.POST, file_name, form.filled_in_values)
     except Problem as problem:
         file = file_with_unknown_columns(problem, request.POST, file_name)
         if file is None:
@@ -142,10 +142,10 @@ def _add_error(form: BenchmarkForm, problem: Problem) -> None:
 
 async def _start_runs(request: HttpRequest, form: BenchmarkForm, file: File | None) -> HttpResponse:
     """Queue one run for each system to measure, and redirect to the page of the last run."""
-    bodies = form.bodies(file.body(form.given) if file else None)
+    bodies = form.bodies(file.body(form.filled_in_values) if file else None)
     for body in bodies:
-        await asyncio.to_thread(api.checked, body)  # validate all before queuing any
-    rows = [await api.started(body, actor_of(request)) for body in bodies]
+        await asyncio.to_thread(api.validate_request, body)  # validate all before queuing any
+    rows = [await api.queue_benchmark(body, actor_of(request)) for body in bodies]
     return redirect("benchmark", rows[-1].pk)
 
 
@@ -155,7 +155,7 @@ async def _counterpart_id(row: dict[str, Any]) -> int | None:
     def without_engine(parameters: dict[str, Any]) -> dict[str, Any]:
         return {name: value for name, value in parameters.items() if name != "engine"}
 
-    for neighbour in await records.found([row["id"] - 1, row["id"] + 1]):
+    for neighbour in await records.find_many([row["id"] - 1, row["id"] + 1]):
         engines = {values.get("engine", PAXOS) for values in (neighbour.parameters, row["parameters"])}
         if len(engines) == 2 and without_engine(neighbour.parameters) == without_engine(row["parameters"]):
             return int(neighbour.pk)
@@ -188,25 +188,25 @@ async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
         raise Http404(problem.detail) from problem
     parameters, progress = row["parameters"], row["progress"]
     measurements = row["course"]
-    load_options = chosen(parameters)
-    fraction_done = share(progress, load_options)
+    load_options = build_options(parameters)
+    fraction_done = fraction_completed(progress, load_options)
     latencies_ms = (row["result"] or {}).get("latency_ms", {})
     stride = len(measurements) // MEASUREMENTS_LISTED_MAX + 1
     context = {
         "row": row,
-        "over": row["status"] in OVER,
+        "over": row["status"] in FINAL_STATUSES,
         "on_show": row["bank"] == SHOWN,
         "percent": None if fraction_done is None else round(100 * fraction_done),
-        "load": "" if parameters.get("replay") else planned(parameters).words,
-        "now": now(progress, measurements, parameters.get("engine", PAXOS)),
+        "load": "" if parameters.get("replay") else preview_run(parameters).words,
+        "now": describe_progress(progress, measurements, parameters.get("engine", PAXOS)),
         "measurements": measurements[::stride],
         "beside": await _counterpart_id(row),
         "sentences": await asyncio.to_thread(_explain_outcome, row),
         "kinds": _metrics_by_kind(row["result"]) if row["result"] else [],
         "half": format_latency(latencies_ms.get("p50")),
         "snippets": {
-            **posting(request, "api-benchmarks", {**parameters, "bank": row["bank"]}),
-            "shell": shell(parameters, row["bank"]),
+            **post_snippets(request, "api-benchmarks", {**parameters, "bank": row["bank"]}),
+            "shell": shell_command(parameters, row["bank"]),
         },
     }
     template = "partials/benchmark_state.html" if request.headers.get("HX-Request") else "benchmark.html"
@@ -230,8 +230,8 @@ def _metrics_by_kind(result: dict[str, Any]) -> list[tuple[str, dict[str, Any]]]
 def _explain_outcome(row: dict[str, Any]) -> list[str]:
     """Sentences that explain a run's result, or why it has none. The list is empty until the run is over."""
     if row["result"]:
-        return explained(row["result"])
-    return [cut_short(row["status"], row["progress"])] if row["status"] in OVER else []
+        return explain_result(row["result"])
+    return [explain_unfinished_run(row["status"], row["progress"])] if row["status"] in FINAL_STATUSES else []
 
 
 @require_POST
@@ -250,7 +250,7 @@ async def again(request: HttpRequest, benchmark: int) -> HttpResponse:
     try:
         row = await records.find(benchmark)
         body = {**row.parameters, "bank": row.bank, "name": row.name}
-        new_row = await api.started(body, actor_of(request))
+        new_row = await api.queue_benchmark(body, actor_of(request))
         return redirect("benchmark", new_row.pk)
     except Problem as problem:
         messages.error(request, problem.detail)
@@ -273,7 +273,7 @@ async def compare(request: HttpRequest) -> HttpResponse:
         most: the maximum number of runs in a comparison.
     """
     chosen_ids = [int(text) for text in request.GET.getlist("run") if text.isdecimal()][:COMPARED_MAX]
-    rows = [api.detail(row) for row in await records.found(chosen_ids) if row.result is not None]
+    rows = [api.detail(row) for row in await records.find_many(chosen_ids) if row.result is not None]
     newest_runs = map(api.summary, await records.newest(RUNS_LISTED_MAX))
     selectable_runs = [run for run in newest_runs if run["throughput_tps"] is not None]
     response = render(
@@ -284,8 +284,8 @@ async def compare(request: HttpRequest) -> HttpResponse:
             "titles": json.dumps([title(row) for row in rows]),
             "runs": [{**run, "title": title(run)} for run in selectable_runs],
             "chosen": [row["id"] for row in rows],
-            "differing": differing(rows),
-            "finding": finding(rows),
+            "differing": differing_parameters(rows),
+            "finding": comparison_sentence(rows),
             "most": COMPARED_MAX,
         },
     )

@@ -6,12 +6,12 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
-from consensus.benchmark.announce import announced
+from consensus.benchmark.announce import describe_load
 from consensus.benchmark.distribution import ZIPF
 from consensus.benchmark.explain import seconds
-from consensus.benchmark.options import SWEEP_SHARES, BenchOptions, chosen
+from consensus.benchmark.options import SWEEP_SHARES, BenchOptions, build_options
 from consensus.benchmark.parameters import PARAMETERS, TRANSFERS, Parameter
-from consensus.benchmark.ycsb import ANY
+from consensus.benchmark.ycsb import CONFIGURABLE_WORKLOAD
 
 NO_PRESET: Final = "none: as below"
 """The label of the form's empty choice of preset. A preset is a named set of parameter values."""
@@ -30,13 +30,13 @@ class Plan(NamedTuple):
         return json.dumps(self.values)
 
 
-def planned(given: Mapping[str, Any]) -> Plan:
+def preview_run(given: Mapping[str, Any]) -> Plan:
     """The preview for the parameters in ``given``.
 
     The other parameters get their values from the preset or the defaults, as in ``manage.py bench``.
     """
-    load = chosen(given)
-    description = announced(load)
+    load = build_options(given)
+    description = describe_load(load)
     if given.get("sweep"):
         description += f" Then the same at {len(SWEEP_SHARES)} rising rates, {seconds(load.duration_s)} each."
     value_source = "preset" if given.get("preset") else "usual"
@@ -55,7 +55,10 @@ def _placeholders(load: BenchOptions) -> dict[str, str]:
         placeholders["duration"] = "until they end"
     if load.distribution != ZIPF:
         placeholders["skewness"] = "with zipf only"
-    if load.mix not in (TRANSFERS, ANY):  # the other mixes have fixed shares of reads and writes
+    if load.mix not in (
+        TRANSFERS,
+        CONFIGURABLE_WORKLOAD,
+    ):  # the other mixes have fixed shares of reads and writes
         placeholders["read_only"] = placeholders["read_modify_write"] = f"of {load.mix}"
     return {**placeholders, "preset": NO_PRESET}
 

@@ -14,7 +14,7 @@ from consensus.benchmark.explain import format_latency, number
 from consensus.benchmark.options import BenchOptions
 
 
-def share(progress: Mapping[str, Any], load: BenchOptions) -> float | None:
+def fraction_completed(progress: Mapping[str, Any], load: BenchOptions) -> float | None:
     """The completed fraction of a run, 0 to 1; None before anything is measured."""
     if not progress:
         return None
@@ -28,7 +28,9 @@ def share(progress: Mapping[str, Any], load: BenchOptions) -> float | None:
     return float(finished_steps + min(1.0, step_fraction)) / progress.get("steps", 1)
 
 
-def now(progress: Mapping[str, Any], measurements: Sequence[Sequence[float | None]], engine: str) -> str:
+def describe_progress(
+    progress: Mapping[str, Any], measurements: Sequence[Sequence[float | None]], engine: str
+) -> str:
     """A sentence about the progress and the latest of the ``measurements``.
 
     ``engine`` names the system that is measured.

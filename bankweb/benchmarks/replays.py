@@ -38,7 +38,7 @@ def path(name: str) -> Path:
     return Path(settings.BANK_DATA) / FOLDER / name
 
 
-def take(text: str, parameters: dict[str, Any] | None = None) -> str:
+def store_for_run(text: str, parameters: dict[str, Any] | None = None) -> str:
     """Store a file and return its name. This function does blocking I/O.
 
     Args:
@@ -50,7 +50,7 @@ def take(text: str, parameters: dict[str, Any] | None = None) -> str:
             long (400).
     """
     parameters = parameters or {}
-    name, trace = look(text, parameters)
+    name, trace = store_and_parse(text, parameters)
     # The time limit does not apply to files in Paxos Bank's native format (with numeric accounts), because
     # the first release accepted them at any length.
     is_native_format = not trace.accounts  # accounts are counted only for other formats
@@ -63,10 +63,10 @@ def take(text: str, parameters: dict[str, Any] | None = None) -> str:
     return name
 
 
-def look(text: str, parameters: dict[str, Any] | None = None) -> tuple[str, Trace]:
+def store_and_parse(text: str, parameters: dict[str, Any] | None = None) -> tuple[str, Trace]:
     """Store a file, and return its name and a summary of its content.
 
-    The arguments are those of :func:`take`, but the duration of the replay is not checked.
+    The arguments are those of :func:`store_for_run`, but the duration of the replay is not checked.
 
     Raises:
         Problem: the file cannot be replayed with these parameters (400). If the only problem is that some
@@ -105,9 +105,9 @@ def _parse_trace(file: Path, name: str, parameters: dict[str, Any]) -> Trace:
     """
     # Imported here, because they need NumPy.
     from consensus.benchmark.replay.table import ColumnsError
-    from consensus.benchmark.replay.trace import Reading, prepare
+    from consensus.benchmark.replay.trace import ParseOptions, prepare
 
-    parse_options = Reading(
+    parse_options = ParseOptions(
         columns=parameters.get("columns", ""),
         times=parameters.get("time_format", ""),
         decimal=parameters.get("decimal", ""),

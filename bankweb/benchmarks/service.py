@@ -103,10 +103,10 @@ class Benchmarks(Processes[Benchmark]):
 
 def options_of(row: Benchmark) -> list[str]:
     """The arguments of ``manage.py`` that carry out a run."""
-    return ["bench", *asked(row.parameters, row.bank), "--json", "--progress"]
+    return ["bench", *bench_arguments(row.parameters, row.bank), "--json", "--progress"]
 
 
-def asked(parameters: dict[str, Any], bank: str) -> list[str]:
+def bench_arguments(parameters: dict[str, Any], bank: str) -> list[str]:
     """The parameters as options of ``manage.py bench``."""
     options: list[str] = []
     for parameter in PARAMETERS:
@@ -125,9 +125,9 @@ def asked(parameters: dict[str, Any], bank: str) -> list[str]:
     return options
 
 
-def shell(parameters: dict[str, Any], bank: str) -> str:
+def shell_command(parameters: dict[str, Any], bank: str) -> str:
     """The command line that repeats the run in the project's folder."""
-    return f"{project.command('bench')} {shlex.join(asked(parameters, bank))}"
+    return f"{project.command('bench')} {shlex.join(bench_arguments(parameters, bank))}"
 
 
 @cache

@@ -14,12 +14,12 @@ from typing import Any, ClassVar, Final
 
 from bankweb.benchmarks import replays
 from bankweb.benchmarks.api import merge_parameters
-from bankweb.benchmarks.plan import Plan, planned
+from bankweb.benchmarks.plan import Plan, preview_run
 from bankweb.rest.problems import Problem
 from consensus.benchmark.explain import number
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.parameters import FILE
-from consensus.benchmark.parameters import names as parameter_names
+from consensus.benchmark.parameters import site_parameter_names as parameter_names
 from consensus.benchmark.replay.length import REPLAY_TARGET_S, format_duration
 from consensus.benchmark.ycsb_file import PropertyFile, is_workload, parse_workload
 
@@ -77,7 +77,7 @@ class WorkloadFile:
         return facts(self.properties)
 
     @property
-    def waits(self) -> bool:
+    def needs_preview(self) -> bool:
         """Whether the user must see the preview first, because the bank does not support some properties."""
         return self.is_new and bool(self.properties.impossible)
 
@@ -88,7 +88,7 @@ class WorkloadFile:
         return {"name": self.name, **merge_parameters(self.properties, overrides)}
 
     def plan(self, given: Mapping[str, Any]) -> Plan:
-        plan = planned(self.body(given))
+        plan = preview_run(self.body(given))
         accounts = self.properties.options.get("accounts")
         values_from_file = {"accounts": f"{accounts}"} if accounts else {}
         return plan._replace(values=plan.values | values_from_file)
@@ -131,7 +131,7 @@ class TransferFile:
         return int(10 ** math.ceil(math.log10(self.trace.length_s / REPLAY_TARGET_S)))
 
     @property
-    def waits(self) -> bool:
+    def needs_preview(self) -> bool:
         """Whether the user must see the preview first, because the replay is sped up by default."""
         return self.is_new and self.speed != 1
 
@@ -148,7 +148,7 @@ class TransferFile:
         }
 
     def plan(self, given: Mapping[str, Any]) -> Plan:
-        default_plan = planned({})
+        default_plan = preview_run({})
         values = {
             **default_plan.values,
             **dict.fromkeys(SET_BY_FILE, SET_BY_FILE_PLACEHOLDER),
@@ -216,7 +216,7 @@ def file_of_form(
         option: given[option] for option in (*_REPLAY_PARAMETERS, "transactions") if given.get(option)
     } | columns_parameter(column_by_field)
     # Store and parse a new table. If ``text`` is a stored name, parse that stored file instead.
-    stored_name, trace = replays.look(text, parse_options)
+    stored_name, trace = replays.store_and_parse(text, parse_options)
     return TransferFile(
         name,
         stored_name,

@@ -37,7 +37,7 @@ async def record(actor: str, command: str, arguments: dict[str, Any], result: st
     """Add a completed action to the log.
 
     If the database write fails, the HTTP response is not affected. The entry is then written to the site's
-    log file instead, and counted by :func:`lost`.
+    log file instead, and counted by :func:`lost_entry_count`.
 
     To store a change and its log entry in one transaction, use :func:`entry`.
     """
@@ -82,7 +82,7 @@ def entry(actor: str, command: str, arguments: dict[str, Any], result: str) -> t
     )
 
 
-def lost() -> int:
+def lost_entry_count() -> int:
     """The number of actions of this process that are missing from the log."""
     return _lost_count
 

@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 from django.http import HttpRequest, HttpResponse
 from django.urls import Resolver404, resolve
 
-from bankweb.identity.roles import Needs, Person, Role, needs_of, refusal
+from bankweb.identity.roles import Person, RequiredRoles, Role, refusal, required_roles_of
 
 _POST_FORM: Final = re.compile(
     r'(<form\b(?=[^>]*\smethod="post")[^>]*>)(.*?)(</form>)', re.DOTALL | re.IGNORECASE
@@ -47,9 +47,9 @@ def disable(request: HttpRequest, response: HttpResponse, person: Person) -> Non
 
 
 @lru_cache(maxsize=1_000)
-def _required_roles(path: str) -> Needs:
+def _required_roles(path: str) -> RequiredRoles:
     """The lowest roles that may read ``path`` and post to it. An unknown path requires an admin."""
     try:
-        return needs_of(resolve(path).func)
+        return required_roles_of(resolve(path).func)
     except Resolver404:
-        return Needs(Role.ADMIN, Role.ADMIN)
+        return RequiredRoles(Role.ADMIN, Role.ADMIN)

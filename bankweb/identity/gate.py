@@ -21,7 +21,7 @@ from django.shortcuts import redirect
 from django.urls import reverse
 
 from bankweb.identity import disabled_forms, sign_in, tokens
-from bankweb.identity.roles import Person, Role, needs_of, refusal
+from bankweb.identity.roles import Person, Role, refusal, required_roles_of
 from bankweb.middleware import Handler
 from bankweb.rest.body_limit import refusal as body_too_large_response
 from bankweb.rest.problems import Problem, to_response
@@ -60,7 +60,7 @@ class Gate:
             if await sign_in.sign_in(request, request.GET["token"]):
                 return redirect(_url_without_token(request))
         else:
-            person = await sign_in.signed_in(request)
+            person = await sign_in.signed_in_person(request)
             if person is not None:
                 _set_user(request, person)
         response = await self.get_response(request)
@@ -71,7 +71,7 @@ class Gate:
     async def process_view(
         self, request: HttpRequest, view: Any, args: tuple[Any, ...], kwargs: dict[str, Any]
     ) -> HttpResponse | None:
-        required_role = needs_of(view).of(request.method or "")
+        required_role = required_roles_of(view).for_method(request.method or "")
         if request.role >= required_role:
             return None
         if request.actor:
@@ -95,7 +95,7 @@ def is_api(request: HttpRequest) -> bool:
     return request.path_info.startswith("/api/")
 
 
-def page_of(request: HttpRequest) -> str:
+def originating_page_url(request: HttpRequest) -> str:
     """The URL of the page that a request came from. For a plain GET, that is the request's own URL."""
     is_htmx = "HX-Request" in request.headers
     if request.method in ("GET", "HEAD") and not is_htmx:
@@ -118,7 +118,7 @@ def _url_after_sign_in(request: HttpRequest) -> str:
 
     is_htmx = "HX-Request" in request.headers
     if is_htmx or body_too_large_response(request) is not None or not is_transfer(request):
-        return page_of(request)
+        return originating_page_url(request)
     return resume_url(request)
 
 

@@ -60,7 +60,7 @@ def digest_of(token: str) -> str:
     return digest
 
 
-def of(user: Any) -> list[PersonalToken]:
+def valid_tokens_of(user: Any) -> list[PersonalToken]:
     """The valid tokens of ``user``, newest first; reads the database."""
     return list(PersonalToken.objects.filter(user=user, expiry__gt=timezone.now()).order_by("-created"))
 

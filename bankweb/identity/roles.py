@@ -34,7 +34,7 @@ class Role(IntEnum):
         return f"an {self.name.lower()}" if self > Role.VIEWER else f"a {self.name.lower()}"
 
 
-class Needs(NamedTuple):
+class RequiredRoles(NamedTuple):
     """The lowest roles that a URL accepts."""
 
     reading: Role
@@ -42,12 +42,12 @@ class Needs(NamedTuple):
     changing: Role
     """For all other methods."""
 
-    def of(self, method: str) -> Role:
+    def for_method(self, method: str) -> Role:
         """The lowest role that may use the HTTP ``method``."""
         return self.reading if method in ("GET", "HEAD") else self.changing
 
 
-UNMARKED: Final = Needs(Role.ADMIN, Role.ADMIN)
+UNMARKED: Final = RequiredRoles(Role.ADMIN, Role.ADMIN)
 """The roles that a view requires if no ``open_to_…`` function has marked it."""
 
 
@@ -63,27 +63,27 @@ def open_to_all(view: Any) -> Any:
 
     Django's own ``login_not_required`` cannot be used, since DRF sets it on all of its views.
     """
-    return _mark_view(view, Needs(Role.NOBODY, Role.NOBODY))
+    return _mark_view(view, RequiredRoles(Role.NOBODY, Role.NOBODY))
 
 
 def open_to_signed_in(view: Any) -> Any:
     """Let any signed-in user call ``view`` with any method. For views that change only the caller's data."""
-    return _mark_view(view, Needs(Role.VIEWER, Role.VIEWER))
+    return _mark_view(view, RequiredRoles(Role.VIEWER, Role.VIEWER))
 
 
 def open_to_viewers(view: Any) -> Any:
     """Let viewers read ``view``; methods that may change something need an operator."""
-    return _mark_view(view, Needs(Role.VIEWER, Role.OPERATOR))
+    return _mark_view(view, RequiredRoles(Role.VIEWER, Role.OPERATOR))
 
 
 def open_to_operators(view: Any) -> Any:
     """Let operators use ``view``; viewers cannot even read it."""
-    return _mark_view(view, Needs(Role.OPERATOR, Role.OPERATOR))
+    return _mark_view(view, RequiredRoles(Role.OPERATOR, Role.OPERATOR))
 
 
-def needs_of(view: Any) -> Needs:
+def required_roles_of(view: Any) -> RequiredRoles:
     """The roles that a view or an ASGI application requires, as set by an ``open_to_…`` function."""
-    needs: Needs = getattr(view, "needs", UNMARKED)
+    needs: RequiredRoles = getattr(view, "needs", UNMARKED)
     return needs
 
 
@@ -112,7 +112,7 @@ async def person_of(user: Any) -> Person | None:
     return Person(user, role) if role else None
 
 
-def _mark_view(view: Any, needs: Needs) -> Any:
+def _mark_view(view: Any, needs: RequiredRoles) -> Any:
     if getattr(view, "needs", needs) != needs:
         raise ValueError(f"{view} already has another mark: {view.needs}")
     view.needs = needs

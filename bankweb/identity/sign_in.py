@@ -19,7 +19,7 @@ from django.http import HttpRequest
 
 from bankweb.identity import action_log, personal_tokens
 from bankweb.identity.roles import Person, Role, person_of, role_of
-from bankweb.identity.tokens import digest, is_token
+from bankweb.identity.tokens import digest, is_bank_token
 
 OPENED_WITH: Final = "opened_with"
 """The session entry that records how the user signed in: with :data:`PASSWORD` or the bank's token.
@@ -31,7 +31,7 @@ _TOKEN_KEY_PREFIX: Final = "token:"
 """Marks a lookup key (see :func:`key_of`) as that of a personal token rather than of a Django session."""
 
 
-class Holder:
+class BankTokenUser:
     """A stand-in for a Django user, for requests with the bank's token in their header. It is not stored."""
 
     is_authenticated = True
@@ -48,19 +48,23 @@ class Holder:
         return self.username
 
 
-BANK_TOKEN_USER = Holder()
+BANK_TOKEN_USER = BankTokenUser()
 
 
 async def holder_of(token: str) -> Person | None:
     """The owner of a token from a request header; None if the token is not valid."""
-    return Person(BANK_TOKEN_USER, Role.ADMIN) if is_token(token) else await personal_tokens.holder_of(token)
+    return (
+        Person(BANK_TOKEN_USER, Role.ADMIN)
+        if is_bank_token(token)
+        else await personal_tokens.holder_of(token)
+    )
 
 
 async def sign_in(request: HttpRequest, token: str) -> bool:
     """Open a session for the holder of the bank's token; False if ``token`` is not that token."""
-    if not is_token(token):
+    if not is_bank_token(token):
         return False
-    person = await signed_in(request)
+    person = await signed_in_person(request)
     if person is not None and person.user.username == settings.BANK_ACTOR:
         # The ``?token=…`` URL was opened again in another tab. Keep the existing session. If it were
         # replaced, the site would refuse the forms that are open in the first tab, and signing out would
@@ -110,7 +114,7 @@ async def sign_out(request: HttpRequest) -> None:
     await action_log.record(actor, "sign-out", {}, "ok")
 
 
-async def signed_in(request: HttpRequest) -> Person | None:
+async def signed_in_person(request: HttpRequest) -> Person | None:
     """The person who is signed in with the request's session, or None."""
     if settings.SESSION_COOKIE_NAME not in request.COOKIES:
         return None
@@ -121,7 +125,7 @@ async def signed_in(request: HttpRequest) -> Person | None:
 
 
 async def person_of_cookies(cookies: Mapping[str, str]) -> tuple[Person | None, str]:
-    """Like :func:`signed_in`, but takes cookies instead of a request, and also returns the session key."""
+    """Like :func:`signed_in_person`, but takes cookies instead of a request, and also returns the session key."""
     key = cookies.get(settings.SESSION_COOKIE_NAME, "")
     person = await sync_to_async(person_of_key)(key) if key else None
     return person, key
@@ -132,7 +136,7 @@ def key_of(token: str) -> str:
 
     Returns "" for the bank's token, which does not expire and so needs no later check.
     """
-    return "" if is_token(token) else _TOKEN_KEY_PREFIX + personal_tokens.digest_of(token)
+    return "" if is_bank_token(token) else _TOKEN_KEY_PREFIX + personal_tokens.digest_of(token)
 
 
 def person_of_key(session_key: str) -> Person | None:

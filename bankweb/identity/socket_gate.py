@@ -14,7 +14,7 @@ from django.http.request import split_domain_port, validate_host
 from django.urls import URLPattern
 
 from bankweb.identity import sign_in, tokens
-from bankweb.identity.roles import Role, needs_of, refusal
+from bankweb.identity.roles import Role, refusal, required_roles_of
 
 # Websocket close codes, modelled on the HTTP statuses 401 and 403.
 CLOSE_NOT_SIGNED_IN: Final = 4401
@@ -38,7 +38,7 @@ class SocketGate(URLRouter):
 
 
 def _add_role_check(route: URLPattern) -> URLPattern:
-    required_role = needs_of(route.callback).reading
+    required_role = required_roles_of(route.callback).reading
     if required_role == Role.NOBODY:
         return route
     return URLPattern(

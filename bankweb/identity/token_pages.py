@@ -38,7 +38,9 @@ async def tokens(request: HttpRequest) -> HttpResponse:
     """
     is_bank_token_user = actor_of(request) == settings.BANK_ACTOR
     form, new_token = TokenForm(), ""
-    valid_tokens = [] if is_bank_token_user else await sync_to_async(personal_tokens.of)(request.user)
+    valid_tokens = (
+        [] if is_bank_token_user else await sync_to_async(personal_tokens.valid_tokens_of)(request.user)
+    )
     if request.method == "POST":
         _require_password_session(request, is_bank_token_user)
         form = TokenForm(request.POST)
@@ -48,7 +50,7 @@ async def tokens(request: HttpRequest) -> HttpResponse:
             name, days = form.cleaned_data["name"], form.cleaned_data["days"]
             new_token = await sync_to_async(personal_tokens.make)(request.user, name, days)
             await action_log.record(actor_of(request), "token", {"name": name, "days": days}, "ok")
-            valid_tokens = await sync_to_async(personal_tokens.of)(request.user)
+            valid_tokens = await sync_to_async(personal_tokens.valid_tokens_of)(request.user)
             form = TokenForm()
     context: dict[str, Any] = {
         "form": form,

@@ -10,7 +10,7 @@ from django.utils.crypto import salted_hmac
 _PREFIX = "Token "
 
 
-def is_token(text: str) -> bool:
+def is_bank_token(text: str) -> bool:
     """Whether ``text`` is the bank's token, compared in constant time."""
     return hmac.compare_digest(text.encode(errors="replace"), settings.BANK_TOKEN.encode())
 

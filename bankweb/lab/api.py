@@ -24,7 +24,7 @@ from bankweb.lab.service import lab
 from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import read_body
 from bankweb.rest.cursors import CURSOR, LIMIT, newest_page
-from bankweb.rest.fields import no_body, read_query
+from bankweb.rest.fields import read_query, require_empty_body
 from bankweb.rest.parsers import read_bytes
 from bankweb.rest.problems import Problem
 from bankweb.rest.schema import documented
@@ -80,7 +80,7 @@ class VerdictDetail(BankView):
     async def delete(self, request: HttpRequest, verdict: int) -> HttpResponse:
         """Stops the run or removes it from the queue. A finished run does not change."""
         read_query(request)
-        no_body(request, read_bytes(request))
+        require_empty_body(request, read_bytes(request))
         row = await lab().cancel(await records.find(verdict), actor_of(request))
         return answer(summary(row))
 
@@ -147,7 +147,7 @@ class VerdictNext(BankView):
         read_query(request)
         step = read_body(request, schemas.StepRequest).step
         row = await records.find(verdict)
-        has_resumed = lab().go_on(row, step)
+        has_resumed = lab().continue_scenario(row, step)
         if not has_resumed:
             raise Problem("conflict", f"verdict {verdict} is not waiting for step {step}; see progress.waits")
         return answer(summary(row))

@@ -11,13 +11,13 @@ from typing import Any, Final, NamedTuple
 
 from django.urls import reverse
 
-from bankweb.benchmarks.progress import share as completed_fraction
+from bankweb.benchmarks.progress import fraction_completed as completed_fraction
 from bankweb.benchmarks.service import benchmarks
 from bankweb.lab.models import REPORT, SIMULATION, VERIFY, Verdict
-from bankweb.lab.service import CLICK_TIMEOUT_S, by_step, lab, on_show
+from bankweb.lab.service import CLICK_TIMEOUT_S, is_step_by_step, lab, runs_on_live_bank
 from bankweb.orchestration.experiments import Experiment, experiments
 from bankweb.runs.records import now
-from consensus.benchmark.options import chosen as load_options
+from consensus.benchmark.options import build_options as load_options
 
 OVERHEAD_S: Final = 10.0
 """The time that a verification needs to start a temporary bank and to check its history at the end."""
@@ -42,7 +42,7 @@ class RunAhead(NamedTuple):
     stop: str = ""
 
 
-def ahead(row: Verdict) -> list[RunAhead]:
+def runs_ahead(row: Verdict) -> list[RunAhead]:
     """The runs ahead of a queued run, in queue order."""
     service = lab()
     queued_earlier = [other for other in service.waiting if other.pk < row.pk]
@@ -56,7 +56,7 @@ def ahead(row: Verdict) -> list[RunAhead]:
         )
         for other in [*running, *queued_earlier]
     ]
-    uses_live_bank = on_show(row)
+    uses_live_bank = runs_on_live_bank(row)
     if entries or not uses_live_bank:
         return entries
     # The run is first in the lab's queue, but waits for the live bank.
@@ -85,7 +85,7 @@ def _experiment_entry(experiment: Experiment) -> RunAhead:
 
 
 def _estimate_time_left(row: Verdict) -> str:
-    if by_step(row):  # a scenario that waits for a click before each step
+    if is_step_by_step(row):  # a scenario that waits for a click before each step
         return f"until its steps are clicked through, or {CLICK_TIMEOUT_S // 60} minutes pass without a click"
     seconds = _estimated_duration_s(row.kind, row.parameters)
     if row.started is not None:

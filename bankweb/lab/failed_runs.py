@@ -22,7 +22,7 @@ _NAME_PATTERN: Final = re.compile(r"[0-9a-f]{12}")
 """A run's name is the first 12 hex digits of the SHA-256 hash of its JSON."""
 
 
-def keep(run: FailedRun) -> str:
+def store_run(run: FailedRun) -> str:
     """Store ``run`` and return the URL that replays it. Deletes the oldest runs if there are too many.
 
     Raises:

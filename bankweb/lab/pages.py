@@ -20,7 +20,7 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 from bankweb.identity.action_log import actor_of
 from bankweb.lab import api, reports, requests, timeline
 from bankweb.lab.cards import cards
-from bankweb.lab.estimates import ahead
+from bankweb.lab.estimates import runs_ahead
 from bankweb.lab.forms import SimulationForm, VerifyForm
 from bankweb.lab.lessons import lessons
 from bankweb.lab.models import REPORT, SCENARIO, SIMULATION, VERIFY, Verdict
@@ -30,11 +30,11 @@ from bankweb.lab.scenario_panel import scenario_panel
 from bankweb.lab.schemas import ScenarioRequest, VerdictRequest
 from bankweb.lab.service import PRIVATE, shell_line
 from bankweb.lab.service import lab as service
-from bankweb.lab.story_pages import page_of as redirect_to_run
+from bankweb.lab.story_pages import redirect_to_run as redirect_to_run
 from bankweb.observatory import recordings
 from bankweb.rest.bodies import checked
 from bankweb.rest.problems import Problem
-from bankweb.runs.records import OVER as FINISHED_STATUSES
+from bankweb.runs.records import FINAL_STATUSES as FINISHED_STATUSES
 from bankweb.runs.records import QUEUED
 from consensus.simulation.scenarios import SCENARIOS
 from consensus.simulation.schedule import KINDS as SCHEDULE_FAULT_KINDS
@@ -135,7 +135,7 @@ async def verdict(request: HttpRequest, verdict: int) -> HttpResponse:
     context = {
         "row": run_json,
         "over": run_json["status"] in FINISHED_STATUSES,
-        "ahead": ahead(row) if run_json["status"] == QUEUED else [],
+        "ahead": runs_ahead(row) if run_json["status"] == QUEUED else [],
         "percent": _percent_done(run_json),
         "faults": await asyncio.to_thread(_fault_timeline, run_json),
         "counts": _event_counts(run_json),
@@ -177,9 +177,9 @@ def _fault_timeline(run_json: dict[str, Any]) -> SafeString | None:
         faults = run_json["progress"].get("faults")
         if not faults:
             return None
-        return _render_timeline(timeline.of_verify(faults, run_json["progress"]["seconds"]))
+        return _render_timeline(timeline.layout_of_verify_run(faults, run_json["progress"]["seconds"]))
     schedule = run_json["parameters"].get("schedule")
-    return _render_timeline(timeline.of_schedule(schedule)) if schedule else None
+    return _render_timeline(timeline.layout_of_schedule(schedule)) if schedule else None
 
 
 def _render_timeline(picture: dict[str, Any]) -> SafeString:
@@ -222,7 +222,7 @@ def _failures_to_show(run_json: dict[str, Any]) -> list[dict[str, Any]]:
     return [
         {
             **failure,
-            "picture": _render_timeline(timeline.of_schedule(failure["schedule"]))
+            "picture": _render_timeline(timeline.layout_of_schedule(failure["schedule"]))
             if failure["schedule"]
             else None,
             "kept": _schedule_file(failure),
@@ -265,7 +265,7 @@ async def repeat(request: HttpRequest, verdict: int) -> HttpResponse:
 
 
 @require_POST
-async def again(request: HttpRequest, verdict: int, seed: int) -> HttpResponse:
+async def repeat_seed(request: HttpRequest, verdict: int, seed: int) -> HttpResponse:
     """``/lab/<id>/seeds/<seed>/``: rerun and record one seed of a simulation, under the same faults."""
     try:
         row = await records.find(verdict)

@@ -25,7 +25,7 @@ class Guesses:
     def __init__(self) -> None:
         self._guesses_by_run: OrderedDict[int, dict[tuple[str, int], str]] = OrderedDict()
 
-    def keep(self, run: int, visitor: str, step: int, value: str) -> None:
+    def store_guess(self, run: int, visitor: str, step: int, value: str) -> None:
         """Store a guess unless it is empty. Only the guesses of the newest ``RUNS_MAX`` runs are retained."""
         run_guesses = self._guesses_by_run.setdefault(run, {})
         value = value.strip()
@@ -35,7 +35,7 @@ class Guesses:
         while len(self._guesses_by_run) > RUNS_MAX:
             self._guesses_by_run.popitem(last=False)
 
-    def of(self, run: int, visitor: str) -> dict[int, str]:
+    def of_visitor(self, run: int, visitor: str) -> dict[int, str]:
         """The guesses of one visitor in one run, by step index."""
         run_guesses = self._guesses_by_run.get(run, {})
         return {step: guess for (guesser, step), guess in run_guesses.items() if guesser == visitor}

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Any
 
 
-def after(progress: dict[str, Any], line: dict[str, Any]) -> dict[str, Any]:
+def apply_line(progress: dict[str, Any], line: dict[str, Any]) -> dict[str, Any]:
     """Return ``progress`` updated with one line of output, which has been parsed from JSON.
 
     The result may have the keys below. A name in parentheses is the class in

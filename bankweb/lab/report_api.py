@@ -46,7 +46,9 @@ class ReportHtml(BankView):
     async def get(self, request: HttpRequest, verdict: int) -> HttpResponse:
         """The course's report form, filled in with the results. The verdict must be of kind `report`."""
         report = await _load_report(request, verdict)
-        return _attachment(await asyncio.to_thread(htmlfile.text, report), "text/html", verdict, "html")
+        return _attachment(
+            await asyncio.to_thread(htmlfile.render_html, report), "text/html", verdict, "html"
+        )
 
 
 class ReportJson(BankView):

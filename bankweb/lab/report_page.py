@@ -49,7 +49,7 @@ class ReportForm(forms.Form):
         parameters: dict[str, Any] = {} if accounts is None else {"accounts": accounts}
         try:
             if upload is not None:
-                parameters |= await reports.keep(upload.read(), upload.name)
+                parameters |= await reports.store_upload(upload.read(), upload.name)
         except Problem as problem:
             # The message starts with the REST API's name for the file, which this form does not use.
             self.add_error("file", problem.detail.removeprefix("content: "))

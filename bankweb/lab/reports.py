@@ -48,7 +48,7 @@ async def parameters_of(given: dict[str, Any]) -> dict[str, Any]:
             data = content.encode()
         except UnicodeEncodeError:
             raise invalid("content", "cannot be encoded as UTF-8") from None
-        return parameters | await keep(data, name or "")
+        return parameters | await store_upload(data, name or "")
     if upload_id is not None:
         if not _UPLOAD_ID.fullmatch(upload_id) or not _upload_path(upload_id).is_file():
             raise invalid("upload", "this file is no longer stored; send its content again")
@@ -58,7 +58,7 @@ async def parameters_of(given: dict[str, Any]) -> dict[str, Any]:
     return parameters
 
 
-async def keep(data: bytes, name: str) -> dict[str, Any]:
+async def store_upload(data: bytes, name: str) -> dict[str, Any]:
     """Check a file of test sets and store it for a run. Return the parameters that refer to it.
 
     Raises:
@@ -127,7 +127,7 @@ def cases(progress: dict[str, Any], result: dict[str, Any] | None) -> list[CaseS
     states = []
     for case in CASES:
         outcome = outcome_by_number.get(case.number)
-        title, requirement = case.title, case.asks
+        title, requirement = case.title, case.parts_text
         if outcome is not None:
             title = outcome.get("title", title)
             state = "ok" if outcome["ok"] else "not ok"

@@ -1,7 +1,7 @@
 """Builds the panel that shows a scenario's run: finished steps, the next step, and the visitor's answers.
 
 A scenario is a scripted demonstration on a real bank, and its run is stored as a :class:`Verdict` row. The
-keys of the row's ``progress`` are explained in :func:`bankweb.lab.progress.after`.
+keys of the row's ``progress`` are explained in :func:`bankweb.lab.progress.apply_line`.
 
 A scenario may run step by step. It then waits for a click before each step, and may ask the visitor to
 predict the step's result.
@@ -16,13 +16,13 @@ from urllib.parse import urlencode
 
 from django.urls import reverse
 
-from bankweb.lab.estimates import ahead
+from bankweb.lab.estimates import runs_ahead
 from bankweb.lab.models import Verdict
 from bankweb.lab.predictions import guesses
-from bankweb.lab.service import PRIVATE, SHOWN, by_step, lab, on_show
+from bankweb.lab.service import PRIVATE, SHOWN, is_step_by_step, lab, runs_on_live_bank
 from bankweb.observatory import recordings
 from bankweb.orchestration.bank import topology
-from bankweb.runs.records import OVER, QUEUED
+from bankweb.runs.records import FINAL_STATUSES, QUEUED
 from consensus.scenarios.fitting import misfit
 from consensus.scenarios.scenario import scenarios
 from consensus.scenarios.steps import FIRST_SCENARIO
@@ -48,7 +48,7 @@ def scenario_panel(row: Verdict, visitor: str) -> dict[str, Any]:
     * ``waits``: the step that waits for a click, or None while a step runs.
     * ``guess``: the visitor's answer to the question of that step.
     * ``now``: a sentence about the running step.
-    * ``on_show``: whether the scenario runs on the live bank rather than a temporary one.
+    * ``runs_on_live_bank``: whether the scenario runs on the live bank rather than a temporary one.
     * ``looked``: a snapshot of the bank, with the nodes' states by cluster and the balances by account.
     * ``score``: (correct answers, all answers) of the visitor, or None if the visitor gave none.
     * ``ahead``: the runs ahead of this one in the queue.
@@ -64,8 +64,8 @@ def scenario_panel(row: Verdict, visitor: str) -> dict[str, Any]:
     """
     row = lab().current(row)
     result_or_progress = row.result or row.progress
-    guess_by_step = guesses().of(row.pk, visitor)
-    is_over = row.status in OVER
+    guess_by_step = guesses().of_visitor(row.pk, visitor)
+    is_over = row.status in FINAL_STATUSES
     answers = [_graded_answer(answer, guess_by_step) for answer in result_or_progress.get("answers", ())]
     steps = [
         {
@@ -84,18 +84,18 @@ def scenario_panel(row: Verdict, visitor: str) -> dict[str, Any]:
         "status": row.status,
         "over": is_over,
         "error": row.error,
-        "by_step": by_step(row),
-        "on_show": on_show(row),
+        "by_step": is_step_by_step(row),
+        "on_show": runs_on_live_bank(row),
         "steps": steps,
         # "first" is the index of the step that the last click started.
-        "latest": steps[row.progress.get("first", 0) :] if by_step(row) else steps[-1:],
+        "latest": steps[row.progress.get("first", 0) :] if is_step_by_step(row) else steps[-1:],
         "of": row.progress.get("of"),
         "waits": waiting_step,
         "now": _current_activity(row),
         "looked": _bank_state_as_lists(row.progress.get("looked")),
         "ok": row.result["ok"] if row.result else None,
         "score": (correct_count, len(guessed_answers)) if guessed_answers else None,
-        "ahead": [run._asdict() for run in ahead(row)] if row.status == QUEUED else [],
+        "ahead": [run._asdict() for run in runs_ahead(row)] if row.status == QUEUED else [],
     }
     if is_over:
         context |= {
@@ -149,7 +149,7 @@ def _next_scenario(row: Verdict) -> dict[str, str]:
     current_scenario = built_in_scenarios.get(row.parameters["scenario"])
     name = current_scenario.next if current_scenario else FIRST_SCENARIO
     next_scenario = built_in_scenarios[name]
-    stays_on_live_bank = on_show(row) and not misfit(next_scenario, topology())
+    stays_on_live_bank = runs_on_live_bank(row) and not misfit(next_scenario, topology())
     bank = SHOWN if stays_on_live_bank else PRIVATE
     return {"name": name, "title": next_scenario.title, "about": next_scenario.about, "bank": bank}
 
@@ -163,7 +163,7 @@ def _graded_answer(answer: dict[str, Any], guess_by_step: dict[int, str]) -> dic
 
 def _current_activity(row: Verdict) -> str:
     """A sentence about the current activity, shown while no step waits for a click."""
-    if row.status in OVER or row.status == QUEUED:
+    if row.status in FINAL_STATUSES or row.status == QUEUED:
         return ""
     progress = row.progress
     if _is_waiting_step_clicked(row):

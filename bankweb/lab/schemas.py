@@ -15,7 +15,7 @@ from msgspec import Meta
 from bankweb.benchmarks.schemas import Bank, Status
 from bankweb.lab import reports
 from bankweb.lab.lessons import NAME_MAX
-from bankweb.rest.bodies import Body, Document, RequestBody, Time, about, example, page_of, words
+from bankweb.rest.bodies import Body, Document, RequestBody, Time, about, allowed_values, example, page_of
 from consensus.scenarios.checking import STEPS_MAX
 from consensus.simulation.run import STEPS
 from consensus.simulation.scenarios import SCENARIOS
@@ -101,7 +101,9 @@ class VerdictRequest(RequestBody):
         None
     )
     scenario: (
-        Annotated[str, words(SCENARIOS), about("simulation: one kind of fault; by default mixed ones.")]
+        Annotated[
+            str, allowed_values(SCENARIOS), about("simulation: one kind of fault; by default mixed ones.")
+        ]
         | None
     ) = None
     schedule: (
@@ -118,7 +120,7 @@ class VerdictRequest(RequestBody):
     clients: Annotated[int, _bounds("clients"), about("verify: operations in flight.")] | None = None
     faults: (
         Annotated[
-            list[Annotated[str, words(ALL_KINDS)]],
+            list[Annotated[str, allowed_values(ALL_KINDS)]],
             Meta(min_length=1),
             about("verify: kinds of faults; by default those that work on any machine."),
         ]

@@ -66,11 +66,11 @@ class Lab(Processes[Verdict]):
         if row.kind == SCENARIO:
             bank_options = (
                 ["--bank", str(settings.BANK_DATA)]
-                if on_show(row)
+                if runs_on_live_bank(row)
                 else ["--trace", str(_recording_path(row))]
             )
-            pause_options = ["--pause", PAUSE_S] if on_show(row) or by_step(row) else []
-            by_step_options = ["--steps", str(CLICK_TIMEOUT_S)] if by_step(row) else []
+            pause_options = ["--pause", PAUSE_S] if runs_on_live_bank(row) or is_step_by_step(row) else []
+            by_step_options = ["--steps", str(CLICK_TIMEOUT_S)] if is_step_by_step(row) else []
             return [
                 "scenario",
                 _scenario_argument(row),
@@ -92,18 +92,18 @@ class Lab(Processes[Verdict]):
         return options
 
     def experiment(self, row: Verdict) -> Experiment | None:
-        if not on_show(row):
+        if not runs_on_live_bank(row):
             return None
         return Experiment(SCENARIO_EXPERIMENT, row.name, reverse("verdict", args=[row.pk]))
 
     def on_start(self, row: Verdict) -> None:
-        if on_show(row):
+        if runs_on_live_bank(row):
             row.recording = live_feed().run  # the id of the site's current recording
 
     def reads_input(self, row: Verdict) -> bool:
-        return by_step(row)
+        return is_step_by_step(row)
 
-    def go_on(self, row: Verdict, step: int, rest: bool = False) -> bool:
+    def continue_scenario(self, row: Verdict, step: int, rest: bool = False) -> bool:
         """Let a waiting scenario run ``step`` and, if ``rest`` is true, all later steps.
 
         Returns False if the scenario is not waiting at that step.
@@ -124,12 +124,12 @@ class Lab(Processes[Verdict]):
     def on_progress(self, row: Verdict, line: dict[str, Any]) -> None:
         previous_progress = row.progress
         if row.kind == SCENARIO:
-            row.progress = progress.after(previous_progress, line)
+            row.progress = progress.apply_line(previous_progress, line)
             # On the live bank, mark the start ("begins") and the result ("step") of each step in the trace.
             if "begins" in line and (experiment := self.experiment(row)) is not None:
                 experiments().mark_started(experiment)  # from now on, resets of the bank are refused
                 _mark_in_trace(line["begins"], at_us=line["at_us"])
-            elif "step" in line and on_show(row):
+            elif "step" in line and runs_on_live_bank(row):
                 step = line["step"]
                 result_text = step["told"]
                 _mark_in_trace(f"{RESULT_PREFIX}{result_text}", at_us=step["over_us"])
@@ -172,7 +172,7 @@ class Lab(Processes[Verdict]):
         if row.kind == REPORT and "name" in row.parameters:
             result["file"] = row.parameters["name"]
         # Only a scenario on a private bank and a simulation of a single seed write a recording file.
-        if row.kind == SCENARIO and not on_show(row):
+        if row.kind == SCENARIO and not runs_on_live_bank(row):
             await asyncio.to_thread(recordings.trim_saved, RECORDING_PREFIX, RECORDINGS_MAX)
         elif not _is_single_seed(row):
             return ""
@@ -193,7 +193,7 @@ def _mark_in_trace(text: str, at_us: int) -> None:
     connections().on_event({"k": "mark", "n": 0, "ts": at_us, "text": text})
 
 
-def by_step(row: Verdict) -> bool:
+def is_step_by_step(row: Verdict) -> bool:
     """Whether a run is a scenario that waits for a click before each step."""
     return row.kind == SCENARIO and bool(row.parameters.get("by_step"))
 
@@ -204,7 +204,7 @@ def _scenario_argument(row: Verdict) -> str:
     return name if name in scenarios() else str(lessons.path_of(name))
 
 
-def on_show(row: Verdict) -> bool:
+def runs_on_live_bank(row: Verdict) -> bool:
     """Whether a run uses the live bank."""
     return row.kind == SCENARIO and row.parameters.get("bank") == SHOWN
 
@@ -246,8 +246,8 @@ def shell_line(row: Verdict) -> str:
     if row.kind == VERIFY:
         return " ".join([project.command("verify"), *_verify_options(row.parameters)])
     if row.kind == SCENARIO:
-        site_options = ' --site "$SITE" --token "$TOKEN"' if on_show(row) else ""
-        by_step_option = " --steps" if by_step(row) and not site_options else ""
+        site_options = ' --site "$SITE" --token "$TOKEN"' if runs_on_live_bank(row) else ""
+        by_step_option = " --steps" if is_step_by_step(row) and not site_options else ""
         return f"{project.command('scenario')} {_scenario_argument(row)}{site_options}{by_step_option}"
     if row.kind == REPORT:
         return reports.shell_line(row.parameters)

@@ -26,7 +26,7 @@ from bankweb.lab.predictions import guesses, visitor
 from bankweb.lab.records import records
 from bankweb.lab.scenario_panel import scenario_panel
 from bankweb.lab.schemas import ScenarioRequest
-from bankweb.lab.service import PRIVATE, lab, on_show
+from bankweb.lab.service import PRIVATE, lab, runs_on_live_bank
 from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import checked
 from bankweb.rest.problems import Problem
@@ -54,7 +54,7 @@ async def scenario(request: HttpRequest, name: str) -> HttpResponse:
         try:
             body = {"name": name, "bank": request.POST.get("bank", PRIVATE), "by_step": True}
             row = await requests.start_scenario(checked(body, ScenarioRequest), actor_of(request))
-            return page_of(row)
+            return redirect_to_run(row)
         except Problem as problem:
             messages.error(request, problem.detail)
             return redirect("lab")
@@ -76,9 +76,9 @@ async def scenario(request: HttpRequest, name: str) -> HttpResponse:
     return render(request, "scenario.html", context)
 
 
-def page_of(row: Verdict) -> HttpResponseRedirect:
+def redirect_to_run(row: Verdict) -> HttpResponseRedirect:
     """Redirect to the Cluster page if the scenario runs on the live bank, and otherwise to the run's page."""
-    if not on_show(row):
+    if not runs_on_live_bank(row):
         return redirect("verdict", row.pk)
     return HttpResponseRedirect(f"{reverse('cluster')}?{urlencode({'scenario': row.pk})}#story")
 
@@ -99,7 +99,7 @@ async def panel(request: HttpRequest, verdict: int) -> HttpResponse:
 
 
 @require_POST
-async def go_on(request: HttpRequest, verdict: int) -> HttpResponse:
+async def run_next_step(request: HttpRequest, verdict: int) -> HttpResponse:
     """``/lab/<id>/next/``: run the step whose index is in the field ``step``.
 
     The field ``answer`` is the visitor's answer to the step's question. ``do=rest`` runs all remaining steps.
@@ -108,12 +108,12 @@ async def go_on(request: HttpRequest, verdict: int) -> HttpResponse:
     row = await _scenario_run_or_404(verdict)
     step = _store_answer(request, row)
     if step is not None:
-        lab().go_on(row, step, rest=request.POST.get("do") == "rest")
+        lab().continue_scenario(row, step, rest=request.POST.get("do") == "rest")
     if request.headers.get("HX-Request"):
         return render(
             request, "partials/scenario_panel.html", {"panel": scenario_panel(row, visitor(request))}
         )
-    return page_of(row)
+    return redirect_to_run(row)
 
 
 @require_POST
@@ -121,7 +121,7 @@ async def answer(request: HttpRequest, verdict: int) -> HttpResponse:
     """``/lab/<id>/answer/``: store the ``answer`` to the question of ``step``, without running the step."""
     row = await _scenario_run_or_404(verdict)
     _store_answer(request, row)
-    return HttpResponse(status=204) if request.headers.get("HX-Request") else page_of(row)
+    return HttpResponse(status=204) if request.headers.get("HX-Request") else redirect_to_run(row)
 
 
 def _store_answer(request: HttpRequest, row: Verdict) -> int | None:
@@ -138,7 +138,7 @@ def _store_answer(request: HttpRequest, row: Verdict) -> int | None:
     ):
         return None
     if waiting_step["asked"] is not None:  # the step has a question
-        guesses().keep(row.pk, visitor(request), waiting_step["step"], request.POST.get("answer", ""))
+        guesses().store_guess(row.pk, visitor(request), waiting_step["step"], request.POST.get("answer", ""))
     return int(waiting_step["step"])
 
 

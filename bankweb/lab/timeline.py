@@ -66,7 +66,7 @@ class Bar(NamedTuple):
     end: float
 
 
-def of_schedule(faults: Iterable[dict[str, Any]]) -> dict[str, Any]:
+def layout_of_schedule(faults: Iterable[dict[str, Any]]) -> dict[str, Any]:
     """Lay out the fault schedule of a simulation.
 
     A fault that hits the current leader or all nodes is labelled that way, rather than with a node id.
@@ -83,7 +83,7 @@ def of_schedule(faults: Iterable[dict[str, Any]]) -> dict[str, Any]:
     return _layout(bars)
 
 
-def of_verify(faults: Iterable[dict[str, Any]], now_s: float) -> dict[str, Any]:
+def layout_of_verify_run(faults: Iterable[dict[str, Any]], now_s: float) -> dict[str, Any]:
     """Lay out the faults of a run of ``manage.py verify``.
 
     ``faults`` has one entry for the beginning of each fault and one for its end. A fault that has not ended

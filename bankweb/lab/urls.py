@@ -21,10 +21,10 @@ urlpatterns = [
     path("report/", open_to_viewers(report_page.report), name="report"),
     path("lab/<int:verdict>/", open_to_viewers(pages.verdict), name="verdict"),
     path("lab/<int:verdict>/panel/", open_to_viewers(story_pages.panel), name="scenario-panel"),
-    path("lab/<int:verdict>/next/", open_to_operators(story_pages.go_on), name="verdict-next"),
+    path("lab/<int:verdict>/next/", open_to_operators(story_pages.run_next_step), name="verdict-next"),
     path("lab/<int:verdict>/answer/", open_to_operators(story_pages.answer), name="verdict-answer"),
     path("lab/<int:verdict>/cancel/", open_to_operators(pages.cancel), name="verdict-cancel"),
     # The first of these repeats a whole run. The second repeats one seed of a simulation.
     path("lab/<int:verdict>/again/", open_to_operators(pages.repeat), name="verdict-repeat"),
-    path("lab/<int:verdict>/seeds/<int:seed>/", open_to_operators(pages.again), name="verdict-again"),
+    path("lab/<int:verdict>/seeds/<int:seed>/", open_to_operators(pages.repeat_seed), name="verdict-again"),
 ]

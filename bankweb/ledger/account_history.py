@@ -47,7 +47,7 @@ class History(NamedTuple):
     changes: list[Change]
     oldest: datetime.datetime | None
 
-    def unlisted(self, version: int | None) -> int:
+    def missing_change_count(self, version: int | None) -> int:
         """How many changes are missing from ``changes``, given the account's current ``version``."""
         return max(0, (version or 0) - len({change.version for change in self.changes}))
 
@@ -57,7 +57,7 @@ async def history_of(account: AccountId) -> History:
     page = await history.page({"account": account}, "", ROWS_MAX)
     rows = [with_effect_on(account, row) for row in page.rows]
     _mark_resets(rows)
-    return History(rows, page.next, _changes_since_reset(rows), await read(records.oldest))
+    return History(rows, page.next, _changes_since_reset(rows), await read(records.oldest_answered_at))
 
 
 def with_effect_on(account: AccountId, row: dict[str, Any]) -> dict[str, Any]:

@@ -105,7 +105,7 @@ def _history_context(account: int, current_state: dict[str, Any], history: Histo
         "history": history,
         "rows": history.rows[:ROWS_SHOWN],
         "chart": chart_of(history.changes, current_state["balance"], current_state["version"]),
-        "unlisted": history.unlisted(current_state["version"]),
+        "unlisted": history.missing_change_count(current_state["version"]),
         "is_whole": not history.next,
         "more": len(history.rows) > ROWS_SHOWN or bool(history.next),
         "kept_max": stored_transactions.kept_max(),

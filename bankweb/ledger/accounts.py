@@ -10,12 +10,12 @@ from django.http import HttpRequest, HttpResponse
 from drf_spectacular.utils import OpenApiParameter
 
 from bankweb.ledger import schemas
-from bankweb.ledger.gateway import gateway, has_moved
+from bankweb.ledger.gateway import gateway, has_any_account_moved
 from bankweb.ledger.replicas import owner_of, replicas_of
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import best_node
-from bankweb.rest.cursors import CURSOR, LIMIT, listed
+from bankweb.rest.cursors import CURSOR, LIMIT, page_body
 from bankweb.rest.fields import INT64_MAX, Param, read_query
 from bankweb.rest.problems import Problem, brief, invalid
 from bankweb.rest.schema import documented
@@ -93,7 +93,7 @@ class Accounts(BankView):
         rows = sorted(rows, key=lambda row: row["id"])[:limit]
         has_more = bool(rows) and rows[-1]["id"] < last_account
         next_cursor = rows[-1]["id"] if has_more else None
-        return answer(listed(request, rows, next_cursor))
+        return answer(page_body(request, rows, next_cursor))
 
 
 def _possible_owners(first: AccountId, last: AccountId) -> list[Cluster]:
@@ -103,7 +103,7 @@ def _possible_owners(first: AccountId, last: AccountId) -> list[Cluster]:
     # Leave out the clusters whose initial range is empty.
     owners = [cluster for cluster in topology().clusters if cluster.first_account <= cluster.last_account]
     # Once any account has moved between clusters, a cluster may own accounts outside its initial range.
-    if not has_moved():
+    if not has_any_account_moved():
         owners = [
             cluster for cluster in owners if cluster.first_account <= last and cluster.last_account >= first
         ]
@@ -112,7 +112,7 @@ def _possible_owners(first: AccountId, last: AccountId) -> list[Cluster]:
 
 def _range_within(owner: Cluster, first: AccountId, last: AccountId) -> dict[str, AccountId]:
     """The part of the range from ``first`` to ``last`` in which ``owner`` may have accounts."""
-    if has_moved():
+    if has_any_account_moved():
         return {"from": first, "to": last}
     return {"from": max(first, owner.first_account), "to": min(last, owner.last_account)}
 

@@ -22,7 +22,7 @@ class Allowance:
         self._tokens = BURST
         self._refilled_at_s = 0.0
 
-    def takes(self, source: str, now_s: float | None = None) -> bool:
+    def should_trace(self, source: str, now_s: float | None = None) -> bool:
         """Whether to trace a transaction from ``source``. A traced REST call uses up one token.
 
         ``now_s`` overrides the monotonic clock.

@@ -227,7 +227,7 @@ class Gateway:
         with _ClientErrorsAsProblems():
             if legs:
                 result: TxResult = await client.resolve(tx_id, payer=payer_of(legs), deadline_s=deadline_s)
-            elif has_moved():
+            elif has_any_account_moved():
                 # The payer may now be in another cluster, so it is not safe to ask ``clusters[0]``.
                 return TxResult(
                     tx_id, UNKNOWN, "wrong_owner", clusters, legs, stored=None, epoch=0, latency_ms=0.0
@@ -267,7 +267,7 @@ class _ClientErrorsAsProblems:
             raise Problem("unavailable", str(error)) from error
 
 
-def has_moved() -> bool:
+def has_any_account_moved() -> bool:
     """Whether any account has ever moved to another cluster, according to the nodes' latest reports."""
     # A node's epoch counts the ownership changes that it has applied.
     return any(view.status.get("epoch") for view in connections().nodes.values())

@@ -80,7 +80,7 @@ async def find(tx: str) -> dict[str, Any] | None:
     return None if row is None else describe(row)
 
 
-async def ended(tx: str) -> Ended | None:
+async def find_record(tx: str) -> Ended | None:
     """Like :func:`find`, but returns the record (:class:`Ended`) instead of a dict for the pages."""
     pending = unstored().find(tx)
     if pending is not None:
@@ -90,9 +90,9 @@ async def ended(tx: str) -> Ended | None:
     return None if row is None else records.record_from_row(row)
 
 
-async def final(txs: list[str]) -> dict[str, bytes]:
+async def final_bodies(txs: list[str]) -> dict[str, bytes]:
     """The REST bodies, by id, of those transactions in ``txs`` whose outcome is no longer ``unknown``."""
-    bodies = await read(records.final, txs)
+    bodies = await read(records.final_bodies, txs)
     for tx in txs:
         pending = unstored().find(tx)
         if pending is not None:

@@ -18,7 +18,7 @@ from bankweb.ledger.ambient import ambient
 from bankweb.ledger.forms import FilterForm, TransferForm
 from bankweb.ledger.lookup import look_up
 from bankweb.ledger.snippets import snippets
-from bankweb.ledger.unsent import form_of
+from bankweb.ledger.unsent import form_with_values
 from bankweb.observatory import recordings
 from bankweb.observatory.live import live_feed
 from bankweb.orchestration import processes
@@ -64,7 +64,7 @@ async def transactions(request: HttpRequest) -> HttpResponse:
     if request.headers.get("HX-Request"):
         return render(request, "partials/transactions_list.html", context)
     context |= {
-        "form": form_of(request.GET),
+        "form": form_with_values(request.GET),
         "outcome": await history.find(request.GET.get("tx", "")),
         "next": "transactions",
     }
@@ -77,7 +77,7 @@ async def _send_transfer(request: HttpRequest) -> HttpResponse:
     form = TransferForm(request.POST)
     sent_transaction = None
     if form.is_valid():
-        answer = await sending.from_form(actor_of(request), form.transfer(), form.cleaned_data["key"])
+        answer = await sending.send_from_form(actor_of(request), form.transfer(), form.cleaned_data["key"])
         if answer.error:
             form.add_error(None, answer.error)
         else:

@@ -41,7 +41,7 @@ async def changes_from_recording(account: AccountId) -> list[dict[str, Any]]:
     for row in await asyncio.to_thread(_recorded_transactions, account, recording_id):
         if len(changes) == ROWS_MAX:
             break
-        summary = row.about
+        summary = row.json_fields
         # Skip transactions that are in the database. Only those marked "kept" (traced in full) are checked.
         if summary["kept"] and await history.find(summary["id"]) is not None:
             continue

@@ -47,7 +47,7 @@ class Claiming(msgspec.Struct, frozen=True, tag=True):
     tx_ids: Spans
 
 
-class Claimed(msgspec.Struct, frozen=True):
+class StoredClaim(msgspec.Struct, frozen=True):
     """The stored claim of an Idempotency-Key.
 
     ``is_new`` is true if the current request made the claim, and false if an earlier one did. ``answer`` is
@@ -83,7 +83,7 @@ class Ended(msgspec.Struct, frozen=True, tag=True):
     legs: Legs
     source: str
     actor: str
-    claim: Claimed | None = None
+    claim: StoredClaim | None = None
     is_final: bool = False
     position: str = ""
     incarnation: int = 0
@@ -108,7 +108,7 @@ class BatchEnded(msgspec.Struct, frozen=True, tag=True):
 
     body: bytes
     spans: list[tuple[str, int, int, int]]
-    claim: Claimed | None = None
+    claim: StoredClaim | None = None
     singles: list[Ended] = []
 
 
@@ -142,7 +142,7 @@ def _now() -> datetime.datetime:
 # --- keys ----------------------------------------------------------------------------------------
 
 
-def claim(attempts: list[Claiming]) -> list[Claimed]:
+def claim(attempts: list[Claiming]) -> list[StoredClaim]:
     """Claim each key unless it is already claimed, and return the claim that now holds it."""
     now = connection.ops.adapt_datetimefield_value(_now())
     encoded_tx_ids = [_encode(attempt.tx_ids).decode() for attempt in attempts]
@@ -170,10 +170,12 @@ def is_claimed(actor: str, key: str) -> bool:
     return Claim.objects.filter(actor=actor, key=key).exists()
 
 
-def _claim_holding_key(attempt: Claiming, row_id: int, stored_tx_ids: str, attempted_tx_ids: str) -> Claimed:
+def _claim_holding_key(
+    attempt: Claiming, row_id: int, stored_tx_ids: str, attempted_tx_ids: str
+) -> StoredClaim:
     """The claim that holds the attempt's key. It is the attempt's own claim if it has the same ids."""
     if stored_tx_ids == attempted_tx_ids:
-        return Claimed(
+        return StoredClaim(
             id=row_id,
             is_new=True,
             actor=attempt.actor,
@@ -188,7 +190,7 @@ def _claim_holding_key(attempt: Claiming, row_id: int, stored_tx_ids: str, attem
     answer = bytes(row.answer) if row.answer is not None else None
     if row.batch is not None:
         answer = zlib.decompress(row.batch.body)
-    return Claimed(
+    return StoredClaim(
         id=row_id,
         is_new=False,
         actor=row.actor,
@@ -213,7 +215,7 @@ def release(attempts: list[Claiming]) -> list[None]:
 # --- outcomes ------------------------------------------------------------------------------------
 
 
-def end(ended: list[Ended]) -> list[None]:
+def store_transactions(ended: list[Ended]) -> list[None]:
     """Store transactions with their answers. A final outcome is never replaced, even by a late write."""
     now = connection.ops.adapt_datetimefield_value(_now())
     rows = [
@@ -248,7 +250,7 @@ def end(ended: list[Ended]) -> list[None]:
     return [None] * len(ended)
 
 
-def keep_steps(found: list[Steps]) -> list[bool]:
+def store_steps(found: list[Steps]) -> list[bool]:
     """Store the trace events of transactions. A result is False if its transaction has no row (yet)."""
     with connection.cursor() as cursor:
         return [_update_steps_column(cursor, item) for item in found]
@@ -260,7 +262,7 @@ def _update_steps_column(cursor: Any, item: Steps) -> bool:
     return bool(cursor.rowcount)
 
 
-def end_batch(ended: list[BatchEnded]) -> list[None]:
+def store_batches(ended: list[BatchEnded]) -> list[None]:
     """Store the responses to batches. If a batch is already stored, its response is replaced."""
     for batch in ended:
         body = zlib.compress(batch.body, level=1)
@@ -276,7 +278,7 @@ def end_batch(ended: list[BatchEnded]) -> list[None]:
         if batch.claim is not None:
             Claim.objects.filter(pk=batch.claim.id, key=batch.claim.key).update(batch=batch_id)
         if batch.singles:
-            end(batch.singles)
+            store_transactions(batch.singles)
     _prune_if_due(PRUNE_EVERY)  # counts as enough rows to prune right now
     return [None] * len(ended)
 
@@ -325,7 +327,7 @@ def find(tx: str) -> Kept | None:
     return Kept.objects.filter(tx=tx).defer("steps").first()
 
 
-def position(body: dict[str, Any]) -> str:
+def format_session_position(body: dict[str, Any]) -> str:
     """The Session-Position header for an answer: comma-separated ``account=version`` pairs."""
     return ",".join(f"{account}={state['version']}" for account, state in body["accounts"].items())
 
@@ -335,7 +337,7 @@ def record_from_row(row: Kept) -> Ended:
     legs = tuple(value for leg in msgspec.json.decode(row.legs) for value in leg)
     body = bytes(row.body)
     is_final = row.outcome in (COMMITTED, ABORTED)
-    session_position = position(msgspec.json.decode(body)) if is_final else ""
+    session_position = format_session_position(msgspec.json.decode(body)) if is_final else ""
     incarnation = row.incarnation or 0
     return Ended(
         row.tx,
@@ -373,12 +375,12 @@ def page(before: int, limit: int, outcome: str = "", account: int = 0) -> Sequen
     return list(rows.order_by("-pk")[:limit])
 
 
-def oldest() -> datetime.datetime | None:
+def oldest_answered_at() -> datetime.datetime | None:
     """When the oldest stored transaction was answered."""
     return Kept.objects.order_by("pk").values_list("created", flat=True).first()
 
 
-def final(txs: Sequence[str]) -> dict[str, bytes]:
+def final_bodies(txs: Sequence[str]) -> dict[str, bytes]:
     """The REST bodies, by id, of those transactions in ``txs`` whose stored outcome is not ``unknown``."""
     bodies: dict[str, bytes] = {}
     for start in range(0, len(txs), IDS_PER_QUERY_MAX):
@@ -387,7 +389,7 @@ def final(txs: Sequence[str]) -> dict[str, bytes]:
     return bodies
 
 
-def unknown(limit: int) -> Sequence[Kept]:
+def unresolved_rows(limit: int) -> Sequence[Kept]:
     """Stored transactions whose outcome is ``unknown`` and whose legs are stored, newest first."""
     rows = Kept.objects.filter(outcome=UNKNOWN).exclude(legs="[]").defer("steps")
     return list(rows.order_by("-pk")[:limit])

@@ -48,7 +48,7 @@ def home_of(account: AccountId) -> Cluster:
     Raises:
         Problem: there is no such account (404).
     """
-    home = topology().home(account)
+    home = topology().initial_owner(account)
     if home is None:
         detail = f"there is no account {account}; they are 1..{topology().accounts}"
         raise Problem("not_found", detail, "account")

@@ -23,7 +23,7 @@ from consensus.protocol.types import TransferError, transfer_legs
 KEY_BYTES_MAX: Final = 200
 
 
-def transfer(sender: Any, receiver: Any, amount: Any, where: str = "") -> Legs:
+def check_transfer(sender: Any, receiver: Any, amount: Any, where: str = "") -> Legs:
     """Check a transfer and return its legs.
 
     ``where`` is the transfer's path in the request body, such as ``items[3]``. Error messages include it.
@@ -37,7 +37,7 @@ def transfer(sender: Any, receiver: Any, amount: Any, where: str = "") -> Legs:
         raise invalid(f"{where}.{error.field}" if where else error.field, error.detail) from error
 
 
-def transaction(body: Any, where: str = "") -> Legs:
+def check_transaction(body: Any, where: str = "") -> Legs:
     """Check one transaction and return its legs.
 
     ``body`` is either ``{"sender", "receiver", "amount"}`` or ``{"legs": [[account, delta], …]}``.
@@ -47,7 +47,7 @@ def transaction(body: Any, where: str = "") -> Legs:
     """
     request = schemas.TRANSACTION.checked(body, where)
     if isinstance(request, schemas.Transfer):
-        return transfer(request.sender, request.receiver, request.amount, where)
+        return check_transfer(request.sender, request.receiver, request.amount, where)
     return _check_and_flatten_legs(request.legs, f"{where}.legs" if where else "legs")
 
 
@@ -67,7 +67,7 @@ def _check_and_flatten_legs(pairs: list[list[int]], field_path: str) -> Legs:
     return tuple(number for pair in pairs for number in pair)
 
 
-def batch(body: Any) -> list[Legs]:
+def check_batch(body: Any) -> list[Legs]:
     """Check a batch and return the legs of each transaction. ``body`` is ``[…]`` or ``{"items": […]}``.
 
     Raises:
@@ -78,11 +78,11 @@ def batch(body: Any) -> list[Legs]:
         actual_text = f"{len(items)} items" if type(items) is list else brief(items)
         raise invalid("items", f"must be a list of 1..{schemas.BATCH_MAX} transactions, not {actual_text}")
     try:
-        return [transaction(item) for item in items]
+        return [check_transaction(item) for item in items]
     except Problem:
         # The first pass does not build a path for each item. Repeat it with paths, so that the error names
         # the invalid item.
-        return [transaction(item, f"items[{index}]") for index, item in enumerate(items)]
+        return [check_transaction(item, f"items[{index}]") for index, item in enumerate(items)]
 
 
 def idempotency_key(header: str | None) -> str:

@@ -104,16 +104,16 @@ class Resolver:
 
 
 @cache
-def unknown_outcomes() -> Resolver:
+def outcome_resolver() -> Resolver:
     """The resolver of this process."""
     return Resolver()
 
 
 async def resolve_inherited() -> None:
     """Start to resolve the transactions that earlier site processes left with the outcome ``unknown``."""
-    unknown_outcomes().add(record for record, _ in unstored().newest() if record.outcome == UNKNOWN)
-    rows = await read(records.unknown, INHERITED_MAX)
-    unknown_outcomes().add(records.record_from_row(row) for row in rows)
+    outcome_resolver().add(record for record, _ in unstored().newest() if record.outcome == UNKNOWN)
+    rows = await read(records.unresolved_rows, INHERITED_MAX)
+    outcome_resolver().add(records.record_from_row(row) for row in rows)
 
 
 async def close() -> None:
@@ -122,4 +122,4 @@ async def close() -> None:
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
-    unknown_outcomes.cache_clear()
+    outcome_resolver.cache_clear()

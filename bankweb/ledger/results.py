@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 from bankweb.ledger.gateway import Legs, incarnation
-from bankweb.ledger.records import Claimed, Ended, position
+from bankweb.ledger.records import Ended, StoredClaim, format_session_position
 from consensus.client.results import TxResult
 
 encode = msgspec.json.Encoder().encode
@@ -21,7 +21,9 @@ def to_body(result: TxResult) -> dict[str, Any]:
     return body
 
 
-def to_record(result: TxResult, legs: Legs, source: str, actor: str, claim: Claimed | None = None) -> Ended:
+def to_record(
+    result: TxResult, legs: Legs, source: str, actor: str, claim: StoredClaim | None = None
+) -> Ended:
     """The record to store for a transaction's result, whether or not the outcome is final.
 
     ``source`` is ``form``, ``rest`` or ``batch``. ``actor`` is the user who sent the transaction. ``claim``
@@ -37,6 +39,6 @@ def to_record(result: TxResult, legs: Legs, source: str, actor: str, claim: Clai
         actor=actor,
         claim=claim,
         is_final=result.final,
-        position=position(body),
+        position=format_session_position(body),
         incarnation=incarnation(),
     )

@@ -25,8 +25,8 @@ from bankweb.identity import action_log
 from bankweb.ledger import history, records, requests
 from bankweb.ledger.allowance import Allowance
 from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, YIELD_EVERY, Legs, Reservation, gateway
-from bankweb.ledger.records import BatchEnded, Claimed, Claiming, Ended
-from bankweb.ledger.resolver import unknown_outcomes
+from bankweb.ledger.records import BatchEnded, Claiming, Ended, StoredClaim
+from bankweb.ledger.resolver import outcome_resolver
 from bankweb.ledger.results import encode, to_body, to_record
 from bankweb.ledger.spans import indexed_spans_of, spans_of, tx_ids_of
 from bankweb.ledger.unstored import unstored
@@ -90,7 +90,7 @@ def _key_reused_problem() -> Problem:
 # --- single transactions -------------------------------------------------------------------------
 
 
-async def single(actor: str, legs: Legs, key: str, source: str = "rest") -> Answer:
+async def send_single(actor: str, legs: Legs, key: str, source: str = "rest") -> Answer:
     """Run one transaction for the user ``actor``. ``key`` is the Idempotency-Key, or "" for none.
 
     Raises:
@@ -103,7 +103,7 @@ async def single(actor: str, legs: Legs, key: str, source: str = "rest") -> Answ
 
 
 async def _run_single_without_key(actor: str, legs: Legs, source: str) -> Answer:
-    is_traced = _tracing_allowance.takes(source)
+    is_traced = _tracing_allowance.should_trace(source)
     reservation = await gateway().reserve(1, keep=is_traced)
     try:
         return await _submit_single(reservation, legs, actor, source, is_traced)
@@ -113,7 +113,7 @@ async def _run_single_without_key(actor: str, legs: Legs, source: str) -> Answer
 
 
 async def _run_single_with_key(actor: str, legs: Legs, key: str, digest: str, source: str) -> Answer:
-    is_traced = _tracing_allowance.takes(source)
+    is_traced = _tracing_allowance.should_trace(source)
     reservation = await _reserve_ids((legs,), actor, key, keep=is_traced)
     claim = await _claim_key(reservation, actor, key, digest)
     if not claim.is_new:
@@ -132,7 +132,7 @@ async def _submit_single(
     actor: str,
     source: str,
     is_traced: bool,
-    claim: Claimed | None = None,
+    claim: StoredClaim | None = None,
 ) -> Answer:
     """Submit the transaction under the reserved id. Raises Problem only if the transaction had no effect."""
     unstored().require_room()  # raises if too many answers are waiting for the database
@@ -145,7 +145,7 @@ async def _conclude(
     legs: Legs,
     actor: str,
     source: str,
-    claim: Claimed | None = None,
+    claim: StoredClaim | None = None,
     on_stored: Callable[[], None] | None = None,
 ) -> Answer:
     """Store the outcome of a transaction, and return the response.
@@ -165,7 +165,7 @@ async def _conclude(
         raise _refusal_problem(result)
     if result.final:
         return Answer(200, record.body, _position_header(record.position))
-    unknown_outcomes().add((record,))
+    outcome_resolver().add((record,))
     return Answer(202, record.body, {"Location": f"/api/transactions/{result.id}/", "Retry-After": "1"})
 
 
@@ -219,7 +219,7 @@ async def _is_claimed(actor: str, key: str) -> bool:
     return False  # _claim_key runs next and reports the database error
 
 
-async def _claim_key(reservation: Reservation, actor: str, key: str, digest: str) -> Claimed:
+async def _claim_key(reservation: Reservation, actor: str, key: str, digest: str) -> StoredClaim:
     """Claim ``key`` for the reserved ids. If an earlier request has claimed it, drop the ids.
 
     Raises:
@@ -246,7 +246,7 @@ async def _claim_key(reservation: Reservation, actor: str, key: str, digest: str
     return claim
 
 
-async def _write_claim(attempt: Claiming) -> Claimed:
+async def _write_claim(attempt: Claiming) -> StoredClaim:
     """Store a claim, and return the claim that holds the key.
 
     Raises:
@@ -269,28 +269,28 @@ def _is_being_released(actor: str, key: str) -> bool:
     return isinstance(unstored().under_key(actor, key), Claiming)
 
 
-def _find_claim_in_memory(actor: str, key: str) -> Claimed | None:
+def _find_claim_in_memory(actor: str, key: str) -> StoredClaim | None:
     """The claim of a key whose answer still waits to be stored."""
     match unstored().under_key(actor, key):
-        case Ended(claim=Claimed() as claim) as record:
+        case Ended(claim=StoredClaim() as claim) as record:
             answer = record.body if record.is_final else None
             return structs.replace(claim, is_new=False, answer=answer, position=record.position)
-        case BatchEnded(claim=Claimed() as claim) as batch:
+        case BatchEnded(claim=StoredClaim() as claim) as batch:
             return structs.replace(claim, is_new=False, answer=batch.body)
     return None
 
 
-def _release_item(claim: Claimed) -> Claiming:
+def _release_item(claim: StoredClaim) -> Claiming:
     """The item to pass to ``unstored().keep`` in order to delete a claim, which frees its key."""
     return Claiming(claim.actor, claim.key, claim.body_hash, claim.tx_ids)
 
 
-async def _answer_repeated_single(claim: Claimed, legs: Legs, actor: str, source: str) -> Answer:
+async def _answer_repeated_single(claim: StoredClaim, legs: Legs, actor: str, source: str) -> Answer:
     """Answer a repeated request with the same key."""
     if claim.answer is not None:
         return Answer(200, claim.answer, _position_header(claim.position))
     [tx_id] = tx_ids_of(claim.tx_ids)
-    stored_record = await history.ended(str(tx_id))
+    stored_record = await history.find_record(str(tx_id))
     if stored_record is None:
         _raise_if_claim_is_recent(claim)
     elif stored_record.outcome == REFUSED:
@@ -300,7 +300,7 @@ async def _answer_repeated_single(claim: Claimed, legs: Legs, actor: str, source
         result = await gateway().resolve(tx_id, legs)
         stored_record = None
         if result.reason in OUTCOME_DELETED_REASONS:  # another request may have just stored the outcome
-            stored_record = await history.ended(str(tx_id))
+            stored_record = await history.find_record(str(tx_id))
         if stored_record is None or not stored_record.is_final:
             return await _conclude(result, legs, actor, source, claim)
     # Another request has stored the final outcome. Answer from that record, and attach it to the claim.
@@ -309,7 +309,7 @@ async def _answer_repeated_single(claim: Claimed, legs: Legs, actor: str, source
     return Answer(200, stored_record.body, _position_header(stored_record.position))
 
 
-def _raise_if_claim_is_recent(claim: Claimed) -> None:
+def _raise_if_claim_is_recent(claim: StoredClaim) -> None:
     """Raise a 409 for a recent claim, because another site process may still be running its request."""
     age_s = (datetime.datetime.now(datetime.UTC) - claim.created).total_seconds()
     if age_s < topology().timings.client_deadline_ms / 1e3 + STILL_RUNNING_S:
@@ -320,7 +320,7 @@ def _raise_if_claim_is_recent(claim: Claimed) -> None:
 # --- batches -------------------------------------------------------------------------------------
 
 
-async def batch(actor: str, items: list[Legs], key: str) -> Answer:
+async def send_batch(actor: str, items: list[Legs], key: str) -> Answer:
     """Run independent transactions; the answer is ``{"results": […]}``, in order.
 
     Raises:
@@ -341,7 +341,7 @@ async def _run_batch_with_key(actor: str, items: list[Legs], key: str, digest: s
 
 
 async def _run_batch(
-    actor: str, items: list[Legs], reservation: Reservation | None = None, claim: Claimed | None = None
+    actor: str, items: list[Legs], reservation: Reservation | None = None, claim: StoredClaim | None = None
 ) -> Answer:
     try:
         unstored().require_room()
@@ -360,7 +360,7 @@ async def _conclude_batch(
     actor: str,
     results: Sequence[TxResult],
     items: list[Legs],
-    claim: Claimed | None = None,
+    claim: StoredClaim | None = None,
     on_stored: Callable[[], None] | None = None,
 ) -> Answer:
     encoded_results: list[bytes] = []
@@ -382,16 +382,16 @@ async def _store_batch(
     encoded_results: Sequence[bytes],
     tx_ids: Sequence[TxId],
     individual_records: list[Ended],
-    claim: Claimed | None,
+    claim: StoredClaim | None,
     on_stored: Callable[[], None] | None = None,
 ) -> Answer:
     body = b'{"results":[' + b",".join(encoded_results) + b"]}"
     await unstored().keep(BatchEnded(body, indexed_spans_of(tx_ids), claim, individual_records), on_stored)
-    unknown_outcomes().add(record for record in individual_records if not record.is_final)
+    outcome_resolver().add(record for record in individual_records if not record.is_final)
     return Answer(200, body, {})
 
 
-async def _answer_repeated_batch(claim: Claimed, items: list[Legs]) -> Answer:
+async def _answer_repeated_batch(claim: StoredClaim, items: list[Legs]) -> Answer:
     """Answer a repeated batch. Outcomes that were unknown at first are requested again."""
     if claim.answer is None:
         _raise_if_claim_is_recent(claim)
@@ -406,7 +406,7 @@ async def _answer_repeated_batch(claim: Claimed, items: list[Legs]) -> Answer:
         for index, encoded in enumerate(encoded_results)
         if not encoded or _UNKNOWN_OUTCOME_JSON in encoded
     ]
-    body_by_tx = await history.final([str(tx_ids[index]) for index in unknown_indexes])
+    body_by_tx = await history.final_bodies([str(tx_ids[index]) for index in unknown_indexes])
     indexes_to_resolve = [index for index in unknown_indexes if str(tx_ids[index]) not in body_by_tx]
     results = await asyncio.gather(
         *(gateway().resolve(tx_ids[index], items[index]) for index in indexes_to_resolve)
@@ -418,7 +418,9 @@ async def _answer_repeated_batch(claim: Claimed, items: list[Legs]) -> Answer:
     body_by_tx |= {record.tx: record.body for record in resolved_records}
     # The bank deletes an outcome once another request has stored it. So look in the history again for those
     # outcomes that are still unknown.
-    body_by_tx |= await history.final([record.tx for record in resolved_records if not record.is_final])
+    body_by_tx |= await history.final_bodies(
+        [record.tx for record in resolved_records if not record.is_final]
+    )
     for index in unknown_indexes:
         encoded_results[index] = body_by_tx[str(tx_ids[index])]
     return await _store_batch(encoded_results, tx_ids, resolved_records, structs.replace(claim, answer=None))
@@ -427,10 +429,10 @@ async def _answer_repeated_batch(claim: Claimed, items: list[Legs]) -> Answer:
 # --- forms ---------------------------------------------------------------------------------------
 
 
-async def from_form(actor: str, legs: Legs, key: str) -> FormAnswer:
+async def send_from_form(actor: str, legs: Legs, key: str) -> FormAnswer:
     """Send the transfer of a form; its hidden key prevents a double click from sending it twice."""
     try:
-        answer = await single(actor, legs, key, "form")
+        answer = await send_single(actor, legs, key, "form")
     except Problem as problem:
         return FormAnswer(transaction={}, error=problem.detail)
     body = json.decode(answer.body)

@@ -6,7 +6,7 @@ from typing import Any
 
 from django.http import HttpRequest
 
-from bankweb.rest.snippets import posting
+from bankweb.rest.snippets import post_snippets
 
 
 def snippets(request: HttpRequest, about: dict[str, Any]) -> dict[str, str] | None:
@@ -23,5 +23,5 @@ def snippets(request: HttpRequest, about: dict[str, Any]) -> dict[str, str] | No
     else:
         body = {name: about[name] for name in ("sender", "receiver", "amount")}
         shell_command = f"send {about['sender']} {about['receiver']} {about['amount']}"
-    curl_and_python = posting(request, "api-transactions", body)
+    curl_and_python = post_snippets(request, "api-transactions", body)
     return {**curl_and_python, "shell": shell_command}

@@ -57,7 +57,7 @@ class _EventBuffer:
         self.is_stored = False
 
 
-class Steps:
+class StepCollector:
     """Collects the events. It is a :class:`bankweb.orchestration.node_connections.Listener`."""
 
     def __init__(self) -> None:
@@ -111,7 +111,7 @@ class Steps:
             written_count = len(buffer.events)
             body = zlib.compress(_encode(_sorted_by_time(buffer.events)), level=1)
             try:
-                row_exists = await writer().write(records.keep_steps, records.Steps(tx, body))
+                row_exists = await writer().write(records.store_steps, records.Steps(tx, body))
                 if row_exists and len(buffer.events) == written_count:
                     buffer.is_stored = True
                     return
@@ -144,14 +144,14 @@ def _sorted_by_time(unsorted_events: list[dict[str, Any]]) -> list[dict[str, Any
     return sorted(unsorted_events, key=lambda event: (event["ts"], event.get("n", 0), event.get("ns", 0)))
 
 
-_collector: Steps | None = None
+_collector: StepCollector | None = None
 
 
-def steps() -> Steps:
+def steps() -> StepCollector:
     """The step collector of this process; it listens to the node connections."""
     global _collector  # noqa: PLW0603  (one per process)
     if _collector is None:
-        _collector = Steps()
+        _collector = StepCollector()
         connections().listeners.append(_collector)
     return _collector
 

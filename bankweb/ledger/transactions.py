@@ -8,7 +8,7 @@ from drf_spectacular.utils import OpenApiParameter
 from bankweb.identity.action_log import actor_of
 from bankweb.ledger import history, requests, schemas, sending
 from bankweb.ledger.lookup import look_up
-from bankweb.rest.cursors import CURSOR, LIMIT, listed
+from bankweb.rest.cursors import CURSOR, LIMIT, page_body
 from bankweb.rest.fields import Param, read_query
 from bankweb.rest.parsers import read_json
 from bankweb.rest.problems import Problem
@@ -56,8 +56,8 @@ class Transactions(BankView):
         read_query(request)  # refuses unknown query parameters
         key = requests.idempotency_key(request.META.get("HTTP_IDEMPOTENCY_KEY"))
         # A leg is an account and the amount by which its balance changes.
-        legs = requests.transaction(read_json(request))
-        reply = await sending.single(actor_of(request), legs, key)
+        legs = requests.check_transaction(read_json(request))
+        reply = await sending.send_single(actor_of(request), legs, key)
         return raw_answer(reply.body, reply.status, reply.headers)
 
     @documented(
@@ -75,7 +75,7 @@ class Transactions(BankView):
         cursor = "" if query["cursor"] is None else str(query["cursor"])
         page = await history.page(query, cursor, query["limit"])
         next_cursor = int(page.next) if page.next else None
-        return answer(listed(request, page.rows, next_cursor))
+        return answer(page_body(request, page.rows, next_cursor))
 
 
 class TransactionBatch(BankView):
@@ -94,8 +94,8 @@ class TransactionBatch(BankView):
         """
         read_query(request)
         key = requests.idempotency_key(request.META.get("HTTP_IDEMPOTENCY_KEY"))
-        items = requests.batch(read_json(request))
-        reply = await sending.batch(actor_of(request), items, key)
+        items = requests.check_batch(read_json(request))
+        reply = await sending.send_batch(actor_of(request), items, key)
         return raw_answer(reply.body, reply.status, reply.headers)
 
 

@@ -39,7 +39,7 @@ def resume_url(request: HttpRequest) -> str:
     return f"{reverse('transactions')}?{query}"
 
 
-def form_of(submitted_values: QueryDict) -> TransferForm:
+def form_with_values(submitted_values: QueryDict) -> TransferForm:
     """An unbound transfer form that is prefilled with the submitted values. Invalid values are left out."""
     bound_form = TransferForm({name: submitted_values[name] for name in FIELDS if name in submitted_values})
     bound_form.is_valid()  # fills cleaned_data with the valid values

@@ -62,7 +62,7 @@ class _Spilled(msgspec.Struct):
     created: datetime.datetime
 
 
-class Held:
+class PendingWrite:
     """A pending write (``item``) and its bookkeeping.
 
     A later write with the same ``name`` replaces this one. ``size`` is in bytes. The callbacks in
@@ -85,11 +85,11 @@ class Unstored:
 
     def __init__(self, spill: Spill) -> None:
         self._spill = spill
-        self._held: dict[str, Held] = {}
+        self._held: dict[str, PendingWrite] = {}
         """All pending writes, by name."""
         self._answer_by_tx: dict[str, TimedEnded] = {}
-        self._pending_by_key: dict[tuple[str, str], Held] = {}
-        self._to_retry: list[Held] = []
+        self._pending_by_key: dict[tuple[str, str], PendingWrite] = {}
+        self._to_retry: list[PendingWrite] = []
         self._retry_timer: asyncio.TimerHandle | None = None
         self._spill_deletions: set[asyncio.Task[None]] = set()
         self._pending_bytes = 0
@@ -100,7 +100,7 @@ class Unstored:
             except msgspec.DecodeError as error:
                 _log.error("%s of %s cannot be read and is left there: %s", name, FILE, error)
                 continue
-            pending = Held(name, spill_entry.item, spill_entry.created)
+            pending = PendingWrite(name, spill_entry.item, spill_entry.created)
             pending.is_spilled = True
             self._add_pending(pending)
             self._schedule_retry(pending)
@@ -113,7 +113,7 @@ class Unstored:
         Returns whether the item would survive a restart of the site. That is false only if neither the
         database nor the spill file could be written.
         """
-        pending = Held(_unique_name(item), item, datetime.datetime.now(datetime.UTC))
+        pending = PendingWrite(_unique_name(item), item, datetime.datetime.now(datetime.UTC))
         if on_stored is not None:
             pending.on_stored.append(on_stored)
         previous = self._held.get(pending.name)
@@ -135,7 +135,7 @@ class Unstored:
                 self._mark_stored(pending)
         return True
 
-    async def _write_spill(self, pending: Held) -> bool:
+    async def _write_spill(self, pending: PendingWrite) -> bool:
         pending.is_spilled = True
         try:
             async with asyncio.timeout(WAIT_S):
@@ -147,11 +147,11 @@ class Unstored:
             return False
         return True
 
-    def _is_current(self, pending: Held) -> bool:
+    def _is_current(self, pending: PendingWrite) -> bool:
         """Whether ``pending`` is still the latest write with its name."""
         return self._held.get(pending.name) is pending
 
-    def _add_pending(self, pending: Held) -> None:
+    def _add_pending(self, pending: PendingWrite) -> None:
         previous = self._held.pop(pending.name, None)
         if previous is not None:
             self._unindex(previous)
@@ -167,7 +167,7 @@ class Unstored:
         if (key := _actor_and_key(pending.item)) is not None:
             self._pending_by_key[key] = pending
 
-    def _unindex(self, pending: Held) -> None:
+    def _unindex(self, pending: PendingWrite) -> None:
         self._pending_bytes -= pending.size
         for transaction in _individual_records(pending.item):
             indexed_transaction, _ = self._answer_by_tx.get(transaction.tx, (None, None))
@@ -177,7 +177,7 @@ class Unstored:
         if key is not None and self._pending_by_key.get(key) is pending:
             del self._pending_by_key[key]
 
-    def _mark_stored(self, pending: Held) -> None:
+    def _mark_stored(self, pending: PendingWrite) -> None:
         """Forget ``pending`` now that the database has it, and call its callbacks."""
         self._retry_delay_s = RETRY_S
         del self._held[pending.name]
@@ -195,7 +195,7 @@ class Unstored:
         except sqlite3.Error as error:
             _log.warning("%s stays in %s, and is stored once more by the next process: %s", name, FILE, error)
 
-    def _schedule_retry(self, pending: Held) -> None:
+    def _schedule_retry(self, pending: PendingWrite) -> None:
         self._to_retry.append(pending)
         if self._retry_timer is None:
             self._retry_timer = asyncio.get_running_loop().call_later(self._retry_delay_s, self.retry)
@@ -212,7 +212,7 @@ class Unstored:
                 write_future = writer().put(_write_handler(pending.item), pending.item)
                 write_future.add_done_callback(partial(self._on_retry_done, pending))
 
-    def _on_retry_done(self, pending: Held, write_future: asyncio.Future[Any]) -> None:
+    def _on_retry_done(self, pending: PendingWrite, write_future: asyncio.Future[Any]) -> None:
         if not self._is_current(pending):
             return
         if write_future.cancelled() or write_future.exception() is not None:
@@ -273,9 +273,9 @@ def _write_handler(item: Item) -> Handler:
     """The function that writes ``item`` to the database."""
     match item:
         case Ended():
-            return records.end
+            return records.store_transactions
         case BatchEnded():
-            return records.end_batch
+            return records.store_batches
         case Claiming():
             return records.release
 

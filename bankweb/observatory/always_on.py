@@ -38,7 +38,7 @@ class AlwaysOn:
         self._thread = threading.Thread(target=self._write_loop, name="recording", daemon=True)
 
     @property
-    def runs(self) -> bool:
+    def is_writing(self) -> bool:
         """Whether the recording is still being written. It stops after a disk error."""
         return self._thread.is_alive()
 

@@ -19,18 +19,18 @@ from bankweb.identity import action_log
 from bankweb.identity.action_log import actor_of
 from bankweb.observatory import labels, recordings, schemas
 from bankweb.observatory.live import live_feed
-from bankweb.observatory.recording_pages import with_nodes
+from bankweb.observatory.recording_pages import context_with_clusters
 from bankweb.observatory.recordings import UPLOAD_MEDIA_TYPES
 from bankweb.observatory.saved_page import EXPORTS, PAGE, saved_page
 from bankweb.rest.bodies import checked, read_body
-from bankweb.rest.fields import INT64_MAX, Param, no_body, read_query
+from bankweb.rest.fields import INT64_MAX, Param, read_query, require_empty_body
 from bankweb.rest.parsers import MEDIA_TYPE as JSON_MEDIA_TYPE
 from bankweb.rest.parsers import body_file, decode, read_bytes
 from bankweb.rest.problems import Problem, invalid
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer, raw_answer
 from consensus.trace.events import KINDS, TraceError
-from consensus.trace.export import FORMS
+from consensus.trace.export import EXPORT_FORMATS
 from consensus.trace.reader import Recording
 from consensus.trace.transactions import OUTCOMES
 
@@ -67,7 +67,7 @@ _AMBIENT: Final = Param("ambient", "bool", "Include the site's background transf
 _EXPORT_FROM: Final = Param("from", "int", "Not before this time; by default the start of the recording.")
 _STATE_TIME: Final = Param("t", "int", "The time; the end of the recording if left out.")
 _EXPORT_MEDIA_TYPES: Final = sorted(
-    {"text/html", *(export_format.media_type.split(";")[0] for export_format in FORMS.values())}
+    {"text/html", *(export_format.media_type.split(";")[0] for export_format in EXPORT_FORMATS.values())}
 )
 
 
@@ -85,7 +85,7 @@ async def path_of(recording_id: str) -> Path:
 
 async def described(path: Path) -> dict[str, Any]:
     """The REST body that describes the recording at ``path``."""
-    return await _read_in_thread(recordings.described, path)
+    return await _read_in_thread(recordings.read_summary, path)
 
 
 async def _read_in_thread(function: Any, *arguments: Any) -> Any:
@@ -101,7 +101,7 @@ class RecordingList(BankView):
     async def get(self, request: HttpRequest) -> HttpResponse:
         """All recordings, newest first: those that the site makes automatically, saved ones and uploads."""
         read_query(request)
-        return answer({"results": await asyncio.to_thread(recordings.listed)})
+        return answer({"results": await asyncio.to_thread(recordings.list_summaries)})
 
     @documented(
         "Save or upload a recording",
@@ -174,7 +174,7 @@ class RecordingDetail(BankView):
         The site deletes the oldest of them itself.
         """
         read_query(request)
-        no_body(request, read_bytes(request))
+        require_empty_body(request, read_bytes(request))
         body = await described(await path_of(recording))
         if not await asyncio.to_thread(recordings.remove, recording):
             raise Problem(
@@ -284,7 +284,7 @@ class RecordingDownload(BankView):
     async def get(self, request: HttpRequest, recording: str) -> HttpResponse:
         """A gzip file of JSON lines: the header, the events and the keyframes (snapshots of the state)."""
         read_query(request)
-        pieces = recordings.packed(await path_of(recording))
+        pieces = recordings.gzip_pieces(await path_of(recording))
         # Read the first piece before streaming starts, so that an unreadable recording still gets a 409.
         first_piece = await _read_in_thread(next, pieces, b"")
         response = StreamingHttpResponse(_stream_pieces(first_piece, pieces), "application/gzip")
@@ -311,8 +311,8 @@ class RecordingExport(BankView):
         path = await path_of(recording)
         if query["format"] == PAGE:
             return await _html_export_response(request, recording, path, query["from"], query["to"])
-        export_format = FORMS[query["format"]]
-        pieces = recordings.exported(path, query["format"], query["from"], query["to"])
+        export_format = EXPORT_FORMATS[query["format"]]
+        pieces = recordings.export_pieces(path, query["format"], query["from"], query["to"])
         first_piece = await _read_in_thread(next, pieces, b"")
         response = StreamingHttpResponse(_stream_pieces(first_piece, pieces), export_format.media_type)
         response["Content-Disposition"] = f'attachment; filename="{recording}.{export_format.suffix}"'
@@ -323,7 +323,7 @@ async def _html_export_response(
     request: HttpRequest, recording: str, path: Path, start_us: int | None, end_us: int | None
 ) -> HttpResponse:
     """The recording from ``start_us`` to ``end_us``, as one HTML file that plays without the site."""
-    context = await with_nodes(recording)
+    context = await context_with_clusters(recording)
     summary = context["recording"]
     start_us = summary["start"] if start_us is None else max(summary["start"], start_us)
     end_us = summary["end"] if end_us is None else min(summary["end"], end_us)

@@ -52,7 +52,7 @@ class Backpressure:
         self._throttle_period_s = HOLD_MIN_S
         """The minimum duration of the current throttling period."""
 
-    def look(self, *, late: bool) -> None:
+    def record_probe(self, *, late: bool) -> None:
         """Record whether the answer to a probe was late, and start or stop throttling if it is time to."""
         since_change_s = self._now() - self._changed_at
         self._late_count = self._late_count + 1 if late else 0
@@ -75,7 +75,7 @@ class Backpressure:
         """Send a probe every second until cancelled. Cancellation ends the throttling."""
         try:
             while True:
-                self.look(late=await is_late())
+                self.record_probe(late=await is_late())
                 await asyncio.sleep(EVERY_S)
         finally:
             self.on = False

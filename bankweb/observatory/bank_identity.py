@@ -53,7 +53,7 @@ def is_behind(status: dict[str, Any], state: dict[str, Any]) -> bool:
     return cluster is not None and _is_leader(status) and status["proposed"] < cluster["watermark"]
 
 
-async def change(past: Past) -> str | None:
+async def describe_change(past: Past) -> str | None:
     """Compare the bank's current history with ``past``, and return a message that describes the change.
 
     Returns "" if the history has not changed, and None if too few nodes answer to decide.

@@ -32,10 +32,10 @@ async def watch() -> None:
     replicas_check, atomicity_check, locks_check = Replicas(), Atomic(), Locks()
     while True:
         results = [
-            await replicas_check.look(),
+            await replicas_check.run_check(),
             await balances_constant(),
-            await atomicity_check.look(),
-            await locks_check.look(),
+            await atomicity_check.run_check(),
+            await locks_check.run_check(),
         ]
         for event in results:
             if event is not None:
@@ -46,7 +46,7 @@ async def watch() -> None:
 async def watch_disks(disk_watch: disks.Watch) -> None:
     """Send an event whenever a disk fills up or has room again. Runs until cancelled."""
     while True:
-        event = await disk_watch.look()
+        event = await disk_watch.event_if_changed()
         if event is not None:
             connections().on_event(event)
         await asyncio.sleep(DISKS_EVERY_S)
@@ -63,7 +63,7 @@ class Replicas:
         self._previous_mismatches: set[int] = set()
         """The clusters in which the previous check found a mismatch."""
 
-    async def look(self) -> dict[str, Any] | None:
+    async def run_check(self) -> dict[str, Any] | None:
         """Run the check and return its event; None if no cluster has two hashes for the same slot.
 
         A reset of the bank does not reach all nodes at the same time, so their hashes can differ briefly. A

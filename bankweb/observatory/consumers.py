@@ -62,7 +62,7 @@ class LiveConsumer(BusySocket):
     async def _check_history(self, displayed_history: bank_identity.Past) -> None:
         """Once enough nodes answer, notify the browser if the bank has been reset or rolled back."""
         while True:
-            change_text = await bank_identity.change(displayed_history)
+            change_text = await bank_identity.describe_change(displayed_history)
             if change_text is not None:
                 break
             await asyncio.sleep(HISTORY_RETRY_S)
@@ -89,7 +89,7 @@ class LiveConsumer(BusySocket):
                 self._browser.ack(frame_number)
             case {"type": "watch", "level": 1 | 2 as level}:
                 self._browser.level = level
-                live_feed().ask_workers()  # requests the new level from the nodes
+                live_feed().request_reports()  # requests the new level from the nodes
             case {"type": "seen", "inc": int(incarnation), "slots": dict(slots)} if _is_slot_map(slots):
                 # The browser reports how far the bank had advanced when the page last displayed it.
                 slot_by_cluster = {int(cluster): slot for cluster, slot in slots.items()}

@@ -50,7 +50,7 @@ class Atomic:
         self._compared_count = 0
         self._previous_mismatches: set[tuple[str, ClusterId]] = set()
 
-    async def look(self) -> dict[str, Any] | None:
+    async def run_check(self) -> dict[str, Any] | None:
         """Run the check and return its event; None until a transaction has been compared."""
         leader_by_cluster = leaders()
         # For each coordinator and transaction: the participants, each with its outcome.
@@ -123,7 +123,7 @@ class Locks:
         self._clock = clock
         self._held_since: dict[tuple[ClusterId, str], float] = {}
 
-    async def look(self) -> dict[str, Any] | None:
+    async def run_check(self) -> dict[str, Any] | None:
         """Run the check and return its event; None while no cluster answers."""
         leader_by_cluster = leaders()
         now = self._clock()

@@ -79,7 +79,7 @@ EVENTS_PER_FRAME_MAX: Final = 1_000
 
 Events with priority (see :func:`_has_priority`) are accepted up to twice this limit.
 """
-QUIET_S: Final = 1.0
+HEARTBEAT_INTERVAL_S: Final = 1.0
 """After this many seconds without an event, an empty frame is sent as a heartbeat."""
 BUSY_HZ: Final = 2.0
 """The report rate that is requested from each node while this process is overloaded."""
@@ -113,7 +113,7 @@ class LiveFeed:
         self._monitor_tasks: list[asyncio.Task[None]] = []
         """The tasks that check invariants, disks and overload while a browser is connected."""
         self._disk_watch = disks.Watch()
-        self._backpressure = Backpressure(self.ask_workers)
+        self._backpressure = Backpressure(self.request_reports)
         self._last_frame_at = 0.0
 
     async def record(self) -> None:
@@ -149,7 +149,7 @@ class LiveFeed:
         """Start a new recording if a full disk stopped the last one and there is free space again."""
         if (
             self.recording is None
-            or self.recording.runs
+            or self.recording.is_writing
             or time.monotonic() - self._recording_attempted_at < RECORD_AGAIN_S
         ):
             return
@@ -159,7 +159,7 @@ class LiveFeed:
 
     async def _check_history(self) -> None:
         """Begin a new run if the bank was rolled back, as by restoring a backup. A reset needs no new run."""
-        change_text = await bank_identity.change(bank_identity.past_of(self.state))
+        change_text = await bank_identity.describe_change(bank_identity.past_of(self.state))
         if not change_text or change_text == bank_identity.RESET:
             return
         # Start from an empty state. Keep the site's parts, the position in the feed and which nodes are up.
@@ -204,7 +204,7 @@ class LiveFeed:
         self._published_statuses.pop(node, None)
         # A paused process loses its connection because it answers no pings, but it does not count as down.
         if processes.state(node) != "paused":
-            self.on_event({"k": "node.down", "n": node, "why": connections().nodes[node].lost})
+            self.on_event({"k": "node.down", "n": node, "why": connections().nodes[node].disconnect_reason})
 
     def on_event(self, event: dict[str, Any]) -> None:
         self._add({"ts": now_us(), **event})
@@ -279,7 +279,7 @@ class LiveFeed:
         self._fold()
         browser = Browser(self)
         self._browsers.add(browser)
-        self.ask_workers()
+        self.request_reports()
         if self._ticker is None:
             loop = asyncio.get_running_loop()
             self._ticker = loop.create_task(self._tick_loop(), name="live tick")
@@ -293,14 +293,14 @@ class LiveFeed:
     def leave(self, browser: Browser) -> None:
         """Remove a browser. Once the last browser has left, nodes report only their status."""
         self._browsers.discard(browser)
-        self.ask_workers()
+        self.request_reports()
         if not self._browsers and self._ticker is not None:
             for task in (self._ticker, *self._monitor_tasks):
                 task.cancel()
             self._ticker = None
             self._fold()
 
-    def ask_workers(self) -> None:
+    def request_reports(self) -> None:
         """Tell the nodes how often to report, and at which level of detail.
 
         The level is the highest that any browser needs. Without browsers, or while the site is overloaded,
@@ -328,7 +328,7 @@ class LiveFeed:
         event_count, lines = self._fold()
         dropped, self._dropped_count = self._dropped_count, 0
         now = time.monotonic()
-        if not event_count and not dropped and now - self._last_frame_at < QUIET_S:
+        if not event_count and not dropped and now - self._last_frame_at < HEARTBEAT_INTERVAL_S:
             return
         self._last_frame_at = now
         self.frame_number += 1

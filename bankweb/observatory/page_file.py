@@ -19,8 +19,8 @@ def write_page(recording: Path, page: Path) -> None:
     """
     # These modules are imported here because importing them loads the Django apps.
     from bankweb.observatory import labels
-    from bankweb.observatory.recording_pages import cluster_rows, shown
-    from bankweb.observatory.recordings import described
+    from bankweb.observatory.recording_pages import cluster_rows, context_from_description
+    from bankweb.observatory.recordings import read_summary
     from bankweb.observatory.saved_page import saved_page
 
     # Work on a copy, because reading a recording creates an index file next to it.
@@ -28,8 +28,8 @@ def write_page(recording: Path, page: Path) -> None:
         copy_path = Path(folder) / f"{page.stem}{SEGMENT_SUFFIX}"
         shutil.copyfile(recording, copy_path)
         labels.contents(copy_path)  # summarizes the recording, which names it
-        description, topology = described(copy_path), Recording(copy_path).header["topology"]
-        context = shown(description, topology)  # the template context of a recording
+        description, topology = read_summary(copy_path), Recording(copy_path).header["topology"]
+        context = context_from_description(description, topology)  # the template context of a recording
         context["clusters"] = cluster_rows(topology)
         html = saved_page(None, context, copy_path, description["start"], description["end"])
     page.write_text(html, encoding="utf-8")

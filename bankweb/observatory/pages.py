@@ -83,11 +83,11 @@ async def consensus(request: HttpRequest, cluster: int) -> HttpResponse:
         known: the cluster's current state, from :func:`bankweb.orchestration.nodes.cluster_row`. Absent for a
             recording.
 
-    For a recording, the context also has the keys of :func:`bankweb.observatory.recording_pages.moment`.
+    For a recording, the context also has the keys of :func:`bankweb.observatory.recording_pages.recording_context`.
     """
     context: dict[str, Any] = {"cluster": cluster}
     if "recording" in request.GET:
-        context |= await recording_pages.moment(request.GET["recording"])
+        context |= await recording_pages.recording_context(request.GET["recording"])
         cluster_ids = [cluster_info["id"] for cluster_info in context["topology"]["clusters"]]
     else:
         await processes.refresh()

@@ -90,7 +90,7 @@ async def recording_list(request: HttpRequest) -> HttpResponse:
             response["HX-Trigger"] = "recordings-changed"
         return response
     await asyncio.wait({_summarizer.start_pass()}, timeout=SUMMARY_TIMEOUT_S)
-    rows = await asyncio.to_thread(recordings.listed)
+    rows = await asyncio.to_thread(recordings.list_summaries)
     context |= {
         "recordings": [_list_row(row) for row in rows],
         "live_run": live_feed().run,
@@ -111,13 +111,13 @@ async def upload(request: HttpRequest) -> HttpResponse:
     actor = actor_of(request)
     if request.content_type in UPLOAD_MEDIA_TYPES:
         name = request.GET.get("name", "")
-        accepted_upload = await finish(uploads().take(body_file(request), name, actor))
+        accepted_upload = await finish(uploads().start_upload(body_file(request), name, actor))
         return JsonResponse({"key": accepted_upload.key})
     file = request.FILES.get("file")
     if file is None:
         messages.error(request, "Choose a file first: a recording ends with .ndjson.gz or .ndjson.")
     else:
-        await finish(uploads().take(file.file, file.name or "", actor))
+        await finish(uploads().start_upload(file.file, file.name or "", actor))
     return redirect("recordings")
 
 
@@ -200,24 +200,24 @@ async def recording(request: HttpRequest, recording: str) -> HttpResponse:
 
     The context is the same as for :func:`cluster`.
     """
-    return render(request, "recording.html", await with_nodes(recording))
+    return render(request, "recording.html", await context_with_clusters(recording))
 
 
 async def cluster(request: HttpRequest, recording: str) -> HttpResponse:
     """``/?recording=<id>&t=&q=``: the Cluster page, showing a recording. Template ``cluster.html``.
 
-    The context is the result of :func:`with_nodes`.
+    The context is the result of :func:`context_with_clusters`.
     """
-    return render(request, "cluster.html", await with_nodes(recording))
+    return render(request, "cluster.html", await context_with_clusters(recording))
 
 
-async def with_nodes(recording: str) -> dict[str, Any]:
-    """The context of :func:`moment`, plus ``clusters`` as on the live page but without node states."""
-    context = await moment(recording)
+async def context_with_clusters(recording: str) -> dict[str, Any]:
+    """The context of :func:`recording_context`, plus ``clusters`` as on the live page but without node states."""
+    context = await recording_context(recording)
     return {**context, "clusters": cluster_rows(context["topology"])}
 
 
-async def moment(recording: str) -> dict[str, Any]:
+async def recording_context(recording: str) -> dict[str, Any]:
     """The template context shared by all pages that show a recording.
 
     Its keys override those of :func:`bankweb.observatory.context.shell`.
@@ -249,15 +249,15 @@ async def moment(recording: str) -> dict[str, Any]:
     try:
         # The first summary of a large recording takes seconds, so wait only briefly for it.
         await asyncio.wait({start(_summarize(path))}, timeout=SUMMARY_TIMEOUT_S)
-        description = await asyncio.to_thread(recordings.described, path)
+        description = await asyncio.to_thread(recordings.read_summary, path)
         topology = (await asyncio.to_thread(Recording, path)).header["topology"]
     except TraceError as error:
         raise Http404(str(error)) from error
-    return shown(description, topology)
+    return context_from_description(description, topology)
 
 
-def shown(about: dict[str, Any], topology: dict[str, Any]) -> dict[str, Any]:
-    """Build the context of :func:`moment` from a recording's REST description (``about``) and topology."""
+def context_from_description(about: dict[str, Any], topology: dict[str, Any]) -> dict[str, Any]:
+    """Build the context of :func:`recording_context` from a recording's REST description (``about``) and topology."""
     is_simulation = about["src"] == "sim"
     is_judged = about["src"] == JUDGED
     return {

@@ -31,7 +31,7 @@ from bankweb.observatory import labels
 from consensus.trace import blocks, checking, index_file, transactions
 from consensus.trace import fold as folding
 from consensus.trace.events import TraceError
-from consensus.trace.export import FORMS
+from consensus.trace.export import EXPORT_FORMATS
 from consensus.trace.reader import Recording
 from consensus.trace.recorder import SEGMENT_SUFFIX
 
@@ -50,7 +50,7 @@ UNRELATED_EVENTS_MAX: Final = 50_000
 """The search for a transaction's events ends after this many unrelated events in a row."""
 ROWS_CACHE_MAX: Final = 4
 """Maximum number of recordings whose transaction lists are cached."""
-TX_KIND: Final = b'"k":"tx.'
+TX_EVENT_MARKER: Final = b'"k":"tx.'
 """Substring of every stored line that holds a transaction event, in uploaded recordings too."""
 PIECE_BYTES: Final = 1 << 18
 """Downloads and exports are produced in pieces of about this size."""
@@ -112,12 +112,12 @@ def _last_write_time(path: Path) -> float:
     return newest.stat().st_mtime
 
 
-def listed() -> list[dict[str, Any]]:
+def list_summaries() -> list[dict[str, Any]]:
     """The summaries of all readable recordings, newest first."""
     summaries = []
     for path in paths():
         try:
-            summaries.append(described(path))
+            summaries.append(read_summary(path))
         except TraceError as error:
             _log.warning("not listed: %s", error)
     return summaries
@@ -139,7 +139,7 @@ def _cached_span(path: Path, recording: Recording) -> _Span:
     return span
 
 
-def described(path: Path) -> dict[str, Any]:
+def read_summary(path: Path) -> dict[str, Any]:
     """The summary of a recording, as shown in lists.
 
     Raises:
@@ -197,8 +197,8 @@ def _read_rows(path: Path, recording: Recording) -> transactions.Rows:
         if rows is None or (cached_stamp != stamp and not path.is_dir()):
             rows = transactions.Rows(transactions.clusters_of(recording.header))
         if cached_stamp != stamp:
-            events = recording.having(TX_KIND, after=rows.last)
-            rows.take(event for event in events if event["k"] in transactions.KINDS)
+            events = recording.events_containing(TX_EVENT_MARKER, after=rows.last)
+            rows.add_events(event for event in events if event["k"] in transactions.KINDS)
         _rows_cache[path] = (stamp, rows)
         if len(_rows_cache) > ROWS_CACHE_MAX:
             del _rows_cache[next(iter(_rows_cache))]
@@ -226,7 +226,7 @@ def transaction_steps(path: Path, tx: str) -> dict[str, Any] | None:
         return None
     # Messages between nodes may be reported a little before the first event of the transaction itself.
     search_start = max(0, transaction.first_event - UNRELATED_EVENTS_MAX)
-    events = recording.having(tx.encode(), after=search_start, quiet=UNRELATED_EVENTS_MAX)
+    events = recording.events_containing(tx.encode(), after=search_start, quiet=UNRELATED_EVENTS_MAX)
     steps = list(islice((event for event in events if event.get("tx") == tx), STEPS_MAX))
     nodes_by_cluster = {
         cluster["id"]: cluster["nodes"] for cluster in recording.header["topology"]["clusters"]
@@ -236,7 +236,7 @@ def transaction_steps(path: Path, tx: str) -> dict[str, Any] | None:
     return {**row, "clusters": clusters, "steps": steps}
 
 
-def packed(path: Path) -> Iterator[bytes]:
+def gzip_pieces(path: Path) -> Iterator[bytes]:
     """Yield a recording as pieces of one gzip file.
 
     The file has one JSON line for the header, for each event, and for each keyframe (a snapshot of the
@@ -260,7 +260,7 @@ def packed(path: Path) -> Iterator[bytes]:
     yield compressor.compress(uncompressed) + compressor.flush()
 
 
-def exported(path: Path, form: str, first: int | None, last: int | None) -> Iterator[bytes]:
+def export_pieces(path: Path, form: str, first: int | None, last: int | None) -> Iterator[bytes]:
     """Yield the section from ``first`` to ``last`` in the export format ``form``.
 
     The times are UTC microseconds. None means the start or the end of the recording.
@@ -279,7 +279,7 @@ def exported(path: Path, form: str, first: int | None, last: int | None) -> Iter
         state = folding.begin(recording.header)
     events = recording.between(first, end if last is None else last)
     piece = bytearray()
-    for line in FORMS[form].export(recording.header, state, events):
+    for line in EXPORT_FORMATS[form].export(recording.header, state, events):
         piece += line.encode()
         if len(piece) >= PIECE_BYTES:
             yield bytes(piece)
@@ -313,7 +313,7 @@ def upload(file: IO[bytes]) -> Path:
         FullError: there is no room for another saved recording.
         TraceError: the file does not follow trace schema v1; the message names the line and the field.
     """
-    decoded_lines = checking.checked(file)
+    decoded_lines = checking.validate_recording(file)
     header = next(decoded_lines)
     return _store(header, (_encode(line) + b"\n" for line in chain((header,), decoded_lines)))
 
@@ -330,7 +330,7 @@ def _store(header: dict[str, Any], lines: Iterable[bytes]) -> Path:
     temporary_path = path.with_suffix(".part")
     try:
         with temporary_path.open("xb") as file:
-            for _ in blocks.members(lines, file):  # writes one line per iteration
+            for _ in blocks.write_gzip_members(lines, file):  # writes one line per iteration
                 if file.tell() > free_bytes:
                     raise _no_room_error(saved_files)
         if temporary_path.stat().st_size > free_bytes:

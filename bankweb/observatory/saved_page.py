@@ -22,13 +22,13 @@ from django.template.loader import render_to_string
 from bankweb.rest.problems import Problem
 from consensus.trace import fold
 from consensus.trace.events import TraceError, TraceEvent
-from consensus.trace.export import FORMS
+from consensus.trace.export import EXPORT_FORMATS
 from consensus.trace.reader import Recording
 
 PAGE: Final = "page"
 """The name of this export format."""
 _DESCRIPTION: Final = "a web page: one HTML file that plays in any browser, without a site"
-EXPORTS: Final = {PAGE: _DESCRIPTION, **{name: form.use for name, form in FORMS.items()}}
+EXPORTS: Final = {PAGE: _DESCRIPTION, **{name: form.use for name, form in EXPORT_FORMATS.items()}}
 """The description of every export format, by name."""
 EVENTS_MAX: Final = 200_000
 ENTRIES: Final = ("saved.js", "shell.js", "pages/recording.js")

@@ -10,7 +10,7 @@ from typing import Annotated
 from msgspec import Meta, field
 
 from bankweb.observatory.labels import NAME_MAX
-from bankweb.rest.bodies import Body, Document, RequestBody, about, example, words
+from bankweb.rest.bodies import Body, Document, RequestBody, about, allowed_values, example
 from consensus.trace.events import SOURCES
 from consensus.trace.transactions import OUTCOMES
 
@@ -35,7 +35,7 @@ class Recording(Body):
         int, about("When playback starts: after all nodes have reported, shortly before any activity.")
     ]
     run: Annotated[str, about("The id of the recorded run, from the header of the recording.")]
-    src: Annotated[str, words(SOURCES)]  # the source: what produced the recording
+    src: Annotated[str, allowed_values(SOURCES)]  # the source: what produced the recording
     saved: Annotated[bool, about("True if it is kept until a user deletes it.")]
     seed: int
     start: int

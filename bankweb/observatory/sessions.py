@@ -30,7 +30,7 @@ class OpenSockets:
     """Maps session keys to the callbacks that close their sockets. Use it on one event loop only."""
 
     def __init__(self) -> None:
-        self._ends: dict[str, set[CloseSocket]] = {}
+        self._callbacks_by_session: dict[str, set[CloseSocket]] = {}
         """For each session key, the callbacks to call when the session ends."""
         self._polling_task: asyncio.Task[None] | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -38,17 +38,17 @@ class OpenSockets:
 
     def add(self, session_key: str, close: CloseSocket) -> None:
         """Register ``close``, which is called once, when the session ends."""
-        self._ends.setdefault(session_key, set()).add(close)
+        self._callbacks_by_session.setdefault(session_key, set()).add(close)
         if self._polling_task is None or self._polling_task.done():
             self._loop = asyncio.get_running_loop()
             self._polling_task = self._loop.create_task(self._poll_sessions(), name="sessions")
 
     def remove(self, session_key: str, close: CloseSocket) -> None:
         """Unregister ``close`` after its socket has closed."""
-        callbacks = self._ends.get(session_key, set())
+        callbacks = self._callbacks_by_session.get(session_key, set())
         callbacks.discard(close)
         if not callbacks:
-            self._ends.pop(session_key, None)
+            self._callbacks_by_session.pop(session_key, None)
 
     def signed_out(self, sender: Any, request: HttpRequest, **_: Any) -> None:
         """Handle Django's ``user_logged_out`` signal, which may be sent from any thread."""
@@ -56,20 +56,20 @@ class OpenSockets:
             self._loop.call_soon_threadsafe(self._close_sockets, request.session.session_key)
 
     def _close_sockets(self, session_key: str) -> None:
-        for close in self._ends.pop(session_key, set()):
+        for close in self._callbacks_by_session.pop(session_key, set()):
             task = asyncio.ensure_future(close())
             self._closing_tasks.add(task)
             task.add_done_callback(self._closing_tasks.discard)
 
     async def _poll_sessions(self) -> None:
-        while self._ends:
+        while self._callbacks_by_session:
             await asyncio.sleep(CHECK_INTERVAL_S)
-            await self.look()
+            await self.close_ended_sessions()
 
-    async def look(self) -> None:
+    async def close_ended_sessions(self) -> None:
         """Close the sockets of sessions that have ended."""
         try:
-            ended_keys = await store.read(_ended_sessions, list(self._ends))
+            ended_keys = await store.read(_ended_sessions, list(self._callbacks_by_session))
         except DatabaseError as error:
             _log.warning("sessions of live pages could not be checked; will retry: %s", error)
             return

@@ -49,7 +49,7 @@ class Upload:
         self.name = labels.cleaned(name) or "recording"
         self.recording = ""
         self.error = ""
-        self.share = 0.0
+        self.fraction_checked = 0.0
         self.ended_s: float | None = None
 
     @property
@@ -69,7 +69,7 @@ class _ProgressReader(io.RawIOBase):
     def readinto(self, buffer: Any) -> int:
         piece = self._file.read(len(buffer))
         buffer[: len(piece)] = piece
-        self._upload.share = min(1.0, self._upload.share + len(piece) / self._size)
+        self._upload.fraction_checked = min(1.0, self._upload.fraction_checked + len(piece) / self._size)
         return len(piece)
 
 
@@ -87,7 +87,7 @@ class Uploads:
                 del self._uploads[upload.key]
         return list(reversed(self._uploads.values()))
 
-    async def take(self, body: IO[bytes], name: str, actor: str) -> Upload:
+    async def start_upload(self, body: IO[bytes], name: str, actor: str) -> Upload:
         """Copy ``body`` and start checking it. The returned upload is updated as the check proceeds."""
         upload = Upload(name)
         self._uploads[upload.key] = upload

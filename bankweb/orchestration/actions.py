@@ -102,7 +102,7 @@ async def _set_links(links: list[FaultyLink]) -> None:
 
 def _link_event(link: FaultyLink) -> dict[str, Any]:
     endpoints = {"a": link.source, "b": link.target}
-    if link.works:
+    if link.is_healthy:
         return {"k": "link.heal", **endpoints}
     fault = link.fault
     loss = 1.0 if fault.cut else fault.loss

@@ -19,8 +19,8 @@ from bankweb.orchestration.forms import directions
 from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import best_node, cluster_row, state_of
 from bankweb.rest.bodies import read_body
-from bankweb.rest.cursors import listed
-from bankweb.rest.fields import no_body, read_query
+from bankweb.rest.cursors import page_body
+from bankweb.rest.fields import read_query, require_empty_body
 from bankweb.rest.parsers import read_bytes
 from bankweb.rest.problems import Problem, invalid
 from bankweb.rest.schema import documented
@@ -35,7 +35,7 @@ class Views(BankView):
         read_query(request)  # refuses unknown query parameters
         await processes.refresh()
         rows = await asyncio.gather(*(_cluster_views(cluster) for cluster in topology().clusters))
-        return answer(listed(request, list(rows)))
+        return answer(page_body(request, list(rows)))
 
 
 async def _cluster_views(cluster: Cluster) -> dict[str, Any]:
@@ -102,7 +102,7 @@ class PerformanceReset(BankView):
     async def post(self, request: HttpRequest) -> HttpResponse:
         """Resets the counters of every connected node."""
         read_query(request)
-        no_body(request, read_bytes(request))
+        require_empty_body(request, read_bytes(request))
         return answer({"result": await actions.reset_counters(actor_of(request))})
 
 
@@ -149,7 +149,7 @@ class Heal(BankView):
     async def post(self, request: HttpRequest) -> HttpResponse:
         """Heals all links, recovers failed nodes, resumes paused nodes and restarts killed nodes."""
         read_query(request)
-        no_body(request, read_bytes(request))
+        require_empty_body(request, read_bytes(request))
         return answer({"result": await actions.heal(actor_of(request), actions.scenario_of(request))})
 
 
@@ -161,7 +161,7 @@ class Reset(BankView):
         Responds when every running node has confirmed. Killed nodes reset when they are started again.
         """
         read_query(request)
-        no_body(request, read_bytes(request))
+        require_empty_body(request, read_bytes(request))
         result = await actions.reset(actor_of(request), actions.scenario_of(request))
         incarnation = max(int(view.status.get("incarnation") or 0) for view in connections().nodes.values())
         return answer({"result": result, "incarnation": incarnation})

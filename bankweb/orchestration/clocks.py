@@ -21,7 +21,7 @@ from consensus.protocol.types import NodeId
 
 _log = logging.getLogger(__name__)
 
-EVERY_S: Final = 5.0
+MEASUREMENT_INTERVAL_S: Final = 5.0
 """The pause between two rounds of measurements."""
 READINGS_MAX: Final = 12
 """The number of readings kept per node, one minute's worth. Older ones are stale, because clocks drift."""
@@ -87,7 +87,7 @@ class Clocks:
                     await self.read(node)
             except Exception:
                 _log.exception("the clocks of the nodes could not be measured")
-            await asyncio.sleep(EVERY_S)
+            await asyncio.sleep(MEASUREMENT_INTERVAL_S)
 
     async def close(self) -> None:
         """Stop the measurements."""

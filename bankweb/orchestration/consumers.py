@@ -89,7 +89,7 @@ class WorkerConsumer(BusySocket):
                     return
                 continue
             self._connection.incarnation = incarnation
-            if not connections().received(self._connection, message):
+            if not connections().handle_message(self._connection, message):
                 await self._refuse(CLOSE_MALFORMED, f"{type(message).__name__} is not a worker's message")
                 return
 

@@ -58,7 +58,7 @@ class Watch:
     def __init__(self) -> None:
         self._last_reported_text = ""
 
-    async def look(self) -> dict[str, Any] | None:
+    async def event_if_changed(self) -> dict[str, Any] | None:
         """Return a ``check`` event with one line per problem, or None if nothing has changed."""
         await processes.refresh()
         text = "\n".join(trouble.text for trouble in troubles())

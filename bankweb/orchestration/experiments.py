@@ -5,7 +5,7 @@ a benchmark and a redistribution may run together, because a redistribution need
 the caller chooses what happens while the bank is in use:
 
 * :meth:`Experiments.turn` waits in a queue.
-* :meth:`Experiments.take` raises an error that names the running experiment.
+* :meth:`Experiments.reserve_or_refuse` raises an error that names the running experiment.
 
 Shell commands that use this bank (option ``--bank``) are experiments too. They use the same locks as the site
 (:mod:`consensus.supervisor.experiment_lock`).
@@ -49,7 +49,7 @@ class Experiment(NamedTuple):
     title: str
     path: str
 
-    def goes_with(self, other: Experiment) -> bool:
+    def can_run_with(self, other: Experiment) -> bool:
         """Whether both may use the bank at the same time."""
         return {self.what, other.what} == _COMPATIBLE_KINDS
 
@@ -70,12 +70,12 @@ class Experiments:
     def waiting(self) -> list[Experiment]:
         return [experiment for experiment, _ in self._waiting]
 
-    def hindrance(self, wanted: Experiment) -> Experiment | None:
+    def blocking_experiment(self, wanted: Experiment) -> Experiment | None:
         """The running experiment that cannot share the bank with ``wanted``, or None."""
-        return next((holder for holder in self.holders if not wanted.goes_with(holder)), None)
+        return next((holder for holder in self.holders if not wanted.can_run_with(holder)), None)
 
-    def take(self, wanted: Experiment) -> None:
-        """Reserve the bank without waiting. Release it with :meth:`give`.
+    def reserve_or_refuse(self, wanted: Experiment) -> None:
+        """Reserve the bank without waiting. Release it with :meth:`release_bank`.
 
         Raises:
             Problem: another experiment uses it (409).
@@ -101,8 +101,8 @@ class Experiments:
         """Mark that the first step of a scenario has begun, so that later resets are refused."""
         self._started_scenarios.add(experiment)
 
-    async def have(self, wanted: Experiment) -> None:
-        """Wait for the bank (first come, first served) and reserve it. Release it with :meth:`give`."""
+    async def wait_and_reserve(self, wanted: Experiment) -> None:
+        """Wait for the bank (first come, first served) and reserve it. Release it with :meth:`release_bank`."""
         if wanted in self.holders:
             return
         if not self._waiting and self._try_reserve(wanted) is None:
@@ -118,19 +118,19 @@ class Experiments:
                 self._waiting.remove(queue_entry)
                 self._start_queued()
             else:  # the bank may have been reserved just before the cancellation
-                self.give(wanted)
+                self.release_bank(wanted)
             raise
 
     @contextlib.asynccontextmanager
     async def turn(self, wanted: Experiment) -> AsyncIterator[None]:
         """Wait for the bank, and reserve it within the block."""
-        await self.have(wanted)
+        await self.wait_and_reserve(wanted)
         try:
             yield
         finally:
-            self.give(wanted)
+            self.release_bank(wanted)
 
-    def give(self, experiment: Experiment) -> None:
+    def release_bank(self, experiment: Experiment) -> None:
         """Release the bank. Does nothing if ``experiment`` has not reserved it."""
         if experiment in self.holders:
             self.holders.remove(experiment)
@@ -142,7 +142,7 @@ class Experiments:
 
     def _try_reserve(self, experiment: Experiment) -> Experiment | None:
         """Reserve the bank and return None, or return the experiment that is in the way."""
-        blocker = self.hindrance(experiment) or self._take_lock(experiment)
+        blocker = self.blocking_experiment(experiment) or self._take_lock(experiment)
         if blocker is None:
             self.holders.append(experiment)
             _emit_event("begin", experiment)

@@ -18,7 +18,7 @@ class FaultyLink(NamedTuple):
     fault: LinkFault
 
     @property
-    def works(self) -> bool:
+    def is_healthy(self) -> bool:
         """Whether the link is healthy: an empty ``LinkFault`` means no fault."""
         return self.fault == LinkFault()
 
@@ -32,7 +32,7 @@ _faulty_links: dict[tuple[NodeId, NodeId], FaultyLink] = {}
 
 def note_link(link: FaultyLink) -> None:
     """Record the new state of a link, faulty or healed, after its source node has confirmed it."""
-    if link.works:
+    if link.is_healthy:
         _faulty_links.pop((link.source, link.target), None)
     else:
         _faulty_links[link.source, link.target] = link

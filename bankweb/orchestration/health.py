@@ -17,7 +17,7 @@ from prometheus_client.registry import Collector
 from rest_framework.permissions import AllowAny
 
 from bankweb import store
-from bankweb.database_errors import described
+from bankweb.database_errors import describe_database_error
 from bankweb.identity import action_log
 from bankweb.identity.action_log import actor_of
 from bankweb.orchestration import disks, processes, schemas
@@ -63,7 +63,7 @@ class Ready(BankView):
         except DatabaseError as error:
             _log.error("the site's database: %s", error)
             cause = f" ({error})" if actor_of(request) else ""
-            detail = f"the site's database failed: {described(error)}{cause}"
+            detail = f"the site's database failed: {describe_database_error(error)}{cause}"
             raise Problem("unavailable", detail) from error
         await processes.refresh()
         disk_troubles = disks.troubles()
@@ -134,7 +134,7 @@ class _BankCollector(Collector):
         yield CounterMetricFamily(
             "bank_site_unlogged_actions",
             "Actions missing from the action log because the database write failed.",
-            action_log.lost(),
+            action_log.lost_entry_count(),
         )
 
 

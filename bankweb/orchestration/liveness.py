@@ -29,14 +29,14 @@ Nodes then report at least twice a second.
 """
 SLOW_NODE_TIMEOUT_S: Final = 2 * SILENT_S
 """The longer timeout for a node that was recently slow."""
-CALM_S: Final = 60.0
+SLOW_NODE_PERIOD_S: Final = 60.0
 """How long a slow node keeps the longer timeout."""
 
 
 class UnblockedClock:
     """A clock that stops while the event loop is blocked.
 
-    A timer must call :meth:`look` every CHECK_INTERVAL_S.
+    A timer must call :meth:`advance` every CHECK_INTERVAL_S.
     """
 
     def __init__(self, now: Callable[[], float] = time.monotonic) -> None:
@@ -47,11 +47,11 @@ class UnblockedClock:
     def seconds(self) -> float:
         """The elapsed time.
 
-        A gap between two calls of :meth:`look` counts as at most ``2 * CHECK_INTERVAL_S``.
+        A gap between two calls of :meth:`advance` counts as at most ``2 * CHECK_INTERVAL_S``.
         """
         return self._elapsed_s + min(self._now() - self._advanced_at_s, 2 * CHECK_INTERVAL_S)
 
-    def look(self) -> None:
+    def advance(self) -> None:
         """Advance the clock."""
         self._elapsed_s = self.seconds()
         self._advanced_at_s = self._now()
@@ -62,7 +62,7 @@ class Pulse:
 
     def __init__(self) -> None:
         self._last_report_s = 0.0
-        self._slow_at_s = -CALM_S
+        self._slow_at_s = -SLOW_NODE_PERIOD_S
         """When the node was last slow. The initial value is too far in the past to count as recent."""
 
     def beat(self, now_s: float, silent_s: float = SILENT_S) -> None:
@@ -75,7 +75,7 @@ class Pulse:
             self._slow_at_s = now_s
         self._last_report_s = now_s
 
-    def rest(self, now_s: float) -> None:
+    def restart_timeout(self, now_s: float) -> None:
         """Restart the timeout without a report. Used while the node is paused or stopped on purpose."""
         self._last_report_s = now_s
 
@@ -84,6 +84,6 @@ class Pulse:
 
         ``silent_s`` is the timeout for a node that was not slow recently.
         """
-        was_slow_recently = now_s - self._slow_at_s < CALM_S
+        was_slow_recently = now_s - self._slow_at_s < SLOW_NODE_PERIOD_S
         timeout_s = SLOW_NODE_TIMEOUT_S if was_slow_recently else silent_s
         return now_s - self._last_report_s > timeout_s

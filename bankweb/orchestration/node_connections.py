@@ -94,7 +94,7 @@ class NodeView:
         self.dropped = 0
         """The total number of trace events that the node has left out of its reports."""
         self.pulse = Pulse()
-        self.lost = ""
+        self.disconnect_reason = ""
         """A phrase that says why the last connection ended; "" if none has ended yet."""
 
     @property
@@ -112,7 +112,7 @@ class NodeConnections:
         self.bad_frames = 0
         self.audit_cut_lock = asyncio.Lock()
         """Held while an audit takes a consistent cut (snapshot) of all clusters."""
-        self.listening = UnblockedClock()
+        self.silence_clock = UnblockedClock()
         """The clock for silence timeouts. It stops while the event loop is blocked."""
         self._liveness_task: asyncio.Task[None] | None = None
         self._report_hz = IDLE_HZ
@@ -126,7 +126,7 @@ class NodeConnections:
         view = self.nodes[connection.node]
         old_connection, view.connection = view.connection, connection
         view.status.pop("role", None)  # the role is stale if the node has restarted
-        view.pulse.beat(self.listening.seconds())
+        view.pulse.beat(self.silence_clock.seconds())
         if old_connection is not None:
             old_connection.commands.fail(_not_connected(old_connection.node))
             self._run_in_background(old_connection.close(CLOSE_REPLACED))
@@ -143,7 +143,7 @@ class NodeConnections:
         view = self.nodes[connection.node]
         connection.commands.fail(_not_connected(connection.node))
         if view.connection is connection:
-            view.connection, view.lost = None, why
+            view.connection, view.disconnect_reason = None, why
             for listener in self.listeners:
                 listener.on_disconnect(connection.node)
 
@@ -151,7 +151,7 @@ class NodeConnections:
         """Whether ``node`` is connected and has reported recently."""
         view = self.nodes[node]
         return view.connection is not None and not view.pulse.is_silent(
-            self.listening.seconds(), self._silent_s
+            self.silence_clock.seconds(), self._silent_s
         )
 
     @property
@@ -163,7 +163,7 @@ class NodeConnections:
         """Check periodically for silent connections and close them. Return once no node is connected."""
         while self.connected():
             await asyncio.sleep(CHECK_INTERVAL_S)
-            self.listening.look()  # advances the clock
+            self.silence_clock.advance()  # advances the clock
             silent_nodes = [node for node in self.connected() if not self.is_up(node)]
             if silent_nodes:
                 await processes.refresh()
@@ -173,7 +173,7 @@ class NodeConnections:
     def _close_if_silent(self, node: NodeId) -> None:
         view = self.nodes[node]
         if processes.state(node) == "paused":
-            view.pulse.rest(self.listening.seconds())  # silent on purpose: restart its timeout
+            view.pulse.restart_timeout(self.silence_clock.seconds())  # silent on purpose: restart its timeout
         elif view.connection is not None and not self.is_up(node):
             connection = view.connection
             duration_text = "" if view.age_s is None else f" for {view.age_s:.0f} s"
@@ -181,9 +181,9 @@ class NodeConnections:
             self.detach(connection, f"nothing has come from it{duration_text}")
             self._run_in_background(connection.close(CLOSE_SILENT))
 
-    def received(self, connection: Connection, message: Any) -> bool:
+    def handle_message(self, connection: Connection, message: Any) -> bool:
         """Handle a message from a node. Return False if its type is not one that nodes may send."""
-        self.nodes[connection.node].pulse.beat(self.listening.seconds(), self._silent_s)
+        self.nodes[connection.node].pulse.beat(self.silence_clock.seconds(), self._silent_s)
         if isinstance(message, CommandReply):
             connection.commands.on_reply(message)
             return True

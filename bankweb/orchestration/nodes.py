@@ -115,7 +115,7 @@ def node_row(node: NodeId) -> dict[str, Any]:
 def _why_down(node: NodeId) -> str:
     """Why a node is down. A reason from the process supervisor is preferred to one from the connection."""
     view = connections().nodes[node]
-    connection_reason = "it sends no reports" if view.connection is not None else view.lost
+    connection_reason = "it sends no reports" if view.connection is not None else view.disconnect_reason
     return processes.reason(node) or connection_reason or "it has not connected to the site yet"
 
 

@@ -15,8 +15,8 @@ from bankweb.orchestration import actions, processes, schemas
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import cluster_rows, node_row, node_rows
-from bankweb.rest.cursors import CURSOR, LIMIT, listed
-from bankweb.rest.fields import Param, no_body, read_query
+from bankweb.rest.cursors import CURSOR, LIMIT, page_body
+from bankweb.rest.fields import Param, read_query, require_empty_body
 from bankweb.rest.parsers import read_bytes
 from bankweb.rest.problems import Problem
 from bankweb.rest.schema import documented
@@ -48,7 +48,7 @@ class Clusters(BankView):
         """
         read_query(request)
         await processes.refresh()
-        return answer(listed(request, cluster_rows()))
+        return answer(page_body(request, cluster_rows()))
 
 
 class Nodes(BankView):
@@ -57,7 +57,7 @@ class Nodes(BankView):
         """The state that each node last reported. For a connected node, it is at most a second old."""
         read_query(request)
         await processes.refresh()
-        return answer(listed(request, node_rows()))
+        return answer(page_body(request, node_rows()))
 
 
 class NodeDetail(BankView):
@@ -104,10 +104,10 @@ class NodeDatabase(BankView):
         _require_node(node)
         after, limit = query["cursor"] or 0, query["limit"]
         reply = await connections().call(node, "accounts", after=after, limit=limit, changed=True)
-        rows = [stored(row) for row in reply["accounts"]]
+        rows = [account_document(row) for row in reply["accounts"]]
         if query["nonzero"]:
             rows = [row for row in rows if row["balance"]]
-        return answer({"node": node, "applied": reply["applied"], **listed(request, rows, reply["next"])})
+        return answer({"node": node, "applied": reply["applied"], **page_body(request, rows, reply["next"])})
 
 
 class NodeLog(BankView):
@@ -123,7 +123,7 @@ class NodeLog(BankView):
         _require_node(node)
         after = query["after"] if query["cursor"] is None else query["cursor"]
         reply = await connections().call(node, "log", after=after, limit=query["limit"])
-        return answer(listed(request, reply["entries"], reply["next"]))
+        return answer(page_body(request, reply["entries"], reply["next"]))
 
 
 class NodeLocks(BankView):
@@ -162,7 +162,7 @@ class NodeExport(BankView):
         after: int | None = 0
         while after is not None:
             reply = await connections().call(node, "accounts", after=after, limit=EXPORT_PAGE_SIZE)
-            accounts += [stored(row) for row in reply["accounts"]]
+            accounts += [account_document(row) for row in reply["accounts"]]
             if first_applied_slot is None:
                 first_applied_slot = reply["applied"]
             after = reply["next"]
@@ -177,7 +177,7 @@ class NodeExport(BankView):
         return answer({**metadata, "accounts": accounts}, headers=headers)
 
 
-def stored(row: list[int]) -> dict[str, int]:
+def account_document(row: list[int]) -> dict[str, int]:
     """Convert an account row from a node's answer to a dict."""
     number, balance, version, epoch = row
     return {"id": number, "balance": balance, "version": version, "epoch": epoch}
@@ -190,7 +190,7 @@ class _NodeAction(BankView):
 
     async def _act(self, request: HttpRequest, node: int) -> HttpResponse:
         read_query(request)
-        no_body(request, read_bytes(request))
+        require_empty_body(request, read_bytes(request))
         scenario = actions.scenario_of(request)  # "" unless a scripted experiment sent the request
         result = await actions.act_on_node(actor_of(request), node, self.action, scenario)
         return answer({"result": result})

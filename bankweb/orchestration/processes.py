@@ -105,7 +105,7 @@ async def act(operation: str, node: NodeId) -> None:
         raise Problem("unavailable", text)
     try:
         status = await control_socket.ask(_socket_path(), operation, node)
-    except control_socket.SilentError as error:
+    except control_socket.NoResponseError as error:
         raise Problem("unavailable", str(error)) from error
     except control_socket.ControlError as error:
         raise Problem("conflict", str(error)) from error

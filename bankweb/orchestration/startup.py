@@ -16,7 +16,7 @@ from consensus.protocol.types import NodeId
 _log = logging.getLogger(__name__)
 
 
-class FirstWorker:
+class FirstConnectionListener:
     """Runs ``work`` when the first node connects, and ignores all other notifications.
 
     This class implements :class:`bankweb.orchestration.node_connections.Listener`.
@@ -45,6 +45,6 @@ class FirstWorker:
     def on_event(self, event: dict[str, Any]) -> None: ...
 
 
-def at_first_worker(work: Callable[[], Awaitable[Any]]) -> None:
+def run_at_first_connection(work: Callable[[], Awaitable[Any]]) -> None:
     """Run ``work`` once, on the event loop, when the first node connects to this process."""
-    connections().listeners.append(FirstWorker(work))
+    connections().listeners.append(FirstConnectionListener(work))

@@ -15,7 +15,7 @@ from django.urls import reverse
 from bankweb import store
 from bankweb.redistribution import records
 from bankweb.redistribution.models import Redistribution
-from bankweb.redistribution.reasons import cross_cluster_counts, staying
+from bankweb.redistribution.reasons import cross_cluster_counts, explain_staying
 from bankweb.redistribution.resets import reset_at, reset_in_words
 from bankweb.redistribution.traffic import gatherer
 from consensus.protocol.types import AccountId
@@ -56,7 +56,7 @@ async def moves_of(account: AccountId, limit: int = 20) -> list[dict[str, Any]]:
     return moves
 
 
-async def last_moved(limit: int = 5) -> list[tuple[AccountId, str]]:
+async def recently_moved_accounts(limit: int = 5) -> list[tuple[AccountId, str]]:
     """A few accounts moved by the newest plan since the last reset, each with the URL of its explanation."""
     queryset = Redistribution.objects.filter(moved__gt=0, undoes="", started__gt=reset_at()).order_by("-id")
     redistribution = await store.read(lambda: queryset.defer("plan", "events", "series").first())
@@ -82,7 +82,7 @@ def _find_move(redistribution: Redistribution, account: AccountId) -> list[int] 
 
 async def _describe_move(redistribution: Redistribution, move: list[int]) -> dict[str, Any]:
     account, source, target, tx_saved, tx_with_source, tx_with_target, _load = move
-    batch = await records.part_with(redistribution, account)
+    batch = await records.find_batch_of_account(redistribution, account)
     began_s = batch.began_s if batch is not None else 0.0
     return {
         "source": source,
@@ -120,7 +120,7 @@ async def describe_placement(account: AccountId) -> str:
         Problem: the bank has no such account (404).
     """
     # With an empty plan, `staying` counts the account's transactions under the current placement.
-    traffic = await staying(Redistribution(), account)
+    traffic = await explain_staying(Redistribution(), account)
     location = f"It lives in cluster {traffic['cluster']}"
     times_moved = gatherer().placement.epoch(account)  # an account's epoch counts its moves
     opening = f"Account {account} has not moved."

@@ -13,14 +13,14 @@ from django.http import HttpRequest, HttpResponse
 from bankweb.identity.action_log import actor_of
 from bankweb.redistribution import documents, records, schemas
 from bankweb.redistribution.documents import CELLS_MAX
-from bankweb.redistribution.reasons import reason
+from bankweb.redistribution.reasons import explain_move
 from bankweb.redistribution.records import PLANNED, PLANNING
 from bankweb.redistribution.service import redistributions
 from bankweb.redistribution.traffic import gatherer
 from bankweb.redistribution.trigger import trigger
 from bankweb.rest.bodies import members, read_body
-from bankweb.rest.cursors import CURSOR, LIMIT, listed, newest_page
-from bankweb.rest.fields import Param, no_body, read_query
+from bankweb.rest.cursors import CURSOR, LIMIT, newest_page, page_body
+from bankweb.rest.fields import Param, read_query, require_empty_body
 from bankweb.rest.parsers import read_bytes
 from bankweb.rest.problems import invalid
 from bankweb.rest.schema import documented
@@ -83,12 +83,12 @@ class RedistributionCommand(BankView):
         them back.
         """
         read_query(request)
-        no_body(request, read_bytes(request))
+        require_empty_body(request, read_bytes(request))
         record = await records.find(redistribution)
         if command == "rollback":
             record = await redistributions().rollback(record, actor_of(request))
         else:
-            await redistributions().steer(record, command, actor_of(request))
+            await redistributions().run_command(record, command, actor_of(request))
         return answer(documents.summary(record))
 
 
@@ -101,7 +101,7 @@ class RedistributionMoves(BankView):
         page_start = query["cursor"] or 0
         page_end = page_start + query["limit"]
         next_cursor = page_end if page_end < len(moves) else None
-        return answer(listed(request, moves[page_start:page_end], next_cursor))
+        return answer(page_body(request, moves[page_start:page_end], next_cursor))
 
 
 class RedistributionMove(BankView):
@@ -112,7 +112,7 @@ class RedistributionMove(BankView):
         The response also says how many cross-cluster transactions the move saves, and what its result was.
         """
         read_query(request)
-        return answer(await reason(await records.find(redistribution), account))
+        return answer(await explain_move(await records.find(redistribution), account))
 
 
 class RedistributionLevels(BankView):
@@ -179,7 +179,7 @@ class Automatic(BankView):
             setattr(settings, name, value)
         if settings.low_pct > settings.high_pct:
             raise invalid("low_pct", "must not be above high_pct")
-        await trigger().switch(settings, actor_of(request), changes)
+        await trigger().change_settings(settings, actor_of(request), changes)
         return answer(trigger_document(settings))
 
 

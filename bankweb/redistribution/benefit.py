@@ -26,7 +26,7 @@ def _mean_cost(cross_cluster_pct: float) -> float:
     return 1 + (CROSS_CLUSTER_COST - 1) * cross_cluster_pct / 100
 
 
-def with_throughput(before: dict[str, Any], predicted: dict[str, Any], now_tps: float) -> None:
+def set_throughput(before: dict[str, Any], predicted: dict[str, Any], now_tps: float) -> None:
     """Add ``throughput_tps`` to a plan's initial metrics (``before``) and to its ``predicted`` metrics.
 
     Both values are None if there is no traffic.

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 from typing import Any, Final
 
-from bankweb.redistribution.observing import load
+from bankweb.redistribution.observing import current_load
 
 DEVIATION_FACTOR: Final = 1.3
 """An explanation is given if the throughput differs from the prediction by more than this factor."""
@@ -25,7 +25,7 @@ def conditions() -> dict[str, Any]:
     ``load`` is the name of the running benchmark, or "". ``processes_per_cpu`` is the one-minute load average
     of the site's machine, divided by its CPU count.
     """
-    benchmark = load()
+    benchmark = current_load()
     load_average_per_cpu = os.getloadavg()[0] / (os.cpu_count() or 1)
     return {
         "load": "" if benchmark is None else benchmark.name,

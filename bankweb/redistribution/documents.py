@@ -12,7 +12,7 @@ from typing import Any, Final
 from bankweb.redistribution import records
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.records import PLANNED, PLANNING
-from bankweb.redistribution.service import lookback, redistributions
+from bankweb.redistribution.service import recent_measurements, redistributions
 from bankweb.redistribution.traffic import RECENT_S, gatherer
 
 CELLS_MAX: Final = 20_000
@@ -69,7 +69,7 @@ def detail(row: Redistribution) -> dict[str, Any]:
         **summary(row),
         "moves": [move[:3] for move in plan["moves"]] if plan else [],
         "table": plan["table"] if plan else [],
-        "series": lookback() if row.status in (PLANNING, PLANNED) else row.series,
+        "series": recent_measurements() if row.status in (PLANNING, PLANNED) else row.series,
     }
 
 
@@ -132,7 +132,7 @@ async def shard_map(cells: int) -> dict[str, Any]:
     import numpy as np
 
     traffic = gatherer()
-    recent_accesses = await traffic.recent()
+    recent_accesses = await traffic.recent_access_counts()
     placement = traffic.placement
     blocks = placement.blocks  # for each account, its block: the index of its cluster
     accounts_per_cell = max(1, math.ceil(placement.accounts / cells))

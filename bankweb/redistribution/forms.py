@@ -8,7 +8,7 @@ from bankweb.redistribution.models import Trigger
 from bankweb.rest.file_input import LimitedFileInput
 from consensus.redistribution.partitioner import K_MAX
 
-NUMBERS = {"parts": (2, 2, K_MAX), "imbalance_pct": (3, 0, 1_000), "seed": (0, 0, 2**31 - 1)}
+PARAMETER_RANGES = {"parts": (2, 2, K_MAX), "imbalance_pct": (3, 0, 1_000), "seed": (0, 0, 2**31 - 1)}
 """Default, minimum and maximum of each numeric partitioning parameter."""
 
 
@@ -40,14 +40,14 @@ class TriggerForm(forms.ModelForm):
 
 
 def _integer_field(label: str, name: str) -> forms.IntegerField:
-    default, minimum, maximum = NUMBERS[name]
+    default, minimum, maximum = PARAMETER_RANGES[name]
     return forms.IntegerField(
         min_value=minimum, max_value=maximum, required=False, label=label, initial=default
     )
 
 
 class PartitionForm(forms.Form):
-    """An uploaded hypergraph and how to divide it. An empty field gets its default from :data:`NUMBERS`."""
+    """An uploaded hypergraph and how to divide it. An empty field gets its default from :data:`PARAMETER_RANGES`."""
 
     file = forms.FileField(label="hMETIS file (.hgr or .hgr.gz)", widget=LimitedFileInput)
     parts = _integer_field("Parts", "parts")
@@ -55,11 +55,11 @@ class PartitionForm(forms.Form):
     seed = _integer_field("Seed", "seed")
 
     def numbers(self) -> dict[str, int]:
-        """A value for each name in :data:`NUMBERS`."""
+        """A value for each name in :data:`PARAMETER_RANGES`."""
         form_values = self.cleaned_data
         return {
             name: default if form_values[name] is None else form_values[name]
-            for name, (default, _, _) in NUMBERS.items()
+            for name, (default, _, _) in PARAMETER_RANGES.items()
         }
 
 

@@ -95,17 +95,19 @@ async def outlook_now() -> tuple[Outlook, Sample]:
     until_ms = traffic.answered_ms or now_ms()
     load_duration_s = (until_ms - loads().began_ms) / 1_000
     span_s = min(RATE_SPAN_S, max(POLL_S, load_duration_s))
-    _cross_cluster_pct, transactions = traffic.share(span_s, until_s=(now_ms() - until_ms) / 1_000)
+    _cross_cluster_pct, transactions = traffic.cross_shard_share(
+        span_s, until_s=(now_ms() - until_ms) / 1_000
+    )
     return outlook(sample, rate=transactions / span_s), sample
 
 
-async def look() -> tuple[Outlook, Sample]:
+async def outlook_unless_load_starting() -> tuple[Outlook, Sample]:
     """Like :func:`outlook_now`, but reports too little traffic while a load is starting.
 
     Until the load's first transaction completes, the window and the rate reflect earlier traffic.
     """
     estimate, sample = await outlook_now()
-    if starts():
+    if is_load_starting():
         estimate = estimate._replace(eta_s=None, enough=False)
     return estimate, sample
 
@@ -134,10 +136,10 @@ class Observing:
         now = asyncio.get_running_loop().time
         deadline = now() + self._wait_s
         while True:
-            self.outlook, sample = await look()
+            self.outlook, sample = await outlook_unless_load_starting()
             eta_s = self.outlook.eta_s
             is_reachable_in_time = eta_s is not None and eta_s <= deadline - now()
-            is_more_expected = load() is not None or is_reachable_in_time
+            is_more_expected = current_load() is not None or is_reachable_in_time
             if self.stopped or self.outlook.enough or not is_more_expected or now() >= deadline:
                 return sample
             try:
@@ -157,15 +159,15 @@ class Observing:
         }
 
 
-def load() -> Benchmark | None:
+def current_load() -> Benchmark | None:
     """The benchmark that is running or queued on the bank that this site shows, or None."""
     running_benchmark = benchmarks().running
     candidates = [running_benchmark, *benchmarks().waiting]
     return next((row for row in candidates if row is not None and row.bank == LIVE_BANK), None)
 
 
-def starts() -> bool:
+def is_load_starting() -> bool:
     """Whether a load is starting: it exists, but has not completed a transaction yet."""
-    benchmark = load()
+    benchmark = current_load()
     # "ended" counts the completed transactions.
     return benchmark is not None and not (benchmark.progress or {}).get("ended")

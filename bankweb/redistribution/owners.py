@@ -82,7 +82,7 @@ class OwnersWatch:
             while (wait_s := self._last_move_seen_at + QUIET_S - time.monotonic()) > 0:  # noqa: ASYNC110
                 await asyncio.sleep(wait_s)
             try:
-                all_answered = await gatherer().place()  # reads the shard map
+                all_answered = await gatherer().refresh_placement()  # reads the shard map
                 add_missing_moves()
             except Exception:
                 _log.exception("the shard map was not added to the trace")

@@ -20,14 +20,14 @@ from bankweb.benchmarks.service import SHOWN as LIVE_BANK
 from bankweb.benchmarks.service import benchmarks
 from bankweb.identity.action_log import actor_of
 from bankweb.redistribution import documents, records
-from bankweb.redistribution.account_moves import describe_placement, last_moved, moves_of
+from bankweb.redistribution.account_moves import describe_placement, moves_of, recently_moved_accounts
 from bankweb.redistribution.conditions import why_not_as_predicted
 from bankweb.redistribution.forms import PlanForm, TriggerForm
 from bankweb.redistribution.map_picture import picture
 from bankweb.redistribution.models import Redistribution
-from bankweb.redistribution.observing import in_words, load
+from bankweb.redistribution.observing import current_load, in_words
 from bankweb.redistribution.planning import SEARCH_STOPPED
-from bankweb.redistribution.reasons import reason, staying
+from bankweb.redistribution.reasons import explain_move, explain_staying
 from bankweb.redistribution.records import (
     ABORTED,
     DONE,
@@ -138,7 +138,7 @@ async def redistributions(request: HttpRequest) -> HttpResponse:
         moved: the number of accounts that are not in their initial cluster, whatever moved them.
         busy: the key of the redistribution that is being planned or carried out, or "".
         why: the result of :func:`_explain_last_move` if ``?account=`` is given, otherwise None.
-        last_moved: :func:`bankweb.redistribution.account_moves.last_moved`.
+        last_moved: :func:`bankweb.redistribution.account_moves.recently_moved_accounts`.
     """
     plan_form, trigger_form = PlanForm(), None
     trigger_settings = await records.trigger()
@@ -152,13 +152,15 @@ async def redistributions(request: HttpRequest) -> HttpResponse:
                         await _start_load(actor_of(request))
                     options = {**plan_form.options(), "wait_s": OBSERVE_S}
                     row = await service().begin_plan(options, actor_of(request))
-                    service().plan_on(row, apply_as=actor_of(request) if action == "redistribute" else None)
+                    service().start_background_plan(
+                        row, apply_as=actor_of(request) if action == "redistribute" else None
+                    )
                     return redirect("redistribution", row.key)
             elif action == "load":
                 await _start_load(actor_of(request))
                 return redirect("redistributions")
             elif action == "stop":
-                running_load = load()
+                running_load = current_load()
                 if running_load is not None:
                     await benchmarks().cancel(running_load, actor_of(request))
                 return redirect("redistributions")
@@ -167,7 +169,9 @@ async def redistributions(request: HttpRequest) -> HttpResponse:
                 if trigger_form.is_valid():
                     trigger_settings = trigger_form.save(commit=False)
                     trigger_settings.on = request.POST.get("on") == "1"
-                    await trigger().switch(trigger_settings, actor_of(request), {"on": trigger_settings.on})
+                    await trigger().change_settings(
+                        trigger_settings, actor_of(request), {"on": trigger_settings.on}
+                    )
                     return redirect("redistributions")
         except Problem as problem:
             messages.error(request, problem.detail)
@@ -189,7 +193,7 @@ async def redistributions(request: HttpRequest) -> HttpResponse:
         "moved": len(gatherer().placement.epochs),
         "busy": active_row.key if active_row else "",
         "why": explanation,
-        "last_moved": await last_moved(),
+        "last_moved": await recently_moved_accounts(),
     }
     return render(request, "redistributions.html", context, status=422 if request.method == "POST" else 200)
 
@@ -212,7 +216,7 @@ async def _explain_last_move(account_text: str) -> dict[str, str]:
 
 
 async def _start_load(actor: str) -> None:
-    if load() is not None:
+    if current_load() is not None:
         raise Problem("conflict", "the load is already running")
     await benchmarks().begin(dict(LOAD), LOAD_NAME, LIVE_BANK, actor)
 
@@ -243,9 +247,9 @@ async def _account_context(row: Redistribution, account_text: str) -> dict[str, 
     """The template context that explains why the plan does or does not move the account in ``account_text``.
 
     Context:
-        why: :func:`bankweb.redistribution.reasons.reason`, or None. Its extra key ``halfway_us`` is a time
+        why: :func:`bankweb.redistribution.reasons.explain_move`, or None. Its extra key ``halfway_us`` is a time
             at which the account was in transit.
-        stays: :func:`bankweb.redistribution.reasons.staying`, or None.
+        stays: :func:`bankweb.redistribution.reasons.explain_staying`, or None.
         why_error: an error message, or "".
         first_moved: the first account that the plan moves, or "".
     """
@@ -264,8 +268,8 @@ async def _account_context(row: Redistribution, account_text: str) -> dict[str, 
             raise Problem("invalid", "an account is a number")
         account = int(account_text[:_ACCOUNT_DIGITS_MAX])
         if plan and account not in accounts_in_plan:
-            return {**context, "stays": await staying(row, account)}
-        explanation = await reason(row, account)
+            return {**context, "stays": await explain_staying(row, account)}
+        explanation = await explain_move(row, account)
         took_us = 1_000 * (explanation["took_ms"] or 0)
         halfway_us = round((explanation["began_us"] or 0) + took_us / 2)
         return {**context, "why": {**explanation, "halfway_us": halfway_us}}
@@ -284,7 +288,7 @@ async def command(request: HttpRequest, redistribution: str, command: str) -> Ht
         if command == "rollback":
             row = await service().rollback(row, actor_of(request))
         else:
-            await service().steer(row, command, actor_of(request))
+            await service().run_command(row, command, actor_of(request))
     except Problem as problem:
         messages.error(request, problem.detail)
     return redirect("redistribution", row.key)
@@ -304,7 +308,7 @@ def _state_context(row: Redistribution) -> dict[str, Any]:
         row: :func:`documents.summary`, with a readable ``reason``.
         compiling: whether the plan is waiting for the partitioner to be compiled.
         waits: the remaining wait for traffic, as text.
-        planning: see :func:`_planning`.
+        planning: see :func:`_planning_progress`.
         advice: see :func:`bankweb.redistribution.refusals.advice`.
         steps: rows of name and state (``done``, ``now``, ``next``, ``later`` or ``failed``).
         commands: rows of command, button label and URL.
@@ -321,7 +325,7 @@ def _state_context(row: Redistribution) -> dict[str, Any]:
     summary = {**documents.summary(row), "reason": reason_in_words(row)}
     progress = summary["progress"]
     commands = COMMANDS_BY_STATUS.get(row.status, ())
-    if _planning(row) or summary["observing"]:
+    if _planning_progress(row) or summary["observing"]:
         commands = ("abort",)
     if row.status in (DONE, ABORTED, FAILED) and (row.ended is None or not row.moved):
         commands = ()  # a rollback needs a redistribution that has ended and has moved accounts
@@ -331,7 +335,7 @@ def _state_context(row: Redistribution) -> dict[str, Any]:
         "row": summary,
         "compiling": service().compiling and row.status == PLANNING,
         "waits": in_words(eta_s) if eta_s else "",
-        "planning": _planning(row),
+        "planning": _planning_progress(row),
         "advice": advice(row),
         "steps": _step_states(row),
         "commands": [
@@ -349,7 +353,7 @@ def _state_context(row: Redistribution) -> dict[str, Any]:
     }
 
 
-def _planning(row: Redistribution) -> dict[str, int] | None:
+def _planning_progress(row: Redistribution) -> dict[str, int] | None:
     """The partitioner's progress; None unless it is running.
 
     ``done`` is the number of completed steps, and ``of`` is their total. ``seconds`` is how long the

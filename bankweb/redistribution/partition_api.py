@@ -14,25 +14,25 @@ from drf_spectacular.types import OpenApiTypes
 
 from bankweb.identity.action_log import actor_of
 from bankweb.redistribution import partitions, schemas
-from bankweb.redistribution.forms import NUMBERS
+from bankweb.redistribution.forms import PARAMETER_RANGES
 from bankweb.redistribution.models import Partition
 from bankweb.redistribution.partitions import records
 from bankweb.rest.cursors import CURSOR, LIMIT, newest_page
-from bankweb.rest.fields import Param, no_body, read_query
+from bankweb.rest.fields import Param, read_query, require_empty_body
 from bankweb.rest.parsers import read_bytes
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView, answer
 
 # NUMBERS supplies the default, the minimum and the maximum of each parameter.
 _NUMERIC_PARAMS: Final = (
-    Param("parts", "int", "How many parts.", *NUMBERS["parts"]),
+    Param("parts", "int", "How many parts.", *PARAMETER_RANGES["parts"]),
     Param(
         "imbalance_pct",
         "int",
         "How far a part's weight may exceed the mean, in percent.",
-        *NUMBERS["imbalance_pct"],
+        *PARAMETER_RANGES["imbalance_pct"],
     ),
-    Param("seed", "int", "The same seed gives the same parts.", *NUMBERS["seed"]),
+    Param("seed", "int", "The same seed gives the same parts.", *PARAMETER_RANGES["seed"]),
 )
 NAME: Final = Param("name", "str", "Name of the file.", "graph.hgr")
 _FILE_BODY: Final = {"text/plain": OpenApiTypes.BINARY, "application/gzip": OpenApiTypes.BINARY}
@@ -77,7 +77,7 @@ class PartitionDetail(BankView):
     async def delete(self, request: HttpRequest, partition: int) -> HttpResponse:
         """Stops a running job or removes a waiting one from the queue. A finished job does not change."""
         read_query(request)
-        no_body(request, read_bytes(request))
+        require_empty_body(request, read_bytes(request))
         row = await records.find(partition)
         row = await partitions.partitions().cancel(row, actor_of(request))
         return answer(document(row))

@@ -20,7 +20,7 @@ from bankweb.redistribution.models import Partition
 from bankweb.redistribution.partition_picture import is_small, picture
 from bankweb.redistribution.partitions import SMALL_PINS, TEXT_BYTES_MAX, VERTICES_MAX, records
 from bankweb.rest.problems import Problem
-from bankweb.runs.records import DONE, OVER, RUNNING
+from bankweb.runs.records import DONE, FINAL_STATUSES, RUNNING
 from consensus.redistribution.plans import is_warm
 
 LISTED_MAX: Final = 20
@@ -143,7 +143,7 @@ async def _result_context(row: Partition) -> dict[str, Any]:
     uses_compiled_code = row.status == RUNNING and row.parameters["pins"] > SMALL_PINS
     return {
         "row": row,
-        "over": row.status in OVER,
+        "over": row.status in FINAL_STATUSES,
         "compiling": uses_compiled_code and not await is_warm(),
         "blocks": [
             (number, vertices, weight, 100 * weight / mean_weight)

@@ -14,11 +14,11 @@ from abc import ABC, abstractmethod
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from bankweb.decisions import decided, write_until_stored
+from bankweb.decisions import carry_out_decision, write_until_stored
 from bankweb.identity import action_log
 from bankweb.orchestration.node_connections import connections
 from bankweb.redistribution import records
-from bankweb.redistribution.benefit import with_throughput
+from bankweb.redistribution.benefit import set_throughput
 from bankweb.redistribution.conditions import conditions
 from bankweb.redistribution.groups import likely_refusal
 from bankweb.redistribution.latency import watch
@@ -95,7 +95,7 @@ class Planning(ABC):
         return row
 
     async def begin_plan(self, options: dict[str, Any], actor: str, origin: str = "hand") -> Redistribution:
-        """Store a row with the status ``planning``, which pages show while :meth:`plan_on` makes the plan."""
+        """Store a row with the status ``planning``, which pages show while :meth:`start_background_plan` makes the plan."""
         self._require_idle()
         row = Redistribution(
             key=secrets.token_hex(16),
@@ -122,7 +122,7 @@ class Planning(ABC):
             return True
         return self._search_task is not None and self._search_task.cancel()
 
-    def plan_on(self, row: Redistribution, apply_as: str | None = None) -> None:
+    def start_background_plan(self, row: Redistribution, apply_as: str | None = None) -> None:
         """Make the plan of ``row`` in the background.
 
         If ``apply_as`` names a user, the finished plan is applied on behalf of that user.
@@ -183,7 +183,7 @@ class Planning(ABC):
                 self._start(self._compile_remaining_functions())
         plan, events = result
         is_refused = plan["status"] == "refused"
-        with_throughput(plan["before"], plan["predicted"], current_tps)  # adds the throughput to both
+        set_throughput(plan["before"], plan["predicted"], current_tps)  # adds the throughput to both
         plan["before"] |= current_conditions
         await _update_row(
             row,
@@ -292,7 +292,7 @@ async def _update_row(row: Redistribution, **values: Any) -> None:
     Raises:
         Problem: the database has not confirmed it in time (503). The retries continue.
     """
-    await decided(write_until_stored(partial(records.change, row, **values)))
+    await carry_out_decision(write_until_stored(partial(records.change, row, **values)))
 
 
 async def _end_without_plan(row: Redistribution, status: str, reason: str) -> None:

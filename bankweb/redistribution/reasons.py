@@ -25,7 +25,7 @@ FRESH_S: Final = 2.0
 """Collected traffic is reused for this long, because busy nodes take seconds to report it."""
 
 
-async def reason(row: Redistribution, account: AccountId) -> dict[str, Any]:
+async def explain_move(row: Redistribution, account: AccountId) -> dict[str, Any]:
     """Explain why the plan of ``row`` moves ``account``.
 
     This is the response of ``redistributions/{id}/moves/{account}/``. :class:`.schemas.MoveReason` describes
@@ -53,7 +53,7 @@ async def reason(row: Redistribution, account: AccountId) -> dict[str, Any]:
     }
 
 
-async def staying(row: Redistribution, account: AccountId) -> dict[str, Any]:
+async def explain_staying(row: Redistribution, account: AccountId) -> dict[str, Any]:
     """Explain why the plan of ``row`` does not move an account, by showing where its partners will be.
 
     The counts come from :meth:`bankweb.redistribution.traffic.Gatherer.recent_transactions`. The result has:
@@ -100,9 +100,11 @@ async def cross_cluster_counts(account: AccountId) -> tuple[ClusterId, int, int]
     bank, traffic = topology(), gatherer()
     sample = await traffic.recent_transactions()
     partners = await asyncio.to_thread(sample.partners, account - 1, traffic.placement.accounts)
-    initial_cluster, current_cluster = bank.home(account), traffic.placement.owner(account)
+    initial_cluster, current_cluster = bank.initial_owner(account), traffic.placement.owner(account)
     assert initial_cluster is not None, "the caller has checked the account number"
-    initial_count = sum(count for partner, count in partners if bank.home(partner + 1) is not initial_cluster)
+    initial_count = sum(
+        count for partner, count in partners if bank.initial_owner(partner + 1) is not initial_cluster
+    )
     current_count = sum(
         count for partner, count in partners if traffic.placement.owner(partner + 1) != current_cluster
     )
@@ -191,7 +193,7 @@ async def _move_result(row: Redistribution, account: AccountId) -> dict[str, Any
 
     Accounts move in batches. ``part`` is the number of the batch, and ``together`` is its size.
     """
-    batch = await records.part_with(row, account)
+    batch = await records.find_batch_of_account(row, account)
     if batch is None:
         return {"part": None, "phase": None, "moved": False, "began_us": None, "took_ms": None, "together": 0}
     return {

@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from bankweb import store
-from bankweb.decisions import stored
+from bankweb.decisions import write_and_confirm
 from bankweb.redistribution.models import Part, Redistribution, Reset, Trigger
 from bankweb.rest.problems import Problem
 from consensus.protocol.types import AccountId
@@ -62,13 +62,13 @@ It is stored in the same transaction as the change that it describes.
 """
 
 
-async def decide(write: Awaitable[None], row: Redistribution, status: str) -> None:
+async def confirm_stored(write: Awaitable[None], row: Redistribution, status: str) -> None:
     """Await ``write``, which saves ``status`` for ``row``.
 
     A write that reports an error may still have been committed. So after an error, this reads the row, and
-    raises only if the status is not there (see :func:`bankweb.decisions.stored`).
+    raises only if the status is not there (see :func:`bankweb.decisions.write_and_confirm`).
     """
-    await stored(write, Redistribution.objects.filter(key=row.key, status=status).exists)
+    await write_and_confirm(write, Redistribution.objects.filter(key=row.key, status=status).exists)
 
 
 async def add(row: Redistribution, *log_entries: ActionLogEntry) -> None:
@@ -101,18 +101,18 @@ async def begin(row: Redistribution, *log_entries: ActionLogEntry) -> None:
     started_at = now()
     values = {"status": RUNNING, "started": started_at}
     write = store.writer().write_together((_update, (row.pk, values)), *log_entries)
-    await decide(write, row, RUNNING)
+    await confirm_stored(write, row, RUNNING)
     row.status, row.started = RUNNING, started_at
 
 
-async def steer(row: Redistribution, status: str, *log_entries: ActionLogEntry) -> None:
+async def save_status_change(row: Redistribution, status: str, *log_entries: ActionLogEntry) -> None:
     """Store that a user paused, resumed or aborted ``row``, unless it has already ended.
 
     Raises:
         StoreError: the status could not be stored.
     """
     write = store.writer().write_together((_set_status_unless_ended, (row.pk, status)), *log_entries)
-    await decide(write, row, status)
+    await confirm_stored(write, row, status)
     if row.ended is None:
         row.status = status
 
@@ -181,7 +181,7 @@ async def parts_of(row: Redistribution) -> list[mover.MoveBatch]:
     ]  # fmt: skip
 
 
-async def part_with(row: Redistribution, account: AccountId) -> mover.MoveBatch | None:
+async def find_batch_of_account(row: Redistribution, account: AccountId) -> mover.MoveBatch | None:
     """The batch that moved ``account``, else the last batch that tried to; None if none has tried."""
     attempts = [part for part in await parts_of(row) if account in part.accounts]
     return next((part for part in attempts if account in part.moved), attempts[-1] if attempts else None)

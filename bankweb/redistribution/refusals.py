@@ -11,7 +11,7 @@ from typing import Final
 
 from bankweb.redistribution import records
 from bankweb.redistribution.models import Redistribution
-from bankweb.redistribution.observing import load
+from bankweb.redistribution.observing import current_load
 from bankweb.redistribution.records import REFUSED
 
 EXAMPLE_SCENARIO: Final = "learn-and-move"
@@ -49,7 +49,7 @@ def advice(row: Redistribution) -> dict[str, str] | None:
     if row.status != REFUSED or not row.reason.startswith((TOO_THIN, NO_STRUCTURE)):
         return None
     has_too_little_traffic = row.reason.startswith(TOO_THIN)
-    is_load_running = load() is not None
+    is_load_running = current_load() is not None
     if has_too_little_traffic and is_load_running:
         text = "A load is running and adds the missing transactions; a new plan waits for them."
     elif has_too_little_traffic:

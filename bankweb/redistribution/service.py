@@ -19,12 +19,12 @@ from typing import Any, Final
 
 from django.urls import reverse
 
-from bankweb.decisions import decided, write_until_stored
+from bankweb.decisions import carry_out_decision, write_until_stored
 from bankweb.identity import action_log
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import REDISTRIBUTION, Experiment, experiments
 from bankweb.orchestration.hosts import topology_conflict
-from bankweb.orchestration.startup import at_first_worker
+from bankweb.orchestration.startup import run_at_first_connection
 from bankweb.redistribution import records
 from bankweb.redistribution.conditions import conditions
 from bankweb.redistribution.latency import watch
@@ -108,15 +108,15 @@ class Redistributions(Planning):
         log_entry = action_log.entry(
             actor, "redistribution-apply", {"id": row.key, "moves": row.total}, "begun"
         )
-        await decided(self._begin(row, lambda: records.begin(row, log_entry)))
+        await carry_out_decision(self._begin(row, lambda: records.begin(row, log_entry)))
 
     async def _begin(self, row: Redistribution, store_as_running: Callable[[], Awaitable[None]]) -> None:
         """Reserve the bank, store that ``row`` is running, and start to move its accounts."""
-        experiments().take(experiment(row))
+        experiments().reserve_or_refuse(experiment(row))
         try:
             await store_as_running()
         except BaseException:
-            experiments().give(experiment(row))
+            experiments().release_bank(experiment(row))
             raise
         self._start_moving(row, stored_batches=[])
 
@@ -153,10 +153,12 @@ class Redistributions(Planning):
             actor, "redistribution-rollback", {"id": row.key, "moves": len(reversed_moves)}, "begun"
         )
         insertion = records.add(rollback_row, log_entry)
-        await decided(self._begin(rollback_row, lambda: records.decide(insertion, rollback_row, RUNNING)))
+        await carry_out_decision(
+            self._begin(rollback_row, lambda: records.confirm_stored(insertion, rollback_row, RUNNING))
+        )
         return rollback_row
 
-    async def steer(self, row: Redistribution, command: str, actor: str) -> None:
+    async def run_command(self, row: Redistribution, command: str, actor: str) -> None:
         """Run a user's command on ``row``: ``apply``, ``pause``, ``resume`` or ``abort``.
 
         After an abort, no further batch begins. Accounts that have moved stay where they are;
@@ -175,7 +177,7 @@ class Redistributions(Planning):
         mover = execution.mover
         if mover.state not in ALLOWED_MOVER_STATES[command]:
             raise Problem("conflict", f"cannot {command}: moving is {mover.state}")
-        await decided(self._store_and_run_command(execution, command, actor))
+        await carry_out_decision(self._store_and_run_command(execution, command, actor))
         row.status = execution.row.status
 
     async def _store_and_run_command(self, execution: Execution, command: str, actor: str) -> None:
@@ -183,16 +185,16 @@ class Redistributions(Planning):
         row, mover = execution.row, execution.mover
         must_reserve_bank = command == "resume" and mover.state == PAUSED
         if must_reserve_bank:
-            experiments().take(experiment(row))
+            experiments().reserve_or_refuse(experiment(row))
         log_entry = action_log.entry(actor, f"redistribution-{command}", {"id": row.key}, "ok")
         try:
-            await records.steer(row, STATUS_AFTER[command], log_entry)
+            await records.save_status_change(row, STATUS_AFTER[command], log_entry)
         except BaseException:
             if must_reserve_bank:
-                experiments().give(experiment(row))
+                experiments().release_bank(experiment(row))
             raise
         if command == "pause":
-            experiments().give(experiment(row))
+            experiments().release_bank(experiment(row))
         mover_method = {"pause": mover.pause, "resume": mover.resume, "abort": mover.abort}[command]
         mover_method()
 
@@ -253,7 +255,7 @@ class Redistributions(Planning):
         row, mover = execution.row, execution.mover
         try:
             if mover.state != PAUSED:
-                await experiments().have(experiment(row))  # waits for the bank and reserves it
+                await experiments().wait_and_reserve(experiment(row))  # waits for the bank and reserves it
             async with asyncio.TaskGroup() as group:
                 measuring_task = group.create_task(self._record_measurements(execution))
                 final_state = await mover.run()
@@ -296,17 +298,17 @@ class Redistributions(Planning):
             )
         finally:
             self.execution = None
-            experiments().give(experiment(row))
+            experiments().release_bank(experiment(row))
 
     async def _record_measurements(self, execution: Execution) -> None:
-        """Add a measurement to ``row.series`` every second. :func:`lookback` describes the columns."""
+        """Add a measurement to ``row.series`` every second. :func:`recent_measurements` describes the columns."""
         row, traffic = execution.row, gatherer()
         if not row.series:
             await traffic.gather(fresh_s=0.0)
-            row.series = lookback()
+            row.series = recent_measurements()
         while True:
             await traffic.gather(fresh_s=0.0)
-            cross_shard_pct, _count = traffic.share(span_s=2.0)
+            cross_shard_pct, _count = traffic.cross_shard_share(span_s=2.0)
             elapsed_s = round((records.now() - (row.started or row.created)).total_seconds(), 1)
             row.series = [
                 *row.series[-SERIES_MAX:],
@@ -327,10 +329,10 @@ class Redistributions(Planning):
 
     def start(self) -> None:
         """Continue unfinished redistributions once the bank is connected."""
-        at_first_worker(self.resume_unfinished)
-        at_first_worker(warm)  # compiles the partitioner
+        run_at_first_connection(self.resume_unfinished)
+        run_at_first_connection(warm)  # compiles the partitioner
         watch()  # starts collecting latency and throughput
-        at_first_worker(loads().load_last_reset)
+        run_at_first_connection(loads().load_last_reset)
 
     async def close(self) -> None:
         """Cancel the background tasks. Unfinished redistributions continue when the site starts again."""
@@ -339,7 +341,7 @@ class Redistributions(Planning):
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
 
-def lookback() -> list[list[Any]]:
+def recent_measurements() -> list[list[Any]]:
     """Measurements for the last seconds before now, from the collected traffic.
 
     Each measurement is a list of: seconds from now (negative), cross-cluster percentage, accounts moved
@@ -348,7 +350,7 @@ def lookback() -> list[list[Any]]:
     traffic = gatherer()
     measurements: list[list[Any]] = []
     for seconds_ago in range(LOOKBACK_S, 0, -1):
-        cross_shard_pct, _count = traffic.share(1.0, seconds_ago)
+        cross_shard_pct, _count = traffic.cross_shard_share(1.0, seconds_ago)
         measurements.append([-float(seconds_ago), cross_shard_pct, 0, watch().tps(1.0, seconds_ago), None])
     return measurements
 

@@ -43,7 +43,7 @@ HISTORY_BUCKET_S: Final = 2.0
 HISTORY_BINS: Final = 90
 """The maximum number of account ranges in :meth:`Gatherer.history`."""
 RECENT_S: Final = 10.0
-"""The period of the access counts per account (:meth:`Gatherer.recent`)."""
+"""The period of the access counts per account (:meth:`Gatherer.recent_access_counts`)."""
 PARTNERS_SPAN_S: Final = 600.0
 """The period over which an account's trading partners are counted (:meth:`Gatherer.recent_transactions`)."""
 
@@ -88,7 +88,7 @@ class Gatherer:
             await self._read_placement(force=fresh_s == 0.0)
             self._gathered_at = time.monotonic()
 
-    async def place(self) -> bool:
+    async def refresh_placement(self) -> bool:
         """Read the shard map again if accounts have moved. Returns False if a cluster did not answer."""
         async with self._lock:
             await self._read_placement(force=False)
@@ -124,7 +124,7 @@ class Gatherer:
                 all_answered = False
         self._map_versions = map_versions if all_answered else None
 
-    def share(self, span_s: float, until_s: float = 0.0) -> tuple[float | None, int]:
+    def cross_shard_share(self, span_s: float, until_s: float = 0.0) -> tuple[float | None, int]:
         """The percentage of cross-cluster transactions in an interval, and the count of all its transactions.
 
         The percentage refers to the current placement. It is None if there were no transactions.
@@ -177,7 +177,7 @@ class Gatherer:
         span_s = min(PARTNERS_SPAN_S, (at_ms - loads().reset_ms) / 1_000)
         return await asyncio.to_thread(self.traffic.since, at_ms, span_s)
 
-    async def recent(self) -> Ints:
+    async def recent_access_counts(self) -> Ints:
         """An array with the number of accesses to each account in the last :data:`RECENT_S` seconds."""
         return await asyncio.to_thread(self.traffic.recent, now_ms(), RECENT_S)
 
@@ -186,7 +186,7 @@ class Gatherer:
         import numpy as np
 
         sample = await self.window() if seen is None else seen
-        access_counts = await self.recent()
+        access_counts = await self.recent_access_counts()
         placement = self.placement
         cluster_count = len(placement.clusters)
         cluster_loads = sample.load(placement.blocks, cluster_count)

@@ -11,9 +11,9 @@ import datetime
 from typing import Any
 
 from bankweb.redistribution.groups import ALREADY_TOGETHER, likely_refusal
-from bankweb.redistribution.observing import load, look, starts
+from bankweb.redistribution.observing import current_load, is_load_starting, outlook_unless_load_starting
 from bankweb.redistribution.traffic import gatherer
-from consensus.benchmark.options import chosen
+from consensus.benchmark.options import build_options
 
 
 async def traffic_now() -> dict[str, Any]:
@@ -27,10 +27,10 @@ async def traffic_now() -> dict[str, Any]:
         outlook: whether there is enough traffic for a plan, see :class:`.observing.Outlook`.
         doubt: why a plan would probably be refused, or "".
     """
-    outlook, planner_sample = await look()
-    if starts():  # a load is starting, so the number of transactions needed is still unknown
+    outlook, planner_sample = await outlook_unless_load_starting()
+    if is_load_starting():  # a load is starting, so the number of transactions needed is still unknown
         outlook = outlook._replace(needed=0)
-    cross_shard_pct, transaction_count = gatherer().share(span_s=10.0)
+    cross_shard_pct, transaction_count = gatherer().cross_shard_share(span_s=10.0)
     stats = await gatherer().stats(planner_sample)
     placement = gatherer().placement
     refusal_reason = ""
@@ -47,7 +47,7 @@ async def traffic_now() -> dict[str, Any]:
         "share": cross_shard_pct,
         "count": transaction_count,
         "stats": stats,
-        "load": load(),
+        "load": current_load(),
         "ends": _load_end_time(),
         "outlook": outlook,
         "doubt": refusal_reason,
@@ -56,10 +56,10 @@ async def traffic_now() -> dict[str, Any]:
 
 def _load_end_time() -> datetime.datetime | None:
     """When the running load will end; None if no load is running, or if it has no fixed duration."""
-    benchmark = load()
+    benchmark = current_load()
     if benchmark is None or benchmark.started is None:
         return None
-    options = chosen(benchmark.parameters)
+    options = build_options(benchmark.parameters)
     if options.transactions:  # it ends after a number of transactions
         return None
     # A benchmark may consist of several steps, each of which runs for the full duration.

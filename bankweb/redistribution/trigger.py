@@ -47,7 +47,7 @@ class AutomaticTrigger:
         self._cooldown_ends_at = 0.0
         self._task: asyncio.Task[None] | None = None
 
-    async def begin(self) -> None:
+    async def start_if_enabled(self) -> None:
         """Start the checks when the site starts, if the trigger is switched on.
 
         The cooldown and ``armed`` are restored from the newest automatic redistribution.
@@ -63,7 +63,7 @@ class AutomaticTrigger:
             self.armed = last_automatic.started is None
         self.start()
 
-    async def switch(self, settings: Trigger, actor: str, changes: dict[str, Any]) -> None:
+    async def change_settings(self, settings: Trigger, actor: str, changes: dict[str, Any]) -> None:
         """Store new settings with their entry in the action log, and act on them.
 
         ``changes`` holds the settings that the user asked to change, for the action log.
@@ -95,7 +95,7 @@ class AutomaticTrigger:
                     continue
                 await asyncio.sleep(settings.window_s)
                 await gatherer().gather(fresh_s=0.0)
-                await self.look(settings, gatherer().figures(settings.window_s))
+                await self.check_window(settings, gatherer().figures(settings.window_s))
             except Problem as problem:
                 self.decision = problem.detail
             except Exception:
@@ -103,7 +103,7 @@ class AutomaticTrigger:
                 self.decision = "failed; the site's log says why"
                 await asyncio.sleep(IDLE_S)
 
-    async def look(self, settings: Any, figures: dict[str, Any] | None) -> None:
+    async def check_window(self, settings: Any, figures: dict[str, Any] | None) -> None:
         """Check one window. The second window in a row that is above a threshold fires the trigger.
 
         ``figures`` holds the metrics of the window. Its key ``window`` is the number of transactions.

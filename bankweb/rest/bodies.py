@@ -83,7 +83,7 @@ def example(value: Any) -> Meta:
     return Meta(extra_json_schema={"example": value})
 
 
-def words(values: Iterable[str]) -> Meta:
+def allowed_values(values: Iterable[str]) -> Meta:
     """Annotate a string in a response with its allowed values, for the ``enum`` of the OpenAPI document."""
     return Meta(extra_json_schema={"enum": list(values)})
 

@@ -24,7 +24,7 @@ LIMIT: Final = Param(
 )
 
 
-def listed(request: HttpRequest, results: list[Any], cursor: int | None = None) -> dict[str, Any]:
+def page_body(request: HttpRequest, results: list[Any], cursor: int | None = None) -> dict[str, Any]:
     """The body of a page. ``cursor`` is the start of the next page, or None on the last page."""
     if cursor is None:
         return {"results": results, "next": None}
@@ -49,4 +49,4 @@ async def newest_page(
     limit = query["limit"]
     rows = await fetch_newest(limit + 1, query["cursor"])  # an extra row reveals a next page
     next_cursor = rows[limit - 1].pk if len(rows) > limit else None
-    return listed(request, [to_document(row) for row in rows[:limit]], next_cursor)
+    return page_body(request, [to_document(row) for row in rows[:limit]], next_cursor)

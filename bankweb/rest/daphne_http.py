@@ -64,7 +64,7 @@ async def _handle_reply(daphne: Any, protocol: Any, message: dict[str, Any]) -> 
         await protocol.wait_until_writable()
 
 
-class Room:
+class FlowControl:
     """Flow control for a response: a Twisted push producer, paused while the send buffer is full."""
 
     def __init__(self, transport: Any) -> None:
@@ -120,7 +120,7 @@ class BoundedRequest(http_protocol.WebRequest):
     _is_body_complete = False
     _bytes_to_discard = 0
     """How many more bytes may be discarded before the connection is closed."""
-    _flow_control: Room | None = None
+    _flow_control: FlowControl | None = None
 
     # --- the request body ----------------------------------------------------------
 
@@ -163,7 +163,7 @@ class BoundedRequest(http_protocol.WebRequest):
         self._has_auth_started = True
         token = tokens.from_header(" ".join(self._header_values(b"authorization")))
         cookies = parse_cookie("; ".join(self._header_values(b"cookie")))
-        if token is not None and tokens.is_token(token):
+        if token is not None and tokens.is_bank_token(token):
             return  # the bank's shared token, unlike a personal one, needs no database lookup
         if token is None and settings.SESSION_COOKIE_NAME not in cookies:
             self._refuse_body(self._anonymous_bytes_max, LINGER_ANONYMOUS_BYTES)
@@ -238,7 +238,7 @@ class BoundedRequest(http_protocol.WebRequest):
             and self._flow_control is None
             and not (self.finished or self._disconnected)
         ):
-            self._flow_control = Room(self.transport)
+            self._flow_control = FlowControl(self.transport)
             self.registerProducer(self._flow_control, streaming=True)
         super().handle_reply(message)
 

@@ -113,7 +113,7 @@ def read_query(request: HttpRequest, *params: Param) -> dict[str, Any]:
     return values
 
 
-def no_body(request: HttpRequest, data: bytes) -> None:
+def require_empty_body(request: HttpRequest, data: bytes) -> None:
     """Check that ``data``, the body of ``request``, is empty or ``{}``.
 
     Raises:

@@ -16,7 +16,7 @@ from django.db import Error as DatabaseError
 from django.http import Http404, HttpResponse
 from rest_framework import exceptions
 
-from bankweb.database_errors import described
+from bankweb.database_errors import describe_database_error
 from bankweb.store import StoreError, StoreOverloadedError
 
 _log = logging.getLogger(__name__)
@@ -149,7 +149,9 @@ def from_exception(error: Exception) -> Problem:
             return Problem("unavailable", str(error))
         case DatabaseError():
             _log.error("the site's database: %s", error)
-            return Problem("unavailable", f"the site's database does not answer: {described(error)}")
+            return Problem(
+                "unavailable", f"the site's database does not answer: {describe_database_error(error)}"
+            )
     _log.error("unforeseen error in a REST view", exc_info=error)
     return Problem("internal", "the site's log has the reason; whether it was done is unknown")
 

@@ -9,7 +9,7 @@ from django.http import HttpRequest
 from django.urls import reverse
 
 
-def posting(request: HttpRequest, view: str, body: dict[str, Any]) -> dict[str, str]:
+def post_snippets(request: HttpRequest, view: str, body: dict[str, Any]) -> dict[str, str]:
     """Two snippets that POST ``body`` to the URL named ``view``, under the keys ``curl`` and ``python``.
 
     The URL has the host of ``request``. The snippets do not contain the API token, because users paste them

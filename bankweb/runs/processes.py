@@ -18,13 +18,13 @@ from typing import Any, Final, Generic
 import msgspec
 from django.conf import settings
 
-from bankweb.decisions import decided, write_until_stored
+from bankweb.decisions import carry_out_decision, write_until_stored
 from bankweb.identity import action_log
 from bankweb.orchestration.experiments import Experiment, experiments
 from bankweb.rest.problems import Problem
 from bankweb.runs.records import CANCELLED, DONE, FAILED, QUEUED, RUNNING, Records, Row, now
 from consensus.supervisor.experiment_lock import LOCK_HELD_VARIABLE
-from consensus.supervisor.process_lifetime import ending_with_this
+from consensus.supervisor.process_lifetime import make_die_with_parent_hook
 
 _log = logging.getLogger(__name__)
 
@@ -112,7 +112,7 @@ class Processes(Generic[Row]):
         """
         if len(self.waiting) >= QUEUE_MAX:
             raise Problem("overloaded", f"{QUEUE_MAX} {self.noun}s wait; cancel one or come back later")
-        return await decided(self._queue(row))
+        return await carry_out_decision(self._queue(row))
 
     async def _queue(self, row: Row) -> Row:
         row.created, row.status = now(), QUEUED
@@ -124,7 +124,7 @@ class Processes(Generic[Row]):
 
     async def cancel(self, row: Row, actor: str) -> Row:
         """Stop a run, or remove it from the queue. A finished run does not change."""
-        return await decided(self._cancel(row, actor))
+        return await carry_out_decision(self._cancel(row, actor))
 
     async def _cancel(self, row: Row, actor: str) -> Row:
         entry = await action_log.begin(actor, f"{self.word}-cancel", {"id": row.pk})
@@ -221,7 +221,7 @@ class Processes(Generic[Row]):
             stderr=asyncio.subprocess.PIPE,
             cwd=settings.BASE_DIR,
             limit=OUTPUT_BYTES_MAX,
-            preexec_fn=ending_with_this(),  # the child dies when the site exits
+            preexec_fn=make_die_with_parent_hook(),  # the child dies when the site exits
             # The variable tells the child that the site has already reserved the bank for it.
             env=os.environ if self.experiment(row) is None else {**os.environ, LOCK_HELD_VARIABLE: "1"},
         )

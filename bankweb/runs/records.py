@@ -13,7 +13,7 @@ from typing import Any, Final, Generic, TypeVar
 from django.db import models
 
 from bankweb import store
-from bankweb.decisions import stored
+from bankweb.decisions import write_and_confirm
 from bankweb.rest.problems import Problem
 
 QUEUED: Final = "queued"
@@ -21,7 +21,7 @@ RUNNING: Final = "running"
 DONE: Final = "done"
 FAILED: Final = "failed"
 CANCELLED: Final = "cancelled"
-OVER: Final = (DONE, FAILED, CANCELLED)
+FINAL_STATUSES: Final = (DONE, FAILED, CANCELLED)
 """The statuses of a finished run."""
 NEVER_STARTED: Final = "it never started: the site stopped while it waited for its turn; run it again"
 INTERRUPTED: Final = "the site stopped while it ran"
@@ -117,7 +117,9 @@ class Records(Generic[Row]):
         """
         # If the write reports an error, this query finds out whether the row was stored anyway.
         matching_rows = self._manager.filter(created=row.created, actor=row.actor, name=row.name)
-        await stored(store.writer().write(self._insert_with_log_entries, (row, logged)), matching_rows.exists)
+        await write_and_confirm(
+            store.writer().write(self._insert_with_log_entries, (row, logged)), matching_rows.exists
+        )
 
     def _insert_with_log_entries(
         self, items: list[tuple[Row, tuple[tuple[store.Handler, Any], ...]]]
@@ -132,7 +134,9 @@ class Records(Generic[Row]):
     def _insert_and_prune(self, rows: list[Row]) -> list[None]:
         for row in rows:
             row.save(force_insert=True)
-        finished_ids = self._manager.filter(status__in=OVER).order_by("-id").values_list("id", flat=True)
+        finished_ids = (
+            self._manager.filter(status__in=FINAL_STATUSES).order_by("-id").values_list("id", flat=True)
+        )
         self._manager.filter(id__in=list(finished_ids[self._kept_max :])).delete()
         return [None] * len(rows)
 
@@ -172,7 +176,7 @@ class Records(Generic[Row]):
             query = query.filter(id__lt=before)
         return await store.read(lambda: list(query[:limit]))
 
-    async def found(self, keys: list[int]) -> list[Row]:
+    async def find_many(self, keys: list[int]) -> list[Row]:
         """The existing runs with ids in ``keys``, in that order."""
         run_ids = [run_id for run_id in keys if run_id <= ID_MAX]
         row_by_id = await store.read(lambda: {row.pk: row for row in self._manager.filter(pk__in=run_ids)})
@@ -183,7 +187,7 @@ class Records(Generic[Row]):
         await store.writer().write(self._fail_unfinished, None)
 
     def _fail_unfinished(self, calls: list[None]) -> list[None]:
-        unfinished = self._manager.exclude(status__in=OVER).filter(created__lt=PROCESS_STARTED)
+        unfinished = self._manager.exclude(status__in=FINAL_STATUSES).filter(created__lt=PROCESS_STARTED)
         unfinished.filter(status=QUEUED).update(status=FAILED, error=NEVER_STARTED, ended=now())
         unfinished.update(status=FAILED, error=INTERRUPTED, ended=now())
         return [None] * len(calls)

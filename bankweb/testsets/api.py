@@ -19,8 +19,8 @@ from msgspec import UNSET
 from bankweb.identity import action_log
 from bankweb.identity.action_log import actor_of
 from bankweb.rest.bodies import members, read_body
-from bankweb.rest.cursors import listed
-from bankweb.rest.fields import Param, no_body, read_query
+from bankweb.rest.cursors import page_body
+from bankweb.rest.fields import Param, read_query, require_empty_body
 from bankweb.rest.parsers import read_bytes
 from bankweb.rest.problems import invalid
 from bankweb.rest.schema import documented
@@ -42,7 +42,7 @@ class Testsets(BankView):
     async def get(self, request: HttpRequest) -> HttpResponse:
         """Newest first. The last 20 runs are stored, or fewer if their files are very large."""
         read_query(request)
-        return answer(listed(request, [run.summary() for run in runs().newest_first()]))
+        return answer(page_body(request, [run.summary() for run in runs().newest_first()]))
 
     @documented("Add a test file", schemas.TestsetRun, body=schemas.TestsetFile, errors=(409, 503))
     async def post(self, request: HttpRequest) -> HttpResponse:
@@ -91,7 +91,7 @@ class TestsetNext(BankView):
     async def post(self, request: HttpRequest, run: int) -> HttpResponse:
         """Starts the set and returns immediately. Poll the run until its state is `ready` or `failed`."""
         read_query(request)
-        no_body(request, read_bytes(request))
+        require_empty_body(request, read_bytes(request))
         test_run = runs().get(run)
         runs().next(test_run)
         await action_log.record(actor_of(request), "testset-next", {"run": run}, "begun")
@@ -103,7 +103,7 @@ class TestsetSkip(BankView):
     async def post(self, request: HttpRequest, run: int) -> HttpResponse:
         """Advances to the following set without running this one."""
         read_query(request)
-        no_body(request, read_bytes(request))
+        require_empty_body(request, read_bytes(request))
         test_run = runs().get(run)
         skipped_set_number = runs().skip(test_run)
         await action_log.record(
@@ -120,7 +120,7 @@ class TestsetStop(BankView):
         Returns once the bank is stopped. Calling `next` then runs the stopped set again.
         """
         read_query(request)
-        no_body(request, read_bytes(request))
+        require_empty_body(request, read_bytes(request))
         test_run = runs().get(run)
         await runs().stop(test_run)
         await action_log.record(actor_of(request), "testset-stop", {"run": run}, "ok")
@@ -135,7 +135,7 @@ class TestsetReshard(BankView):
         Once this has finished, the run's field `resharded` lists the moved accounts.
         """
         read_query(request)
-        no_body(request, read_bytes(request))
+        require_empty_body(request, read_bytes(request))
         test_run = runs().get(run)
         runs().reshard(test_run)
         await action_log.record(actor_of(request), "testset-reshard", {"run": run}, "begun")
@@ -147,7 +147,7 @@ class TestsetRelease(BankView):
     async def post(self, request: HttpRequest, run: int) -> HttpResponse:
         """A private bank is stopped. The live bank is released, and its faults are healed."""
         read_query(request)
-        no_body(request, read_bytes(request))
+        require_empty_body(request, read_bytes(request))
         test_run = runs().get(run)
         await runs().release(test_run)
         await action_log.record(actor_of(request), "testset-release", {"run": run}, "ok")

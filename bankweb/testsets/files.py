@@ -63,7 +63,7 @@ class Sizes(msgspec.Struct, frozen=True):
         except TopologyError as error:
             raise invalid("accounts", str(error)) from error
 
-    def fitting(self, test_set: TestSet) -> tuple[Topology, str]:
+    def topology_for(self, test_set: TestSet) -> tuple[Topology, str]:
         """The topology on which to run a set, and a note for the set's report.
 
         If the set does not fit these sizes, the topology has different ones and the note says so.
@@ -77,7 +77,7 @@ class Sizes(msgspec.Struct, frozen=True):
         return adjusted_sizes.topology(), note
 
 
-def shown_sizes() -> Sizes:
+def live_bank_sizes() -> Sizes:
     """The sizes of the live bank."""
     return Sizes.of(topology())
 

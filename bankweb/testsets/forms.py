@@ -33,7 +33,7 @@ class UploadForm(forms.Form):
         choices=[("private", "a private one of these sizes"), ("shown", "the live bank")], required=False
     )
 
-    async def run(self) -> Run | None:
+    async def create_run(self) -> Run | None:
         """Create a run of the uploaded file. The form must be valid.
 
         If the file or the sizes are rejected, this adds an error to the form and returns None.

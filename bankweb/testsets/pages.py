@@ -28,8 +28,8 @@ from bankweb.rest.body_limit import exceeded_limit, shows_refusal
 from bankweb.rest.problems import Problem
 from bankweb.testsets import files
 from bankweb.testsets.forms import PrintForm, UploadForm
-from bankweb.testsets.predictions import guess_of, marked, questions
-from bankweb.testsets.run import Ended, Run
+from bankweb.testsets.predictions import grade_guess, guess_of, questions
+from bankweb.testsets.run import FinishedSet, Run
 from bankweb.testsets.runs import runs
 from consensus.course.report.reasons import Reasons, explain
 from consensus.course.testset.parser import TestSet
@@ -73,7 +73,7 @@ async def testsets(request: HttpRequest) -> HttpResponse:
         "form": form,
         "shipped": files.shipped(),
         "runs": runs().newest_first(),
-        "shown_sizes": files.shown_sizes(),
+        "shown_sizes": files.live_bank_sizes(),
         "bytes_max": bytes_max,
     }
     if request.method != "POST":
@@ -89,7 +89,7 @@ async def _create_run(request: HttpRequest) -> tuple[Run | None, UploadForm]:
     """Return the new run and the upload form to show. The run is None if the request is invalid."""
     if "shipped" not in request.POST:
         form = UploadForm(request.POST, request.FILES)
-        run = await form.run() if form.is_valid() else None
+        run = await form.create_run() if form.is_valid() else None
         return run, form
     try:
         built_in_file, data = files.read_shipped(request.POST["shipped"])
@@ -121,7 +121,7 @@ async def next_set(request: HttpRequest, run: int) -> HttpResponse:
         upcoming_set = test_run.upcoming
         runs().next(test_run)
         if upcoming_set is not None:
-            topology, _note = test_run.fitting(upcoming_set)
+            topology, _note = test_run.topology_for(upcoming_set)
             test_run.guess = guess_of(request.POST, upcoming_set, topology)
 
     return await _change_and_answer(request, _run_or_404(run), "testset-next", start_set_and_save_guess)
@@ -217,11 +217,11 @@ async def _context(run: Run) -> dict[str, Any]:
     """
     upcoming_set = run.upcoming
     command_count = len(upcoming_set.commands) if upcoming_set else 0
-    visible_indexes = range(max(0, len(run.ended) - SETS_MAX), len(run.ended))
+    visible_indexes = range(max(0, len(run.finished_sets) - SETS_MAX), len(run.finished_sets))
     if uncached_indexes := [index for index in visible_indexes if index not in run.html_by_index]:
         # The result of a finished set does not change, so it is rendered once, in a thread.
         html_of_sets = await asyncio.to_thread(
-            lambda: [_render_set(run.ended[index], run.on_show) for index in uncached_indexes]
+            lambda: [_render_set(run.finished_sets[index], run.on_show) for index in uncached_indexes]
         )
         run.html_by_index |= zip(uncached_indexes, html_of_sets, strict=True)
     return {
@@ -236,13 +236,13 @@ async def _context(run: Run) -> dict[str, Any]:
 
 def _prediction_form(run: Run, upcoming_set: TestSet) -> dict[str, Any] | None:
     try:
-        topology, _note = run.fitting(upcoming_set)
+        topology, _note = run.topology_for(upcoming_set)
         return questions(upcoming_set, topology, run.guess)
     except Problem:  # no bank fits this set; the Next button will report the error
         return None
 
 
-def _render_set(finished_set: Ended, on_live_bank: bool) -> SafeString:
+def _render_set(finished_set: FinishedSet, on_live_bank: bool) -> SafeString:
     """Render a set that was run or skipped."""
     report, topology = finished_set.report, finished_set.topology
     context: dict[str, Any] = {
@@ -270,6 +270,6 @@ def _render_set(finished_set: Ended, on_live_bank: bool) -> SafeString:
             "left_out": len(rows) - len(listed_rows),
             "balances": balances,
             "balances_left_out": len(report.balances) - len(balances),
-            "guess": finished_set.guess and marked(finished_set.guess, report, topology, reasons),
+            "guess": finished_set.guess and grade_guess(finished_set.guess, report, topology, reasons),
         }
     return render_to_string("partials/testset_set.html", {"set": context})

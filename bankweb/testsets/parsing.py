@@ -13,8 +13,8 @@ from django.conf import settings
 
 from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import TestSet, parse
-from consensus.course.testset.parser_process import LENGTH_BYTES, decode, join
-from consensus.supervisor.process_lifetime import ending_with_this
+from consensus.course.testset.parser_process import LENGTH_BYTES, append_frame, decode
+from consensus.supervisor.process_lifetime import make_die_with_parent_hook
 
 SMALL_BYTES: Final = 32 << 10
 """Files up to this size are parsed in a thread, which takes less time than starting a process."""
@@ -34,7 +34,7 @@ async def parse_in_background(data: bytes) -> list[TestSet]:
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
         cwd=settings.BASE_DIR,
-        preexec_fn=ending_with_this(),  # the child dies if this process exits
+        preexec_fn=make_die_with_parent_hook(),  # the child dies if this process exits
     )
     try:
         async with asyncio.timeout(TIMEOUT_S):
@@ -62,5 +62,5 @@ async def _read_result(process: asyncio.subprocess.Process, data: bytes) -> list
         frame = decode(await process.stdout.readexactly(length))
         if frame.fault is not None:
             raise FaultError(*frame.fault)
-        join(sets, frame)  # appends to sets
+        append_frame(sets, frame)  # appends to sets
     return sets

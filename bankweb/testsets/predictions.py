@@ -97,7 +97,7 @@ def questions(test_set: TestSet, topology: Topology, guess: Guess | None = None)
     }
 
 
-def marked(guess: Guess, report: SetReport, topology: Topology, reasons: Reasons) -> dict[str, Any]:
+def grade_guess(guess: Guess, report: SetReport, topology: Topology, reasons: Reasons) -> dict[str, Any]:
     """Grade a prediction, and return the template context that shows each answer next to the result.
 
     * ``right`` and ``total``: the number of correct answers, and of all graded answers.

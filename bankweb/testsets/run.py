@@ -20,7 +20,7 @@ from consensus.course.testset.report import SetReport
 from consensus.protocol.topology import Topology
 
 
-class Ended(NamedTuple):
+class FinishedSet(NamedTuple):
     """A set that was run or skipped. ``topology`` is the bank it ran on. A skipped set has no report."""
 
     test_set: TestSet
@@ -29,7 +29,7 @@ class Ended(NamedTuple):
     guess: Guess | None = None
     """The visitor's prediction."""
 
-    def kept(self) -> StoredResult:
+    def to_stored(self) -> StoredResult:
         """The record that stores this result on disk (:mod:`bankweb.testsets.stored_runs`)."""
         return StoredResult(Sizes.of(self.topology), self.report, self.guess)
 
@@ -84,7 +84,7 @@ class Run:
         self.next_index = 0
         self.commands_finished = 0
         self.resharded = ""
-        self.ended: list[Ended] = []
+        self.finished_sets: list[FinishedSet] = []
         self.guess: Guess | None = None
         self.html_by_index: dict[int, SafeString] = {}
         self.bank: BankHandle | None = None
@@ -104,11 +104,13 @@ class Run:
         return self.sets[self.next_index] if self.next_index < len(self.sets) else None
 
     @property
-    def last(self) -> SetReport | None:
+    def last_report(self) -> SetReport | None:
         """The report of the last set that ran."""
-        return next((result.report for result in reversed(self.ended) if result.report is not None), None)
+        return next(
+            (result.report for result in reversed(self.finished_sets) if result.report is not None), None
+        )
 
-    def fitting(self, test_set: TestSet) -> tuple[Topology, str]:
+    def topology_for(self, test_set: TestSet) -> tuple[Topology, str]:
         """The topology on which to run a set, and a note for the set's report.
 
         If the set does not fit the sizes that the user chose, the topology has different ones and the note
@@ -117,7 +119,7 @@ class Run:
         Raises:
             Problem: there are too few accounts for that topology (400).
         """
-        return (self.topology, "") if self.on_show else self.sizes.fitting(test_set)
+        return (self.topology, "") if self.on_show else self.sizes.topology_for(test_set)
 
     def summary(self) -> dict[str, Any]:
         """The run without its reports, for REST (``schemas.TestsetRun``)."""
@@ -141,26 +143,30 @@ class Run:
 
     def document(self) -> dict[str, Any]:
         """The run with the report of each set, for REST."""
-        results = list(self.ended)  # copied, since this function runs in a thread and the list may grow
+        results = list(
+            self.finished_sets
+        )  # copied, since this function runs in a thread and the list may grow
         reports = [result.report.to_json() for result in results if result.report is not None]
         skipped_numbers = [result.test_set.number for result in results if result.report is None]
         return {**self.summary(), "sets": reports, "skipped": skipped_numbers}
 
-    def kept(self) -> StoredRun:
+    def to_stored(self) -> StoredRun:
         """The record that stores this run on disk. Its sets are stored in separate records."""
         return StoredRun(self.id, self.name, self.created, self.sizes, self.on_show)
 
     @classmethod
-    def of(cls, kept: StoredRun, sets: list[TestSet], ended: list[StoredResult], topology: Topology) -> Run:
+    def from_stored(
+        cls, kept: StoredRun, sets: list[TestSet], ended: list[StoredResult], topology: Topology
+    ) -> Run:
         """Restore a stored run, ready to run its next set on a bank with this ``topology``.
 
         ``kept`` is the run's stored record, and ``ended`` holds the stored results of its finished sets.
         """
         run = cls(kept.number, kept.name, kept.sizes, topology, sets, on_show=kept.on_show)
         run.created = kept.created
-        run.ended = [
-            Ended(test_set, result.report, result.sizes.topology(), result.guess)
+        run.finished_sets = [
+            FinishedSet(test_set, result.report, result.sizes.topology(), result.guess)
             for test_set, result in zip(sets, ended, strict=False)
         ]
-        run.next_index = len(run.ended)
+        run.next_index = len(run.finished_sets)
         return run

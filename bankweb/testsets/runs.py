@@ -22,9 +22,9 @@ from bankweb.orchestration.bank import topology as live_topology
 from bankweb.orchestration.experiments import experiments
 from bankweb.rest.problems import Problem
 from bankweb.testsets import stored_runs
-from bankweb.testsets.files import Sizes, read_sets, shown_sizes
+from bankweb.testsets.files import Sizes, live_bank_sizes, read_sets
 from bankweb.testsets.live_bank import open_live_bank
-from bankweb.testsets.run import Ended, Run
+from bankweb.testsets.run import FinishedSet, Run
 from bankweb.testsets.temporary_bank import BankHandle, open_bank
 from consensus.client.errors import ClientError, OperatorError
 from consensus.course.testset.parser import TestSet
@@ -75,7 +75,7 @@ class Runs:
         for stored_run, sets, stored_results in stored_runs.read_all():
             try:
                 topology = live_topology() if stored_run.on_show else stored_run.sizes.topology()
-                self._runs[stored_run.number] = Run.of(stored_run, sets, stored_results, topology)
+                self._runs[stored_run.number] = Run.from_stored(stored_run, sets, stored_results, topology)
             except Problem as problem:
                 _log.warning("run %d cannot be restored: %s", stored_run.number, problem.detail)
             self._last_run_number = stored_run.number
@@ -119,7 +119,7 @@ class Runs:
             Problem: the file is malformed, or the sizes are invalid (400).
         """
         if on_show:
-            sizes = shown_sizes()
+            sizes = live_bank_sizes()
         topology = live_topology() if on_show else sizes.topology()
         async with self._parse_semaphore:
             sets = await read_sets(data)
@@ -127,7 +127,7 @@ class Runs:
         self._last_run_number += 1
         run = Run(self._last_run_number, name, sizes, topology, sets, on_show=on_show)
         self._runs[run.id] = run
-        self._write_in_background(partial(stored_runs.begin, run.kept(), sets))
+        self._write_in_background(partial(stored_runs.store_new_run, run.to_stored(), sets))
         return run
 
     def _make_room(self, new_command_count: int) -> None:
@@ -161,7 +161,7 @@ class Runs:
         if busy_run is not None:
             raise Problem("conflict", f"run {busy_run.id} is in progress; only one can run at a time")
         if run.on_show and run.experiment not in experiments().holders:
-            experiments().take(run.experiment)  # reserves the live bank
+            experiments().reserve_or_refuse(run.experiment)  # reserves the live bank
         run.state = "running" if run.bank else "starting"
         run.error = run.resharded = ""
         run.commands_finished = 0
@@ -174,10 +174,12 @@ class Runs:
             Problem: a set is running, or no set is left (409).
         """
         test_set = self._require_next_set(run)
-        run.ended.append(Ended(test_set, None, run.topology))
+        run.finished_sets.append(FinishedSet(test_set, None, run.topology))
         run.next_index, run.guess = run.next_index + 1, None
         run.commands_finished = 0
-        self._write_in_background(partial(stored_runs.end, run.id, run.ended[-1].kept()))
+        self._write_in_background(
+            partial(stored_runs.store_result, run.id, run.finished_sets[-1].to_stored())
+        )
         return test_set.number
 
     async def stop(self, run: Run) -> None:
@@ -264,7 +266,7 @@ class Runs:
 
         output = io.StringIO()
         shell = Shell(bank.backend, Console(file=output, width=PRINT_WIDTH, highlight=False))
-        shell.last = run.last  # some commands use the report of the last set
+        shell.last_report = run.last_report  # some commands use the report of the last set
         succeeded = await shell.execute(command_line)
         return succeeded, "\n".join(line.rstrip() for line in output.getvalue().splitlines())
 
@@ -309,11 +311,13 @@ class Runs:
             run.state, run.error = "failed", "the site failed; its log has the reason"
             await self._stop_bank(run)
         else:
-            run.ended.append(Ended(test_set, report, run.topology, run.guess))
+            run.finished_sets.append(FinishedSet(test_set, report, run.topology, run.guess))
             run.next_index, run.guess = run.next_index + 1, None
             run.commands_finished = 0
             run.state = "ready"
-            self._write_in_background(partial(stored_runs.end, run.id, run.ended[-1].kept()))
+            self._write_in_background(
+                partial(stored_runs.store_result, run.id, run.finished_sets[-1].to_stored())
+            )
             self._restart_idle_timer(run)
 
     async def _bank_for_set(self, run: Run, test_set: TestSet) -> tuple[BankHandle, str]:
@@ -322,7 +326,7 @@ class Runs:
         Also returns a note for the report, which is empty unless the bank's sizes differ from those that
         the user chose.
         """
-        topology, note = run.fitting(test_set)
+        topology, note = run.topology_for(test_set)
         if run.bank is not None and topology == run.topology:
             return run.bank, note
         run.state, run.topology = "starting", topology
@@ -357,7 +361,7 @@ class Runs:
         except Problem as problem:  # live bank only: a node could not be recovered
             run.error = problem.detail
         finally:
-            experiments().give(run.experiment)  # releases the live bank, if this run has reserved it
+            experiments().release_bank(run.experiment)  # releases the live bank, if this run has reserved it
 
 
 _runs: Runs | None = None

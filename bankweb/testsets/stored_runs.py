@@ -20,7 +20,7 @@ from django.conf import settings
 from bankweb.testsets.files import Sizes
 from bankweb.testsets.predictions import Guess
 from consensus.course.testset.parser import TestSet
-from consensus.course.testset.parser_process import Frame, frames_of, join
+from consensus.course.testset.parser_process import Frame, append_frame, split_into_frames
 from consensus.course.testset.report import CommandResult, SetReport
 
 _log = logging.getLogger(__name__)
@@ -80,7 +80,7 @@ def _path(number: int) -> Path:
     return _folder() / f"{number}{SUFFIX}"
 
 
-def begin(run: StoredRun, sets: list[TestSet]) -> None:
+def store_new_run(run: StoredRun, sets: list[TestSet]) -> None:
     """Store a new run.
 
     Raises:
@@ -91,13 +91,13 @@ def begin(run: StoredRun, sets: list[TestSet]) -> None:
     temporary_path = path.with_suffix(".new")
     temporary_path.unlink(missing_ok=True)  # a crash may have left one
     try:
-        _append(temporary_path, [run, *map(StoredSets, frames_of(sets))])
+        _append(temporary_path, [run, *map(StoredSets, split_into_frames(sets))])
         os.replace(temporary_path, path)
     finally:
         temporary_path.unlink(missing_ok=True)
 
 
-def end(number: int, ended: StoredResult) -> None:
+def store_result(number: int, ended: StoredResult) -> None:
     """Append the result of a finished set to the file of run ``number``.
 
     Raises:
@@ -171,7 +171,7 @@ def _read(path: Path) -> tuple[StoredRun, list[TestSet], list[StoredResult]]:
         if isinstance(record, StoredRun):
             run = record
         elif isinstance(record, StoredSets):
-            join(sets, record.frame)  # appends to sets
+            append_frame(sets, record.frame)  # appends to sets
         else:  # a StoredResult
             if record.report is not None:
                 record.report.commands.extend(pending_rows)

@@ -19,7 +19,7 @@ DISTRIBUTION_SENTENCES: Final = {
 """The sentence for each skewed distribution of accounts. The uniform distribution needs none."""
 
 
-def announced(load: BenchOptions) -> str:
+def describe_load(load: BenchOptions) -> str:
     """Describe a load: its clients, pace, length and operations."""
     sentences = [f"{_describe_pace(load)}, {_describe_duration(load)}.", _describe_mix(load)]
     if load.population == COMMUNITIES:
@@ -50,7 +50,7 @@ def _describe_mix(load: BenchOptions) -> str:
         return workload.sentence
     if load.read_pct >= 100:
         return "All of them read a balance."
-    if load.mix == ycsb.ANY:  # the YCSB workload whose percentages come from the options
+    if load.mix == ycsb.CONFIGURABLE_WORKLOAD:  # the YCSB workload whose percentages come from the options
         write_pct = 100 - load.read_pct
         read_write_pct = write_pct * load.modify_pct / 100
         write_only_pct = write_pct - read_write_pct

@@ -26,19 +26,19 @@ from numpy.typing import NDArray
 from consensus.benchmark.generator import LoadError
 
 KINDS: Final = ("uniform", "zipf", "planted", "planted-zipf", "lfr", "multi")
-COMMUNITY: Final = 30
+COMMUNITY_SIZE: Final = 30
 """The number of accounts in a planted community."""
-INSIDE: Final = 0.9
+INSIDE_SHARE: Final = 0.9
 """The default share of transfers whose payee is in the payer's community."""
-LFR_INSIDE: Final = 0.85
+LFR_INSIDE_SHARE: Final = 0.85
 """The same default for ``lfr`` traffic."""
 LFR_SIZES: Final = (10, 300)
 """The minimum and maximum size of a community in ``lfr`` traffic."""
 LFR_EXPONENT: Final = 1.5
 """The exponent of the power law for the sizes of communities."""
-ZIPF: Final = 0.99
+ZIPF_EXPONENT: Final = 0.99
 """The exponent s of ``zipf`` traffic."""
-ACTIVITY: Final = 0.6
+ACTIVITY_EXPONENT: Final = 0.6
 """Zipf exponent for how often an account is used inside its community.
 
 A higher exponent would put all load on a few accounts.
@@ -86,13 +86,13 @@ class Traffic:
         self.kind = kind
         self.accounts = accounts
         self._rng = np.random.default_rng([seed % SEED_MODULUS, KINDS.index(kind)])
-        default_inside_share = LFR_INSIDE if kind == "lfr" else INSIDE
+        default_inside_share = LFR_INSIDE_SHARE if kind == "lfr" else INSIDE_SHARE
         self._inside_share = default_inside_share if inside is None else inside
         self.community: NDArray[np.int32] = self._assign_communities()
         if kind == "zipf":
-            exponent = ZIPF
+            exponent = ZIPF_EXPONENT
         elif kind in ("lfr", "planted-zipf"):
-            exponent = ACTIVITY
+            exponent = ACTIVITY_EXPONENT
         else:
             exponent = 0.0
         rank = self._rng.permutation(accounts) + 1
@@ -142,7 +142,7 @@ class Traffic:
         shuffled_accounts = self._rng.permutation(self.accounts)
         community = np.empty(self.accounts, dtype=np.int32)
         if self.kind != "lfr":
-            community[shuffled_accounts] = np.arange(self.accounts) // COMMUNITY
+            community[shuffled_accounts] = np.arange(self.accounts) // COMMUNITY_SIZE
             return community
         size_min, size_max = LFR_SIZES
         # Sample the sizes from a power law between size_min and size_max, by inverting its CDF.

@@ -20,11 +20,11 @@ BATCH_SIZE: Final = 4_096
 """The number of transfers that are sampled in one batch."""
 WAITING_MAX: Final = 2 * BATCH_SIZE
 """If more sampled transfers than this are queued for one cluster, other clusters' clients also send them."""
-Home = Callable[[AccountId], ClusterId | None]
+OwnerLookup = Callable[[AccountId], ClusterId | None]
 """A function that returns the cluster that currently owns an account."""
 
 
-class Crowd:
+class TransferSampler:
     """A source of random transfers inside communities, shared by all streams of a process.
 
     A *stream* is a group of clients that send the transfers of one cluster. Sampling is the main cost of this
@@ -41,7 +41,7 @@ class Crowd:
         self._traffic.reseed(seed)
         self._queue_by_cluster: defaultdict[ClusterId | None, deque[list[int]]] = defaultdict(deque)
 
-    def pair(self, cluster: ClusterId, home: Home) -> list[int]:
+    def pair(self, cluster: ClusterId, home: OwnerLookup) -> list[int]:
         """Return a payer and a payee, numbered from 0.
 
         The payer is normally in ``cluster``, according to ``home``. But if the queue of ``cluster`` is empty
@@ -75,7 +75,12 @@ class CommunityGenerator:
     """
 
     def __init__(
-        self, crowd: Crowd, mix: Mix, seed: int, cluster: ClusterId = 0, home: Home = lambda _: 0
+        self,
+        crowd: TransferSampler,
+        mix: Mix,
+        seed: int,
+        cluster: ClusterId = 0,
+        home: OwnerLookup = lambda _: 0,
     ) -> None:
         self._crowd = crowd
         self._cluster = cluster

@@ -7,7 +7,7 @@ import io
 from pathlib import Path
 from typing import Any, Final
 
-PLAIN = (
+SCALAR_FIELDS = (
     "throughput_tps",
     "committed",
     "reads",
@@ -29,7 +29,7 @@ def rows(result: dict[str, Any]) -> list[tuple[str, str, Any]]:
     table: list[tuple[str, str, Any]] = [
         ("parameter", name, value) for name, value in result["parameters"].items()
     ]
-    table += [("result", name, result[name]) for name in PLAIN if name in result]
+    table += [("result", name, result[name]) for name in SCALAR_FIELDS if name in result]
     table += [
         ("explanation", str(number), sentence)
         for number, sentence in enumerate(result.get("explanation", ()), 1)

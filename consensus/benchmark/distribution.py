@@ -15,9 +15,9 @@ DISTRIBUTIONS: Final = (UNIFORM, ZIPF, HOTSPOT)
 
 SKEWNESS: Final = 1.0
 """The default Zipf exponent."""
-HOT_ACCOUNTS: Final = 0.1
+HOT_ACCOUNT_SHARE: Final = 0.1
 """The share of accounts that are hot in the hotspot distribution. At least one account is hot."""
-HOT_ACCESSES: Final = 0.8
+HOT_ACCESS_SHARE: Final = 0.8
 """Share of the accesses that go to the hot accounts."""
 
 Draw = Callable[[], float]
@@ -53,10 +53,10 @@ def picker(distribution: str, count: int, *, skewness: float = SKEWNESS, seed: s
 def _hotspot_picker(by_popularity: list[int]) -> Picker:
     """Return a picker that favours the hot accounts, which are at the start of ``by_popularity``."""
     count = len(by_popularity)
-    hot_count = max(1, int(count * HOT_ACCOUNTS))
+    hot_count = max(1, int(count * HOT_ACCOUNT_SHARE))
 
     def pick(draw: Draw) -> int:
-        if hot_count == count or draw() < HOT_ACCESSES:
+        if hot_count == count or draw() < HOT_ACCESS_SHARE:
             return by_popularity[int(draw() * hot_count)]
         return by_popularity[hot_count + int(draw() * (count - hot_count))]
 

@@ -52,7 +52,7 @@ class Figures:
         self.aborted = sum(self.aborts.values())
         self.refused = sum(self.refusals.values())
         self.answered = self.committed + self.reads + self.aborted
-        self.ended = self.answered + self.unknown + self.refused
+        self.finished_count = self.answered + self.unknown + self.refused
         self.duration_s = float(result.get("duration_s") or 0)
         self.clients = int(self.parameters.get("clients") or 0)
         self.replayed = bool(self.parameters.get("replay"))
@@ -105,7 +105,7 @@ class Figures:
         return not self.replayed and length_s >= PAUSE_S and expected_operations >= PAUSE_OPERATIONS
 
     @property
-    def busy(self) -> float:
+    def machine_busy_share(self) -> float:
         """The share of the machine's CPU time that was used, or 0 if it was not measured."""
         return float(self.result.get("machine_busy") or 0)
 
@@ -128,7 +128,7 @@ class Figures:
             best_row = row
         return best_row
 
-    def words(self) -> dict[str, str]:
+    def placeholder_values(self) -> dict[str, str]:
         """The formatted value of every placeholder in the sentences."""
         decided_transfers = self.aborted + self.committed
         generator_cpu_shares = (self.result.get("generators") or {}).get("processor_share") or [0]
@@ -146,9 +146,9 @@ class Figures:
                 1e3 * self.clients / self.achieved_rate if self.achieved_rate else None
             ),
             "duration": seconds(self.duration_s),
-            "finished_count": f"{self.ended:,}",
+            "finished_count": f"{self.finished_count:,}",
             "planned": seconds(self.planned_s),
-            "transfers": f"{int(self.replay.get('transfers') or self.ended):,}",
+            "transfers": f"{int(self.replay.get('transfers') or self.finished_count):,}",
             "committed": f"{self.committed:,}",
             "aborted": f"{self.aborted:,}",
             "aborted_share": percent(self.aborted / decided_transfers if decided_transfers else 0),
@@ -158,7 +158,7 @@ class Figures:
             "refusal_reasons": _format_reasons(self.refusals),
             "pause": seconds(pause_length_s),
             "pause_at": seconds(pause_at_s),
-            "machine_cpu": percent(self.busy),
+            "machine_cpu": percent(self.machine_busy_share),
             "generator_cpu": percent(max(generator_cpu_shares)),
             "sweep_rate": number(float(sweep_row.get("rate") or 0)),
             "sweep_p99": format_latency(sweep_row.get("p99")),
@@ -172,13 +172,13 @@ class Figures:
 
 
 class Sentence(NamedTuple):
-    """``text`` is used when ``applies`` is true; its placeholders are keys of :meth:`Figures.words`."""
+    """``text`` is used when ``applies`` is true; its placeholders are keys of :meth:`Figures.placeholder_values`."""
 
     applies: Callable[[Figures], bool]
     text: str
 
 
-FIRST: Final = (
+OPENING_SENTENCES: Final = (
     Sentence(
         lambda run: not run.audit_passed,
         "The final check failed: money was not conserved, or replicas differ. This run is not valid.",
@@ -218,7 +218,7 @@ FIRST: Final = (
 )
 """Sentences that compare the load with its outcome; only the first that applies is used."""
 
-FURTHER: Final = (
+FURTHER_SENTENCES: Final = (
     Sentence(
         lambda run: run.aborted >= ABORT_SHARE_MIN * max(1, run.committed + run.aborted),
         "{aborted} transfers ({aborted_share}) moved no money: {abort_reasons}.",
@@ -240,12 +240,15 @@ FURTHER: Final = (
         "the bank may be able to do more than it was sent.",
     ),
     Sentence(
-        lambda run: run.busy >= SATURATED_SHARE,
+        lambda run: run.machine_busy_share >= SATURATED_SHARE,
         "The machine was saturated ({machine_cpu} of its processor time was used): "
         "on a faster one, or without other programs, the figures are better.",
     ),
     Sentence(
-        lambda run: run.ended > 0 and (run.duration_s < DURATION_MIN_S or run.ended < OPERATIONS_MIN),
+        lambda run: (
+            run.finished_count > 0
+            and (run.duration_s < DURATION_MIN_S or run.finished_count < OPERATIONS_MIN)
+        ),
         "{finished_count} operations in {duration} are too few for reliable figures. "
         "Run the load for longer.",
     ),
@@ -257,17 +260,17 @@ FURTHER: Final = (
 """Sentences about other factors that affected the results; all that apply are used."""
 
 
-def explained(result: Mapping[str, Any]) -> list[str]:
+def explain_result(result: Mapping[str, Any]) -> list[str]:
     """Explain a result in sentences, the most important first."""
     figures = Figures(result)
-    first_sentence = next(sentence for sentence in FIRST if sentence.applies(figures))
-    further_sentences = [sentence for sentence in FURTHER if sentence.applies(figures)]
-    placeholders = figures.words()
+    first_sentence = next(sentence for sentence in OPENING_SENTENCES if sentence.applies(figures))
+    further_sentences = [sentence for sentence in FURTHER_SENTENCES if sentence.applies(figures)]
+    placeholders = figures.placeholder_values()
     sentences = [sentence.text.format_map(placeholders) for sentence in (first_sentence, *further_sentences)]
     return [*sentences, *result.get("notes", ())]
 
 
-def cut_short(status: str, progress: Mapping[str, Any]) -> str:
+def explain_unfinished_run(status: str, progress: Mapping[str, Any]) -> str:
     """Explain a run that has no result, because its ``status`` is ``cancelled`` or ``failed``."""
     opening = "It was cancelled" if status == "cancelled" else "It failed"
     if not progress:

@@ -148,7 +148,9 @@ class FloorNode:
         self.rounds: dict[int, list[Any]] = {}
         # For each transfer across groups, by its number: [client, vote count, transfer, receiver's leader].
         self.cross_transfers: dict[int, list[Any]] = {}
-        self.last_slot = self.applied = self.in_flight = self.last_round = self.cross_transfer_count = 0
+        self.last_slot = self.last_applied_slot = self.in_flight = self.last_round = (
+            self.cross_transfer_count
+        ) = 0
         self.flush_scheduled = False
         self.tasks: list[asyncio.Task[None]] = []
 
@@ -181,25 +183,25 @@ class FloorNode:
         self.slots[slot] = [batch, 0]
         for follower in self.followers:
             follower.send((M_ACCEPT, slot, entries))
-        self.log.append(encoder.encode((slot, entries)), lambda: self.accepted(slot))
+        self.log.append(encoder.encode((slot, entries)), lambda: self.on_accepted(slot))
 
-    def accepted(self, slot: int) -> None:
+    def on_accepted(self, slot: int) -> None:
         """Count an acknowledgement of ``slot``, and apply the slots that have a majority, in order."""
         if slot not in self.slots:
             return
         self.slots[slot][1] += 1  # the acknowledgement count
-        while (next_slot_state := self.slots.get(self.applied + 1)) is not None:
+        while (next_slot_state := self.slots.get(self.last_applied_slot + 1)) is not None:
             batch, ack_count = next_slot_state
             if ack_count < self.majority:
                 break
-            self.applied += 1
+            self.last_applied_slot += 1
             self.in_flight -= 1
-            del self.slots[self.applied]
-            self.chosen(batch)
+            del self.slots[self.last_applied_slot]
+            self.on_chosen(batch)
         if self.queue:
             self.flush()
 
-    def chosen(self, batch: list[tuple[Any, Entry]]) -> None:
+    def on_chosen(self, batch: list[tuple[Any, Entry]]) -> None:
         """Apply a chosen batch and send its replies.
 
         In VOTED and APPLIED entries, the "client" that gets the reply is the leader of the sender's group.
@@ -210,7 +212,7 @@ class FloorNode:
             if kind == LOCAL:
                 rows_by_destination.setdefault((client, M_ANSWERS), []).append((request, True))
             elif kind == PREPARED:
-                self.voted(number)
+                self.on_vote(number)
             elif kind == VOTED:
                 rows_by_destination.setdefault((client, M_VOTE), []).append(number)
             elif kind == DECIDED:
@@ -225,7 +227,7 @@ class FloorNode:
         for (outbox, message_type), rows in rows_by_destination.items():
             outbox.send((message_type, rows))
         for follower in self.followers:
-            follower.send((M_COMMIT, self.applied))
+            follower.send((M_COMMIT, self.last_applied_slot))
 
     def beat_received(self, number: int) -> None:
         """Count an acknowledgement of the heartbeat round ``number``.
@@ -244,7 +246,7 @@ class FloorNode:
 
     beat_heard = beat_received  # deprecated alias
 
-    def voted(self, number: int) -> None:
+    def on_vote(self, number: int) -> None:
         """Count a vote for the cross-group transfer ``number``; log the decision once both groups voted."""
         state = self.cross_transfers[number]
         state[1] += 1  # the vote count
@@ -318,17 +320,17 @@ class FloorNode:
                     for slot in [slot for slot in uncommitted_by_slot if slot <= body]:
                         self.apply(uncommitted_by_slot.pop(slot))
 
-    async def hear(self, socket: ClientConnection) -> None:
+    async def receive_replies(self, socket: ClientConnection) -> None:
         """Handle the replies on a connection that this leader opened to a peer."""
         async for frame in socket:
             for message_type, body in decode(frame):
                 if message_type == M_ACCEPTED:
-                    self.accepted(body)
+                    self.on_accepted(body)
                 elif message_type == M_BEAT_ACK:
                     self.beat_received(body)
                 elif message_type == M_VOTE:
                     for number in body:
-                        self.voted(number)
+                        self.on_vote(number)
                 elif message_type == M_FINISHED:
                     for number in body:
                         del self.cross_transfers[number]
@@ -345,7 +347,7 @@ class FloorNode:
         self.peers[peer] = Outbox(socket)
         if peer in self.members:
             self.followers.append(self.peers[peer])
-        self.tasks.append(asyncio.get_running_loop().create_task(self.hear(socket)))
+        self.tasks.append(asyncio.get_running_loop().create_task(self.receive_replies(socket)))
 
     async def run(self) -> None:
         """Serve until killed; print ``ready`` when every peer is connected."""

@@ -67,11 +67,11 @@ class Accounts:
         if mix.cross_pct and len(self.clusters) < 2:
             raise LoadError("cross-shard: needs two clusters with accounts or more")
 
-    def of(self, cluster: ClusterId) -> tuple[AccountId, int, Picker]:
+    def of_cluster(self, cluster: ClusterId) -> tuple[AccountId, int, Picker]:
         """A cluster's first account, its account count, and a function that picks an account index."""
         return self._by_cluster[cluster]
 
-    def others(self, cluster: ClusterId) -> list[tuple[AccountId, int, Picker]]:
+    def of_other_clusters(self, cluster: ClusterId) -> list[tuple[AccountId, int, Picker]]:
         """The first account, account count and picking function of every cluster except ``cluster``."""
         return [entry for cluster_id, entry in self._by_cluster.items() if cluster_id != cluster]
 
@@ -87,8 +87,8 @@ class Generator:
     """
 
     def __init__(self, accounts: Accounts, cluster: ClusterId, mix: Mix, seed: str) -> None:
-        self._first_account, self._account_count, self._pick_index = accounts.of(cluster)
-        self._other_clusters = accounts.others(cluster)
+        self._first_account, self._account_count, self._pick_index = accounts.of_cluster(cluster)
+        self._other_clusters = accounts.of_other_clusters(cluster)
         self._random = random.Random(f"{seed}/{cluster}").random
         self._read_share = mix.read_pct / 100
         self._cross_share = mix.cross_pct / 100

@@ -15,8 +15,8 @@ from importlib.resources import files
 from pathlib import Path
 from typing import Any, Final
 
-from consensus.benchmark.explain import explained
-from consensus.benchmark.words import label, meaning
+from consensus.benchmark.explain import explain_result
+from consensus.benchmark.words import format_value, label
 
 KINDS: Final = {"all": "all", "intra": "within a cluster", "cross": "across clusters", "read": "reads"}
 """The row heading for each kind of operation."""
@@ -83,7 +83,7 @@ def text(result: dict[str, Any], title: str, about: dict[str, Any] | None = None
 
 
 def _sections(result: dict[str, Any], about: dict[str, Any]) -> Iterable[str]:
-    first_sentence, *other_sentences = explained(result)
+    first_sentence, *other_sentences = explain_result(result)
     list_items = "".join(f"<li>{escape(sentence)}</li>" for sentence in other_sentences)
     yield _section(
         "In words", f"<p>{escape(first_sentence)}</p>" + (f"<ul>{list_items}</ul>" if list_items else "")
@@ -110,7 +110,7 @@ def _sections(result: dict[str, Any], about: dict[str, Any]) -> Iterable[str]:
     )
     yield "</div>"
     parameters = result["parameters"]
-    rows = [[escape(label(name)), escape(meaning(name, value))] for name, value in parameters.items()]
+    rows = [[escape(label(name)), escape(format_value(name, value))] for name, value in parameters.items()]
     yield _section("Parameters", _table("As it ran", ("parameter", "value"), rows))
 
 

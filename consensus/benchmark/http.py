@@ -8,7 +8,7 @@ from urllib.parse import parse_qs, urlsplit
 
 HEAD_BYTES_MAX: Final = 64 << 10
 """The maximum size of a response's status line and headers together."""
-LENGTH: Final = b"content-length:"
+CONTENT_LENGTH_PREFIX: Final = b"content-length:"
 
 
 class HttpError(Exception):
@@ -23,7 +23,7 @@ class Site(NamedTuple):
     token: str
 
     @classmethod
-    def at(cls, url: str) -> Self:
+    def from_url(cls, url: str) -> Self:
         """Parse a URL that contains ``?token=…``, like the one that the ``runbank`` command prints."""
         parts = urlsplit(url)
         return cls(parts.hostname or "127.0.0.1", parts.port or 80, parse_qs(parts.query)["token"][0])
@@ -58,8 +58,8 @@ class Connection:
         )
         head = await self._reader.readuntil(b"\r\n\r\n")
         for line in head.lower().split(b"\r\n"):
-            if line.startswith(LENGTH):
-                length = int(line[len(LENGTH) :])
+            if line.startswith(CONTENT_LENGTH_PREFIX):
+                length = int(line[len(CONTENT_LENGTH_PREFIX) :])
                 status = int(head[9:12])  # the three digits after "HTTP/1.1 "
                 return status, await self._reader.readexactly(length)
         raise HttpError("an answer without Content-Length")

@@ -73,7 +73,7 @@ class Window(msgspec.Struct, frozen=True):
         return self.processor_s / max(self.ended_s - self.began_s, 1e-9)
 
 
-Dial = Callable[[str, int], Any]
+ConnectionFactory = Callable[[str, int], Any]
 """A function that creates the connection of a stream, given a name and the stream's number of clients.
 
 It returns a ``BankClient``, or an object with the same interface.
@@ -102,7 +102,7 @@ class Load:
         secret: str,
         options: BenchOptions,
         share: Share,
-        dial: Dial | None = None,
+        dial: ConnectionFactory | None = None,
     ) -> None:
         self.options = options
         self._create_connection = dial or (lambda name, clients: BankClient(topology, secret, name=name))
@@ -154,14 +154,16 @@ class Load:
         for batch_start in range(0, len(self._streams), CONNECT_AT_ONCE):
             batch = self._streams[batch_start : batch_start + CONNECT_AT_ONCE]
             for stream in batch:
-                await stream.client.start([stream.cluster])
-            ready_flags = await asyncio.gather(*(stream.client.ready(READY_TIMEOUT_S) for stream in batch))
+                await stream.bank_client.start([stream.cluster])
+            ready_flags = await asyncio.gather(
+                *(stream.bank_client.ready(READY_TIMEOUT_S) for stream in batch)
+            )
             unready_clusters = sorted(
                 {stream.cluster for stream, is_ready in zip(batch, ready_flags, strict=True) if not is_ready}
             )
             if unready_clusters:
                 # getattr, because clients for systems other than this bank have no secret.
-                if any(getattr(stream.client, "secret_refused", False) for stream in batch):
+                if any(getattr(stream.bank_client, "secret_refused", False) for stream in batch):
                     raise SecretError(SECRET_REFUSED)
                 raise TimeoutError(
                     f"clusters {unready_clusters} opened no session within {READY_TIMEOUT_S:g} s; "
@@ -197,7 +199,9 @@ class Load:
         thread_cpu_s = time.thread_time() - thread_cpu_before_s
         machine_cpu_s = machine.busy_s() - machine_cpu_before_s
         for stream in self._streams:
-            stream.over(window_end_s)  # records how long its busy clients have gone without a success
+            stream.end_measurement(
+                window_end_s
+            )  # records how long its busy clients have gone without a success
             stream.stop()
         await self._all_idle.wait()
         stalled_s = max(client.stalled_s for stream in self._streams for client in stream.clients)
@@ -217,14 +221,14 @@ class Load:
     async def close(self) -> None:
         """Close every connection. If the load is still running, it starts no more operations."""
         self.stopping = True
-        await asyncio.gather(*(stream.client.close() for stream in self._streams))
+        await asyncio.gather(*(stream.bank_client.close() for stream in self._streams))
 
     def _start_window(self) -> None:
         now_s = time.monotonic()
         self.tally.start(now_s)
         for stream in self._streams:
             for client in stream.clients:
-                client.progress_s = now_s  # time without success is measured from here
+                client.last_success_s = now_s  # time without success is measured from here
         self.measuring = True
 
     # --- setup -------------------------------------------------------------------------
@@ -248,7 +252,7 @@ class Load:
                     self._create_connection(f"bench-{stream_number + 1}", stream_client_count),
                     cluster,
                     self,
-                    population.new_client(cluster, seed),
+                    population.client_factory(cluster, seed),
                     clients=stream_client_count,
                     retries=options.retries,
                     level=options.level,

@@ -21,7 +21,7 @@ BIN_S: Final = 0.1
 """The timeline of a run counts the successful operations in bins of this length."""
 _SIGNIFICANT_DIGITS: Final = 3
 _PERCENTILES: Final = (("p50", 50.0), ("p95", 95.0), ("p99", 99.0), ("p999", 99.9))
-CURVE: Final = (
+PLOTTED_PERCENTILES: Final = (
     *map(float, range(0, 90, 5)), *map(float, range(90, 99)),
     99.0, 99.5, 99.9, 99.95, 99.99, 100.0,
 )  # fmt: skip
@@ -120,7 +120,7 @@ class Latencies:
         return {"mean": round(mean_ms, 3), **ms_by_percentile, "max": max_ms}
 
 
-class Kind:
+class KindMetrics:
     """The successes and latencies of one kind of operation: intra-cluster, cross-cluster or read."""
 
     def __init__(self) -> None:
@@ -139,7 +139,7 @@ class Kind:
         self.latency.merge(counts.latency)
 
 
-class OperationKind(Kind):
+class OperationMetrics(KindMetrics):
     """The counts of one kind of operation in a mixed workload, such as SmallBank's ``send_payment``.
 
     Failed operations are included in the latencies, but not in the throughput.
@@ -181,11 +181,11 @@ class RunMetrics:
         self.refused: Counter[str] = Counter()
         self.retried: Counter[str] = Counter()
         """Attempts that lost a lock conflict and were retried, by reason."""
-        self.intra = Kind()
-        self.cross = Kind()
-        self.reads = Kind()
+        self.intra = KindMetrics()
+        self.cross = KindMetrics()
+        self.reads = KindMetrics()
         self.reads_refused = 0
-        self.operations: dict[str, OperationKind] = {}
+        self.operations: dict[str, OperationMetrics] = {}
         """Metrics by kind of operation, for workloads with several kinds."""
         self.outcomes = {COMMITTED: Latencies(), ABORTED: Latencies()}
         self.bins: Counter[int] = Counter()
@@ -201,17 +201,17 @@ class RunMetrics:
         return self.intra.succeeded + self.cross.succeeded
 
     @property
-    def ended(self) -> int:
+    def finished_count(self) -> int:
         """The number of operations that ended, with any result."""
         return (
             self.committed + self.reads.succeeded + self.unknown + self.aborted.total() + self.refused.total()
         )
 
-    def retry(self, result: TxResult) -> None:
+    def record_retry(self, result: TxResult) -> None:
         """Count an attempt that lost a lock conflict and will be retried."""
         self.retried[str(result.reason)] += 1
 
-    def transfer(self, result: TxResult, latency_ms: float) -> None:
+    def record_transfer(self, result: TxResult, latency_ms: float) -> None:
         """Count a transfer that finished ``latency_ms`` after its scheduled start."""
         outcome = result.outcome
         kind = self.cross if len(result.clusters) > 1 else self.intra
@@ -229,7 +229,7 @@ class RunMetrics:
         kind.latency.add(latency_ms)
         self.outcomes[outcome].add(latency_ms)
 
-    def read(self, values: ReadValues, latency_ms: float) -> None:
+    def record_read(self, values: ReadValues, latency_ms: float) -> None:
         """Count a read that finished ``latency_ms`` after its scheduled start."""
         if values.outcome != "ok":
             self.refused[str(values.reason)] += 1
@@ -239,7 +239,7 @@ class RunMetrics:
         self.reads.latency.add(latency_ms)
         self._count_in_timeline()
 
-    def operation(self, kind: str, succeeded: bool, latency_ms: float) -> None:
+    def record_operation(self, kind: str, succeeded: bool, latency_ms: float) -> None:
         """Count an operation of a mixed workload by kind. Callers also count it as a read or transfer."""
         metrics = self._metrics_for(kind)
         if succeeded:
@@ -248,10 +248,10 @@ class RunMetrics:
             metrics.failed += 1
         metrics.latency.add(latency_ms)
 
-    def _metrics_for(self, kind: str) -> OperationKind:
+    def _metrics_for(self, kind: str) -> OperationMetrics:
         metrics = self.operations.get(kind)
         if metrics is None:
-            metrics = self.operations[kind] = OperationKind()
+            metrics = self.operations[kind] = OperationMetrics()
         return metrics
 
     def counts(self) -> Counts:
@@ -286,7 +286,7 @@ class RunMetrics:
         for name, latencies in self.outcomes.items():
             latencies.merge(counts.outcomes[name])
 
-    def _kinds(self) -> dict[str, Kind]:
+    def _kinds(self) -> dict[str, KindMetrics]:
         return {"intra": self.intra, "cross": self.cross, "read": self.reads}
 
     def _count_in_timeline(self) -> None:
@@ -294,9 +294,9 @@ class RunMetrics:
 
     def latency(self) -> dict[str, float | None]:
         """The latencies of all operations so far, in ms (see :meth:`Latencies.report`)."""
-        return self.every().report()
+        return self.all_latencies().report()
 
-    def every(self) -> Latencies:
+    def all_latencies(self) -> Latencies:
         """Latencies of all kinds together."""
         merged = Latencies()
         for kind in self._kinds().values():
@@ -309,7 +309,7 @@ class RunMetrics:
         Aborted transfers are included in the latencies, but not in the throughput.
         """
         inverse_duration = 1 / duration_s if duration_s > 0 else 0.0
-        transfers = self.ended - self.reads.succeeded - self.reads_refused
+        transfers = self.finished_count - self.reads.succeeded - self.reads_refused
         return {
             "throughput_tps": round((self.committed + self.reads.succeeded) * inverse_duration, 1),
             "committed": self.committed,
@@ -333,10 +333,15 @@ class RunMetrics:
 
     def distribution(self) -> list[list[float]]:
         """The points for a plot of the latency distribution, each as ``[percentile, latency in ms]``."""
-        latencies = self.every()
+        latencies = self.all_latencies()
         if not latencies.count:
             return []
-        return [[percentile, ms] for percentile, ms in zip(CURVE, latencies.percentiles(CURVE), strict=True)]
+        return [
+            [percentile, ms]
+            for percentile, ms in zip(
+                PLOTTED_PERCENTILES, latencies.percentiles(PLOTTED_PERCENTILES), strict=True
+            )
+        ]
 
     def timeline(self, duration_s: float) -> dict[str, Any]:
         """Successful operations in each bin of the window; the last bin may be shorter."""

@@ -25,7 +25,7 @@ VAULT_SHARE: Final = 0.01
 """The share of a cluster's accounts that are vaults: enough that no vault is contended or runs dry."""
 
 
-class Seen(NamedTuple):
+class AccountSnapshot(NamedTuple):
     """Version and balance of an account when it was read."""
 
     version: int
@@ -58,7 +58,7 @@ class Operation(msgspec.Struct, frozen=True):
     kind: str
     reads: tuple[AccountId, ...] = ()
     legs: tuple[int, ...] = ()
-    decide: Callable[[Sequence[Seen]], Write] | None = None
+    decide: Callable[[Sequence[AccountSnapshot]], Write] | None = None
 
 
 class Operations(Protocol):
@@ -122,7 +122,7 @@ def branches(topology: Topology, mix: Mix, seed: int, width: int) -> dict[Cluste
     return branch_by_cluster
 
 
-def unchanged(accounts: Sequence[AccountId], seen: Sequence[Seen]) -> tuple[int, ...]:
+def version_conditions(accounts: Sequence[AccountId], seen: Sequence[AccountSnapshot]) -> tuple[int, ...]:
     """Build transaction conditions that require ``accounts`` to still have the versions in ``seen``."""
     conditions: list[int] = []
     for account, (version, _) in zip(accounts, seen, strict=True):

@@ -102,14 +102,14 @@ class BenchOptions(msgspec.Struct, frozen=True):
                 raise LoadError(f"{name}: {count} cannot be shared by {self.generators} generators")
         # Workloads such as SmallBank have a fixed share of reads. The exception is the configurable YCSB
         # workload, which uses read_pct.
-        overrides_read_share = self.read_pct != 0 and self.mix != ycsb.ANY
+        overrides_read_share = self.read_pct != 0 and self.mix != ycsb.CONFIGURABLE_WORKLOAD
         if self.mix != TRANSFERS and (overrides_read_share or self.replay or self.population != ANYBODY):
             raise LoadError(
                 f"mix: {self.mix} chooses its own reads and transfers; it cannot be combined with "
                 "--read-only, a replay or the preset communities"
             )
 
-    def sockets(self, clusters: int) -> int:
+    def connection_count(self, clusters: int) -> int:
         """The number of connections that the load opens, if ``clusters`` clusters hold accounts."""
         if self.connections:
             return self.connections
@@ -121,7 +121,7 @@ class BenchOptions(msgspec.Struct, frozen=True):
         return sum(min(clusters, clients) for clients in clients_per_generator)
 
     @property
-    def drawn(self) -> Mix:
+    def operation_mix(self) -> Mix:
         """The shares and distributions from which random operations are drawn."""
         return Mix(
             self.read_pct, self.cross_pct, self.distribution, self.skewness, self.amount_max, self.modify_pct
@@ -133,7 +133,7 @@ class BenchOptions(msgspec.Struct, frozen=True):
         return Level[self.consistency.upper()]
 
 
-def chosen(given: Mapping[str, Any]) -> BenchOptions:
+def build_options(given: Mapping[str, Any]) -> BenchOptions:
     """Build the load options. The user's values override the preset, and the preset overrides the defaults.
 
     ``given`` holds the user's values, by their names in :data:`~consensus.benchmark.parameters.PARAMETERS`.

@@ -341,6 +341,6 @@ accepts any valid topology size.
 BY_NAME: Final = {parameter.name: parameter for parameter in PARAMETERS}
 
 
-def names(group: str) -> tuple[str, ...]:
+def site_parameter_names(group: str) -> tuple[str, ...]:
     """The names of those parameters in ``group`` that the site offers."""
     return tuple(parameter.name for parameter in PARAMETERS if parameter.group == group and parameter.at_site)

@@ -17,7 +17,7 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import ClusterId
 
 if TYPE_CHECKING:
-    from consensus.benchmark.community_load import Crowd
+    from consensus.benchmark.community_load import TransferSampler
 
 
 class Population:
@@ -35,8 +35,8 @@ class Population:
     def __init__(self, topology: Topology, options: BenchOptions) -> None:
         self._topology = topology
         self._options = options
-        self._mix = options.drawn
-        self._crowd: Crowd | None = None  # draws payers and payees for the population "communities"
+        self._mix = options.operation_mix
+        self._crowd: TransferSampler | None = None  # draws payers and payees for the population "communities"
         self._workload = WORKLOADS.get(options.mix)  # None for plain transfers and reads
         if self._workload is None:
             self._accounts = Accounts(topology, self._mix, options.seed)
@@ -47,7 +47,7 @@ class Population:
         if not self.clusters:
             raise LoadError("accounts: no cluster has any")
 
-    def new_client(self, cluster: ClusterId, seed: int) -> Callable[[Stream], Client]:
+    def client_factory(self, cluster: ClusterId, seed: int) -> Callable[[Stream], Client]:
         """Return a factory for the clients of one stream, whose transfers are paid from ``cluster``.
 
         These clients share one sequence of operations, which is determined by ``seed``.
@@ -62,16 +62,16 @@ class Population:
 
     def _community_client_factory(self, cluster: ClusterId, seed: int) -> Callable[[Stream], Client]:
         # Imported here, since other loads do not need NumPy.
-        from consensus.benchmark.community_load import CommunityGenerator, Crowd
+        from consensus.benchmark.community_load import CommunityGenerator, TransferSampler
 
         if self._crowd is None:
             # The communities must be the same in every process, so their seed (``people``) is the seed of the
             # whole run. The stream's ``seed`` only determines the transfers.
-            self._crowd = Crowd(self._topology.accounts, people=self._options.seed, seed=seed)
+            self._crowd = TransferSampler(self._topology.accounts, people=self._options.seed, seed=seed)
         crowd = self._crowd
 
         def create_client(stream: Stream) -> Client:
-            cluster_of = stream.client.directory.cluster_of
+            cluster_of = stream.bank_client.directory.cluster_of
             return Client(stream, CommunityGenerator(crowd, self._mix, seed, cluster, cluster_of))
 
         return create_client

@@ -10,13 +10,13 @@ from typing import Final, NamedTuple, Self
 
 import psutil
 
-NODE: Final = "consensus.node"
+NODE_MODULE: Final = "consensus.node"
 """A process is a node if its command line contains this text."""
 _CALCULATION_STEPS: Final = 200_000
 _REPETITIONS: Final = 5
 
 
-class Use(NamedTuple):
+class ResourceUsage(NamedTuple):
     """Resources used by a set of processes since they started.
 
     Attributes:
@@ -27,8 +27,8 @@ class Use(NamedTuple):
     seconds: float
     wakes: int
 
-    def __sub__(self, before: Use) -> Use:
-        return Use(self.seconds - before.seconds, self.wakes - before.wakes)
+    def __sub__(self, before: ResourceUsage) -> ResourceUsage:
+        return ResourceUsage(self.seconds - before.seconds, self.wakes - before.wakes)
 
 
 class Processes:
@@ -39,34 +39,34 @@ class Processes:
         self._others = [psutil.Process(pid) for pid in others]
 
     @classmethod
-    def below(cls, pid: int) -> Self:
+    def from_process_tree(cls, pid: int) -> Self:
         """Collect process ``pid`` and all its descendants, and divide them into nodes and others."""
         parent = psutil.Process(pid)
         is_node_by_pid = {
-            process.pid: NODE in " ".join(process.cmdline())
+            process.pid: NODE_MODULE in " ".join(process.cmdline())
             for process in (parent, *parent.children(recursive=True))
         }
         nodes = [process_id for process_id, is_node in is_node_by_pid.items() if is_node]
         others = [process_id for process_id, is_node in is_node_by_pid.items() if not is_node]
         return cls(nodes, others)
 
-    def nodes(self) -> Use:
+    def nodes(self) -> ResourceUsage:
         """The resources that the nodes have used so far."""
         return _total_usage(self._nodes)
 
-    def others(self) -> Use:
+    def others(self) -> ResourceUsage:
         """The resources that all other processes of the bank have used so far."""
         return _total_usage(self._others)
 
 
-def _total_usage(processes: Iterable[psutil.Process]) -> Use:
+def _total_usage(processes: Iterable[psutil.Process]) -> ResourceUsage:
     """Sum the usage. Raises psutil.NoSuchProcess if a process has exited, since the sum would be wrong."""
     seconds, wakes = 0.0, 0
     for process in processes:
         times = process.cpu_times()
         seconds += times.user + times.system + times.children_user + times.children_system
         wakes += process.num_ctx_switches().voluntary
-    return Use(seconds, wakes)
+    return ResourceUsage(seconds, wakes)
 
 
 def ended_children_s() -> float:

@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from consensus.benchmark.audit import audit
 from consensus.benchmark.generator_pool import GeneratorPool
-from consensus.benchmark.load import Dial, Load, Share, Window
+from consensus.benchmark.load import ConnectionFactory, Load, Share, Window
 from consensus.benchmark.metrics import RunMetrics
 from consensus.benchmark.options import BenchOptions
 from consensus.client.admin_client import AdminClient
@@ -25,7 +25,7 @@ from consensus.protocol.topology import Topology
 
 PROGRESS_S: Final = 0.5
 """The interval between progress reports."""
-BUSY: Final = 0.9
+BOTTLENECK_CPU_SHARE: Final = 0.9
 """A generator that used more than this share of a core may have limited the throughput."""
 
 Result = TypeVar("Result")
@@ -46,7 +46,7 @@ class Engine(NamedTuple):
         ended: a future that raises an exception if the system stops answering. The run is then aborted.
     """
 
-    dial: Dial
+    dial: ConnectionFactory
     audit: Callable[[], Coroutine[Any, Any, dict[str, Any]]]
     about: dict[str, Any]
     ended: asyncio.Future[None] | None = None
@@ -90,19 +90,19 @@ async def run_bench(
     return {
         **metrics.report(duration_s),
         "longest_without_success_ms": round(max(window.stalled_s for window in windows) * 1e3, 1),
-        "generators": generators(windows),
+        "generators": generator_usage(windows),
         "machine_busy": machine_busy(windows),
         **audit_result,
     }
 
 
-def generators(windows: Sequence[Window]) -> dict[str, Any]:
+def generator_usage(windows: Sequence[Window]) -> dict[str, Any]:
     """The number of generator processes, the CPU usage of each, and whether they were a bottleneck."""
     cpu_shares = [round(window.processor_share, 3) for window in windows]
     return {
         "processes": len(cpu_shares),
         "processor_share": cpu_shares,
-        "bottleneck": max(cpu_shares) >= BUSY,
+        "bottleneck": max(cpu_shares) >= BOTTLENECK_CPU_SHARE,
     }
 
 
@@ -138,7 +138,7 @@ async def _measure_in_this_process(
     secret: str,
     options: BenchOptions,
     progress: Progress | None,
-    dial: Dial | None = None,
+    dial: ConnectionFactory | None = None,
 ) -> tuple[RunMetrics, list[Window]]:
     load = Load(topology, secret, options, Share(), dial)  # the default share is the whole load
     progress_task = None

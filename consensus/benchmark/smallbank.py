@@ -19,10 +19,10 @@ from itertools import accumulate
 from typing import Final
 
 from consensus.benchmark.generator import REDRAWS_MAX, Mix
-from consensus.benchmark.operations import Branch, Operation, Seen, Write, unchanged
+from consensus.benchmark.operations import AccountSnapshot, Branch, Operation, Write, version_conditions
 from consensus.protocol.types import AccountId, ClusterId
 
-WIDTH: Final = 2
+ACCOUNTS_PER_CUSTOMER: Final = 2
 """The number of accounts per customer. The savings account has the id of the checking account plus 1."""
 SHARES: Final = {
     "balance": 15,
@@ -93,11 +93,11 @@ class SmallBank:
         savings = checking + 1
         accounts = (checking, savings)
 
-        def decide(account_states: Sequence[Seen]) -> Write:
+        def decide(account_states: Sequence[AccountSnapshot]) -> Write:
             (_, checking_balance), (_, savings_balance) = account_states
             total = checking_balance + savings_balance
             legs = (checking, -checking_balance, savings, -savings_balance, payee, total)
-            return Write(legs, unchanged(accounts, account_states))
+            return Write(legs, version_conditions(accounts, account_states))
 
         return Operation("amalgamate", reads=accounts, decide=decide)
 
@@ -106,7 +106,7 @@ class SmallBank:
         checking = self._draw_checking_account(self._own_branch)
         vault = self._draw_vault()
 
-        def decide(account_states: Sequence[Seen]) -> Write:
+        def decide(account_states: Sequence[AccountSnapshot]) -> Write:
             return cheque(checking, vault, amount, account_states)
 
         return Operation("write_check", reads=(checking, checking + 1), decide=decide)
@@ -125,7 +125,7 @@ class SmallBank:
         return self._own_branch.vault + int(self._random() * self._own_branch.vaults)
 
     def _draw_checking_account(self, branch: Branch) -> AccountId:
-        return branch.first + WIDTH * branch.pick(self._random)
+        return branch.first + ACCOUNTS_PER_CUSTOMER * branch.pick(self._random)
 
     def _draw_two_customers(self) -> tuple[AccountId, AccountId]:
         """The checking accounts of a payer and of a different customer, the payee."""
@@ -138,12 +138,12 @@ class SmallBank:
             if payee != payer:
                 return payer, payee
         # Every draw returned the payer again, so use the customer after the payer.
-        payer_index = (payer - self._own_branch.first) // WIDTH
+        payer_index = (payer - self._own_branch.first) // ACCOUNTS_PER_CUSTOMER
         payee_index = (payer_index + 1) % self._own_branch.customers
-        return payer, self._own_branch.first + WIDTH * payee_index
+        return payer, self._own_branch.first + ACCOUNTS_PER_CUSTOMER * payee_index
 
 
-def cheque(checking: AccountId, vault: AccountId, amount: int, seen: Sequence[Seen]) -> Write:
+def cheque(checking: AccountId, vault: AccountId, amount: int, seen: Sequence[AccountSnapshot]) -> Write:
     """Build the transaction that pays a cheque of ``amount`` into ``vault``.
 
     ``seen`` holds the version and balance of the checking account and of the savings account. The money comes
@@ -158,4 +158,4 @@ def cheque(checking: AccountId, vault: AccountId, amount: int, seen: Sequence[Se
     from_checking = charge - from_savings
     savings = checking + 1
     legs = (checking, -from_checking, savings, -from_savings, vault, charge)
-    return Write(legs, unchanged((checking, savings), seen))
+    return Write(legs, version_conditions((checking, savings), seen))

@@ -10,12 +10,12 @@ import time
 from collections.abc import Sequence
 from typing import Final
 
-from consensus.benchmark.operations import Operation, Operations, Seen
-from consensus.benchmark.stream import RETRIED, Client, Stream
+from consensus.benchmark.operations import AccountSnapshot, Operation, Operations
+from consensus.benchmark.stream import RETRYABLE_REASONS, Client, Stream
 from consensus.client.results import COMMITTED, ReadValues, TxResult
 from consensus.protocol.messages.client import Level
 
-CHANGED: Final = "condition_failed"
+CONDITION_FAILED: Final = "condition_failed"
 """The abort reason if an account changed between the read and the write. The operation is retried."""
 
 
@@ -28,7 +28,7 @@ class StepClient(Client):
 
     __slots__ = ("_on_read_step", "_on_read_transaction", "_operation", "_workload")
 
-    retried = RETRIED | {CHANGED}
+    retried = RETRYABLE_REASONS | {CONDITION_FAILED}
 
     def __init__(self, stream: Stream, operations: Operations) -> None:
         super().__init__(stream, None)
@@ -51,15 +51,15 @@ class StepClient(Client):
         """Start an attempt: send the read, or the transaction if the operation needs no read."""
         operation = self._operation
         if not operation.reads:
-            self._stream.client.submit_nowait(operation.legs, self._on_transfer, age_us=self._age_us)
+            self._stream.bank_client.submit_nowait(operation.legs, self._on_transfer, age_us=self._age_us)
             return
         stream = self._stream
         accounts = operation.reads
-        if len(stream.client.directory.clusters_of_accounts(accounts)) > 1:
+        if len(stream.bank_client.directory.clusters_of_accounts(accounts)) > 1:
             # A migration has split the customer's accounts over two clusters. Only a transaction can read
             # both atomically, so send a transaction in which each account has a delta of 0.
             legs = tuple(value for account in accounts for value in (account, 0))
-            stream.client.submit_nowait(legs, self._on_read_transaction, age_us=self._age_us)
+            stream.bank_client.submit_nowait(legs, self._on_read_transaction, age_us=self._age_us)
             return
         # A read that precedes a write is always linearizable. A plain read uses the configured level.
         level = Level.LINEARIZABLE
@@ -68,7 +68,7 @@ class StepClient(Client):
             level = stream.level
             if level == Level.RYW:  # read-your-writes
                 versions = tuple(stream.versions.get(account, 0) for account in accounts)
-        stream.client.read_nowait(accounts, self._on_read_step, level, stream.bound_ms, versions)
+        stream.bank_client.read_nowait(accounts, self._on_read_step, level, stream.bound_ms, versions)
 
     def _read_step_done(self, values: ReadValues) -> None:
         """Continue with the write step. If there is none, or if the read failed, finish the operation."""
@@ -77,7 +77,7 @@ class StepClient(Client):
             self._read_done(values)
             return
         state_by_account = values.values
-        self._submit_write([Seen(*state_by_account[account]) for account in operation.reads])
+        self._submit_write([AccountSnapshot(*state_by_account[account]) for account in operation.reads])
 
     def _read_transaction_done(self, result: TxResult) -> None:
         """Handle the result of a transaction with zero deltas, which serves as a read."""
@@ -85,22 +85,24 @@ class StepClient(Client):
             self._transfer_done(result)
             return
         state_by_account = result.accounts
-        self._submit_write([Seen(**state_by_account[account]) for account in self._operation.reads])
+        self._submit_write(
+            [AccountSnapshot(**state_by_account[account]) for account in self._operation.reads]
+        )
 
-    def _submit_write(self, account_states: Sequence[Seen]) -> None:
+    def _submit_write(self, account_states: Sequence[AccountSnapshot]) -> None:
         assert self._operation.decide is not None
         legs, conditions = self._operation.decide(account_states)
-        self._stream.client.submit_nowait(legs, self._on_transfer, conditions, age_us=self._age_us)
+        self._stream.bank_client.submit_nowait(legs, self._on_transfer, conditions, age_us=self._age_us)
 
     def _count_transfer(self, result: TxResult, latency_ms: float) -> None:
         super()._count_transfer(result, latency_ms)
         tally = self._stream.run.tally
-        tally.operation(self._operation.kind, result.outcome == COMMITTED, latency_ms)
+        tally.record_operation(self._operation.kind, result.outcome == COMMITTED, latency_ms)
 
     def _read_done(self, values: ReadValues) -> None:
         """Count and finish an operation whose last step was a read."""
         run = self._stream.run
         if run.measuring:
             latency_ms = (time.monotonic() - self._scheduled_s) * 1e3
-            run.tally.operation(self._operation.kind, values.outcome == "ok", latency_ms)
+            run.tally.record_operation(self._operation.kind, values.outcome == "ok", latency_ms)
         super()._read_done(values)

@@ -26,7 +26,7 @@ from consensus.client.results import ABORTED, COMMITTED, ReadValues, TxResult
 from consensus.protocol.messages.client import Level
 from consensus.protocol.types import AccountId, ClusterId
 
-RETRIED: Final = frozenset(("lock_conflict", "lock_timeout"))
+RETRYABLE_REASONS: Final = frozenset(("lock_conflict", "lock_timeout"))
 """The abort reasons after which a transfer is retried. Both are caused by concurrent transfers."""
 RETRY_PAUSE_S: Final = 0.004
 """The mean pause before the first retry. It doubles with each further retry."""
@@ -35,7 +35,7 @@ EARLY_S: Final = 0.0005
 """An operation that is due within this time starts now, because event loop timers have 1 ms resolution."""
 
 
-class Draws(Protocol):
+class OperationSource(Protocol):
     """Generates random transfers and reads."""
 
     def is_read(self) -> bool:
@@ -96,13 +96,13 @@ class Stream:
         bound_ms: int = 0,
         seed: int = 0,
     ) -> None:
-        self.client = client
+        self.bank_client = client
         self.cluster = cluster
         self.run = run
         self.retries = retries
         self.level = level
         self.bound_ms = bound_ms
-        self.pauses = random.Random(seed)
+        self.jitter_rng = random.Random(seed)
         """Generates the random part of the pauses between retries."""
         self.pace: Pace | None = None
         """The schedule of an open loop, which must be set before :meth:`begin`; None for other loads."""
@@ -127,12 +127,12 @@ class Stream:
         """Resume the stream after operations were added to its empty schedule."""
         self._start_due_operations()
 
-    def over(self, now_s: float) -> None:
+    def end_measurement(self, now_s: float) -> None:
         """End the measurement. Busy clients record how long they have gone without a success."""
         idle_clients = set(self._idle_clients)
         for client in self.clients:
             if client not in idle_clients:
-                client.progress(now_s)
+                client.update_longest_stall(now_s)
 
     def stop(self) -> None:
         """End the run: no client begins another operation."""
@@ -143,7 +143,7 @@ class Stream:
             self.run.one_idle()
         self._idle_clients = []
 
-    def free(self, client: Client, now_s: float) -> None:
+    def on_operation_done(self, client: Client, now_s: float) -> None:
         """Give the next operation to a client that has finished its last one, or mark the client idle."""
         if self.run.stopping:
             self.run.one_idle()
@@ -166,7 +166,7 @@ class Stream:
             client = self._idle_clients.pop()
             scheduled_s = self._started_s + due.at_s
             # Idle time does not count as a stall.
-            client.progress_s = max(client.progress_s, scheduled_s)
+            client.last_success_s = max(client.last_success_s, scheduled_s)
             client.next(scheduled_s, due.legs)
 
     def _on_timer(self) -> None:
@@ -187,12 +187,12 @@ class Client:
     """
 
     __slots__ = ("_age_us", "_attempts", "_generator", "_legs", "_on_read", "_on_transfer",
-                 "_scheduled_s", "_stream", "progress_s", "stalled_s")  # fmt: skip
+                 "_scheduled_s", "_stream", "last_success_s", "stalled_s")  # fmt: skip
 
-    retried = RETRIED
+    retried = RETRYABLE_REASONS
     """Abort reasons that cause a retry."""
 
-    def __init__(self, stream: Stream, generator: Draws | None) -> None:
+    def __init__(self, stream: Stream, generator: OperationSource | None) -> None:
         self._stream = stream
         self._generator = generator
         # The callbacks are bound once, so that no operation allocates a bound method.
@@ -204,7 +204,7 @@ class Client:
         self._age_us = 0
         """The "age" that retries carry: the timestamp of the first attempt. It is 0 until the first retry."""
         self._attempts = 0
-        self.progress_s = 0.0
+        self.last_success_s = 0.0
         self.stalled_s = 0.0
 
     def next(self, meant_s: float, legs: tuple[int, int, int, int] | None = None) -> None:
@@ -224,13 +224,15 @@ class Client:
                 account = generator.account()
                 # A read-your-writes (RYW) read must return at least the version that this stream last saw.
                 versions = (stream.versions.get(account, 0),) if stream.level == Level.RYW else ()
-                stream.client.read_nowait((account,), self._on_read, stream.level, stream.bound_ms, versions)
+                stream.bank_client.read_nowait(
+                    (account,), self._on_read, stream.level, stream.bound_ms, versions
+                )
                 return
             legs = generator.legs()
         self._legs = legs
         self._attempts = 1
         self._age_us = 0
-        stream.client.submit_nowait(legs, self._on_transfer)
+        stream.bank_client.submit_nowait(legs, self._on_transfer)
 
     def _transfer_done(self, result: TxResult) -> None:
         stream = self._stream
@@ -238,23 +240,23 @@ class Client:
         is_retryable = result.outcome == ABORTED and result.reason in self.retried
         if is_retryable and self._attempts <= stream.retries and not run.stopping:
             if run.measuring:
-                run.tally.retry(result)
+                run.tally.record_retry(result)
             self._schedule_retry(result)
             return
         now_s = time.monotonic()
         if run.measuring:
             self._count_transfer(result, (now_s - self._scheduled_s) * 1e3)
             if result.outcome == COMMITTED:
-                self.progress(now_s)
+                self.update_longest_stall(now_s)
             run.count()
         if stream.level == Level.RYW and result.stored is not None:
             # Remember the new version of each account, for read-your-writes. Both tuples are flat:
             # result.legs is (account, delta, …), and result.stored.legs is (version, balance, …).
             stream.versions.update(zip(result.legs[::2], result.stored.legs[::2], strict=False))
-        stream.free(self, now_s)
+        stream.on_operation_done(self, now_s)
 
     def _count_transfer(self, result: TxResult, latency_ms: float) -> None:
-        self._stream.run.tally.transfer(result, latency_ms)
+        self._stream.run.tally.record_transfer(result, latency_ms)
 
     def _schedule_retry(self, result: TxResult) -> None:
         stream = self._stream
@@ -264,7 +266,7 @@ class Client:
         doublings = min(self._attempts - 1, 8)  # further doublings would make no difference
         pause_s = min(RETRY_PAUSE_S * (1 << doublings), RETRY_PAUSE_MAX_S)
         # Jitter prevents the same transfers from colliding again.
-        asyncio.get_running_loop().call_later(pause_s * stream.pauses.uniform(0.5, 1.5), self._retry)
+        asyncio.get_running_loop().call_later(pause_s * stream.jitter_rng.uniform(0.5, 1.5), self._retry)
 
     def _retry(self) -> None:
         stream = self._stream
@@ -276,19 +278,19 @@ class Client:
 
     def _submit(self) -> None:
         """Send another attempt at the current transfer."""
-        self._stream.client.submit_nowait(self._legs, self._on_transfer, age_us=self._age_us)
+        self._stream.bank_client.submit_nowait(self._legs, self._on_transfer, age_us=self._age_us)
 
     def _read_done(self, values: ReadValues) -> None:
         run = self._stream.run
         now_s = time.monotonic()
         if run.measuring:
-            run.tally.read(values, (now_s - self._scheduled_s) * 1e3)
+            run.tally.record_read(values, (now_s - self._scheduled_s) * 1e3)
             if values.outcome == "ok":
-                self.progress(now_s)
+                self.update_longest_stall(now_s)
             run.count()
-        self._stream.free(self, now_s)
+        self._stream.on_operation_done(self, now_s)
 
-    def progress(self, now_s: float) -> None:
+    def update_longest_stall(self, now_s: float) -> None:
         """Update the longest stall; called when an operation succeeds or the measured window ends."""
-        self.stalled_s = max(self.stalled_s, now_s - self.progress_s)
-        self.progress_s = now_s
+        self.stalled_s = max(self.stalled_s, now_s - self.last_success_s)
+        self.last_success_s = now_s

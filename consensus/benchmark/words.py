@@ -34,7 +34,7 @@ def label(name: str) -> str:
     return LABELS.get(name, name.replace("_", " "))
 
 
-def meaning(name: str, value: Any) -> str:
+def format_value(name: str, value: Any) -> str:
     """Format the value of a parameter for display."""
     if name == "engine":
         return TITLES.get(value, str(value))

@@ -35,18 +35,20 @@ class Workload(NamedTuple):
 
 
 def _ycsb_workload(name: str, sentence: str) -> Workload:
-    return Workload(partial(Ycsb, name), ycsb.WIDTH, sentence)
+    return Workload(partial(Ycsb, name), ycsb.ACCOUNTS_PER_CUSTOMER, sentence)
 
 
 WORKLOADS: Final = {
     "smallbank": Workload(
         SmallBank,
-        smallbank.WIDTH,
+        smallbank.ACCOUNTS_PER_CUSTOMER,
         "They are the six transactions of SmallBank, on checking and savings accounts.",
     ),
     "ycsb-a": _ycsb_workload("ycsb-a", "Half of them read a balance, half change one."),
     "ycsb-b": _ycsb_workload("ycsb-b", "95 % of them read a balance, 5 % change one."),
     "ycsb-c": _ycsb_workload("ycsb-c", "All of them read a balance."),
     "ycsb-f": _ycsb_workload("ycsb-f", "Half of them read a balance, half read one and then change it."),
-    ycsb.ANY: _ycsb_workload(ycsb.ANY, ""),  # its shares come from the options
+    ycsb.CONFIGURABLE_WORKLOAD: _ycsb_workload(
+        ycsb.CONFIGURABLE_WORKLOAD, ""
+    ),  # its shares come from the options
 }

@@ -15,18 +15,18 @@ from collections.abc import Sequence
 from typing import Final
 
 from consensus.benchmark.generator import Mix
-from consensus.benchmark.operations import Branch, Operation, Seen, Write, unchanged
+from consensus.benchmark.operations import AccountSnapshot, Branch, Operation, Write, version_conditions
 from consensus.protocol.types import AccountId, ClusterId
 
-WIDTH: Final = 1
+ACCOUNTS_PER_CUSTOMER: Final = 1
 """The number of accounts per customer."""
 SKEWNESS: Final = 0.99
 """The Zipf exponent."""
 READ_SHARE: Final = {"ycsb-a": 0.5, "ycsb-b": 0.95, "ycsb-c": 1.0, "ycsb-f": 0.5}
 """The share of reads in each workload; the rest are updates (read-modify-writes in F)."""
-MODIFIES: Final = frozenset(("ycsb-f",))
+READ_MODIFY_WRITE_WORKLOADS: Final = frozenset(("ycsb-f",))
 """The workloads whose updates are read-modify-writes."""
-ANY: Final = "ycsb"
+CONFIGURABLE_WORKLOAD: Final = "ycsb"
 """The name of the configurable workload, whose shares come from ``Mix``. YCSB property files use it."""
 
 
@@ -34,11 +34,11 @@ class Ycsb:
     """Generates random operations on accounts of one cluster.
 
     Args:
-        name: the name of the workload, which is either ``ANY`` or a key of ``READ_SHARE``.
+        name: the name of the workload, which is either ``CONFIGURABLE_WORKLOAD`` or a key of ``READ_SHARE``.
         everywhere: the *branch* of each cluster, that is, its customer and vault accounts.
         cluster: the cluster whose customer accounts are read and updated.
         mix: ``cross_pct`` is the share of updates that use a vault in another cluster, and ``amount_max`` is
-            the maximum amount. The workload ``ANY`` also uses ``read_pct`` and ``modify_pct``.
+            the maximum amount. The workload ``CONFIGURABLE_WORKLOAD`` also uses ``read_pct`` and ``modify_pct``.
         seed: the same seed gives the same sequence.
     """
 
@@ -50,10 +50,10 @@ class Ycsb:
         self._random = random.Random(f"{seed}/{cluster}").random
         self._read_share = READ_SHARE.get(name, mix.read_pct / 100)
         # The share of updates that are read-modify-writes.
-        if name == ANY:
+        if name == CONFIGURABLE_WORKLOAD:
             self._modify_share = mix.modify_pct / 100
         else:
-            self._modify_share = 1.0 if name in MODIFIES else 0.0
+            self._modify_share = 1.0 if name in READ_MODIFY_WRITE_WORKLOADS else 0.0
         self._cross_share = mix.cross_pct / 100
         self._amount_max = mix.amount_max
 
@@ -72,13 +72,13 @@ class Ycsb:
             legs = (vault, -amount, account, amount) if is_deposit else (account, -amount, vault, amount)
             return Operation("update", legs=legs)
 
-        def decide(account_states: Sequence[Seen]) -> Write:
+        def decide(account_states: Sequence[AccountSnapshot]) -> Write:
             # Every update increments the version, so deposits and withdrawals alternate. This keeps both the
             # customer and the vault from running out of money.
             state = account_states[0]
             is_withdrawal = state.balance >= amount and state.version % 2 == 1
             legs = (account, -amount, vault, amount) if is_withdrawal else (vault, -amount, account, amount)
-            return Write(legs, unchanged((account,), account_states))
+            return Write(legs, version_conditions((account,), account_states))
 
         return Operation("read_modify_write", reads=(account,), decide=decide)
 

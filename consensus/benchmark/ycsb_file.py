@@ -12,10 +12,10 @@ from typing import Any, Final, NamedTuple
 from consensus.benchmark.distribution import HOTSPOT, UNIFORM, ZIPF
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay.numbers import Numbers
-from consensus.benchmark.replay.rows import RowError, shown
+from consensus.benchmark.replay.rows import RowError, quote_cell
 from consensus.benchmark.replay.text import open_text
-from consensus.benchmark.ycsb import ANY, SKEWNESS
-from consensus.spreadsheets import printable
+from consensus.benchmark.ycsb import CONFIGURABLE_WORKLOAD, SKEWNESS
+from consensus.spreadsheets import repair_legacy_encoding
 
 FILE_CHARS_MAX: Final = 1 << 20
 NUMERIC_OPTIONS: Final = {
@@ -83,11 +83,11 @@ def read_workload(path: str) -> dict[str, Any]:
     """
     workload = _read_file(path)
     if workload.impossible:
-        raise LoadError(f"workload: {path}: {refusal(workload)}")
+        raise LoadError(f"workload: {path}: {unsupported_message(workload)}")
     return workload.options
 
 
-def refusal(found: PropertyFile) -> str:
+def unsupported_message(found: PropertyFile) -> str:
     """The error message for a file that has unsupported properties."""
     return f"{'; '.join(found.impossible)}; change that to run the rest"
 
@@ -123,7 +123,7 @@ def parse_workload(text: str) -> PropertyFile:
     # The property "workload" only names YCSB's Java class, so it is not reported as ignored.
     known_properties = {*NUMERIC_OPTIONS, *SHARES, DISTRIBUTION_PROPERTY, "workload"}
     ignored = [name for name in properties if name not in known_properties]
-    options: dict[str, Any] = {"mix": ANY}  # the YCSB workload with configurable shares
+    options: dict[str, Any] = {"mix": CONFIGURABLE_WORKLOAD}  # the YCSB workload with configurable shares
     for name, option in NUMERIC_OPTIONS.items():
         if value := _numeric_property(properties, name, default=0.0):
             options[option] = value if option in ("duration", "rate") else int(value)
@@ -169,7 +169,7 @@ def _add_shares(properties: dict[str, str], options: dict[str, Any]) -> list[str
 def _parse_properties(text: str) -> dict[str, str]:
     """Parse a Java property file into a dict with lower-case keys."""
     # A backslash at the end of a line continues that line.
-    text = re.sub(r"\\(\r\n|\r|\n)\s*", "", printable(text))
+    text = re.sub(r"\\(\r\n|\r|\n)\s*", "", repair_legacy_encoding(text))
     matches = [match for line in text.splitlines() if (match := _PROPERTY_LINE.fullmatch(line))]
     return {match[1].lower(): match[2].strip() for match in matches}
 
@@ -184,5 +184,5 @@ def _numeric_property(properties: dict[str, str], name: str, default: float) -> 
         value = None
     must_be_integer = name in NUMERIC_OPTIONS
     if value is None or value < 0 or (must_be_integer and value != int(value)):
-        raise LoadError(f"{name}={shown(text)}: must be a number, 0 or more")
+        raise LoadError(f"{name}={quote_cell(text)}: must be a number, 0 or more")
     return float(value)

@@ -11,7 +11,7 @@ from consensus.cli.command import UsageError, add_sizes, run, table_console
 from consensus.cli.shell.backend import BackendError
 from consensus.cli.shell.commands import Shell
 from consensus.cli.shell.local import local_backend
-from consensus.cli.shell.prompt import converse
+from consensus.cli.shell.prompt import run_shell
 from consensus.cli.shell.rest import TOKEN_VARIABLE, SiteBackend
 from consensus.supervisor.temporary_bank import private_bank, topology_of
 
@@ -42,7 +42,7 @@ async def _main(options: dict[str, Any], history_path: Path | None) -> int:
             site = SiteBackend(options["site"], options["token"] or os.environ.get(TOKEN_VARIABLE, ""))
         except BackendError as error:
             raise UsageError(str(error)) from error
-        return await converse(Shell(site, console), console, site.title, history_path)
+        return await run_shell(Shell(site, console), console, site.title, history_path)
     topology = topology_of(options["clusters"], options["nodes"], options["accounts"], options["balance"])
     async with private_bank(topology) as bank, local_backend(topology, bank.secret) as backend:
-        return await converse(Shell(backend, console), console, backend.title, history_path)
+        return await run_shell(Shell(backend, console), console, backend.title, history_path)

@@ -25,15 +25,15 @@ from consensus.benchmark import machine
 from consensus.benchmark.csvfile import write_csv
 from consensus.benchmark.distribution import ZIPF
 from consensus.benchmark.engines import COMMAND, PAXOS
-from consensus.benchmark.explain import explained
+from consensus.benchmark.explain import explain_result
 from consensus.benchmark.htmlfile import write_html
-from consensus.benchmark.options import DEFAULT_BANK_SIZES, SWEEP_SHARES, BenchOptions, chosen
+from consensus.benchmark.options import DEFAULT_BANK_SIZES, SWEEP_SHARES, BenchOptions, build_options
 from consensus.benchmark.parameters import BANK, BY_NAME, PARAMETERS
 from consensus.benchmark.runner import Engine, Progress, run_bench
 from consensus.benchmark.ycsb_file import PropertyFile, read_workload
 from consensus.cli import against_floor as floor
 from consensus.cli import bench_engines, bench_replay
-from consensus.cli.bench_progress import Documents, next_step, print_progress
+from consensus.cli.bench_progress import JsonProgressPrinter, next_step, print_progress
 from consensus.cli.bench_tables import show_result
 from consensus.cli.command import (
     EXIT_FAILED,
@@ -143,7 +143,7 @@ async def _main(options: dict[str, Any]) -> int:
         accounts = topology.accounts
     else:
         accounts = bench_replay.accounts_of(options)
-    with bench_replay.prepared(options, accounts) as trace:
+    with bench_replay.prepare_trace(options, accounts) as trace:
         return await _measure_locally(options, bench, trace, existing_bank)
 
 
@@ -159,7 +159,7 @@ async def _measure_locally(
     started for this run.
     """
     began_at = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
-    on_progress: Progress = Documents() if options["progress"] else print_progress
+    on_progress: Progress = JsonProgressPrinter() if options["progress"] else print_progress
     bench_with_trace = bench_replay.with_trace(bench, trace)
     if existing_bank is not None:
         topology, secret = existing_bank
@@ -167,13 +167,13 @@ async def _measure_locally(
         # The lock keeps other benchmarks and scenarios away from the bank during the run.
         lock_info = {"what": "benchmark", "title": f"A benchmark (process {os.getpid()})"}
         async with claimed(Path(options["bank"]), lock_info, to_stderr):
-            result = await measured(topology, secret, bench_with_trace, on_progress, options["sweep"])
+            result = await measure_load(topology, secret, bench_with_trace, on_progress, options["sweep"])
     else:
         requested_sizes = {
             **{name: options[name] for name in DEFAULT_BANK_SIZES},
             **bench_replay.sizes(options, trace),
         }
-        topology = topology_of(**bench_engines.shape(options["engine"], requested_sizes))
+        topology = topology_of(**bench_engines.adjust_sizes(options["engine"], requested_sizes))
         result = await _start_and_measure(options, topology, bench_with_trace, on_progress)
     sizes = {
         "clusters": len(topology.clusters),
@@ -191,9 +191,9 @@ async def _measure_locally(
     result["parameters"] = parameters
     if trace is not None:
         result["replay"] = bench_replay.outcome(trace, result, bench.speed)
-    result["explanation"] = explained(result)
+    result["explanation"] = explain_result(result)
     result["about"] = {"began": began_at, "commit": machine.commit(), "machine": machine.facts()}
-    return delivered(options, result)
+    return deliver_result(options, result)
 
 
 async def _start_and_measure(
@@ -205,14 +205,14 @@ async def _start_and_measure(
         async with bench_engines.running(options["engine"], topology, bench) as engine:
             to_stderr(f"measuring {bench.clients} clients")
             no_secret = ""  # only the bank needs a secret
-            result = await measured(topology, no_secret, bench, on_progress, options["sweep"], engine)
+            result = await measure_load(topology, no_secret, bench, on_progress, options["sweep"], engine)
             return {**result, "engine": engine.about}
     async with private_bank(topology) as bank:
         to_stderr(f"measuring {bench.clients} clients")
-        return await measured(topology, bank.secret, bench, on_progress, options["sweep"])
+        return await measure_load(topology, bank.secret, bench, on_progress, options["sweep"])
 
 
-def delivered(options: dict[str, Any], result: dict[str, Any]) -> int:
+def deliver_result(options: dict[str, Any], result: dict[str, Any]) -> int:
     """Print the result and write the requested files. Returns the exit status."""
     if options["csv"]:
         write_csv(options["csv"], result)
@@ -250,7 +250,7 @@ def bench_options(options: dict[str, Any]) -> BenchOptions:
         LoadError: a value is out of range.
         UsageError: two options exclude each other.
     """
-    bench = chosen(options)
+    bench = build_options(options)
     if options["skewness"] is not None and bench.distribution != ZIPF:
         raise UsageError(f"--skewness: goes with --distribution {ZIPF} only")
     if options["replay"] and (options["preset"] or options["rate"] is not None):
@@ -289,7 +289,7 @@ async def _measure_via_site(options: dict[str, Any]) -> int:
             f"bench: benchmark {response['id']} {response['status']}: {response['error'] or 'no result'}"
         )
         return EXIT_FAILED
-    return delivered(options, result)
+    return deliver_result(options, result)
 
 
 def _print_site_progress(response: dict[str, Any]) -> None:
@@ -301,7 +301,7 @@ def _print_site_progress(response: dict[str, Any]) -> None:
     to_stderr(f"  {response['status']}: {progress_text}")
 
 
-async def measured(
+async def measure_load(
     topology: Topology,
     secret: str,
     bench: BenchOptions,

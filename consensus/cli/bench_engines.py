@@ -14,11 +14,11 @@ from consensus.benchmark.engines import COMMAND, ENGINES, ETCD, PAXOS, POSTGRES,
 from consensus.benchmark.engines.missing import MissingError, require
 from consensus.benchmark.options import SMALLBANK, TRANSFERS, BenchOptions
 from consensus.benchmark.runner import Engine
-from consensus.benchmark.ycsb import ANY, MODIFIES
+from consensus.benchmark.ycsb import CONFIGURABLE_WORKLOAD, READ_MODIFY_WRITE_WORKLOADS
 from consensus.cli.command import UsageError
 from consensus.protocol.topology import Topology
 
-CONDITIONAL_MIXES: Final = frozenset((SMALLBANK, *MODIFIES))
+CONDITIONAL_MIXES: Final = frozenset((SMALLBANK, *READ_MODIFY_WRITE_WORKLOADS))
 """The values of ``--mix`` that include conditional transfers. A user's program cannot be sent those."""
 
 
@@ -60,7 +60,7 @@ def _check_program(options: dict[str, Any], bench: BenchOptions) -> None:
     Raises:
         UsageError: one of these checks fails.
     """
-    from consensus.cli.judged_program import command_of
+    from consensus.cli.judged_program import resolve_command
     from consensus.course.judge.load_requests import OUTSTANDING_MAX
 
     engine_option = f"--engine {COMMAND}…"
@@ -72,19 +72,19 @@ def _check_program(options: dict[str, Any], bench: BenchOptions) -> None:
     for name in ("connections", "consistency", "max_age_ms"):
         if options[name]:
             raise UsageError(f"--{name.replace('_', '-')}: {engine_option} has no such choice; leave it out")
-    is_custom_mix_with_conditions = bench.mix == ANY and bench.modify_pct != 0
+    is_custom_mix_with_conditions = bench.mix == CONFIGURABLE_WORKLOAD and bench.modify_pct != 0
     if bench.mix in CONDITIONAL_MIXES or is_custom_mix_with_conditions:
         raise UsageError(
             f"--mix: {bench.mix} needs conditional transfers, which {engine_option} does not support; "
             f"use --mix {TRANSFERS}, ycsb-a, ycsb-b or ycsb-c"
         )
     try:
-        command_of(options["engine"].removeprefix(COMMAND))  # raises if the program cannot be started
+        resolve_command(options["engine"].removeprefix(COMMAND))  # raises if the program cannot be started
     except UsageError as error:
         raise UsageError(f"--engine: {error}") from error
 
 
-def shape(engine: str, sizes: dict[str, int]) -> dict[str, int]:
+def adjust_sizes(engine: str, sizes: dict[str, int]) -> dict[str, int]:
     """Adjust the bank's sizes for an engine.
 
     A user's program needs the same number of accounts in every cluster, so the account count is rounded up.
@@ -98,7 +98,7 @@ def shape(engine: str, sizes: dict[str, int]) -> dict[str, int]:
 
 def connections(engine: str, topology: Topology, bench: BenchOptions) -> int:
     """The number of connections that the load uses. A user's program has only one: its stdin."""
-    return 1 if engine.startswith(COMMAND) else bench.sockets(len(topology.clusters))
+    return 1 if engine.startswith(COMMAND) else bench.connection_count(len(topology.clusters))
 
 
 @asynccontextmanager
@@ -110,10 +110,10 @@ async def running(engine: str, topology: Topology, bench: BenchOptions) -> Async
         EngineError: a user's program cannot run the load.
     """
     if engine.startswith(COMMAND):
-        from consensus.cli.judged_program import command_of, memory_limit_gb
+        from consensus.cli.judged_program import memory_limit_gb, resolve_command
         from consensus.course.judge.load_engine import program_engine
 
-        command = command_of(engine.removeprefix(COMMAND))
+        command = resolve_command(engine.removeprefix(COMMAND))
         async with program_engine(command, topology, memory_limit_gb()) as program:
             yield program
         return

@@ -16,11 +16,13 @@ def print_progress(seconds: float, tally: RunMetrics, planned: int) -> None:
     total number of operations, or 0 for a run of fixed duration.
     """
     planned_text = f" of {planned:,}" if planned else ""
-    rate = tally.ended / max(seconds, 1e-9)
-    to_stderr(f"  {seconds:5.1f} s: {tally.ended:,}{planned_text} operations, {rate:,.0f} per second")
+    rate = tally.finished_count / max(seconds, 1e-9)
+    to_stderr(
+        f"  {seconds:5.1f} s: {tally.finished_count:,}{planned_text} operations, {rate:,.0f} per second"
+    )
 
 
-class Documents:
+class JsonProgressPrinter:
     """A progress callback that prints one JSON document per line: ``{"progress": {…}}``.
 
     Most fields cover the whole run so far. The ``recent_`` latencies cover the time since the previous line.
@@ -36,7 +38,7 @@ class Documents:
 
     def __call__(self, seconds: float, tally: RunMetrics, of: int) -> None:
         """Print a line. ``of`` is the total number of operations, or 0 for a run of fixed duration."""
-        latencies = tally.every()  # the latencies of all kinds of operations together
+        latencies = tally.all_latencies()  # the latencies of all kinds of operations together
         if latencies.count < sum(self._previous_histogram.values()):
             # The count has dropped, so the next run of a sweep has begun.
             self._previous_histogram = {}
@@ -50,7 +52,7 @@ class Documents:
         self._previous_histogram = dict(latencies.counts)
         document = {
             "seconds": round(seconds, 2),
-            "ended": tally.ended,
+            "ended": tally.finished_count,
             "of": of,
             "succeeded": tally.committed + tally.reads.succeeded,
             "aborted": tally.aborted.total(),
@@ -65,7 +67,7 @@ class Documents:
 
 def next_step(on_progress: Progress, step: int, steps: int, rate: float) -> None:
     """Announce the next run of a sweep. ``rate`` is in operations per second; 0 means no limit."""
-    if isinstance(on_progress, Documents):
+    if isinstance(on_progress, JsonProgressPrinter):
         on_progress.step = {"step": step, "steps": steps, "rate": rate}
     else:
         rate_text = f"{rate:,.0f} a second" if rate else "as fast as it goes"

@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from consensus.benchmark.options import DEFAULT_BANK_SIZES, BenchOptions
-from consensus.benchmark.parameters import BY_NAME, FILE, names
-from consensus.benchmark.replay.length import length
+from consensus.benchmark.parameters import BY_NAME, FILE, site_parameter_names
+from consensus.benchmark.replay.length import describe_length
 from consensus.benchmark.replay.text import open_text
 from consensus.cli.command import UsageError
 from consensus.protocol.topology import Topology
-from consensus.spreadsheets import printable
+from consensus.spreadsheets import repair_legacy_encoding
 from consensus.supervisor.temporary_bank import to_stderr
 
 if TYPE_CHECKING:
@@ -43,13 +43,13 @@ def check(options: dict[str, Any]) -> None:
     """
     if options["replay"]:
         return
-    for name in names(FILE):
+    for name in site_parameter_names(FILE):
         if options[name]:
             raise UsageError(f"{BY_NAME[name].flag}: goes with --replay only")
 
 
 @contextmanager
-def prepared(options: dict[str, Any], accounts: int) -> Iterator[Trace | None]:
+def prepare_trace(options: dict[str, Any], accounts: int) -> Iterator[Trace | None]:
     """Parse the trace to replay, describe it on stderr and yield it.
 
     Yields None without ``--replay``. ``accounts`` is the number of accounts in the bank.
@@ -61,9 +61,9 @@ def prepared(options: dict[str, Any], accounts: int) -> Iterator[Trace | None]:
         yield None
         return
     # Imported here, since other loads do not need NumPy.
-    from consensus.benchmark.replay.trace import Reading, prepare
+    from consensus.benchmark.replay.trace import ParseOptions, prepare
 
-    parse_options = Reading(
+    parse_options = ParseOptions(
         options["columns"] or "",
         options["time_format"] or "",
         options["decimal"] or "",
@@ -74,7 +74,7 @@ def prepared(options: dict[str, Any], accounts: int) -> Iterator[Trace | None]:
         trace = prepare(
             path, folder, parse_options, accounts, lambda rows: to_stderr(f"  read {rows:,} transfers")
         )
-        for line in about(trace, options["speed"] or BY_NAME["speed"].default):
+        for line in describe_trace(trace, options["speed"] or BY_NAME["speed"].default):
             to_stderr(line)
         yield trace
 
@@ -89,14 +89,14 @@ def request_fields(options: dict[str, Any]) -> dict[str, Any]:
     if not options["replay"]:
         return {}
     with open_text(options["replay"]) as file:
-        text = printable(file.read(SITE_BYTES_MAX))
+        text = repair_legacy_encoding(file.read(SITE_BYTES_MAX))
     if len(json.dumps(text)) >= SITE_BYTES_MAX - OTHER_FIELDS_BYTES:
         raise UsageError(
             f"--replay: a site takes files of up to {SITE_BYTES_MAX >> 20} MB; replay a part of this one, or "
             "all of it with --bank FOLDER in place of --site, on the machine of the site"
         )
     # Parse the file here too, so that the user sees its description or its errors before it is sent.
-    with prepared(options, accounts_of(options)):
+    with prepare_trace(options, accounts_of(options)):
         return {"replay": text}
 
 
@@ -157,7 +157,7 @@ def outcome(trace: Trace, result: dict[str, Any], speed: float) -> dict[str, Any
     }
 
 
-def about(trace: Trace, speed: float) -> list[str]:
+def describe_trace(trace: Trace, speed: float) -> list[str]:
     """Lines that describe a trace: its columns, formats, first transfers and length."""
     columns = trace.columns
     unit = UNIT_NAMES.get(trace.power, f"units of 1e{-trace.power}")
@@ -184,4 +184,4 @@ def about(trace: Trace, speed: float) -> list[str]:
         lines.append(f"  left out: {reasons}; {trace.first_left_out}")
     if trace.rounded:
         lines.append(f"  rounded: {trace.rounded:,} amounts")
-    return [*lines, f"  {length(trace.length_s, speed)}"]
+    return [*lines, f"  {describe_length(trace.length_s, speed)}"]

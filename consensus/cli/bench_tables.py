@@ -7,15 +7,15 @@ from typing import Any
 from rich.console import Console
 from rich.table import Table
 
-from consensus.benchmark.explain import explained
-from consensus.cli.harness import yes
+from consensus.benchmark.explain import explain_result
+from consensus.cli.harness import format_check_result
 
 
 def show_result(console: Console, result: dict[str, Any]) -> None:
     """Print the result of a run: a summary in words, the latencies, the outcomes and the final checks."""
     parameters = result["parameters"]
     connections = parameters["connections"]
-    for sentence in explained(result):
+    for sentence in explain_result(result):
         console.print(sentence, highlight=False, soft_wrap=True)
     console.print(
         f"{parameters['clients']} clients on {connections} connection{'' if connections == 1 else 's'}, "
@@ -91,4 +91,6 @@ def _show_outcomes(console: Console, result: dict[str, Any]) -> None:
         f"transfers {result['transfers']:,} in {result['attempts']:,} attempts; longest time of a client "
         f"without success {result['longest_without_success_ms']:,.0f} ms"
     )
-    console.print(f"conserved: {yes(result['conserved'])}, replicas agree: {yes(result['replicas_agree'])}")
+    console.print(
+        f"conserved: {format_check_result(result['conserved'])}, replicas agree: {format_check_result(result['replicas_agree'])}"
+    )

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from consensus.cli.command import EXIT_FAILED, EXIT_USAGE, print_json
 from consensus.spreadsheets import NoTextError
-from consensus.text_files import DECOMPRESSION_ERRORS, opened
+from consensus.text_files import DECOMPRESSION_ERRORS, open_as_text
 from consensus.verification.checker.history import HistoryError, parse
 from consensus.verification.checker.judge import judge
 
@@ -28,7 +28,7 @@ def main(arguments: argparse.Namespace) -> int:
     # take half of the run time.
     gc.disable()
     try:
-        with opened(arguments.file) as lines:
+        with open_as_text(arguments.file) as lines:
             verdict = judge(parse(lines))
     except (HistoryError, NoTextError, *DECOMPRESSION_ERRORS) as error:
         sys.stderr.write(f"{NAME}: {arguments.file}: {error}\n")
@@ -38,6 +38,6 @@ def main(arguments: argparse.Namespace) -> int:
     if arguments.json:
         print_json(verdict.to_json())
     else:
-        report_lines = verdict.words()
+        report_lines = verdict.text_lines()
         sys.stdout.write("\n".join(report_lines) + "\n")
     return 0 if verdict.ok else EXIT_FAILED

@@ -15,7 +15,7 @@ from rich.console import Console
 from consensus.benchmark.engines import EngineError
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.generator_pool import GeneratorError
-from consensus.benchmark.parameters import BANK, BY_NAME, Parameter, names
+from consensus.benchmark.parameters import BANK, BY_NAME, Parameter, site_parameter_names
 from consensus.client.errors import ClientError, OperatorError
 from consensus.course.testset.csvtext import FaultError
 from consensus.protocol.topology_keys import TopologyError
@@ -65,7 +65,7 @@ def add_sizes(parser: argparse.ArgumentParser, *, balance: int | None = None) ->
 
     ``balance`` is the default of ``--balance``. If it is None, that option is not added.
     """
-    for name in names(BANK):
+    for name in site_parameter_names(BANK):
         default = balance if name == "balance" else BY_NAME[name].default
         if default is not None:
             add_parameter(parser, BY_NAME[name], default)

@@ -32,7 +32,7 @@ def main(options: dict[str, Any]) -> int:
     path = options["topology"]
     hosts = [host.strip() for host in options["hosts"].split(",")]
     try:
-        topology = topology_edit.edit(path, lambda old_topology: grown(old_topology, hosts))
+        topology = topology_edit.edit(path, lambda old_topology: with_new_cluster(old_topology, hosts))
     except (TopologyError, OSError) as error:
         sys.stderr.write(f"{NAME}: {error}\n")
         return command.EXIT_USAGE
@@ -49,7 +49,7 @@ def main(options: dict[str, Any]) -> int:
     return 0
 
 
-def grown(topology: Topology, hosts: Sequence[str]) -> Topology:
+def with_new_cluster(topology: Topology, hosts: Sequence[str]) -> Topology:
     """Return a copy of ``topology`` with one more cluster.
 
     The new cluster has one node on each of ``hosts``, and owns no account yet.

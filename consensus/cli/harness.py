@@ -87,7 +87,7 @@ class Row:
         return is_better or math.isclose(self.value, self.target)
 
     @property
-    def is_open(self) -> bool:
+    def is_too_close_to_call(self) -> bool:
         """Whether the target is within the median's margin of error, so the verdict is uncertain."""
         return self.target is not None and abs(self.value - self.target) < STANDARD_ERRORS_95 * self.error
 
@@ -97,7 +97,7 @@ class Row:
         return {
             "group": self.group, "name": self.name, "value": self.value, "error": self.error,
             "target": self.target, "least": self.is_minimum, "ratio": ratio, "met": self.met,
-            "open": self.is_open, "values": self.values, "details": self.details,
+            "open": self.is_too_close_to_call, "values": self.values, "details": self.details,
         }  # fmt: skip
 
 
@@ -122,7 +122,7 @@ class Report:
 
         def needs_another_round() -> bool:
             completed_rounds = len(figures_by_round)
-            is_uncertain = any(row.is_open for row in rows)
+            is_uncertain = any(row.is_too_close_to_call for row in rows)
             return completed_rounds < rounds or (is_uncertain and completed_rounds < max_rounds)
 
         while needs_another_round():
@@ -173,25 +173,27 @@ class Report:
                 current_group = row.group
                 table.add_row(f"[bold]{current_group}[/]")
             comparison = "≥" if row.is_minimum else "≤"
-            target_text = "" if row.target is None else f"{comparison} {number(row.target)}"
+            target_text = "" if row.target is None else f"{comparison} {format_number(row.target)}"
             table.add_row(
                 f"  {row.name}",
-                number(row.value),
-                number(row.error) if len(row.values) > 1 else "",
+                format_number(row.value),
+                format_number(row.error) if len(row.values) > 1 else "",
                 target_text,
                 f"{row.value / row.target:.2f}" if row.target else "",
                 _format_verdict(row),
                 f"{len(row.values)}",
-                "; ".join(f"{name} {number(value)}" for name, value in row.details.items()),
+                "; ".join(f"{name} {format_number(value)}" for name, value in row.details.items()),
             )
         console = table_console()
         console.print(table)
-        if any(row.is_open for row in self.rows):
+        if any(row.is_too_close_to_call for row in self.rows):
             console.print(
                 "close: the target is within twice the error (±), so another run may give another verdict"
             )
         console.print(f"targets missed: {self.missed}")
-        console.print(f"conserved: {yes(self.conserved)}, replicas agree: {yes(self.replicas_agree)}")
+        console.print(
+            f"conserved: {format_check_result(self.conserved)}, replicas agree: {format_check_result(self.replicas_agree)}"
+        )
 
     def deliver(self, as_json: bool, strict: bool = False) -> int:
         """Print the report, and return the exit status.
@@ -246,7 +248,7 @@ def check_rounds(rounds: int) -> None:
         raise UsageError(f"--rounds: must be 1 to {ROUNDS_MAX}, not {rounds}")
 
 
-def number(value: float) -> str:
+def format_number(value: float) -> str:
     """Format a value with at least three digits. Whole numbers get no decimals."""
     magnitude = abs(value)
     if magnitude >= 100 or value == int(value):
@@ -257,10 +259,12 @@ def number(value: float) -> str:
 def _format_verdict(row: Row) -> str:
     if row.met is None:
         return ""
-    return ("[green]yes" if row.met else "[red]missed") + (", close[/]" if row.is_open else "[/]")
+    return ("[green]yes" if row.met else "[red]missed") + (
+        ", close[/]" if row.is_too_close_to_call else "[/]"
+    )
 
 
-def yes(value: bool | None) -> str:
+def format_check_result(value: bool | None) -> str:
     """Format the result of a check as a coloured ``yes`` or ``no``, or as ``not checked`` for None."""
     if value is None:
         return "not checked"

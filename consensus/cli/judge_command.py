@@ -21,9 +21,9 @@ from consensus.cli.command import EXIT_FAILED, UsageError, add_sizes, print_json
 from consensus.cli.judge_saving import Saver, WritePage
 from consensus.cli.judge_tables import show, show_all
 from consensus.cli.judge_wrapper import PrintWrapper, wrappers
-from consensus.cli.judged_program import command_of, memory_limit_gb
-from consensus.cli.report_command import SHIPPED
-from consensus.cli.testset_command import choose
+from consensus.cli.judged_program import memory_limit_gb, resolve_command
+from consensus.cli.report_command import DEFAULT_TEST_SETS_PATH
+from consensus.cli.testset_command import select_sets
 from consensus.course.judge.gradescope import results
 from consensus.course.judge.hidden import FIRST_NUMBER, hidden_sets
 from consensus.course.judge.isolation import isolated, why_unavailable
@@ -44,7 +44,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "program", help="the program, a command in quotes ('java -jar bank.jar'), or a folder of programs"
     )
     parser.add_argument(
-        "--file", type=Path, metavar="FILE", default=SHIPPED, help="test sets (the shipped ones)"
+        "--file",
+        type=Path,
+        metavar="FILE",
+        default=DEFAULT_TEST_SETS_PATH,
+        help="test sets (the shipped ones)",
     )
     parser.add_argument("--seed", type=int, help="add random sets generated from this seed")
     parser.add_argument("--sets", default="", metavar="1,3", help="only these sets (all)")
@@ -123,7 +127,9 @@ async def _main(options: dict[str, Any], write_page: WritePage | None) -> int:
         if submission.fault:  # says why the submission has nothing to run
             judged_programs.append(Judged(submission.name, remarks=[submission.fault]))
             continue
-        command = [str(submission.program.absolute())] if submission.program else command_of(submission.name)
+        command = (
+            [str(submission.program.absolute())] if submission.program else resolve_command(submission.name)
+        )
         if wants_isolation and not isolation_error:
             command = isolated(command, *_isolation_paths(submission, folder))
         program_name = str(submission.program or submission.name)
@@ -200,7 +206,7 @@ def _load_sets(options: dict[str, Any], bank: Bank) -> list[TestSet]:
         raise UsageError(f"{options['file']}: {error.strerror}") from error
     if options["seed"] is not None:
         sets += hidden_sets(options["seed"], topology)
-    chosen_sets = choose(sets, options["sets"])
+    chosen_sets = select_sets(sets, options["sets"])
     if not chosen_sets:
         raise UsageError(f"{options['file']}: the file holds no set")
     return chosen_sets
@@ -214,7 +220,7 @@ def _rerun_command(options: dict[str, Any], program: str, set_number: int) -> st
     is_generated_set = set_number >= FIRST_NUMBER
     if options["seed"] is not None and is_generated_set:
         arguments += ["--seed", str(options["seed"])]
-    if options["file"] != SHIPPED:
+    if options["file"] != DEFAULT_TEST_SETS_PATH:
         arguments += ["--file", str(options["file"])]
     for name, default in {**DEFAULT_BANK_SIZES, "balance": BALANCE}.items():
         if options[name] != default:

@@ -20,7 +20,7 @@ def memory_limit_gb() -> float:
     return MEMORY_SHARE * this_machine().memory / 2**30
 
 
-def command_of(text: str) -> list[str]:
+def resolve_command(text: str) -> list[str]:
     """Split a command line into arguments, and resolve the program to an absolute path.
 
     Raises:

@@ -28,7 +28,7 @@ from consensus.benchmark.runner import run_bench
 from consensus.cli import rest_bench
 from consensus.cli.command import UsageError
 from consensus.cli.harness import Figure, Group, Report, run_program
-from consensus.cli.live_bench import reader
+from consensus.cli.live_bench import running_reader
 from consensus.cli.served_bank import clean_environment, served_bank
 from consensus.client.admin_client import AdminClient, leaders_in
 from consensus.client.bank import BankClient
@@ -122,7 +122,7 @@ async def _measure_start(seconds: float) -> list[Figure]:
             page_after_s = time.monotonic() - began_s
             pid = folder.running_pid()
             assert pid is not None
-            processes = Processes.below(pid)
+            processes = Processes.from_process_tree(pid)
             nodes_cpu_s, others_cpu_s = processes.nodes().seconds, processes.others().seconds
             # Add the CPU time of the start script, which has already exited.
             others_cpu_s += ended_children_s() - children_cpu_before_s
@@ -158,7 +158,7 @@ async def _measure_idle_nodes(seconds: float) -> list[Figure]:
     """Measure the CPU use of a bank that has no load."""
     async with served_bank(_nine_node_topology()) as bank:
         await asyncio.sleep(SETTLE_S)
-        processes, began_s = Processes.below(bank.pid), time.monotonic()
+        processes, began_s = Processes.from_process_tree(bank.pid), time.monotonic()
         nodes_before, others_before = processes.nodes(), processes.others()
         await asyncio.sleep(seconds)
         nodes_usage = processes.nodes() - nodes_before
@@ -296,7 +296,7 @@ async def _measure_open_page(seconds: float) -> list[Figure]:
         served_bank(topology, ambient=True) as bank,  # ambient: the site sends background transfers
         AdminClient(topology, bank.secret) as admin,
     ):
-        processes = Processes.below(bank.pid)
+        processes = Processes.from_process_tree(bank.pid)
         async with _open_page(bank.url) as frame_count:
             started_before, won_before = await _count_elections(admin)
             cpu_before_s, began_s = processes.nodes().seconds, time.monotonic()
@@ -326,9 +326,9 @@ async def _measure_rest_api(seconds: float) -> list[Figure]:
     topology = _nine_node_topology()
     async with served_bank(topology) as bank:
         await asyncio.sleep(SETTLE_S)
-        processes = Processes.below(bank.pid)
+        processes = Processes.from_process_tree(bank.pid)
         nodes_before, others_before = processes.nodes(), processes.others()
-        site, transfers = Site.at(bank.url), rest_bench.Transfers(topology, seed=1)
+        site, transfers = Site.from_url(bank.url), rest_bench.TransferGenerator(topology, seed=1)
         load_result = await rest_bench.open_loop(site, transfers, rest_bench.RATE, seconds)
         nodes_usage = processes.nodes() - nodes_before
         others_usage = processes.others() - others_before
@@ -357,7 +357,7 @@ async def _measure_watchers(seconds: float) -> list[Figure]:
     async with served_bank(topology) as bank:
         await run_bench(topology, bank.secret, bench)  # warm-up
         tps_before = (await run_bench(topology, bank.secret, bench))["throughput_tps"]
-        async with reader(bank.url, level=1, sockets=SOCKETS) as reader_totals:
+        async with running_reader(bank.url, level=1, sockets=SOCKETS) as reader_totals:
             tps_watched = (await run_bench(topology, bank.secret, bench))["throughput_tps"]
         tps_after = (await run_bench(topology, bank.secret, bench))["throughput_tps"]
     tps_unwatched = (tps_before + tps_after) / 2

@@ -30,13 +30,13 @@ BALANCE: Final = 100_000
 NO_READER_LABEL: Final = "without a reader"
 LEVELS: Final = {"a page is open": 1, "a page shows single messages": 2}
 """Maps the label of each measurement to the level of detail that its reader subscribes to."""
-START_S: Final = 20.0
+READER_START_TIMEOUT_S: Final = 20.0
 """The timeout for the reader process to connect."""
 STOP_TIMEOUT_S: Final = 10.0
 
 
 @asynccontextmanager
-async def reader(url: str, level: int, sockets: int = 1) -> AsyncIterator[list[int]]:
+async def running_reader(url: str, level: int, sockets: int = 1) -> AsyncIterator[list[int]]:
     """Run a process that reads ``/ws/live/`` from the site at ``url`` over ``sockets`` connections.
 
     The context manager yields an empty list. On exit, the list is filled with three numbers: the frame count,
@@ -53,7 +53,7 @@ async def reader(url: str, level: int, sockets: int = 1) -> AsyncIterator[list[i
     process.stdin.write(f"{url}\n".encode())  # not in argv, where others could read the token
     counts: list[int] = []
     try:
-        async with asyncio.timeout(START_S):
+        async with asyncio.timeout(READER_START_TIMEOUT_S):
             if await process.stdout.readline() != b"reading\n":
                 raise RuntimeError("the reader of /ws/live/ did not start; its messages are above")
         yield counts
@@ -74,7 +74,7 @@ async def measure(report: Report, topology: Topology, bench: BenchOptions, round
             return await run_bench(topology, bank.secret, bench)
 
         async def measure_with_reader(level: int) -> dict[str, Any]:
-            async with reader(bank.url, level) as counts:
+            async with running_reader(bank.url, level) as counts:
                 result = await run_bench(topology, bank.secret, bench)
             frames, byte_count = counts[:2]
             return {**result, "frames": frames, "mb": byte_count / 1e6}

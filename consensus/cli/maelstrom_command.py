@@ -18,10 +18,10 @@ import msgspec
 
 from consensus.cli.command import EXIT_FAILED, EXIT_USAGE, UsageError, print_json, run, table_console
 from consensus.cli.judge_saving import PAGE_SUFFIX, WritePage
-from consensus.cli.judged_program import command_of, memory_limit_gb
+from consensus.cli.judged_program import memory_limit_gb, resolve_command
 from consensus.course.judge.isolation import isolated, why_unavailable
 from consensus.course.maelstrom.network import CONSTANT, EXPONENTIAL, UNIFORM, Conditions
-from consensus.course.maelstrom.run import WORKLOADS, Plan, Result, play
+from consensus.course.maelstrom.run import WORKLOADS, Plan, Result, run_plan
 from consensus.course.maelstrom.topologies import TOPOLOGIES
 from consensus.course.maelstrom.workloads.list_order import MODELS
 from consensus.course.maelstrom.workloads.transactions import Transactions
@@ -125,7 +125,7 @@ async def _main(options: dict[str, Any], data_folder: Path, write_page: WritePag
             to_stderr(f"{node}: {line}")
 
     to_stderr(f"{plan.seconds:g} s of {plan.workload}; the logs of the nodes are in {plan.logs}")
-    result, recording = await play(plan, workload, rng, on_log)
+    result, recording = await run_plan(plan, workload, rng, on_log)
     saved_files: list[Path] = []
     if recording is not None:
         saved_files = _save_paths(options["save"])
@@ -215,7 +215,7 @@ def _build_plan(options: dict[str, Any], data_folder: Path) -> Plan:
 
 
 def _node_command(options: dict[str, Any]) -> list[str]:
-    command = command_of(options["program"])
+    command = resolve_command(options["program"])
     if not options["isolate"]:
         return command
     isolation_error = why_unavailable()

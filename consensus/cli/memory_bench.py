@@ -26,7 +26,7 @@ ACCOUNTS: Final = 9_000
 BALANCE: Final = 100_000
 GROWTH_MAX_PCT: Final = 5.0
 """Maximum memory growth during the second half of the run."""
-EVERY_S: Final = 5.0
+SAMPLE_INTERVAL_S: Final = 5.0
 """The interval between two samples of the memory."""
 WORKER_MODULE: Final = "consensus.node"
 """The command line of every node worker contains this."""
@@ -35,7 +35,7 @@ LOAD: Final = "bank under load"
 """The name of the only measurement."""
 
 
-def resident(pid: int) -> dict[str, float]:
+def resident_memory_mb(pid: int) -> dict[str, float]:
     """Return the resident memory of process ``pid`` and its descendants, in MB.
 
     The key ``nodes`` holds the sum for the node workers, and ``site`` the sum for all other processes.
@@ -51,7 +51,7 @@ def resident(pid: int) -> dict[str, float]:
     return memory_mb
 
 
-async def measured(topology: Topology, bench: BenchOptions) -> dict[str, Any]:
+async def run_and_sample_memory(topology: Topology, bench: BenchOptions) -> dict[str, Any]:
     """Run the load on a temporary bank, and sample the memory at regular intervals.
 
     Returns the benchmark's result, with the samples under the key ``seen``. A sample holds the memory of
@@ -63,11 +63,11 @@ async def measured(topology: Topology, bench: BenchOptions) -> dict[str, Any]:
     async def sample_memory(pid: int) -> None:
         started_at = time.monotonic()
         while True:
-            memory_mb = await asyncio.to_thread(resident, pid)
+            memory_mb = await asyncio.to_thread(resident_memory_mb, pid)
             sample = {"s": round(time.monotonic() - started_at, 1), **memory_mb}
             samples.append(sample)
             to_stderr("{s:6.1f} s: nodes {nodes:.0f} MB, site {site:.0f} MB".format(**sample))
-            await asyncio.sleep(EVERY_S)
+            await asyncio.sleep(SAMPLE_INTERVAL_S)
 
     async with served_bank(topology) as bank:
         sampling_task = asyncio.create_task(sample_memory(bank.pid))
@@ -104,7 +104,9 @@ async def _benchmark(report: Report, options: argparse.Namespace) -> None:
     bench = BenchOptions(clients=options.clients, duration_s=options.duration, cross_pct=options.cross)
 
     async def run_load(round_number: int) -> dict[str, Any]:
-        return await measured(topology_of(clusters=3, nodes=3, accounts=ACCOUNTS, balance=BALANCE), bench)
+        return await run_and_sample_memory(
+            topology_of(clusters=3, nodes=3, accounts=ACCOUNTS, balance=BALANCE), bench
+        )
 
     await report.measure(Group("Memory", {LOAD: run_load}, figures), options.rounds)
 

@@ -56,13 +56,13 @@ RSS_UNIT_BYTES: Final = 1 if sys.platform == "darwin" else 1_024
 """Unit of ``ru_maxrss``."""
 
 
-def draw(traffic: Traffic, count: int) -> Window:
+def generate_window(traffic: Traffic, count: int) -> Window:
     """Generate ``count`` transactions, and return them as a window of recent traffic, the planner's input."""
     transactions = traffic.transfers(count)
     return window(traffic.accounts, transactions.start, transactions.accounts)
 
 
-def ranges(accounts: int, k: int) -> Ids:
+def initial_range_placement(accounts: int, k: int) -> Ids:
     """The initial placement of a bank (the cluster of each account): ``k`` equal ranges of accounts."""
     return (np.arange(accounts, dtype=np.int64) * k // accounts).astype(np.int32)
 
@@ -147,11 +147,11 @@ def quality() -> Iterator[Figure]:
     """Compare km1 with Mt-KaHyPar's on the kinds of traffic in :mod:`consensus.benchmark.communities`."""
     ratios = []
     for kind in ("planted", "planted-zipf", "lfr", "multi"):
-        graph = hypergraph(draw(Traffic(kind, ACCOUNTS, seed=1), TRANSFERS))
+        graph = hypergraph(generate_window(Traffic(kind, ACCOUNTS, seed=1), TRANSFERS))
         for k in (2, 3, 4, 8):
             mtkahypar_costs = mtkahypar_km1(graph, k, EPSILON, by_load=False)
             builtin_costs = builtin_km1(
-                graph, k, EPSILON, by_load=False, initial_placement=ranges(ACCOUNTS, k)
+                graph, k, EPSILON, by_load=False, initial_placement=initial_range_placement(ACCOUNTS, k)
             )
             yield comparison_figure(f"km1 {kind} k={k}", builtin_costs, mtkahypar_costs, target=1.06)
             if mtkahypar_costs is not None:
@@ -172,31 +172,35 @@ def netlist(path: Path, best: int | None) -> Iterator[Figure]:
     yield comparison_figure(f"{path.name} 2-way cut, mean", cuts, mtkahypar_costs, target=1.05)
 
 
-def hubs() -> Iterator[Figure]:
+def measure_hub_graphs() -> Iterator[Figure]:
     """Compare km1 with Mt-KaHyPar's on Zipf traffic, in which a few accounts (hubs) are very busy.
 
     The clusters are balanced by load.
     """
     for k in (2, 3, 4, 8):
-        graph = hypergraph(draw(Traffic("zipf", ACCOUNTS, seed=1), TRANSFERS))
+        graph = hypergraph(generate_window(Traffic("zipf", ACCOUNTS, seed=1), TRANSFERS))
         mtkahypar_costs = mtkahypar_km1(graph, k, EPSILON, by_load=True)
-        builtin_costs = builtin_km1(graph, k, EPSILON, by_load=True, initial_placement=ranges(ACCOUNTS, k))
+        builtin_costs = builtin_km1(
+            graph, k, EPSILON, by_load=True, initial_placement=initial_range_placement(ACCOUNTS, k)
+        )
         yield comparison_figure(
             f"km1 hub graph k={k}, load balanced", builtin_costs, mtkahypar_costs, target=1.02
         )
 
 
-def plans() -> Iterator[Figure]:
+def measure_plans() -> Iterator[Figure]:
     """Compare the predicted and observed effects of plans.
 
     Also check that a plan moves no account when moving would be useless: the traffic is uniform, or the
     sample is too small.
     """
-    current = ranges(ACCOUNTS, 3)
+    current = initial_range_placement(ACCOUNTS, 3)
     for kind, cross_shard_pct_max in (("planted", 7.1), ("lfr", 11.6)):
         traffic = Traffic(kind, ACCOUNTS, seed=1)
-        new_plan = plan(draw(traffic, TRANSFERS), current, Options(k=3))
-        observed_pct = cross_shard_pct(draw(traffic, TRANSFERS), placement_after(current, new_plan))
+        new_plan = plan(generate_window(traffic, TRANSFERS), current, Options(k=3))
+        observed_pct = cross_shard_pct(
+            generate_window(traffic, TRANSFERS), placement_after(current, new_plan)
+        )
         yield Figure(f"{kind} 50k: % across before", new_plan.before.cross_shard_pct)
         yield Figure(f"{kind} 50k: % across on the next 50k", observed_pct, cross_shard_pct_max)
         yield Figure(
@@ -209,7 +213,7 @@ def plans() -> Iterator[Figure]:
         )
         yield Figure(f"{kind} 50k: worse imbalance, %", worst_imbalance_pct, target=3.0)
     for kind, count in (("uniform", TRANSFERS), ("planted", 5_000)):
-        new_plan = plan(draw(Traffic(kind, ACCOUNTS, seed=1), count), current, Options(k=3))
+        new_plan = plan(generate_window(Traffic(kind, ACCOUNTS, seed=1), count), current, Options(k=3))
         yield Figure(f"{kind} {count}: moves ({new_plan.status})", float(len(new_plan.moves)), target=0)
 
 
@@ -221,16 +225,16 @@ def drift() -> Iterator[Figure]:
     (``price=0``). In the second series the communities stay the same, so hardly any account should move.
     """
     traffic = Traffic("planted", ACCOUNTS, seed=1)
-    first_plan = plan(draw(traffic, TRANSFERS), ranges(ACCOUNTS, 3), Options(k=3))
-    first_placement = placement_after(ranges(ACCOUNTS, 3), first_plan)
+    first_plan = plan(generate_window(traffic, TRANSFERS), initial_range_placement(ACCOUNTS, 3), Options(k=3))
+    first_placement = placement_after(initial_range_placement(ACCOUNTS, 3), first_plan)
     placement = first_placement
     moved_pcts, excess_cross_shard_pcts = [], []
     for epoch in range(6):
         traffic.drift(0.05)
-        recent_traffic = draw(traffic, TRANSFERS)
+        recent_traffic = generate_window(traffic, TRANSFERS)
         refining_plan = plan(recent_traffic, placement, Options(k=3, flat_only=True, seed=epoch))
         full_plan = plan(recent_traffic, placement, Options(k=3, price=0, seed=epoch))
-        upcoming_traffic = draw(traffic, TRANSFERS)
+        upcoming_traffic = generate_window(traffic, TRANSFERS)
         full_cross_shard_pct = cross_shard_pct(upcoming_traffic, placement_after(placement, full_plan))
         placement = placement_after(placement, refining_plan)
         moved_pcts.append(100 * len(refining_plan.moves) / ACCOUNTS)
@@ -245,14 +249,16 @@ def drift() -> Iterator[Figure]:
     move_count = 0
     for epoch in range(10):
         refining_plan = plan(
-            draw(stationary_traffic, TRANSFERS), placement, Options(k=3, flat_only=True, seed=epoch)
+            generate_window(stationary_traffic, TRANSFERS),
+            placement,
+            Options(k=3, flat_only=True, seed=epoch),
         )
         placement = placement_after(placement, refining_plan)
         move_count += len(refining_plan.moves)
     yield Figure("stationary, ten epochs: % of accounts moved", 100 * move_count / ACCOUNTS, target=0.5)
 
 
-def times() -> Iterator[Figure]:
+def measure_planning_time() -> Iterator[Figure]:
     """Measure the time and memory that planning takes."""
     warm()  # compiles the Numba code, so that compiling is not timed
     for accounts, transfer_count, seconds_max in (
@@ -260,9 +266,9 @@ def times() -> Iterator[Figure]:
         (100_000, 1_000_000, 4.0),
         (1_000_000, 5_000_000, 30.0),
     ):
-        recent_traffic = draw(Traffic("planted", accounts, seed=1), transfer_count)
+        recent_traffic = generate_window(Traffic("planted", accounts, seed=1), transfer_count)
         started_at = time.perf_counter()
-        plan(recent_traffic, ranges(accounts, 3), Options(k=3))
+        plan(recent_traffic, initial_range_placement(accounts, 3), Options(k=3))
         yield Figure(
             f"plan, {accounts} accounts, {transfer_count} transfers, s",
             time.perf_counter() - started_at,
@@ -273,7 +279,7 @@ def times() -> Iterator[Figure]:
 
 
 PARTS: Final[dict[str, Callable[[], Iterator[Figure]]]] = {
-    "quality": quality, "hubs": hubs, "plans": plans, "drift": drift, "times": times,
+    "quality": quality, "hubs": measure_hub_graphs, "plans": measure_plans, "drift": drift, "times": measure_planning_time,
 }  # fmt: skip
 
 

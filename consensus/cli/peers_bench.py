@@ -12,7 +12,7 @@ from functools import partial
 from typing import Any, Final
 
 from consensus.benchmark.engines import ENGINES, PAXOS, POSTGRES, TITLES
-from consensus.benchmark.engines.missing import missing
+from consensus.benchmark.engines.missing import missing_engines
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.runner import run_bench
 from consensus.cli import bench_engines
@@ -45,7 +45,7 @@ def _installed_peers() -> list[str]:
     Raises:
         UsageError: none of them is installed.
     """
-    install_hints = missing()
+    install_hints = missing_engines()
     for hint in install_hints.values():
         to_stderr(hint)
     peers = [name for name in ENGINES if name != PAXOS and name not in install_hints]

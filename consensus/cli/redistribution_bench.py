@@ -52,12 +52,12 @@ HALF_LIFE_S: Final = 60.0
 """Traffic of this age counts half as much in the plan."""
 
 # The labels of the measurements.
-LOAD: Final = "transfers among communities"
-MOVED: Final = "redistributed bank"
-FRESH: Final = "fresh bank"
+LOAD_LABEL: Final = "transfers among communities"
+REDISTRIBUTED_LABEL: Final = "redistributed bank"
+FRESH_LABEL: Final = "fresh bank"
 
 
-class Marks(NamedTuple):
+class MovePeriod(NamedTuple):
     """The start and end of the moves, in seconds since the load began."""
 
     begun_s: float
@@ -81,7 +81,7 @@ class _LoadClock:
         return time.monotonic() - self._load_started_at
 
 
-async def redistribution(bank: LocalBank, clock: _LoadClock) -> dict[str, Any]:
+async def redistribute_under_load(bank: LocalBank, clock: _LoadClock) -> dict[str, Any]:
     """Gather the traffic statistics of the running load, make a plan and carry it out.
 
     Returns the plan, the planning time, the start and end of the moves, the completed batches of moves, the
@@ -110,7 +110,7 @@ async def redistribution(bank: LocalBank, clock: _LoadClock) -> dict[str, Any]:
         moves_begun_s = clock.now_s()
         async with asyncio.timeout(MOVES_TIMEOUT_S):
             await mover.run()
-        move_period = Marks(moves_begun_s, clock.now_s())
+        move_period = MovePeriod(moves_begun_s, clock.now_s())
         moving_s = move_period.over_s - move_period.begun_s
         to_stderr(f"moved {len(mover.moved)} of {len(moves)} in {moving_s:.1f} s")
         await asyncio.sleep(SETTLE_S + AFTER_S)
@@ -129,8 +129,8 @@ async def redistribution(bank: LocalBank, clock: _LoadClock) -> dict[str, Any]:
 
 
 def figures(moved: dict[str, Any], results: Mapping[str, Any]) -> Iterator[Figure]:
-    """The metrics of the load and of the moves. ``moved`` is the result of :func:`redistribution`."""
-    result = results[LOAD]
+    """The metrics of the load and of the moves. ``moved`` is the result of :func:`redistribute_under_load`."""
+    result = results[LOAD_LABEL]
     # The number of successful transfers in each short interval (bin) of the run.
     bins = np.array(result["timeline"]["succeeded"], dtype=float)
     bins_per_s = 1_000 / result["timeline"]["bin_ms"]
@@ -212,7 +212,9 @@ async def compare_with_fresh(
         return await run_bench(bank.topology, bank.secret, load)
 
     def comparison_figures(results: Mapping[str, Any]) -> Iterator[Figure]:
-        redistributed_tps, fresh_tps = (results[name]["throughput_tps"] for name in (MOVED, FRESH))
+        redistributed_tps, fresh_tps = (
+            results[name]["throughput_tps"] for name in (REDISTRIBUTED_LABEL, FRESH_LABEL)
+        )
         rates = {"per second": redistributed_tps, "fresh": fresh_tps}
         yield Figure(
             "throughput over a fresh bank's",
@@ -224,8 +226,8 @@ async def compare_with_fresh(
 
     async with private_bank(topology) as fresh_bank:
         measurements = {
-            MOVED: partial(run_load, redistributed, communities),
-            FRESH: partial(run_load, fresh_bank, uniform_load),
+            REDISTRIBUTED_LABEL: partial(run_load, redistributed, communities),
+            FRESH_LABEL: partial(run_load, fresh_bank, uniform_load),
         }
         await report.measure(
             Group("After the redistribution", measurements, comparison_figures), COMPARISON_ROUNDS
@@ -254,13 +256,13 @@ async def _run_round(report: Report, options: argparse.Namespace) -> None:
         async def load_and_redistribute(round_number: int) -> dict[str, Any]:
             clock = _LoadClock()
             load_task = asyncio.create_task(run_bench(topology, bank.secret, load, clock.on_progress))
-            redistribution_result.update(await redistribution(bank, clock))
+            redistribution_result.update(await redistribute_under_load(bank, clock))
             return await load_task
 
         await report.measure(
             Group(
                 "During the redistribution",
-                {LOAD: load_and_redistribute},
+                {LOAD_LABEL: load_and_redistribute},
                 partial(figures, redistribution_result),
             ),
             rounds=1,

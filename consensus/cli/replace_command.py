@@ -36,7 +36,7 @@ def main(options: dict[str, Any]) -> int:
 
     def replace_nodes(topology: Topology) -> Topology:
         for node in nodes:
-            topology = replaced(topology, node, options["host"], options["port"])
+            topology = with_node_replaced(topology, node, options["host"], options["port"])
         return topology
 
     try:
@@ -57,7 +57,7 @@ def main(options: dict[str, Any]) -> int:
     return 0
 
 
-def replaced(topology: Topology, node: NodeId, host: str = "", port: int = 0) -> Topology:
+def with_node_replaced(topology: Topology, node: NodeId, host: str = "", port: int = 0) -> Topology:
     """Return the topology with ``node`` replaced. An empty ``host`` or ``port`` keeps the old value.
 
     Raises:

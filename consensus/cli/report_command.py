@@ -19,14 +19,14 @@ import msgspec
 from consensus.benchmark import machine
 from consensus.cli.command import EXIT_FAILED, UsageError, print_json, run, table_console
 from consensus.course.report import htmlfile
-from consensus.course.report.answers import Filled
+from consensus.course.report.answers import CaseResult
 from consensus.course.report.cases import CASES, Case
 from consensus.course.report.runner import ACCOUNTS, fill
 from consensus.course.testset.parser import TestSet, parse
 from consensus.supervisor.launcher import PROJECT
 from consensus.supervisor.temporary_bank import to_stderr
 
-SHIPPED: Final = PROJECT / "testcases" / "course-testcases.csv"
+DEFAULT_TEST_SETS_PATH: Final = PROJECT / "testcases" / "course-testcases.csv"
 """The file of test sets that comes with the project.
 
 A test set is a list of commands, together with the nodes that are up while they run. The form's cases use
@@ -59,7 +59,7 @@ def main(options: dict[str, Any]) -> int:
 
 async def _main(options: dict[str, Any]) -> int:
     cases = _chosen_cases(options["cases"])
-    path = options["file"] or SHIPPED
+    path = options["file"] or DEFAULT_TEST_SETS_PATH
     test_sets = _read_test_sets(path)
     if options["output"] is not None and not options["output"].parent.is_dir():
         raise UsageError(f"--output: there is no folder {options['output'].parent}")
@@ -67,7 +67,7 @@ async def _main(options: dict[str, Any]) -> int:
     assert task is not None
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
     started_at = time.monotonic()
-    listener_class = Documents if options["progress"] else TextProgress
+    listener_class = JsonProgress if options["progress"] else TextProgress
     listener = listener_class(len(cases))
     results = await fill(cases, test_sets, listener, options["accounts"])
     document: dict[str, Any] = {
@@ -79,7 +79,7 @@ async def _main(options: dict[str, Any]) -> int:
         "machine": machine.facts(),
     }
     if options["output"] is not None:
-        options["output"].write_text(htmlfile.text(document), encoding="utf-8")
+        options["output"].write_text(htmlfile.render_html(document), encoding="utf-8")
         options["output"].with_suffix(".json").write_text(json.dumps(document, indent=1), encoding="utf-8")
     if options["json"]:
         print_json(document)
@@ -88,7 +88,7 @@ async def _main(options: dict[str, Any]) -> int:
     return 0 if document["passed"] == len(results) else EXIT_FAILED
 
 
-def _print_results(results: list[Filled]) -> None:
+def _print_results(results: list[CaseResult]) -> None:
     console = table_console()
     for result in results:
         console.print(f"{result.case:3} {'ok' if result.ok else 'NOT OK':7} {result.title}", markup=False)
@@ -138,14 +138,14 @@ class TextProgress:
     def begins(self, case: Case) -> None:
         to_stderr(f"case {case.number} begins: {case.title}")
 
-    def ends(self, filled: Filled) -> None:
+    def ends(self, filled: CaseResult) -> None:
         self._finished_count += 1
         verdict = "ok" if filled.ok else "; ".join(filled.wrong)
         cases_left = self._case_count - self._finished_count
         to_stderr(f"case {filled.case}: {verdict} ({filled.seconds:g} s; {cases_left} left)")
 
 
-class Documents:
+class JsonProgress:
     """Prints the progress as a line of JSON on stderr whenever a case starts or finishes.
 
     In each line, ``done`` counts the finished cases and ``of`` counts all cases. ``over`` lists the finished
@@ -161,7 +161,7 @@ class Documents:
         self._running_cases[case.number] = {"case": case.number, "title": case.title, "since": time.time()}
         self._write(case.number, None)
 
-    def ends(self, filled: Filled) -> None:
+    def ends(self, filled: CaseResult) -> None:
         self._running_cases.pop(filled.case, None)
         self._finished_cases.append({"case": filled.case, "ok": filled.ok, "seconds": filled.seconds})
         self._write(filled.case, filled.ok)

@@ -55,7 +55,7 @@ CROSS_SHARE: Final = 0.2
 OK: Final = 200
 
 
-class Measured(NamedTuple):
+class LoadResult(NamedTuple):
     """The result of a load: committed transfers per second, latency percentiles in ms, failed requests."""
 
     tps: float
@@ -63,7 +63,7 @@ class Measured(NamedTuple):
     failed: int
 
 
-class Transfers:
+class TransferGenerator:
     """Generates random transfers, a fifth of them to another cluster."""
 
     def __init__(self, topology: Topology, seed: int) -> None:
@@ -86,7 +86,7 @@ class Transfers:
         return {"sender": sender, "receiver": receiver, "amount": rng.randint(1, 10)}
 
 
-async def open_loop(site: Site, transfers: Transfers, rate: float, duration_s: float) -> Measured:
+async def open_loop(site: Site, transfers: TransferGenerator, rate: float, duration_s: float) -> LoadResult:
     """Send ``rate`` single transfers per second, at even intervals.
 
     A request's latency is measured from the time at which it was scheduled, even if it was sent later.
@@ -110,12 +110,12 @@ async def open_loop(site: Site, transfers: Transfers, rate: float, duration_s: f
     measuring_from_s = start_s + warmup_s
     await _run_on_connections(site, CONNECTIONS, send_requests)
     measured_s = max(duration_s, time.monotonic() - measuring_from_s)
-    return Measured(committed_transfers / measured_s, latencies.report(), failed_requests)
+    return LoadResult(committed_transfers / measured_s, latencies.report(), failed_requests)
 
 
 async def closed_loop(
-    site: Site, transfers: Transfers, clients: int, batch: int, duration_s: float
-) -> Measured:
+    site: Site, transfers: TransferGenerator, clients: int, batch: int, duration_s: float
+) -> LoadResult:
     """Keep ``clients`` requests in flight, each with ``batch`` transfers.
 
     If ``batch`` is 1, the requests go to the endpoint for single transfers.
@@ -138,7 +138,7 @@ async def closed_loop(
                 committed_transfers += response_body.count(b'"outcome":"committed"')
 
     await _run_on_connections(site, clients, send_requests)
-    return Measured(committed_transfers / duration_s, latencies.report(), failed_requests)
+    return LoadResult(committed_transfers / duration_s, latencies.report(), failed_requests)
 
 
 async def _run_on_connections(
@@ -157,14 +157,14 @@ async def _run_on_connections(
 
 async def measure(report: Report, topology: Topology, rounds: int, duration_s: float, seed: int) -> None:
     """Measure the open loop, then the closed loops, then audit the bank."""
-    transfers = Transfers(topology, seed)
+    transfers = TransferGenerator(topology, seed)
     async with served_bank(topology) as bank, AdminClient(topology, bank.secret) as admin:
-        site = Site.at(bank.url)
+        site = Site.from_url(bank.url)
 
-        async def run_closed(clients: int, batch: int, round_number: int) -> Measured:
+        async def run_closed(clients: int, batch: int, round_number: int) -> LoadResult:
             return await closed_loop(site, transfers, clients, batch, duration_s)
 
-        async def run_open(round_number: int) -> Measured:
+        async def run_open(round_number: int) -> LoadResult:
             return await open_loop(site, transfers, RATE, duration_s)
 
         async def run_audit(round_number: int) -> dict[str, Any]:
@@ -187,7 +187,7 @@ def _load_label(clients: int, batch: int) -> str:
     return f"{request_kind}, {clients} at once"
 
 
-def _details(result: Measured) -> dict[str, float]:
+def _details(result: LoadResult) -> dict[str, float]:
     latency = {f"{name} ms": result.latency[name] or 0.0 for name in ("p50", "p95", "p99")}
     return {**latency, "failed": result.failed}
 

@@ -18,11 +18,11 @@ import msgspec
 
 from consensus.cli.bench_command import running_bank
 from consensus.cli.command import EXIT_FAILED, UsageError, print_json, run, table_console
-from consensus.cli.scenario_guide import Lines, ProgressGuide, TerminalGuide
+from consensus.cli.scenario_guide import LineReader, ProgressGuide, TerminalGuide
 from consensus.cli.shell.backend import BackendError
 from consensus.cli.shell.rest import TOKEN_VARIABLE, SiteBackend
 from consensus.cli.site_target import site_target
-from consensus.scenarios.fitting import CLUSTERS, NODES, misfit
+from consensus.scenarios.fitting import CLUSTERS, NODES_PER_CLUSTER, misfit
 from consensus.scenarios.recording import BankRecording
 from consensus.scenarios.runner import RESULT_PREFIX, Done, Guide, Report, play
 from consensus.scenarios.scenario import Scenario, ScenarioError, Step, read, scenarios
@@ -120,7 +120,7 @@ def _make_guide(options: dict[str, Any]) -> Guide | None:
         return None
     # The value of --steps is the timeout for each line of input; it is infinite if the option has no value.
     timeout_s = None if math.isinf(options["steps"]) else options["steps"]
-    input_lines = Lines(timeout_s, options["pause"])
+    input_lines = LineReader(timeout_s, options["pause"])
     return ProgressGuide(input_lines) if options["progress"] else TerminalGuide(input_lines)
 
 
@@ -173,8 +173,8 @@ async def _run_locally(name: str, scenario: Scenario, options: dict[str, Any]) -
                 )
         except BackendError as error:
             raise StartError(f"the site: {error}") from error
-    topology = topology_of(CLUSTERS, NODES, scenario.accounts, scenario.balance)
-    on_prepare(f"A bank of {CLUSTERS * NODES} processes starts. This takes some seconds.")
+    topology = topology_of(CLUSTERS, NODES_PER_CLUSTER, scenario.accounts, scenario.balance)
+    on_prepare(f"A bank of {CLUSTERS * NODES_PER_CLUSTER} processes starts. This takes some seconds.")
     async with (
         private_bank(topology, on_prepare) as bank,
         private_target(bank) as target,
@@ -202,10 +202,10 @@ async def _run_via_site(name: str, options: dict[str, Any]) -> Report:
     try:
         site = SiteBackend(options["site"], options["token"] or os.environ.get(TOKEN_VARIABLE, ""))
         # The REST API calls the live bank "shown", and the job that runs the scenario a "verdict".
-        job = await site.order("scenarios/", {"name": name, "bank": "shown"})
+        job = await site.post("scenarios/", {"name": name, "bank": "shown"})
         while job["status"] in ("queued", "running"):
             await asyncio.sleep(POLL_S)
-            job = await site.document(f"verdicts/{job['id']}/")
+            job = await site.get_json(f"verdicts/{job['id']}/")
     except BackendError as error:
         raise UsageError(f"--site: {error}") from error
     if job["result"] is None:

@@ -22,7 +22,7 @@ CHUNK_BYTES: Final = 4_096
 LINE_BYTES_MAX: Final = 1 << 16
 
 
-class Lines:
+class LineReader:
     """Reads lines from standard input until end of input or a timeout.
 
     The lines are read in a thread, because the event loop is unsuitable here. It cannot poll a regular file,
@@ -83,7 +83,7 @@ class ProgressGuide:
     waits to be started, and ``answer`` is the correct answer to a step's question.
     """
 
-    def __init__(self, lines: Lines) -> None:
+    def __init__(self, lines: LineReader) -> None:
         self._lines = lines
 
     def show_nodes(self, look: NodesSnapshot) -> None:
@@ -100,7 +100,7 @@ class ProgressGuide:
 class TerminalGuide:
     """Guides a person through a scenario in a terminal: shows balances, asks questions, checks answers."""
 
-    def __init__(self, lines: Lines) -> None:
+    def __init__(self, lines: LineReader) -> None:
         self._lines = lines
         self._user_answer = ""
 

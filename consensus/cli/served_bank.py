@@ -99,7 +99,7 @@ async def _wait_until_ready(child: Child, folder: DataFolder) -> str:
                 await asyncio.sleep(_POLL_S)
     except TimeoutError as error:
         raise StartError(f"the bank is not ready after {START_TIMEOUT_S:g} s:\n{child.tail()}") from error
-    raise StartError(f"runbank {child.describe_end()}:\n{child.tail()}")
+    raise StartError(f"runbank {child.describe_exit()}:\n{child.tail()}")
 
 
 def _is_ready(url: str) -> bool:

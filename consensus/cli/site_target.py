@@ -30,7 +30,7 @@ class SiteTarget:
     ``fleet`` is the client that sends admin requests directly to the nodes. ``title`` is the scenario's
     title, which the site shows as the origin of each fault.
 
-    ``SiteBackend.order`` sends a POST request to the site, and ``SiteBackend.document`` sends a GET request.
+    ``SiteBackend.post`` sends a POST request to the site, and ``SiteBackend.get_json`` sends a GET request.
     """
 
     def __init__(
@@ -46,14 +46,14 @@ class SiteTarget:
 
     async def begin(self) -> None:
         """Clear all faults and reset all accounts."""
-        await self._site.order("faults/heal/", headers=self._headers)
+        await self._site.post("faults/heal/", headers=self._headers)
         await self.wait_ready(READY_TIMEOUT_S)
-        await self._site.order("reset/", headers=self._headers)
+        await self._site.post("reset/", headers=self._headers)
         await self.wait_ready(READY_TIMEOUT_S)
 
     async def act(self, node: NodeId, what: str) -> None:
         """Apply the action ``what``, such as ``kill`` or ``restart``, to a node."""
-        await self._site.order(f"nodes/{node}/{what}/", headers=self._headers)
+        await self._site.post(f"nodes/{node}/{what}/", headers=self._headers)
         if what == "kill":
             self._killed_nodes.add(node)
         elif what == "restart":
@@ -61,7 +61,7 @@ class SiteTarget:
 
     async def link(self, source: NodeId, target: NodeId, **fault: Any) -> None:
         """Inject ``fault`` into the link from ``source`` to ``target``."""
-        await self._site.order("links/", {"from": source, "to": target, **fault}, self._headers)
+        await self._site.post("links/", {"from": source, "to": target, **fault}, self._headers)
         self._faulty_links[source, target] = None
 
     async def heal(self) -> None:
@@ -71,7 +71,7 @@ class SiteTarget:
             # A killed node loses its link faults anyway when it restarts.
             if source not in self._killed_nodes and await self._admin.ask_one(source, "status") is not None:
                 healthy_link = {"from": source, "to": target}  # naming no fault clears the link
-                await self._site.order("links/", healthy_link, self._headers)
+                await self._site.post("links/", healthy_link, self._headers)
         self._faulty_links.clear()
 
     async def wait_ready(self, timeout_s: float) -> None:
@@ -79,7 +79,7 @@ class SiteTarget:
         async with asyncio.timeout(timeout_s):
             while True:
                 try:
-                    await self._site.document("health/ready/")
+                    await self._site.get_json("health/ready/")
                 except BackendError:  # 503: a cluster has no leader yet
                     await asyncio.sleep(POLL_S)
                 else:

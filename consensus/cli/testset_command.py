@@ -16,7 +16,7 @@ from rich.console import Console
 from consensus.cli.command import EXIT_FAILED, UsageError, add_sizes, print_json, run, table_console
 from consensus.cli.shell.backend import Backend, BackendError
 from consensus.cli.shell.commands import Shell
-from consensus.cli.shell.prompt import converse
+from consensus.cli.shell.prompt import run_shell
 from consensus.cli.testset_banks import AutoSizingBackend
 from consensus.cli.testset_check import describe_sets, show_check
 from consensus.cli.testset_tables import show_set
@@ -54,7 +54,7 @@ async def _main(options: dict[str, Any]) -> int:
         sets = parse(options["file"].read_bytes())
     except OSError as error:
         raise UsageError(f"{options['file']}: {error.strerror}") from error
-    selected_sets = choose(sets, options["sets"])
+    selected_sets = select_sets(sets, options["sets"])
     if not selected_sets:
         raise UsageError(f"{options['file']}: the file holds no set")
     default_size = BankSize(options["clusters"], options["nodes"])
@@ -104,12 +104,12 @@ async def _run_all(sets: list[TestSet], backend: AutoSizingBackend, console: Con
 async def _open_shell(sets: list[TestSet], backend: AutoSizingBackend, console: Console) -> int:
     """Open the shell with these sets loaded, so that the user runs or skips them one by one."""
     shell = Shell(cast(Backend, backend), console)
-    shell.use(sets)
+    shell.load_sets(sets)
     greeting = "next, skip, printbalance, printdb, printview, printreshard, quit"
-    return await converse(shell, console, greeting, history=None)
+    return await run_shell(shell, console, greeting, history=None)
 
 
-def choose(sets: list[TestSet], wanted: str) -> list[TestSet]:
+def select_sets(sets: list[TestSet], wanted: str) -> list[TestSet]:
     """Select sets by number. ``wanted`` is the value of ``--sets``; if it is empty, all sets are selected.
 
     Raises:

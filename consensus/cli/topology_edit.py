@@ -8,7 +8,7 @@ from pathlib import Path
 from consensus import project
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
-from consensus.spreadsheets import decoded
+from consensus.spreadsheets import decode_file
 from consensus.supervisor.folder import write_durably
 
 
@@ -22,7 +22,7 @@ def edit(path: Path, change: Callable[[Topology], Topology]) -> Topology:
     # ``load`` is called only for validation, because its errors include the file name. Its result must not
     # be saved: ``load`` makes the TLS path absolute. So the file is parsed a second time.
     topology_file.load(path)
-    topology = change(topology_file.parse(decoded(path.read_bytes())))
+    topology = change(topology_file.parse(decode_file(path.read_bytes())))
     write_durably(path, topology_file.dump(topology))
     return topology
 

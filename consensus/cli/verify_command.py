@@ -89,7 +89,7 @@ async def _main(options: dict[str, Any]) -> int:
         )
     if options["history"]:
         write(Path(options["history"]), outcome.events)
-    document = judged(
+    document = build_verdict_document(
         outcome.events, outcome.conserved, outcome.injected, outcome.unavailable_ms(), outcome.rest
     )
     document["leaders_hit"] = sum(fault.leader for fault in outcome.faults)  # faults aimed at a leader
@@ -117,7 +117,7 @@ async def _bank_with_site(topology: Topology) -> AsyncIterator[tuple[LocalBank, 
             await site.stop()
 
 
-def judged(
+def build_verdict_document(
     events: list[Any],
     conserved: bool,
     injected: dict[str, int],

@@ -71,7 +71,7 @@ class BankClient(ReadingClient):
         self._running = True
         self._eager_clusters = set(self._channels if clusters is None else clusters)
         for cluster in self._eager_clusters:
-            self._channels[cluster].prepare(self._sessions.current)
+            self._channels[cluster].open_session(self._sessions.current)
         self._timer = self._loop.call_later(TICK_S, self._tick)
 
     async def ready(self, timeout_s: float = 10.0) -> bool:
@@ -101,12 +101,12 @@ class BankClient(ReadingClient):
         Raises:
             ClientError: ``tx_id`` is not an unused id of this client.
         """
-        session, _ = self._sessions.reserved(tx_id)
+        session, _ = self._sessions.find_reserved(tx_id)
         if len(session.opened) == len(self._channels):
             return True  # every cluster has opened the session
         owners = {owner for payer in payers if (owner := self.owner_of(payer)) is not None}
         for cluster in owners:
-            self._channels[cluster].prepare(session)
+            self._channels[cluster].open_session(session)
         return await self._wait_until(
             lambda: owners <= session.opened, self._deadline_s if timeout_s is None else timeout_s
         )
@@ -223,7 +223,7 @@ class BankClient(ReadingClient):
             if tx_id is not None and self._raises:
                 self._record_as_unknown(tx_id, future)
             raise
-        return checks.committed(result) if self._raises else result
+        return checks.require_committed(result) if self._raises else result
 
     def _record_as_unknown(self, tx_id: TxId, future: asyncio.Future[TxResult]) -> None:
         """Record a cancelled transaction's outcome as unknown, so that :meth:`resolve` can still find it."""
@@ -270,7 +270,7 @@ class BankClient(ReadingClient):
         """
         result = await self._resolve(tx_id, cluster, payer, deadline_s)
         if self._raises and result.outcome == UNKNOWN:
-            return checks.committed(result)  # raises OutcomeUnknownError
+            return checks.require_committed(result)  # raises OutcomeUnknownError
         return result
 
     async def _resolve(

@@ -32,7 +32,7 @@ _RETRY_HINTS: Final = {
 """Maps a refusal reason to a message suffix that says when the cluster can accept a retry."""
 
 
-def committed(result: TxResult) -> TxResult:
+def require_committed(result: TxResult) -> TxResult:
     """Return ``result`` if the transaction committed.
 
     Raises:
@@ -59,7 +59,7 @@ def committed(result: TxResult) -> TxResult:
     )
 
 
-def answered(values: ReadValues) -> ReadValues:
+def require_answered(values: ReadValues) -> ReadValues:
     """Return ``values`` if the bank has answered the read.
 
     Raises:

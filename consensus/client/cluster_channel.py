@@ -26,7 +26,7 @@ from consensus.protocol.types import AccountId, ClusterId, NodeId, SessionId
 SILENT_S: Final = 0.1
 """If the leader sends nothing for this long while requests are pending, the client asks it whether it still
 leads."""
-DEAF_S: Final = 0.15
+PROBE_AFTER_SILENCE_S: Final = 0.15
 """If the leader sends nothing for this long, the client probes all nodes. Probing earlier would be
 costly: every client would connect to every node, which would slow down a leader that is merely busy.
 """
@@ -40,12 +40,12 @@ RESEND_S: Final = 0.15
 """Time until the second attempt. The delay doubles with each further attempt."""
 _DOUBLINGS_MAX: Final = 3
 """How many times a delay between attempts can double."""
-PATIENCE_S: Final = 0.35
+EXTRA_RESEND_DELAY_S: Final = 0.35
 """Added to the resend delay while the leader is responsive, since the last attempt has probably arrived."""
 RETRY_MIN_S: Final = 0.005
 RETRY_MAX_S: Final = 0.5
 """Bounds of the wait after a refusal. The ``retry_after_ms`` that a node asks for is clamped to them."""
-RETRY_PLAIN_S: Final = 0.05
+RETRY_DEFAULT_S: Final = 0.05
 """Wait after a refusal without ``retry_after_ms``."""
 SUBMIT_INTS_MAX: Final = 5_000
 """Maximum number of integers (sequence numbers, accounts, deltas) in one Submit message. An integer takes up
@@ -153,7 +153,7 @@ class ClusterChannel:
             return
         if now - self._last_probe_at > PROBE_IDLE_S:
             self.outage.forget()
-        self.outage.asked(now)
+        self.outage.record_probe(now)
         self._last_probe_at = now
         self._probe_interval_s = min(2 * self._probe_interval_s, PROBE_WAIT_MAX_S)
         question = codec.encode(WhoLeads())
@@ -161,7 +161,7 @@ class ClusterChannel:
             self._host.link(node).send(question)
 
     def on_leads(self, link: NodeLink, message: Leads) -> None:
-        self.outage.answered(link.node.id, message.minority, self._host.now())
+        self.outage.record_answer(link.node.id, message.minority, self._host.now())
         if self.leadership.on_leads(link.node.id, message.ballot, message.leader):
             self._leader_changed()
 
@@ -239,7 +239,7 @@ class ClusterChannel:
             self._open_sent_at[session.id] = now
             link.send(codec.encode(Open(session.id)))
 
-    def prepare(self, session: Session) -> None:
+    def open_session(self, session: Session) -> None:
         """Ask the cluster to open ``session`` ahead of its first transaction, if the leader is connected."""
         link = self.leader_link
         if link is not None and self.id not in session.opened:
@@ -255,7 +255,7 @@ class ClusterChannel:
     def resend_all(self) -> None:
         """Queue every unanswered transaction for this cluster, and ask it to open any unopened sessions."""
         for session in self._host.open_sessions():
-            self.prepare(session)
+            self.open_session(session)
             # The first cluster of a transaction coordinates it and gets the request.
             self.resend([p for p in session.pending.values() if p.clusters[0] == self.id])
         if self._queue:
@@ -331,7 +331,7 @@ class ClusterChannel:
                 self._retry_later(message, retry_here)
 
     def _retry_later(self, message: Refused, refused: list[Pending]) -> None:
-        delay_s = message.retry_after_ms / 1e3 if message.retry_after_ms > 0 else RETRY_PLAIN_S
+        delay_s = message.retry_after_ms / 1e3 if message.retry_after_ms > 0 else RETRY_DEFAULT_S
         if message.reason == Refusal.OVERLOADED:
             # Exponential back-off with jitter spreads the retries.
             delay_s *= (1 << min(refused[0].attempts - 1, _DOUBLINGS_MAX)) * random.uniform(1.0, 1.5)
@@ -353,21 +353,21 @@ class ClusterChannel:
         """
         link = self.leader_link
         # A leader without a connection counts as silent for DEAF_S, so all nodes are probed.
-        silent_s = now - max(link.last_frame_at, busy_since_s) if link is not None else DEAF_S
+        silent_s = now - max(link.last_frame_at, busy_since_s) if link is not None else PROBE_AFTER_SILENCE_S
         if silent_s <= SILENT_S:
             self._probe_interval_s = SILENT_S
-        elif silent_s < DEAF_S and link is not None:
+        elif silent_s < PROBE_AFTER_SILENCE_S and link is not None:
             link.send(codec.encode(WhoLeads()))
         else:
             self.probe()
         if self._queue:
             self.flush()
 
-    def patience_s(self, now: float) -> float:
+    def extra_resend_delay_s(self, now: float) -> float:
         """Extra time to wait for an answer before the next attempt."""
         leader = self.leadership.leader
         is_responsive = leader and now - self._host.link(leader).last_frame_at < SILENT_S
-        return PATIENCE_S if is_responsive else 0.0
+        return EXTRA_RESEND_DELAY_S if is_responsive else 0.0
 
     def reset(self) -> None:
         """Start over after a reset of the bank. The client, not the channel, gives up queued transactions."""

@@ -129,7 +129,7 @@ class NodeLink:
             messages = messages[1:]
             self.up = True
             self.unauthorized = False
-            self._connection.accepted()
+            self._connection.mark_hello_accepted()
             self._owner.link_up(self, incarnation)
         if self.up and messages:
             self._owner.link_frame(self, incarnation, messages)

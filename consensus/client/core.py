@@ -197,7 +197,7 @@ class ClientCore:
         clusters = self.directory.clusters_of(legs)
         session = self._sessions.current
         if tx_id is not None:
-            session, number = self._sessions.reserved(tx_id)
+            session, number = self._sessions.find_reserved(tx_id)
         else:
             if session.full:
                 session = self._new_session_unless_saturated()
@@ -224,14 +224,14 @@ class ClientCore:
             prefix = KEPT_PREFIX
         else:
             prefix = AMBIENT_PREFIX if ambient else b""
-        session = self._sessions.of(prefix)
+        session = self._sessions.in_use_for_prefix(prefix)
         if session is None or session.full:
             session = self._new_session_unless_saturated(prefix)
         return TxId(session.id, session.reserve())
 
     def drop_tx_id(self, tx_id: TxId) -> None:
         """Release a reserved id that was not used."""
-        session, number = self._sessions.reserved(tx_id)
+        session, number = self._sessions.find_reserved(tx_id)
         session.settle(number)
 
     def _new_session_unless_saturated(self, prefix: bytes = b"") -> Session:
@@ -245,7 +245,7 @@ class ClientCore:
     def _new_session(self, prefix: bytes = b"") -> Session:
         session = self._sessions.begin(prefix, SESSIONS_KEPT_MAX)
         for cluster in self._eager_clusters:
-            self._channels[cluster].prepare(session)
+            self._channels[cluster].open_session(session)
         return session
 
     # --- connections (connection.LinkOwner) -------------------------------
@@ -413,7 +413,7 @@ class ClientCore:
             return
         pending.done = True
         reason = refusal_name(pending.refusal)  # `refusal` is 0 if no node has refused the transaction
-        detail = self._channels[pending.clusters[0]].outage.sentence(self.now())
+        detail = self._channels[pending.clusters[0]].outage.no_majority_message(self.now())
         if self.secret_refused:
             reason, detail = WRONG_SECRET, SECRET_REFUSED
         elif detail and pending.refusal in (0, Refusal.NOT_LEADER):
@@ -448,7 +448,7 @@ class ClientCore:
                 cluster = pending.clusters[0]
                 if cluster not in busy_since_s:
                     busy_since_s[cluster] = pending.started_s
-                    extra_delay_s[cluster] = self._channels[cluster].patience_s(now)
+                    extra_delay_s[cluster] = self._channels[cluster].extra_resend_delay_s(now)
                 if not pending.queued and now >= pending.resend_s + extra_delay_s[cluster]:
                     self._channels[cluster].resend((pending,))
             for pending in overdue:
@@ -460,7 +460,7 @@ class ClientCore:
                     busy_since_s[cluster] = min(started_at, busy_since_s.get(cluster, started_at))
         for session in self._sessions.in_use:
             for cluster in self._eager_clusters - session.opened:
-                self._channels[cluster].prepare(session)
+                self._channels[cluster].open_session(session)
                 busy_since_s[cluster] = 0.0  # an unanswered Open counts as a pending request
         for cluster, started_at in busy_since_s.items():
             self._channels[cluster].tick(now, started_at)

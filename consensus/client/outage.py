@@ -14,7 +14,7 @@ from consensus.protocol.types import NodeId, majority
 
 SILENT_S: Final = 0.3
 """A node that does not answer a WhoLeads for this long counts as down."""
-REPORT_S: Final = 0.8
+REPORT_VALID_S: Final = 0.8
 """How long a report stays valid. While requests are pending, nodes are asked more often than this."""
 SECRET_REFUSED: Final = (
     "the bank refuses this secret; the right one is in the file 'secret' of the bank's data folder"
@@ -32,7 +32,7 @@ class Outage:
         self._reports: dict[NodeId, tuple[float, tuple[NodeId, ...]]] = {}
         """For each node that cannot reach a majority, the time of its report and the members it reaches."""
 
-    def asked(self, now: float) -> None:
+    def record_probe(self, now: float) -> None:
         """Record that a WhoLeads was sent to every node of the cluster."""
         for node in self._cluster.members:
             self._unanswered_since.setdefault(node, now)
@@ -42,7 +42,7 @@ class Outage:
         self._unanswered_since.clear()
         self._reports.clear()
 
-    def answered(self, node: NodeId, minority: tuple[NodeId, ...], now: float) -> None:
+    def record_answer(self, node: NodeId, minority: tuple[NodeId, ...], now: float) -> None:
         """Record a node's answer to a WhoLeads.
 
         ``minority`` is empty if ``node`` can reach a majority. Otherwise it lists ``node`` and the members
@@ -54,7 +54,7 @@ class Outage:
         else:
             self._reports.pop(node, None)
 
-    def sentence(self, now: float) -> str:
+    def no_majority_message(self, now: float) -> str:
         """A message saying that the cluster has no majority, or "" if the evidence is not sufficient.
 
         The evidence is sufficient when there is at least one valid report, and every node without a valid
@@ -63,7 +63,7 @@ class Outage:
         reachable_nodes: set[NodeId] = set()
         for node in self._cluster.members:
             reported_at, minority = self._reports.get(node, (0.0, ()))
-            if minority and now - reported_at <= REPORT_S:
+            if minority and now - reported_at <= REPORT_VALID_S:
                 reachable_nodes.update(minority)
             elif now - self._unanswered_since.get(node, now) < SILENT_S:
                 return ""  # this node has answered, or has not been silent long enough to count as down
@@ -72,11 +72,11 @@ class Outage:
         members = self._cluster.members
         if len(reachable_nodes) >= majority(len(members)):
             # Enough nodes are up, but the network has split them into minorities.
-            return f"cluster {self._cluster.id} has no majority ({names(members)} do not reach each other)"
-        return f"cluster {self._cluster.id} has no majority ({names(reachable_nodes)} of {names(members)})"
+            return f"cluster {self._cluster.id} has no majority ({format_node_names(members)} do not reach each other)"
+        return f"cluster {self._cluster.id} has no majority ({format_node_names(reachable_nodes)} of {format_node_names(members)})"
 
 
-def names(nodes: Iterable[NodeId]) -> str:
+def format_node_names(nodes: Iterable[NodeId]) -> str:
     """Node names for display: ``n1–n3`` for three or more consecutive ids, else ``n1, n3``."""
     sorted_ids: Sequence[NodeId] = sorted(nodes)
     if len(sorted_ids) > 2 and sorted_ids[-1] - sorted_ids[0] == len(sorted_ids) - 1:

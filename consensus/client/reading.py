@@ -52,7 +52,7 @@ class ReadingClient(ClientCore):
         # How long the node may wait before it answers. The minimum is 1 ms, as 0 selects a default.
         wait_ms = int(timeout_s * WAIT_SHARE * 1e3)
         item = ReadItem(
-            self._reads.new_request(), accounts, level, bound_ms, versions, wait_ms if wait_ms > 0 else 1
+            self._reads.new_request_id(), accounts, level, bound_ms, versions, wait_ms if wait_ms > 0 else 1
         )
         self._reads.submit(PendingRead(item, clusters[0], on_done, now, now + timeout_s))
 
@@ -90,7 +90,7 @@ class ReadingClient(ClientCore):
             account_ids, partial(complete_future, future), level, bound_ms, tuple(versions), deadline_s
         )
         values = await future
-        return checks.answered(values) if self._raises else values
+        return checks.require_answered(values) if self._raises else values
 
     async def balance(
         self, account: AccountId, level: Level = Level.LINEARIZABLE, *, deadline_s: float | None = None

@@ -81,7 +81,7 @@ class Reads:
     def __len__(self) -> int:
         return len(self._pending)
 
-    def new_request(self) -> int:
+    def new_request_id(self) -> int:
         """Allocate the request id for a new :class:`ReadItem`."""
         request_id = self._next_request_id
         self._next_request_id = request_id + 1
@@ -225,7 +225,7 @@ class Reads:
         for read in [read for read in self._pending.values() if now >= read.deadline_s]:
             self._refuse_with_code(read, read.refusal, now)
         for cluster in self.busy_since_s():
-            outage_message = self._channels[cluster].outage.sentence(now)
+            outage_message = self._channels[cluster].outage.no_majority_message(now)
             if outage_message:
                 for read in [read for read in self._pending.values() if read.cluster == cluster]:
                     if self._needs_a_leader(read):

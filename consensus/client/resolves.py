@@ -174,7 +174,7 @@ class Resolves:
         resolve.clusters = (cluster, *[other for other in participants if other != cluster])
 
     def _give_up_unanswered(self, resolve: PendingResolve) -> None:
-        outage_message = self._channels[resolve.clusters[0]].outage.sentence(self._host.now())
+        outage_message = self._channels[resolve.clusters[0]].outage.no_majority_message(self._host.now())
         reason = NO_MAJORITY if outage_message else refusal_name(resolve.refusal)
         self._give_up(resolve, reason, outage_message)
 

@@ -30,7 +30,7 @@ class Sessions:
         """The sessions in use, and earlier ones with open numbers."""
         return list(self._by_id.values())
 
-    def of(self, prefix: bytes) -> Session | None:
+    def in_use_for_prefix(self, prefix: bytes) -> Session | None:
         """The session in use for ``prefix``; the current one for an empty prefix."""
         return self._by_prefix.get(prefix) if prefix else self.current
 
@@ -73,7 +73,7 @@ class Sessions:
         if self._by_prefix.get(session.prefix) is session:
             del self._by_prefix[session.prefix]
 
-    def reserved(self, tx_id: TxId) -> tuple[Session, int]:
+    def find_reserved(self, tx_id: TxId) -> tuple[Session, int]:
         """The session and number of a transaction id that was reserved in advance (``Session.reserve``).
 
         Raises:

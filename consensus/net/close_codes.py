@@ -11,7 +11,7 @@ TOO_LARGE: Final = 1009
 MALFORMED: Final = 4400
 UNKNOWN_VERSION: Final = 4401
 """The first message has an unsupported protocol version or role, or names a node that is not a peer."""
-DISAGREES: Final = 4402
+SETTINGS_DIFFER: Final = 4402
 """The two nodes disagree on a setting that must be the same throughout their cluster."""
 REPLACED: Final = 4403
 """The connecting node was replaced: a process with a higher generation number now has its node id."""

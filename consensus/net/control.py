@@ -123,7 +123,7 @@ class Control:
         wire.flush()  # a hello must be alone in its frame
 
     def _on_frame(self, incarnation: int, messages: list[Any]) -> None:
-        self._connection.accepted()  # any frame shows that the site has accepted the hello
+        self._connection.mark_hello_accepted()  # any frame shows that the site has accepted the hello
         wire = self._connection.wire
         if wire is not None:
             commands = [message for message in messages if isinstance(message, Command)]

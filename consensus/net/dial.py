@@ -12,7 +12,7 @@ from websockets.exceptions import InvalidStatus
 from websockets.uri import parse_uri
 
 from consensus.net import sockets
-from consensus.net.tls import explain
+from consensus.net.tls import explain_tls_error
 from consensus.net.wire import QUEUE_BYTES_MAX, OnFrame, OnLost, Wire
 from consensus.protocol import codec
 from consensus.protocol.messages.control import Role
@@ -92,7 +92,7 @@ async def dial(
         await handshake
     except ssl.SSLError as error:
         handshake.cancel()
-        raise DialError(explain(error, host)) from error
+        raise DialError(explain_tls_error(error, host)) from error
     except BaseException:
         handshake.cancel()
         wire.abort("given up")

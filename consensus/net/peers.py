@@ -179,7 +179,7 @@ class Peers:
                 self._owner.was_replaced(wire.close_reason)
 
         def on_frame(incarnation: int, messages: list[Any]) -> None:
-            dialer.accepted()  # any frame shows that the peer has accepted the hello
+            dialer.mark_hello_accepted()  # any frame shows that the peer has accepted the hello
             for welcome in messages:
                 if dialer.wire is not None:
                     # Whether the peer accepts heartbeats inside websocket pongs.

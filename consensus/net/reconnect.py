@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
-from consensus.net.close_codes import DISAGREES, GOING_AWAY, NORMAL, REPLACED, UNKNOWN_VERSION
+from consensus.net.close_codes import GOING_AWAY, NORMAL, REPLACED, SETTINGS_DIFFER, UNKNOWN_VERSION
 from consensus.net.dial import DialError, dial
 from consensus.net.wire import QUEUE_BYTES_MAX, Wire
 from consensus.protocol.messages.control import Role
@@ -121,7 +121,7 @@ class Reconnecting:
             if self.wire is not None:
                 self.wire.close(NORMAL, "the node has another address now")
 
-    def accepted(self) -> None:
+    def mark_hello_accepted(self) -> None:
         """Record that the other end accepted the hello, which resets the back-off to its minimum."""
         self._was_hello_accepted = True
         if self._logged_failure:
@@ -164,7 +164,7 @@ class Reconnecting:
             self.wire = wire
             self._on_up(wire)
             await self._disconnected.wait()
-            self._was_refused = wire.close_code in (UNKNOWN_VERSION, DISAGREES, REPLACED)
+            self._was_refused = wire.close_code in (UNKNOWN_VERSION, SETTINGS_DIFFER, REPLACED)
             return
         if self._on_failure is not None:
             self._on_failure()

@@ -25,12 +25,12 @@ from websockets.server import ServerProtocol
 
 from consensus.net import descriptors
 from consensus.net.close_codes import (
-    DISAGREES,
     GOING_AWAY,
     MALFORMED,
     NORMAL,
     OVERLOADED,
     REPLACED,
+    SETTINGS_DIFFER,
     TOO_LARGE,
     UNKNOWN_VERSION,
 )
@@ -212,7 +212,7 @@ class Server:
 
     def set_incarnation(self, incarnation: int) -> None:
         """Drop the unsent messages, and announce the node's new incarnation on every connection."""
-        welcome = self._welcome()
+        welcome = self._encode_welcome()
         for wire in self._wires:
             if self._hello_was_answered(wire):
                 wire.discard()
@@ -221,7 +221,7 @@ class Server:
 
     def announce_places(self) -> None:
         """Send the addresses of replaced members on every connection, so that clients find them."""
-        welcome = self._welcome()
+        welcome = self._encode_welcome()
         for wire in self._wires:
             if self._hello_was_answered(wire):
                 wire.send(welcome)
@@ -233,7 +233,7 @@ class Server:
         """Send the node's incarnation to a client whose frame is stamped with a different incarnation."""
         wire = self.clients.get(connection)
         if wire is not None:
-            wire.send(self._welcome())
+            wire.send(self._encode_welcome())
 
     def check_alive(self) -> None:
         """Close connections that have stopped responding, and load the certificate if it was renewed."""
@@ -268,7 +268,7 @@ class Server:
         wire.on_undecodable = partial(self._on_undecodable_hello, wire)
         wire.allowed = _ALLOWED_IN_FIRST_FRAME
         loop = asyncio.get_running_loop()
-        self._hello_timers[wire] = loop.call_later(HELLO_TIMEOUT_S, self._hello_timed_out, wire)
+        self._hello_timers[wire] = loop.call_later(HELLO_TIMEOUT_S, self._on_hello_timeout, wire)
         return wire
 
     def _answer_handshake(self, protocol: ServerProtocol, wire: Wire, request: Request) -> Response:
@@ -293,7 +293,7 @@ class Server:
         _log.warning("refused a connection from %s: %s", wire.peer, reason)
         return protocol.reject(status, reason + "\n")
 
-    def _hello_timed_out(self, wire: Wire) -> None:
+    def _on_hello_timeout(self, wire: Wire) -> None:
         self._counters["connections_refused"] += 1
         del self._hello_timers[wire]
         if not wire.connected:  # the TLS handshake has failed
@@ -332,7 +332,7 @@ class Server:
             self._counters["connections_refused"] += 1
             our_state, peer_state = ("on", "off") if self._uses_leases else ("off", "on")
             reason = f"leases are {peer_state} at node {hello.node} and {our_state} at node {self._me.id}"
-            wire.refuse(reason, DISAGREES)
+            wire.refuse(reason, SETTINGS_DIFFER)
         elif hello.role is Role.PEER and self._sender_life(hello) < self._owner.life_of(hello.node):
             self._counters["connections_refused"] += 1
             wire.refuse(f"node {hello.node} was replaced: another process has its id now", REPLACED)
@@ -388,9 +388,9 @@ class Server:
             wire.on_frame = partial(self._on_operator_frame, wire)
             wire.on_lost = partial(self._on_operator_lost, wire)
         wire.incarnation = self._owner.incarnation
-        wire.send(self._welcome())
+        wire.send(self._encode_welcome())
 
-    def _welcome(self) -> bytes:
+    def _encode_welcome(self) -> bytes:
         return codec.encode(
             Welcome(
                 PROTOCOL_VERSION,

@@ -2,7 +2,7 @@
 
 TCP doubles its timeout before each retransmission. After an outage, an existing connection therefore stays
 stuck for about as long as the outage lasted, and an attempt to connect that began during the outage is
-delayed too. To avoid these delays, :func:`connect` makes parallel attempts, and :func:`unanswered` detects
+delayed too. To avoid these delays, :func:`connect` makes parallel attempts, and :func:`is_stuck` detects
 stuck connections.
 """
 
@@ -120,7 +120,7 @@ def is_local(host: str) -> bool:
     return True
 
 
-def unanswered(sock: Any) -> bool:
+def is_stuck(sock: Any) -> bool:
     """Whether the socket has been retransmitting without an acknowledgement for :data:`UNANSWERED_MS`.
 
     The socket option ``TCP_USER_TIMEOUT`` is not suitable: it also closes connections to a process that is

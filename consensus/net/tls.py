@@ -104,7 +104,7 @@ def site_context(folder: str) -> ssl.SSLContext:
     return context
 
 
-def explain(error: ssl.SSLError, host: str) -> str:
+def explain_tls_error(error: ssl.SSLError, host: str) -> str:
     """Build a message that says why a TLS connection to ``host`` failed, and what to do."""
     if not isinstance(error, ssl.SSLCertVerificationError):
         if error.reason in ("WRONG_VERSION_NUMBER", "HTTP_REQUEST", "PACKET_LENGTH_TOO_LONG"):

@@ -309,7 +309,7 @@ class Wire(asyncio.Protocol):
         assert self._transport is not None
         if self._transport.is_closing():
             return
-        if self.received == received_before and sockets.unanswered(self._socket):
+        if self.received == received_before and sockets.is_stuck(self._socket):
             self.abort(f"nothing was acknowledged for {sockets.UNANSWERED_MS / 1e3:g} s")
             return
         checks_since_send = checks_since_send + 1 if self.sent == sent_before else 0

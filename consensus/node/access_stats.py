@@ -25,11 +25,11 @@ from consensus.protocol.messages.client import ReadItem
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.types import LEGS_MAX
 
-PAIRS: Final = 1 << 17
+PAIR_CAPACITY: Final = 1 << 17
 """Number of pairs that are stored; they take 1 MiB."""
-SETS: Final = 1 << 12
+SET_CAPACITY: Final = 1 << 12
 """Number of sets that are stored."""
-READS: Final = 1 << 17
+READ_CAPACITY: Final = 1 << 17
 """Number of account ids that are stored for reads."""
 MARK_INTERVAL_US: Final = 250_000
 """Time between two marks. An entry's age is known only to this precision."""
@@ -87,14 +87,14 @@ class Ring:
         return start, values.tobytes()
 
 
-class AccessCounts:
+class AccessRecords:
     """The recorded accesses of one process, in memory only. Times are wall-clock times in milliseconds."""
 
     def __init__(self) -> None:
         self.started_ms = time.time_ns() // 1_000_000
-        self._pairs = Ring("Q", PAIRS)
-        self._reads = Ring("I", READS)
-        self._sets: deque[tuple[int, ...]] = deque(maxlen=SETS)
+        self._pairs = Ring("Q", PAIR_CAPACITY)
+        self._reads = Ring("I", READ_CAPACITY)
+        self._sets: deque[tuple[int, ...]] = deque(maxlen=SET_CAPACITY)
         self._sets_position = 0
         self._marks: deque[tuple[int, int, int, int]] = deque(maxlen=MARKS_MAX)
         """Each mark is a time followed by the positions of pairs, sets and reads."""
@@ -135,7 +135,10 @@ class AccessCounts:
         """Add to ``uses`` how often each account was accessed after ``since``. Returns the new position."""
         pair_position, set_position, read_position = since
         # Casting to 32-bit integers splits each packed pair into its two accounts.
-        for _, data in (self._pairs.since(pair_position, PAIRS), self._reads.since(read_position, READS)):
+        for _, data in (
+            self._pairs.since(pair_position, PAIR_CAPACITY),
+            self._reads.since(read_position, READ_CAPACITY),
+        ):
             uses.update(memoryview(data).cast("I"))
         new_set_count = min(self._sets_position - set_position, len(self._sets))
         for accounts in islice(reversed(self._sets), new_set_count):

@@ -27,7 +27,7 @@ from consensus.protocol.types import NodeId, Position, Slot
 from consensus.storage.checkpoint import CheckpointWriter
 from consensus.storage.errors import StorageError
 from consensus.storage.files import Files
-from consensus.storage.folder import Opened
+from consensus.storage.folder import OpenedIncarnation
 from consensus.storage.journal import Journal
 
 STOP_TIMEOUT_S: Final = 5.0
@@ -85,7 +85,9 @@ class Engine:
     the attributes ``replica`` and ``journal``, but must not change their state.
     """
 
-    def __init__(self, me: NodeId, topology: Topology, files: Files, opened: Opened, host: Host) -> None:
+    def __init__(
+        self, me: NodeId, topology: Topology, files: Files, opened: OpenedIncarnation, host: Host
+    ) -> None:
         self._host = host
         self._gate = Gate()
         self._is_closed = False
@@ -281,7 +283,7 @@ def wall_offset_us() -> int:
     return time.time_ns() // 1_000 - read_us()
 
 
-def describe(engine: Engine) -> dict[str, Any]:
+def describe_journal(engine: Engine) -> dict[str, Any]:
     """The part of a node's status that describes its journal."""
-    waited_us = engine.journal.oldest_unsynced_us(read_us())
+    waited_us = engine.journal.oldest_unsynced_age_us(read_us())
     return {"journal_bytes": engine.journal.bytes_used, "disk_wait_ms": waited_us / 1e3}

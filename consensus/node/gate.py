@@ -13,7 +13,7 @@ from typing import Final
 
 from consensus.protocol.types import NodeId, Position
 
-Held = tuple[Position, tuple[NodeId, ...], bytes]
+HeldMessage = tuple[Position, tuple[NodeId, ...], bytes]
 """A waiting message: the journal position that it waits for, its destinations, and its encoded bytes."""
 _awaited_position: Final = itemgetter(0)
 
@@ -22,7 +22,7 @@ class Gate:
     """A queue of waiting messages, ordered by journal position and then by arrival."""
 
     def __init__(self) -> None:
-        self._queue: deque[Held] = deque()
+        self._queue: deque[HeldMessage] = deque()
 
     def __len__(self) -> int:
         return len(self._queue)
@@ -35,7 +35,7 @@ class Gate:
         else:
             queue.append((after, to, message))
 
-    def release(self, synced: Position) -> Iterator[Held]:
+    def release(self, synced: Position) -> Iterator[HeldMessage]:
         """Remove and yield the messages that wait for a position up to ``synced``, in order."""
         queue = self._queue
         while queue and queue[0][0] <= synced:  # the first message's position is synced

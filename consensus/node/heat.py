@@ -12,11 +12,11 @@ from collections.abc import Callable
 from heapq import nlargest
 from typing import Any, Final
 
-from consensus.node.access_stats import AccessCounts, Position
+from consensus.node.access_stats import AccessRecords, Position
 from consensus.protocol.types import AccountId
 from consensus.trace.events import HEAT_WINDOW_US, heat_bins
 
-TOP: Final = 10
+TOP_ACCOUNT_COUNT: Final = 10
 """How many of the most used accounts a trace event lists."""
 
 
@@ -31,7 +31,7 @@ class Heat:
         accounts: the number of accounts in the bank; higher account numbers are ignored.
     """
 
-    def __init__(self, access: Callable[[], AccessCounts], accounts: int) -> None:
+    def __init__(self, access: Callable[[], AccessRecords], accounts: int) -> None:
         self._get_records = access
         self._account_count = accounts
         self._bin_count = heat_bins(accounts)
@@ -76,5 +76,5 @@ class Heat:
         sort_keys = ((count, -account) for account, count in uses.items() if 0 < account <= account_count)
         return {
             "heat": {str(bin_index): count for bin_index, count in sorted(uses_by_bin.items())},
-            "topk": [[-negated_id, count] for count, negated_id in nlargest(TOP, sort_keys)],
+            "topk": [[-negated_id, count] for count, negated_id in nlargest(TOP_ACCOUNT_COUNT, sort_keys)],
         }

@@ -18,7 +18,7 @@ from typing import Any, Final
 
 import msgspec
 
-from consensus.node.sampling import kept_in
+from consensus.node.sampling import kept_ids_in
 from consensus.protocol import codec
 from consensus.protocol.messages import migration, paxos, txn
 from consensus.protocol.messages.base import Message
@@ -129,7 +129,7 @@ class MessageTrace:
                 # A kept transaction's session id starts with KEPT_PREFIX. Searching the encoded bytes for
                 # that prefix avoids decoding the other 2PC messages.
                 fields = self._sent_fields(to, connection, index, message)
-                self._record_for_kept_txs("msg.send", kept_in(_two_phase_decoder.decode(message)), fields)
+                self._record_for_kept_txs("msg.send", kept_ids_in(_two_phase_decoder.decode(message)), fields)
                 recorded_indices.add(index)
         return recorded_indices
 
@@ -163,7 +163,7 @@ class MessageTrace:
                 message_id = f"{connection}.{sender}.{self._node}.{index}"
                 self._election_trace.received(sender, message_id, message)
                 recorded_indices.add(index)
-            elif message_type in _TWO_PHASE_KINDS and (kept_txs := kept_in(message)):
+            elif message_type in _TWO_PHASE_KINDS and (kept_txs := kept_ids_in(message)):
                 self._record_for_kept_txs(
                     "msg.recv", kept_txs, self._received_fields(sender, connection, index, message)
                 )

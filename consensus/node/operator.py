@@ -191,7 +191,7 @@ class CommandHandler:
             "views": (_Args, lambda args, wire: inspect.views(node.replica)),
             "locks": (_Args, lambda args, wire: inspect.locks(node.replica)),
             "wal": (_Args, lambda args, wire: inspect.wal(node.replica)),
-            "ends": (_EndsArgs, lambda args, wire: inspect.ends(node.replica, args.txs)),
+            "ends": (_EndsArgs, lambda args, wire: inspect.cross_cluster_outcomes(node.replica, args.txs)),
             "cut": (_CutArgs, lambda args, wire: node.cut(args.number)),
             "audit": (_CutArgs, self._audit),
             "cut_accounts": (_CutAccountsArgs, self._cut_accounts),

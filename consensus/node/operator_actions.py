@@ -24,10 +24,10 @@ from consensus.core.step_io import Cut, Freeze, Hold, Move, Thaw
 from consensus.net.peers import Peers
 from consensus.net.server import Server
 from consensus.net.wire import Wire
-from consensus.node.access_stats import AccessCounts
+from consensus.node.access_stats import AccessRecords
 from consensus.node.clock import read_us
 from consensus.node.engine import Engine, wall_offset_us
-from consensus.node.engine import describe as journal_status
+from consensus.node.engine import describe_journal as journal_status
 from consensus.node.faults import Faults
 from consensus.node.latency import Latencies
 from consensus.node.telemetry import Telemetry
@@ -37,7 +37,7 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId
 from consensus.storage.breakable_files import BreakableFiles
 from consensus.storage.errors import StorageError
-from consensus.storage.folder import UNKNOWN, NodeFolder
+from consensus.storage.folder import UNKNOWN_INCARNATION, NodeFolder
 
 EXIT_STOPPED: Final = 0
 FIRST_INCARNATION: Final = 1
@@ -60,7 +60,7 @@ class OperatorActions:
     topology: Topology
     incarnation: int
     faults: Faults
-    access: AccessCounts
+    access: AccessRecords
     _engine: Engine
     _folder: NodeFolder
     _peers: Peers
@@ -94,7 +94,7 @@ class OperatorActions:
     @property
     def waits_for_formation(self) -> bool:
         """Whether this node has no data and has found no bank to join."""
-        return self.topology.init and self.incarnation == UNKNOWN
+        return self.topology.init and self.incarnation == UNKNOWN_INCARNATION
 
     def formation(self) -> dict[str, Any]:
         """The node status that ``paxos-bank init`` checks before it forms the bank."""

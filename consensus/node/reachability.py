@@ -32,7 +32,7 @@ def is_exposed(me: Node, listening: Iterable[str]) -> bool:
     return True
 
 
-async def warn(me: Node, listening: Iterable[str], hosts: Iterable[str]) -> None:
+async def warn_if_unreachable(me: Node, listening: Iterable[str], hosts: Iterable[str]) -> None:
     """Log a warning if one of ``hosts`` cannot reach this node (``me``).
 
     That is the case if the host is another machine, and all addresses in ``listening`` are loopback ones.

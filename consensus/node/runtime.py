@@ -31,7 +31,7 @@ from consensus.net.reconnect import Target
 from consensus.net.server import Server
 from consensus.net.wire import ALIVE_CHECK_S, Wire
 from consensus.node import reachability
-from consensus.node.access_stats import AccessCounts
+from consensus.node.access_stats import AccessRecords
 from consensus.node.clock import read_us
 from consensus.node.engine import STOP_TIMEOUT_S, Engine, wall_offset_us
 from consensus.node.faults import Faults
@@ -47,7 +47,7 @@ from consensus.protocol.messages.paxos import PreVote
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId
 from consensus.storage.errors import StorageError
-from consensus.storage.folder import UNKNOWN, NodeFolder, Opened
+from consensus.storage.folder import UNKNOWN_INCARNATION, NodeFolder, OpenedIncarnation
 
 EXIT_REPLICA_FAILED: Final = 1
 EXIT_CONFIG: Final = 2
@@ -95,7 +95,7 @@ class Node(OperatorActions):
         self._folder = folder
         self._node_counters: Counter[str] = Counter()
         self._latencies = Latencies()
-        self.access = AccessCounts()
+        self.access = AccessRecords()
         self._process_name = secrets.token_hex(8)
         self._exposed = False
         self._skew_us = 0
@@ -136,13 +136,13 @@ class Node(OperatorActions):
         # Cached for the hot path, which then needs one attribute lookup instead of two.
         self._peer_wires = self._peers.wires
         self._clients = self._server.clients
-        if topology.init and stored_state.recovered.incarnation == UNKNOWN:
+        if topology.init and stored_state.recovered.incarnation == UNKNOWN_INCARNATION:
             # The ``init`` command has yet to form (bootstrap) the bank, so an empty folder is not data loss.
             stored_state = stored_state._replace(loss="")
             _log.warning("not formed: %s", NOT_FORMED)
         self._engine = self._start_engine(stored_state)
 
-    def _start_engine(self, stored_state: Opened) -> Engine:
+    def _start_engine(self, stored_state: OpenedIncarnation) -> Engine:
         """Create the engine for the incarnation in ``stored_state``."""
         engine = Engine(self.me, self.topology, self._folder.files, stored_state, self)
         self.incarnation = stored_state.recovered.incarnation
@@ -174,7 +174,9 @@ class Node(OperatorActions):
         _log.info("serving on %s:%d", own_node.bind, own_node.port)
         hosts = [node.host for node in self.topology.nodes.values()] + self._site_hosts
         self._exposed = reachability.is_exposed(own_node, self._server.addresses)
-        warning_task = self._loop.create_task(reachability.warn(own_node, self._server.addresses, hosts))
+        warning_task = self._loop.create_task(
+            reachability.warn_if_unreachable(own_node, self._server.addresses, hosts)
+        )
         exit_status = await self._exit_status
         warning_task.cancel()
         await self._server.stop()
@@ -280,7 +282,7 @@ class Node(OperatorActions):
                     self._telemetry.replies.replied(message, now_us)
                 bucket = self._latencies.replied(connection, message, now_us)
                 if bucket >= 0:  # a histogram bucket; -1 if none of these transactions was timed
-                    self._telemetry.latency(bucket)
+                    self._telemetry.count_latency(bucket)
             elif type(message) is Refused:
                 self._latencies.refused(connection, message)
                 self._telemetry.replies.refused(message)
@@ -421,7 +423,7 @@ class Node(OperatorActions):
         except StorageError as error:
             self.disk_failed(error)
             return
-        self.access = AccessCounts()
+        self.access = AccessRecords()
         self._latencies = Latencies()
         self._peers.set_incarnation(incarnation)
         self._server.set_incarnation(incarnation)

@@ -37,7 +37,7 @@ def is_kept(tx: str) -> bool:
     return tx.startswith(_KEPT_PREFIX_HEX)
 
 
-def kept_in(message: Any) -> list[str]:
+def kept_ids_in(message: Any) -> list[str]:
     """The ids of the kept transactions in a message between clusters."""
     return [str(TxId(row.session, row.number)) for row in message.rows if row.session.startswith(KEPT_PREFIX)]
 
@@ -121,7 +121,7 @@ class Sampler:
         self._applied_at_second_start = 0
         self._current_second = 0
 
-    def roll(self) -> None:
+    def adapt_to_traffic(self) -> None:
         """Adapt ``every`` to the traffic. Called before events are recorded."""
         applied_count = self._read_applied_count()
         second = time.monotonic_ns() // 1_000_000_000

@@ -182,7 +182,7 @@ class Telemetry:
             return
         self.level = self.messages.level = self.replies.level = level
         self._on_level(level)
-        self._slot_trace.watched(level)
+        self._slot_trace.set_watcher_level(level)
         if old_level < 0:  # the first watcher: start all counts from zero
             self._totals_at_window_start = dict(self._read_totals())
             self.messages.take_counts()  # resets the message counts
@@ -230,8 +230,8 @@ class Telemetry:
     def _adapt_sampling(self) -> None:
         """Adapt the sampling of transactions and slots to the traffic, whether it was traced or not."""
         was_light, slot = self._slot_trace.light_traffic, self._read_applied_slot()
-        self._sampler.roll()
-        self._slot_trace.passed(max(0, slot - self._measured_slot))
+        self._sampler.adapt_to_traffic()
+        self._slot_trace.count_slots(max(0, slot - self._measured_slot))
         self._measured_slot = slot
         if self._slot_trace.light_traffic is not was_light:
             self._on_sample(*self.sample)
@@ -247,7 +247,7 @@ class Telemetry:
         if kind == "tx.submit":
             self.replies.expect(parse_tx_id(tx))
         elif kind in ("tx.apply", "tx.lock"):
-            self._slot_trace.touched(fields["s"], min_level)  # "s" is the slot
+            self._slot_trace.note_traced_transaction(fields["s"], min_level)  # "s" is the slot
         self._record_event(kind, min_level, fields)
 
     def _admit_ordinary(self, tx: str, class_name: str) -> bool:
@@ -313,7 +313,7 @@ class Telemetry:
                 watcher.dropped += 1
         return self._event_count
 
-    def latency(self, bucket: int) -> None:
+    def count_latency(self, bucket: int) -> None:
         """Count a reply's latency. ``bucket`` is its histogram bucket, from ``trace.events.hist_index``."""
         if self.level < 0:
             return

@@ -140,7 +140,7 @@ class Topology(msgspec.Struct, frozen=True, dict=True):
         new_cluster = Cluster(cluster, nodes, first_account=self.accounts + 1, last_account=self.accounts)
         return msgspec.structs.replace(self, clusters=(*self.clusters, new_cluster))
 
-    def home(self, account: AccountId) -> Cluster | None:
+    def initial_owner(self, account: AccountId) -> Cluster | None:
         """The initial owner of ``account``; None when there is no such account."""
         for cluster in self.clusters:
             if cluster.first_account <= account <= cluster.last_account:

@@ -28,7 +28,7 @@ from consensus.protocol.topology_keys import (
     TopologyError,
 )
 from consensus.protocol.types import BALANCE_MAX as BALANCE_MAX  # re-exported for existing programs
-from consensus.spreadsheets import NoTextError, decoded
+from consensus.spreadsheets import NoTextError, decode_file
 
 __all__ = [
     "BASE_PORT",
@@ -75,7 +75,7 @@ def load(path: str | Path) -> Topology:
             data = file.read(FILE_BYTES_MAX + 1)
         if len(data) > FILE_BYTES_MAX:
             raise TopologyError(f"longer than {FILE_BYTES_MAX} bytes")
-        topology = parse(decoded(data))
+        topology = parse(decode_file(data))
     except OSError as error:
         raise TopologyError(f"{path}: cannot be read: {error.strerror or error}") from error
     except NoTextError as error:

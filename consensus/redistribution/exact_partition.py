@@ -22,10 +22,10 @@ import msgspec
 import numpy as np
 
 from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, seed_state
-from consensus.redistribution.partitioner.gains import rows, terms
+from consensus.redistribution.partitioner.gains import make_terms, to_graph_arrays
 from consensus.redistribution.partitioner.hypergraph import ACCOUNTS, Hypergraph, build, limits
 from consensus.redistribution.partitioner.order import greedy
-from consensus.redistribution.partitioner.portfolio import FLAT, QUICK, homeward, partition
+from consensus.redistribution.partitioner.portfolio import FLAT, QUICK, partition, stay_rewards
 from consensus.redistribution.partitioner.refine import refine
 from consensus.redistribution.partitioner.request import Request
 from consensus.redistribution.partitioner.traffic import Sample
@@ -81,7 +81,7 @@ def _find_moves(sample: Sample, current_blocks: Ids, k: int, seed: int) -> list[
     limit[ACCOUNTS] = max(limit[ACCOUNTS], block_sizes.max(), mean_rounded_up + 1)
     target_blocks = _best_placement(graph, home_blocks, locked, limit, k, seed)
     # Order the moves, best first. The first three columns of a row are (vertex, from block, to block).
-    ordered_moves = greedy(rows(graph), terms(limit, k), home_blocks, target_blocks, k)
+    ordered_moves = greedy(to_graph_arrays(graph), make_terms(limit, k), home_blocks, target_blocks, k)
     return [
         [int(active_accounts[vertex]), source, block]
         for vertex, source, block in ordered_moves[:, :3].tolist()
@@ -99,9 +99,11 @@ def _best_placement(
         return result.part
     # The partitioner tries several methods, but only FLAT includes MOVE_PRICE in the cost that it minimises.
     # Refine the result of any other method with that price, so that an account moves only if that pays off.
-    reward_for_staying = homeward(graph, home_blocks, k, MOVE_PRICE)
-    constraints = terms(limit, k, pull=reward_for_staying, locked=locked)
-    refined_blocks, _gain, _overload = refine(rows(graph), result.part, k, constraints, seed_state(seed))
+    reward_for_staying = stay_rewards(graph, home_blocks, k, MOVE_PRICE)
+    constraints = make_terms(limit, k, pull=reward_for_staying, locked=locked)
+    refined_blocks, _gain, _overload = refine(
+        to_graph_arrays(graph), result.part, k, constraints, seed_state(seed)
+    )
     return refined_blocks
 
 

@@ -27,23 +27,23 @@ ACCOUNTS_MAX: Final = 64
 """Maximum number of accounts in a batch."""
 START_SIZE: Final = 16
 """The size of the first batches. :class:`Throttle` adjusts it afterwards."""
-TOGETHER: Final = 4
+CONCURRENT_BATCHES_MAX: Final = 4
 """Maximum number of concurrent batches; each is between a different pair of clusters."""
 ATTEMPTS_MAX: Final = 60
 """The mover gives up on an account after this many batches have failed to move it."""
-AGAIN_S: Final = 0.02
-AGAIN_MAX_S: Final = 1.0
-"""The delay before retrying an account is ``AGAIN_S``, doubled for each failure, up to this maximum."""
+RETRY_DELAY_S: Final = 0.02
+RETRY_DELAY_MAX_S: Final = 1.0
+"""The delay before retrying an account is ``RETRY_DELAY_S``, doubled for each failure, up to this maximum."""
 POLL_S: Final = 0.008
 """The pause before asking the leader again whether a batch is over."""
-LOST_S: Final = 0.05
+NO_LEADER_PAUSE_S: Final = 0.05
 """The pause before asking a cluster's nodes again when none of them is the leader."""
-CALM_S: Final = 2.0
+BASELINE_WAIT_S: Final = 2.0
 """A resumed run waits this long before it starts new batches, to measure the latency without moves."""
 PAUSE_MIN_S: Final = 0.005
 PAUSE_MAX_S: Final = 1.0
 """The range of the pause that :class:`Throttle` puts between batches."""
-OUTLOOK_S: Final = 10.0
+ETA_WINDOW_S: Final = 10.0
 """The ETA is based on the rate of moves in this many recent seconds."""
 
 # The values of ``Mover.state``.
@@ -98,23 +98,23 @@ class Throttle:
     def __init__(self, p99_ms: Callable[[], float | None], bound: float = 2.0) -> None:
         self._measure_p99_ms = p99_ms
         self._slowdown_max = bound
-        self.before_ms: float | None = None
-        self.begin()
+        self.baseline_p99_ms: float | None = None
+        self.measure_baseline()
         self.size = START_SIZE
         self.pause_s = PAUSE_MIN_S
 
-    def begin(self) -> None:
+    def measure_baseline(self) -> None:
         """Measure the baseline: the latency while no accounts are moving."""
-        self.before_ms = self._measure_p99_ms()
+        self.baseline_p99_ms = self._measure_p99_ms()
 
-    def look(self) -> None:
+    def adjust(self) -> None:
         """Sample the current latency, and adjust the batch size and the pause."""
         current_p99_ms = self._measure_p99_ms()
-        if self.before_ms is None or current_p99_ms is None:
+        if self.baseline_p99_ms is None or current_p99_ms is None:
             # There is nothing to compare. If the baseline is missing, this sample becomes the baseline.
-            self.before_ms = self.before_ms or current_p99_ms
+            self.baseline_p99_ms = self.baseline_p99_ms or current_p99_ms
             return
-        if current_p99_ms > self._slowdown_max * self.before_ms:
+        if current_p99_ms > self._slowdown_max * self.baseline_p99_ms:
             self.size = max(1, self.size // 2)
             self.pause_s = min(PAUSE_MAX_S, 2 * self.pause_s)
         else:
@@ -196,7 +196,7 @@ class Mover:
         """Estimated seconds until all accounts have moved; None if it is unknown."""
         if self.state != RUNNING or len(self._progress) < 2:
             return None
-        since_s = time.monotonic() - OUTLOOK_S
+        since_s = time.monotonic() - ETA_WINDOW_S
         recent_progress = [(at_s, count) for at_s, count in self._progress if at_s >= since_s]
         if len(recent_progress) < 2:
             return None
@@ -217,8 +217,8 @@ class Mover:
         if self._next_batch_number:
             # Batches exist already, so this run is a resumed one. Let the latency settle, and then measure
             # the throttle's baseline again.
-            await asyncio.sleep(CALM_S)
-            self._throttle.begin()
+            await asyncio.sleep(BASELINE_WAIT_S)
+            self._throttle.measure_baseline()
         while self._waiting_moves or self._retry_heap:
             await self._unpaused.wait()
             if self.state == ABORTED:
@@ -226,7 +226,7 @@ class Mover:
             while self._retry_heap and self._next_retry_at_s() <= time.monotonic():
                 _due_at_s, move = heappop(self._retry_heap)
                 self._waiting_moves.append(move)
-            self._throttle.look()
+            self._throttle.adjust()
             await self._run_batches(self._next_batches())
             await asyncio.sleep(self._pause_s())
         if self.state != ABORTED:
@@ -242,7 +242,7 @@ class Mover:
         if self._waiting_moves or not self._retry_heap:
             return self._throttle.pause_s
         until_retry_s = self._next_retry_at_s() - time.monotonic()
-        return max(self._throttle.pause_s, min(until_retry_s, AGAIN_MAX_S))
+        return max(self._throttle.pause_s, min(until_retry_s, RETRY_DELAY_MAX_S))
 
     def _next_batches(self) -> list[MoveBatch]:
         """Form the next batches from the waiting moves, one batch per pair of source and target."""
@@ -250,12 +250,12 @@ class Mover:
         batch_size = self._throttle.size
         postponed_moves: list[AccountMove] = []
         examined_count = 0
-        while self._waiting_moves and examined_count < TOGETHER * batch_size:
+        while self._waiting_moves and examined_count < CONCURRENT_BATCHES_MAX * batch_size:
             move = self._waiting_moves.popleft()
             examined_count += 1
             pair = (move.source, move.target)
             batch_accounts = accounts_by_pair.get(pair)
-            too_many_batches = batch_accounts is None and len(accounts_by_pair) == TOGETHER
+            too_many_batches = batch_accounts is None and len(accounts_by_pair) == CONCURRENT_BATCHES_MAX
             batch_is_full = batch_accounts is not None and len(batch_accounts) == batch_size
             if too_many_batches or batch_is_full:
                 postponed_moves.append(move)
@@ -295,7 +295,7 @@ class Mover:
                     leader = node
                     break
             if leader is None:
-                await asyncio.sleep(LOST_S)
+                await asyncio.sleep(NO_LEADER_PAUSE_S)
                 continue
             members.sort(key=lambda member: member != leader)  # ask the leader first next time
             if answer["over"]:
@@ -319,7 +319,7 @@ class Mover:
         failure_count = self._failures_by_account.get(move.account, 0) + 1
         self._failures_by_account[move.account] = failure_count
         if failure_count < ATTEMPTS_MAX:
-            delay_s = min(AGAIN_MAX_S, AGAIN_S * 2 ** min(failure_count, 10))
+            delay_s = min(RETRY_DELAY_MAX_S, RETRY_DELAY_S * 2 ** min(failure_count, 10))
             heappush(self._retry_heap, (time.monotonic() + delay_s, move))
         else:
             reason = "its batches were rolled back" if phase == "rolled_back" else "locked or not there"

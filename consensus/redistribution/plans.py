@@ -24,7 +24,7 @@ from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId
 from consensus.redistribution.partitioner import cache
-from consensus.supervisor.process_lifetime import ending_with_this
+from consensus.supervisor.process_lifetime import make_die_with_parent_hook
 
 if TYPE_CHECKING:  # NumPy uses a lot of memory, so it is imported only when a plan needs it
     import numpy as np
@@ -146,7 +146,7 @@ async def warm() -> None:
         stdout=asyncio.subprocess.DEVNULL,
         stderr=asyncio.subprocess.PIPE,
         cwd=project.folder(),
-        preexec_fn=ending_with_this(),
+        preexec_fn=make_die_with_parent_hook(),
     )
     _warming_processes.add(process)
     try:
@@ -272,7 +272,7 @@ async def _run_partitioner(
         stderr=asyncio.subprocess.PIPE,
         cwd=project.folder(),
         env={**os.environ, **environment},
-        preexec_fn=ending_with_this(),
+        preexec_fn=make_die_with_parent_hook(),
         limit=LINE_BYTES_MAX,
     )
     try:

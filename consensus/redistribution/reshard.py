@@ -127,7 +127,7 @@ async def _move_accounts(
     if not planned_moves:
         reason = "no move would leave fewer transactions across clusters"
         return Reshard("done", reason, before_pct, predicted_pct, 0, [])
-    available_clusters, _live_nodes = await with_majority(admin)
+    available_clusters, _live_nodes = await available_clusters_and_nodes(admin)
     feasible_moves = [move for move in planned_moves if {move.source, move.target} <= available_clusters]
     reasons = []
     if len(feasible_moves) < len(planned_moves):
@@ -152,7 +152,7 @@ async def _move_accounts(
     return Reshard(state, "; ".join(reasons), before_pct, predicted_pct, len(planned_moves), completed_moves)
 
 
-async def with_majority(fleet: AdminClient) -> tuple[set[ClusterId], set[NodeId]]:
+async def available_clusters_and_nodes(fleet: AdminClient) -> tuple[set[ClusterId], set[NodeId]]:
     """Return two sets: the clusters in which a majority of the nodes is up, and all nodes that are up."""
     statuses = await fleet.statuses()
     live_nodes = {node for node, status in statuses.items() if status["state"] == "up"}

@@ -29,7 +29,7 @@ WAIT_S: Final = 15.0
 POLL_S: Final = 0.02
 IN_FLIGHT: Final = 64
 """Maximum number of concurrent transfers in a ``trade`` step."""
-GROUP: Final = 6
+TRADE_GROUP_SIZE: Final = 6
 """Size of a group of accounts. In a ``trade`` step, accounts pay only accounts of the same group."""
 SYNC_TIMEOUT_S: Final = 2.0
 """Longest wait until the healthy nodes of a cluster have applied the same slots."""
@@ -169,7 +169,7 @@ class Actions:
 
     async def _trade(self, args: steps.Trade) -> str:
         account_count = self._bank.topology.accounts
-        stride = account_count // GROUP
+        stride = account_count // TRADE_GROUP_SIZE
         rng = Random(args.seed)
         cross_cluster_count = done_count = 0
         last_report_at = time.monotonic()
@@ -189,7 +189,7 @@ class Actions:
 
         async with asyncio.TaskGroup() as tasks:
             for _ in range(args.transfers):
-                member_indexes = rng.sample(range(GROUP), 2)
+                member_indexes = rng.sample(range(TRADE_GROUP_SIZE), 2)
                 group_start = rng.randrange(args.groups)
                 # The accounts of a group are ``stride`` apart, which spreads them over the clusters.
                 # Account numbers start at 1.
@@ -266,11 +266,11 @@ class Actions:
         applied_slot = reply["applied"]
         return f"n{node} holds {args.balance} for account {args.account}; it has applied slot {applied_slot}"
 
-    async def _locked(self, args: steps.Place) -> str:
+    async def _locked(self, args: steps.AccountArgument) -> str:
         await until(lambda: self._is_locked(args.account))
         return f"account {args.account} is locked"
 
-    async def _unlocked(self, args: steps.Place) -> str:
+    async def _unlocked(self, args: steps.AccountArgument) -> str:
         async def is_unlocked() -> bool:
             return not await self._is_locked(args.account)
 
@@ -293,7 +293,7 @@ class Actions:
 
     # --- faults ----------------------------------------------------------------------------
 
-    async def _fault(self, args: steps.Cause) -> str:
+    async def _fault(self, args: steps.FaultAction) -> str:
         if args.kind in ("slow", "link"):
             return await self._break_links(args)
         if args.kind == "heal":
@@ -325,7 +325,7 @@ class Actions:
         if kind in _RECOVERY_VERBS:
             self.absences.pop(node, None)
 
-    async def _break_links(self, args: steps.Cause) -> str:
+    async def _break_links(self, args: steps.FaultAction) -> str:
         for source in self.members(args.from_):
             for target in self.members(args.to):
                 await self._bank.link(source, target, **args.link_fault.arguments())

@@ -13,15 +13,15 @@ from typing import Any, Final
 from consensus.protocol import topology_file
 from consensus.protocol.faults import SPAN_MS_MAX
 from consensus.protocol.topology import Topology
-from consensus.scenarios.fitting import CLUSTERS, NODES, accounts_of
+from consensus.scenarios.fitting import CLUSTERS, NODES_PER_CLUSTER, accounts_of
 from consensus.scenarios.steps import FAULTS, NODE_PLACEHOLDER, Question, Scenario, ScenarioError, Step
 
 STEPS_MAX: Final = 50
 TITLE_MAX: Final = 80  # characters
 TEXT_MAX: Final = 400  # characters
 CHOICES_MAX: Final = 8
-ACCOUNTS_RANGE: Final = (NODES * CLUSTERS, 30_000)
-"""Lowest and highest number of accounts. ``NODES`` is the number of nodes per cluster."""
+ACCOUNTS_RANGE: Final = (NODES_PER_CLUSTER * CLUSTERS, 30_000)
+"""Lowest and highest number of accounts. ``NODES_PER_CLUSTER`` is the number of nodes per cluster."""
 BALANCE_MAX: Final = 1_000_000
 PAYERS_MAX: Final = 500  # in a ``burst`` step
 TRADE_MAX: Final = 20_000  # transfers in a ``trade`` step
@@ -66,7 +66,7 @@ class StepChecker:
 
     def __init__(self, accounts: int, balance: int) -> None:
         self._topology: Topology = topology_file.generate(
-            clusters=CLUSTERS, nodes=NODES, accounts=accounts, balance=balance
+            clusters=CLUSTERS, nodes=NODES_PER_CLUSTER, accounts=accounts, balance=balance
         )
         self._has_victim = False
         self._transfer_names: set[str] = set()
@@ -139,7 +139,7 @@ class StepChecker:
 
     def _trade(self, args: Any) -> Iterator[Mistake]:
         yield from _check_range(("transfers",), args.transfers, 1, TRADE_MAX)
-        group_size = 6  # accounts; the same as ``actions.GROUP``
+        group_size = 6  # accounts; the same as ``actions.TRADE_GROUP_SIZE``
         yield from _check_range(("groups",), args.groups, 1, max(1, self._topology.accounts // group_size))
 
     def _fault(self, args: Any) -> Iterator[Mistake]:
@@ -175,7 +175,7 @@ class StepChecker:
         if match is None or (match["role"] and match["role"] not in _ROLES):
             yield path, f"{node_spec!r:.60} is not a node; write {allowed_forms}"
         elif match["node"] and int(match["node"]) not in self._topology.nodes:
-            yield path, f"there is no node {node_spec}; there are n1 to n{CLUSTERS * NODES}"
+            yield path, f"there is no node {node_spec}; there are n1 to n{CLUSTERS * NODES_PER_CLUSTER}"
         elif match["cluster"]:
             yield from self._check_cluster(path, int(match["cluster"]))
         elif node_spec.startswith("victim") and not self._has_victim:

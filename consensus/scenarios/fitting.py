@@ -13,7 +13,7 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId
 from consensus.scenarios.steps import Scenario, Step
 
-CLUSTERS = NODES = 3
+CLUSTERS = NODES_PER_CLUSTER = 3
 """Number of clusters, and nodes per cluster, in the temporary bank that scenarios are written for."""
 TRADERS_MIN = 60
 """Minimum number of accounts for a scenario that mentions no account and only generates traffic."""
@@ -27,16 +27,16 @@ def misfit(scenario: Scenario, topology: Topology) -> str:
             return f"it needs two clusters and {TRADERS_MIN} accounts"
         return ""
     expected_topology = topology_file.generate(
-        clusters=CLUSTERS, nodes=NODES, accounts=scenario.accounts, balance=scenario.balance
+        clusters=CLUSTERS, nodes=NODES_PER_CLUSTER, accounts=scenario.accounts, balance=scenario.balance
     )
     if topology.initial_balance != scenario.balance:
         return f"it needs an initial balance of {scenario.balance}, not {topology.initial_balance}"
     for cluster in expected_topology.clusters:
         actual_cluster = topology.cluster_by_id.get(cluster.id)
-        if actual_cluster is None or len(actual_cluster.members) < NODES:
-            return f"it needs {CLUSTERS} clusters of {NODES} nodes"
+        if actual_cluster is None or len(actual_cluster.members) < NODES_PER_CLUSTER:
+            return f"it needs {CLUSTERS} clusters of {NODES_PER_CLUSTER} nodes"
     for account in sorted(accounts):
-        actual_home, expected_home = topology.home(account), expected_topology.home(account)
+        actual_home, expected_home = topology.initial_owner(account), expected_topology.initial_owner(account)
         if actual_home is None or expected_home is None or actual_home.id != expected_home.id:
             actual_location = "nowhere" if actual_home is None else f"in cluster {actual_home.id}"
             expected_id = expected_home.id if expected_home else 0

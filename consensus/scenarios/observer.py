@@ -12,7 +12,7 @@ from typing import Any, Final, Self
 
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId
-from consensus.scenarios.recording import Watched
+from consensus.scenarios.recording import TelemetryConnection
 from consensus.trace.narrate import narrate
 
 HZ: Final = 20.0
@@ -28,7 +28,7 @@ Event = dict[str, Any]
 class ScenarioObserver:
     """A context manager that collects the newest events of all nodes.
 
-    It has one :class:`Watched` connection per node. The connections call :meth:`start`, :meth:`add_event` and
+    It has one :class:`TelemetryConnection` connection per node. The connections call :meth:`start`, :meth:`add_event` and
     :meth:`add_report`.
     """
 
@@ -37,7 +37,7 @@ class ScenarioObserver:
         self._tasks: set[asyncio.Task[None]] = set()
         nodes = topology.nodes.values()
         self._connections = [
-            Watched(self, node, secret, hz=HZ, level=LEVEL, name="observer") for node in nodes
+            TelemetryConnection(self, node, secret, hz=HZ, level=LEVEL, name="observer") for node in nodes
         ]
 
     async def __aenter__(self) -> Self:

@@ -13,7 +13,7 @@ import yaml
 from consensus.protocol.faults import LinkFault
 from consensus.scenarios import checking, steps
 from consensus.scenarios.steps import FIRST_SCENARIO, Question, Scenario, ScenarioError, Step
-from consensus.spreadsheets import NoTextError, decoded
+from consensus.spreadsheets import NoTextError, decode_file
 
 BYTES_MAX: Final = 64 << 10
 MISTAKES_LISTED_MAX: Final = 10
@@ -27,10 +27,10 @@ _PLAIN_TYPE_NAMES: Final = {"str": "text", "int": "a whole number", "float": "a 
                             "object": "keys with values", "bool": "true or false"}  # fmt: skip
 _STRUCT_BY_KEY: Final[dict[str, type[msgspec.Struct]]] = {
     "transfer": steps.Transfer, "legs": steps.Legs, "burst": steps.Burst, "read": steps.Read,
-    "replicas": steps.Read, "node_state": steps.NodeState, "locked": steps.Place, "unlocked": steps.Place,
-    "fault": steps.Cause, "new_leader": steps.NewLeader, "resolve": steps.Resolve, "trade": steps.Trade,
-    "reshard": steps.Reshard, "ask": Question, "leader": steps.NewLeader, "balance": steps.Held,
-    "home": steps.Place, "link": LinkFault,
+    "replicas": steps.Read, "node_state": steps.NodeState, "locked": steps.AccountArgument, "unlocked": steps.AccountArgument,
+    "fault": steps.FaultAction, "new_leader": steps.NewLeader, "resolve": steps.Resolve, "trade": steps.Trade,
+    "reshard": steps.Reshard, "ask": Question, "leader": steps.NewLeader, "balance": steps.BalanceArgument,
+    "home": steps.AccountArgument, "link": LinkFault,
 }  # fmt: skip
 """For each key of a step or a question, the struct that its value is converted to."""
 
@@ -47,7 +47,7 @@ def parse(data: bytes, name: str) -> Scenario:
     if len(data) > BYTES_MAX:
         raise ScenarioError(f"{name}: the size limit is {BYTES_MAX >> 10} KiB, not {len(data) >> 10}")
     try:
-        root = _parse_yaml_nodes(decoded(data))
+        root = _parse_yaml_nodes(decode_file(data))
         document = yaml.SafeLoader("").construct_document(root)
     except NoTextError as error:
         raise ScenarioError(f"{name}: {error}") from None

@@ -27,7 +27,14 @@ from consensus.scenarios.checking import (
     TOGETHER,
 )
 from consensus.scenarios.observer import Event, ScenarioObserver, sentences
-from consensus.scenarios.steps import NODE_PLACEHOLDER, Held, NewLeader, Place, Question, Step
+from consensus.scenarios.steps import (
+    NODE_PLACEHOLDER,
+    AccountArgument,
+    BalanceArgument,
+    NewLeader,
+    Question,
+    Step,
+)
 from consensus.trace.balances import names as node_names
 from consensus.trace.balances import why_balance
 from consensus.trace.words import explained
@@ -54,7 +61,7 @@ class Choice(msgspec.Struct, frozen=True):
     label: str
 
 
-class Asked(msgspec.Struct, frozen=True):
+class PreparedQuestion(msgspec.Struct, frozen=True):
     """A question as the user sees it. If it has no choices, the answer is a whole number."""
 
     question: str
@@ -95,7 +102,7 @@ class Questions:
         """Maps each node description, such as ``victim``, to the node that it meant in the question."""
         self._leader_when_asked: NodeId | None = None
 
-    async def ask(self, question: Question) -> Asked:
+    async def ask(self, question: Question) -> PreparedQuestion:
         """Prepare a question for display: fill in node names, choices and the facts needed to answer it."""
         self._node_by_spec = {}
         node_specs = NODE_PLACEHOLDER.findall(question.question)
@@ -110,7 +117,7 @@ class Questions:
             self._leader_when_asked = await self._leader_of(args.cluster)
         if kind in ("home", "together"):
             text = f"{await self._describe_placement(args.account)} {text}".strip()
-        return Asked(text, self._choices(question))
+        return PreparedQuestion(text, self._choices(question))
 
     async def _describe_placement(self, account: AccountId) -> str:
         """Where an account and its partners are now; empty for an account without partners."""
@@ -150,7 +157,9 @@ class Questions:
             values = [TOGETHER, APART]
         return [Choice(value, labels.get(value, value)) for value in values]
 
-    async def answer(self, step_indexes: list[int], step: Step, asked: Asked, since_us: int) -> Answer:
+    async def answer(
+        self, step_indexes: list[int], step: Step, asked: PreparedQuestion, since_us: int
+    ) -> Answer:
         """Look up the true answer.
 
         ``step`` carries the question, and ``asked`` is the question as the user saw it. The steps at
@@ -225,7 +234,7 @@ class Questions:
         ]
         return result.outcome, " ".join(filter(None, parts))
 
-    async def _balance(self, args: Held, since_us: int) -> tuple[str, str]:
+    async def _balance(self, args: BalanceArgument, since_us: int) -> tuple[str, str]:
         account = args.account
         balance_by_node = (await self._actions.balances_by_node([account]))[account]
         healthy_nodes = [node for node in balance_by_node if node not in self._actions.absences]
@@ -245,10 +254,10 @@ class Questions:
         return str(balance_by_node[node]), _as_sentence(reason)
 
     def _initial_members_of(self, account: AccountId) -> tuple[NodeId, ...]:
-        home = self._topology.home(account)
+        home = self._topology.initial_owner(account)
         return () if home is None else home.members
 
-    async def _together(self, args: Place, since_us: int) -> tuple[str, str]:
+    async def _together(self, args: AccountArgument, since_us: int) -> tuple[str, str]:
         account = args.account
         partners = sorted(self._actions.partners[account])[:PARTNERS_MAX]
         homes = await self._current_homes([account, *partners])
@@ -258,7 +267,7 @@ class Questions:
         truth = TOGETHER if 2 * len(colocated) >= len(partners) else APART
         return truth, await self._describe_placement(account)
 
-    async def _home(self, args: Place, since_us: int) -> tuple[str, str]:
+    async def _home(self, args: AccountArgument, since_us: int) -> tuple[str, str]:
         homes = await self._current_homes([args.account])
         if args.account not in homes:
             return "", "No leader has the account at the moment."

@@ -29,13 +29,13 @@ LEVEL: Final = 1
 """The telemetry level (0 to 2), which selects how detailed the reports are."""
 EVENTS_MAX: Final = 100_000
 """Events beyond this limit are left out; a final event says how many."""
-LAST_S: Final = 0.5
+FINAL_REPORTS_WAIT_S: Final = 0.5
 """How long to wait for the nodes' final reports."""
 _encode: Final = msgspec.json.Encoder().encode
 
 
 class Watcher(Protocol):
-    """Receives the telemetry that :class:`Watched` connections deliver."""
+    """Receives the telemetry that :class:`TelemetryConnection` connections deliver."""
 
     def start(self, work: Any) -> None:
         """Run a coroutine as a task of the watcher."""
@@ -47,7 +47,7 @@ class Watcher(Protocol):
         """Add the status and the events of a node's report."""
 
 
-class Watched(Operator):
+class TelemetryConnection(Operator):
     """An admin connection to one node. It passes the node's telemetry to a :class:`Watcher`.
 
     It subscribes again after each reconnect.
@@ -105,14 +105,14 @@ class BankRecording:
         self._last_status_by_node: dict[NodeId, dict[str, Any]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         nodes = topology.nodes.values()
-        self._connections = [Watched(self, node, secret) for node in nodes]
+        self._connections = [TelemetryConnection(self, node, secret) for node in nodes]
 
     async def __aenter__(self) -> Self:
         await asyncio.gather(*(connection.watch() for connection in self._connections))
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        await asyncio.sleep(LAST_S)
+        await asyncio.sleep(FINAL_REPORTS_WAIT_S)
         # Take the events now. Any later ones would only report that we closed the connections.
         events, self._events = self._events, []
         await asyncio.gather(*(connection.close() for connection in self._connections))

@@ -19,17 +19,28 @@ from consensus.client.admin_client import AdminClient, leaders_in
 from consensus.client.bank import BankClient
 from consensus.client.errors import OperatorError
 from consensus.client.results import COMMITTED
-from consensus.scenarios.actions import GROUP, IN_FLIGHT, POLL_S, WAIT_S, Actions, UnexpectedError
+from consensus.scenarios.actions import IN_FLIGHT, POLL_S, TRADE_GROUP_SIZE, WAIT_S, Actions, UnexpectedError
 from consensus.scenarios.final_checks import check_bank
 from consensus.scenarios.fitting import accounts_of
 from consensus.scenarios.observer import ScenarioObserver
-from consensus.scenarios.questions import Answer, Asked, Questions
+from consensus.scenarios.questions import Answer, PreparedQuestion, Questions
 from consensus.scenarios.steps import Scenario, Step
 from consensus.scenarios.target_bank import TargetBank
 
 __all__ = [
-    "COMMITTED", "GROUP", "IN_FLIGHT", "POLL_S", "WAIT_S", "Answer", "Done", "Guide", "NodesSnapshot",
-    "Report", "UnexpectedError", "WaitingStep", "play",
+    "COMMITTED",
+    "IN_FLIGHT",
+    "POLL_S",
+    "TRADE_GROUP_SIZE",
+    "WAIT_S",
+    "Answer",
+    "Done",
+    "Guide",
+    "NodesSnapshot",
+    "Report",
+    "UnexpectedError",
+    "WaitingStep",
+    "play",
 ]  # fmt: skip
 RESULT_PREFIX: Final = "→ "
 """The prefix of a step's result in a recording.
@@ -108,7 +119,7 @@ class WaitingStep(msgspec.Struct, frozen=True):
     step: int
     of: int
     caption: str
-    asked: Asked | None
+    asked: PreparedQuestion | None
 
 
 class Guide(Protocol):

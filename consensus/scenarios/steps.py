@@ -99,13 +99,13 @@ class NodeState(Strict, frozen=True):
     balance: int
 
 
-class Place(Strict, frozen=True):
+class AccountArgument(Strict, frozen=True):
     """The argument of an action or a question that needs only an account."""
 
     account: int
 
 
-class Cause(Strict, frozen=True):
+class FaultAction(Strict, frozen=True):
     """Injects or clears a fault.
 
     Attributes:
@@ -165,7 +165,7 @@ class Reshard(Strict, frozen=True):
     moved_at_least: int
 
 
-class Held(Strict, frozen=True):
+class BalanceArgument(Strict, frozen=True):
     """The argument of a question about the balance of ``account`` on ``node``.
 
     If no node is given, the balance is read from the first healthy node that holds the account.
@@ -196,9 +196,9 @@ class Question(Strict, frozen=True):
     choices: list[str | int] | dict[str | int, str] = []
     leader: NewLeader | None = None
     outcome: str | None = None
-    balance: Held | None = None
-    home: Place | None = None
-    together: Place | None = None
+    balance: BalanceArgument | None = None
+    home: AccountArgument | None = None
+    together: AccountArgument | None = None
 
     @property
     def kind_and_value(self) -> tuple[str, Any]:
@@ -232,9 +232,9 @@ class Step(Strict, frozen=True):
     read: Read | None = None
     replicas: Read | None = None
     node_state: NodeState | None = None
-    locked: Place | None = None
-    unlocked: Place | None = None
-    fault: Cause | None = None
+    locked: AccountArgument | None = None
+    unlocked: AccountArgument | None = None
+    fault: FaultAction | None = None
     new_leader: NewLeader | None = None
     resolve: Resolve | None = None
     trade: Trade | None = None

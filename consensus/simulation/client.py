@@ -48,7 +48,7 @@ from consensus.simulation.invariants import Checker
 from consensus.simulation.reply_checker import Violation
 from consensus.simulation.seeded_random import SeededRandom
 
-LOST_MAX: Final = 64
+RETRY_QUEUE_MAX: Final = 64
 """Maximum number of transactions that wait for a retry after losing a lock conflict."""
 SOON_US: Final = 5_000
 """Delay before resending a transaction whose accounts are migrating."""
@@ -101,7 +101,7 @@ class SimClient:
         self.resolved = 0
         self.sessions_lost = 0
         self.restarts = 0
-        self.crossed = 0
+        self.cross_cluster_commits = 0
         """Number of committed cross-cluster transactions."""
         self.conflicts = 0
         self.slowest_us = 0
@@ -129,27 +129,27 @@ class SimClient:
 
         If so, it resolves the open transactions instead of submitting them again.
         """
-        self._next = 0
+        self._next_number = 0
         """The number of the next transaction in this session."""
-        self._open: dict[int, Transaction] = {}
+        self._open_by_number: dict[int, Transaction] = {}
         """The open transactions by number."""
 
     @property
     def idle(self) -> bool:
-        return not self._open and not self._reads.pending
+        return not self._open_by_number and not self._reads.pending
 
     @property
     def reads_done(self) -> int:
         return self._reads.done
 
     @property
-    def wishes(self) -> list[Item]:
+    def unfinished_items(self) -> list[Item]:
         """The transactions that the client still wants to run: the open ones, and those awaiting a retry."""
-        return [tx.item for tx in self._open.values()] + [item for _, item in self._retry_queue]
+        return [tx.item for tx in self._open_by_number.values()] + [item for _, item in self._retry_queue]
 
     @property
     def open_numbers(self) -> list[int]:
-        return sorted(self._open)
+        return sorted(self._open_by_number)
 
     def tick(self, now_us: int) -> tuple[list[Frame], int]:
         """Start new requests and resend overdue ones.
@@ -164,11 +164,11 @@ class SimClient:
             self._open_session_in(self._home, now_us, frames)
         else:
             # ``habits.restarts``, ``habits.new_session`` and ``habits.reads`` are probabilities per tick.
-            if habits.restarts and self._open and not self.draining and rng.chance(habits.restarts):
+            if habits.restarts and self._open_by_number and not self.draining and rng.chance(habits.restarts):
                 self._restart(now_us)
             if not self._is_ending_session and habits.new_session > 0 and rng.chance(habits.new_session):
                 self._is_ending_session = True
-            if self._is_ending_session and not self._open and not self.draining:
+            if self._is_ending_session and not self._open_by_number and not self.draining:
                 self._begin_session()
             else:
                 new_txs = self._begin(now_us)
@@ -190,7 +190,7 @@ class SimClient:
         self._routes.reset()
         self._retry_queue.clear()
         self._reads.pending.clear()
-        for tx in self._open.values():
+        for tx in self._open_by_number.values():
             tx.resolving = True
             tx.place = self._routes.place_of(payer_of(tx.item))
             tx.again_us = self._next_resend_us = now_us
@@ -211,7 +211,7 @@ class SimClient:
         if self.draining or self._is_ending_session:
             return []
         retry_queue = self._retry_queue
-        capacity = self.habits.window - len(self._open) - len(retry_queue)
+        capacity = self.habits.window - len(self._open_by_number) - len(retry_queue)
         if capacity <= 0:
             # The limit on unfinished transactions is reached, but a retry that is due may still start.
             if not retry_queue:
@@ -224,10 +224,10 @@ class SimClient:
         for _ in range(self._rng.below(capacity + 1)):
             item = self._pop_due_retry(now_us)
             if item is None:
-                self._next += 1
-                item = self._generator.invent(self._next - 1, now_us)
+                self._next_number += 1
+                item = self._generator.generate_transaction(self._next_number - 1, now_us)
             tx = Transaction(item, now_us, now_us, self._routes.place_of(payer_of(item)))
-            self._open[item.number] = tx
+            self._open_by_number[item.number] = tx
             if tx.place is self._home:
                 new_txs.append(tx)
             else:
@@ -239,7 +239,7 @@ class SimClient:
         retry_us = self.habits.retry_us
         next_due_us = FAR_US
         new_numbers = {tx.item.number for tx in new_txs}
-        older_txs = [tx for number, tx in self._open.items() if number not in new_numbers]
+        older_txs = [tx for number, tx in self._open_by_number.items() if number not in new_numbers]
         for place in self._routes.places.values():
             place_txs = [tx for tx in older_txs if tx.place is place]
             if not place_txs and (place is not self._home or not new_txs):
@@ -254,7 +254,7 @@ class SimClient:
                 for tx in place_txs:
                     next_due_us = min(next_due_us, tx.sent_us + retry_us, tx.again_us or FAR_US)
         if self._reads.pending:
-            busy_clusters = {tx.place.cluster.id for tx in self._open.values()}
+            busy_clusters = {tx.place.cluster.id for tx in self._open_by_number.values()}
             frames += self._reads.resend_overdue(now_us, busy_clusters)
             next_due_us = min(next_due_us, self._reads.oldest_us + retry_us)
         if self._routes.urgent:
@@ -311,13 +311,13 @@ class SimClient:
         if retry_at_us > now_us:
             return None
         del self._retry_queue[0]
-        self._next += 1
-        return msgspec.structs.replace(item, number=self._next - 1)
+        self._next_number += 1
+        return msgspec.structs.replace(item, number=self._next_number - 1)
 
     @property
     def _settled_below(self) -> int:
         """The client has the outcomes of all transactions with a lower number."""
-        return min(self._open, default=self._next)
+        return min(self._open_by_number, default=self._next_number)
 
     # --- replies ----------------------------------------------------------------------------
 
@@ -327,7 +327,7 @@ class SimClient:
         if isinstance(message, Replies):
             if message.session == self.session:
                 for number, outcome in zip(message.numbers, message.outcomes, strict=True):
-                    self._checkers[place.cluster.id].answered(self.session, number, outcome)
+                    self._checkers[place.cluster.id].check_outcome(self.session, number, outcome)
                     self._outcome(now_us, number, outcome)
         elif isinstance(message, ReadReplies):
             self._reads.replied(now_us, place, message)
@@ -345,7 +345,7 @@ class SimClient:
         return False
 
     def _outcome(self, now_us: int, number: int, outcome: Outcome) -> None:
-        tx = self._open.pop(number, None)
+        tx = self._open_by_number.pop(number, None)
         if tx is None:
             return
         if outcome.status:  # 0 means committed
@@ -354,10 +354,10 @@ class SimClient:
         else:
             self.committed += 1
             # Tell the checker which account versions the client has seen. ``legs[::2]`` are the accounts.
-            self.checker.saw(tx.item.legs[::2], outcome.legs, now_us)
+            self.checker.record_seen_versions(tx.item.legs[::2], outcome.legs, now_us)
             # Only cross-cluster transactions have an ``age_us``, which is the time of their first attempt.
             if tx.item.age_us:
-                self.crossed += 1
+                self.cross_cluster_commits += 1
                 self.slowest_us = max(self.slowest_us, now_us - tx.item.age_us)
         if tx.resolving:
             self.resolved += 1
@@ -368,7 +368,7 @@ class SimClient:
             return
         self.conflicts += 1
         # ``habits.insists`` is the probability of a retry.
-        if len(self._retry_queue) < LOST_MAX and self._rng.chance(self.habits.insists):
+        if len(self._retry_queue) < RETRY_QUEUE_MAX and self._rng.chance(self.habits.insists):
             wait_us = self._rng.between(self.habits.back_off_us, 2 * self.habits.back_off_us)
             self._retry_queue.append((now_us + wait_us, item))
 
@@ -381,13 +381,17 @@ class SimClient:
             self._on_moved(now_us, place, message)
             return False
         if reason == Refusal.SESSION_EXPIRED or (reason == Refusal.SESSION_UNKNOWN and place.opened):
-            affected_numbers = [number for number in (message.numbers or self._open) if number in self._open]
+            affected_numbers = [
+                number
+                for number in (message.numbers or self._open_by_number)
+                if number in self._open_by_number
+            ]
             if not affected_numbers:
                 return False
             if self._is_inherited_session:
                 # The payer's cluster does not know the session, so no node can report these outcomes.
                 for number in affected_numbers:
-                    del self._open[number]
+                    del self._open_by_number[number]
                 return False
             # A cluster may forget a session with open transactions only by evicting it.
             if self.session not in self._checkers[place.cluster.id].bank.evicted:
@@ -403,7 +407,7 @@ class SimClient:
         """Handle a refusal caused by a migration: resend to the cluster that now owns the paying account."""
         self._routes.learn(message.owners)
         for number in message.numbers:
-            tx = self._open.get(number)
+            tx = self._open_by_number.get(number)
             if tx is None or tx.place is not place:
                 continue
             tx.again_us = now_us + SOON_US

@@ -128,8 +128,8 @@ class ClientReads:
             read = self.pending.pop(result.request, None)
             if read is not None:
                 self.done += 1
-                self._checkers[place.cluster.id].read(read.item, result, read.least)
-                self._home_checker.saw(read.item.accounts, result.values, now_us)
+                self._checkers[place.cluster.id].check_read(read.item, result, read.least)
+                self._home_checker.record_seen_versions(read.item.accounts, result.values, now_us)
 
     def refused(self, node: NodeId, place: Place, message: ReadRefused) -> bool:
         """Handle reads that ``node`` refused. Returns whether the client must resend immediately."""

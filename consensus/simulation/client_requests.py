@@ -74,7 +74,7 @@ class ClientRequests:
         self._other_clusters = others
         self._habits = habits
 
-    def invent(self, number: int, now_us: int) -> Item:
+    def generate_transaction(self, number: int, now_us: int) -> Item:
         """Generate a random transaction. ``number`` is its sequence number in the client's session."""
         rng = self._rng
         if self._other_clusters and rng.chance(self._habits.cross):

@@ -15,7 +15,7 @@ from consensus.simulation.client_requests import Habits
 from consensus.simulation.network import Profile
 from consensus.simulation.schedule import DAMAGE, KINDS, Fault, draw
 from consensus.simulation.seeded_random import SeededRandom
-from consensus.simulation.small_limits import SESSION_NAMES, draw_tight
+from consensus.simulation.small_limits import SESSION_LIMIT_NAMES, draw_small_limits
 
 FAULTS_UNTIL_US: Final = 120_000_000
 """Faults are generated up to this virtual time. That suffices, since runs reach their step limit earlier."""
@@ -121,9 +121,9 @@ def draw_config(seed: int, schedule: list[Fault] | None = None) -> Config:
         node_count, account_count, initial_balance, limits, lease=has_lease, batch_delay_ms=batch_delay_ms
     )
     profile = _draw_network_profile(rng)
-    small_limits = draw_tight(rng)
+    small_limits = draw_small_limits(rng)
     # SESSION_NAMES lists the constants that limit the number of sessions. They are all lowered, or none is.
-    has_small_session_limit = SESSION_NAMES[0] in small_limits
+    has_small_session_limit = SESSION_LIMIT_NAMES[0] in small_limits
     habits = _draw_client_habits(rng, many_sessions=has_small_session_limit)
     chance_per_kind = rng.pick((0.1, 0.3, 0.7))
     fault_kinds = tuple(rng.subset(KINDS, chance_per_kind))

@@ -32,7 +32,7 @@ from consensus.storage.format import (
     encode_record,
     seed_of,
 )
-from consensus.storage.segments import Found, Tracked
+from consensus.storage.segments import RecoveredJournal, SegmentHeadState
 
 _FOLDER: Final = Path("/journal")
 INCARNATION: Final = 1
@@ -78,7 +78,7 @@ class Disk:
 
     def format(self, promised: Ballot) -> None:
         """Create the data folder of a new bank, with ``promised`` as the initial promise."""
-        self._create_journal(Tracked(promised, watermark=0, learner=False))
+        self._create_journal(SegmentHeadState(promised, watermark=0, learner=False))
 
     def wipe(self, life: int = 0) -> None:
         """Delete everything, so that the node restarts as a *learner*: it cannot vote until it catches up.
@@ -88,9 +88,9 @@ class Disk:
         self._files = MemoryFiles()
         self._checkpoint_rows = {}
         lives = {self.node: life} if life else {}
-        self._create_journal(Tracked(BALLOT_NONE, watermark=0, learner=True, lives=lives))
+        self._create_journal(SegmentHeadState(BALLOT_NONE, watermark=0, learner=True, lives=lives))
 
-    def _create_journal(self, head_state: Tracked) -> None:
+    def _create_journal(self, head_state: SegmentHeadState) -> None:
         segment_id = self._new_segment_id(1)
         fd = segments.prepare(self._files, _FOLDER, segment_id, self._segment_bytes)
         head = encode_record(head_state.head(INCARNATION), seed_of(encode_header(segment_id)))
@@ -111,7 +111,7 @@ class Disk:
         self._open_journal(journal)
         return Recovered(INCARNATION, bootstrap, journal.tracked.learner, rows, journal.records), journal.loss
 
-    def _open_journal(self, journal: Found) -> None:
+    def _open_journal(self, journal: RecoveredJournal) -> None:
         segment = journal.current
         self._fd = segment.fd
         self._current_segment = segment.identity

@@ -35,9 +35,9 @@ from consensus.protocol.messages.paxos import Accept, Commit, Heartbeat, NewView
 from consensus.protocol.types import Ballot, NodeId, Slot, majority
 from consensus.simulation.config import topology_of
 from consensus.simulation.small_invariants import ViolationError as ViolationError
-from consensus.simulation.small_invariants import check_chosen, check_node, decide
-from consensus.simulation.small_world import Done, Local, Vote, act, begin
-from consensus.simulation.stale_messages import QUESTIONS, spent, unwanted
+from consensus.simulation.small_invariants import check_chosen, check_node, find_chosen_values
+from consensus.simulation.small_world import EventEffect, NodeSnapshot, Vote, act, begin
+from consensus.simulation.stale_messages import REQUEST_TYPES, is_answer_unneeded, spent
 
 NODES: Final = (1, 2, 3)
 MAJORITY: Final = majority(len(NODES))
@@ -49,7 +49,7 @@ SET_BYTES: Final = 128
 """Bytes per bit set when a state is hashed. A set that does not fit aborts the search."""
 
 
-def name_of(state: State) -> int:
+def hash_of_state(state: State) -> int:
     """64-bit hash of a state.
 
     Bit sets are hashed as bytes. As ints, many would collide, since Python hashes an int modulo 2**61 - 1.
@@ -146,7 +146,7 @@ class Search:
         self._scope = scope
         self._on_progress = on_progress
         self._topology = topology_of(nodes=3, accounts=1, balance=1)
-        self._node_states: list[Local] = []
+        self._node_states: list[NodeSnapshot] = []
         """All distinct local states. A ``local_id`` is an index into this list."""
         self._local_ids: dict[object, int] = {}
         self._move_cache: list[dict[tuple[int | str, bool], Move | None]] = []
@@ -186,7 +186,7 @@ class Search:
             start_moves[0].sent | start_moves[1].sent | start_moves[2].sent,
             start_moves[0].votes | start_moves[1].votes | start_moves[2].votes,
         )
-        seen_hashes = {name_of(initial_state)}
+        seen_hashes = {hash_of_state(initial_state)}
         queue = deque([initial_state])
         while queue:
             state = queue.popleft()
@@ -199,7 +199,7 @@ class Search:
                         continue
                     result.transitions += 1
                     next_state = self._next_state(state, step.node, move)
-                    state_hash = name_of(next_state)
+                    state_hash = hash_of_state(next_state)
                     if state_hash in seen_hashes:
                         continue
                     self._check(next_state, step.node)
@@ -251,7 +251,7 @@ class Search:
         # Also omit a request if its sender no longer needs the answer.
         for message_id in _bits(sent_mask & self._question_mask & ~unneeded_mask):
             source, target, message = self._messages[message_id]
-            if unwanted(message, local_states[target - 1], local_states[source - 1], may_restart):
+            if is_answer_unneeded(message, local_states[target - 1], local_states[source - 1], may_restart):
                 unneeded_mask |= 1 << message_id
         return unneeded_mask
 
@@ -336,7 +336,7 @@ class Search:
         cache[event, crash] = move
         return move
 
-    def _intern(self, node: NodeId, effect: Done) -> Move:
+    def _intern(self, node: NodeId, effect: EventEffect) -> Move:
         """Assign ids to the local state, messages and votes that an event has produced."""
         key = effect.after.key
         local_id = self._local_ids.setdefault(key, len(self._node_states))
@@ -350,7 +350,7 @@ class Search:
             if message_id == len(self._messages):
                 self._messages.append((node, target, message))
                 self._messages_to[target] |= 1 << message_id
-                self._question_mask |= isinstance(message, QUESTIONS) << message_id
+                self._question_mask |= isinstance(message, REQUEST_TYPES) << message_id
                 self._accept_mask |= isinstance(message, Accept) << message_id
             sent_mask |= 1 << message_id
         vote_mask = 0
@@ -364,7 +364,7 @@ class Search:
     # --- invariants ------------------------------------------------------------------------
 
     @staticmethod
-    def _check_node(local: Local, done: Done, restarted: bool) -> None:
+    def _check_node(local: NodeSnapshot, done: EventEffect, restarted: bool) -> None:
         check_node(local, done.after, done.votes, restarted)
 
     def _check(self, state: State, node: NodeId) -> None:
@@ -378,7 +378,7 @@ class Search:
     def _chosen_values(self, vote_mask: int) -> dict[Slot, bytes]:
         """Chosen values by slot."""
         votes = [self._votes[vote_id] for vote_id in _bits(vote_mask)]
-        chosen, is_chosen_in_two_ballots = decide(votes, MAJORITY)
+        chosen, is_chosen_in_two_ballots = find_chosen_values(votes, MAJORITY)
         self.found.chosen += is_chosen_in_two_ballots
         return chosen
 

@@ -42,7 +42,7 @@ from consensus.simulation.invariants import Checker
 from consensus.simulation.network import Network, decoded
 from consensus.simulation.node import FAR_US, Idle, SimNode
 from consensus.simulation.seeded_random import SeededRandom
-from consensus.simulation.small_limits import SESSION_NAMES
+from consensus.simulation.small_limits import SESSION_LIMIT_NAMES
 from consensus.simulation.tracing import Tracer
 from consensus.simulation.whole_bank import WholeBank
 
@@ -91,7 +91,7 @@ class Hosts:
     def _build_cluster(self, cluster: Cluster) -> None:
         config = self.config
         # ``config.tight`` may lower the limit on sessions. The checker's model must use the same limit.
-        sessions_max = config.tight.get(SESSION_NAMES[0], SESSIONS_MAX)
+        sessions_max = config.tight.get(SESSION_LIMIT_NAMES[0], SESSIONS_MAX)
         checker = Checker(config.topology, cluster, self.whole, config.hash_every, sessions_max)
         self.checkers[cluster.id] = checker
         for member in cluster.members:
@@ -323,7 +323,7 @@ class Hosts:
         has_hook = self.hook is not None
         if has_hook and self._crashed_by_hook("persist", "during", node, records):
             return
-        persisted_input = node.synced()
+        persisted_input = node.finish_sync()
         if not (has_hook and self._crashed_by_hook("persist", "after", node, records)):
             self.step(node, persisted_input)
 

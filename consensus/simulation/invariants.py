@@ -46,7 +46,7 @@ from consensus.protocol.types import (
 from consensus.simulation.model import Bank
 from consensus.simulation.model_state import ModelError
 from consensus.simulation.reply_checker import DRIFT_ALLOWED as DRIFT_ALLOWED
-from consensus.simulation.reply_checker import ReplyChecker, Violation, shown_at
+from consensus.simulation.reply_checker import ReplyChecker, Violation, had_state_at
 from consensus.simulation.state_checker import check_at_rest, check_locks
 from consensus.simulation.whole_bank import WholeBank, WholeBankError
 
@@ -115,7 +115,7 @@ class Checker(ReplyChecker):
         self._chosen_in_ballot: dict[Slot, Ballot] = {}
         self.chosen_to: Slot = 0
         """Every slot up to this one is chosen."""
-        self.chosen_top: Slot = 0
+        self.max_chosen_slot: Slot = 0
         """The highest chosen slot. There may be gaps below it."""
         self._changed_accounts: dict[Slot, set[AccountId]] = {}
         self._values_by_ballot: dict[Slot, dict[Ballot, bytes]] = {}
@@ -181,7 +181,7 @@ class Checker(ReplyChecker):
             return
         self.chosen[slot] = value
         self._chosen_in_ballot[slot] = ballot
-        self.chosen_top = max(self.chosen_top, slot)
+        self.max_chosen_slot = max(self.max_chosen_slot, slot)
         while (next_value := self.chosen.get(self.chosen_to + 1)) is not None:
             self.chosen_to += 1
             try:
@@ -307,7 +307,7 @@ class Checker(ReplyChecker):
                 continue
             # The replica's balance includes the delta of a prepared transaction; the model's does not.
             committed_balance = account.balance - state.cross.undo.get(account_id, 0)
-            matches_model = shown_at(history[account_id], account.version, committed_balance, slot)
+            matches_model = had_state_at(history[account_id], account.version, committed_balance, slot)
             if not matches_model:
                 raise Violation(
                     "state follows from the log",
@@ -328,7 +328,7 @@ class Checker(ReplyChecker):
     def _check_audit_report(self, report: AuditReport) -> None:
         """Check this cluster's part of an audit, which sums the bank's money on a consistent snapshot."""
         try:
-            self.whole.cut(report)
+            self.whole.check_cut(report)
         except WholeBankError as error:
             raise Violation("money of the whole bank", str(error)) from error
 
@@ -342,7 +342,7 @@ class Checker(ReplyChecker):
         if self._leader_by_ballot.setdefault(ballot, process_id) != process_id:
             raise Violation("one leader per ballot", f"{ballot} twice")
         log = replica.acceptor.log
-        for slot in range(log.watermark + 1, self.chosen_top + 1):
+        for slot in range(log.watermark + 1, self.max_chosen_slot + 1):
             value = self.chosen.get(slot)
             if value is None:
                 continue

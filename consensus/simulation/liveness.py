@@ -57,9 +57,9 @@ def settle(world: World) -> None:
 
 def _run_to_rest(world: World) -> None:
     """Run until the bank is at rest. Then check the state of every replica, and the total of all balances."""
-    if not world.run_until(lambda: not unrest(world), SETTLE_US):
+    if not world.run_until(lambda: not unrest_reason(world), SETTLE_US):
         raise Violation(
-            "liveness", f"not at rest {SETTLE_US // 1_000_000} s after the faults: {unrest(world)}"
+            "liveness", f"not at rest {SETTLE_US // 1_000_000} s after the faults: {unrest_reason(world)}"
         )
     for cluster in world.config.topology.clusters:
         replicas = {
@@ -75,7 +75,7 @@ def _run_to_rest(world: World) -> None:
         raise Violation("money of the whole bank", str(error)) from error
 
 
-def unrest(world: World) -> str:
+def unrest_reason(world: World) -> str:
     """The reason why the bank is not at rest; an empty string if it is at rest."""
     for client in world.clients.values():
         if not client.idle:
@@ -88,7 +88,7 @@ def unrest(world: World) -> str:
 
 def _unrest_in(world: World, cluster: Cluster) -> str:
     """The reason why ``cluster`` is not at rest; an empty string if it is at rest."""
-    highest_chosen_slot = world.checkers[cluster.id].chosen_top
+    highest_chosen_slot = world.checkers[cluster.id].max_chosen_slot
     replicas = {
         member: replica for member in cluster.members if (replica := world.nodes[member].replica) is not None
     }

@@ -2,7 +2,7 @@
 
 It has the same nodes, disks and checkers as :mod:`consensus.simulation.world`, but no randomness. Tests use
 it to play one exact scenario. Messages wait in the order in which they were sent, until
-:meth:`ManualCluster.quiet` or :meth:`ManualCluster.deliver` delivers them. A link that is *cut* drops its
+:meth:`ManualCluster.run_due_events` or :meth:`ManualCluster.deliver` delivers them. A link that is *cut* drops its
 messages; a link that is *held* keeps them for later.
 """
 
@@ -210,7 +210,7 @@ class ManualCluster:
         sim_node.disk.start_write()
         if sim_node.disk.writing is None:
             return False
-        persisted = sim_node.synced()
+        persisted = sim_node.finish_sync()
         self.watch(Note("synced", node, persisted))
         self.step(node, persisted)
         return True
@@ -255,7 +255,7 @@ class ManualCluster:
         self.step(node, Wake())
         return True
 
-    def quiet(self) -> None:
+    def run_due_events(self) -> None:
         """Sync, deliver, wake and write checkpoints until nothing is due at the current time."""
         for _ in range(ROUNDS_MAX):
             if not self._run_one_event():
@@ -286,7 +286,7 @@ class ManualCluster:
     def run(self, ms: float) -> None:
         """Let ``ms`` milliseconds pass, and run each event when it is due. Messages arrive without delay."""
         end_us = self.now_us + int(ms * 1000)
-        self.quiet()
+        self.run_due_events()
         while True:
             wake_times = [
                 node.replica.wake_at_us
@@ -297,9 +297,9 @@ class ManualCluster:
             if next_wake_us > end_us:
                 break
             self.now_us = max(self.now_us, next_wake_us)
-            self.quiet()
+            self.run_due_events()
         self.now_us = end_us
-        self.quiet()
+        self.run_due_events()
 
     def run_until(self, condition: Callable[[], bool], within_ms: float = 10_000) -> None:
         """Run, 5 ms at a time, until ``condition`` holds.
@@ -308,7 +308,7 @@ class ManualCluster:
             AssertionError: it does not hold within ``within_ms``.
         """
         end_us = self.now_us + int(within_ms * 1000)
-        self.quiet()
+        self.run_due_events()
         while not condition():
             assert self.now_us < end_us, f"the condition did not come true within {within_ms} ms"
             self.run(5)

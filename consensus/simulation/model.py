@@ -160,7 +160,7 @@ class Bank(ModelState):
     ) -> None:
         tx = TxId(session_id, number)
         # ``self.ended`` has the outcome of every transaction so far.
-        first_verdict = self.ended.setdefault(tx, verdict)
+        first_verdict = self.verdict_by_tx.setdefault(tx, verdict)
         if first_verdict is not verdict:
             raise ModelError(f"{tx} ended at slot {first_verdict.slot} and again at {verdict.slot}")
         session.verdicts[number] = verdict
@@ -264,7 +264,7 @@ class Bank(ModelState):
             return
         if tx in self.unfinished:
             return
-        local_legs = _legs_in(item.legs, item.homes, self.own)
+        local_legs = _legs_in(item.legs, item.homes, self.cluster_id)
         status = Status.INVALID
         leg_states: tuple[int, ...] = ()
         if _is_well_formed(item) and len(item.homes) == len(item.legs) // 2:
@@ -280,15 +280,15 @@ class Bank(ModelState):
             else:
                 status = self._check_funds_and_conditions(local_legs, item.conditions)
                 leg_states = self._in_leg_order(
-                    item.legs, item.homes, {self.own: self._versions_and_balances(local_legs)}
+                    item.legs, item.homes, {self.cluster_id: self._versions_and_balances(local_legs)}
                 )
         if status != Status.COMMITTED:  # here, COMMITTED only means that the checks have passed
             self._record_outcome(tx.session, session, tx.number, Verdict(status, self.slot, leg_states))
-            self.whole.decided(self.own, tx, self.slot, commit=False, legs={})
+            self.whole.decided(self.cluster_id, tx, self.slot, commit=False, legs={})
             self.unfinished.add(tx)
             return
-        self.held[tx] = Held(self.own, self.slot, _flatten(local_legs), item.legs, item.homes)
-        self.whole.prepared(self.own, tx, self._prepared_part(local_legs))
+        self.held[tx] = Held(self.cluster_id, self.slot, _flatten(local_legs), item.legs, item.homes)
+        self.whole.prepared(self.cluster_id, tx, self._prepared_part(local_legs))
 
     def _prepare_as_participant(self, coordinator: ClusterId, row: PrepareRow) -> None:
         tx = TxId(row.session, row.number)
@@ -306,7 +306,7 @@ class Bank(ModelState):
             return
         if self._check_funds_and_conditions(legs, row.conditions) == Status.COMMITTED:
             self.held[tx] = Held(coordinator, row.attempt_slot, row.legs)
-            self.whole.prepared(self.own, tx, self._prepared_part(legs))
+            self.whole.prepared(self.cluster_id, tx, self._prepared_part(legs))
 
     def _prepared_part(self, legs: dict[AccountId, int]) -> Part:
         """This cluster's legs, with the version and balance that each account would have after a commit."""
@@ -326,7 +326,9 @@ class Bank(ModelState):
         legs_by_cluster = {home: _flatten(_legs_in(held.all_legs, held.homes, home)) for home in held.homes}
         if row.status == MOVED:  # an account is migrating, so the attempt is cancelled without an outcome
             return
-        parts = self.whole.decided(self.own, tx, held.at, row.status == Status.COMMITTED, legs_by_cluster)
+        parts = self.whole.decided(
+            self.cluster_id, tx, held.at, row.status == Status.COMMITTED, legs_by_cluster
+        )
         if row.status == Status.COMMITTED:
             expected_states = self._in_leg_order(
                 held.all_legs, held.homes, {cluster: part.after for cluster, part in parts.items()}
@@ -335,9 +337,9 @@ class Bank(ModelState):
                 raise ModelError(f"{tx} reports {row.legs}, not {expected_states}")
             self._commit(held.legs, changed_accounts)
         else:
-            local_legs = _legs_in(held.all_legs, held.homes, self.own)
+            local_legs = _legs_in(held.all_legs, held.homes, self.cluster_id)
             reported_states = zip(held.homes, _pairs(row.legs), strict=True)
-            local_states = [state for home, state in reported_states if home == self.own]
+            local_states = [state for home, state in reported_states if home == self.cluster_id]
             if local_states != _pairs(self._versions_and_balances(local_legs)):
                 raise ModelError(f"{tx} aborts and reports {row.legs}")
         session = self.sessions.get(row.session)
@@ -361,7 +363,7 @@ class Bank(ModelState):
             if attempt_slot < held.at:
                 return
             del self.held[tx]
-            self.whole.settled(self.own, tx, (coordinator, attempt_slot), commit)
+            self.whole.settled(self.cluster_id, tx, (coordinator, attempt_slot), commit)
             if commit:
                 self._commit(held.legs, changed_accounts)
         finished_below = self._finished_below.get(coordinator, 0)

@@ -25,18 +25,18 @@ from consensus.protocol.messages.entries import (
 from consensus.protocol.messages.migration import MovedAccount
 from consensus.protocol.types import AccountId, ClusterId, TxId
 from consensus.simulation.model_state import ModelState
-from consensus.simulation.whole_bank import Carried
+from consensus.simulation.whole_bank import AccountContents
 
 MoveEntry = (
     MovePrepare | MoveReserve | MoveInstall | MoveFlip | MoveActivate | MoveRollback | MoveDrop | MoveFinish
 )
 BatchId = tuple[ClusterId, int]
 """(source cluster, batch number)."""
-NOWHERE = -1
+UNKNOWN_BALANCE = -1
 """Placeholder balance for a version that was created in another cluster."""
 
 
-class Out(NamedTuple):
+class OutgoingBatch(NamedTuple):
     """An outgoing batch. ``end`` is its result: "flipped", "rolled back", or "" while it is migrating."""
 
     destination: ClusterId
@@ -51,7 +51,7 @@ class ModelMigration:
         self._bank = bank
         self.epochs: dict[AccountId, int] = {}
         """For each account that has migrated here, how many times it has moved."""
-        self.out: dict[int, Out] = {}
+        self.outgoing_batches: dict[int, OutgoingBatch] = {}
         """The outgoing batches that are not finished yet, by batch number."""
         self.incoming_stages: dict[BatchId, str] = {}
         """The stage of each incoming batch: "reserved", "installed", "active" or "dropped"."""
@@ -71,8 +71,8 @@ class ModelMigration:
             self._end_outgoing(entry.number, "rolled back")
         elif isinstance(entry, MoveFinish):
             for number in entry.numbers:
-                if number in self.out and self.out[number].end:
-                    del self.out[number]
+                if number in self.outgoing_batches and self.outgoing_batches[number].end:
+                    del self.outgoing_batches[number]
         else:
             self._apply_incoming(entry, changed)
 
@@ -89,16 +89,16 @@ class ModelMigration:
             for account in sorted(set(entry.accounts))
             if account in bank.balances and not bank.busy({account: 0})  # ``busy`` ignores the delta
         ]
-        if movable_accounts and entry.destination != bank.own:
-            self.out[number] = Out(entry.destination, tuple(movable_accounts), end="")
+        if movable_accounts and entry.destination != bank.cluster_id:
+            self.outgoing_batches[number] = OutgoingBatch(entry.destination, tuple(movable_accounts), end="")
             self._bank.migrating.update(dict.fromkeys(movable_accounts, number))
 
-    def _end_outgoing(self, number: int, result: str) -> Out | None:
+    def _end_outgoing(self, number: int, result: str) -> OutgoingBatch | None:
         """Record the result of a batch and unblock its accounts. Returns None unless it was migrating."""
-        batch = self.out.get(number)
+        batch = self.outgoing_batches.get(number)
         if batch is None or batch.end:
             return None
-        self.out[number] = batch._replace(end=result)
+        self.outgoing_batches[number] = batch._replace(end=result)
         for account in batch.accounts:
             del self._bank.migrating[account]
         return batch
@@ -108,15 +108,15 @@ class ModelMigration:
         if batch is None:
             return
         bank = self._bank
-        departing_accounts: dict[AccountId, Carried] = {}
+        departing_accounts: dict[AccountId, AccountContents] = {}
         for account in batch.accounts:
             balance = bank.balances.pop(account)
             version = bank.versions.pop(account)
-            departing_accounts[account] = Carried(balance, version, self.epochs.pop(account, 0) + 1)
+            departing_accounts[account] = AccountContents(balance, version, self.epochs.pop(account, 0) + 1)
             bank.total -= balance
-            bank.owned[account].append((bank.slot, False))  # not owned from this slot on
+            bank.ownership_history[account].append((bank.slot, False))  # not owned from this slot on
             changed_accounts.add(account)
-        bank.whole.left((bank.own, number), batch.destination, departing_accounts)
+        bank.whole.record_flip((bank.cluster_id, number), batch.destination, departing_accounts)
 
     # --- destination ---------------------------------------------------------------------
 
@@ -161,29 +161,31 @@ class ModelMigration:
         bank = self._bank
         for moved_session in entry.sessions:
             outcomes = unpack(moved_session.outcomes)
-            if not outcomes and not bank.is_news(moved_session.id, moved_session.settled_below):
+            if not outcomes and not bank.should_store_session(moved_session.id, moved_session.settled_below):
                 continue
-            session = bank.moved_in(moved_session.id, opened=isinstance(entry, MoveInstallOpen))
+            session = bank.store_migrated_session(moved_session.id, opened=isinstance(entry, MoveInstallOpen))
             session.settle(moved_session.settled_below)
             for number, outcome in outcomes.items():
                 tx = TxId(moved_session.id, number)
-                verdict = bank.whole.ended[entry.source][tx]  # the outcome in the source's model
+                verdict = bank.whole.verdicts_by_cluster[entry.source][
+                    tx
+                ]  # the outcome in the source's model
                 if (outcome.status, outcome.slot, outcome.legs) != verdict:
                     raise bank.error(
                         f"{moved_session.id.hex()}:{number} migrated as {outcome}, but ended as {verdict}"
                     )
                 if number >= session.settled_below and number not in session.verdicts:
                     session.verdicts[number] = verdict
-                    bank.ended.setdefault(tx, verdict)
+                    bank.verdict_by_tx.setdefault(tx, verdict)
 
     def _activate(self, batch_id: BatchId, changed_accounts: set[AccountId]) -> None:
         bank = self._bank
         accounts = self._installed_accounts.pop(batch_id)
-        bank.whole.arrived(
+        bank.whole.record_activation(
             batch_id,
-            bank.own,
+            bank.cluster_id,
             {
-                account.id: Carried(account.balance, account.version, account.epoch + 1)
+                account.id: AccountContents(account.balance, account.version, account.epoch + 1)
                 for account in accounts
             },
         )
@@ -193,12 +195,14 @@ class ModelMigration:
             bank.total += account.balance
             self.epochs[account.id] = account.epoch + 1
             changed_accounts.add(account.id)
-            ownership_changes = bank.owned.setdefault(account.id, [(0, False)])  # (slot, is owned) pairs
+            ownership_changes = bank.ownership_history.setdefault(
+                account.id, [(0, False)]
+            )  # (slot, is owned) pairs
             ownership_changes.append((bank.slot, True))
             # The history is indexed by version, so pad it for the versions that were created in other
             # clusters.
             history = bank.history.setdefault(account.id, [])
             while len(history) < account.version:
-                history.append((bank.slot, NOWHERE))
+                history.append((bank.slot, UNKNOWN_BALANCE))
             if len(history) == account.version:
                 history.append((bank.slot, account.balance))

@@ -131,7 +131,7 @@ class ModelState:
         sessions_max: int = SESSIONS_MAX,
     ) -> None:
         self.sessions_max = sessions_max
-        self.own = own
+        self.cluster_id = own
         """The id of this cluster."""
         self.whole = whole
         """Checks the invariants that span all clusters."""
@@ -145,16 +145,16 @@ class ModelState:
         self.evicted: set[SessionId] = set()
         self.displaced = 0
         """Number of sessions evicted to make room for a session that migrated here."""
-        self.ended: dict[TxId, Verdict] = {}
+        self.verdict_by_tx: dict[TxId, Verdict] = {}
         """The outcome of every transaction so far; nothing is ever removed."""
-        whole.ended[own] = self.ended
+        whole.verdicts_by_cluster[own] = self.verdict_by_tx
         self.views = 0
         """Number of NewView entries applied."""
         self.history: dict[AccountId, list[tuple[Slot, int]]] = {
             account: [(0, balance)] for account in self.balances
         }
         """For each account, a list indexed by version: the slot that created the version, and the balance."""
-        self.owned: dict[AccountId, list[tuple[Slot, bool]]] = {
+        self.ownership_history: dict[AccountId, list[tuple[Slot, bool]]] = {
             account: [(0, True)] for account in self.balances
         }
         """The changes of each account's ownership: (slot, whether this cluster owns it from then on)."""
@@ -183,14 +183,14 @@ class ModelState:
 
     def owned_at(self, account: AccountId, slot: Slot) -> bool:
         """Whether the account was owned here after ``slot``."""
-        changes = self.owned.get(account, [])
+        changes = self.ownership_history.get(account, [])
         index = bisect_right(changes, (slot, True))
         if not index:
             return False
         _, is_owned = changes[index - 1]
         return is_owned
 
-    def is_news(self, session: SessionId, settled_below: int) -> bool:
+    def should_store_session(self, session: SessionId, settled_below: int) -> bool:
         """Whether to store a session that arrives in a migration without any outcomes.
 
         An unknown session is stored if there is room. A known session is updated if the migration brings a
@@ -201,7 +201,7 @@ class ModelState:
             return len(self.sessions) < self.sessions_max
         return settled_below > stored_session.settled_below
 
-    def moved_in(self, session: SessionId, opened: bool) -> ModelSession:
+    def store_migrated_session(self, session: SessionId, opened: bool) -> ModelSession:
         """Get or create a migrated session; if the table is full, evict the least recently used session."""
         if session not in self.sessions and len(self.sessions) >= self.sessions_max:
             least_recent_id = min(self.sessions, key=lambda other: (self.sessions[other].used, other))
@@ -215,7 +215,7 @@ class ModelState:
         evicted_session = self.sessions.pop(session_id, None)
         if evicted_session is not None:
             self.evicted.add(session_id)
-            self.whole.forget(self.own, session_id, evicted_session.verdicts)
+            self.whole.record_eviction(self.cluster_id, session_id, evicted_session.verdicts)
 
     def _touch_session(self, session_id: SessionId) -> ModelSession | None:
         """Mark a session as used in the current slot, and return it. Returns None if it does not exist."""

@@ -13,7 +13,7 @@ from consensus.simulation.seeded_random import SeededRandom
 
 FAULTS_UNTIL_US: Final = 20_000_000
 """Faults are scheduled up to this simulated time."""
-SEVERAL: Final = 0.9
+MULTI_CLUSTER_SHARE: Final = 0.9
 """Share of the runs with more than one cluster."""
 MOVES_EVERY_US: Final = (3_000, 10_000, 10_000, 40_000)
 """Each run picks one of these as the interval between account migrations."""
@@ -27,7 +27,7 @@ BATCH_BYTES_MIN: Final = 2_048
 
 def draw_run(seed: int, schedule: list[Fault] | None = None) -> Config:
     """The configuration for ``seed``, with one or more clusters. ``schedule`` replaces the random faults."""
-    if not SeededRandom(seed, "several").chance(SEVERAL):
+    if not SeededRandom(seed, "several").chance(MULTI_CLUSTER_SHARE):
         return draw_config(seed, schedule)
     config = cross_config(seed, schedule)
     move_every_us = SeededRandom(seed, "moves").pick(MOVES_EVERY_US)

@@ -169,7 +169,7 @@ class SimNode:
                 released_sends.append(send)
         return released_sends
 
-    def synced(self) -> Persisted:
+    def finish_sync(self) -> Persisted:
         """Complete the disk write that is in progress. Returns the input that reports this to the replica."""
         position, records = self.disk.finish_write()
         self.checker.synced(self.id, records)

@@ -34,10 +34,10 @@ class ReplyChecker:
         self.whole = whole
         self.acknowledged: dict[TxId, Outcome] = {}
 
-    def answered(self, session: SessionId, number: int, outcome: Outcome) -> None:
+    def check_outcome(self, session: SessionId, number: int, outcome: Outcome) -> None:
         """Check an outcome that a client received. It must follow from the log, and match earlier replies."""
         tx = TxId(session, number)
-        verdict = self.bank.ended.get(tx)  # the outcome according to the model
+        verdict = self.bank.verdict_by_tx.get(tx)  # the outcome according to the model
         if verdict is None:
             raise Violation("no outcome without a chosen entry", f"{tx}: {outcome}")
         if (outcome.status, outcome.slot, outcome.legs) != verdict:
@@ -53,7 +53,9 @@ class ReplyChecker:
             except WholeBankError as error:
                 raise Violation("one outcome per transaction", str(error)) from error
 
-    def saw(self, accounts: tuple[AccountId, ...], values: tuple[int, ...], now_us: int) -> None:
+    def record_seen_versions(
+        self, accounts: tuple[AccountId, ...], values: tuple[int, ...], now_us: int
+    ) -> None:
         """Record versions that a client has received; later linearizable reads must not return older ones.
 
         ``values`` is a flat tuple of (version, balance) pairs.
@@ -86,11 +88,11 @@ class ReplyChecker:
         _, version = sightings[index - 1]
         return version
 
-    def read(self, item: ReadItem, result: ReadResult, least: tuple[int, ...]) -> None:
+    def check_read(self, item: ReadItem, result: ReadResult, least: tuple[int, ...]) -> None:
         """Check the result of a read. ``least`` has the oldest acceptable version of each account."""
         for i, account in enumerate(item.accounts):
             version, balance = result.values[2 * i], result.values[2 * i + 1]
-            if not shown_at(self.bank.history[account], version, balance, result.slot):
+            if not had_state_at(self.bank.history[account], version, balance, result.slot):
                 raise Violation(
                     "reads show the state of one slot",
                     f"account {account} at slot {result.slot}: v{version} = {balance}",
@@ -102,7 +104,7 @@ class ReplyChecker:
                 )
 
 
-def shown_at(history: list[tuple[Slot, int]], version: int, balance: int, slot: Slot) -> bool:
+def had_state_at(history: list[tuple[Slot, int]], version: int, balance: int, slot: Slot) -> bool:
     """Whether an account with this history had this version and balance at ``slot``.
 
     ``history`` is indexed by version. Each item is (the slot that created the version, the balance).

@@ -36,7 +36,7 @@ STEPS: Final = 5_000
 """Number of replica steps during which faults are injected. Recovery afterwards takes additional steps."""
 COMMITS: Final = 100
 """Minimum number of commits per run. A run that has fewer continues without faults until it has enough."""
-LATER_US: Final = 500_000
+SHRINK_SLACK_US: Final = 500_000
 """A shrunk schedule may fail at most this much later than the full schedule."""
 _GC_THRESHOLD: Final = 50_000
 """The garbage collector's threshold. It can be high, because a run creates few reference cycles."""
@@ -135,7 +135,7 @@ def run_seed(
         if small:
             # A smaller schedule that fails much later has found a different failure. So its run gets
             # a deadline, unless the original run failed after all faults had ended.
-            until_us = 0 if world.injector.ended else world.now_us + LATER_US
+            until_us = 0 if world.injector.ended else world.now_us + SHRINK_SLACK_US
             faults, failed_world, violation = _shrink_schedule(
                 faults, world, violation, seed, steps, scenario, until_us
             )
@@ -151,7 +151,14 @@ def run_seed(
         )
     trace_hash = world.trace_hash
     return Run(
-        seed, len(world.nodes), world.steps, seconds, trace_hash, coverage(world), seen(world), failure
+        seed,
+        len(world.nodes),
+        world.steps,
+        seconds,
+        trace_hash,
+        coverage(world),
+        other_event_counts(world),
+        failure,
     )
 
 
@@ -257,7 +264,7 @@ def coverage(world: World) -> dict[str, Any]:
     """Counts that ``simulate --json`` reports as ``coverage``."""
     return {
         "committed": world.committed,
-        "cross": sum(client.crossed for client in world.clients.values()),
+        "cross": sum(client.cross_cluster_commits for client in world.clients.values()),
         "migrated": world.whole.moved,
         "elections": sum(checker.elections for checker in world.checkers.values()),
         "crashes": world.injector.crashes,
@@ -265,7 +272,7 @@ def coverage(world: World) -> dict[str, Any]:
     }
 
 
-def seen(world: World) -> dict[str, Any]:
+def other_event_counts(world: World) -> dict[str, Any]:
     """Counts that ``simulate --json`` reports as ``seen``. Some of them are zero for many seeds."""
     clients = world.clients.values()
     checkers = world.checkers.values()

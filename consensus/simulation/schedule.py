@@ -15,7 +15,7 @@ import msgspec
 from consensus.protocol.faults import SIMULATION, names
 from consensus.protocol.types import NodeId
 from consensus.simulation.seeded_random import SeededRandom
-from consensus.spreadsheets import NoTextError, decoded
+from consensus.spreadsheets import NoTextError, decode_file
 
 KINDS: Final = names(SIMULATION)
 """The names of all kinds of fault that the simulator supports."""
@@ -44,7 +44,7 @@ class ScheduleError(ValueError):
     """The file is not a valid schedule."""
 
 
-BURST: Final = 0.5
+BURST_PROBABILITY: Final = 0.5
 """Probability that another fault starts near the start or the end of the previous one."""
 
 
@@ -63,7 +63,7 @@ def draw(
         while True:
             fault = _draw_fault(rng, members, kinds, fault_at_us)
             faults.append(fault)
-            if not rng.chance(BURST):
+            if not rng.chance(BURST_PROBABILITY):
                 break
             anchor_us = rng.pick((fault.at_us, fault.at_us + fault.for_us))
             fault_at_us = max(0, anchor_us + rng.between(-3_000, 30_000))
@@ -110,7 +110,7 @@ def load(path: Path) -> Replay:
         ScheduleError: the file cannot be read, or is in none of these formats.
     """
     try:
-        data = msgspec.json.decode(decoded(path.read_bytes()))
+        data = msgspec.json.decode(decode_file(path.read_bytes()))
         if isinstance(data, list):
             data = {"schedule": data}
         elif "failures" in data:

@@ -65,7 +65,7 @@ def check_chosen(local: Beliefs, decided: Mapping[Slot, bytes]) -> None:
             raise ViolationError(f"node {local.node} wrongly considers {description} chosen in slot {slot}")
 
 
-def decide(votes: Iterable[Vote], majority: int) -> tuple[dict[Slot, bytes], bool]:
+def find_chosen_values(votes: Iterable[Vote], majority: int) -> tuple[dict[Slot, bytes], bool]:
     """Work out from the votes of all nodes which values are chosen.
 
     Returns the chosen values by slot, and whether any slot's value was chosen in more than one ballot.

@@ -27,7 +27,7 @@ CHOICES: Final[dict[str, tuple[int, ...]]] = {
     "consensus.core.bank.machine:HASH_EVERY_SLOTS": (3, 1_000),
 }
 """The values that each limit may have, keyed by ``module:constant``. The last is the production value."""
-SESSION_NAMES: Final = (
+SESSION_LIMIT_NAMES: Final = (
     "consensus.core.bank.machine:SESSIONS_MAX",
     "consensus.core.bank.migration_rules:SESSIONS_MAX",
     "consensus.core.replica.admission:SESSIONS_MAX",
@@ -35,7 +35,7 @@ SESSION_NAMES: Final = (
 """The limit on client sessions, in each module that has a copy of it. All copies must get the same value."""
 
 
-def draw_tight(draws: SeededRandom) -> dict[str, int]:
+def draw_small_limits(draws: SeededRandom) -> dict[str, int]:
     """Pick the limits that one run lowers, and return their new values by ``module:constant``.
 
     Half of the runs lower only a few limits, and the other half lower most of them.
@@ -49,7 +49,7 @@ def draw_tight(draws: SeededRandom) -> dict[str, int]:
     }
     if draws.chance(0.2):
         sessions_max = draws.between(5, 9)
-        small_limits |= dict.fromkeys(SESSION_NAMES, sessions_max)
+        small_limits |= dict.fromkeys(SESSION_LIMIT_NAMES, sessions_max)
     return small_limits
 
 

@@ -1,7 +1,7 @@
 """States of a single replica in the exhaustive search, and their transitions.
 
-A replica is deterministic, so its inputs determine its state. A :class:`Local` is a snapshot of one node. It
-stores the node's inputs, from which a :class:`Run` can rebuild the replica.
+A replica is deterministic, so its inputs determine its state. A :class:`NodeSnapshot` is a snapshot of one node. It
+stores the node's inputs, from which a :class:`ReplicaDriver` can rebuild the replica.
 
 A snapshot also has a *key*: the part of the replica's state that affects votes, promises and chosen values.
 Clocks are not part of it. Snapshots with equal keys count as one state, so the search computes the effect of
@@ -28,7 +28,7 @@ from consensus.protocol.types import Ballot, NodeId, Slot
 START_US: Final = 1_000_000
 WAKES_MAX: Final = 50
 """The most timer steps in a row, after which a replica is considered stuck."""
-UNHEARD: Final = frozenset((PreVote, PreVoteReply, HeartbeatAck, Nack))
+OMITTED_MESSAGE_TYPES: Final = frozenset((PreVote, PreVoteReply, HeartbeatAck, Nack))
 """Message types that the search leaves out.
 
 Pre-votes are not needed, because the search grants every pre-vote itself. Heartbeat acknowledgements do not
@@ -46,10 +46,10 @@ class Vote(NamedTuple):
     value: bytes
 
 
-class Done(NamedTuple):
+class EventEffect(NamedTuple):
     """Effect of an event: the new state, the messages sent, and the synced votes."""
 
-    after: Local
+    after: NodeSnapshot
     sent: list[tuple[NodeId, Message]]
     votes: list[Vote]
 
@@ -61,10 +61,10 @@ class Budget(NamedTuple):
     restarts: int = 0
 
 
-class Local:
+class NodeSnapshot:
     """A snapshot of one node's state.
 
-    It keeps no reference to the :class:`Run` that it was taken from. If ``disk`` is set, its key includes
+    It keeps no reference to the :class:`ReplicaDriver` that it was taken from. If ``disk`` is set, its key includes
     what a restart would recover from the disk.
 
     Attributes:
@@ -77,11 +77,11 @@ class Local:
         key: identifies the state.
     """
 
-    def __init__(self, run: Run, budget: Budget, disk: bool) -> None:
+    def __init__(self, run: ReplicaDriver, budget: Budget, disk: bool) -> None:
         replica = run.replica
         self.node = run.node
         self.inputs = tuple(run.inputs)
-        self.records = run.found
+        self.records = run.records_at_start
         self.fresh = run.fresh
         self.budget = budget
         self.promised = replica.acceptor.promised
@@ -109,15 +109,15 @@ class Local:
         disk_key = _disk_key(run.records, replica.topology, run.node) if disk else None
         self.key = (run.node, budget, _memory_key(replica), disk_key)
 
-    def run(self, topology: Topology) -> Run:
+    def run(self, topology: Topology) -> ReplicaDriver:
         """Rebuild a replica in this state, by replaying the stored inputs."""
-        run = Run(self.node, topology, self.records, self.fresh)
+        run = ReplicaDriver(self.node, topology, self.records, self.fresh)
         for now_us, input in self.inputs:
             run.feed(now_us, input)
         return run
 
 
-class Run:
+class ReplicaDriver:
     """Steps one replica and collects its messages and votes.
 
     Journal records are synced immediately. ``records`` is the node's journal, and grows as the replica
@@ -130,7 +130,7 @@ class Run:
         self.node = node
         self.fresh = fresh
         self.now_us = START_US
-        self.found = records
+        self.records_at_start = records
         """The journal as it was when the process started."""
         self.records = records
         self.inputs: list[tuple[int, Input]] = []
@@ -174,29 +174,29 @@ class Run:
         raise AssertionError(f"node {self.node}: the condition did not come true")
 
 
-def begin(node: NodeId, topology: Topology, asks: int, disk: bool) -> Done:
+def begin(node: NodeId, topology: Topology, asks: int, disk: bool) -> EventEffect:
     """Start a node of a new bank. If it is the first leader, it proposes values for ``asks`` slots.
 
-    ``disk`` is passed to :class:`Local`.
+    ``disk`` is passed to :class:`NodeSnapshot`.
     """
     first_ballot = Ballot(1, topology.cluster_by_node[node].first_leader)
     segment_head = SegmentHead(incarnation=1, promised=first_ballot, watermark=0, learner=False)
-    run = Run(node, topology, (segment_head,), fresh=True)
+    run = ReplicaDriver(node, topology, (segment_head,), fresh=True)
     run.feed(START_US, Wake())
     if run.replica.leads:
         for number in range(asks):
             _propose_slot(run, number)
-    return Done(Local(run, Budget(), disk), _searched_messages(run.sends), run.votes)
+    return EventEffect(NodeSnapshot(run, Budget(), disk), _searched_messages(run.sends), run.votes)
 
 
 def act(
-    local: Local,
+    local: NodeSnapshot,
     topology: Topology,
     event: str,
     message: tuple[NodeId, Message] | None = None,
     crash: bool = False,
     disk: bool = False,
-) -> Done:
+) -> EventEffect:
     """Apply an event to the node state ``local``.
 
     If ``message`` is given, as (sender, content), the event is its arrival. Otherwise ``event`` is one of:
@@ -223,15 +223,19 @@ def act(
         assert leader is not None
         run.wake_until(lambda: leader.commit_due_us == 0)
     if not crash and event != "restart":
-        return Done(Local(run, budget, disk), _searched_messages(run.sends[send_count_before:]), run.votes)
+        return EventEffect(
+            NodeSnapshot(run, budget, disk), _searched_messages(run.sends[send_count_before:]), run.votes
+        )
     budget = budget._replace(restarts=budget.restarts + 1)
-    restarted_run = Run(local.node, topology, records_before, fresh=False)
+    restarted_run = ReplicaDriver(local.node, topology, records_before, fresh=False)
     restarted_run.feed(run.now_us, Wake())
     sends_before_crash = run.unsynced_sends if crash else []
-    return Done(Local(restarted_run, budget, disk), _searched_messages(sends_before_crash), votes=[])
+    return EventEffect(
+        NodeSnapshot(restarted_run, budget, disk), _searched_messages(sends_before_crash), votes=[]
+    )
 
 
-def _propose_slot(run: Run, number: int) -> None:
+def _propose_slot(run: ReplicaDriver, number: int) -> None:
     """Make the leader propose one slot, by opening a client session."""
     leader = run.replica.leader
     assert leader is not None
@@ -241,7 +245,7 @@ def _propose_slot(run: Run, number: int) -> None:
     run.wake_until(lambda: leader.next_slot > slot)
 
 
-def _campaign(run: Run) -> None:
+def _campaign(run: ReplicaDriver) -> None:
     """The election timeout expires, and another node grants the pre-vote."""
     election = run.replica.election
     run.wake_until(lambda: election.phase is Phase.PREVOTE)
@@ -252,7 +256,12 @@ def _campaign(run: Run) -> None:
 
 def _searched_messages(sends: list[Send]) -> list[tuple[NodeId, Message]]:
     """Convert ``sends`` to (receiver, message) pairs, without the types that the search leaves out."""
-    return [(to, send.message) for send in sends if type(send.message) not in UNHEARD for to in send.to]
+    return [
+        (to, send.message)
+        for send in sends
+        if type(send.message) not in OMITTED_MESSAGE_TYPES
+        for to in send.to
+    ]
 
 
 # --- keys ----------------------------------------------------------------------------------

@@ -25,10 +25,10 @@ from consensus.protocol.messages.paxos import (
     Promise,
 )
 from consensus.protocol.types import NodeId, Slot
-from consensus.simulation.small_world import Local
+from consensus.simulation.small_world import NodeSnapshot
 
 
-def spent(source: NodeId, message: Message, target: Local, again: bool) -> bool:
+def spent(source: NodeId, message: Message, target: NodeSnapshot, again: bool) -> bool:
     """Whether ``message`` from ``source`` has no further effect on ``target``.
 
     ``target`` is the receiver's state. ``again`` is true if the receiver may still restart, and so may forget
@@ -60,7 +60,7 @@ def spent(source: NodeId, message: Message, target: Local, again: bool) -> bool:
     return False
 
 
-def unwanted(message: Message, target: Local, sender: Local, again: bool) -> bool:
+def is_answer_unneeded(message: Message, target: NodeSnapshot, sender: NodeSnapshot, again: bool) -> bool:
     """Whether a Fetch or Prepare would only produce an answer that ``sender`` no longer needs.
 
     ``target`` and ``sender`` are the states of the two nodes. ``again`` is true if a node may still restart.
@@ -75,10 +75,10 @@ def unwanted(message: Message, target: Local, sender: Local, again: bool) -> boo
     return False
 
 
-QUESTIONS: Final = (Fetch, Prepare)
-"""The types of the requests that :func:`unwanted` examines."""
+REQUEST_TYPES: Final = (Fetch, Prepare)
+"""The types of the requests that :func:`is_answer_unneeded` examines."""
 
 
-def _knows_watermark(watermark: Slot, target: Local, may_restart: bool) -> bool:
+def _knows_watermark(watermark: Slot, target: NodeSnapshot, may_restart: bool) -> bool:
     """Whether ``target`` knows that the log is chosen up to ``watermark``, and cannot forget it."""
     return watermark <= (0 if may_restart else target.watermark)

@@ -57,7 +57,7 @@ def _check_replica(bank: Bank, node: NodeId, state: BankState) -> None:
     if state.accounts.keys() != bank.balances.keys():
         raise Violation("replicas identical at rest", f"n{node}: owned accounts")
     # All migrations of accounts between clusters must have finished.
-    if state.moves.batches or state.moves.migrating or bank.moves.out:
+    if state.moves.batches or state.moves.migrating or bank.moves.outgoing_batches:
         raise Violation("batches of accounts come to an end", f"n{node}: {state.moves.batches}")
     for account, balance in bank.balances.items():
         replica_account = state.accounts[account]

@@ -62,7 +62,7 @@ _UNTRACED: Final = frozenset((paxos.HeartbeatAck,))
 _encode: Final = msgspec.json.Encoder().encode
 
 
-class Watched(Protocol):
+class TracedWorld(Protocol):
     """The part of :class:`~consensus.simulation.world.World` that a tracer uses."""
 
     now_us: int
@@ -108,7 +108,7 @@ class Tracer:
 
     # --- events of the run -----------------------------------------------------------------
 
-    def stepped(self, world: Watched, node: SimNode, events: list[Event]) -> None:
+    def stepped(self, world: TracedWorld, node: SimNode, events: list[Event]) -> None:
         """Record the trace events of a node's step."""
         self._now_us = world.now_us
         if node.replica is not None:
@@ -118,13 +118,13 @@ class Tracer:
             kind, fields = event.kind, event.fields
             if kind in _SLOT_EVENTS:
                 # SlotTrace measures the rate of slots. Count each slot once, when it is accepted.
-                self._slot_traces[node.id].passed(1 if kind == "paxos.accepted" else 0)
+                self._slot_traces[node.id].count_slots(1 if kind == "paxos.accepted" else 0)
                 self._slot_traces[node.id].on_event(kind, fields, everything=True)
             elif kind in ELECTION_EVENTS:
                 self._election_traces[node.id].on_event(kind, fields)
             else:
                 if kind in _TX_IN_SLOT_EVENTS:
-                    self._slot_traces[node.id].touched(fields["s"], _TRACE_LEVEL)
+                    self._slot_traces[node.id].note_traced_transaction(fields["s"], _TRACE_LEVEL)
                 elif kind == "tx.submit":
                     self._submitted_at_us.setdefault((node.id, fields["tx"]), world.now_us)
                 self._write_event(node.id, kind, min_level=0, fields=fields)
@@ -132,7 +132,7 @@ class Tracer:
             self._next_status_us = world.now_us + WINDOW_US
             self._write_statuses(world)
 
-    def replied(self, world: Watched, node: NodeId, message: Message) -> None:
+    def replied(self, world: TracedWorld, node: NodeId, message: Message) -> None:
         """Trace a node's reply to a client, even if the client never receives it."""
         if not isinstance(message, Replies):
             return
@@ -152,7 +152,7 @@ class Tracer:
                 self._write_event(node, "tx.reply", min_level=0, fields=fields)
 
     def sent(
-        self, world: Watched, source: NodeId, to: NodeId, data: bytes, message: Message, lost: bool
+        self, world: TracedWorld, source: NodeId, to: NodeId, data: bytes, message: Message, lost: bool
     ) -> int:
         """Trace a sent message, and return its sequence number on the link from ``source`` to ``to``.
 
@@ -172,7 +172,7 @@ class Tracer:
             self.lost(world, source, to, data, message, number, "lost on the way")
         return number
 
-    def received(self, world: Watched, source: NodeId, to: NodeId, message: Message, number: int) -> None:
+    def received(self, world: TracedWorld, source: NodeId, to: NodeId, message: Message, number: int) -> None:
         """Trace the arrival of a message. Call this before the receiver processes it."""
         self._now_us = world.now_us
         self._write_process_changes(world)
@@ -185,7 +185,14 @@ class Tracer:
             self._write_message("msg.recv", to, source, to, number, message, len(codec.encode(message)))
 
     def lost(
-        self, world: Watched, source: NodeId, to: NodeId, data: bytes, message: Message, number: int, why: str
+        self,
+        world: TracedWorld,
+        source: NodeId,
+        to: NodeId,
+        data: bytes,
+        message: Message,
+        number: int,
+        why: str,
     ) -> None:
         """Trace a message that is lost, or that arrives at a node that is down."""
         self._now_us = world.now_us
@@ -197,13 +204,13 @@ class Tracer:
         else:
             self._write_message("msg.drop", source, source, to, number, message, len(data), why)
 
-    def mark(self, world: Watched, text: str) -> None:
+    def mark(self, world: TracedWorld, text: str) -> None:
         """Write a caption for what follows."""
         self._now_us = world.now_us
         self._write_process_changes(world)
         self._write_event(_WHOLE_BANK, "mark", min_level=0, fields={"text": text})
 
-    def violated(self, world: Watched, name: str, detail: str) -> None:
+    def violated(self, world: TracedWorld, name: str, detail: str) -> None:
         """Trace a broken invariant. This is the last event of a failing run."""
         self._now_us = world.now_us
         self._write_event(
@@ -243,7 +250,7 @@ class Tracer:
         for tx_field in tx_fields:
             self._write_event(reporter, kind, min_level=0, fields={**fields, **tx_field})
 
-    def _write_process_changes(self, world: Watched) -> None:
+    def _write_process_changes(self, world: TracedWorld) -> None:
         """Write which processes have started or crashed since the last step."""
         for node in world.nodes.values():
             traced_life = self._life_by_node.get(node.id)
@@ -263,10 +270,10 @@ class Tracer:
         write = partial(self._write_event, node)
         others = tuple(member for member in self._cluster_by_node[node].members if member != node)
         self._slot_traces[node] = SlotTrace(node, others, write, _ignore_dropped, self)
-        self._slot_traces[node].watched(_TRACE_LEVEL)
+        self._slot_traces[node].set_watcher_level(_TRACE_LEVEL)
         self._election_traces[node] = ElectionTrace(node, write, _ignore_dropped, self)
 
-    def _write_statuses(self, world: Watched) -> None:
+    def _write_statuses(self, world: TracedWorld) -> None:
         nodes: dict[str, Any] = {}
         for node in world.nodes.values():
             if node.replica is None:

@@ -40,7 +40,7 @@ class Part(NamedTuple):
     after: tuple[int, ...]
 
 
-class Carried(NamedTuple):
+class AccountContents(NamedTuple):
     """Contents of a migrating account; ``epoch`` counts its moves, including this one."""
 
     balance: int
@@ -73,13 +73,15 @@ class WholeBank:
         self._prepared_parts: dict[TxId, dict[ClusterId, Part]] = {}
         self._unapplied_changes: dict[tuple[TxId, ClusterId], int] = {}
         """The balance change that a participant has yet to apply, by (committed transaction, participant)."""
-        self.ended: dict[ClusterId, dict[TxId, Any]] = {}
+        self.verdicts_by_cluster: dict[ClusterId, dict[TxId, Any]] = {}
         """For each cluster, the outcome (``model.Verdict``) of each transaction that finished there."""
         self.moved = 0
         """Number of accounts that have migrated."""
         self._owner_and_epoch: dict[AccountId, tuple[ClusterId, int]] = {}
         """(owner, epoch) of each account that has migrated. The owner is 0 while the account is in flight."""
-        self._migrating_batches: dict[tuple[ClusterId, int], tuple[ClusterId, dict[AccountId, Carried]]] = {}
+        self._migrating_batches: dict[
+            tuple[ClusterId, int], tuple[ClusterId, dict[AccountId, AccountContents]]
+        ] = {}
         """(destination, accounts) of each batch in flight. A batch's id is (source cluster, number)."""
         self._audit_reports: dict[int, dict[ClusterId, AuditReport]] = {}
         """The reports of incomplete cuts, by cut number and cluster."""
@@ -172,13 +174,13 @@ class WholeBank:
         for tx, verdict in self._client_outcomes.items():
             if not verdict.status or tx in self._evicted_by:  # status 0 means committed
                 continue
-            for cluster, verdict_by_tx in self.ended.items():
+            for cluster, verdict_by_tx in self.verdicts_by_cluster.items():
                 if tx in verdict_by_tx and not verdict_by_tx[tx].status:
                     raise WholeBankError(
                         f"a client received {verdict} for {tx}, which committed in cluster {cluster}"
                     )
 
-    def forget(self, cluster: ClusterId, session: SessionId, numbers: Iterable[int]) -> None:
+    def record_eviction(self, cluster: ClusterId, session: SessionId, numbers: Iterable[int]) -> None:
         """Record that ``cluster`` evicted a session whose outcomes the client may still ask for.
 
         ``numbers`` identifies the transactions with these outcomes within the session.
@@ -192,8 +194,8 @@ class WholeBank:
 
     # --- migrations --------------------------------------------------------------------
 
-    def left(
-        self, batch: tuple[ClusterId, int], destination: ClusterId, accounts: dict[AccountId, Carried]
+    def record_flip(
+        self, batch: tuple[ClusterId, int], destination: ClusterId, accounts: dict[AccountId, AccountContents]
     ) -> None:
         """Record that the source cluster flipped a batch, so that its accounts are now in flight.
 
@@ -210,8 +212,8 @@ class WholeBank:
             self._owner_and_epoch[account] = (0, epoch)  # no owner while in flight
         self._migrating_batches[batch] = (destination, accounts)
 
-    def arrived(
-        self, batch: tuple[ClusterId, int], destination: ClusterId, accounts: dict[AccountId, Carried]
+    def record_activation(
+        self, batch: tuple[ClusterId, int], destination: ClusterId, accounts: dict[AccountId, AccountContents]
     ) -> None:
         """Record that the destination cluster activated a batch, and now owns its accounts.
 
@@ -229,7 +231,7 @@ class WholeBank:
 
     # --- money -----------------------------------------------------------------------
 
-    def cut(self, report: AuditReport) -> None:
+    def check_cut(self, report: AuditReport) -> None:
         """Record a replica's report of an audit cut. Once all clusters have reported, check the total.
 
         Raises:

@@ -21,7 +21,7 @@ from consensus.simulation.node import FAR_US
 from consensus.simulation.schedule import Fault
 from consensus.simulation.seeded_random import SeededRandom
 
-LOOK_US: Final = 20_000
+POLL_INTERVAL_US: Final = 20_000
 """Interval, in virtual time, at which :meth:`World.run_until` polls its condition."""
 STEPS_MAX: Final = 1 << 60
 """A step limit that no run reaches."""
@@ -61,7 +61,9 @@ class World(Hosts):
                 self.now_us = due_us
             action(argument)
 
-    def run_until(self, condition: Callable[[], bool], within_us: int, look_us: int = LOOK_US) -> bool:
+    def run_until(
+        self, condition: Callable[[], bool], within_us: int, look_us: int = POLL_INTERVAL_US
+    ) -> bool:
         """Process events until ``condition`` holds, polling it every ``look_us``.
 
         Returns False if it does not hold within ``within_us``.

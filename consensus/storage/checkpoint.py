@@ -145,7 +145,7 @@ class CheckpointWriter:
             with closing(database):
                 if not self._write_and_commit(database, is_whole_state, pieces):
                     return
-                database_file.make_room(database, self._path, self._stopping.is_set)
+                database_file.limit_wal_size(database, self._path, self._stopping.is_set)
         except sqlite3.Error as error:
             failure = _storage_error("writing", self._path, error)
         self._post(lambda: self._finish(slot, failure))

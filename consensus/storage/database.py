@@ -91,7 +91,7 @@ def newest(path: Path) -> Path:
     return standby_path if standby_path.exists() else path
 
 
-def make_room(database: sqlite3.Connection, path: Path, stopping: Callable[[], bool]) -> None:
+def limit_wal_size(database: sqlite3.Connection, path: Path, stopping: Callable[[], bool]) -> None:
     """Limit the size of the WAL after a checkpoint was written.
 
     Normally this truncates the WAL. If a reader prevents that and the WAL has outgrown the primary file, the

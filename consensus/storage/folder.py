@@ -33,23 +33,23 @@ from consensus.protocol.types import BALLOT_NONE, Ballot, NodeId
 from consensus.storage import checkpoint, segments
 from consensus.storage.errors import FolderInUse, FolderOutdated, storage_error
 from consensus.storage.files import Files
-from consensus.storage.segments import Found, Tracked
+from consensus.storage.segments import RecoveredJournal, SegmentHeadState
 
 _log = logging.getLogger(__name__)
 
 _MAY_BEGIN_FILE: Final = "may-begin"
 _INCARNATION_NAME: Final = re.compile(r"incarnation-(\d{1,18})")
-UNKNOWN: Final = 0
+UNKNOWN_INCARNATION: Final = 0
 """The incarnation number that a node with an empty folder uses until it learns the real number."""
 
 
-class Opened(NamedTuple):
+class OpenedIncarnation(NamedTuple):
     """An incarnation that is ready to run."""
 
     recovered: Recovered
     """The checkpoint's rows and the journal's records, from which the replica starts."""
     journal_folder: Path
-    journal: Found
+    journal: RecoveredJournal
     """The result of the journal's recovery."""
     checkpoint_path: Path
     loss: str
@@ -112,7 +112,7 @@ class NodeFolder:
         """Unlock the folder."""
         os.close(self._lock_fd)
 
-    def start(self, bootstrap: bool, life: int = 0) -> Opened:
+    def start(self, bootstrap: bool, life: int = 0) -> OpenedIncarnation:
         """Open the active incarnation.
 
         Args:
@@ -141,20 +141,20 @@ class NodeFolder:
         if bootstrap and not life:
             return self.begin(1, learner=False)
         lives = {self._node: life} if life else {}
-        placeholder = self.begin(UNKNOWN, learner=True, lives=lives)
+        placeholder = self.begin(UNKNOWN_INCARNATION, learner=True, lives=lives)
         return placeholder._replace(loss="the node's folder is missing")
 
     def allow_begin(self) -> None:
         """Record durably that this node has never voted, so that it need not begin as a learner.
 
         This is called while a new bank is being formed. The record is a file in the folder of the
-        placeholder incarnation, :data:`UNKNOWN`. So it disappears when the node starts a real incarnation or
+        placeholder incarnation, :data:`UNKNOWN_INCARNATION`. So it disappears when the node starts a real incarnation or
         loses its disk.
 
         Raises:
             StorageError: the disk fails.
         """
-        path = self._incarnation_folder(UNKNOWN) / _MAY_BEGIN_FILE
+        path = self._incarnation_folder(UNKNOWN_INCARNATION) / _MAY_BEGIN_FILE
         try:
             self.files.replace_file(path, b"")
         except OSError as error:
@@ -162,10 +162,12 @@ class NodeFolder:
 
     def may_begin(self) -> bool:
         """Whether :meth:`allow_begin` was called and no real incarnation has begun since."""
-        path = self._incarnation_folder(UNKNOWN) / _MAY_BEGIN_FILE
-        return path.exists() and max(self._incarnation_numbers()) == UNKNOWN
+        path = self._incarnation_folder(UNKNOWN_INCARNATION) / _MAY_BEGIN_FILE
+        return path.exists() and max(self._incarnation_numbers()) == UNKNOWN_INCARNATION
 
-    def begin(self, incarnation: int, learner: bool, lives: Mapping[NodeId, int] | None = None) -> Opened:
+    def begin(
+        self, incarnation: int, learner: bool, lives: Mapping[NodeId, int] | None = None
+    ) -> OpenedIncarnation:
         """Start a new incarnation durably, and remove the earlier ones.
 
         Args:
@@ -185,7 +187,7 @@ class NodeFolder:
             if not uses_backup and staging_folder.exists():
                 shutil.rmtree(staging_folder)  # left over from a crash during an earlier attempt
             promised = BALLOT_NONE if learner else self._first_ballot
-            initial_state = Tracked(promised, watermark=0, learner=learner, lives=lives or {})
+            initial_state = SegmentHeadState(promised, watermark=0, learner=learner, lives=lives or {})
             segments.create(
                 files, staging_folder / "journal", self._node, incarnation, initial_state, self._segment_bytes
             )
@@ -223,7 +225,7 @@ class NodeFolder:
         for path in self.path.glob("restored*"):
             shutil.rmtree(path)
 
-    def _open(self, incarnation: int) -> Opened:
+    def _open(self, incarnation: int) -> OpenedIncarnation:
         """Remove all earlier incarnations, and recover the checkpoint and the journal of this one."""
         for number in self._incarnation_numbers():
             if number < incarnation:
@@ -251,7 +253,7 @@ class NodeFolder:
         recovered = Recovered(
             incarnation, bootstrap=False, learner=journal.tracked.learner, rows=rows, records=journal.records
         )
-        return Opened(recovered, journal_folder, journal, checkpoint_path, journal.loss)
+        return OpenedIncarnation(recovered, journal_folder, journal, checkpoint_path, journal.loss)
 
     def _discard(self, incarnation: int) -> None:
         """Remove an earlier incarnation. If that fails, the next start tries again.

@@ -24,7 +24,7 @@ from consensus.storage import segments
 from consensus.storage.errors import StorageError, storage_error
 from consensus.storage.files import Files, run_in_thread
 from consensus.storage.format import HEADER_BYTES, SegmentId, encode_header, encode_record, seed_of
-from consensus.storage.segments import SEGMENT_BYTES_MIN, Found, Tracked
+from consensus.storage.segments import SEGMENT_BYTES_MIN, RecoveredJournal, SegmentHeadState
 from consensus.storage.writer import Job, Writer
 
 HANDOVER_BYTES_MAX: Final = 1 << 18
@@ -55,7 +55,7 @@ class Journal:
         self,
         files: Files,
         folder: Path,
-        found: Found,
+        found: RecoveredJournal,
         segment_bytes: int,
         post: Callable[[Callable[[], None]], object],
         on_synced: Callable[[Position], None],
@@ -73,7 +73,7 @@ class Journal:
         self._on_failure = on_failure
         self._callbacks_disabled = False
         self._is_callback_scheduled = False
-        self._head_state: Tracked = found.tracked
+        self._head_state: SegmentHeadState = found.tracked
         """The state that each new segment repeats in its first record, which is called its *head*.
 
         It includes the promised ballot, which would otherwise be lost when older segments are removed.
@@ -154,7 +154,7 @@ class Journal:
             self._is_callback_scheduled = True
             self._soon(self._on_progress)
 
-    def oldest_unsynced_us(self, now_us: int) -> int:
+    def oldest_unsynced_age_us(self, now_us: int) -> int:
         """The time since the oldest unsynced record was flushed; 0 if there is none."""
         if not self._unsynced_flushes:
             return 0

@@ -51,7 +51,7 @@ _SEGMENT_NAME: Final = re.compile(r"(\d{8})\.segment")
 _first_file_decoder: Final = msgspec.json.Decoder(dict[str, int])
 
 
-class Tracked(NamedTuple):
+class SegmentHeadState(NamedTuple):
     """The state that each new segment repeats in its first record, so that older segments can be deleted.
 
     ``watermark`` is the slot up to which the log is chosen. ``learner`` says whether the node may have lost
@@ -63,10 +63,10 @@ class Tracked(NamedTuple):
     learner: bool = False
     lives: Mapping[NodeId, int] = MappingProxyType({})
 
-    def after(self, record: Record) -> Tracked:
+    def after(self, record: Record) -> SegmentHeadState:
         """The state after one more record."""
         if isinstance(record, SegmentHead):
-            return Tracked(
+            return SegmentHeadState(
                 max(self.promised, record.promised),
                 max(self.watermark, record.watermark),
                 record.learner,
@@ -104,11 +104,11 @@ class OpenSegment(NamedTuple):
     """The highest slot with a record in the segment."""
 
 
-class Found(NamedTuple):
+class RecoveredJournal(NamedTuple):
     """A recovered journal. All of it is durable."""
 
     records: list[Record]
-    tracked: Tracked
+    tracked: SegmentHeadState
     closed: dict[int, Slot]
     """The highest slot of each segment before the current one, by segment number, oldest first."""
     current: OpenSegment
@@ -147,7 +147,9 @@ def publish(files: Files, folder: Path, number: int) -> None:
     files.sync_folder(folder)
 
 
-def create(files: Files, folder: Path, node: NodeId, incarnation: int, tracked: Tracked, size: int) -> None:
+def create(
+    files: Files, folder: Path, node: NodeId, incarnation: int, tracked: SegmentHeadState, size: int
+) -> None:
     """Create the journal of a new incarnation durably: one segment that starts with ``tracked``."""
     folder.mkdir(parents=True, exist_ok=True)
     identity = identity_for(node, incarnation, number=1)
@@ -163,7 +165,7 @@ def recover(
     size: int,
     checkpoint: Slot = 0,
     lost: str = "",
-) -> Found:
+) -> RecoveredJournal:
     """Read a journal and prepare it for further records.
 
     The last segment is rewritten and synced, because after a crash of the process, some of its data may be
@@ -187,7 +189,7 @@ def recover(
     segment_numbers = _remove_leftovers(files, folder, first_number)
     records: list[Record] = []
     highest_slot_by_closed_segment: dict[int, Slot] = {}
-    tracked = Tracked()
+    tracked = SegmentHeadState()
     segment_records: list[Record] = []
     number = first_number
     existing_numbers = set(segment_numbers)
@@ -205,7 +207,7 @@ def recover(
         records += segment_records
         if loss or is_last:
             break
-        highest_slot_by_closed_segment[number] = highest(segment_records)
+        highest_slot_by_closed_segment[number] = highest_slot_in(segment_records)
         number += 1
     # ``number`` is now the last segment, or the first one that is damaged or missing. It is written anew.
     if loss:
@@ -223,7 +225,7 @@ def recover(
     )
     if loss:
         _write_first_file(files, folder, first_number, min_checkpoint_slot)  # in case it was damaged
-    return Found(records, tracked, highest_slot_by_closed_segment, current_segment, loss)
+    return RecoveredJournal(records, tracked, highest_slot_by_closed_segment, current_segment, loss)
 
 
 def drop(files: Files, folder: Path, numbers: list[int], keep_from: int, slot: Slot) -> None:
@@ -242,7 +244,7 @@ def _temporary_path(folder: Path, number: int) -> Path:
     return folder / f"{number:08d}.new"
 
 
-def highest(records: list[Record]) -> Slot:
+def highest_slot_in(records: list[Record]) -> Slot:
     """The highest slot with a value in ``records``; 0 if there is none."""
     return max(map(slot_of, records), default=0)
 
@@ -329,4 +331,4 @@ def _write_segment(
     files.write(fd, data, HEADER_BYTES)
     files.sync(fd)
     publish(files, folder, identity.number)
-    return OpenSegment(fd, identity, seed, offset, highest(records))
+    return OpenSegment(fd, identity, seed, offset, highest_slot_in(records))

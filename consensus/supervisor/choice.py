@@ -64,7 +64,7 @@ def choose(
             if ports.is_local(node.host):
                 ports.require_free(node.bind, node.port)
         return topology
-    has_created_nodes = bool(folder.created())
+    has_created_nodes = bool(folder.created_nodes())
     stored_topology = folder.stored_topology() if has_created_nodes else None
     if stored_topology is not None:
         _require_same_sizes(folder, stored_topology, sizes)

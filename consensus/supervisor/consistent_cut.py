@@ -210,8 +210,10 @@ async def _read_accounts(
     )
     accounts: list[AccountRow] = []
     for cluster_id, (owned_rows, arriving_rows) in zip(report_by_cluster, cluster_rows, strict=True):
-        owned_accounts = audit.counted(owned_rows, report_by_cluster[cluster_id].report, committed_txs)
-        in_flight_accounts = audit.under_way(arriving_rows, cluster_id, reports)
+        owned_accounts = audit.audited_accounts(
+            owned_rows, report_by_cluster[cluster_id].report, committed_txs
+        )
+        in_flight_accounts = audit.accounts_in_flight(arriving_rows, cluster_id, reports)
         for account_id, balance, version in (*owned_accounts, *in_flight_accounts):
             accounts.append(AccountRow(account_id, cluster_id, balance, version))
     return sorted(accounts)

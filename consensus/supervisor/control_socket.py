@@ -32,7 +32,7 @@ class ControlError(RuntimeError):
     """No supervisor responds, or it has refused the request; the text says why."""
 
 
-class SilentError(ControlError):
+class NoResponseError(ControlError):
     """No response came from the supervisor. It may still have executed the request."""
 
 
@@ -79,7 +79,7 @@ async def ask(path: Path, op: str, node: int | None = None, *, timeout_s: float 
                 writer.close()
     except (OSError, TimeoutError, ValueError) as error:
         reason = str(error) or type(error).__name__
-        raise SilentError(
+        raise NoResponseError(
             f"no supervisor answers at {path}: {reason}; start the bank with runbank"
         ) from error
     if not response.get("ok"):

@@ -132,7 +132,7 @@ class DataFolder:
         old_topology = self.stored_topology()
         if (
             old_topology is not None
-            and self.created()
+            and self.created_nodes()
             and _fixed_parts(old_topology) != _fixed_parts(topology)
         ):
             raise FolderError(
@@ -144,7 +144,7 @@ class DataFolder:
             with self._translate_os_errors():
                 write_durably(self.topology_path, topology_file.dump(topology))
 
-    def created(self) -> set[NodeId]:
+    def created_nodes(self) -> set[NodeId]:
         """The ids of the nodes that have ever created their own subfolder in this data folder.
 
         If the subfolder of such a node is missing, the node has lost its data.
@@ -172,7 +172,7 @@ class DataFolder:
         If that subfolder is missing later, the node has lost its data. It must then rejoin as a non-voting
         learner instead of bootstrapping (starting empty as a new voting member).
         """
-        nodes = self.created()
+        nodes = self.created_nodes()
         if node in nodes:
             return
         with self._translate_os_errors():

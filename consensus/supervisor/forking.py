@@ -26,7 +26,7 @@ from consensus.supervisor.process_lifetime import adopting
 from consensus.supervisor.startup_progress import StartupProgress
 
 PROGRAM: Final = (sys.executable, "-m", "consensus.supervisor.forkserver")
-ANSWER: Final = Packing("<i")
+RESPONSE_FORMAT: Final = Packing("<i")
 """The format of the server's response: a process id, a negated errno, or 0 for its READY message."""
 ANSWER_TIMEOUT_S: Final = 30.0
 """The timeout for a response. A server that is still starting fails after this long without progress."""
@@ -136,10 +136,10 @@ class ForkServer:
 
 def _receive_response(server_socket: socket.socket) -> int:
     """Wait for the next response."""
-    response = server_socket.recv(ANSWER.size)
+    response = server_socket.recv(RESPONSE_FORMAT.size)
     if not response:
         raise ConnectionResetError(errno.ECONNRESET, "it has exited")
-    pid_or_error: int = ANSWER.unpack(response)[0]
+    pid_or_error: int = RESPONSE_FORMAT.unpack(response)[0]
     return pid_or_error
 
 

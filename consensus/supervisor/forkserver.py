@@ -26,10 +26,10 @@ import setproctitle
 import uvloop  # noqa: F401  (imported in advance for the nodes)
 
 from consensus.node import __main__ as node_program
-from consensus.supervisor.forking import ANSWER
-from consensus.supervisor.process_lifetime import end_with, keep_exit_statuses
+from consensus.supervisor.forking import RESPONSE_FORMAT
+from consensus.supervisor.process_lifetime import die_with_parent, keep_exit_statuses
 
-READY: Final = ANSWER.pack(0)
+READY: Final = RESPONSE_FORMAT.pack(0)
 REQUEST_BYTES_MAX: Final = 1 << 16
 MODULE: Final = ["-m", "consensus.node"]
 """The part of a command line between the interpreter and the node's arguments."""
@@ -99,16 +99,16 @@ def _fork_again(supervisor_socket: socket.socket) -> None:
 
 def _send_error(supervisor_socket: socket.socket, error: OSError) -> None:
     error_number = error.errno or 1  # never 0, because the response must be negative
-    supervisor_socket.send(ANSWER.pack(-error_number))
+    supervisor_socket.send(RESPONSE_FORMAT.pack(-error_number))
 
 
 def _set_up_node_process(supervisor_socket: socket.socket, supervisor_pid: int, log_fd: int) -> None:
     """Set up the node as :meth:`~consensus.supervisor.process.Child.spawn` would, and send its pid."""
-    end_with(supervisor_pid)
+    die_with_parent(supervisor_pid)
     os.setsid()
     os.dup2(log_fd, _STDOUT)
     _redirect(_STDERR, log_fd)
-    supervisor_socket.send(ANSWER.pack(os.getpid()))
+    supervisor_socket.send(RESPONSE_FORMAT.pack(os.getpid()))
     supervisor_socket.close()
 
 

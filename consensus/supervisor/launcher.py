@@ -20,8 +20,8 @@ from consensus.supervisor import ports
 from consensus.supervisor.folder import DataFolder
 from consensus.supervisor.forking import ForkServer
 from consensus.supervisor.process import Child, start_program
-from consensus.supervisor.process_lifetime import ADOPTS, keep_exit_statuses
-from consensus.supervisor.progress import unfailing
+from consensus.supervisor.process_lifetime import CAN_ADOPT_ORPHANS, keep_exit_statuses
+from consensus.supervisor.progress import never_raising
 
 SECRET_VARIABLE: Final = "PAXOS_BANK_SECRET"
 """The environment variable that passes the bank's shared secret to the nodes."""
@@ -94,10 +94,10 @@ class LocalBank:
         self.secret = ""
         self.children: dict[NodeId, Child] = {}
         self._control_url = control_url
-        self._report_progress = unfailing(progress)
+        self._report_progress = never_raising(progress)
         self._environment = dict(os.environ if environment is None else environment)
         # The fork server starts nodes faster, but only works if this process can adopt the forked nodes.
-        self._use_fork_server = command is None and ADOPTS
+        self._use_fork_server = command is None and CAN_ADOPT_ORPHANS
         self._build_command = command or self._default_node_command
         self._fork_server: ForkServer | None = None
         self._probe = probe
@@ -135,7 +135,7 @@ class LocalBank:
         self.folder.open()
         try:
             self.folder.store_topology(self.topology)
-            self.note_created()
+            self.record_created_nodes()
             self.secret = self._environment.get(SECRET_VARIABLE) or self.folder.secret()
             for node in self.local_nodes():
                 ports.require_free(node.bind, node.port)
@@ -146,7 +146,7 @@ class LocalBank:
             self.folder.close()
             raise
 
-    def note_created(self) -> set[NodeId]:
+    def record_created_nodes(self) -> set[NodeId]:
         """Record which local nodes have created their folder. Return the local nodes that have not yet.
 
         A node first writes its data completely and durably to a subfolder. Only then does it rename that
@@ -157,7 +157,7 @@ class LocalBank:
         for node_id in local_node_ids:
             if any((self.data_dir / f"node-{node_id}").glob("incarnation-*")):
                 self.folder.add_created(node_id)
-        return local_node_ids - self.folder.created()
+        return local_node_ids - self.folder.created_nodes()
 
     def local_nodes(self) -> list[Node]:
         """The nodes of the topology whose host is this machine."""
@@ -196,7 +196,7 @@ class LocalBank:
             OSError: the system cannot create another process.
         """
         node = self.topology.nodes[node_id]
-        may_bootstrap = node_id not in self.folder.created()
+        may_bootstrap = node_id not in self.folder.created_nodes()
         child = self.children.get(node_id)
         if child is None:
             name = f"node-{node_id}"
@@ -244,10 +244,10 @@ class LocalBank:
             for node in running_nodes:
                 self._require_alive(node)
             statuses = await self.statuses(running_nodes)
-            ready_clusters = self.led_clusters(statuses)
+            ready_clusters = self.clusters_with_leader(statuses)
             silent_nodes = {node for node in running_nodes if node not in statuses}
             if not silent_nodes and required_clusters <= ready_clusters:
-                self.note_created()
+                self.record_created_nodes()
                 return
             progress_line = (
                 f"{len(statuses)} of {len(running_nodes)} nodes answer, "
@@ -268,7 +268,7 @@ class LocalBank:
         replies = await asyncio.gather(*(self._try_probe(node) for node in node_ids))
         return {node: status for node, status in zip(node_ids, replies, strict=True) if status is not None}
 
-    def led_clusters(self, statuses: Mapping[NodeId, Status]) -> set[ClusterId]:
+    def clusters_with_leader(self, statuses: Mapping[NodeId, Status]) -> set[ClusterId]:
         """The clusters that have an established leader, according to ``statuses``.
 
         A leader is *established* once it is ready to serve requests.
@@ -296,7 +296,7 @@ class LocalBank:
     def _require_alive(self, node_id: NodeId) -> None:
         child = self.children[node_id]
         if not child.running:
-            how_it_exited = f"node {node_id} {child.describe_end()}"
+            how_it_exited = f"node {node_id} {child.describe_exit()}"
             raise StartError(f"{how_it_exited}; the end of {child.log_path}:\n{child.tail()}")
 
     def _not_ready_message(

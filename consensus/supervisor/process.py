@@ -15,12 +15,12 @@ from typing import BinaryIO, Final, Protocol
 import msgspec
 
 from consensus.supervisor.folder import LOG_BYTES_MAX
-from consensus.supervisor.process_lifetime import ending_with_this
+from consensus.supervisor.process_lifetime import make_die_with_parent_hook
 
 TAIL_BYTES: Final = 4_096
 """:meth:`Child.tail` reads at most this many bytes from the end of a log."""
 EXIT_REASON_LINES: Final = 50
-"""The number of log lines that :meth:`Child.last_words` searches for the reason for an exit."""
+"""The number of log lines that :meth:`Child.exit_reason_from_log` searches for the reason for an exit."""
 _POLL_S: Final = 0.1
 _KILL_WAIT_S: Final = 10.0
 """How long to wait for a process to exit after SIGKILL."""
@@ -201,7 +201,7 @@ class Child:
             return ""
         return "\n".join(text.splitlines()[-lines:])
 
-    def last_words(self) -> str:
+    def exit_reason_from_log(self) -> str:
         """The likely reason for the exit, taken from the log; "" if the log shows none.
 
         Regular log entries are JSON objects. The reason is the last line that is either an entry of level
@@ -219,14 +219,14 @@ class Child:
                 return str(entry.get("event", ""))
         return ""
 
-    def logged(self) -> int:
+    def logged_bytes(self) -> int:
         """The number of bytes logged since the last start."""
         try:
             return self.log_path.stat().st_size - self._log_start_offset
         except OSError:
             return 0
 
-    def describe_end(self) -> str:
+    def describe_exit(self) -> str:
         """Describe how the process exited: ``stopped with status 2`` or ``was ended by SIGKILL``."""
         status = self.exit_status
         if status is None:
@@ -258,5 +258,5 @@ def start_program(child: Child, log: BinaryIO, stdin: int = subprocess.DEVNULL) 
         # browser.
         start_new_session=True,
         # This hook makes the child die with this process. It takes no lock, so it is safe despite threads.
-        preexec_fn=ending_with_this(),  # noqa: PLW1509
+        preexec_fn=make_die_with_parent_hook(),  # noqa: PLW1509
     )

@@ -25,7 +25,7 @@ _PR_GET_CHILD_SUBREAPER: Final = 37
 # The C library is loaded now, not on first use. Loading takes a lock, which is unsafe between fork and exec.
 _LIBC: Final = ctypes.CDLL(None, use_errno=True) if sys.platform.startswith("linux") else None
 
-ADOPTS: Final = (
+CAN_ADOPT_ORPHANS: Final = (
     _LIBC is not None and _LIBC.prctl(_PR_GET_CHILD_SUBREAPER, ctypes.byref(ctypes.c_int()), 0, 0, 0) == 0
 )
 """Whether the kernel can make a process the parent of its orphaned grandchildren."""
@@ -43,7 +43,7 @@ def keep_exit_statuses() -> None:
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
 
 
-def end_with(parent: int) -> None:
+def die_with_parent(parent: int) -> None:
     """On Linux, have the kernel kill this process when its parent exits.
 
     To be exact, the kernel watches the thread in the parent that started this process. ``parent`` is the
@@ -56,14 +56,14 @@ def end_with(parent: int) -> None:
         os._exit(1)
 
 
-def ending_with_this() -> Callable[[], None]:
+def make_die_with_parent_hook() -> Callable[[], None]:
     """Return a ``preexec_fn`` that makes the child process die when this process exits.
 
     The returned function takes no lock, so it is safe even if this process has other threads.
     """
     if _LIBC is None:
         return partial(_register_with_guardian, _guardian_stdin_fd())
-    return partial(end_with, os.getpid())
+    return partial(die_with_parent, os.getpid())
 
 
 def _guardian_stdin_fd() -> int:

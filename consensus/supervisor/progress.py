@@ -11,7 +11,7 @@ Report = Callable[[str], None]
 _log = logging.getLogger(__name__)
 
 
-def unfailing(report: Report | None) -> Report:
+def never_raising(report: Report | None) -> Report:
     """Wrap ``report`` so that it never raises.
 
     If ``report`` fails, for example because of a full disk or a closed pipe, the line is logged instead. If

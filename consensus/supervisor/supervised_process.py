@@ -10,11 +10,11 @@ from typing import Any, Final
 
 from consensus import renamed
 from consensus.supervisor.process import Child
-from consensus.supervisor.progress import Report, unfailing
+from consensus.supervisor.progress import Report, never_raising
 
 BACKOFF_FIRST_S: Final = 0.25
-BACKOFF_MOST_S: Final = 10.0
-STEADY_S: Final = 30.0
+BACKOFF_MAX_S: Final = 10.0
+BACKOFF_RESET_AFTER_S: Final = 30.0
 """If a process has run for longer than this when it crashes, the back-off starts at the minimum again."""
 CONFIG_ERROR: Final = 2
 """Exit status of a process with a wrong configuration. Restarting it does not help."""
@@ -37,14 +37,14 @@ class SupervisedProcess:
     @renamed.arguments(told="report")
     def __init__(self, child: Child, spawn: Callable[[], None], report: Report) -> None:
         self.child = child
-        self.wanted = True
+        self.should_run = True
         """The desired state: True for up, False for down."""
         self.restarts = 0
         """The number of restarts after a crash."""
         self.reason = ""
         """Why the process is down although it should be up."""
         self._spawn = spawn
-        self._report = unfailing(report)
+        self._report = never_raising(report)
         self._backoff_s = BACKOFF_FIRST_S
         self._command_received = asyncio.Event()
         """Set by :meth:`kill` and :meth:`restart`."""
@@ -54,7 +54,7 @@ class SupervisedProcess:
     async def watch(self) -> None:
         """Keep the process in its desired state until cancelled."""
         while True:
-            if self.wanted and not self.child.running:
+            if self.should_run and not self.child.running:
                 has_started = self._try_start()
                 if not has_started:
                     await self._wait_for_command(self._advance_backoff())
@@ -62,7 +62,7 @@ class SupervisedProcess:
             if self.child.running:
                 await self.child.wait()
             self._command_received.clear()
-            if not self.wanted:
+            if not self.should_run:
                 await self._command_received.wait()
             elif not self._restart_requested:
                 await self._handle_crash()
@@ -81,8 +81,8 @@ class SupervisedProcess:
 
     async def _handle_crash(self) -> None:
         """Report the crash, and wait until the back-off is over or a command arrives."""
-        how_it_exited = self.child.describe_end()
-        error_line = self.child.last_words()
+        how_it_exited = self.child.describe_exit()
+        error_line = self.child.exit_reason_from_log()
         exited_with_error = (self.child.exit_status or 0) > 0  # a signal gives a negative status
         cause = f"{how_it_exited}: {error_line}" if error_line and exited_with_error else how_it_exited
         if self.child.exit_status == CONFIG_ERROR:
@@ -90,7 +90,7 @@ class SupervisedProcess:
             self._report(f"{self.child.name} {self.reason}; it stays down until restart")
             await self._command_received.wait()
             return
-        if time.monotonic() - self.child.started_at > STEADY_S:
+        if time.monotonic() - self.child.started_at > BACKOFF_RESET_AFTER_S:
             self._backoff_s = BACKOFF_FIRST_S
         delay_s = self._advance_backoff()
         restart_note = f"starting it again in {delay_s:g} s"
@@ -100,13 +100,13 @@ class SupervisedProcess:
             + (f"; its last line: {error_line}" if error_line else "")
         )
         await self._wait_for_command(delay_s)
-        if self.wanted and not self._restart_requested:
+        if self.should_run and not self._restart_requested:
             self.restarts += 1
 
     def _advance_backoff(self) -> float:
         """Return the current back-off in seconds, and double it for the next time."""
         delay_s = self._backoff_s
-        self._backoff_s = min(2 * delay_s, BACKOFF_MOST_S)
+        self._backoff_s = min(2 * delay_s, BACKOFF_MAX_S)
         return delay_s
 
     async def _wait_for_command(self, timeout_s: float) -> None:
@@ -115,13 +115,13 @@ class SupervisedProcess:
 
     def kill(self) -> None:
         """Kill the process with SIGKILL; it stays down."""
-        self.wanted = False
+        self.should_run = False
         self.child.kill()
         self._command_received.set()
 
     def restart(self) -> None:
         """Kill the process if it is running, and have :meth:`watch` start it again."""
-        self.wanted = True
+        self.should_run = True
         self._restart_requested = True
         self._backoff_s = BACKOFF_FIRST_S
         self.child.kill()
@@ -139,7 +139,7 @@ class SupervisedProcess:
         return {
             "state": state,
             "pid": child.pid,
-            "wanted": "up" if self.wanted else "down",
+            "wanted": "up" if self.should_run else "down",
             "restarts": self.restarts,
             "exit": child.exit_status,
             "uptime_s": round(time.monotonic() - child.started_at, 3) if child.running else 0.0,

@@ -17,7 +17,7 @@ from consensus.supervisor import control_socket
 from consensus.supervisor.folder import FolderError
 from consensus.supervisor.launcher import PROJECT, READY_TIMEOUT_S, LocalBank, StartError
 from consensus.supervisor.process import Child
-from consensus.supervisor.progress import Report, unfailing
+from consensus.supervisor.progress import Report, never_raising
 from consensus.supervisor.startup_progress import StartupProgress
 from consensus.supervisor.supervised_process import CONFIG_ERROR, SupervisedProcess
 
@@ -30,7 +30,7 @@ _NEW_NODE_RESTARTS_MAX: Final = 2
 """Starting the bank fails if a node that has no data yet still exits after this many restarts."""
 _SITE_STOP_TIMEOUT_S: Final = 5.0
 _REPORT_EVERY_S: Final = 5.0
-SITE_PROCESSOR_MAX_S: Final = 300.0
+SITE_START_CPU_MAX_S: Final = 300.0
 """Starting the site fails once it has used this much CPU time. It normally needs about three seconds."""
 _HANG_MESSAGE: Final = (
     "it has used no CPU time and logged nothing for {:g} s. Find out what it waits for, such as a database "
@@ -74,7 +74,7 @@ class Supervisor:
         self.processes: dict[NodeId, SupervisedProcess] = {}
         self.site_process: SupervisedProcess | None = None
         self._site = site
-        self._report = unfailing(report)
+        self._report = never_raising(report)
         self._background_tasks: list[asyncio.Task[None]] = []
         self._control_server: asyncio.Server | None = None
 
@@ -136,10 +136,10 @@ class Supervisor:
         next_report_at = time.monotonic() + _REPORT_EVERY_S
         while not await self._site.answers():
             if not child.running:
-                raise StartError(f"the site {child.describe_end()}; {_end_of_log(child)}")
+                raise StartError(f"the site {child.describe_exit()}; {_end_of_log(child)}")
             if progress.idle_s() > timeout_s:
                 raise StartError(f"the site hangs: {_HANG_MESSAGE.format(timeout_s)}; {_end_of_log(child)}")
-            if progress.cpu_time_s > SITE_PROCESSOR_MAX_S:
+            if progress.cpu_time_s > SITE_START_CPU_MAX_S:
                 raise StartError(
                     f"the site does not finish its start ({progress.describe()}); {_end_of_log(child)}"
                 )
@@ -167,9 +167,9 @@ class Supervisor:
         while True:
             self._check_failed_nodes()
             statuses = await self.bank.statuses()
-            ready_clusters = self.bank.led_clusters(statuses)
+            ready_clusters = self.bank.clusters_with_leader(statuses)
             leaderless_clusters = sorted(self.bank.local_clusters() - ready_clusters)
-            nodes_without_folder = self.bank.note_created()
+            nodes_without_folder = self.bank.record_created_nodes()
             if not leaderless_clusters and not nodes_without_folder:
                 return
             if time.monotonic() > deadline:
@@ -201,7 +201,7 @@ class Supervisor:
         last_error = ""
         while True:
             try:
-                nodes_without_folder = self.bank.note_created()
+                nodes_without_folder = self.bank.record_created_nodes()
                 if not nodes_without_folder:
                     return
             except FolderError as error:  # may be transient, such as a full disk
@@ -213,12 +213,12 @@ class Supervisor:
     def _check_failed_nodes(self) -> None:
         """Make the start fail if a node cannot run at all, instead of restarting it forever."""
         for node, process in self.processes.items():
-            is_new = node not in self.bank.folder.created()
+            is_new = node not in self.bank.folder.created_nodes()
             exit_status = process.child.exit_status
             keeps_crashing = exit_status is not None and process.restarts >= _NEW_NODE_RESTARTS_MAX
             fails_first_start = is_new and (exit_status == DISK_FAILURE or keeps_crashing)
             if exit_status == CONFIG_ERROR or fails_first_start:
-                raise StartError(f"node {node} {process.child.describe_end()}; {_end_of_log(process.child)}")
+                raise StartError(f"node {node} {process.child.describe_exit()}; {_end_of_log(process.child)}")
 
     async def stop(self) -> None:
         """Stop the site, then the nodes, and unlock the data folder."""

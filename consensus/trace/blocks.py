@@ -8,7 +8,7 @@ events produce). :mod:`consensus.trace.reader` uses the blocks to seek. There ar
 * A single file may hold a gibibyte of uncompressed data. It is divided into blocks at the first seek.
 
 Decompression cannot start at an arbitrary offset of a gzip file. However, a gzip file can consist of several
-independently compressed *members*, and :func:`members` writes such files. In them, each block starts at a
+independently compressed *members*, and :func:`write_gzip_members` writes such files. In them, each block starts at a
 member. In other gzip files, each block keeps a copy of the state that the decompressor had at its start.
 
 The most recently used indexes stay in memory. An index is also stored in a file next to the recording, unless
@@ -158,7 +158,7 @@ def _is_keyframe(line: Line) -> bool:
     return not line.k and not line.v
 
 
-def malformed(error: msgspec.DecodeError) -> TraceError:
+def malformed_line_error(error: msgspec.DecodeError) -> TraceError:
     """The error to raise for a line that cannot be decoded."""
     return TraceError(f"a line is not a JSON object of the schema: {error}")
 
@@ -226,7 +226,7 @@ def _decode_with_rising_times(chunks: Iterable[bytes], highest_ts: int) -> Itera
         try:
             lines = _decode_lines(chunk)
         except msgspec.DecodeError as error:
-            raise malformed(error) from error
+            raise malformed_line_error(error) from error
         for line in lines:
             if line.ts < highest_ts:
                 line.ts = highest_ts
@@ -291,7 +291,7 @@ def _total_bytes(events: list[tuple[Line, bytes]]) -> int:
 # --- segments of a ring -----------------------------------------------------------------
 
 
-def opened(block: Block) -> Block:
+def with_start_position(block: Block) -> Block:
     """Return a segment's block with its start filled in, if the segment's first keyframe is written."""
     if block.start is not None:
         return block
@@ -353,11 +353,11 @@ def end_of(path: Path) -> Point:
 
 def blocks_of(path: Path) -> tuple[Block, ...]:
     """The blocks of a single file. The first call reads the whole file, unless its index is stored."""
-    return _divided(path, *_size_and_mtime(path))
+    return _load_or_build_blocks(path, *_size_and_mtime(path))
 
 
 @lru_cache(FILES_MAX)
-def _divided(path: Path, size: int, mtime_ns: int) -> tuple[Block, ...]:
+def _load_or_build_blocks(path: Path, size: int, mtime_ns: int) -> tuple[Block, ...]:
     """Load a file's blocks from its stored index, or else compute them and store the index if possible."""
     file_stamp = (size, mtime_ns)
     stored_blocks = index_file.load(path, file_stamp, list[_StoredBlock])
@@ -420,7 +420,7 @@ def _block_chunks(path: Path) -> Iterator[tuple[list[bytes], Place]]:
         yield chunks, Place()
 
 
-def members(lines: Iterable[bytes], file: IO[bytes]) -> Iterator[None]:
+def write_gzip_members(lines: Iterable[bytes], file: IO[bytes]) -> Iterator[None]:
     """Write ``lines`` to ``file`` as several gzip members, so that a reader can start at each of them.
 
     The result is a normal gzip file. This generator yields after each line, so that the caller can stop once

@@ -75,7 +75,7 @@ def _utf8_readline(stream: gzip.GzipFile | io.BufferedReader[Any]) -> Callable[[
     return lambda limit: text_stream.readline(limit).encode()
 
 
-def checked(file: IO[bytes]) -> Iterator[dict[str, Any]]:
+def validate_recording(file: IO[bytes]) -> Iterator[dict[str, Any]]:
     """Validate a recording, which may be compressed, and yield its header, events and keyframes.
 
     The file's keyframes are not trusted. They are replaced by new ones computed from its events, so that a

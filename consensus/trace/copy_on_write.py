@@ -73,7 +73,7 @@ class CopyOnWrite:
                 return self.item(name, index)
         return None
 
-    def own(self, holder: Any, key: Any) -> Any:
+    def writable_child(self, holder: Any, key: Any) -> Any:
         """Return ``holder[key]`` as a writable map or list. ``holder`` must already be writable."""
         value = holder[key]
         if id(value) not in self._copies:

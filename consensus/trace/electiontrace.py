@@ -14,7 +14,7 @@ from consensus.protocol.messages.base import Message
 from consensus.protocol.types import NodeId
 from consensus.trace.clock import SYSTEM, Clock
 from consensus.trace.message_summary import Head, head_of
-from consensus.trace.slottrace import Tell
+from consensus.trace.slottrace import EventReporter
 
 EVENTS_PER_S: Final = 300
 """The rate limit: further election events in the same second are dropped."""
@@ -36,7 +36,9 @@ class ElectionTrace:
         clock: the clock for timestamps and for the rate limit.
     """
 
-    def __init__(self, me: NodeId, tell: Tell, drop: Callable[[int], None], clock: Clock = SYSTEM) -> None:
+    def __init__(
+        self, me: NodeId, tell: EventReporter, drop: Callable[[int], None], clock: Clock = SYSTEM
+    ) -> None:
         self._clock = clock
         self._me = me
         self._record_event = tell

@@ -16,7 +16,7 @@ from consensus.trace.events import TraceEvent
 Export = Callable[[dict[str, Any], State, Iterable[TraceEvent]], Iterator[str]]
 
 
-class Form(NamedTuple):
+class ExportFormat(NamedTuple):
     """An export format.
 
     Attributes:
@@ -32,32 +32,32 @@ class Form(NamedTuple):
     use: str
 
 
-FORMS: Final[dict[str, Form]] = {
-    "chrome": Form(
+EXPORT_FORMATS: Final[dict[str, ExportFormat]] = {
+    "chrome": ExportFormat(
         export_chrome.export,
         "application/json",
         "trace.json",
         "Chrome trace: opens in ui.perfetto.dev and chrome://tracing",
     ),
-    "shiviz": Form(
+    "shiviz": ExportFormat(
         export_shiviz.export,
         "text/plain; charset=utf-8",
         "shiviz.log",
         "ShiViz log: opens in ShiViz with its default expression",
     ),
-    "shell": Form(
+    "shell": ExportFormat(
         export_script.shell,
         "text/plain; charset=utf-8",
         "bankshell.txt",
         "people's transfers and commands, for the command bankshell < FILE",
     ),
-    "rest": Form(
+    "rest": ExportFormat(
         export_script.rest,
         "text/x-shellscript; charset=utf-8",
         "sh",
         "people's transfers and commands, as REST requests: SITE=… TOKEN=… sh FILE",
     ),
-    "testset": Form(
+    "testset": ExportFormat(
         export_script.testset,
         "text/csv; charset=utf-8",
         "csv",

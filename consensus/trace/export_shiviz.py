@@ -43,7 +43,7 @@ def export(header: dict[str, Any], state: State, events: Iterable[TraceEvent]) -
     clock_by_host: dict[str, dict[str, int]] = defaultdict(dict)
     clocks_at_send: dict[str, dict[str, int]] = {}
     name_by_node = node_names(header)
-    for event in causally(exported_events):
+    for event in sort_causally(exported_events):
         host = host_of(event, name_by_node)
         clock = clock_by_host[host]
         if event["k"] == "msg.recv":
@@ -66,7 +66,7 @@ def host_of(event: TraceEvent, names: dict[int, str] | None = None) -> str:
     return (names or {}).get(node) or (f"n{node}" if node else "site")
 
 
-def causally(events: list[TraceEvent]) -> Iterator[TraceEvent]:
+def sort_causally(events: list[TraceEvent]) -> Iterator[TraceEvent]:
     """Sort the events causally: keep each host's order, and put every send before its receive."""
     queue_by_host: dict[str, deque[TraceEvent]] = defaultdict(deque)
     for event in events:

@@ -72,7 +72,7 @@ def begin(header: dict[str, Any]) -> State:
     state["run"], state["src"], state["ts"] = header["run"], header["src"], header["t0"]
     for cluster in header["topology"]["clusters"]:
         state["clusters"][str(cluster["id"])] = _new_cluster(cluster)
-        state["paxos"][str(cluster["id"])] = fold_paxos.fresh()
+        state["paxos"][str(cluster["id"])] = fold_paxos.empty_cluster_state()
         for node in cluster["nodes"]:
             state["nodes"][str(node)] = _new_node(node, cluster["id"])
     return state
@@ -153,7 +153,7 @@ def _start_incarnation(draft: CopyOnWrite, incarnation: int) -> None:
         }
         state["tx"], state["moves"], state["owners"], state["epoch"] = [], [], {}, 0
         state["heat"] = []
-        state["paxos"] = {key: fold_paxos.fresh() for key in state["clusters"]}
+        state["paxos"] = {key: fold_paxos.empty_cluster_state() for key in state["clusters"]}
     state["inc"] = incarnation
 
 
@@ -165,7 +165,7 @@ def _add_to_feed(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def _on_ballot(draft: CopyOnWrite, event: TraceEvent) -> None:
-    fold_paxos.ballot(draft, event)
+    fold_paxos.on_paxos_ballot(draft, event)
     node = draft.entry("nodes", str(event["n"]))
     if node is None:
         return
@@ -183,7 +183,7 @@ def _on_ballot(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def _on_leader(draft: CopyOnWrite, event: TraceEvent) -> None:
-    fold_paxos.leader(draft, event)
+    fold_paxos.on_paxos_leader(draft, event)
     node = draft.entry("nodes", str(event["n"]))
     if node is None:
         return
@@ -233,7 +233,7 @@ def _on_applied(draft: CopyOnWrite, event: TraceEvent) -> None:
     node = draft.entry("nodes", str(event["n"]))
     if node is not None and event["s"] > node["applied"]:
         node["applied"] = event["s"]
-    fold_paxos.applied(draft, event)
+    fold_paxos.on_slot_applied(draft, event)
 
 
 def _on_chosen(draft: CopyOnWrite, event: TraceEvent) -> None:
@@ -241,7 +241,7 @@ def _on_chosen(draft: CopyOnWrite, event: TraceEvent) -> None:
     if node is not None and event["s"] > node["watermark"]:
         node["watermark"] = event["s"]
         _raise_watermark(draft, node["cluster"], event["s"])
-    fold_paxos.reached(draft, event["n"], event["s"], "chosen", event["ts"])
+    fold_paxos.mark_slots_up_to(draft, event["n"], event["s"], "chosen", event["ts"])
 
 
 def _raise_watermark(draft: CopyOnWrite, cluster_id: int, slot: int) -> None:
@@ -285,7 +285,7 @@ def _on_agg(draft: CopyOnWrite, event: TraceEvent) -> None:
     if event.get("tx") or event.get("hist"):
         _add_to_series(draft, event)
     if event.get("heat"):
-        fold_heat.used(draft, event)
+        fold_heat.add_accesses(draft, event)
 
 
 def _update_status(draft: CopyOnWrite, node_key: str, status: dict[str, Any], ts: int) -> None:
@@ -301,7 +301,7 @@ def _update_status(draft: CopyOnWrite, node_key: str, status: dict[str, Any], ts
     if "role" in status:
         node["role"] = status["role"] if node["up"] not in _EXITED_STATES else ""
     node["ts"] = ts
-    fold_paxos.status(draft, node, ts)
+    fold_paxos.record_node_progress(draft, node, ts)
     _raise_watermark(draft, node["cluster"], node["watermark"])
     if node["role"] == "leader" and node["up"] == "up":
         _set_leader(draft, node["cluster"], node["id"], node["ballot"])
@@ -352,8 +352,8 @@ def _on_check(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def _on_migration(draft: CopyOnWrite, event: TraceEvent) -> None:
-    fold_moves.migration(draft, event)
-    if KINDS[event["k"]].notable and fold_moves.whole(event):
+    fold_moves.on_migration(draft, event)
+    if KINDS[event["k"]].notable and fold_moves.is_about_whole_plan(event):
         _add_to_feed(draft, event)
 
 
@@ -382,7 +382,7 @@ def _on_ambient(draft: CopyOnWrite, event: TraceEvent) -> None:
 _HANDLERS: Final[dict[str, Callable[[CopyOnWrite, TraceEvent], None]]] = {
     "paxos.ballot": _on_ballot,
     "paxos.leader": _on_leader,
-    "paxos.accepted": fold_paxos.accepted,
+    "paxos.accepted": fold_paxos.on_slot_accepted,
     "paxos.chosen": _on_chosen,
     "paxos.applied": _on_applied,
     "node.up": _on_node_state,
@@ -392,18 +392,18 @@ _HANDLERS: Final[dict[str, Callable[[CopyOnWrite, TraceEvent], None]]] = {
     "node.pause": _on_node_state,
     "link.cut": _on_link_cut,
     "link.heal": _on_link_heal,
-    "msg.send": fold_paxos.message,
-    "msg.recv": fold_paxos.message,
-    "msg.drop": fold_paxos.message,
-    "timer.set": fold_moves.timer,
-    "timer.fire": fold_moves.timer,
-    "timer.cancel": fold_moves.timer,
-    "map.epoch": fold_moves.epoch,
-    "map.moved": fold_moves.moved,
-    **dict.fromkeys(fold_moves.STATES, _on_migration),
-    **dict.fromkeys(("hg.snapshot", "hg.level", "hg.moves", "hg.quality"), fold_moves.partitioner),
+    "msg.send": fold_paxos.on_message_event,
+    "msg.recv": fold_paxos.on_message_event,
+    "msg.drop": fold_paxos.on_message_event,
+    "timer.set": fold_moves.on_timer_event,
+    "timer.fire": fold_moves.on_timer_event,
+    "timer.cancel": fold_moves.on_timer_event,
+    "map.epoch": fold_moves.on_map_epoch,
+    "map.moved": fold_moves.on_map_moved,
+    **dict.fromkeys(fold_moves.PLAN_STATE_AFTER, _on_migration),
+    **dict.fromkeys(("hg.snapshot", "hg.level", "hg.moves", "hg.quality"), fold_moves.on_partitioner),
     "tx.submit": fold_tx.submit,
-    "tx.lock": fold_paxos.holds,
+    "tx.lock": fold_paxos.add_transaction_to_slot,
     "tx.apply": fold_tx.apply,
     "tx.reply": fold_tx.reply,
     "agg": _on_agg,

@@ -21,7 +21,7 @@ TOP_MAX: Final = 60
 """Maximum number of accounts in a row's ``top``, which combines the reports of all nodes."""
 
 
-def used(draft: CopyOnWrite, event: TraceEvent) -> None:
+def add_accesses(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Add the accesses that an ``agg`` (aggregated counts) event reports.
 
     The event's ``heat`` counts them per range of accounts, and its ``topk`` lists the busiest accounts.
@@ -31,10 +31,10 @@ def used(draft: CopyOnWrite, event: TraceEvent) -> None:
     row = draft.row("heat", empty_row, ROWS_MAX, ROWS_BACK)
     if row is None:
         return
-    count_by_range = draft.own(row, "uses")
+    count_by_range = draft.writable_child(row, "uses")
     for account_range, count in event["heat"].items():
         count_by_range[account_range] = count_by_range.get(account_range, 0) + count
-    count_by_account = draft.own(row, "top")
+    count_by_account = draft.writable_child(row, "top")
     for account, count in event.get("topk", ()):
         count_by_account[str(account)] = count_by_account.get(str(account), 0) + count
     if len(count_by_account) > TOP_MAX:

@@ -21,7 +21,7 @@ ACCOUNTS_MAX: Final = 64
 """Maximum number of accounts that the state lists per batch."""
 OWNERS_MAX: Final = 20_000
 """Maximum number of moved accounts whose owner the state records; further ones are ignored."""
-BATCH: Final = {
+BATCH_STATE_AFTER: Final = {
     "mig.start": "moving",
     "mig.chunk": "moving",
     "mig.flip": "moved",
@@ -29,9 +29,9 @@ BATCH: Final = {
     "mig.abort": "back",
 }
 """The displayed state of a migrating batch after each kind of event; "back" means rolled back."""
-WHAT: Final = {"timer.set": "set", "timer.fire": "fired", "timer.cancel": "cancelled"}
+TIMER_STATE_AFTER: Final = {"timer.set": "set", "timer.fire": "fired", "timer.cancel": "cancelled"}
 """The displayed state of a timer after each kind of event."""
-STATES: Final = {
+PLAN_STATE_AFTER: Final = {
     "mig.plan": "planned",
     "mig.start": "running",
     "mig.chunk": "running",
@@ -42,25 +42,29 @@ STATES: Final = {
 """The displayed state of a migration plan after each kind of event."""
 
 
-def timer(draft: CopyOnWrite, event: TraceEvent) -> None:
+def on_timer_event(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``timer.*``: record the latest change of a node's timer."""
     node = draft.entry("nodes", str(event["n"]))
     if node is None:
         return
     timers = dict(node.get("timers", {}))
     if event["name"] in timers or len(timers) < TIMERS_MAX:
-        timers[event["name"]] = {"is": WHAT[event["k"]], "ts": event["ts"], "due": event.get("due", 0)}
+        timers[event["name"]] = {
+            "is": TIMER_STATE_AFTER[event["k"]],
+            "ts": event["ts"],
+            "due": event.get("due", 0),
+        }
         node["timers"] = timers
 
 
-def epoch(draft: CopyOnWrite, event: TraceEvent) -> None:
+def on_map_epoch(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``map.epoch``: the reporting node's cluster now owns the listed accounts."""
     draft.state["epoch"] = max(draft.state["epoch"], event["epoch"])
     if "accounts" in event:
         _set_owners(draft, event, event.get("cl", 0))
 
 
-def moved(draft: CopyOnWrite, event: TraceEvent) -> None:
+def on_map_moved(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``map.moved``: the site reports owners for which it saw no migration event."""
     rows = event["rows"]  # a flat list of triples
     for account, cluster, epoch in zip(rows[::3], rows[1::3], rows[2::3], strict=False):
@@ -96,14 +100,14 @@ def _set_owner(draft: CopyOnWrite, account: int, cluster: int, epoch: int) -> No
         owners[key] = [cluster, epoch or known_epoch + 1]
 
 
-def whole(event: TraceEvent) -> bool:
+def is_about_whole_plan(event: TraceEvent) -> bool:
     """Whether a ``mig.*`` event is about a whole plan, not about one of its batches."""
     return "batch" not in event
 
 
-def migration(draft: CopyOnWrite, event: TraceEvent) -> None:
+def on_migration(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``mig.*``: record a plan's progress. Once a plan is done or aborted, it keeps that state."""
-    if "accounts" in event and not whole(event):
+    if "accounts" in event and not is_about_whole_plan(event):
         _record_batch(draft, event)
         if event["k"] == "mig.flip":  # the source cluster has handed the batch over
             _set_owners(draft, event, event.get("to", 0))
@@ -121,9 +125,9 @@ def migration(draft: CopyOnWrite, event: TraceEvent) -> None:
         }
         draft.push("plans", new_plan, PLANS_MAX)
         index = len(plans) - 1
-    plan = draft.own(plans, index)
+    plan = draft.writable_child(plans, index)
     if plan["state"] not in ("done", "aborted"):
-        plan["state"] = STATES[event["k"]] if whole(event) else "running"
+        plan["state"] = PLAN_STATE_AFTER[event["k"]] if is_about_whole_plan(event) else "running"
     plan["ts"] = event["ts"]
     plan["batch"] = max(plan["batch"], event.get("batch", 0))
     plan["chunks"] += event["k"] == "mig.chunk"
@@ -146,11 +150,11 @@ def _record_batch(draft: CopyOnWrite, event: TraceEvent) -> None:
         }  # fmt: skip
         draft.push("moves", new_batch, BATCHES_MAX)
         index = len(batches) - 1
-    batch = draft.own(batches, index)
-    batch["is"], batch["ts"] = BATCH[event["k"]], event["ts"]
+    batch = draft.writable_child(batches, index)
+    batch["is"], batch["ts"] = BATCH_STATE_AFTER[event["k"]], event["ts"]
 
 
-def partitioner(draft: CopyOnWrite, event: TraceEvent) -> None:
+def on_partitioner(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``hg.*``: record the hypergraph partitioner's progress with its current plan.
 
     ``km1`` is the cost of the partition, and ``is`` names the partitioner's latest step.

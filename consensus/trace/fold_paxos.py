@@ -39,7 +39,7 @@ _SLOT_MESSAGES: Final = frozenset(("accept", "accepted", "commit", "heartbeat"))
 _OPTIONAL_MESSAGE_FIELDS: Final = ("w", "again", "first", "last", "granted", "body")
 
 
-def fresh() -> dict[str, Any]:
+def empty_cluster_state() -> dict[str, Any]:
     """The state of a cluster before anything is known."""
     return {"slots": [], "views": [], "messages": [], "elections": [], "pace": []}
 
@@ -51,7 +51,7 @@ def _cluster_state(draft: CopyOnWrite, node: int) -> dict[str, Any] | None:
         return None
     key = str(node_state["cluster"])
     if key not in draft.state["paxos"]:
-        draft.part("paxos")[key] = fresh()
+        draft.part("paxos")[key] = empty_cluster_state()
     return draft.entry("paxos", key)
 
 
@@ -61,12 +61,12 @@ def _cluster_state(draft: CopyOnWrite, node: int) -> dict[str, Any] | None:
 def _slot_entry(draft: CopyOnWrite, paxos: dict[str, Any], event: TraceEvent) -> dict[str, Any] | None:
     """Find or create the writable entry of the event's slot. Returns None if the slot is too old."""
     slot_number = event["s"]
-    slots = draft.own(paxos, "slots")
+    slots = draft.writable_child(paxos, "slots")
     index = len(slots)
     while index > 0 and slots[index - 1]["s"] > slot_number:
         index -= 1
     if index > 0 and slots[index - 1]["s"] == slot_number:
-        return draft.own(slots, index - 1)  # type: ignore[no-any-return]
+        return draft.writable_child(slots, index - 1)  # type: ignore[no-any-return]
     if index == 0 and len(slots) >= SLOTS_MAX:
         return None
     entry = {
@@ -82,7 +82,7 @@ def _slot_entry(draft: CopyOnWrite, paxos: dict[str, Any], event: TraceEvent) ->
     if len(slots) > SLOTS_MAX:
         del slots[0]
         index -= 1
-    return draft.own(slots, index)  # type: ignore[no-any-return]
+    return draft.writable_child(slots, index)  # type: ignore[no-any-return]
 
 
 def _writable_slot_at_node(draft: CopyOnWrite, entry: dict[str, Any], node: int) -> dict[str, Any]:
@@ -90,14 +90,14 @@ def _writable_slot_at_node(draft: CopyOnWrite, entry: dict[str, Any], node: int)
 
     ``accepted``, ``chosen`` and ``applied`` are the times at which the slot reached these stages, or 0.
     """
-    state_by_node = draft.own(entry, "at")
+    state_by_node = draft.writable_child(entry, "at")
     key = str(node)
     if key not in state_by_node:
         state_by_node[key] = {"b": [0, 0], "accepted": 0, "chosen": 0, "applied": 0}
-    return draft.own(state_by_node, key)  # type: ignore[no-any-return]
+    return draft.writable_child(state_by_node, key)  # type: ignore[no-any-return]
 
 
-def accepted(draft: CopyOnWrite, event: TraceEvent) -> None:
+def on_slot_accepted(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``paxos.accepted``: record that a node accepted a slot, and in which ballot."""
     paxos = _cluster_state(draft, event["n"])
     entry = _slot_entry(draft, paxos, event) if paxos is not None else None
@@ -110,7 +110,7 @@ def accepted(draft: CopyOnWrite, event: TraceEvent) -> None:
     entry["b"] = max(entry["b"], ballot)
 
 
-def reached(draft: CopyOnWrite, node: int, slot: int, field: str, ts: int) -> None:
+def mark_slots_up_to(draft: CopyOnWrite, node: int, slot: int, field: str, ts: int) -> None:
     """Record that every slot up to ``slot`` has reached a stage at ``node``.
 
     ``field`` names the stage: "chosen" or "applied".
@@ -127,22 +127,22 @@ def reached(draft: CopyOnWrite, node: int, slot: int, field: str, ts: int) -> No
         existing_state = entry["at"].get(key)
         if existing_state is not None and existing_state[field]:
             return  # all lower slots are marked already
-        slots = draft.own(paxos, "slots")
-        slot_at_node = _writable_slot_at_node(draft, draft.own(slots, index), node)
+        slots = draft.writable_child(paxos, "slots")
+        slot_at_node = _writable_slot_at_node(draft, draft.writable_child(slots, index), node)
         slot_at_node[field] = ts
         slot_at_node["chosen"] = slot_at_node["chosen"] or ts  # an applied slot is also chosen
 
 
-def applied(draft: CopyOnWrite, event: TraceEvent) -> None:
+def on_slot_applied(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``paxos.applied``: record the slot's contents, and mark slots up to it as applied."""
     paxos = _cluster_state(draft, event["n"])
     entry = _slot_entry(draft, paxos, event) if paxos is not None else None
     if entry is not None and "has" in event:
         entry["has"], entry["count"] = list(event["has"]), event.get("count", 0)
-    reached(draft, event["n"], event["s"], "applied", event["ts"])
+    mark_slots_up_to(draft, event["n"], event["s"], "applied", event["ts"])
 
 
-def holds(draft: CopyOnWrite, event: TraceEvent) -> None:
+def add_transaction_to_slot(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``tx.apply`` and ``tx.lock``: add the transaction to its slot."""
     paxos = _cluster_state(draft, event.get("n", 0)) if "s" in event else None
     entry = _slot_entry(draft, paxos, event) if paxos is not None else None
@@ -159,12 +159,12 @@ def _view_entry(draft: CopyOnWrite, event: TraceEvent) -> dict[str, Any] | None:
     if paxos is None:
         return None
     ballot = list(event["b"])
-    views = draft.own(paxos, "views")
+    views = draft.writable_child(paxos, "views")
     index = len(views)
     while index > 0 and views[index - 1]["b"] > ballot:
         index -= 1
     if index > 0 and views[index - 1]["b"] == ballot:
-        return draft.own(views, index - 1)  # type: ignore[no-any-return]
+        return draft.writable_child(views, index - 1)  # type: ignore[no-any-return]
     if index == 0 and len(views) >= VIEWS_MAX:
         return None
     entry = {
@@ -185,10 +185,10 @@ def _view_entry(draft: CopyOnWrite, event: TraceEvent) -> dict[str, Any] | None:
     if len(views) > VIEWS_MAX:
         del views[0]
         index -= 1
-    return draft.own(views, index)  # type: ignore[no-any-return]
+    return draft.writable_child(views, index)  # type: ignore[no-any-return]
 
 
-def ballot(draft: CopyOnWrite, event: TraceEvent) -> None:
+def on_paxos_ballot(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``paxos.ballot``: a node has become a candidate, or has promised a candidate's ballot."""
     view = _view_entry(draft, event)
     if view is None:
@@ -201,7 +201,7 @@ def ballot(draft: CopyOnWrite, event: TraceEvent) -> None:
         view["promised"] = [*view["promised"], event["n"]]
 
 
-def leader(draft: CopyOnWrite, event: TraceEvent) -> None:
+def on_paxos_leader(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``paxos.leader``: the candidate of a ballot has become leader."""
     candidate = event["b"][1]  # a ballot is (round, node)
     if event["leader"] != candidate:
@@ -218,7 +218,7 @@ def leader(draft: CopyOnWrite, event: TraceEvent) -> None:
 # --- messages --------------------------------------------------------------------------------------
 
 
-def message(draft: CopyOnWrite, event: TraceEvent) -> None:
+def on_message_event(draft: CopyOnWrite, event: TraceEvent) -> None:
     """Handle ``msg.send``, ``msg.recv`` and ``msg.drop`` between the nodes of a cluster.
 
     Of this bank's messages, only those about slots and elections are stored. A trace can also come from a
@@ -236,7 +236,7 @@ def message(draft: CopyOnWrite, event: TraceEvent) -> None:
     paxos = _cluster_state(draft, event["n"])
     if paxos is None:
         return
-    messages = draft.own(paxos, list_name)
+    messages = draft.writable_child(paxos, list_name)
     index = _index_of_message(messages, event["mid"])
     if index < 0:
         new_entry = {
@@ -248,7 +248,7 @@ def message(draft: CopyOnWrite, event: TraceEvent) -> None:
         if len(messages) > MESSAGES_MAX:
             del messages[0]
         index = len(messages) - 1
-    entry = draft.own(messages, index)
+    entry = draft.writable_child(messages, index)
     if event["k"] == "msg.recv":
         entry["got"] = event["ts"]
     else:
@@ -277,19 +277,19 @@ def _index_of_message(messages: list[dict[str, Any]], mid: str) -> int:
 # --- pace ------------------------------------------------------------------------------------------
 
 
-def status(draft: CopyOnWrite, node: dict[str, Any], ts: int) -> None:
+def record_node_progress(draft: CopyOnWrite, node: dict[str, Any], ts: int) -> None:
     """Record the progress that a node has reported. Its ``watermark`` is its last chosen slot."""
     paxos = _cluster_state(draft, node["id"])
     if paxos is None:
         return
-    reached(draft, node["id"], node["applied"], "applied", ts)
-    reached(draft, node["id"], node["watermark"], "chosen", ts)
+    mark_slots_up_to(draft, node["id"], node["applied"], "applied", ts)
+    mark_slots_up_to(draft, node["id"], node["watermark"], "chosen", ts)
     period_start = ts - ts % PACE_US
-    pace = draft.own(paxos, "pace")
+    pace = draft.writable_child(paxos, "pace")
     if not pace or pace[-1]["ts"] < period_start:
         pace.append({"ts": period_start, "at": {}})
         if len(pace) > PACE_MAX:
             del pace[0]
     if pace[-1]["ts"] == period_start:
-        progress_by_node = draft.own(draft.own(pace, len(pace) - 1), "at")
+        progress_by_node = draft.writable_child(draft.writable_child(pace, len(pace) - 1), "at")
         progress_by_node[str(node["id"])] = [node["watermark"], node["applied"]]

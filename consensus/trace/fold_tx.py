@@ -93,7 +93,7 @@ def apply(draft: CopyOnWrite, event: TraceEvent) -> None:
         entry["applied"] = [*entry["applied"], event["n"]]
     if entry["q"] == 0:
         entry["q"] = event.get("q", 0)
-    fold_paxos.holds(draft, event)  # also list the transaction in its slot
+    fold_paxos.add_transaction_to_slot(draft, event)  # also list the transaction in its slot
 
 
 def reply(draft: CopyOnWrite, event: TraceEvent) -> None:

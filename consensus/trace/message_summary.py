@@ -43,7 +43,7 @@ class Head(NamedTuple):
 
     def fields(self) -> dict[str, Any]:
         """The fields for ``msg.*`` events. For a commit or a heartbeat, the watermark serves as the slot."""
-        slot = self.slot or (self.watermark if self.name in TELLS_CHOSEN else 0)
+        slot = self.slot or (self.watermark if self.name in WATERMARK_ONLY_MESSAGES else 0)
         common_fields = {"b": list(self.ballot), "s": slot or None, "w": self.watermark or None}
         return {**common_fields, **self.more}
 
@@ -72,7 +72,7 @@ _decode: Final = msgspec.msgpack.Decoder(
     | paxos.Nack
 ).decode
 
-TELLS_CHOSEN: Final = frozenset(("commit", "heartbeat"))
+WATERMARK_ONLY_MESSAGES: Final = frozenset(("commit", "heartbeat"))
 """Messages that have no slot field, and only report how far the log is chosen."""
 
 

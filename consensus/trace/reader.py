@@ -94,7 +94,7 @@ class Recording:
         low, high = 0, len(all_blocks)
         while high - low > 1:
             middle = (low + high) // 2
-            block_start = blocks.opened(all_blocks[middle]).start
+            block_start = blocks.with_start_position(all_blocks[middle]).start
             if block_start is not None and (block_start.ts <= ts or block_start.q <= q):
                 low = middle
             else:
@@ -138,7 +138,9 @@ class Recording:
             wants_only_rare_kinds = digest.common.isdisjoint(kinds)
             yield from digest.rare if wants_only_rare_kinds else blocks.read(block)
 
-    def having(self, part: bytes, after: int = 0, quiet: int | None = None) -> Iterator[TraceEvent]:
+    def events_containing(
+        self, part: bytes, after: int = 0, quiet: int | None = None
+    ) -> Iterator[TraceEvent]:
         """The events with ``q > after`` whose line contains the bytes ``part``, in order.
 
         Other lines are not decoded. ``quiet`` limits the search: after a match, it stops when that many
@@ -209,7 +211,7 @@ class Recording:
         later_blocks = self._blocks_from(limit) if field == "ts" else self._blocks_from(ts=-1, q=limit)
         first_index = len(all_blocks) - len(later_blocks)
         while first_index and not all_blocks[first_index].folded:
-            keyframe = blocks.opened(all_blocks[first_index]).keyframe
+            keyframe = blocks.with_start_position(all_blocks[first_index]).keyframe
             if keyframe is not None and getattr(keyframe, field) <= limit:
                 break
             first_index -= 1
@@ -259,7 +261,7 @@ def _decode_line(raw: bytes) -> dict[str, Any]:
     try:
         return _decode(raw)
     except msgspec.DecodeError as error:
-        raise blocks.malformed(error) from error
+        raise blocks.malformed_line_error(error) from error
 
 
 def _fold_raw_events(state: State | None, events: list[bytes]) -> State:

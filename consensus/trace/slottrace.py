@@ -30,7 +30,7 @@ OPEN_MAX: Final = 64
 """Maximum number of open slots."""
 OPEN_S: Final = 5.0
 """Maximum time that a slot stays open before it is applied."""
-AFTER_S: Final = 0.5
+OPEN_AFTER_APPLY_S: Final = 0.5
 """Maximum time that a slot stays open after it is applied, while messages about it are outstanding."""
 SLOTS_PER_S: Final = 50
 """Traffic is light up to this many slots per second.
@@ -44,7 +44,7 @@ MIDS_MAX: Final = 1_024
 """How many message ids are remembered, so that no message is recorded twice."""
 
 
-class Tell(Protocol):
+class EventReporter(Protocol):
     """Records one event for watchers of level ``min_level`` or above.
 
     Returns the event's number, or 0 if there is no such watcher.
@@ -80,17 +80,26 @@ def _is_slot_message(message: Message | bytes) -> bool:
     return message[1] in SLOT_TAGS if isinstance(message, bytes) else type(message) in SLOT_KINDS
 
 
-class Open:
+class OpenSlot:
     """An open slot. It stores the numbers of its events, which later events may cite as their cause."""
 
-    __slots__ = ("accepted", "applied", "chosen", "chosen_by", "got", "least", "owed", "until_s")
+    __slots__ = (
+        "accept_received_event",
+        "accepted",
+        "applied",
+        "chosen",
+        "chosen_by",
+        "min_level",
+        "outstanding_messages",
+        "until_s",
+    )
 
     def __init__(self, least: int, until_s: float) -> None:
-        self.least = least
+        self.min_level = least
         """The minimum level that a watcher needs in order to receive this slot's events."""
         self.until_s = until_s
         """The time on the steady clock at which the slot expires and is closed."""
-        self.got = 0
+        self.accept_received_event = 0
         """The number of the event in which the Accept was received."""
         self.chosen_by = 0
         """The number of the event in which the last vote for the slot, or news that it is chosen, arrived."""
@@ -99,7 +108,7 @@ class Open:
         self.chosen = 0
         """The number of the event in which this node learned that the slot is chosen."""
         self.applied = False
-        self.owed: set[tuple[str, NodeId]] = set()
+        self.outstanding_messages: set[tuple[str, NodeId]] = set()
         """At a leader, the messages about this slot that are outstanding.
 
         ("accepted", peer) has yet to be received from the peer, and ("commit", peer) has yet to be sent.
@@ -125,7 +134,7 @@ class SlotTrace:
         self,
         me: NodeId,
         others: tuple[NodeId, ...],
-        tell: Tell,
+        tell: EventReporter,
         drop: Callable[[int], None],
         clock: Clock = SYSTEM,
     ) -> None:
@@ -133,7 +142,7 @@ class SlotTrace:
         self._wall_us = clock.wall_us
         self.level = -1
         """The highest level among the watchers, or -1 if there is no watcher."""
-        self.open: dict[Slot, Open] = {}
+        self.open: dict[Slot, OpenSlot] = {}
         self._me = me
         self._others = frozenset(others)
         self._report_event = tell
@@ -154,7 +163,7 @@ class SlotTrace:
         """Whether traffic is light, so that every slot is recorded."""
         self._last_expiry_check_s = 0.0
 
-    def watched(self, level: int) -> None:
+    def set_watcher_level(self, level: int) -> None:
         """Set the highest level among the watchers; -1 means that there is no watcher."""
         self.level = level
         if level < 0:
@@ -211,7 +220,7 @@ class SlotTrace:
         if open_slot is None:
             return False
         fields = {"mid": "", "to": to, "m": head.name, "bytes": len(message), "why": why, **head.fields()}
-        self._record_within_rate_limit("msg.drop", open_slot.least, fields, self._clock.wall_us())
+        self._record_within_rate_limit("msg.drop", open_slot.min_level, fields, self._clock.wall_us())
         return True
 
     def was_traced(self, mid: str) -> bool:
@@ -235,7 +244,7 @@ class SlotTrace:
                 fields["by"] = self._cause_of_sending(head, chosen_slots)
             message_slot = self.open.get(head.slot)
             min_level = min(
-                (open_slot.least for open_slot in [message_slot, *chosen_slots] if open_slot is not None),
+                (open_slot.min_level for open_slot in [message_slot, *chosen_slots] if open_slot is not None),
                 default=1,
             )
             event_number = self._record_within_rate_limit(
@@ -247,18 +256,18 @@ class SlotTrace:
         if not is_sent:
             self._note_causes(frame.peer, head, chosen_slots, event_number)
         elif head.name == "accept" and head.slot in self.open:
-            self.open[head.slot].owed |= {("accepted", frame.peer), ("commit", frame.peer)}
+            self.open[head.slot].outstanding_messages |= {("accepted", frame.peer), ("commit", frame.peer)}
         if is_sent and chosen_slots:
             for slot in [slot for slot in self.open if slot <= head.watermark]:
                 self._close_if_done(slot, ("commit", frame.peer))
 
-    def _note_causes(self, peer: NodeId, head: Head, chosen_slots: list[Open], event_number: int) -> None:
+    def _note_causes(self, peer: NodeId, head: Head, chosen_slots: list[OpenSlot], event_number: int) -> None:
         """Remember a received message as the cause of later events."""
         for open_slot in chosen_slots:
             open_slot.chosen_by = event_number
         message_slot = self.open.get(head.slot)
         if message_slot is not None and head.name == "accept":
-            message_slot.got = event_number
+            message_slot.accept_received_event = event_number
         elif message_slot is not None:
             message_slot.chosen_by = event_number
             if head.name == "accepted":
@@ -271,11 +280,11 @@ class SlotTrace:
         """
         open_slot = self.open[slot]
         if completed_message is not None:
-            open_slot.owed.discard(completed_message)
-        if open_slot.applied and not open_slot.owed:
+            open_slot.outstanding_messages.discard(completed_message)
+        if open_slot.applied and not open_slot.outstanding_messages:
             del self.open[slot]
 
-    def _cause_of_sending(self, head: Head, chosen_slots: list[Open]) -> int | None:
+    def _cause_of_sending(self, head: Head, chosen_slots: list[OpenSlot]) -> int | None:
         """The number of the event that caused this node to send a message; None if it is not known."""
         if head.slot in self.open:
             return self.open[head.slot].accepted or None
@@ -283,7 +292,7 @@ class SlotTrace:
 
     # --- events ------------------------------------------------------------------------------
 
-    def passed(self, slots: int) -> None:
+    def count_slots(self, slots: int) -> None:
         """Add to the measured traffic. ``slots`` is the number of newly accepted or applied slots."""
         self._slots_this_second += slots
         self._advance_second()
@@ -305,15 +314,15 @@ class SlotTrace:
 
     happened = on_event  # its name in the first release
 
-    def touched(self, slot: Slot, least: int) -> None:
+    def note_traced_transaction(self, slot: Slot, least: int) -> None:
         """Note that a slot that is being applied contains a traced transaction.
 
         ``least`` is the minimum level of that transaction's events.
         """
         open_slot = self.open.get(slot)
         if open_slot is not None:
-            open_slot.least = min(open_slot.least, least)
-            open_slot.until_s = self._clock.steady_s() + AFTER_S
+            open_slot.min_level = min(open_slot.min_level, least)
+            open_slot.until_s = self._clock.steady_s() + OPEN_AFTER_APPLY_S
 
     def _open_slot(self, slot: Slot, min_level: int) -> None:
         """Open ``slot``, and record the messages about it that arrived in the last frame.
@@ -322,12 +331,12 @@ class SlotTrace:
         """
         open_slot = self.open.get(slot)
         if open_slot is not None:
-            open_slot.least = min(open_slot.least, min_level)
+            open_slot.min_level = min(open_slot.min_level, min_level)
             return
         self._close_expired()
         if len(self.open) >= OPEN_MAX:
             del self.open[next(iter(self.open))]  # the slot that was opened first
-        self.open[slot] = Open(min_level, self._clock.steady_s() + OPEN_S)
+        self.open[slot] = OpenSlot(min_level, self._clock.steady_s() + OPEN_S)
         self._highest_opened_slot = max(self._highest_opened_slot, slot)
         if self._last_frame is None:
             return
@@ -349,14 +358,16 @@ class SlotTrace:
             return
         cause = None
         if open_slot is not None:
-            cause = (open_slot.got if kind == "paxos.accepted" else open_slot.chosen) or None
+            cause = (
+                open_slot.accept_received_event if kind == "paxos.accepted" else open_slot.chosen
+            ) or None
         event = {**fields, "by": cause, "traced": None}  # the flag "traced" is internal, so clear it
-        min_level = open_slot.least if open_slot else 1
+        min_level = open_slot.min_level if open_slot else 1
         event_number = self._record_within_rate_limit(kind, min_level, event, self._wall_us())
         if open_slot is not None and kind == "paxos.accepted":
             open_slot.accepted = event_number
         elif open_slot is not None:  # the kind is "paxos.applied"
-            open_slot.until_s = min(open_slot.until_s, self._clock.steady_s() + AFTER_S)
+            open_slot.until_s = min(open_slot.until_s, self._clock.steady_s() + OPEN_AFTER_APPLY_S)
             open_slot.applied = True
             self._close_if_done(slot)
 
@@ -371,7 +382,7 @@ class SlotTrace:
             return
         self._recorded_watermark = slot
         cause = max((open_slot.chosen_by for open_slot in chosen_slots), default=0) or None
-        min_level = min((open_slot.least for open_slot in chosen_slots), default=1)
+        min_level = min((open_slot.min_level for open_slot in chosen_slots), default=1)
         event_number = self._record_within_rate_limit(
             "paxos.chosen", min_level, {**fields, "by": cause}, self._wall_us()
         )
@@ -400,7 +411,7 @@ class SlotTrace:
     def _close_expired(self) -> None:
         """Close expired slots. The check runs at most a few times per second."""
         now_s = self._clock.steady_s()
-        if now_s - self._last_expiry_check_s < AFTER_S / 2:
+        if now_s - self._last_expiry_check_s < OPEN_AFTER_APPLY_S / 2:
             return
         self._last_expiry_check_s = now_s
         for slot in [slot for slot, open_slot in self.open.items() if open_slot.until_s <= now_s]:

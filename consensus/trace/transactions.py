@@ -43,7 +43,7 @@ class Row:
         self._receiving_clusters: list[int] = []
         self._processing_clusters: set[int] = set()
         self._coordinator = 0
-        self.about: dict[str, Any] = {
+        self.json_fields: dict[str, Any] = {
             "id": tx,
             # `ts` and `q` come from the event with the earliest time, which may be reported after others.
             "ts": event["ts"],
@@ -60,7 +60,7 @@ class Row:
 
     def add(self, event: TraceEvent) -> None:
         """Add another event of the same transaction; its kind must be in :data:`KINDS`."""
-        fields, kind = self.about, event["k"]
+        fields, kind = self.json_fields, event["k"]
         if event["ts"] < fields["ts"]:
             fields["ts"], fields["q"] = event["ts"], event["q"]
         if "from" in event:
@@ -101,7 +101,7 @@ class Row:
 
     def to_json(self) -> dict[str, Any]:
         """The complete row. ``parties`` is the number of accounts involved."""
-        return {**self.about, "parties": len(self.accounts), "clusters": self.clusters}
+        return {**self.json_fields, "parties": len(self.accounts), "clusters": self.clusters}
 
     told = to_json  # its name in the first release
 
@@ -123,7 +123,7 @@ class Rows:
         self._cluster_by_node = clusters
         self._rows: dict[str, Row] = {}
 
-    def take(self, events: Iterable[TraceEvent]) -> None:
+    def add_events(self, events: Iterable[TraceEvent]) -> None:
         """Add events of :data:`KINDS`, in order."""
         rows = self._rows
         for event in events:
@@ -143,7 +143,8 @@ class Rows:
     def since(self, q: int) -> list[Row]:
         """The rows whose order number is at least ``q``, in ascending order of that number."""
         return sorted(
-            [row for row in self._rows.values() if row.about["q"] >= q], key=lambda row: row.about["q"]
+            [row for row in self._rows.values() if row.json_fields["q"] >= q],
+            key=lambda row: row.json_fields["q"],
         )
 
 

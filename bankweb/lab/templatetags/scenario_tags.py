@@ -12,7 +12,7 @@ from django import template
 
 from bankweb.lab.predictions import visitor
 from bankweb.lab.scenario_panel import scenario_panel
-from bankweb.lab.service import lab, on_show
+from bankweb.lab.service import lab, runs_on_live_bank
 
 register = template.Library()
 
@@ -25,7 +25,7 @@ def shown_scenario(context: dict[str, Any]) -> dict[str, Any] | None:
     """
     lab_queue = lab()
     running = [lab_queue.running] if lab_queue.running is not None else []
-    live_bank_runs = [row for row in [*running, *lab_queue.waiting] if on_show(row)]
+    live_bank_runs = [row for row in [*running, *lab_queue.waiting] if runs_on_live_bank(row)]
     first_run = live_bank_runs[0] if live_bank_runs else None
     row = next((row for row in live_bank_runs if row.pk == asked_scenario(context)), first_run)
     return None if row is None else scenario_panel(row, visitor(context["request"]))

@@ -55,7 +55,7 @@ class EngineClient:
 
         ``legs`` is a flat tuple (account, delta, account, delta, …). ``versions`` maps accounts to the
         versions that they must have. If an account has another version, the abort reason is
-        :data:`~consensus.benchmark.steps.CHANGED`.
+        :data:`~consensus.benchmark.steps.CONDITION_FAILED`.
         """
         raise NotImplementedError
 

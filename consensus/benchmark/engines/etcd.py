@@ -31,25 +31,25 @@ from consensus.benchmark.engines.etcd_api import (
     StatusRequest,
     TxnRequest,
 )
-from consensus.benchmark.engines.missing import binary
+from consensus.benchmark.engines.missing import etcd_path
 from consensus.protocol.topology import Topology
 from consensus.supervisor.ports import free_ports
 
 MEMBERS: Final = 3
-START_S: Final = 60.0
+START_TIMEOUT_S: Final = 60.0
 """How long the members may take to elect a leader."""
-STOP_S: Final = 10.0
+STOP_TIMEOUT_S: Final = 10.0
 """How long a member may take to exit before it is killed."""
 SETTLE_S: Final = 20.0
 """How long the audit waits for all members to reach the same state."""
 POLL_S: Final = 0.1
 OPERATIONS_MAX: Final = 128
 """etcd's default limit on the number of operations in one transaction."""
-PAGE: Final = 10_000
+KEYS_PER_PAGE: Final = 10_000
 """The number of keys that the audit reads in one request."""
 PREFIX: Final = b"a"
 """The key of an account is this prefix followed by the account's id."""
-END: Final = b"b"
+KEY_RANGE_END: Final = b"b"
 """The exclusive end of the key range that holds all accounts."""
 
 
@@ -73,7 +73,7 @@ async def etcd_bank(topology: Topology) -> AsyncIterator[EtcdBank]:
         MissingError: etcd is not installed.
         RuntimeError: the members did not start; the message includes the tail of a log.
     """
-    program = binary()
+    program = etcd_path()
     folder = Path(tempfile.mkdtemp(prefix="paxos-bank-etcd-"))
     ports = free_ports(2 * MEMBERS)
     client_ports, peer_ports = ports[:MEMBERS], ports[MEMBERS:]
@@ -96,7 +96,7 @@ async def etcd_bank(topology: Topology) -> AsyncIterator[EtcdBank]:
                 process.terminate()
         for process in processes:
             try:
-                await asyncio.wait_for(process.wait(), STOP_S)
+                await asyncio.wait_for(process.wait(), STOP_TIMEOUT_S)
             except TimeoutError:
                 process.kill()
         loop.remove_signal_handler(signal.SIGTERM)
@@ -141,7 +141,7 @@ async def _wait_for_leader(
     """Wait until all members agree on a leader; returns etcd's version and the leader's client port."""
     api_by_port = {port: EtcdApi(port) for port in ports}
     try:
-        async with asyncio.timeout(START_S):
+        async with asyncio.timeout(START_TIMEOUT_S):
             while True:
                 for member, process in enumerate(processes):
                     if process.returncode is not None:
@@ -211,7 +211,9 @@ async def _total_and_digest(port: int) -> tuple[int, str]:
     total, digest, start_key = 0, hashlib.blake2b(), PREFIX
     try:
         while True:
-            page = await api.range(RangeRequest(key=start_key, range_end=END, limit=PAGE, serializable=True))
+            page = await api.range(
+                RangeRequest(key=start_key, range_end=KEY_RANGE_END, limit=KEYS_PER_PAGE, serializable=True)
+            )
             for kv in page.kvs:
                 total += int(kv.value)
                 digest.update(b"%s:%s:%d," % (kv.key, kv.value, kv.version))

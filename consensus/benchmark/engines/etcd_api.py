@@ -83,7 +83,7 @@ RequestOp: Final = _MESSAGE_CLASSES["RequestOp"]
 Compare: Final = _MESSAGE_CLASSES["Compare"]
 TxnRequest: Final = _MESSAGE_CLASSES["TxnRequest"]
 StatusRequest: Final = _MESSAGE_CLASSES["StatusRequest"]
-MOD: Final = 2
+TARGET_MOD_REVISION: Final = 2
 """The value of ``Compare.target`` that selects a key's ``mod_revision``.
 
 The comparison tests for equality, because ``Compare.result`` is left at its default of 0 (EQUAL).

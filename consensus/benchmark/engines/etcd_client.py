@@ -18,7 +18,7 @@ import grpc
 from consensus.benchmark.engines.client import EngineClient
 from consensus.benchmark.engines.etcd import EtcdBank, key_of
 from consensus.benchmark.engines.etcd_api import (
-    MOD,
+    TARGET_MOD_REVISION,
     Compare,
     EtcdApi,
     PutRequest,
@@ -26,7 +26,7 @@ from consensus.benchmark.engines.etcd_api import (
     RequestOp,
     TxnRequest,
 )
-from consensus.benchmark.steps import CHANGED
+from consensus.benchmark.steps import CONDITION_FAILED
 from consensus.protocol.types import ClusterId
 
 DEADLINE_S: Final = 3.0
@@ -70,7 +70,7 @@ class EtcdClient(EngineClient):
             if any(
                 _account_version(kv_by_account[account]) != version for account, version in versions.items()
             ):
-                return CHANGED
+                return CONDITION_FAILED
             new_balances = {
                 account: int(kv_by_account[account].value) + delta
                 for account, delta in delta_by_account.items()
@@ -81,7 +81,7 @@ class EtcdClient(EngineClient):
             txn_response = await connection.txn(
                 TxnRequest(
                     compare=[
-                        Compare(target=MOD, key=kv.key, mod_revision=kv.mod_revision)
+                        Compare(target=TARGET_MOD_REVISION, key=kv.key, mod_revision=kv.mod_revision)
                         for kv in kv_by_account.values()
                     ],
                     success=[

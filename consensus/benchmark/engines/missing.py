@@ -23,7 +23,7 @@ class MissingError(Exception):
     """Something is not installed; the message is one sentence that says what to install."""
 
 
-def binaries() -> Path:
+def postgres_bin_folder() -> Path:
     """The folder of PostgreSQL's programs.
 
     Raises:
@@ -43,7 +43,7 @@ def _postgres_version(initdb: Path) -> list[int]:
     return [int(part) for part in version_folder.split(".") if part.isdecimal()]
 
 
-def binary() -> str:
+def etcd_path() -> str:
     """The path of etcd.
 
     Raises:
@@ -73,9 +73,9 @@ def require(engine: str) -> None:
         )
     # Each of these raises MissingError if the server is not installed.
     if engine == POSTGRES:
-        binaries()
+        postgres_bin_folder()
     else:
-        binary()
+        etcd_path()
 
 
 def _is_importable(module: str) -> bool:
@@ -85,7 +85,7 @@ def _is_importable(module: str) -> bool:
         return False
 
 
-def missing() -> dict[str, str]:
+def missing_engines() -> dict[str, str]:
     """Map each engine that cannot run on this machine to a message that says what to install."""
     messages = {}
     for engine in (POSTGRES, ETCD):

@@ -24,7 +24,7 @@ from typing import Any, Final, NamedTuple
 
 import asyncpg
 
-from consensus.benchmark.engines.missing import binaries
+from consensus.benchmark.engines.missing import postgres_bin_folder
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import ClusterId
 from consensus.supervisor.ports import free_ports
@@ -66,11 +66,11 @@ version given in ``versions``. It returns the abort reason, or an empty string o
 """
 
 
-STREAMING: Final = """
+COUNT_STANDBYS_QUERY: Final = """
 SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming' AND sync_state = 'quorum'
 """
 """Counts the standbys that receive a primary's log and can acknowledge its commits."""
-STATE: Final = """
+STATE_QUERY: Final = """
 SELECT sum(balance), md5(string_agg(id || ':' || balance || ':' || version, ',' ORDER BY id)) FROM accounts
 """
 """Selects the total balance and a digest of all rows."""
@@ -110,7 +110,7 @@ async def postgres_bank(topology: Topology, clients: int) -> AsyncIterator[Postg
         MissingError: PostgreSQL is not installed.
         RuntimeError: a server did not start; the message includes the tail of its output.
     """
-    bin_folder = binaries()
+    bin_folder = postgres_bin_folder()
     temp_folder = Path(tempfile.mkdtemp(prefix="paxos-bank-postgres-"))
     temp_folder.chmod(0o755)
     if os.getuid() == 0:
@@ -238,7 +238,7 @@ async def _wait_for_standbys(server: Server, temp_folder: Path) -> None:
     connection = await connect(temp_folder, server.port)
     try:
         async with asyncio.timeout(START_S):
-            while await connection.fetchval(STREAMING) < STANDBYS:  # noqa: ASYNC110  (PostgreSQL sends no event)
+            while await connection.fetchval(COUNT_STANDBYS_QUERY) < STANDBYS:  # noqa: ASYNC110  (PostgreSQL sends no event)
                 await asyncio.sleep(POLL_S)
     finally:
         await connection.close()
@@ -285,7 +285,7 @@ async def _fetch_state(bank: PostgresBank, server: Server) -> tuple[int, str, in
     """The total balance, a digest of all rows, and the number of transactions that are still prepared."""
     connection = await connect(bank.socket, server.port)
     try:
-        total, digest = await connection.fetchrow(STATE)
+        total, digest = await connection.fetchrow(STATE_QUERY)
         prepared_count = await connection.fetchval("SELECT count(*) FROM pg_prepared_xacts")
         return int(total), str(digest), int(prepared_count)
     finally:

@@ -16,7 +16,7 @@ from consensus.protocol.types import ClusterId
 
 PAY: Final = "SELECT pay($1::integer[], $2::bigint[], $3::integer[], $4::integer[])"
 READ: Final = "SELECT id, version, balance FROM accounts WHERE id = ANY ($1::integer[])"
-LOCKED: Final = (asyncpg.LockNotAvailableError, asyncpg.DeadlockDetectedError)
+LOCK_ERRORS: Final = (asyncpg.LockNotAvailableError, asyncpg.DeadlockDetectedError)
 """The errors of a transfer that could not lock its accounts."""
 
 
@@ -89,7 +89,7 @@ class PostgresClient(EngineClient):
                 return abort_reason or None
         except _AbortError as error:
             return str(error)
-        except LOCKED:
+        except LOCK_ERRORS:
             return "lock_timeout"
 
     async def look(self, accounts: tuple[int, ...]) -> dict[int, tuple[int, int]]:

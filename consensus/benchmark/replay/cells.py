@@ -49,7 +49,7 @@ class Cells(NamedTuple):
     starts: IntArray
     ends: IntArray
 
-    def of(self, rows: Any) -> Cells:
+    def select_rows(self, rows: Any) -> Cells:
         """Select the cells of ``rows``, which is an array of indexes or a boolean mask."""
         return Cells(self.starts[rows], self.ends[rows])
 
@@ -130,7 +130,7 @@ class Block:
         """The text of each cell."""
         return map(self._decode, cells.starts.tolist(), cells.ends.tolist())
 
-    def distinct(self, cells: Cells, parse: Callable[[str], T]) -> tuple[list[T], IntArray]:
+    def parse_distinct(self, cells: Cells, parse: Callable[[str], T]) -> tuple[list[T], IntArray]:
         """Call ``parse`` once for each distinct text among ``cells``.
 
         Returns the list of parsed values and, for each cell, the index of its value in that list.
@@ -141,7 +141,7 @@ class Block:
         _, first_occurrences, inverse = np.unique(self.keys(cells), return_index=True, return_inverse=True)
         # Parse in file order, because the first unambiguous number sets the decimal mark for later ones.
         file_order = np.argsort(first_occurrences)
-        distinct_cells = cells.of(first_occurrences[file_order])
+        distinct_cells = cells.select_rows(first_occurrences[file_order])
         values: list[T] = []
         try:
             for text in self.texts(distinct_cells):
@@ -171,7 +171,7 @@ class Block:
             values += digits.astype(np.int64) * _POWERS_OF_TEN[digits_done]
         return values, is_valid
 
-    def numbers(
+    def parse_numbers(
         self, cells: Cells, mark: str, digits_max: int = DIGITS_MAX
     ) -> tuple[IntArray, IntArray, Flags]:
         """Parse plain numbers as digits and a power of ten, so that 12.50 becomes (1250, -2).
@@ -209,7 +209,7 @@ class Block:
             powers[long_rows] = ends[long_rows] - head_ends
         return np.where(is_negative, -digits, digits), powers, is_valid
 
-    def clocks(self, cells: Cells) -> tuple[NDArray[np.float64], Flags]:
+    def parse_times_of_day(self, cells: Cells) -> tuple[NDArray[np.float64], Flags]:
         """Parse times like 13:45:07 or 13:45:07 UTC.
 
         Returns the seconds since midnight, and whether each cell is valid.

@@ -22,7 +22,7 @@ from consensus.benchmark.replay.accounts import Accounts, too_many_accounts_erro
 from consensus.benchmark.replay.cells import Block, Flags, IntArray, packed
 from consensus.benchmark.replay.names import NO_ACCOUNT, Names
 from consensus.benchmark.replay.numbers import NOISE_DIGITS, Numbers
-from consensus.benchmark.replay.rows import RowError, shown
+from consensus.benchmark.replay.rows import RowError, quote_cell
 from consensus.benchmark.replay.skipped_rows import SkippedRows
 from consensus.benchmark.replay.sorted_runs import RECORD
 from consensus.benchmark.replay.table import Table, looks_like_comment
@@ -57,7 +57,7 @@ class OwnFormatParser:
         """
         cells = {field: block.column(index) for field, index in self._columns.items()}
         records = np.zeros(block.rows, RECORD)
-        time_digits, powers, is_valid = block.numbers(cells["time"], self._time_decimal_mark)
+        time_digits, powers, is_valid = block.parse_numbers(cells["time"], self._time_decimal_mark)
         records["at_s"] = time_digits * 10.0**powers
         for field, record_field in (("from", "payer"), ("to", "payee")):
             numbers, is_parsed = block.parse_integers(cells[field])
@@ -66,7 +66,7 @@ class OwnFormatParser:
         # An amount with more than digits_max digits may end in a floating-point rounding error, so it is left
         # to the row-by-row parser below.
         digits_max = min(NOISE_DIGITS) - 1
-        digits, powers, is_parsed = block.numbers(cells["amount"], self._number_parser.mark, digits_max)
+        digits, powers, is_parsed = block.parse_numbers(cells["amount"], self._number_parser.mark, digits_max)
         is_valid &= is_parsed & (digits > 0) & (digits <= AMOUNT_MAX) & (powers <= 0)
         records["amount"], records["power"] = digits, powers
         is_valid &= (
@@ -103,9 +103,9 @@ class OwnFormatParser:
         try:
             at_s = float(time_text.replace(self._time_decimal_mark, "."))
         except ValueError:
-            raise RowError(f"could not convert {shown(time_text)} to a number of seconds") from None
+            raise RowError(f"could not convert {quote_cell(time_text)} to a number of seconds") from None
         accounts = self._parse_account(payer), self._parse_account(payee)
-        digits, power = self._number_parser.split(amount)
+        digits, power = self._number_parser.parse_digits_and_power(amount)
         if not 0 <= at_s < OWN_TIME_MAX_S:
             raise RowError("needs a time of 0 or more")
         # transfer_legs is called only for its checks. It accepts only integers, so a positive amount whose
@@ -123,7 +123,9 @@ class OwnFormatParser:
         except ValueError:
             number = self._number_parser.value(cell)
             if number is None or number != int(number):
-                raise ValueError(f"could not convert {shown(cell)} to the number of an account") from None
+                raise ValueError(
+                    f"could not convert {quote_cell(cell)} to the number of an account"
+                ) from None
             return int(number)
 
 
@@ -166,7 +168,7 @@ class ForeignFormatParser:
         # Check the account names of the rows that remain.
         rows = np.flatnonzero(reasons == skipped_rows.VALID)
         payers, payees = (
-            self._name_parser.read(block, cells.of(rows)) for cells in (payer_cells, payee_cells)
+            self._name_parser.read(block, cells.select_rows(rows)) for cells in (payer_cells, payee_cells)
         )
         reasons[rows] = np.select(
             [payers.keys == NO_ACCOUNT, payees.keys == NO_ACCOUNT, payers.keys == payees.keys],
@@ -210,7 +212,7 @@ class ForeignFormatParser:
         """Swap payer and payee in the records that are deposits. ``rows`` has each record's row index."""
         if self._table.kind is None:  # no column has the type of transaction
             return
-        type_cells = block.column(self._table.kind).of(rows)
+        type_cells = block.column(self._table.kind).select_rows(rows)
         is_deposit = np.isin(block.heads(type_cells), DEPOSIT_TYPES)
         records["payer"], records["payee"] = (
             np.where(is_deposit, records["payee"], records["payer"]),
@@ -239,13 +241,13 @@ class ForeignFormatParser:
     def _skip_reason(self, reason: int, row: list[str]) -> str:
         if len(row) <= max(self._table.columns.values()):
             return f"it has only {len(row)} cells"
-        cells = {field: shown(row[index]) for field, index in self._table.columns.items()}
+        cells = {field: quote_cell(row[index]) for field, index in self._table.columns.items()}
         time_text, payer, payee, amount = (cells.get(field, "") for field in COLUMNS)
         return {
             skipped_rows.NO_AMOUNT: f"{amount} is not a number",
             skipped_rows.NEGATIVE: f"the amount {amount} is negative",
             skipped_rows.ZERO: f"the amount {amount} is zero",
-            skipped_rows.NO_TIME: f"the time {time_text} is {self._time_parser.expected}",
+            skipped_rows.NO_TIME: f"the time {time_text} is {self._time_parser.problem_description}",
             skipped_rows.NO_PAYER: f"{payer} is not a valid payer",
             skipped_rows.NO_PAYEE: f"{payee} is not a valid payee",
             skipped_rows.SELF_TRANSFER: f"{payer} pays itself",

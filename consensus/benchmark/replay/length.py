@@ -10,7 +10,7 @@ UNITS: Final = (("days", 86_400.0), ("h", 3_600.0), ("min", 60.0), ("s", 1.0))
 """The label of each unit and its length in seconds, longest first."""
 
 
-def length(seconds: float, speed: float) -> str:
+def describe_length(seconds: float, speed: float) -> str:
     """Describe how long a trace of ``seconds`` lasts, and how long its replay takes at ``speed``.
 
     If ``speed`` is 1 and the trace lasts a minute or more, the text suggests a higher speed.

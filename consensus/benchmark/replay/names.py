@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from consensus.benchmark.replay.cells import DIGITS_MAX, Block, Cells, IntArray, Words, packed
-from consensus.benchmark.replay.rows import DIVIDER, RowError, shown
+from consensus.benchmark.replay.rows import DIVIDER, RowError, quote_cell
 
 MISSING: Final = frozenset(("", "-", "–", "na", "n/a", "nan", "null", "none", "nil", "inf"))
 """Cell values, in lower case, that mean "no account"."""
@@ -65,13 +65,15 @@ class Names:
         keys[keys == NO_ACCOUNT] = 1
         # Compare the short cells with the values in MISSING. block.heads gives their first eight bytes.
         short_rows = np.flatnonzero(cells.lengths <= _MISSING_CHARS_MAX)
-        lower_case_texts = block.heads(cells.of(short_rows)) | _LOWER_CASE_BITS
+        lower_case_texts = block.heads(cells.select_rows(short_rows)) | _LOWER_CASE_BITS
         keys[short_rows[np.isin(lower_case_texts, _MISSING_PACKED)]] = NO_ACCOUNT
         numbers = self._parse_numbers(block, cells)
         # Unusual spellings are parsed one by one, each distinct spelling only once.
         unusual_rows = np.flatnonzero(block.may_need_normalising(cells) & (keys != NO_ACCOUNT))
         if len(unusual_rows):
-            parsed, parsed_indexes = block.distinct(cells.of(unusual_rows), self._key_and_number)
+            parsed, parsed_indexes = block.parse_distinct(
+                cells.select_rows(unusual_rows), self._key_and_number
+            )
             keys[unusual_rows] = np.array([key for key, _ in parsed], np.uint64)[parsed_indexes]
             numbers[unusual_rows] = np.array([number for _, number in parsed])[parsed_indexes]
         # If any name is not a number, all accounts will be renumbered, so stop parsing names as numbers.
@@ -123,7 +125,7 @@ def canonical_name(cell: str) -> str:
         first_digit, other_digits, power = scientific[1], scientific[2] or "", int(scientific[3])
         if power >= TRUNCATED_FROM_POWER and len(other_digits) < power:
             raise RowError(
-                f"a spreadsheet has cut the last digits off the account {shown(cell)}; "
+                f"a spreadsheet has cut the last digits off the account {quote_cell(cell)}; "
                 "save the file again with this column as text",
                 is_fatal=True,
             )

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from decimal import Decimal
 from typing import Final
 
-from consensus.benchmark.replay.rows import RowError, shown
+from consensus.benchmark.replay.rows import RowError, quote_cell
 
 POINT: Final = "point"
 COMMA: Final = "comma"
@@ -48,7 +48,7 @@ class Numbers:
     def __init__(self, mark: str = "") -> None:
         self.mark = mark
 
-    def learn(self, cells: Iterable[str]) -> None:
+    def detect_decimal_mark(self, cells: Iterable[str]) -> None:
         """Set ``mark`` from the first of ``cells`` whose decimal mark is unambiguous."""
         for cell in cells:
             if self.mark:
@@ -58,7 +58,7 @@ class Numbers:
             except RowError:
                 continue
 
-    def split(self, cell: str) -> tuple[int, int]:
+    def parse_digits_and_power(self, cell: str) -> tuple[int, int]:
         """Parse a number as digits and a power of ten: 12.50 is (1250, -2).
 
         Raises:
@@ -74,7 +74,7 @@ class Numbers:
             return int(integer_part + fraction), -len(fraction)
         number = self.value(text)
         if number is None:
-            raise RowError(f"{shown(cell)} is not a number")
+            raise RowError(f"{quote_cell(cell)} is not a number")
         sign, digits, power = number.as_tuple()
         assert isinstance(power, int)
         excess_digits = max(0, len(digits) - DIGITS_MAX)
@@ -133,7 +133,7 @@ class Numbers:
             return last_mark
         if not self.mark:
             raise RowError(
-                f"{shown(cell)} may be {before}{after} or {before} and a fraction; "
+                f"{quote_cell(cell)} may be {before}{after} or {before} and a fraction; "
                 f"say which with --decimal {COMMA} or --decimal {POINT}",
                 is_fatal=True,
             )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from consensus.spreadsheets import printable
+from consensus.spreadsheets import repair_legacy_encoding
 
 DIVIDER: Final = "\x1f"
 """Separates the cells of rows that the CSV or JSON parser has already split. It is ASCII's unit separator."""
@@ -24,6 +24,6 @@ class RowError(ValueError):
         self.byte_offset = 0
 
 
-def shown(cell: str) -> str:
+def quote_cell(cell: str) -> str:
     """Quote and shorten the text of a cell, for use in a message."""
-    return repr(printable(cell)[:60])
+    return repr(repair_legacy_encoding(cell)[:60])

@@ -15,7 +15,7 @@ from consensus.benchmark.replay import columns
 from consensus.benchmark.replay.numbers import Numbers
 from consensus.benchmark.replay.rows import DIVIDER, RowError
 from consensus.benchmark.replay.times import is_date_only, is_time_of_day
-from consensus.spreadsheets import printable
+from consensus.spreadsheets import repair_legacy_encoding
 
 SEPARATORS: Final = (",", ";", "\t", "|", " ", DIVIDER)
 PAYSIM: Final = (
@@ -209,12 +209,14 @@ def _is_number(cell: str) -> bool:
 def _columns_error(
     path: str, names: list[str], index_by_field: Mapping[str, int], user_mapping: Mapping[str, str]
 ) -> ColumnsError:
-    printable_names = [printable(name)[:LISTED_MAX] for name in names[:LISTED_MAX] if name]
+    printable_names = [repair_legacy_encoding(name)[:LISTED_MAX] for name in names[:LISTED_MAX] if name]
     column_list = ", ".join(printable_names)
 
     def make_error(text: str) -> ColumnsError:
         return ColumnsError(
-            text, printable_names, {field: printable(names[index]) for field, index in index_by_field.items()}
+            text,
+            printable_names,
+            {field: repair_legacy_encoding(names[index]) for field, index in index_by_field.items()},
         )
 
     if not printable_names:

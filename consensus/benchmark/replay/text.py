@@ -8,7 +8,7 @@ from typing import Final, TextIO
 from consensus.benchmark import due
 from consensus.benchmark.generator import LoadError
 from consensus.spreadsheets import NoTextError
-from consensus.text_files import DECOMPRESSION_ERRORS, opened
+from consensus.text_files import DECOMPRESSION_ERRORS, open_as_text
 
 BLOCK_BYTES: Final = 1 << 20
 
@@ -20,7 +20,7 @@ def open_text(path: str) -> TextIO:
         LoadError: the file cannot be opened, or is not text.
     """
     try:
-        return opened(path)
+        return open_as_text(path)
     except NoTextError as error:
         raise LoadError(f"replay: {path} {error}") from error
     except DECOMPRESSION_ERRORS as error:

@@ -13,7 +13,7 @@ from email.utils import mktime_tz, parsedate_tz
 from typing import Final
 
 from consensus.benchmark.replay.numbers import CHARS_MAX, Numbers
-from consensus.benchmark.replay.rows import RowError, shown
+from consensus.benchmark.replay.rows import RowError, quote_cell
 
 SECONDS_PER_UNIT: Final = {
     "nanoseconds": 1e-9,
@@ -67,7 +67,7 @@ class Times:
         self.numbers = numbers
 
     @property
-    def expected(self) -> str:
+    def problem_description(self) -> str:
         """The text that completes the message "the time <cell> is …" if a cell cannot be parsed."""
         return f"not a number of {self.form}" if self.unit_s else "not a date like 2017-01-31 13:45"
 
@@ -126,7 +126,7 @@ def is_time_of_day(cell: str) -> bool:
     return _TIME_OF_DAY.fullmatch(cell.strip()) is not None
 
 
-def clock(cell: str) -> float:
+def parse_time_of_day(cell: str) -> float:
     """Parse a cell like 13:45 or 1:45:07 PM as seconds since midnight; NaN for any other text."""
     match = _TIME_OF_DAY.fullmatch(cell.strip())
     if match is None:
@@ -234,7 +234,7 @@ def _parse_numeric_date(text: str, order: str) -> datetime | None:
         year += 2_000 if len(third_number) == 2 else 0
         if separator != "." and order == DATES and day != month:
             raise RowError(
-                f"the date {shown(text)} may begin with its day or its month; "
+                f"the date {quote_cell(text)} may begin with its day or its month; "
                 f"say which with --time-format {DAY_FIRST} or --time-format {MONTH_FIRST}",
                 is_fatal=True,
             )

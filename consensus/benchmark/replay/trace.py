@@ -40,7 +40,7 @@ from consensus.benchmark.replay.table import (
 from consensus.benchmark.replay.text import check_line_count, open_text, too_many_rows_error
 from consensus.benchmark.replay.transfers import STEPS_S, SUFFIX, Transfers, Writer
 from consensus.protocol.types import BALANCE_MAX
-from consensus.spreadsheets import printable
+from consensus.spreadsheets import repair_legacy_encoding
 from consensus.text_files import DECOMPRESSION_ERRORS
 
 PROGRESS_S: Final = 1.0
@@ -55,7 +55,7 @@ QUOTED_LINES_MAX: Final = 1_000
 Progress = Callable[[int], None]
 
 
-class Reading(msgspec.Struct, frozen=True):
+class ParseOptions(msgspec.Struct, frozen=True):
     """The user's options for parsing a file. An option that is left empty is detected from the file.
 
     Attributes:
@@ -120,7 +120,7 @@ class Trace(msgspec.Struct, frozen=True):
 def prepare(
     path: str,
     folder: str,
-    reading: Reading | None = None,
+    reading: ParseOptions | None = None,
     accounts: int = 9_000,
     on_progress: Progress | None = None,
 ) -> Trace:
@@ -137,7 +137,7 @@ def prepare(
     Raises:
         LoadError: the file cannot be read or replayed; the message gives the line, the value and a remedy.
     """
-    reading = reading or Reading()
+    reading = reading or ParseOptions()
     if not reading.rows:
         check_line_count(path)
     user_mapping = columns.parse_mapping(reading.columns)
@@ -190,7 +190,7 @@ class _Plan(NamedTuple):
         return self.parser.left_out if isinstance(self.parser, ForeignFormatParser) else SkippedRows()
 
 
-def _make_plan(table: Table, lines: Sequence[str], reading: Reading) -> _Plan:
+def _make_plan(table: Table, lines: Sequence[str], reading: ParseOptions) -> _Plan:
     """Detect the formats of numbers and times from the first lines."""
     reader = csv.reader(lines[table.lines :], delimiter=table.separator, skipinitialspace=True)
     rows = [row for row in reader if any(cell.strip() for cell in row)]
@@ -201,10 +201,10 @@ def _make_plan(table: Table, lines: Sequence[str], reading: Reading) -> _Plan:
         return (row[index] for row in rows if index < len(row))
 
     number_parser = Numbers(MARKS.get(reading.decimal, ""))
-    number_parser.learn(cells_of_field("amount"))
+    number_parser.detect_decimal_mark(cells_of_field("amount"))
     if not number_parser.mark and table.separator == ",":
         number_parser.mark = "."
-    is_all_auto_detected = reading == Reading(rows=reading.rows)
+    is_all_auto_detected = reading == ParseOptions(rows=reading.rows)
     if is_all_auto_detected and is_own_format(table, rows[0] if rows else ()):
         return _Plan(table, OwnFormatParser(table, number_parser), "seconds")
     normalised_names = [columns.normalise(name) for name in table.names]
@@ -277,8 +277,8 @@ def _finish_trace(path: str, folder: Path, plan: _Plan, writer: Writer, bank_acc
     return Trace(
         path=str(sorted_path),
         source=path,
-        names=[printable(name) for name in table.names if name],
-        columns={field: printable(table.names[index]) for field, index in table.columns.items()},
+        names=[repair_legacy_encoding(name) for name in table.names if name],
+        columns={field: repair_legacy_encoding(table.names[index]) for field, index in table.columns.items()},
         times=plan.time_format,
         transfers=writer.count,
         left_out=left_out.rows,
@@ -292,7 +292,7 @@ def _finish_trace(path: str, folder: Path, plan: _Plan, writer: Writer, bank_acc
         length_s=summary.length_s,
         first=[(payer, payee, amount) for payer, _, payee, amount in preview_legs],
         left_out_for=left_out.by_reason,
-        clock="" if table.clock is None else printable(table.names[table.clock]),
+        clock="" if table.clock is None else repair_legacy_encoding(table.names[table.clock]),
         reversed=plan.parser.reversed if isinstance(plan.parser, ForeignFormatParser) else 0,
     )
 

@@ -22,7 +22,7 @@ from consensus.benchmark.replay.sorted_runs import RECORD, SortedRuns
 from consensus.protocol.types import AMOUNT_MAX, BALANCE_MAX
 
 SUFFIX: Final = ".transfers"
-BLOCK: Final = 1 << 17
+BLOCK_SIZE: Final = 1 << 17
 """The number of transfers that are buffered in memory before they are written to disk."""
 READ_BATCH_SIZE: Final = 1 << 12
 """The number of transfers that are read from disk at a time during a replay."""
@@ -83,7 +83,7 @@ class Writer:
         """
         self._buffered_blocks.append(block)
         self.count += len(block)
-        if self.count - self._written_count >= BLOCK:
+        if self.count - self._written_count >= BLOCK_SIZE:
             self.flush()
 
     def flush(self) -> None:
@@ -140,7 +140,7 @@ class Writer:
         account_numbers = None if numbers is None else numbers.astype(np.int32)
         first_at_s, length_s, rounded_count = math.nan, 0.0, 0
         with path.open("wb") as file:
-            for merged_block in self._sorted_runs.merged(BLOCK):
+            for merged_block in self._sorted_runs.merged(BLOCK_SIZE):
                 block = merged_block.copy()
                 if math.isnan(first_at_s):
                     first_at_s = float(block["at_s"][0])

@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from consensus.benchmark.replay.cells import Block, Cells, Flags, IntArray
 from consensus.benchmark.replay.numbers import NOISE_DIGITS, Numbers
 from consensus.benchmark.replay.rows import RowError
-from consensus.benchmark.replay.times import Times, clock
+from consensus.benchmark.replay.times import Times, parse_time_of_day
 
 Seconds = NDArray[np.float64]
 NOT_A_NUMBER: Final = 1 << 20
@@ -35,7 +35,7 @@ def amounts(block: Block, cells: Cells, numbers: Numbers) -> tuple[IntArray, Int
 
     def split_number(cell: str) -> tuple[int, int]:
         try:
-            return numbers.split(cell)
+            return numbers.parse_digits_and_power(cell)
         except RowError as error:
             if error.is_fatal:
                 raise
@@ -44,10 +44,10 @@ def amounts(block: Block, cells: Cells, numbers: Numbers) -> tuple[IntArray, Int
     # A number with many digits may carry a floating-point rounding error (0.30000000000000004). Only the
     # slower parser removes that error, so such numbers are left to it.
     fast_digits_max = min(NOISE_DIGITS) - 1
-    digits, powers, is_parsed = block.numbers(cells, numbers.mark, fast_digits_max)
+    digits, powers, is_parsed = block.parse_numbers(cells, numbers.mark, fast_digits_max)
     unparsed_rows = np.flatnonzero(~is_parsed)
     if len(unparsed_rows):
-        distinct_values, value_indexes = block.distinct(cells.of(unparsed_rows), split_number)
+        distinct_values, value_indexes = block.parse_distinct(cells.select_rows(unparsed_rows), split_number)
         values = np.array(distinct_values, np.int64)[value_indexes]
         digits[unparsed_rows], powers[unparsed_rows] = values[:, 0], values[:, 1]
     return digits, powers, powers != NOT_A_NUMBER
@@ -62,27 +62,29 @@ def seconds(block: Block, cells: Cells, times: Times) -> Seconds:
         RowError: a date is ambiguous.
     """
     if times.unit_s:  # the times are numbers in this unit, not dates
-        digits, powers, is_parsed = block.numbers(cells, times.numbers.mark or ".")
+        digits, powers, is_parsed = block.parse_numbers(cells, times.numbers.mark or ".")
         at_s: Seconds = digits * 10.0**powers * times.unit_s
     else:
         # A file has few distinct dates but many distinct times of day, so parse each date only once.
         date_cells = Cells(cells.starts, np.minimum(cells.starts + DATE_LENGTH, cells.ends))
         time_of_day_cells = Cells(date_cells.ends + 1, cells.ends)  # skips the separator after the date
-        at_s, is_parsed = block.clocks(time_of_day_cells)
-        distinct_values, value_indexes = block.distinct(date_cells.of(is_parsed), times.read)
+        at_s, is_parsed = block.parse_times_of_day(time_of_day_cells)
+        distinct_values, value_indexes = block.parse_distinct(date_cells.select_rows(is_parsed), times.read)
         at_s[is_parsed] += np.array(distinct_values)[value_indexes]
     unparsed_rows = np.flatnonzero(~is_parsed)
     if len(unparsed_rows):
-        distinct_values, value_indexes = block.distinct(cells.of(unparsed_rows), times.read)
+        distinct_values, value_indexes = block.parse_distinct(cells.select_rows(unparsed_rows), times.read)
         at_s[unparsed_rows] = np.array(distinct_values)[value_indexes]
     return at_s
 
 
 def times_of_day(block: Block, cells: Cells) -> Seconds:
     """Parse a column of times of day as seconds since midnight. The result is NaN for an invalid cell."""
-    at_s, is_parsed = block.clocks(cells)
+    at_s, is_parsed = block.parse_times_of_day(cells)
     unparsed_rows = np.flatnonzero(~is_parsed)
     if len(unparsed_rows):
-        distinct_values, value_indexes = block.distinct(cells.of(unparsed_rows), clock)
+        distinct_values, value_indexes = block.parse_distinct(
+            cells.select_rows(unparsed_rows), parse_time_of_day
+        )
         at_s[unparsed_rows] = np.array(distinct_values)[value_indexes]
     return at_s

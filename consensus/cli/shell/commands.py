@@ -81,7 +81,7 @@ class Shell:
     def __init__(self, backend: Backend, console: Console) -> None:
         self.done = False
         """Whether the user has entered ``quit``."""
-        self.last: SetReport | None = None
+        self.last_report: SetReport | None = None
         """The report of the last test set, for ``performance`` and ``printreshard``."""
         self._backend = backend
         self._console = console
@@ -92,7 +92,7 @@ class Shell:
             name: getattr(self, f"_{name}") for name in COMMANDS
         }
 
-    def use(self, sets: list[TestSet]) -> None:
+    def load_sets(self, sets: list[TestSet]) -> None:
         """Load these sets, as ``load`` does, and print their numbers."""
         self._sets = sets
         self._next_set_index = 0
@@ -217,11 +217,13 @@ class Shell:
             self._console.print(table)
 
     async def _printreshard(self, arguments: list[str]) -> None:
-        transactions = None if self.last is None else self.last.transactions
-        if self.last is None or transactions is None:
+        transactions = None if self.last_report is None else self.last_report.transactions
+        if self.last_report is None or transactions is None:
             self._console.print("collecting the traffic and making a plan …")
         else:
-            self._console.print(f"partitioning the {len(transactions)} transfers of set {self.last.set} …")
+            self._console.print(
+                f"partitioning the {len(transactions)} transfers of set {self.last_report.set} …"
+            )
         result = await self._backend.reshard(transactions)
         if result.status == "refused":
             self._console.print(f"PrintReshard: nothing moved: {result.reason}")
@@ -237,15 +239,15 @@ class Shell:
 
     async def _performance(self, arguments: list[str]) -> None:
         sorted_latencies_ms = sorted(self._latencies_ms)
-        if self.last is not None:
-            self._console.print(f"set {self.last.set}:")
-            show_performance(self._console, self.last.performance)
+        if self.last_report is not None:
+            self._console.print(f"set {self.last_report.set}:")
+            show_performance(self._console, self.last_report.performance)
         if sorted_latencies_ms:
             mean = sum(sorted_latencies_ms) / len(sorted_latencies_ms)
             p50, p99 = percentile(sorted_latencies_ms, 50), percentile(sorted_latencies_ms, 99)
             figures = f"mean {mean:.2f} ms, p50 {p50:.2f} ms, p99 {p99:.2f} ms"
             self._console.print(f"this shell: {len(sorted_latencies_ms)} transfers, {figures}")
-        elif self.last is None:
+        elif self.last_report is None:
             self._console.print("this shell: no answers to transfers yet")
         for row in await self._backend.performance():
             metrics = {name: value for name, value in row.items() if name != "cluster"}
@@ -265,7 +267,7 @@ class Shell:
 
     async def _flush(self, arguments: list[str]) -> None:
         await self._backend.flush()
-        self.last = None
+        self.last_report = None
         self._latencies_ms.clear()
         self._console.print("flushed: every account has its initial balance")
 
@@ -279,13 +281,13 @@ class Shell:
             raise ShellError(f"{path}: {error.strerror}") from error
         except FaultError as error:  # the file is malformed
             raise ShellError(f"{path}: {error}") from error
-        self.use(sets)
+        self.load_sets(sets)
 
     async def _next(self, arguments: list[str]) -> None:
         test_set = self._upcoming_set()
         report = await self._backend.run_set(test_set)
         self._next_set_index += 1
-        self.last = report
+        self.last_report = report
         show_set(self._console, report)
         self._print_remaining_sets()
 

@@ -70,7 +70,7 @@ async def interactive(shell: Shell, history: Path | None) -> int:
     return 0
 
 
-async def piped(shell: Shell, lines: TextIO) -> int:
+async def run_piped_commands(shell: Shell, lines: TextIO) -> int:
     """Execute lines until the input ends. Returns exit status 1 if any command failed, otherwise 0."""
     has_failed = False
     while not shell.done:
@@ -82,9 +82,9 @@ async def piped(shell: Shell, lines: TextIO) -> int:
     return int(has_failed)
 
 
-async def converse(shell: Shell, console: Console, title: str, history: Path | None) -> int:
+async def run_shell(shell: Shell, console: Console, title: str, history: Path | None) -> int:
     """Run the shell on standard input, which may be a terminal or a pipe. Returns the exit status."""
     if sys.stdin.isatty():
         console.print(f"{title}; help lists the commands")
         return await interactive(shell, history)
-    return await piped(shell, sys.stdin)
+    return await run_piped_commands(shell, sys.stdin)

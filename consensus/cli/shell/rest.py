@@ -205,13 +205,13 @@ class SiteBackend:
             moves=moves,
         )
 
-    async def order(
+    async def post(
         self, path: str, body: Any = None, headers: dict[str, str] | None = None
     ) -> dict[str, Any]:
         """POST to a path under ``/api/``; returns the response body."""
         return await self._request("POST", path, body, headers)
 
-    async def document(self, path: str) -> dict[str, Any]:
+    async def get_json(self, path: str) -> dict[str, Any]:
         """GET a path under ``/api/``."""
         return await self._request("GET", path)
 

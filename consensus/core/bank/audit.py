@@ -93,7 +93,7 @@ class AccountCut:
       here but is not owned yet.
     """
 
-    __slots__ = ("arriving", "flat", "held")
+    __slots__ = ("arriving", "flat", "prepared_by_account")
 
     def __init__(self, state: BankState) -> None:
         self.flat = array("q")
@@ -101,7 +101,7 @@ class AccountCut:
             account = state.accounts[account_id]
             self.flat.extend((account_id, account.balance, account.version))
         two_phase_state = state.cross
-        self.held = {
+        self.prepared_by_account = {
             account: (delta, tx_key(two_phase_state.locks[account]))
             for account, delta in two_phase_state.undo.items()
         }
@@ -124,7 +124,7 @@ class AccountCut:
         rows: list[list[Any]] = []
         for i in range(start, min(start + limit, len(account_ids))):
             account_id, balance, version = self.flat[3 * i : 3 * i + 3]
-            delta, key = self.held.get(account_id, (0, b""))
+            delta, key = self.prepared_by_account.get(account_id, (0, b""))
             rows.append([account_id, balance, version, delta, key.hex()])
         has_more = start + limit < len(account_ids)
         next_after = rows[-1][0] if has_more else None
@@ -196,7 +196,7 @@ def commits(reports: Iterable[AuditReport]) -> set[tuple[ClusterId, bytes]]:
     return {(cluster_report.cluster, tx) for cluster_report in reports for tx in cluster_report.committed}
 
 
-def counted(
+def audited_accounts(
     rows: Iterable[list[Any]], report: AuditReport, committed: set[tuple[ClusterId, bytes]]
 ) -> list[tuple[AccountId, int, int]]:
     """(account, balance, version) of a cluster's accounts, as the audit counts them.
@@ -217,7 +217,7 @@ def counted(
     return accounts
 
 
-def under_way(
+def accounts_in_flight(
     arriving: Iterable[list[int]], own: ClusterId, reports: Iterable[AuditReport]
 ) -> list[tuple[AccountId, int, int]]:
     """(account, balance, version) of the accounts that were in flight to the cluster ``own`` at the cut.

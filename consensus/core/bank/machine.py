@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from consensus.core.bank.audit import AccountCut, AuditReport, report
 from consensus.core.bank.migration_rules import MigrationRules, MoveEntry, MoveResult
-from consensus.core.bank.rules import first_debited, judge, well_formed
+from consensus.core.bank.rules import check_balances_and_conditions, first_debited, well_formed
 from consensus.core.bank.sessions import Session
 from consensus.core.bank.state import Account, BankState
 from consensus.core.bank.twophase import TwoPhase
@@ -53,7 +53,7 @@ from consensus.protocol.types import (
 
 HASH_EVERY_SLOTS = 1_000
 """The shortest interval between two hashes of the state. Replicas with equal states have equal hashes."""
-LARGE_ACCOUNTS = 20_000
+ACCOUNTS_PER_HASH_FACTOR = 20_000
 """The hash interval grows by :data:`HASH_EVERY_SLOTS` for each group of this many accounts in the bank."""
 HASH_FACTOR_MAX = 10
 """The hash interval is at most this many times :data:`HASH_EVERY_SLOTS`."""
@@ -114,7 +114,7 @@ class Machine:
                 results.append(applied)
             else:
                 index = self._apply_other(slot, batch.ballot, index, entry, results)
-        hash_factor = min(HASH_FACTOR_MAX, 1 + state.accounts_total // LARGE_ACCOUNTS)
+        hash_factor = min(HASH_FACTOR_MAX, 1 + state.accounts_total // ACCOUNTS_PER_HASH_FACTOR)
         if slot % (HASH_EVERY_SLOTS * hash_factor) == 0:
             self.hashes[slot] = state.digest()
             if len(self.hashes) > HASHES_KEPT:
@@ -203,7 +203,7 @@ class Machine:
         locks = state.cross.locks
         if locks and any(account_id in locks for account_id in legs[::2]):
             return Refusal.LOCKED
-        status = judge(accounts, leg_accounts, legs, item.conditions)
+        status = check_balances_and_conditions(accounts, leg_accounts, legs, item.conditions)
         if status:  # an abort; COMMITTED is 0
             old_values = tuple(
                 [value for account in leg_accounts for value in (account.version, account.balance)]
@@ -216,7 +216,7 @@ class Machine:
             if delta:
                 if captures:
                     for capture in captures:
-                        capture.keep(account.id)  # saves the row as it was before this change
+                        capture.copy_before_change(account.id)  # saves the row as it was before this change
                 account.balance += delta
                 account.version += 1
                 touched_accounts.add(account.id)

@@ -107,7 +107,7 @@ class MigrationRules:
         if isinstance(entry, MoveInstall):
             return self._install(slot, entry)
         # The remaining entries carry `below`: the source has finished all batches with lower numbers.
-        self.state.moves.pass_below(entry.source, entry.below)
+        self.state.moves.forget_batches_below(entry.source, entry.below)
         if isinstance(entry, MoveReserve):
             return self._reserve(entry)
         if isinstance(entry, MoveActivate):
@@ -132,9 +132,9 @@ class MigrationRules:
             )
         phase = Phase.MIGRATING if movable_accounts else 0  # 0: no batch is started
         answer = PartAnswer(moves.next_number, tuple(movable_accounts), phase)
-        moves.answer(part, answer)
+        moves.store_answer(part, answer)
         if movable_accounts:
-            moves.take(answer.number, Leaving(part, entry.destination, answer.taken, slot))
+            moves.start_batch(answer.number, Leaving(part, entry.destination, answer.taken, slot))
         return BatchStarted(*part, answer)
 
     def _flip(self, number: int) -> BatchEnded | None:
@@ -171,7 +171,7 @@ class MigrationRules:
             # A late duplicate: the source has finished this batch.
             return BatchProgress(*batch_id, Step.UNKNOWN, ())
         if batch_id not in moves.incoming:
-            moves.arrive(batch_id, Arriving(Step.RESERVED))
+            moves.set_incoming(batch_id, Arriving(Step.RESERVED))
         return BatchProgress(*batch_id, moves.step(batch_id), ())
 
     def _install(self, slot: Slot, entry: MoveInstall) -> BatchProgress:
@@ -179,7 +179,7 @@ class MigrationRules:
         batch_id = (entry.source, entry.number)
         if moves.step(batch_id) == Step.RESERVED:
             if entry.accounts:  # a batch arrives in chunks, and only the last chunk has the accounts
-                moves.arrive(batch_id, Arriving(Step.INSTALLED, tuple(entry.accounts)))
+                moves.set_incoming(batch_id, Arriving(Step.INSTALLED, tuple(entry.accounts)))
             for moved_session in entry.sessions:
                 self._merge(slot, moved_session, isinstance(entry, MoveInstallOpen))
         return BatchProgress(*batch_id, moves.step(batch_id), ())
@@ -231,7 +231,7 @@ class MigrationRules:
             state.accounts[moved_account.id] = account
             state.moves.forward(moved_account.id, None)
         state.epoch += 1
-        state.moves.arrive(batch_id, Arriving(Step.ACTIVE))
+        state.moves.set_incoming(batch_id, Arriving(Step.ACTIVE))
         return BatchProgress(
             *batch_id, Step.ACTIVE, tuple([moved_account.id for moved_account in arriving.accounts])
         )
@@ -241,11 +241,11 @@ class MigrationRules:
         moves = self.state.moves
         batch_id = (entry.source, entry.number)
         if moves.step(batch_id) != Step.ACTIVE and entry.number >= moves.moves_below.get(entry.source, 0):
-            moves.arrive(batch_id, Arriving(Step.DROPPED))
+            moves.set_incoming(batch_id, Arriving(Step.DROPPED))
         return BatchProgress(*batch_id, moves.step(batch_id), ())
 
 
-def accounts_of(state: BankState, number: int) -> list[MovedAccount]:
+def accounts_to_send(state: BankState, number: int) -> list[MovedAccount]:
     """Copies of the accounts in the outgoing batch ``number``. The batch must not be flipped yet."""
     batch = state.moves.batches[number]
     assert batch.phase == Phase.MIGRATING
@@ -253,7 +253,9 @@ def accounts_of(state: BankState, number: int) -> list[MovedAccount]:
     return [MovedAccount(account.id, account.balance, account.version, account.epoch) for account in accounts]
 
 
-def sessions_of(state: BankState, number: int, bytes_max: int, since: Slot = 0) -> list[list[MovedSession]]:
+def sessions_to_send(
+    state: BankState, number: int, bytes_max: int, since: Slot = 0
+) -> list[list[MovedSession]]:
     """The sessions to send along with the outgoing batch ``number``, in chunks of about ``bytes_max``.
 
     Each session carries only the outcomes whose payer is in the batch. Sessions without such outcomes are

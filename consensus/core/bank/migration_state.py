@@ -107,7 +107,7 @@ class MigrationState:
 
     # --- at the source -----------------------------------------------------------------
 
-    def take(self, number: int, batch: Leaving) -> None:
+    def start_batch(self, number: int, batch: Leaving) -> None:
         """Start to migrate a batch. Transactions on its accounts are refused from now on."""
         self.batches[number] = batch
         self.migrating.update(dict.fromkeys(batch.accounts, number))
@@ -134,7 +134,7 @@ class MigrationState:
             del self.batches[number]
             self.touched.add(("batches", number))
 
-    def answer(self, part: Part, answer: PartAnswer) -> None:
+    def store_answer(self, part: Part, answer: PartAnswer) -> None:
         """Store the answer for a part. Only the latest :data:`PARTS_KEPT` answers are kept."""
         assert answer.number == self.next_number
         self.next_number += 1
@@ -146,18 +146,18 @@ class MigrationState:
             self.touched.add(("parts", part_key(oldest_part)))
 
     @property
-    def below(self) -> int:
+    def finished_below(self) -> int:
         """The number of the oldest unfinished outgoing batch, or ``next_number`` if there is none."""
         return min(self.batches, default=self.next_number)
 
     # --- at the destination ---------------------------------------------------------------
 
-    def arrive(self, batch: BatchId, arriving: Arriving) -> None:
+    def set_incoming(self, batch: BatchId, arriving: Arriving) -> None:
         """Store ``arriving`` as the new state of the incoming batch with the id ``batch``."""
         self.incoming[batch] = arriving
         self.touched.add(("incoming", batch_key(batch)))
 
-    def pass_below(self, source: ClusterId, below: int) -> None:
+    def forget_batches_below(self, source: ClusterId, below: int) -> None:
         """Forget the batches that ``source`` has finished: those with numbers less than ``below``."""
         if below <= self.moves_below.get(source, 0):
             return
@@ -190,7 +190,7 @@ class MigrationState:
 
     # --- restoring ----------------------------------------------------------------------------
 
-    def index(self) -> None:
+    def rebuild_derived(self) -> None:
         """Rebuild derived attributes, and the order of ``parts``, after all rows are restored."""
         # Sort the (part, answer) pairs by batch number, so that the oldest part comes first.
         self.parts = dict(sorted(self.parts.items(), key=lambda item: item[1].number))
@@ -228,7 +228,7 @@ def _parse_batch_key(key: bytes) -> BatchId:
     return int.from_bytes(key[:NUMBER_BYTES], "big"), int.from_bytes(key[NUMBER_BYTES:], "big")
 
 
-def move_keys(moves: MigrationState) -> Iterator[tuple[str, int | bytes]]:
+def migration_row_keys(moves: MigrationState) -> Iterator[tuple[str, int | bytes]]:
     """(table, key) of every row. Parts are listed oldest first, and the other tables by ascending key."""
     yield from (("batches", number) for number in sorted(moves.batches))
     yield from (("parts", part_key(part)) for part in moves.parts)
@@ -237,7 +237,7 @@ def move_keys(moves: MigrationState) -> Iterator[tuple[str, int | bytes]]:
     yield from (("forwards", account) for account in sorted(moves.forwards))
 
 
-def move_row(moves: MigrationState, table: str, key: int | bytes) -> Row:
+def migration_row(moves: MigrationState, table: str, key: int | bytes) -> Row:
     """The row of the migration table ``table`` for ``key``. Its values are None if there is no such row."""
     values: tuple[int | bytes, ...] | None = None
     if isinstance(key, bytes):  # the table is "parts" or "incoming"
@@ -261,11 +261,11 @@ def move_row(moves: MigrationState, table: str, key: int | bytes) -> Row:
     return Row(table, key, values)
 
 
-def restore_move(moves: MigrationState, row: Row) -> None:
-    """Restore a row. Call :meth:`MigrationState.index` after the last row.
+def restore_migration_row(moves: MigrationState, row: Row) -> None:
+    """Restore a row. Call :meth:`MigrationState.rebuild_derived` after the last row.
 
     Raises:
-        ValueError: :func:`move_row` could not have produced this row.
+        ValueError: :func:`migration_row` could not have produced this row.
     """
     assert row.values is not None
     values = row.values
@@ -293,5 +293,5 @@ def restore_move(moves: MigrationState, row: Row) -> None:
         moves.moves_below[row.key] = values[0]
     else:  # the table is "forwards"
         moves.forwards[row.key] = Forward(*values)
-    if move_row(moves, row.table, row.key) != row:
+    if migration_row(moves, row.table, row.key) != row:
         raise ValueError("its columns contradict each other")

@@ -16,7 +16,14 @@ from consensus.protocol.messages.entries import Condition, Item
 from consensus.protocol.types import AMOUNT_MAX, BALANCE_MAX, LEGS_MAX, LEGS_MIN, AccountId, ClusterId
 from consensus.protocol.types import payer_of as first_debited
 
-__all__ = ["coordinator_of", "first_debited", "fits", "has_no_effect", "judge", "well_formed"]
+__all__ = [
+    "check_balances_and_conditions",
+    "coordinator_of",
+    "first_debited",
+    "has_no_effect",
+    "is_within_size_limit",
+    "well_formed",
+]
 
 ITEM_INTEGERS_MAX: Final = 5 * LEGS_MAX
 """The most integers that a well-formed transaction can have.
@@ -25,7 +32,7 @@ It has up to ``LEGS_MAX`` legs of two integers each, and as many conditions of t
 """
 
 
-def fits(item: Item) -> bool:
+def is_within_size_limit(item: Item) -> bool:
     """Whether the transaction ``item`` has no more than :data:`ITEM_INTEGERS_MAX` integers."""
     return len(item.legs) + len(item.conditions) <= ITEM_INTEGERS_MAX
 
@@ -74,7 +81,7 @@ def well_formed(legs: tuple[int, ...], conditions: tuple[int, ...]) -> bool:
     return True
 
 
-def judge(
+def check_balances_and_conditions(
     accounts: Mapping[AccountId, Account],
     held: list[Account],
     legs: tuple[int, ...],

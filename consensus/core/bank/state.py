@@ -16,7 +16,13 @@ from typing import Final
 import msgspec
 
 from consensus.core.bank.hashing import LEAF_BITS, StateHash
-from consensus.core.bank.migration_state import MOVE_TABLES, MigrationState, move_keys, move_row, restore_move
+from consensus.core.bank.migration_state import (
+    MOVE_TABLES,
+    MigrationState,
+    migration_row,
+    migration_row_keys,
+    restore_migration_row,
+)
 from consensus.core.bank.sessions import Session
 from consensus.core.bank.twophase_rows import CROSS_TABLES, changed_rows, cross_keys, cross_row, restore_cross
 from consensus.core.bank.twophase_state import TwoPhaseState
@@ -101,7 +107,7 @@ class BankState:
     def before_change(self, account: Account) -> None:
         """Call this before ``account`` changes. Lets the captures copy its row, and marks it as touched."""
         for capture in self.captures:
-            capture.keep(account.id)
+            capture.copy_before_change(account.id)
         self.touched_accounts.add(account.id)
 
     def touch_session(self, session: SessionId) -> None:
@@ -123,7 +129,7 @@ class BankState:
         for session_id in self.touched_sessions:
             session = self.sessions.get(session_id)
             hash_part(("s", session_id), None if session is None else _encode(_session_row(session)))
-        migration_rows = [move_row(self.moves, table, key) for table, key in self.moves.touched]
+        migration_rows = [migration_row(self.moves, table, key) for table, key in self.moves.touched]
         for row in chain(changed_rows(self.cross), migration_rows):
             row_id = (row.table, row.key)
             hash_part(row_id, None if row.values is None else _encode(row))
@@ -146,11 +152,11 @@ class BankState:
     def _cross_or_move_row(self, table: str, key: int | bytes) -> Row:
         if table in CROSS_TABLES:
             return cross_row(self.cross, table, key)
-        return move_row(self.moves, table, key)
+        return migration_row(self.moves, table, key)
 
     def _cross_and_move_keys(self) -> Iterator[tuple[str, int | bytes]]:
         yield from cross_keys(self.cross)
-        yield from move_keys(self.moves)
+        yield from migration_row_keys(self.moves)
 
     def _meta_items(self) -> list[tuple[str, int]]:
         return [(name, getattr(self, name)) for name in META]
@@ -216,9 +222,9 @@ class BankState:
         # Mark everything as touched, so that digest() hashes the whole state.
         state.touched_accounts.update(state.accounts)
         state.touched_sessions.update(state.sessions)
-        state.cross.index()
-        state.moves.index()
-        state.moves.touched.update(move_keys(state.moves))
+        state.cross.rebuild_indexes()
+        state.moves.rebuild_derived()
+        state.moves.touched.update(migration_row_keys(state.moves))
         for view in state.views:
             state._hash.put(("v", view.number), _encode(_view_row(view)))
         if state.digest() != stored_hash:
@@ -268,7 +274,7 @@ class StateCapture:
         if self._uncopied_ids:
             state.captures.append(self)
 
-    def keep(self, account: AccountId) -> None:
+    def copy_before_change(self, account: AccountId) -> None:
         """Copy an account's row before its first change since the capture."""
         if account in self._uncopied_ids:
             del self._uncopied_ids[account]
@@ -351,7 +357,7 @@ def _restore_cross(state: BankState, meta: dict[str, object], row: Row) -> None:
 
 
 def _restore_move(state: BankState, meta: dict[str, object], row: Row) -> None:
-    restore_move(state.moves, row)
+    restore_migration_row(state.moves, row)
 
 
 _PYTHON_TYPES: Final[dict[str, type]] = {"INTEGER": int, "BLOB": bytes, "TEXT": str}

@@ -22,7 +22,7 @@ from __future__ import annotations
 
 from collections.abc import Container
 
-from consensus.core.bank.rules import first_debited, judge, well_formed
+from consensus.core.bank.rules import check_balances_and_conditions, first_debited, well_formed
 from consensus.core.bank.sessions import Session
 from consensus.core.bank.state import Account, BankState
 from consensus.core.bank.twophase_messages import local_part, moved_vote, same_part, yes_vote
@@ -33,7 +33,7 @@ from consensus.core.bank.twophase_results import (
     PartDecided,
     PartPrepared,
 )
-from consensus.core.bank.twophase_state import FinishedTx, Prepared, Unfinished, others_of
+from consensus.core.bank.twophase_state import FinishedTx, Prepared, Unfinished, clusters_other_than
 from consensus.protocol.messages.client import Outcome, Refusal, Status
 from consensus.protocol.messages.entries import (
     CrossItem,
@@ -138,7 +138,7 @@ class TwoPhase:
                     result.locked.append((tx.session, item))
                     return
                 else:
-                    status = judge(state.accounts, leg_accounts, legs, conditions)
+                    status = check_balances_and_conditions(state.accounts, leg_accounts, legs, conditions)
             if status:  # a reason to abort
                 payer = 0 if status == Status.INVALID else first_debited(item.legs)
                 leg_values = self._leg_values(item, leg_accounts)
@@ -154,14 +154,14 @@ class TwoPhase:
             tx.session, tx.number, self.own, slot, item.age_us, legs, after_commit, slot, index, ballot,
             item.legs, item.homes, item.conditions,
         )  # fmt: skip
-        state.cross.hold(tx, prepared)
+        state.cross.store_prepared(tx, prepared)
         result.prepared.append(tx)
 
     def _cancel_attempt(self, slot: Slot, tx: TxId, item: CrossItem, aborted: Decided) -> None:
         """Cancel the attempt that this slot starts, without preparing it. Its participants get an abort."""
-        unfinished = Unfinished(slot, commit=False, participants=others_of(item.homes, self.own))
-        self.state.cross.decided(tx, unfinished)
-        self.state.cross.coordinate(tx, slot)
+        unfinished = Unfinished(slot, commit=False, participants=clusters_other_than(item.homes, self.own))
+        self.state.cross.store_unfinished(tx, unfinished)
+        self.state.cross.track_open_tx(tx, slot)
         aborted.decided.append((tx, unfinished))
 
     def _leg_values(self, item: CrossItem, leg_accounts: list[Account]) -> tuple[int, ...]:
@@ -194,8 +194,10 @@ class TwoPhase:
             is_commit = not row.status
             self._settle(tx, prepared, commit=is_commit)
             add_unlocked_accounts(prepared.legs[::2])
-            unfinished = Unfinished(prepared.attempt_slot, is_commit, others_of(prepared.homes, self.own))
-            cross.decided(tx, unfinished)
+            unfinished = Unfinished(
+                prepared.attempt_slot, is_commit, clusters_other_than(prepared.homes, self.own)
+            )
+            cross.store_unfinished(tx, unfinished)
             result.decided.append((tx, unfinished))
             # Consecutive rows often belong to one session, which is then looked up only once.
             if answer is None or row.session != answer.session:
@@ -231,7 +233,7 @@ class TwoPhase:
         cross = self.state.cross
         coordinator = entry.coordinator
         # The coordinator has finished all attempts in slots below ``finished_below``.
-        cross.pass_below(coordinator, entry.finished_below)
+        cross.advance_finished_below(coordinator, entry.finished_below)
         finished_below = cross.finished_below.get(coordinator, 0)
         result = PartPrepared(coordinator, [], [])
         for row in entry.rows:
@@ -277,7 +279,7 @@ class TwoPhase:
             index,
             ballot,
         )
-        self.state.cross.hold(tx, prepared)
+        self.state.cross.store_prepared(tx, prepared)
         result.votes.append(yes_vote(prepared))
 
     def _prepare_by_general_rules(
@@ -301,7 +303,7 @@ class TwoPhase:
             result.locked.append(row)
             return None
         else:
-            status = judge(state.accounts, leg_accounts, row.legs, row.conditions)
+            status = check_balances_and_conditions(state.accounts, leg_accounts, row.legs, row.conditions)
         if status:  # a reason to abort
             values = tuple(
                 [value for account in leg_accounts for value in (account.version, account.balance)]
@@ -315,7 +317,7 @@ class TwoPhase:
     def part_decide(self, entry: PartDecide) -> PartDecided:
         """Apply commits and aborts at a participant. A repeated decision is only acknowledged again."""
         cross = self.state.cross
-        cross.pass_below(entry.coordinator, entry.finished_below)
+        cross.advance_finished_below(entry.coordinator, entry.finished_below)
         result = PartDecided(entry.coordinator, [], [], [])
         for row in entry.rows:
             tx = TxId(row.session, row.number)
@@ -328,7 +330,7 @@ class TwoPhase:
                 self._settle(tx, prepared, row.commit)
                 result.freed.extend(prepared.legs[::2])
             if not cross.is_over(tx, entry.coordinator, attempt_slot):
-                cross.remember(tx, FinishedTx(entry.coordinator, attempt_slot, row.commit))
+                cross.store_finished(tx, FinishedTx(entry.coordinator, attempt_slot, row.commit))
             result.acks.append(TxRow(row.session, row.number, row.attempt_slot))
         return result
 

@@ -8,7 +8,7 @@ leg. A cluster's *part* of a transaction consists of the legs and conditions on 
 from __future__ import annotations
 
 from consensus.core.bank.state import BankState
-from consensus.core.bank.twophase_state import Prepared, Unfinished, others_of
+from consensus.core.bank.twophase_state import Prepared, Unfinished, clusters_other_than
 from consensus.protocol.messages.client import Status
 from consensus.protocol.messages.entries import CrossItem
 from consensus.protocol.messages.txn import MOVED, DecisionRow, PrepareRow, VoteRow
@@ -83,7 +83,7 @@ def local_part(item: CrossItem, own: ClusterId) -> tuple[tuple[int, ...], tuple[
     return tuple(legs), tuple(conditions)
 
 
-def part_rows(
+def prepare_rows_by_participant(
     session: SessionId, item: CrossItem, attempt_slot: Slot, own: ClusterId
 ) -> dict[ClusterId, PrepareRow]:
     """The prepare row for each participant, in ascending order of cluster id.
@@ -91,7 +91,7 @@ def part_rows(
     ``own`` is the id of the coordinating cluster, and ``attempt_slot`` is the slot of its prepare entry.
     """
     rows: dict[ClusterId, PrepareRow] = {}
-    for cluster in others_of(item.homes, own):
+    for cluster in clusters_other_than(item.homes, own):
         legs, conditions = local_part(item, cluster)
         rows[cluster] = PrepareRow(session, item.number, attempt_slot, item.age_us, legs, conditions)
     return rows

@@ -38,7 +38,7 @@ def tx_of_key(key: bytes) -> TxId:
     return TxId(key[:-NUMBER_BYTES], int.from_bytes(key[-NUMBER_BYTES:], "big"))
 
 
-def others_of(homes: tuple[ClusterId, ...], own: ClusterId) -> tuple[ClusterId, ...]:
+def clusters_other_than(homes: tuple[ClusterId, ...], own: ClusterId) -> tuple[ClusterId, ...]:
     """The cluster ids in ``homes`` except ``own`` (this cluster), sorted and without duplicates."""
     if len(homes) == 2 and own in homes and homes[0] != homes[1]:
         return (homes[0] + homes[1] - own,)  # fast path: whichever of the two is not ``own``
@@ -142,7 +142,7 @@ class TwoPhaseState:
 
     # --- prepared ------------------------------------------------------------------
 
-    def hold(self, tx: TxId, prepared: Prepared) -> None:
+    def store_prepared(self, tx: TxId, prepared: Prepared) -> None:
         """Store a prepared transaction; lock its local accounts and add their undo records."""
         self.prepared[tx] = prepared
         self.prepared_changes.put(tx)
@@ -154,7 +154,7 @@ class TwoPhaseState:
             locks[account] = tx
             undo[account] = delta
         if prepared.homes:  # this cluster coordinates
-            self.coordinate(tx, prepared.attempt_slot)
+            self.track_open_tx(tx, prepared.attempt_slot)
 
     def release(self, tx: TxId, prepared: Prepared) -> None:
         """Delete a decided transaction with its locks and undo records."""
@@ -172,7 +172,7 @@ class TwoPhaseState:
 
     # --- at the coordinator ------------------------------------------------------------
 
-    def decided(self, tx: TxId, unfinished: Unfinished) -> None:
+    def store_unfinished(self, tx: TxId, unfinished: Unfinished) -> None:
         """Store a decision until every participant has acknowledged it."""
         if tx in self.unfinished:
             self.unfinished_changes.update(tx)
@@ -180,7 +180,7 @@ class TwoPhaseState:
             self.unfinished_changes.put(tx)
         self.unfinished[tx] = unfinished
 
-    def coordinate(self, tx: TxId, attempt_slot: Slot) -> None:
+    def track_open_tx(self, tx: TxId, attempt_slot: Slot) -> None:
         """Add ``tx`` to the heap of *open* transactions: those that are prepared or unfinished.
 
         Called when ``tx`` is prepared, or when it is aborted without having been prepared.
@@ -229,7 +229,7 @@ class TwoPhaseState:
             decision.coordinator == coordinator and decision.attempt_slot >= attempt_slot
         )
 
-    def remember(self, tx: TxId, finished: FinishedTx) -> None:
+    def store_finished(self, tx: TxId, finished: FinishedTx) -> None:
         """Store an applied decision, unless its coordinator has already finished that attempt."""
         if finished.attempt_slot < self.finished_below.get(finished.coordinator, 0):
             return
@@ -240,7 +240,7 @@ class TwoPhaseState:
         self.finished[tx] = finished
         heappush(self._finished_heaps.setdefault(finished.coordinator, []), (finished.attempt_slot, tx))
 
-    def pass_below(self, coordinator: ClusterId, below: Slot) -> None:
+    def advance_finished_below(self, coordinator: ClusterId, below: Slot) -> None:
         """Raise the coordinator's ``finished_below`` to ``below``, and drop its decisions in lower slots."""
         if below <= self.finished_below.get(coordinator, 0):
             return
@@ -275,7 +275,7 @@ class TwoPhaseState:
 
     # --- restoring -----------------------------------------------------------------------
 
-    def index(self) -> None:
+    def rebuild_indexes(self) -> None:
         """Rebuild derived attributes after all rows are restored. All rows count as changed."""
         self.prepared_changes.changed.update(self.prepared)
         self._changed_undo_accounts.update(self.undo)

@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from consensus.core.bank.migration_rules import BatchEnded, BatchStarted, accounts_of, sessions_of
+from consensus.core.bank.migration_rules import BatchEnded, BatchStarted, accounts_to_send, sessions_to_send
 from consensus.core.bank.migration_state import Part, Phase
 from consensus.core.bank.state import BankState
 from consensus.core.paxos.context import Context
@@ -237,9 +237,9 @@ class Source:
         """
         state = self._state()
         chunk_bytes = self._ctx.limits.batch_bytes // 4
-        session_lists = sessions_of(state, number, chunk_bytes, since_slot) or [[]]
+        session_lists = sessions_to_send(state, number, chunk_bytes, since_slot) or [[]]
         chunks: list[Chunk] = [([], sessions) for sessions in session_lists[:-1]]
-        chunks.append((accounts_of(state, number), session_lists[-1]))
+        chunks.append((accounts_to_send(state, number), session_lists[-1]))
         return chunks
 
     def on_activate(self, message: MoveActivate) -> None:
@@ -318,7 +318,7 @@ class Source:
     @property
     def _below(self) -> int:
         """Every batch of this source with a lower number is finished."""
-        return self._state().moves.below
+        return self._state().moves.finished_below
 
     def _emit_event(self, kind: str, number: int) -> None:
         batch = self._state().moves.batches.get(number)

@@ -31,7 +31,7 @@ class Catchup:
         self.needs_state_transfer = False
         """Whether the source has truncated the missing slots, so this node must copy the whole state."""
 
-    def need(self, target: Slot, source: NodeId) -> None:
+    def fetch_up_to(self, target: Slot, source: NodeId) -> None:
         """Fetch the missing slots up to ``target``, which ``source`` has reported as chosen."""
         self.target = max(self.target, target)
         if not self.retry_us:
@@ -52,7 +52,7 @@ class Catchup:
             return
         gap_start = log.watermark + 1
         highest_slot = min(self.target, gap_start + FETCH_SLOTS_MAX - 1)
-        gap_end = log.missing_from(gap_start, highest_slot)
+        gap_end = log.gap_end_from(gap_start, highest_slot)
         self.retry_us = self.ctx.now_us + self.ctx.resend_us
         self.ctx.send((self.source,), Fetch(gap_start, gap_end))
 
@@ -92,7 +92,7 @@ class Catchup:
             self._send_fetch()
         return True
 
-    def settled(self) -> None:
+    def stop_if_caught_up(self) -> None:
         """Stop fetching if nothing is missing. Called when the watermark has advanced without a fetch."""
         if self.retry_us and self.acceptor.log.watermark >= self.target:
             self.retry_us = 0

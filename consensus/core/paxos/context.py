@@ -120,7 +120,7 @@ class Context:
             return True
         return session.startswith(KEPT_PREFIX)
 
-    def sampled(self, session: SessionId, numbers: Sequence[int]) -> list[int]:
+    def traced_indexes(self, session: SessionId, numbers: Sequence[int]) -> list[int]:
         """Indexes in ``numbers`` of the traced transactions of ``session``.
 
         It selects the same transactions as :meth:`traces_tx`, but is faster when few of many are traced.

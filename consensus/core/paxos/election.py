@@ -127,7 +127,7 @@ class Election:
         assert not self.acceptor.learner
         ctx = self.ctx
         self.acceptor.leader = 0
-        self.quorum.campaign()
+        self.quorum.on_campaign()
         self.phase = Phase.PREVOTE
         self.deadline_us = ctx.now_us + ctx.election_timeout_us()
         self._ballot = Ballot(max(self.acceptor.promised.round, self._highest_round_seen) + 1, ctx.me)

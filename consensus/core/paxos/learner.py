@@ -78,7 +78,7 @@ class Learner:
             self.retry_us = 0
             return
         self.retry_us = self.ctx.now_us + _QUERY_RESEND_FACTOR * self.ctx.resend_us
-        self.election.quorum.campaign()  # starts no election; only tracks which members are reachable
+        self.election.quorum.on_campaign()  # starts no election; only tracks which members are reachable
         self.ctx.send(self.ctx.others, LearnerQuery(self._nonce))
 
     def on_query(self, sender: NodeId, message: LearnerQuery, leading_round: int) -> None:
@@ -98,7 +98,7 @@ class Learner:
         if not self.lives.adopt(message.lives):
             self.reason = "this node was replaced, and another one has its id now"
             return
-        if message.lives.get(self.ctx.me, 0) < self.lives.own:
+        if message.lives.get(self.ctx.me, 0) < self.lives.own_life:
             # The sender has not recorded this node's life, so it runs a release without that feature.
             self.reason = f"n{sender} runs a release that would still count the replaced node; upgrade it"
             return
@@ -135,13 +135,13 @@ class Learner:
             if round_at_answer is not None and message.confirmed > round_at_answer:
                 self._goal = message.last
                 self.reason = f"catching up to slot {message.last}"
-        self.check()
+        self.vote_if_caught_up()
 
     def has_reached(self, slot: Slot) -> bool:
         """Whether the goal is known and ``slot`` is at or above it."""
         return self._goal is not None and slot >= self._goal
 
-    def check(self) -> None:
+    def vote_if_caught_up(self) -> None:
         """Resume voting once the log has every slot up to the goal, and those slots are durable."""
         acceptor = self.acceptor
         # While ``installing`` is set, a state received from another node is not on disk yet.

@@ -27,7 +27,7 @@ class Lives:
         self.known = dict(known)
 
     @property
-    def own(self) -> int:
+    def own_life(self) -> int:
         """The life of this node."""
         return self.known.get(self.ctx.me, 0)
 
@@ -47,7 +47,7 @@ class Lives:
 
         Returns False, and merges nothing, if they show that this node has been replaced.
         """
-        if others.get(self.ctx.me, 0) > self.own:
+        if others.get(self.ctx.me, 0) > self.own_life:
             return False
         for node, life in others.items():
             if node != self.ctx.me:

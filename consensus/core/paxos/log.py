@@ -74,7 +74,7 @@ class Log:
             self.watermark += 1
         return self.watermark != old_watermark
 
-    def missing_from(self, first: Slot, last: Slot) -> Slot:
+    def gap_end_from(self, first: Slot, last: Slot) -> Slot:
         """The last slot of the gap that starts at ``first``, but at most ``last``.
 
         A gap is a run of slots for which the log has no chosen value.
@@ -95,7 +95,7 @@ class Log:
                 self.size_bytes -= len(entry.value)
         self.floor = max(self.floor, floor)
 
-    def retained_from(self, slot: Slot, slots_max: int, bytes_max: int) -> Slot:
+    def floor_after_checkpoint(self, slot: Slot, slots_max: int, bytes_max: int) -> Slot:
         """The floor to truncate to after a checkpoint at ``slot``.
 
         Of the slots up to ``slot``, the log then retains at most ``slots_max`` slots and ``bytes_max`` bytes.

@@ -34,7 +34,7 @@ class QuorumCheck:
         self._no_majority_since_us = None
         self._reachable_minority = ()
 
-    def campaign(self) -> None:
+    def on_campaign(self) -> None:
         """Evaluate the answers to the previous campaign. Called when a new one starts."""
         ctx = self._ctx
         reachable_members = {ctx.me, *self.answered}

@@ -17,7 +17,13 @@ from itertools import zip_longest
 from typing import Final
 
 from consensus.core.bank.machine import NO_NUMBER, Applied
-from consensus.core.bank.rules import coordinator_of, first_debited, fits, has_no_effect, well_formed
+from consensus.core.bank.rules import (
+    coordinator_of,
+    first_debited,
+    has_no_effect,
+    is_within_size_limit,
+    well_formed,
+)
 from consensus.core.bank.state import BankState
 from consensus.core.paxos.context import Context
 from consensus.core.step_io import ReplyTo
@@ -77,7 +83,11 @@ def _is_local(local_accounts: Mapping[AccountId, object], item: Item) -> bool:
     legs = item.legs
     if len(legs) == 4 and legs[1] and not item.conditions:  # two legs: a simple transfer
         return legs[0] in local_accounts and legs[2] in local_accounts
-    return fits(item) and not has_no_effect(legs, item.conditions) and local_accounts.keys() >= set(legs[::2])
+    return (
+        is_within_size_limit(item)
+        and not has_no_effect(legs, item.conditions)
+        and local_accounts.keys() >= set(legs[::2])
+    )
 
 
 class Admission:
@@ -165,7 +175,7 @@ class Admission:
         """Queue single-cluster transactions that need not wait, and trace those that are sampled."""
         self.queue.add_transactions(Group(message.session, message.settled_below, items, self.ctx.now_us))
         if self.ctx.traces(message.session):
-            for index in self.ctx.sampled(message.session, [item.number for item in items]):
+            for index in self.ctx.traced_indexes(message.session, [item.number for item in items]):
                 self._trace(message.session, items[index])
 
     def _route(
@@ -179,7 +189,7 @@ class Admission:
         if is_noop or not well_formed(item.legs, item.conditions):
             # Log it anyway, so that it gets the outcome ``invalid``. If it is too large or has no effect, log
             # a stand-in without legs, which gets the same outcome.
-            ready_items.append(item if fits(item) and not is_noop else Item(item.number, ()))
+            ready_items.append(item if is_within_size_limit(item) and not is_noop else Item(item.number, ()))
             return None
         tx = TxId(message.session, item.number)
         cross_item: CrossItem | None = None
@@ -281,7 +291,11 @@ class Admission:
         if self.queue.has_control(entry):
             return
         # ``queue.control`` counts the queued control entries, each of which may open another session.
-        if session is None and state.sessions and len(state.sessions) + self.queue.control >= SESSIONS_MAX:
+        if (
+            session is None
+            and state.sessions
+            and len(state.sessions) + self.queue.control_count >= SESSIONS_MAX
+        ):
             self.queue.add_control(EvictSessions([state.longest_idle()]))
         if not self.queue.add_control(entry):
             self._refuse(connection, message.session, [], Refusal.OVERLOADED)

@@ -78,7 +78,7 @@ class Applier:
             confirmed_heartbeat = leader.confirmed if leader is not None else 0
             replica.reads.answer(replica.machine.state, confirmed_heartbeat)
         if replica.learner.checkpoint_damaged:
-            self.renew()
+            self.replace_damaged_checkpoint()
             return
         limits = replica.ctx.limits
         is_checkpoint_due = (
@@ -88,7 +88,7 @@ class Applier:
         if is_checkpoint_due and not self._checkpointing_slot and not replica.acceptor.installing:
             self._begin_checkpoint(is_full=False)
 
-    def renew(self) -> None:
+    def replace_damaged_checkpoint(self) -> None:
         """Replace a damaged checkpoint by a full one once the node has caught up.
 
         A node with a damaged checkpoint runs as a non-voting *learner* and catches up from the other nodes.
@@ -130,7 +130,7 @@ class Applier:
         acceptor = replica.acceptor
         if replica.learner.checkpoint_damaged and replica.learner.has_reached(slot):
             replica.learner.checkpoint_damaged = False
-            replica.learner.check()  # the learner may now be able to vote again
+            replica.learner.vote_if_caught_up()  # the learner may now be able to vote again
         if acceptor.installing:  # a state received from another node is waiting for its checkpoint
             if self._installed_state_slot > slot:
                 # This checkpoint is older than the installed state. Write another checkpoint for that state.
@@ -139,9 +139,9 @@ class Applier:
             acceptor.installing = False
             acceptor.durable_watermark = self._log.watermark
             acceptor.record_watermark(checkpoint=slot)
-            replica.learner.check()
+            replica.learner.vote_if_caught_up()
         limits = replica.ctx.limits
-        floor = self._log.retained_from(slot, limits.retain_slots, limits.retain_bytes)
+        floor = self._log.floor_after_checkpoint(slot, limits.retain_slots, limits.retain_bytes)
         self._log.truncate(floor)
         replica.ctx.out.truncate_to = slot  # journal segments up to this slot may be deleted
 

@@ -134,7 +134,7 @@ class Dispatch:
         self._on_leader_watermark(sender, message.ballot, message.watermark)
         if replica.acceptor.learner:
             replica.learner.on_heartbeat(message)
-            replica.applier.renew()  # replaces a damaged checkpoint once the learner has caught up
+            replica.applier.replace_damaged_checkpoint()  # replaces a damaged checkpoint once the learner has caught up
             return
         freshness = replica.reads.freshness  # tracks how stale this follower's state can be
         freshness.on_heartbeat(message)
@@ -176,10 +176,10 @@ class Dispatch:
             return
         has_all_values = replica.acceptor.on_watermark(ballot, watermark)
         if has_all_values:
-            replica.catchup.settled()
+            replica.catchup.stop_if_caught_up()
             self._after_progress()
         elif not replica.transfer.active:  # no state transfer is in progress
-            replica.catchup.need(watermark, sender)
+            replica.catchup.fetch_up_to(watermark, sender)
 
     # --- to a leader -------------------------------------------------------------------
 
@@ -246,7 +246,7 @@ class Dispatch:
         replica = self._replica
         log = replica.acceptor.log
         if replica.leader is None and replica.election.target > log.watermark and not replica.transfer.active:
-            replica.catchup.need(replica.election.target, replica.election.source)
+            replica.catchup.fetch_up_to(replica.election.target, replica.election.source)
 
     # --- values and state from others ----------------------------------------------------
 
@@ -273,7 +273,7 @@ class Dispatch:
             replica.applier.install(state)
             self._after_progress()
         if replica.catchup.target > replica.acceptor.log.watermark:
-            replica.catchup.need(replica.catchup.target, sender)
+            replica.catchup.fetch_up_to(replica.catchup.target, sender)
 
     def on_learner_query(self, sender: NodeId, message: LearnerQuery) -> None:
         leader = self._replica.leader
@@ -290,10 +290,10 @@ class Dispatch:
         if replica.leader is None:
             replica.on_elected(replica.election.on_progress())
         if replica.acceptor.learner:
-            replica.learner.check()
+            replica.learner.vote_if_caught_up()
 
 
-class GroupDispatch:
+class CrossClusterDispatch:
     """Base class for messages from other clusters. The leader handles them; other nodes forward them."""
 
     def __init__(self, replica: Leadership) -> None:
@@ -321,7 +321,7 @@ class GroupDispatch:
         return False
 
 
-class MigrationDispatch(GroupDispatch):
+class MigrationDispatch(CrossClusterDispatch):
     """Handlers of the messages that move accounts from a source cluster to a destination cluster."""
 
     def on_reserve(self, sender: NodeId, message: MoveReserve) -> None:
@@ -357,7 +357,7 @@ class MigrationDispatch(GroupDispatch):
         self._replica.shards.update_all(message.rows)
 
 
-class TwoPhaseDispatch(GroupDispatch):
+class TwoPhaseDispatch(CrossClusterDispatch):
     """Handlers of the two-phase commit messages between a coordinator and its participants."""
 
     def on_prepare(self, sender: NodeId, message: TxPrepare) -> None:

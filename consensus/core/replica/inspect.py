@@ -230,7 +230,7 @@ def wal(replica: Replica) -> dict[str, Any]:
     }
 
 
-def ends(replica: Replica, txs: list[str]) -> dict[str, Any]:
+def cross_cluster_outcomes(replica: Replica, txs: list[str]) -> dict[str, Any]:
     """Outcomes of cross-cluster transactions in this replica's applied state.
 
     * ``finished``: the stored outcomes of transactions in which this cluster was a participant, newest first.

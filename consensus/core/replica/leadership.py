@@ -186,7 +186,7 @@ class Leadership(Parts):
             if leader.in_flight and not queue.full and not is_delay_over:
                 break
             self._propose(leader)
-        if self._may_propose_finishes and queue.finishes and not leader.in_flight:
+        if self._may_propose_finishes and queue.finish_count and not leader.in_flight:
             self._propose(leader)
         self._may_propose_finishes = False
         self.coordinator.flush()

@@ -144,7 +144,7 @@ class Parts:
 
     def _abort_expired_waiters(self) -> None:
         """Abort the transactions whose lock wait has expired."""
-        for waiter in self.waiting.expired(self.ctx.now_us):
+        for waiter in self.waiting.pop_expired(self.ctx.now_us):
             if isinstance(waiter.payload, PartWait):
                 self.participant.timed_out(waiter.payload)
             else:

@@ -15,7 +15,7 @@ from __future__ import annotations
 from typing import Final
 
 from consensus.core.bank.state import BankState
-from consensus.core.replica.transfer import Sending
+from consensus.core.replica.transfer import OutgoingTransfer
 from consensus.protocol.messages.entries import Audit, Batch
 from consensus.protocol.messages.paxos import StateChunk
 
@@ -30,7 +30,7 @@ class Snapshot:
         self.number = 0
         """Number of the cut that is expected, or whose state has been captured; 0 if there is none."""
         self._expected_since_us = 0
-        self._stream: Sending | None = None
+        self._stream: OutgoingTransfer | None = None
 
     def expect(self, number: int, now_us: int) -> None:
         """Drop any earlier capture, and prepare to capture the state before cut ``number`` (0 for none)."""
@@ -47,7 +47,7 @@ class Snapshot:
             if now_us - self._stream.used_us > IDLE_TIMEOUT_US:
                 self._drop()
         elif any(type(entry) is Audit and entry.number >= self.number for entry in batch.entries):
-            self._stream = Sending(state.capture(everything=True), now_us)
+            self._stream = OutgoingTransfer(state.capture(everything=True), now_us)
         elif now_us - self._expected_since_us > IDLE_TIMEOUT_US:
             self._drop()
 

@@ -38,7 +38,7 @@ def is_traced(ctx: Context, batch: entries.Batch) -> bool:
     """Whether a batch holds a traced transaction."""
     for entry in batch.entries:
         if isinstance(entry, (entries.Transact, entries.CrossPrepare)):
-            if ctx.traces(entry.session) and ctx.sampled(
+            if ctx.traces(entry.session) and ctx.traced_indexes(
                 entry.session, [item.number for item in entry.items]
             ):
                 return True
@@ -103,7 +103,7 @@ def _trace_result(replica: Parts, slot: Slot, result: Result) -> None:
 def _trace_outcomes(replica: Parts, slot: Slot, applied: Applied) -> None:
     """Trace the sampled transactions and every abort. The node's telemetry later limits the abort events."""
     numbers, outcomes = applied.numbers, applied.outcomes
-    sampled_indexes = replica.ctx.sampled(applied.session, numbers)
+    sampled_indexes = replica.ctx.traced_indexes(applied.session, numbers)
     aborted_indexes = [i for i, outcome in enumerate(outcomes) if outcome.status]  # 0 means committed
     indexes = sorted({*sampled_indexes, *aborted_indexes}) if aborted_indexes else sampled_indexes
     for i in indexes:

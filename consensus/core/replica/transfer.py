@@ -28,7 +28,7 @@ TRIES_MAX = 10
 """After this many unanswered requests for a chunk, the transfer restarts from another node."""
 
 
-class Sending:
+class OutgoingTransfer:
     """An outgoing transfer. It keeps its latest ``chunk``, which may get lost and be requested again."""
 
     __slots__ = ("_all_rows_encoded", "_stream", "capture", "chunk", "used_us")
@@ -58,7 +58,7 @@ class Sending:
 
 
 class StateReader:
-    """Reads the stream of :class:`Sending`, chunk by chunk."""
+    """Reads the stream of :class:`OutgoingTransfer`, chunk by chunk."""
 
     def __init__(self) -> None:
         self.rows: list[Row] = []
@@ -96,7 +96,7 @@ class Transfer:
         self.ctx = ctx
         self.retry_us = 0
         """When to repeat the request for the next chunk; 0 while this node is not receiving a transfer."""
-        self._outgoing: dict[NodeId, Sending] = {}
+        self._outgoing: dict[NodeId, OutgoingTransfer] = {}
         self._source: NodeId = 0
         self._slot: Slot = 0
         """Slot of the state that is being received; 0 until its first chunk arrives."""
@@ -198,7 +198,7 @@ class Transfer:
                 return
             if len(self._outgoing) >= OUTGOING_TRANSFERS_MAX:
                 return
-            sending = self._outgoing[sender] = Sending(state.capture(everything=True), now)
+            sending = self._outgoing[sender] = OutgoingTransfer(state.capture(everything=True), now)
         if sending is None or (message.slot and message.slot != sending.capture.slot):
             self.ctx.send((sender,), StateChunk(0, message.index, False, b""))
             return

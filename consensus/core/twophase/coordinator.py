@@ -15,8 +15,8 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from consensus.core.bank.state import BankState
-from consensus.core.bank.twophase_messages import decision_row, part_rows
-from consensus.core.bank.twophase_state import Prepared, Unfinished, others_of
+from consensus.core.bank.twophase_messages import decision_row, prepare_rows_by_participant
+from consensus.core.bank.twophase_state import Prepared, Unfinished, clusters_other_than
 from consensus.core.paxos.context import Context
 from consensus.core.twophase.doubts import verdict
 from consensus.core.twophase.groups import Groups
@@ -117,7 +117,7 @@ class Coordinator:
     def begin(self, session: SessionId, item: CrossItem, attempt_slot: Slot) -> None:
         """Ask the participants to prepare, without waiting until this cluster's prepare entry is chosen."""
         tx = TxId(session, item.number)
-        rows = part_rows(session, item, attempt_slot, self._ctx.cluster.id)
+        rows = prepare_rows_by_participant(session, item, attempt_slot, self._ctx.cluster.id)
         now = self._ctx.now_us
         self._open[tx] = OpenTx(attempt_slot, rows, now, now + self._vote_timeout_us)
         for cluster, row in rows.items():
@@ -155,7 +155,9 @@ class Coordinator:
         unfinished = state.cross.unfinished.get(tx)
         if unfinished is not None and unfinished.attempt_slot == attempt_slot:
             return
-        for cluster in others_of(item.homes, self._ctx.cluster.id):  # homes has the cluster of each leg
+        for cluster in clusters_other_than(
+            item.homes, self._ctx.cluster.id
+        ):  # homes has the cluster of each leg
             if verdict(state, tx, cluster, attempt_slot) is False:  # aborted; None would mean still open
                 row = DecisionRow(tx.session, tx.number, attempt_slot, commit=False)
                 self._decisions.setdefault((cluster, False), []).append(row)

@@ -123,7 +123,7 @@ class Participant:
         age = Age(row.age_us, tx)
         # Wait-die: vote no if a holder or a waiter is older. An Age is an arrival time, so smaller is older.
         has_older_holder = any(other_age < age for other_age in self._holder_ages(accounts))
-        if has_older_holder or any(other_age < age for other_age in self._lock_queues.ahead(accounts)):
+        if has_older_holder or any(other_age < age for other_age in self._lock_queues.waiting_ages(accounts)):
             self._vote_no(coordinator, row, Status.LOCK_CONFLICT)
             return
         deadline_us = self._ctx.now_us + self._lock_wait_us

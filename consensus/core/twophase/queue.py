@@ -220,11 +220,11 @@ class ProposalQueue:
         return bool(self.queued or self._control or self._audit_cut)
 
     @property
-    def finishes(self) -> int:
+    def finish_count(self) -> int:
         return len(self._finishes)
 
     @property
-    def control(self) -> int:
+    def control_count(self) -> int:
         return len(self._control)
 
     @property

@@ -129,7 +129,7 @@ class Waiting:
             insort(self._queues.setdefault(account, []), waiter, key=_sort_key)
         return True
 
-    def ahead(self, accounts: Iterable[AccountId]) -> list[Age]:
+    def waiting_ages(self, accounts: Iterable[AccountId]) -> list[Age]:
         """The ages of the cross-cluster transactions that are already waiting for ``accounts``."""
         return [
             waiter.age
@@ -160,7 +160,7 @@ class Waiting:
                 return waiter
         return None
 
-    def expired(self, now_us: int) -> list[Waiter]:
+    def pop_expired(self, now_us: int) -> list[Waiter]:
         """Remove and return the waiters whose deadline has passed."""
         timed_out: list[Waiter] = []
         for waiter in self.waiters.values():

@@ -18,11 +18,11 @@ from consensus.course.judge.protocol import (
     MALFORMED,
     UNAVAILABLE,
     UNKNOWN,
+    BalanceAnswer,
     Database,
-    Held,
-    Printed,
+    PrintBalanceAnswer,
     Reply,
-    Transferred,
+    TransferAnswer,
 )
 
 FUNDS: Final = "funds"
@@ -50,7 +50,7 @@ def outcome_of(reply: Reply) -> str:
 
     The outcome is unknown if the answer timed out (``LATE``) or is malformed.
     """
-    if isinstance(reply.value, Transferred):
+    if isinstance(reply.value, TransferAnswer):
         return reply.value.result
     return UNKNOWN if reply.error in (LATE, MALFORMED) else ""
 
@@ -72,12 +72,12 @@ def judge_transfer(expected: Expectations, transfer: Transfer, reply: Reply) -> 
     expected.record_sent(transfer, outcome)
     if outcome == COMMITTED:
         if lost_majority_text:
-            states.unknown(transfer)  # the answer is wrong, so the money may or may not move
+            states.record_unknown(transfer)  # the answer is wrong, so the money may or may not move
             return Wrong(f"not committed: {lost_majority_text}")
         correct_answer = f"aborted: {_balance_text(expected, transfer.sender)}"
-        return None if states.committed(transfer) else Wrong(correct_answer)
+        return None if states.record_committed(transfer) else Wrong(correct_answer)
     if outcome == UNKNOWN:
-        states.unknown(transfer)
+        states.record_unknown(transfer)
     if reply.error == MALFORMED:
         return Wrong("committed, aborted or unknown")
     return _judge_uncommitted(expected, transfer, reply) if can_decide else None
@@ -87,9 +87,9 @@ def _judge_uncommitted(expected: Expectations, transfer: Transfer, reply: Reply)
     """Judge a transfer that did not commit, although nothing kept its clusters from deciding it."""
     sender_balance_text = _balance_text(expected, transfer.sender)
     correct_answer = f"committed: {sender_balance_text}, and every cluster it needs has a majority"
-    if isinstance(reply.value, Transferred) and reply.value.result == ABORTED:
+    if isinstance(reply.value, TransferAnswer) and reply.value.result == ABORTED:
         if reply.value.reason == FUNDS:
-            return None if expected.states.aborted_for_funds(transfer) else Wrong(correct_answer)
+            return None if expected.states.record_aborted_for_funds(transfer) else Wrong(correct_answer)
         # Any other reason is acceptable only if the transfer could also have aborted for lack of funds.
         return None if expected.states.may_lack_funds(transfer) else Wrong(correct_answer, again=True)
     if reply.error in ("", LATE, UNAVAILABLE):  # the error is "" if the program answered "unknown"
@@ -106,15 +106,15 @@ def judge_balance(expected: Expectations, account: int, reply: Reply) -> Wrong |
     if not expected.can_decide((account,)):
         return None
     correct_answer = values_text(expected.states.balances(account))
-    if isinstance(reply.value, Held):
-        return None if expected.states.read(account, reply.value.balance) else Wrong(correct_answer)
+    if isinstance(reply.value, BalanceAnswer):
+        return None if expected.states.record_read(account, reply.value.balance) else Wrong(correct_answer)
     return Wrong(correct_answer, again=reply.error in (LATE, UNAVAILABLE))
 
 
 def judge_print(expected: Expectations, account: int, reply: Reply) -> Wrong | None:
     """Judge the answer to PrintBalance, which lists the account's balance on each node of its cluster."""
     members = expected.members(account)
-    balance_by_node = reply.value.nodes if isinstance(reply.value, Printed) else {}
+    balance_by_node = reply.value.nodes if isinstance(reply.value, PrintBalanceAnswer) else {}
     if all(_is_allowed(expected, node, account, balance_by_node.get(node)) for node in members):
         return None
     allowed_texts = (

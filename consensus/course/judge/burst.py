@@ -13,7 +13,15 @@ from typing import Final
 import msgspec
 
 from consensus.course.judge.marks import Lost
-from consensus.course.judge.protocol import COMMITTED, LATE, MALFORMED, UNKNOWN, Held, Reply, Transferred
+from consensus.course.judge.protocol import (
+    COMMITTED,
+    LATE,
+    MALFORMED,
+    UNKNOWN,
+    BalanceAnswer,
+    Reply,
+    TransferAnswer,
+)
 from consensus.course.judge.witness import now_us
 from consensus.course.testset.parser import Command, TestSet
 from consensus.verification.checker.history import (
@@ -21,10 +29,10 @@ from consensus.verification.checker.history import (
     READ,
     TRANSFER,
     UNVERSIONED,
+    AccountState,
     Event,
     History,
     Operation,
-    Seen,
 )
 from consensus.verification.checker.linearizability import linearizable
 
@@ -63,7 +71,7 @@ class Answer(msgspec.Struct, frozen=True):
     def has_unknown_outcome(self) -> bool:
         """Whether this is a transfer with an unknown outcome, which may still run at any time."""
         value = self.reply.value
-        is_reported_unknown = isinstance(value, Transferred) and value.result == UNKNOWN
+        is_reported_unknown = isinstance(value, TransferAnswer) and value.result == UNKNOWN
         return self.command.kind == "transfer" and (
             is_reported_unknown or self.reply.error in (LATE, MALFORMED)
         )
@@ -73,7 +81,7 @@ class BurstLog:
     """Collects the answers of a burst whose accounts all start with the same ``balance``."""
 
     def __init__(self, accounts: Sequence[int], balance: int) -> None:
-        self._initial_state = {account: Seen(version=0, balance=balance) for account in accounts}
+        self._initial_state = {account: AccountState(version=0, balance=balance) for account in accounts}
         self._answers: list[Answer] = []
 
     def add(self, command: Command, sent_ns: int, reply: Reply) -> None:
@@ -123,7 +131,8 @@ class BurstLog:
                 change = answer.command.amount if account == receiver else -answer.command.amount
                 balances |= {balance + change for balance in balances}
         candidates = (
-            msgspec.structs.replace(wrong_answer, reply=Reply(Held(balance))) for balance in sorted(balances)
+            msgspec.structs.replace(wrong_answer, reply=Reply(BalanceAnswer(balance)))
+            for balance in sorted(balances)
         )
         correct_texts = [
             str(answer.reply) for answer in candidates if self._is_linearizable([*earlier_answers, answer])
@@ -148,14 +157,14 @@ class BurstLog:
 
 def _may_take_effect(answer: Answer) -> bool:
     value = answer.reply.value
-    return answer.has_unknown_outcome or (isinstance(value, Transferred) and value.result == COMMITTED)
+    return answer.has_unknown_outcome or (isinstance(value, TransferAnswer) and value.result == COMMITTED)
 
 
 def _to_operation(answer: Answer) -> Operation | None:
     """Convert an answer to a history operation; None if it says nothing about the state."""
-    if isinstance(answer.reply.value, Held):  # the answer to a read
+    if isinstance(answer.reply.value, BalanceAnswer):  # the answer to a read
         (account,) = answer.command.accounts
-        accounts = {account: Seen(UNVERSIONED, answer.reply.value.balance)}
+        accounts = {account: AccountState(UNVERSIONED, answer.reply.value.balance)}
         invoke_event = Event(process="", type="invoke", op=READ, id="", t_ns=answer.sent_ns)
         ok_event = Event(process="", type="ok", op=READ, id="", t_ns=answer.answered_ns, accounts=accounts)
         return Operation(invoke_event, outcome="ok", end_ns=answer.answered_ns, answer=ok_event)

@@ -14,8 +14,14 @@ from consensus.course.judge.answers import Wrong
 from consensus.course.judge.burst import UNKNOWN_OUTCOMES_MAX, Burst, BurstLog
 from consensus.course.judge.marks import AFTERWARDS, Lost, SetMarks
 from consensus.course.judge.program import Program, ProgramError
-from consensus.course.judge.protocol import Held, Printed, Reply, nodes_text
-from consensus.course.judge.set_run import RETRY_TIMEOUT_S, repeat, send, start_bank, transfer_of
+from consensus.course.judge.protocol import BalanceAnswer, PrintBalanceAnswer, Reply, nodes_text
+from consensus.course.judge.set_run import (
+    RETRY_TIMEOUT_S,
+    retry_while_wrong,
+    send_transfer,
+    start_bank,
+    transfer_of,
+)
 from consensus.course.testset.parser import Command
 from consensus.protocol.topology import Topology
 
@@ -81,7 +87,7 @@ class BurstRun:
         if command.kind == "read":
             reply = await self._program.ask("balance", account=command.accounts[0])
         else:
-            reply = await send(self._program, transfer_of(command))
+            reply = await send_transfer(self._program, transfer_of(command))
         self._log.add(command, sent_ns, reply)
         return reply
 
@@ -114,12 +120,12 @@ class BurstRun:
 
             async def attempt(command: Command = command) -> tuple[Reply, Wrong | None]:
                 reply = await self._send_and_log(command)
-                if isinstance(reply.value, Held):
+                if isinstance(reply.value, BalanceAnswer):
                     balances[command.accounts[0]] = reply.value.balance
                     return reply, None
                 return reply, Wrong("a balance: every cluster has a majority", again=True)
 
-            mismatch = await repeat(attempt, RETRY_TIMEOUT_S)
+            mismatch = await retry_while_wrong(attempt, RETRY_TIMEOUT_S)
             if mismatch is not None:
                 expected_text, actual_text = mismatch
                 self._marks.lost.append(Lost(AFTERWARDS, f"balance of {account}", expected_text, actual_text))
@@ -135,7 +141,7 @@ class BurstRun:
             account for answer in self._log.unknown_transfers() for account in answer.command.accounts
         }
         for account in balances.keys() - unsettled_accounts:
-            cluster = self._topology.home(account)
+            cluster = self._topology.initial_owner(account)
             assert cluster is not None
             if self._burst.killed in cluster.members:
                 continue
@@ -145,12 +151,12 @@ class BurstRun:
                 account: int = account, expected_by_node: dict[int, int] = expected_by_node
             ) -> tuple[Reply, Wrong | None]:
                 reply = await self._program.ask("print_balance", account=account)
-                printed_by_node = reply.value.nodes if isinstance(reply.value, Printed) else {}
+                printed_by_node = reply.value.nodes if isinstance(reply.value, PrintBalanceAnswer) else {}
                 if expected_by_node.items() <= printed_by_node.items():
                     return reply, None
                 return reply, Wrong(nodes_text(expected_by_node), again=True)
 
-            mismatch = await repeat(attempt, RETRY_TIMEOUT_S)
+            mismatch = await retry_while_wrong(attempt, RETRY_TIMEOUT_S)
             if mismatch is not None:
                 expected_text, actual_text = mismatch
                 self._marks.lost.append(

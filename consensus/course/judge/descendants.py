@@ -8,7 +8,7 @@ from typing import Final
 
 import psutil
 
-from consensus.supervisor.process_lifetime import ADOPTS, adopting
+from consensus.supervisor.process_lifetime import CAN_ADOPT_ORPHANS, adopting
 
 KILL_TIMEOUT_S: Final = 3.0
 KILL_ROUNDS_MAX: Final = 5
@@ -37,7 +37,7 @@ class Descendants:
         On Linux, this process adopts the descendants whose parent has exited. Other systems do not allow
         that, so such orphans are not found there.
         """
-        with adopting() if ADOPTS else contextlib.nullcontext():
+        with adopting() if CAN_ADOPT_ORPHANS else contextlib.nullcontext():
             descendants = cls()
             try:
                 yield descendants

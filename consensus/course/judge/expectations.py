@@ -37,7 +37,7 @@ class Expectations:
 
     def members(self, account: int) -> tuple[int, ...]:
         """The nodes of the account's cluster; none if there is no such account."""
-        cluster = self.topology.home(account)
+        cluster = self.topology.initial_owner(account)
         return () if cluster is None else cluster.members
 
     def has_majority(self, cluster: Cluster) -> bool:
@@ -45,7 +45,7 @@ class Expectations:
 
     def describe_lost_majority(self, accounts: Iterable[int]) -> str:
         """Describe a cluster of ``accounts`` that has no majority; empty if all have one."""
-        for cluster in map(self.topology.home, accounts):
+        for cluster in map(self.topology.initial_owner, accounts):
             if cluster is not None and not self.has_majority(cluster):
                 members = cluster.members
                 live_names = ", ".join(f"n{node}" for node in members if node in self.live) or "none"

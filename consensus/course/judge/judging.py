@@ -177,7 +177,7 @@ async def _judge_set(name: str, program: Program, test_set: TestSet, plan: Plan)
         marks.ended = str(error)
         marks.errors = program.stderr_tail()
     marks.seconds = round(time.monotonic() - started_s, 1)
-    marks.count()
+    marks.compute_marks()
     if plan.save is not None and recording is not None and marks.marks < marks.of:
         marks.recording = await asyncio.to_thread(plan.save, name, marks, recording)
     return marks

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from consensus.course.judge.load_ledger import LoadLedger
 from consensus.course.judge.load_requests import Requests
-from consensus.course.judge.protocol import LATE, UNAVAILABLE, UNSUPPORTED, Database, Held
+from consensus.course.judge.protocol import LATE, UNAVAILABLE, UNSUPPORTED, BalanceAnswer, Database
 from consensus.protocol.topology import Topology
 
 READ_ALL_TIMEOUT_S: Final = 30.0
@@ -43,7 +43,9 @@ class LoadCheck:
         """
         account_count, initial_balance = self._topology.accounts, self._topology.initial_balance
         balances = await self._read_all()
-        errors = [error for account in balances if (error := self._ledger.fault(account, balances[account]))]
+        errors = [
+            error for account in balances if (error := self._ledger.balance_error(account, balances[account]))
+        ]
         notes = [f"{error}." for error in errors[:ERRORS_DESCRIBED_MAX]]
         if len(errors) > ERRORS_DESCRIBED_MAX:
             notes.append(f"{len(errors) - ERRORS_DESCRIBED_MAX:,} more accounts have a wrong balance.")
@@ -117,7 +119,7 @@ class LoadCheck:
         deadline_s = min(deadline_s, time.monotonic() + SETTLE_S)
         while time.monotonic() <= deadline_s:
             reply = await self._requests.ask("balance", account=account)
-            if isinstance(reply.value, Held):
+            if isinstance(reply.value, BalanceAnswer):
                 return reply.value.balance
             if reply.error not in (LATE, UNAVAILABLE):
                 raise self._requests.kill_for_impossible_answer(f"the balance of {account}", reply)
@@ -151,7 +153,7 @@ class LoadCheck:
     def _printed_balances_match(self, database: Database, used_accounts: Sequence[int]) -> bool:
         initial_balance = self._topology.initial_balance
         for account in used_accounts:
-            cluster = self._topology.home(account)
+            cluster = self._topology.initial_owner(account)
             assert cluster is not None
             balances = {
                 database.nodes.get(node, {}).get(account, initial_balance) for node in cluster.members

@@ -15,9 +15,9 @@ from consensus.course.judge.protocol import (
     LATE,
     UNAVAILABLE,
     UNKNOWN,
-    Held,
+    BalanceAnswer,
     Reply,
-    Transferred,
+    TransferAnswer,
 )
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import ClusterId
@@ -53,15 +53,15 @@ class ProgramClient(EngineClient):
         assert sender_delta == -amount
         fields = {"from": sender, "to": receiver, "amount": amount}
         reply = await self._requests.ask("transfer", **fields)
-        if isinstance(reply.value, Transferred):
+        if isinstance(reply.value, TransferAnswer):
             if reply.value.result == COMMITTED:
-                self._ledger.committed(legs)
+                self._ledger.record_committed(legs)
                 return None
             if reply.value.result != UNKNOWN:
                 return ABORT_REASONS.get(reply.value.reason or "", "other")
         # The program answered "unknown", or did not answer before the timeout (LATE).
         if reply.value is not None or reply.error == LATE:
-            self._ledger.unknown(legs)
+            self._ledger.record_unknown(legs)
             raise NoOutcomeError(LATE if reply.error else UNKNOWN)
         raise self._error_for(f"the transfer of {amount} from {sender} to {receiver}", reply)
 
@@ -69,7 +69,7 @@ class ProgramClient(EngineClient):
         """Read one account, and return its (version, balance). The version is always 0."""
         (account,) = accounts
         reply = await self._requests.ask("balance", account=account)
-        if isinstance(reply.value, Held):
+        if isinstance(reply.value, BalanceAnswer):
             return {account: (0, reply.value.balance)}
         if reply.error == LATE:
             raise NoOutcomeError(LATE)

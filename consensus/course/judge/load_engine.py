@@ -18,7 +18,7 @@ from consensus.course.judge.load_client import ProgramClient
 from consensus.course.judge.load_ledger import LoadLedger
 from consensus.course.judge.load_requests import Requests
 from consensus.course.judge.program import Program, ProgramError, running
-from consensus.course.judge.protocol import Started
+from consensus.course.judge.protocol import ResetAnswer
 from consensus.course.judge.remarks import Remarks
 from consensus.protocol.topology import Topology
 
@@ -72,7 +72,7 @@ async def _reset_and_wrap(program: Program, name: str, topology: Topology, remar
         balance=topology.initial_balance,
         live=list(topology.nodes),
     )
-    if not isinstance(reply.value, Started):
+    if not isinstance(reply.value, ResetAnswer):
         raise ProgramError(f"it answered reset with {reply}")
     requests, ledger = Requests(program), LoadLedger(topology.initial_balance)
 

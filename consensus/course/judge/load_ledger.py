@@ -15,12 +15,12 @@ class LoadLedger:
         self._unknown_change_range: defaultdict[int, list[int]] = defaultdict(lambda: [0, 0])
         """For each account, the [minimum, maximum] change from transfers with unknown outcomes."""
 
-    def committed(self, legs: Sequence[int]) -> None:
+    def record_committed(self, legs: Sequence[int]) -> None:
         """Record a committed transfer; ``legs`` is the flat sequence (account, change, account, change)."""
         for account, change in zip(legs[::2], legs[1::2], strict=True):
             self._committed_change[account] += change
 
-    def unknown(self, legs: Sequence[int]) -> None:
+    def record_unknown(self, legs: Sequence[int]) -> None:
         """Record a transfer that may run at any time from now on, or never."""
         for account, change in zip(legs[::2], legs[1::2], strict=True):
             self._committed_change[account] += 0  # creates the key, so that `used` lists it
@@ -43,7 +43,7 @@ class LoadLedger:
         min_change, max_change = self._unknown_change_range.get(account, (0, 0))
         return committed_balance + min_change, committed_balance + max_change
 
-    def fault(self, account: int, balance: int) -> str:
+    def balance_error(self, account: int, balance: int) -> str:
         """Why an account cannot have this balance; empty if it can."""
         lowest, highest = self.bounds(account)
         if lowest <= balance <= highest:

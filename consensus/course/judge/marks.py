@@ -69,7 +69,7 @@ class SetMarks(msgspec.Struct):
     again: str = ""
     recording: str = ""
 
-    def count(self) -> None:
+    def compute_marks(self) -> None:
         """Set ``marks`` from the wrong answers."""
         self.marks = 0 if self.ended else max(0, self.of - len(self.lost))
 

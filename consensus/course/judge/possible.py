@@ -69,7 +69,7 @@ class PossibleStates:
         group = self._group_for(account)
         return {self._balance(account, group, mask) for mask in group.masks} if group.is_tracked else None
 
-    def read(self, account: int, balance: int) -> bool:
+    def record_read(self, account: int, balance: int) -> bool:
         """Record that a read of the account returned ``balance``."""
         return self._keep_states(account, lambda actual: actual == balance)
 
@@ -78,11 +78,11 @@ class PossibleStates:
         balances = self.balances(transfer.sender)
         return balances is None or min(balances) < transfer.amount
 
-    def aborted_for_funds(self, transfer: Transfer) -> bool:
+    def record_aborted_for_funds(self, transfer: Transfer) -> bool:
         """Record that the transfer aborted because the sender has less than its amount."""
         return self._keep_states(transfer.sender, lambda balance: balance < transfer.amount)
 
-    def committed(self, transfer: Transfer) -> bool:
+    def record_committed(self, transfer: Transfer) -> bool:
         """Record that the transfer committed."""
         if not self._keep_states(transfer.sender, lambda balance: balance >= transfer.amount):
             return False
@@ -91,7 +91,7 @@ class PossibleStates:
             self._add_reachable_states(self._group_for(account))
         return True
 
-    def unknown(self, transfer: Transfer) -> None:
+    def record_unknown(self, transfer: Transfer) -> None:
         """Record that the transfer may run at any time from now on, or never."""
         sender_group, receiver_group = self._group_for(transfer.sender), self._group_for(transfer.receiver)
         if sender_group is not receiver_group:

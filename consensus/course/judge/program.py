@@ -168,7 +168,7 @@ class Program:
         EOF alone is not enough, because the process's children may keep stdout open after it has exited.
         """
         read_task = asyncio.create_task(self._read_lines())
-        exit_task = asyncio.create_task(exited(self._process))
+        exit_task = asyncio.create_task(wait_for_exit(self._process))
         try:
             await asyncio.wait((read_task, exit_task), return_when=asyncio.FIRST_COMPLETED)
             await asyncio.wait((read_task, exit_task), timeout=_DRAIN_S)
@@ -290,7 +290,7 @@ class Program:
         await self._process.wait()
 
 
-async def exited(process: asyncio.subprocess.Process) -> None:
+async def wait_for_exit(process: asyncio.subprocess.Process) -> None:
     """Wait until a process has exited. Unlike :meth:`Process.wait`, do not wait for its pipes to close."""
     while process.returncode is None:  # noqa: ASYNC110  (there is no event to wait for)
         await asyncio.sleep(_POLL_S)

@@ -48,26 +48,26 @@ class Done(msgspec.Struct):
     """Answer to ``fail`` and ``recover``, which take a node down and bring it back."""
 
 
-class Started(msgspec.Struct):
+class ResetAnswer(msgspec.Struct):
     """Answer to ``reset``; ``pids`` lists the PID of each node in order, but may be left empty."""
 
     pids: list[int] = []
 
 
-class Transferred(msgspec.Struct):
+class TransferAnswer(msgspec.Struct):
     """Answer to ``transfer``; if it aborted, ``reason`` is ``funds`` (too little money) or ``locked``."""
 
     result: Literal["committed", "aborted", "unknown"]
     reason: str | None = None
 
 
-class Held(msgspec.Struct):
+class BalanceAnswer(msgspec.Struct):
     """Answer to ``balance``."""
 
     balance: int
 
 
-class Printed(msgspec.Struct):
+class PrintBalanceAnswer(msgspec.Struct):
     """Answer to ``print_balance``: one account's balance on each node, as node → balance."""
 
     nodes: dict[int, int]
@@ -94,12 +94,12 @@ class Views(msgspec.Struct):
 
 
 ANSWERS: Final[dict[str, type[msgspec.Struct]]] = {
-    "reset": Started,
-    "transfer": Transferred,
-    "balance": Held,
+    "reset": ResetAnswer,
+    "transfer": TransferAnswer,
+    "balance": BalanceAnswer,
     "fail": Done,
     "recover": Done,
-    "print_balance": Printed,
+    "print_balance": PrintBalanceAnswer,
     "print_db": Database,
     "print_view": Views,
 }
@@ -124,11 +124,11 @@ class Reply(msgspec.Struct, frozen=True):
         """Format the reply for use in a sentence."""
         if self.error:
             return f"{self.error}: {self.text}" if self.text else self.error
-        if isinstance(self.value, Transferred):
+        if isinstance(self.value, TransferAnswer):
             return self.value.result + (f" ({self.value.reason})" if self.value.reason else "")
-        if isinstance(self.value, Held):
+        if isinstance(self.value, BalanceAnswer):
             return str(self.value.balance)
-        if isinstance(self.value, Printed):
+        if isinstance(self.value, PrintBalanceAnswer):
             return nodes_text(self.value.nodes)
         return "ok"
 

@@ -21,7 +21,7 @@ from consensus.course.judge.protocol import (
     UNKNOWN,
     Database,
     Reply,
-    Transferred,
+    TransferAnswer,
     Views,
 )
 from consensus.course.judge.witness import Witness, now_us
@@ -97,7 +97,7 @@ class SetRecording(Witness):
 
     def _add_transfer(self, fields: dict[str, Any], sent_us: int, reply: Reply) -> None:
         self._transfer_count += 1
-        cluster = self._topology.home(fields["from"])
+        cluster = self._topology.initial_owner(fields["from"])
         transfer_fields = {
             "tx": f"{_SESSION}-{self._transfer_count}",
             "from": fields["from"],
@@ -107,7 +107,7 @@ class SetRecording(Witness):
         }
         self._add_event("tx.submit", sent_us, **transfer_fields)
         outcome: str
-        if isinstance(reply.value, Transferred):
+        if isinstance(reply.value, TransferAnswer):
             outcome, why = reply.value.result, reply.value.reason or ""
         elif reply.error in (LATE, MALFORMED):
             outcome, why = UNKNOWN, str(reply)

@@ -33,9 +33,9 @@ from consensus.course.judge.protocol import (
     TEXT_MAX,
     UNKNOWN,
     UNSUPPORTED,
-    Printed,
+    PrintBalanceAnswer,
     Reply,
-    Started,
+    ResetAnswer,
     Views,
 )
 from consensus.course.testset.banks import BankSize
@@ -152,7 +152,7 @@ class SetRun:
 
         async def attempt() -> tuple[Reply, Wrong | None]:
             nonlocal transfer
-            reply = await send(self._program, transfer)
+            reply = await send_transfer(self._program, transfer)
             wrong = judge_transfer(self._expectations, transfer, reply)
             if wrong is not None and outcome_of(reply) == UNKNOWN:
                 transfer = transfer._replace(amount=1)
@@ -160,14 +160,14 @@ class SetRun:
                 self._program.remarks.add(f"{text}; a transfer of 1 was sent to see whether they can decide")
             return reply, wrong
 
-        return await repeat(attempt, self._retry_timeout_s)
+        return await retry_while_wrong(attempt, self._retry_timeout_s)
 
     async def _check_read(self, account: int) -> _Mismatch | None:
         async def attempt() -> tuple[Reply, Wrong | None]:
             reply = await self._program.ask("balance", account=account)
             return reply, judge_balance(self._expectations, account, reply)
 
-        return await repeat(attempt, self._retry_timeout_s)
+        return await retry_while_wrong(attempt, self._retry_timeout_s)
 
     # --- after the set ----------------------------------------------------
 
@@ -211,12 +211,12 @@ class SetRun:
             reply = await self._ask_print_balance(account)
             return reply, judge_print(self._expectations, account, reply)
 
-        return await repeat(attempt, self._retry_timeout_s)
+        return await retry_while_wrong(attempt, self._retry_timeout_s)
 
     async def _ask_print_balance(self, account: int) -> Reply:
         """Send PrintBalance, and store the balances from the answer in the set's result."""
         reply = await self._program.ask("print_balance", account=account)
-        if isinstance(reply.value, Printed):
+        if isinstance(reply.value, PrintBalanceAnswer):
             balance_by_node, members = reply.value.nodes, self._expectations.members(account)
             self._marks.balances[account] = {
                 node: balance_by_node[node] for node in members if node in balance_by_node
@@ -231,7 +231,7 @@ class SetRun:
                 return reply, None
             return reply, judge_database(self._expectations, accounts, reply)
 
-        mismatch = None if self._marks.lost else await repeat(attempt, self._retry_timeout_s)
+        mismatch = None if self._marks.lost else await retry_while_wrong(attempt, self._retry_timeout_s)
         if mismatch is not None:
             self._marks.lost.append(Lost(AFTERWARDS, "PrintDB", *mismatch))
 
@@ -253,7 +253,7 @@ async def start_bank(program: Program, topology: Topology, live: Sequence[int], 
         live=live,
     )
     marks.began = reply.error != LATE  # a set counts as begun once the reset is answered
-    if not isinstance(reply.value, Started):
+    if not isinstance(reply.value, ResetAnswer):
         raise ControlRequestError(f"reset to {size} was answered with {reply}")
     return reply.value.pids
 
@@ -264,13 +264,13 @@ def transfer_of(command: Command) -> Transfer:
     return Transfer(sender, receiver, command.amount)
 
 
-async def send(program: Program, transfer: Transfer) -> Reply:
+async def send_transfer(program: Program, transfer: Transfer) -> Reply:
     """Send a transfer request. Raises :class:`ProgramError` if the program has exited or was killed."""
     sender, receiver, amount = transfer
     return await program.ask("transfer", **{"from": sender, "to": receiver, "amount": amount})
 
 
-async def repeat(
+async def retry_while_wrong(
     attempt: Callable[[], Awaitable[tuple[Reply, Wrong | None]]], timeout_s: float
 ) -> _Mismatch | None:
     """Repeat a request while its answer is wrong and may still become right.

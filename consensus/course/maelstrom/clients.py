@@ -13,7 +13,7 @@ import msgspec
 
 from consensus.course.judge.remarks import Remarks
 from consensus.course.maelstrom.network import Head, Message, MessageError, Network
-from consensus.course.maelstrom.operations import Body, Operation, short
+from consensus.course.maelstrom.operations import Body, Operation, compact_json
 from consensus.course.maelstrom.workloads.base import Workload
 
 STRAY_MAX: Final = 100_000
@@ -61,7 +61,7 @@ class Client:
         is_late_or_duplicate = type(request_id) is int and 0 < request_id <= self._last_msg_id
         if not is_late_or_duplicate:
             rule = "a message to a client answers no request; copy the msg_id of the request to in_reply_to"
-            self._remarks.add(rule, f"{message.src}: {short(msgspec.json.decode(message.body))}")
+            self._remarks.add(rule, f"{message.src}: {compact_json(msgspec.json.decode(message.body))}")
 
 
 class Load:
@@ -121,9 +121,9 @@ class Load:
         if reply is None:
             self._remarks.add(f"no answer within {self._workload.timeout_s:g} s", operation.describe())
         else:
-            operation.answer(reply, self._clock_ns())
+            operation.record_answer(reply, self._clock_ns())
             if reply.get("type") == "error":
-                self._remarks.add(f"error {reply.get('code')}", short(reply))
+                self._remarks.add(f"error {reply.get('code')}", compact_json(reply))
         self._workload.record(operation)
         if not is_repeated:
             count_by_outcome = self.counts.setdefault(operation.kind, {"ok": 0, "fail": 0, "info": 0})

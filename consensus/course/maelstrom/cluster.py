@@ -17,9 +17,9 @@ from typing import IO, Final
 import msgspec
 
 from consensus.course.judge.descendants import Descendants
-from consensus.course.judge.program import exited, how_ended
+from consensus.course.judge.program import how_ended, wait_for_exit
 from consensus.course.maelstrom.network import Message, MessageError, Network
-from consensus.supervisor.process_lifetime import ending_with_this
+from consensus.supervisor.process_lifetime import make_die_with_parent_hook
 
 CHUNK_BYTES: Final = 1 << 16
 LINE_MAX: Final = 8 << 20
@@ -105,7 +105,7 @@ class NodeProcess:
         The exit is awaited separately, because EOF never comes while a child process keeps stdout open.
         """
         stdout_task = asyncio.create_task(self._forward_stdout())
-        exit_task = asyncio.create_task(exited(self.process))
+        exit_task = asyncio.create_task(wait_for_exit(self.process))
         try:
             await asyncio.wait((stdout_task, exit_task), return_when=asyncio.FIRST_COMPLETED)
             # One task is done. Give the other a moment, so that the right cause is reported.
@@ -185,7 +185,7 @@ class NodeProcess:
 
 
 @contextlib.asynccontextmanager
-async def running(
+async def running_cluster(
     command: Sequence[str], names: Sequence[str], network: Network, logs: Path, on_log: OnLog
 ) -> AsyncIterator[Cluster]:
     """Start one node per name, and kill all their processes when the ``async with`` block is left.
@@ -226,5 +226,5 @@ async def _start_process(command: Sequence[str]) -> asyncio.subprocess.Process:
         stderr=asyncio.subprocess.PIPE,
         limit=CHUNK_BYTES,
         start_new_session=True,
-        preexec_fn=ending_with_this(),  # the node dies when this process exits
+        preexec_fn=make_die_with_parent_hook(),  # the node dies when this process exits
     )

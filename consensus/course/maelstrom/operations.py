@@ -52,7 +52,7 @@ class Operation(msgspec.Struct, eq=False):
         """When the outcome became known or, if it never did, when the request was sent."""
         return self.begin_ns if self.end_ns == FOREVER_NS else self.end_ns
 
-    def answer(self, reply: Body, now_ns: int) -> None:
+    def record_answer(self, reply: Body, now_ns: int) -> None:
         """Record the answer; an error that is not in ``DEFINITE_ERROR_CODES`` leaves the outcome unknown."""
         self.reply = reply
         if reply.get("type") != "error":
@@ -63,13 +63,13 @@ class Operation(msgspec.Struct, eq=False):
     def describe(self) -> str:
         """Describe the operation in one line, for the evidence of an anomaly."""
         end_text = "no outcome" if self.end_ns == FOREVER_NS else f"{self.end_ns / 1e9:.3f} s"
-        request = short(self.request)
-        reply = short(self.reply) if self.reply else "nothing"
+        request = compact_json(self.request)
+        reply = compact_json(self.reply) if self.reply else "nothing"
         period = f"{self.begin_ns / 1e9:.3f} s to {end_text}"
         return f"{self.client} to {self.node}, {period}: {request} → {reply}"
 
 
-def short(value: Any) -> str:
+def compact_json(value: Any) -> str:
     """Format a JSON value for a report: on one line, without message ids, and cut off at ``TEXT_MAX``."""
     if isinstance(value, dict):
         value = {

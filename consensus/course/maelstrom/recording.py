@@ -105,7 +105,7 @@ class Recording:
 
     # --- after the run -------------------------------------------------------------------------
 
-    def judged(self, findings: Sequence[tuple[str, int]]) -> None:
+    def add_verdict(self, findings: Sequence[tuple[str, int]]) -> None:
         """Add the verdict on the run: one caption for each finding. Playback starts at the first caption.
 
         A finding is a text and a time in nanoseconds since the start of the run. A time of 0 means now.
@@ -124,8 +124,10 @@ class Recording:
             b'{"q":%d,%b\n' % (sequence, line[1:]) for sequence, line in enumerate(self._encoded_events, 1)
         )
         with path.open("wb") as file:
-            # `blocks.members` compresses and writes block by block, but only as it is iterated over.
-            for _ in blocks.members(chain([msgspec.json.encode(self._header) + b"\n"], events), file):
+            # `blocks.write_gzip_members` compresses and writes block by block, but only as it is iterated over.
+            for _ in blocks.write_gzip_members(
+                chain([msgspec.json.encode(self._header) + b"\n"], events), file
+            ):
                 pass
 
 

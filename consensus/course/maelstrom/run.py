@@ -15,7 +15,7 @@ import msgspec
 from consensus.course.judge.limits import limited
 from consensus.course.judge.remarks import Remarks
 from consensus.course.maelstrom.clients import Client, Load
-from consensus.course.maelstrom.cluster import Cluster, NodeError, OnLog, running
+from consensus.course.maelstrom.cluster import Cluster, NodeError, OnLog, running_cluster
 from consensus.course.maelstrom.network import Conditions, Message, MessageError, Network
 from consensus.course.maelstrom.operations import Body
 from consensus.course.maelstrom.partitions import keep_partitioning
@@ -229,7 +229,7 @@ class Run:
         self.workload.findings.merge(findings)
 
 
-async def play(
+async def run_plan(
     plan: Plan, workload: Workload, rng: random.Random, on_log: OnLog
 ) -> tuple[Result, Recording | None]:
     """Run the test that ``plan`` describes. ``on_log`` receives each line of the nodes' standard error.
@@ -243,7 +243,7 @@ async def play(
     failure = ""
     try:
         async with (
-            running(plan.command, run.nodes, run.network, plan.logs, on_log) as cluster,
+            running_cluster(plan.command, run.nodes, run.network, plan.logs, on_log) as cluster,
             limited(cluster, plan.memory_gb),
         ):
             run_task = asyncio.create_task(run.execute(cluster))
@@ -285,5 +285,5 @@ def _judge_run(run: Run, failure: str) -> Result:
         ]
         if failure:
             captions.insert(0, (failure, 0))  # a time of 0 means now
-        run.recording.judged(captions)
+        run.recording.add_verdict(captions)
     return result

@@ -55,7 +55,7 @@ def _canonical(value: Any) -> bytes:
     return msgspec.json.encode(value, order="sorted")
 
 
-def change(request: Request, stored_value: bytes | None) -> bytes | None:
+def value_after(request: Request, stored_value: bytes | None) -> bytes | None:
     """The key's value after a request, given its value before. None means that the key does not exist.
 
     Raises:
@@ -102,7 +102,7 @@ class LinearizableStore(Store):
         self._values: dict[bytes, bytes | None] = {}
 
     def apply(self, client: str, request: Request, key: bytes) -> bytes | None:
-        value = self._values[key] = change(request, self._values.get(key))
+        value = self._values[key] = value_after(request, self._values.get(key))
         return value
 
 
@@ -126,13 +126,13 @@ class SequentialStore(Store):
         version = self._rng.randint(oldest_version, self._latest_version)
         stored_value = self._value_at(key, version)
         self._version_seen_by[client] = version
-        value = change(request, stored_value)
+        value = value_after(request, stored_value)
         if value == stored_value:
             return value
         # The request changes the value, so it must run on the latest version instead.
         self._version_seen_by[client] = self._latest_version
         latest_value = self._value_at(key, self._latest_version)
-        value = change(request, latest_value)
+        value = value_after(request, latest_value)
         if value != latest_value:
             self._latest_version += 1
             self._version_seen_by[client] = self._latest_version
@@ -164,7 +164,7 @@ class LastWriteWinsStore(Store):
         index = self._rng.randrange(REPLICAS)
         replica = self._replicas[index]
         stored_value = replica[key].value if key in replica else None
-        value = change(request, stored_value)
+        value = value_after(request, stored_value)
         if request.type != "read":
             self._clocks[index] += 1
             replica[key] = _Entry(self._clocks[index], value)

@@ -17,7 +17,7 @@ from consensus.course.report.prints import Table
 from consensus.course.report.reasons import Reasons
 
 
-class Filled(msgspec.Struct):
+class CaseResult(msgspec.Struct):
     """One filled-in case of the form.
 
     Attributes:
@@ -58,7 +58,7 @@ class Filled(msgspec.Struct):
     levels: Comparison | None = None
 
 
-def conclude(case: Case, filled: Filled, seconds: float) -> None:
+def conclude(case: Case, filled: CaseResult, seconds: float) -> None:
     """Record the duration of a case and set ``ok``.
 
     If the case has no error yet, each missing part is recorded as an error.
@@ -88,6 +88,6 @@ def _is_complete(table: Table) -> bool:
     )
 
 
-def _has_performance_figures(filled: Filled) -> bool:
+def _has_performance_figures(filled: CaseResult) -> bool:
     measurements = [set_report["performance"] for set_report in filled.sets] + filled.benches
     return bool(measurements) and all(measurement["throughput_tps"] > 0 for measurement in measurements)

@@ -47,12 +47,12 @@ class Case(msgspec.Struct, frozen=True):
     load: BenchOptions | None = None
 
     @property
-    def asks(self) -> str:
+    def parts_text(self) -> str:
         """The parts that the form asks for, as comma-separated text."""
         return ", ".join(self.parts)
 
     @property
-    def measured(self) -> bool:
+    def is_measured(self) -> bool:
         """Whether the form asks for this case's performance. If so, no other case may run concurrently."""
         return Part.PERFORMANCE in self.parts or Part.LEVELS in self.parts
 

@@ -14,7 +14,7 @@ import msgspec
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.runner import run_bench
 from consensus.client.admin_client import AdminClient
-from consensus.course.report.answers import Filled
+from consensus.course.report.answers import CaseResult
 from consensus.course.report.cases import Case, Part
 from consensus.course.report.levels import compare
 from consensus.course.report.prints import (
@@ -26,7 +26,7 @@ from consensus.course.report.prints import (
 )
 from consensus.course.report.reasons import explain
 from consensus.course.report.resharding import print_reshard
-from consensus.course.report.views import missing, with_causes
+from consensus.course.report.views import missing_view_errors, with_causes
 from consensus.course.testset.agreement import differences
 from consensus.course.testset.oracle import Oracle
 from consensus.course.testset.parser import TestSet
@@ -40,7 +40,7 @@ DEADLINE_S: Final = 2.0
 """The deadline of a command. In a cluster without a majority, every command takes this long."""
 
 
-async def fill_set(case: Case, test_set: TestSet, bank: LocalBank, filled: Filled) -> None:
+async def fill_set(case: Case, test_set: TestSet, bank: LocalBank, filled: CaseResult) -> None:
     """Run a case's test set, and collect the outputs that the form asks for.
 
     The results are compared with those that the oracle, a reference model of the bank, predicts.
@@ -78,7 +78,7 @@ async def fill_set(case: Case, test_set: TestSet, bank: LocalBank, filled: Fille
         if Part.VIEWS in case.parts:
             views = await print_views(admin)
             filled.views = with_causes(views, test_set, report.commands, topology)
-            filled.wrong += missing(views, test_set, report.commands, topology)
+            filled.wrong += missing_view_errors(views, test_set, report.commands, topology)
         balances = report.balances | _printed_balances(filled.tables)
         filled.reasons = explain(test_set, report.commands, balances, topology)
         if Part.RESHARD in case.parts:
@@ -97,7 +97,7 @@ def _printed_balances(tables: Iterable[Table]) -> dict[str, dict[str, int]]:
     return balances
 
 
-async def fill_load(case: Case, load: BenchOptions, bank: LocalBank, filled: Filled) -> None:
+async def fill_load(case: Case, load: BenchOptions, bank: LocalBank, filled: CaseResult) -> None:
     """Reset the bank and run the load of a case.
 
     Raises:
@@ -129,7 +129,7 @@ def summary(test_set: TestSet, topology: Topology) -> str:
     transfer_counts = {"within clusters": 0, "across clusters": 0}
     for command in test_set.commands:
         if command.kind == "transfer":
-            clusters = {topology.home(account) for account in command.accounts}
+            clusters = {topology.initial_owner(account) for account in command.accounts}
             transfer_counts["within clusters" if len(clusters) == 1 else "across clusters"] += 1
     transfer_phrases = [
         f"{count} transfer{'s' * (count > 1)} {where}" for where, count in transfer_counts.items() if count

@@ -23,7 +23,7 @@ COMMANDS_SHOWN: Final = 12
 """A set with more than ``COMMANDS_MAX`` commands shows only its first ``COMMANDS_SHOWN``."""
 
 
-def text(document: dict[str, Any]) -> str:
+def render_html(document: dict[str, Any]) -> str:
     """Render the document that ``manage.py report --json`` writes.
 
     The document may come from an earlier release, and may therefore lack some keys.

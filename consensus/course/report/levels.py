@@ -66,10 +66,10 @@ async def compare(
                 Round(result["throughput_tps"], read_latency_ms["p50"], read_latency_ms["p99"])
             )
             results.append(result)
-    return judged(rounds), results
+    return compare_rounds(rounds), results
 
 
-def judged(rounds: dict[str, list[Round]]) -> Comparison:
+def compare_rounds(rounds: dict[str, list[Round]]) -> Comparison:
     """Decide whether one level is faster. A level wins a round if its median read latency is lower."""
     (first_level, first_runs), (second_level, second_runs) = rounds.items()
     run_pairs = list(zip(first_runs, second_runs, strict=True))

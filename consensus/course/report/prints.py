@@ -48,7 +48,7 @@ def accounts_by_cluster(test_set: TestSet, topology: Topology) -> dict[Cluster, 
     used_accounts = sorted({account for command in test_set.commands for account in command.accounts})
     accounts_by_cluster_id: dict[int, list[AccountId]] = {}
     for account in used_accounts:
-        cluster = topology.home(account)
+        cluster = topology.initial_owner(account)
         if cluster is not None:
             cluster_accounts = accounts_by_cluster_id.setdefault(cluster.id, [])
             if cluster_accounts and account - cluster_accounts[-1] <= GAP_MAX + 1:

@@ -132,7 +132,7 @@ class _Replay:
 
     def _explain_failure(self, command: Command, result: CommandResult) -> str:
         for account in command.accounts:
-            cluster = self._topology.home(account)
+            cluster = self._topology.initial_owner(account)
             if cluster is None:
                 return f"there is no account {account}"
             if not self._has_majority(cluster):

@@ -16,7 +16,7 @@ from consensus.course.report.prints import Row, print_balances
 from consensus.course.testset.settling import SETTLE_TIMEOUT_S, settle
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId
-from consensus.redistribution.reshard import reshard, with_majority
+from consensus.redistribution.reshard import available_clusters_and_nodes, reshard
 from consensus.trace.balances import names as node_names
 
 MOVES_SHOWN_MAX: Final = 50
@@ -65,7 +65,7 @@ async def _wait_for_moves(admin: AdminClient) -> list[str]:
 
     Returns a list with an error message on timeout, and an empty list otherwise.
     """
-    majority_cluster_ids, live_nodes = await with_majority(admin)
+    majority_cluster_ids, live_nodes = await available_clusters_and_nodes(admin)
     clusters = [cluster for cluster in admin.topology.clusters if cluster.id in majority_cluster_ids]
     try:
         await settle(admin, clusters, live_nodes, answered=set(), timeout_s=SETTLE_TIMEOUT_S)
@@ -83,7 +83,7 @@ def why_moved(
     """Say how many of an account's transactions crossed clusters before the moves, and how many would now."""
     # For each transaction of the account, map all of its accounts to their clusters before the moves.
     old_placements = [
-        {party: cluster.id for party in accounts if (cluster := topology.home(party)) is not None}
+        {party: cluster.id for party in accounts if (cluster := topology.initial_owner(party)) is not None}
         for accounts in transactions
         if account in accounts
     ]

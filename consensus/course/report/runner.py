@@ -16,7 +16,7 @@ from typing import Final, NamedTuple, Protocol
 
 from consensus.benchmark.generator_pool import GeneratorError
 from consensus.client.errors import ClientError, OperatorError
-from consensus.course.report.answers import Filled, conclude
+from consensus.course.report.answers import CaseResult, conclude
 from consensus.course.report.cases import Case, Part
 from consensus.course.report.filling import fill_load, fill_set
 from consensus.course.testset.banks import BankSize, bank_for
@@ -51,7 +51,7 @@ class Listener(Protocol):
 
     def begins(self, case: Case) -> None: ...
 
-    def ends(self, filled: Filled) -> None: ...
+    def ends(self, filled: CaseResult) -> None: ...
 
 
 class Shape(NamedTuple):
@@ -71,7 +71,7 @@ class Stage(NamedTuple):
 
 async def fill(
     cases: Sequence[Case], sets: Iterable[TestSet], listener: Listener, accounts: int = ACCOUNTS
-) -> list[Filled]:
+) -> list[CaseResult]:
     """Run the cases, possibly out of order, and return their results in the given order.
 
     ``accounts`` is the number of accounts in each bank. Errors, such as a bank failing to start, are recorded
@@ -82,13 +82,13 @@ async def fill(
     """
     form_runner = _FormRunner({test_set.number: test_set for test_set in sets}, accounts, listener)
     runnable_cases = [case for case in cases if form_runner.can_run(case)]
-    planned_stages = stages(runnable_cases, form_runner.sets)
+    planned_stages = plan_stages(runnable_cases, form_runner.sets)
     for stage in planned_stages:
         generate(*stage.shape.size, accounts, stage.shape.balance)  # raises if the size is invalid
     compile_task = asyncio.create_task(_compile_partitioner(runnable_cases))
     try:
         for stage in planned_stages:
-            if any(case.measured for case in stage.cases):
+            if any(case.is_measured for case in stage.cases):
                 await compile_task  # compiling must not slow down a measurement
             await form_runner.run_stage(stage)
     finally:
@@ -107,7 +107,7 @@ async def _compile_partitioner(cases: Sequence[Case]) -> None:
             await compile_first(to_stderr)
 
 
-def stages(cases: Iterable[Case], sets: dict[int, TestSet]) -> list[Stage]:
+def plan_stages(cases: Iterable[Case], sets: dict[int, TestSet]) -> list[Stage]:
     """Group the cases into stages by the shape of their bank. The stages of measured cases come last."""
     parallel_cases: dict[Shape, list[Case]] = {}
     measured_cases: dict[Shape, list[Case]] = {}
@@ -116,7 +116,7 @@ def stages(cases: Iterable[Case], sets: dict[int, TestSet]) -> list[Stage]:
         if case.load is None:
             size, _remark = bank_for(sets[case.number], DEFAULT_BANK_SIZE)
             shape = Shape(size, TEST_SET_BALANCE)
-        cases_by_shape = measured_cases if case.measured else parallel_cases
+        cases_by_shape = measured_cases if case.is_measured else parallel_cases
         cases_by_shape.setdefault(shape, []).append(case)
     return [
         *(Stage(shape, min(PARALLEL_BANKS, len(group)), group) for shape, group in parallel_cases.items()),
@@ -129,7 +129,7 @@ class _FormRunner:
 
     def __init__(self, sets: dict[int, TestSet], accounts: int, listener: Listener) -> None:
         self.sets = sets
-        self.result_by_case_number: dict[int, Filled] = {}
+        self.result_by_case_number: dict[int, CaseResult] = {}
         self._accounts = accounts
         self._listener = listener
 
@@ -154,7 +154,7 @@ class _FormRunner:
         while waiting_cases:  # after an error, a new bank is started for the remaining cases
             case, started_at = None, time.monotonic()
             try:
-                async with running(shape, self._accounts) as bank:
+                async with start_temporary_bank(shape, self._accounts) as bank:
                     while waiting_cases:
                         case, started_at = waiting_cases.popleft(), time.monotonic()
                         await self._run_case(case, bank, started_at)
@@ -168,7 +168,7 @@ class _FormRunner:
 
     async def _run_case(self, case: Case, bank: LocalBank, started_at: float) -> None:
         self._listener.begins(case)
-        filled = Filled(case.number, case.title, asks=list(case.parts))
+        filled = CaseResult(case.number, case.title, asks=list(case.parts))
         clusters = bank.topology.clusters
         filled.bank = str(BankSize(len(clusters), len(clusters[0].members)))
         if case.load is not None:
@@ -183,10 +183,10 @@ class _FormRunner:
 
     def _record_failure(self, case: Case, cause: str, started_at: float) -> None:
         self._record_result(
-            case, Filled(case.number, case.title, wrong=[cause], asks=list(case.parts)), started_at
+            case, CaseResult(case.number, case.title, wrong=[cause], asks=list(case.parts)), started_at
         )
 
-    def _record_result(self, case: Case, filled: Filled, started_at: float) -> None:
+    def _record_result(self, case: Case, filled: CaseResult, started_at: float) -> None:
         conclude(case, filled, time.monotonic() - started_at)
         self.result_by_case_number[case.number] = filled
         self._listener.ends(filled)
@@ -200,7 +200,7 @@ def _raise_if_cancelled() -> None:
 
 
 @asynccontextmanager
-async def running(shape: Shape, accounts: int) -> AsyncIterator[LocalBank]:
+async def start_temporary_bank(shape: Shape, accounts: int) -> AsyncIterator[LocalBank]:
     """Start a bank in a temporary folder; on exit, stop the bank and delete the folder.
 
     Raises:

@@ -39,7 +39,7 @@ def with_causes(
     return explained_views
 
 
-def missing(
+def missing_view_errors(
     views: list[dict[str, Any]], test_set: TestSet, results: list[CommandResult], topology: Topology
 ) -> list[str]:
     """Return an error for each cluster that lost its leader and kept a majority, but has no NEW-VIEW."""

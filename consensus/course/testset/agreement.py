@@ -6,7 +6,7 @@ from consensus.course.testset.oracle import Oracle
 from consensus.course.testset.parser import Command, TestSet
 from consensus.course.testset.report import CommandResult, SetReport
 
-FITS = {
+ALLOWED_OUTCOMES = {
     "committed": ("committed",),
     "aborted": ("aborted",),
     "ok": ("ok",),
@@ -58,7 +58,7 @@ def differences(report: SetReport, test_set: TestSet, oracle: Oracle | None = No
 
 
 def _is_as_expected(result: CommandResult, expected_outcome: str) -> bool:
-    if result.outcome not in FITS[expected_outcome]:
+    if result.outcome not in ALLOWED_OUTCOMES[expected_outcome]:
         return False
     if result.resolved == "committed":  # the outcome was unknown at first, but the transfer committed later
         return False

@@ -10,7 +10,7 @@ import re
 from typing import Final, NamedTuple
 
 from consensus.course.testset.decoding import COMMENT, tidy
-from consensus.course.testset.errors import FaultError, Row, fault
+from consensus.course.testset.errors import FaultError, Row, cell_error
 from consensus.spreadsheets import whole_number
 
 COLUMNS: Final = ("set number", "transactions", "live nodes")
@@ -98,7 +98,7 @@ def find_columns(table: list[Row]) -> Columns:
     raise _missing_column_error(SET_NUMBER_COLUMN, first_title_row or table[0])
 
 
-def is_list(text: str) -> bool:
+def is_node_list(text: str) -> bool:
     """Whether a cell is a list of nodes. Some files have an extra column that lists the leaders."""
     return text[:1] in ("[", "{") and _NODE_LIST.match(text) is not None
 
@@ -171,7 +171,7 @@ def _complete_indexes(
         if down_node_columns:
             heading = header[down_node_columns[0]]
             cause = f"{heading.text.strip()!r:.40} lists nodes that are down; name those that are live"
-            raise fault(heading, f"{cause}: {STANDARD_HEADER}")
+            raise cell_error(heading, f"{cause}: {STANDARD_HEADER}")
         if not node_list_columns:
             raise _missing_column_error(LIVE_NODES_COLUMN, header)
         # If two columns list nodes, the shorter lists name the leaders and the longer ones the live nodes.
@@ -240,7 +240,7 @@ def _refuse_byzantine(header: Row) -> None:
 
 
 def _byzantine_error(row: Row) -> FaultError:
-    return fault(
+    return cell_error(
         row[0],
         "this file tests Byzantine faults (PBFT); the bank's nodes crash and recover, but never lie, "
         "so its sets do not run here",

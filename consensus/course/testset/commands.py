@@ -17,8 +17,8 @@ from typing import Final
 import msgspec
 
 from consensus.course.testset.decoding import COMMENT, tidy
-from consensus.course.testset.errors import Cell, fault, part
-from consensus.course.testset.failures import FAILURE, failures
+from consensus.course.testset.errors import Cell, cell_error, slice_cell
+from consensus.course.testset.failures import FAILURE, parse_fail_or_recover
 from consensus.protocol.messages.client import Level
 from consensus.protocol.types import AccountId, NodeId
 from consensus.spreadsheets import whole_number
@@ -38,12 +38,12 @@ _LEVELS_WITH_SYNONYMS: Final = LEVELS | {
 
 COMMAND_FORMS: Final = "(s, r, amt), (s), F(n3), R(n3), LF"
 
-USUAL: Final = r"\( *(\d{1,18})(?: *, *(\d{1,18}) *, *(\d{1,18}))? *(?:, *([a-z]+) *)?\)"
+USUAL_COMMAND_REGEX: Final = r"\( *(\d{1,18})(?: *, *(\d{1,18}) *, *(\d{1,18}))? *(?:, *([a-z]+) *)?\)"
 """Matches the usual form of a transfer or a read, which is parsed on a fast path.
 
 The groups are the first account, the second account, the amount and the name of the level.
 """
-_USUAL_COMMAND: Final = re.compile(USUAL)
+_USUAL_COMMAND: Final = re.compile(USUAL_COMMAND_REGEX)
 _USUAL_FAILURE: Final = re.compile(r"([FR])\(n([1-9]\d?)\)")
 _ONE_COMMAND: Final = re.compile(
     rf"{FAILURE}|(?:[a-z]+\s*)?\([^()]*\)|-\s*\d+(?:[.,]\d+)*(?:E\+?\d+)?", re.IGNORECASE
@@ -100,7 +100,7 @@ class Command(msgspec.Struct, frozen=True, gc=False):
         return self.kind in ("fail", "recover")
 
     @property
-    def one_cluster(self) -> bool:
+    def implies_one_cluster(self) -> bool:
         """Whether the command implies a bank of one cluster: it is LF, or its accounts are letters."""
         if self.is_fault:
             return not self.node
@@ -137,7 +137,7 @@ def read_commands(cell: Cell) -> list[Command]:
     while (offset := _skip_separators(text, offset, end)) < end:
         command_match = _ONE_COMMAND.match(text, offset, end)
         command_end = command_match.end() if command_match else end
-        commands += _parse_item(part(cell, offset, command_end))
+        commands += _parse_item(slice_cell(cell, offset, command_end))
         offset = command_end
     return commands
 
@@ -151,7 +151,7 @@ def usual_command(
     amount: str | None,
     level_name: str | None,
 ) -> Command | None:
-    """Make a command from the groups of :data:`USUAL`. Returns None if ``level_name`` is not a known name."""
+    """Make a command from the groups of :data:`USUAL_COMMAND_REGEX`. Returns None if ``level_name`` is not a known name."""
     level = Level.LINEARIZABLE if level_name is None else _LEVELS_WITH_SYNONYMS.get(level_name)
     if level is None:
         return None
@@ -175,14 +175,14 @@ def parse_command(cell: Cell) -> Command:
     """
     commands = _parse_item(cell)
     if len(commands) != 1:
-        raise fault(cell, f"{cell.text!r:.40} is more than one command")
+        raise cell_error(cell, f"{cell.text!r:.40} is more than one command")
     return commands[0]
 
 
 def _parse_item(cell: Cell) -> list[Command]:
     """Parse one item of a list of commands. ``F(n1, n2)`` yields a command for each node."""
     text, line, column = cell
-    node_commands = failures(cell)
+    node_commands = parse_fail_or_recover(cell)
     if node_commands is None:
         return [_parse_transfer_or_read(cell)]
     return [Command(text, kind, line, column, node=node) for kind, node in node_commands]
@@ -194,25 +194,27 @@ def _parse_transfer_or_read(cell: Cell) -> Command:
         account = whole_number(text[1:].strip())
         if account is not None:
             return Command(text, "read", line, column, accounts=(account,))
-        raise fault(cell, f"{text!r:.40} may be a rounded number; write the balance of an account as (1002)")
+        raise cell_error(
+            cell, f"{text!r:.40} may be a rounded number; write the balance of an account as (1002)"
+        )
     if _PRINT_FUNCTION.match(text):
-        raise fault(cell, f"{text!r:.40} is used after a set has run, not in its file; remove it")
+        raise cell_error(cell, f"{text!r:.40} is used after a set has run, not in its file; remove it")
     verb = _VERB.match(text)
-    arguments = part(cell, verb.end() if verb else 0, len(text))
+    arguments = slice_cell(cell, verb.end() if verb else 0, len(text))
     has_parentheses = arguments.text.startswith("(") and arguments.text.endswith(")")
     if not (has_parentheses or _BARE_TRANSFER.fullmatch(text)):
-        raise fault(cell, f"not a command: {text!r:.40}; the commands are {COMMAND_FORMS}")
+        raise cell_error(cell, f"not a command: {text!r:.40}; the commands are {COMMAND_FORMS}")
     fields = _split_fields(arguments)
     level = _pop_level(fields)
     # "transfer(...)" must have three fields, and "read(...)" must not.
     contradicts_verb = verb is not None and (len(fields) == 3) != bool(verb[1])
     if len(fields) not in (1, 3) or contradicts_verb:
-        raise fault(cell, f"(s, r, amt) has three numbers and (s) one, not {len(fields)}")
+        raise cell_error(cell, f"(s, r, amt) has three numbers and (s) one, not {len(fields)}")
     accounts = tuple(_parse_account(field) for field in fields[:2])
     if len(fields) == 1:
         return Command(text, "read", line, column, accounts, level=level)
     if _is_letter_account(fields[0].text) != _is_letter_account(fields[1].text):
-        raise fault(fields[1], f"one account is a letter, the other a number: {text!r:.40}")
+        raise cell_error(fields[1], f"one account is a letter, the other a number: {text!r:.40}")
     return Command(text, "transfer", line, column, accounts, _parse_integer(fields[2], "amount"), level=level)
 
 
@@ -226,7 +228,7 @@ def _split_fields(cell: Cell) -> list[Cell]:
     while offset <= end:
         match = _FIELD.match(text, offset, end)
         assert match is not None  # the pattern also matches the empty text
-        fields.append(tidy(part(cell, offset, match.end())))
+        fields.append(tidy(slice_cell(cell, offset, match.end())))
         offset = match.end() + 1
     if len(fields) > 1 and not fields[-1].text:
         fields.pop()
@@ -246,7 +248,9 @@ def _pop_level(fields: list[Cell]) -> Level:
         return _LEVELS_WITH_SYNONYMS[name]
     # A read has one field and a transfer three, so a second or fourth field must have been meant as a level.
     if len(fields) in (2, 4) and not _is_letter_account(last_field.text):
-        raise fault(last_field, f"no such level: {last_field.text!r:.40}; levels are {', '.join(LEVELS)}")
+        raise cell_error(
+            last_field, f"no such level: {last_field.text!r:.40}; levels are {', '.join(LEVELS)}"
+        )
     return Level.LINEARIZABLE
 
 
@@ -266,7 +270,7 @@ def _parse_account(field: Cell) -> AccountId:
 def _parse_integer(field: Cell, field_name: str) -> int:
     number = whole_number(field.text)
     if number is None:
-        raise fault(
+        raise cell_error(
             field, f"the {field_name} must be a whole number of at most 18 digits, not {field.text!r:.40}"
         )
     return number

@@ -35,15 +35,15 @@ class Table:
 
     def __init__(self, text: str) -> None:
         self.text = text.replace("\r\n", "\n").replace("\r", "\n")
-        self.separator, self.at = dialect_of(self.text)
-        self.line = 2 if self.at else 1  # a first line like "sep=;" is skipped
+        self.separator, self.offset = dialect_of(self.text)
+        self.line = 2 if self.offset else 1  # a first line like "sep=;" is skipped
         self._find_cells = _cell_pattern(self.separator).finditer
 
     def __iter__(self) -> Iterator[Row]:
         return self
 
     def __next__(self) -> Row:
-        text, line, line_start = self.text, self.line, self.at
+        text, line, line_start = self.text, self.line, self.offset
         if line_start >= len(text):
             raise StopIteration
         row: Row = []
@@ -59,7 +59,7 @@ class Table:
             else:
                 row.append(Cell(unquoted_text, line, match.start() - line_start + 1))
             if terminator != self.separator:
-                self.at, self.line = match.end(), line + 1
+                self.offset, self.line = match.end(), line + 1
                 break
         return row
 

@@ -6,7 +6,7 @@ import re
 import unicodedata
 from typing import Final
 
-from consensus.course.testset.errors import Cell, FaultError, part
+from consensus.course.testset.errors import Cell, FaultError, slice_cell
 from consensus.spreadsheets import COMPRESSED_MAGICS, NoTextError, check_text, encoding_of
 
 BYTES_MAX: Final = 16 << 20
@@ -34,7 +34,7 @@ def decode(data: bytes) -> str:
     """Decode a file in UTF-8, or in UTF-16 or UTF-32 as written by spreadsheets.
 
     A byte that is not valid UTF-8 becomes a surrogate escape. Such a byte does no harm in a comment. If it
-    makes a cell invalid, :func:`~consensus.course.testset.errors.fault` reports the wrong encoding.
+    makes a cell invalid, :func:`~consensus.course.testset.errors.cell_error` reports the wrong encoding.
 
     Raises:
         FaultError: the file is too large, or not text.
@@ -73,4 +73,4 @@ def tidy(cell: Cell) -> Cell:
     if stripped_text == text:
         return cell
     start = len(text) - len(text.lstrip(_SPACES_AND_QUOTES))
-    return part(cell, start, start + len(stripped_text))
+    return slice_cell(cell, start, start + len(stripped_text))

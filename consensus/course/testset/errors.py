@@ -36,7 +36,7 @@ class Cell(NamedTuple):
 Row = list[Cell]
 
 
-def part(cell: Cell, start: int, end: int) -> Cell:
+def slice_cell(cell: Cell, start: int, end: int) -> Cell:
     """Return ``cell.text[start:end]`` as a new cell, with the position of that text in the file."""
     text = cell.text
     newlines_before = text.count("\n", 0, start)
@@ -45,9 +45,9 @@ def part(cell: Cell, start: int, end: int) -> Cell:
     return Cell(text[start:end], cell.line + newlines_before, column)
 
 
-def fault(cell: Cell, cause: str) -> FaultError:
+def cell_error(cell: Cell, cause: str) -> FaultError:
     """Build the error for a cell. If the cell has an undecodable byte, report that instead of ``cause``."""
     bad_byte = _UNDECODABLE_BYTE.search(cell.text)
     if bad_byte is not None:
-        cell, cause = part(cell, *bad_byte.span()), "not UTF-8 text; save the file as CSV in UTF-8"
+        cell, cause = slice_cell(cell, *bad_byte.span()), "not UTF-8 text; save the file as CSV in UTF-8"
     return FaultError(cell.line, cell.column, cause)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from consensus.course.testset.errors import Cell, fault, part
+from consensus.course.testset.errors import Cell, cell_error, slice_cell
 from consensus.course.testset.node_names import NODE, node_list
 from consensus.protocol.types import NodeId
 
@@ -31,7 +31,7 @@ _VERB_BEFORE_NODES: Final = re.compile(
 """Matches the verb in front of the nodes. Group 1 is set if the verb means "fail"."""
 
 
-def failures(cell: Cell) -> list[tuple[str, NodeId]] | None:
+def parse_fail_or_recover(cell: Cell) -> list[tuple[str, NodeId]] | None:
     """Parse a command into pairs of ("fail" or "recover", node), where node 0 means the leader.
 
     Returns None if the cell holds another kind of command.
@@ -45,9 +45,9 @@ def failures(cell: Cell) -> list[tuple[str, NodeId]] | None:
     verb = _VERB_BEFORE_NODES.match(text)
     if verb is None:
         return None
-    nodes = node_list(part(cell, verb.end(), len(text)))
+    nodes = node_list(slice_cell(cell, verb.end(), len(text)))
     # Several numbers without a prefix such as "n", as in R(1, 2, 3), might be the fields of a transfer.
     if len(nodes) > 1 and not re.search("[a-z]", text[verb.end() :], re.IGNORECASE):
-        raise fault(cell, f"{text!r:.40} may be nodes or accounts; write F(n1, n2) or (s, r, amt)")
+        raise cell_error(cell, f"{text!r:.40} may be nodes or accounts; write F(n1, n2) or (s, r, amt)")
     kind = "fail" if verb[1] else "recover"
     return [(kind, node) for node in nodes]

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from consensus.course.testset.errors import Cell, fault, part
+from consensus.course.testset.errors import Cell, cell_error, slice_cell
 from consensus.protocol.types import NodeId
 
 NODE: Final = r"(?:(?:node|server|replica|process|n|s|p|r)[\s_-]*)?(0*[1-9]\d{0,4})(?![^\W_])"
@@ -36,32 +36,32 @@ def node_list(cell: Cell) -> tuple[NodeId, ...]:
     """
     text = cell.text
     if not text:
-        raise fault(cell, "the live nodes are missing; write them as [n1, n2, …]")
+        raise cell_error(cell, "the live nodes are missing; write them as [n1, n2, …]")
     if any(text.count(opening) != text.count(closing) for opening, closing in _BRACKETS):
-        raise fault(cell, f"a bracket is missing in {text!r:.40}; live nodes are written [n1, n2, …]")
+        raise cell_error(cell, f"a bracket is missing in {text!r:.40}; live nodes are written [n1, n2, …]")
     offset, end = 0, len(text)
     nodes: dict[NodeId, None] = {}  # used as an ordered set
     while (offset := _end_of_match(_SEPARATORS, text, offset, end)) < end:
         match = _NODE_PATTERN.match(text, offset, end)
         if match is None:
             item_end = max(_end_of_match(_REST_OF_ITEM, text, offset, end), offset + 1)
-            invalid_item = part(cell, offset, item_end)
-            raise fault(
+            invalid_item = slice_cell(cell, offset, item_end)
+            raise cell_error(
                 invalid_item, f"not a node: {invalid_item.text!r:.40}; live nodes are written [n1, n2, …]"
             )
         first_node = last_node = int(match[1])
         if range_end := _RANGE_END.match(text, match.end(), end):
             match, last_node = range_end, int(range_end[1])
-        item = part(cell, offset, match.end())
+        item = slice_cell(cell, offset, match.end())
         is_bare_number = match.start(1) == offset
         if is_bare_number and last_node > UNPREFIXED_MAX:
-            raise fault(item, f"{item.text!r:.40} is not a node; nodes are written n1, n2, …")
+            raise cell_error(item, f"{item.text!r:.40} is not a node; nodes are written n1, n2, …")
         # A single node counts as a range of one.
         if not first_node <= last_node < first_node + RANGE_NODES_MAX:
-            raise fault(item, f"{item.text!r:.40} is not a range of at most {RANGE_NODES_MAX} nodes")
+            raise cell_error(item, f"{item.text!r:.40} is not a range of at most {RANGE_NODES_MAX} nodes")
         for node in range(first_node, last_node + 1):
             if node in nodes:
-                raise fault(item, f"node {node} occurs twice")
+                raise cell_error(item, f"node {node} occurs twice")
             nodes[node] = None
         offset = match.end()
     return tuple(nodes)

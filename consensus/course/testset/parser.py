@@ -18,11 +18,18 @@ from typing import Final
 
 import msgspec
 
-from consensus.course.testset.columns import COLUMNS, HEAD_ROWS, Columns, find_columns, is_decoration, is_list
+from consensus.course.testset.columns import (
+    COLUMNS,
+    HEAD_ROWS,
+    Columns,
+    find_columns,
+    is_decoration,
+    is_node_list,
+)
 from consensus.course.testset.commands import LEVELS, Command, parse_command, read_commands
 from consensus.course.testset.csvtext import Table, decode
 from consensus.course.testset.decoding import tidy
-from consensus.course.testset.errors import Cell, FaultError, Row, fault
+from consensus.course.testset.errors import Cell, FaultError, Row, cell_error
 from consensus.course.testset.node_names import node_list
 from consensus.course.testset.usualrows import UsualRows
 from consensus.protocol.types import NodeId
@@ -91,12 +98,12 @@ def _mark_one_cluster(sets: list[TestSet]) -> list[TestSet]:
         FaultError: the file names some accounts by letters and others by numbers.
     """
     commands = [command for test_set in sets for command in test_set.commands]
-    one_cluster_commands = [command for command in commands if command.one_cluster]
+    one_cluster_commands = [command for command in commands if command.implies_one_cluster]
     if not one_cluster_commands:
         return sets
     uses_letters = any(command.accounts for command in one_cluster_commands)
     for command in commands:
-        if uses_letters and command.accounts and not command.one_cluster:
+        if uses_letters and command.accounts and not command.implies_one_cluster:
             cause = f"account {command.accounts[0]} is a number, but other rows name accounts by letters"
             raise FaultError(command.line, command.column, cause)
     return [msgspec.structs.replace(test_set, one_cluster=True) for test_set in sets]
@@ -131,14 +138,14 @@ class _Reader:
             self._begin_set(number_cell, live_cell)
         elif not self.sets and (commands_cell.text or live_cell.text):
             if commands_cell.text:
-                raise fault(commands_cell, "a command before the first set number")
-            raise fault(live_cell, "live nodes before the first set number")
+                raise cell_error(commands_cell, "a command before the first set number")
+            raise cell_error(live_cell, "live nodes before the first set number")
         up_before = self._up_nodes
         if commands_cell.text:
             commands = read_commands(commands_cell)
             self._command_count += len(commands)
             if self._command_count > COMMANDS_MAX:
-                raise fault(commands_cell, TOO_MANY_MESSAGE)
+                raise cell_error(commands_cell, TOO_MANY_MESSAGE)
             self.sets[-1].commands.extend(commands)
             for command in commands:
                 if command.kind == "fail" or command.kind == "recover":
@@ -169,9 +176,9 @@ class _Reader:
         table_width = self._columns.width
         for cell in row[table_width:]:
             text = tidy(cell).text
-            if text and not is_list(text):  # an extra list of nodes, such as the leaders, is ignored
+            if text and not is_node_list(text):  # an extra list of nodes, such as the leaders, is ignored
                 cause = f"more than {table_width} columns; put commas into quotes or brackets"
-                raise fault(tidy(cell), f"{cause}, and give comment columns a heading")
+                raise cell_error(tidy(cell), f"{cause}, and give comment columns a heading")
         indexes = self._columns.indexes
         if len(row) <= max(indexes):
             last_cell = row[-1]
@@ -183,11 +190,13 @@ class _Reader:
         """Begin a new set, unless ``number_cell`` holds the number of the current set."""
         number = _parse_set_number(number_cell)
         if number is None:
-            raise fault(number_cell, f"the set number must be a whole number, not {number_cell.text!r:.40}")
+            raise cell_error(
+                number_cell, f"the set number must be a whole number, not {number_cell.text!r:.40}"
+            )
         if self.sets and number == self.sets[-1].number:
             return
         if number in self._set_numbers:
-            raise fault(
+            raise cell_error(
                 number_cell, f"set {number} occurs twice, with other sets between; give each its own number"
             )
         nodes = node_list(live_cell)
@@ -215,4 +224,4 @@ class _Reader:
         up_after = self._up_nodes
         if up_after is not None and listed_nodes not in (set(self.sets[-1].live), up_before, up_after):
             cause = f"the live nodes of set {self.sets[-1].number} change here without F or R"
-            raise fault(live_cell, f"{cause}; write F(n3) where a node fails, or begin a new set")
+            raise cell_error(live_cell, f"{cause}; write F(n3) where a node fails, or begin a new set")

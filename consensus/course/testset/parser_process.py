@@ -49,13 +49,13 @@ def main() -> None:
 
 def _parse_into_frames(data: bytes) -> Iterable[Frame]:
     try:
-        return frames_of(parse(data))
+        return split_into_frames(parse(data))
     except FaultError as error:
         return [Frame(fault=(error.line, error.column, error.cause))]
 
 
-def frames_of(sets: Iterable[TestSet]) -> Iterator[Frame]:
-    """Split sets into frames that are quick to encode and decode. :func:`join` reassembles the sets."""
+def split_into_frames(sets: Iterable[TestSet]) -> Iterator[Frame]:
+    """Split sets into frames that are quick to encode and decode. :func:`append_frame` reassembles the sets."""
     unsent_sets: list[TestSet] = []
     for test_set in sets:
         unsent_sets.append(msgspec.structs.replace(test_set, commands=[]))
@@ -69,7 +69,7 @@ def frames_of(sets: Iterable[TestSet]) -> Iterator[Frame]:
     yield Frame(unsent_sets)
 
 
-def join(sets: list[TestSet], frame: Frame) -> None:
+def append_frame(sets: list[TestSet], frame: Frame) -> None:
     """Append the sets and commands of the next frame to ``sets``, in place."""
     sets += frame.sets
     if frame.commands:

@@ -37,7 +37,7 @@ NO_MAJORITY_DEADLINE_S: Final = 0.5
 """A shorter deadline for reads that expect no answer, because they need a majority and there is none."""
 LEADER_TIMEOUT_S: Final = 5.0
 """Timeout, at the start of a set, for each cluster with a majority to get its leader."""
-HOLD_S: Final = 60.0
+ELECTION_HOLD_S: Final = 60.0
 """Maximum time for which elections are suspended at the start of a set.
 
 The runner normally resumes them before the first command. The limit matters only if the runner exits earlier.
@@ -48,7 +48,7 @@ CONCURRENT_MAX: Final = 1_000
 """Maximum number of concurrent commands."""
 
 
-def check(sets: Iterable[TestSet], topology: Topology) -> None:
+def check_nodes_exist(sets: Iterable[TestSet], topology: Topology) -> None:
     """Check that every node named in the sets exists, so that callers can reject a file before running it.
 
     :class:`SetRunner` itself skips missing nodes and notes them in the report.
@@ -101,7 +101,7 @@ class SetRunner:
         """
         async with AdminClient(self.topology, self._secret) as admin:
             try:
-                await admin.reset(RESET_TIMEOUT_S + len(self.topology.nodes), hold_s=HOLD_S)
+                await admin.reset(RESET_TIMEOUT_S + len(self.topology.nodes), hold_s=ELECTION_HOLD_S)
                 client = BankClient(self.topology, self._secret, name=f"testset-{test_set.number}")
                 async with client:
                     return await _Run(admin, client, test_set, self._deadline_s, self._on_progress).run()

@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterator
 
 from consensus.course.testset.columns import Columns
-from consensus.course.testset.commands import USUAL, Command, usual_command
+from consensus.course.testset.commands import USUAL_COMMAND_REGEX, Command, usual_command
 from consensus.course.testset.csvtext import Table
 
 
@@ -42,7 +42,7 @@ class UsualRows:
         accepted_number_cells = (None, "", number, f'"{number}"')
         accepted_live_cells = (None, "", live, f'"{live}"')
         table, match_row, group_indexes = self._table, self._match_row, self._group_indexes
-        text, offset, line = table.text, table.at, table.line
+        text, offset, line = table.text, table.offset, table.line
         while match := match_row(text, offset):
             number_cell, live_cell, command_text, *command_fields = match.group(*group_indexes)
             if number_cell not in accepted_number_cells or live_cell not in accepted_live_cells:
@@ -52,7 +52,7 @@ class UsualRows:
             if command is None:
                 return
             offset, line = match.end(), line + 1
-            table.at, table.line = offset, line
+            table.offset, table.line = offset, line
             yield command
 
     def line_and_column_of(self, count: int) -> tuple[int, int] | None:
@@ -62,7 +62,7 @@ class UsualRows:
         :meth:`take`, because it creates no ``Command`` objects.
         """
         table, match_row = self._table, self._match_row
-        text, offset = table.text, table.at
+        text, offset = table.text, table.offset
         row_start, match = offset, None
         if text.count("\n", offset) + 1 < count:  # too few lines are left
             return None
@@ -84,7 +84,7 @@ def _row_pattern(columns: Columns, separator: str) -> re.Pattern[str]:
     number_index, command_index, live_index = columns.indexes
     cell_patterns[number_index] = rf'(?P<number>"?{plain_cell}"?)'
     # The command has a closing quote only if it has an opening quote.
-    cell_patterns[command_index] = rf'(?P<quote>")?(?P<command>{USUAL})(?(quote)")'
+    cell_patterns[command_index] = rf'(?P<quote>")?(?P<command>{USUAL_COMMAND_REGEX})(?(quote)")'
     # The live nodes are in quotes, in square brackets, or plain.
     cell_patterns[live_index] = rf'(?P<live>"[^"\n]*"|\[[^\[\]\n"]*\]|{plain_cell})'
     # Nested optional groups let the row end after any cell from the command onwards.

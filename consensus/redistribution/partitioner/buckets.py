@@ -4,7 +4,7 @@ A partition assigns each vertex (account) to a block (cluster). A *move* puts a 
 and its *gain* is the cost that it saves, which may be negative. Each target block has its own buckets. A
 bucket holds the vertices whose moves have about the same gain, as a doubly linked list, last in first out.
 
-Every gain with a magnitude below ``EXACT`` has its own bucket. Above that, each range from one power of two
+Every gain with a magnitude below ``EXACT_GAIN_LIMIT`` has its own bucket. Above that, each range from one power of two
 to the next (an *octave*) is divided into 128 buckets. This keeps the number of buckets fixed, however large
 the gains are. A bitmap marks the non-empty buckets, so that a search can skip the empty ones.
 """
@@ -20,10 +20,10 @@ from consensus.redistribution.partitioner.compiled import Ids, Ints, compiled
 
 Bitmap = NDArray[np.uint64]
 
-EXACT: Final = 1024
+EXACT_GAIN_LIMIT: Final = 1024
 _BUCKETS_PER_OCTAVE: Final = 128
 _OCTAVES: Final = 40
-_ZERO_BUCKET: Final = EXACT + _OCTAVES * _BUCKETS_PER_OCTAVE
+_ZERO_BUCKET: Final = EXACT_GAIN_LIMIT + _OCTAVES * _BUCKETS_PER_OCTAVE
 """The index of the bucket for gain 0. There are this many buckets below it, and as many above it."""
 BUCKETS: Final = 2 * _ZERO_BUCKET + 1
 _WORD_BITS: Final = 64
@@ -50,7 +50,7 @@ class Buckets(NamedTuple):
 
 
 @compiled
-def empty(vertices: int, k: int) -> Buckets:
+def empty_buckets(vertices: int, k: int) -> Buckets:
     head = np.full((k, BUCKETS), -1, dtype=np.int32)
     where = np.full((vertices, k), -1, dtype=np.int32)
     after = np.empty((vertices, k), dtype=np.int32)
@@ -63,15 +63,15 @@ def empty(vertices: int, k: int) -> Buckets:
 def bucket_of(gain: int) -> int:
     """The index of the bucket for ``gain``. The buckets are in ascending order of gain."""
     magnitude = abs(gain)
-    if magnitude < EXACT:
+    if magnitude < EXACT_GAIN_LIMIT:
         offset_from_zero = magnitude
     else:
         octave = 0
-        while (magnitude >> octave) >= 2 * EXACT:
+        while (magnitude >> octave) >= 2 * EXACT_GAIN_LIMIT:
             octave += 1
         # The shifted magnitude is at least EXACT and less than 2 * EXACT.
-        within_octave = ((magnitude >> octave) - EXACT) * _BUCKETS_PER_OCTAVE // EXACT
-        offset_from_zero = min(EXACT + octave * _BUCKETS_PER_OCTAVE + within_octave, _ZERO_BUCKET)
+        within_octave = ((magnitude >> octave) - EXACT_GAIN_LIMIT) * _BUCKETS_PER_OCTAVE // EXACT_GAIN_LIMIT
+        offset_from_zero = min(EXACT_GAIN_LIMIT + octave * _BUCKETS_PER_OCTAVE + within_octave, _ZERO_BUCKET)
     return _ZERO_BUCKET + offset_from_zero if gain >= 0 else _ZERO_BUCKET - offset_from_zero
 
 
@@ -124,7 +124,7 @@ def _highest_bit(word: int) -> int:
 
 
 @compiled
-def top_of(buckets: Buckets, target: int) -> int:
+def highest_bucket(buckets: Buckets, target: int) -> int:
     """The highest non-empty bucket of block ``target``, or -1 if there is none."""
     word_index = int(buckets.top[target])
     while word_index >= 0 and not buckets.used[target, word_index]:
@@ -136,7 +136,7 @@ def top_of(buckets: Buckets, target: int) -> int:
 
 
 @compiled
-def below(buckets: Buckets, target: int, place: int) -> int:
+def highest_bucket_below(buckets: Buckets, target: int, place: int) -> int:
     """The highest non-empty bucket of block ``target`` with an index below ``place``, or -1."""
     word_index = place // _WORD_BITS
     lower_bits_mask = (np.uint64(1) << np.uint64(place % _WORD_BITS)) - np.uint64(1)

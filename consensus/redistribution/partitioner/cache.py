@@ -63,7 +63,7 @@ def is_warm() -> bool:
     return cache_folder is None or (cache_folder / _marker_name()).exists()
 
 
-def warmed() -> None:
+def mark_warm() -> None:
     """Mark the cache as complete."""
     cache_folder = folder()
     if cache_folder is not None:

@@ -15,10 +15,10 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, Seeds, compiled, shuffled
-from consensus.redistribution.partitioner.gains import Rows
+from consensus.redistribution.partitioner.gains import GraphArrays
 from consensus.redistribution.partitioner.hypergraph import ACCOUNTS, LOAD, Hypergraph, build
 
-NET_MAX: Final = 200
+NET_PINS_MAX: Final = 200
 """Nets with more pins than this are ignored: they say little about which vertices belong together."""
 
 
@@ -30,8 +30,8 @@ class Level(NamedTuple):
 
 
 @compiled
-def cluster(
-    graph: Rows, part: Ids, locked: Flags, heaviest: Ints, fewest: int, seeds: Seeds
+def merge_vertices(
+    graph: GraphArrays, part: Ids, locked: Flags, heaviest: Ints, fewest: int, seeds: Seeds
 ) -> tuple[Ids, int]:
     """Merge vertices in one pass. Returns the cluster of each vertex, and the number of clusters.
 
@@ -62,7 +62,7 @@ def cluster(
         for net_position in range(graph.vertex_start[vertex], graph.vertex_start[vertex + 1]):
             net = graph.nets[net_position]
             pins_start, pins_end = graph.net_start[net], graph.net_start[net + 1]
-            if pins_end - pins_start > NET_MAX:
+            if pins_end - pins_start > NET_PINS_MAX:
                 continue
             net_rating = graph.net_weight[net] / (pins_end - pins_start - 1)
             for pin_position in range(pins_start, pins_end):
@@ -126,7 +126,7 @@ def contract(graph: Hypergraph, onto: Ids, count: int) -> Hypergraph:
 
 
 @compiled
-def summed(values: Ints, onto: Ids, count: int) -> Ints:
+def sum_by_cluster(values: Ints, onto: Ids, count: int) -> Ints:
     """Given one row of ``values`` per vertex, return one row per cluster: the sum of its vertices' rows."""
     result = np.zeros((count, values.shape[1]), dtype=np.int64)
     for vertex in range(len(onto)):

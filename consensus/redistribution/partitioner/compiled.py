@@ -55,7 +55,7 @@ def seed_state(seed: int) -> Seeds:
 
 
 @compiled
-def draw(state: Seeds, bound: int) -> int:
+def random_below(state: Seeds, bound: int) -> int:
     """A random number from 0 to ``bound`` - 1. The generator is SplitMix64 (Steele, Lea and Flood 2014)."""
     state[0] += np.uint64(0x9E3779B97F4A7C15)
     z = state[0]
@@ -70,6 +70,6 @@ def shuffled(count: int, state: Seeds) -> Ids:
     """The numbers 0 … ``count`` - 1 in a random order (Fisher-Yates shuffle)."""
     order = np.arange(count).astype(np.int32)
     for position in range(count - 1, 0, -1):
-        swap_position = draw(state, position + 1)
+        swap_position = random_below(state, position + 1)
         order[position], order[swap_position] = order[swap_position], order[position]
     return order

@@ -19,13 +19,28 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from consensus.redistribution.partitioner.buckets import Buckets, below, empty, put, remove, top_of
-from consensus.redistribution.partitioner.compiled import Ids, Ints, Seeds, compiled, draw, shuffled
-from consensus.redistribution.partitioner.gains import Rows, State, Terms, fits, gain_of, move, overload
+from consensus.redistribution.partitioner.buckets import (
+    Buckets,
+    empty_buckets,
+    highest_bucket,
+    highest_bucket_below,
+    put,
+    remove,
+)
+from consensus.redistribution.partitioner.compiled import Ids, Ints, Seeds, compiled, random_below, shuffled
+from consensus.redistribution.partitioner.gains import (
+    GraphArrays,
+    State,
+    Terms,
+    fits,
+    gain_of,
+    move,
+    overload,
+)
 
-SCAN: Final = 64
+FIT_TRIES_MAX: Final = 64
 """After this many vertices have failed to fit into a block, it counts as full until a vertex leaves it."""
-EXCHANGES: Final = 40
+SWAP_TRIES_PER_VERTEX: Final = 40
 """If single moves cannot remove the overload, this many swaps between blocks are tried per vertex."""
 _SWAP_LOG_ROWS: Final = 6
 """A swap is tried only if the log of moves has this many free rows."""
@@ -58,26 +73,26 @@ def _update_candidates(buckets: Buckets, state: State, term: Terms, vertex: int,
 
 
 @compiled
-def _first_that_fits(graph: Rows, state: State, term: Terms, buckets: Buckets, target: int) -> int:
+def _first_that_fits(graph: GraphArrays, state: State, term: Terms, buckets: Buckets, target: int) -> int:
     """Of the vertices that fit into ``target``, the one with the highest gain, or -1 if none is found."""
     tried_count = 0
-    bucket = top_of(buckets, target)
+    bucket = highest_bucket(buckets, target)
     while bucket >= 0:
         vertex = buckets.head[target, bucket]
         while vertex >= 0:
             if fits(graph, state, term, vertex, target):
                 return int(vertex)
             tried_count += 1
-            if tried_count >= SCAN:
+            if tried_count >= FIT_TRIES_MAX:
                 return -1
             vertex = buckets.after[vertex, target]
-        bucket = below(buckets, target, bucket)
+        bucket = highest_bucket_below(buckets, target, bucket)
     return -1
 
 
 @compiled
 def _choose_move(
-    graph: Rows, state: State, term: Terms, buckets: Buckets, is_full: Ids, k: int
+    graph: GraphArrays, state: State, term: Terms, buckets: Buckets, is_full: Ids, k: int
 ) -> tuple[int, int]:
     """The best move that fits, as (vertex, target), or (-1, -1). On a tie, the least full block wins.
 
@@ -102,13 +117,13 @@ def _choose_move(
 
 
 @compiled
-def fm_pass(graph: Rows, state: State, term: Terms, seeds: Seeds, stall: int) -> Pass:
+def fm_pass(graph: GraphArrays, state: State, term: Terms, seeds: Seeds, stall: int) -> Pass:
     """Run one pass, and leave ``state`` at the best partition that the pass reached.
 
     The pass stops when nothing can move, or after ``stall`` moves without a new best partition.
     """
     vertex_count, k = len(state.part), len(state.block)
-    buckets = empty(vertex_count, k)
+    buckets = empty_buckets(vertex_count, k)
     locked = term.locked.copy() if len(term.locked) else np.zeros(vertex_count, dtype=np.bool_)
     for vertex in shuffled(vertex_count, seeds):
         if not locked[vertex]:
@@ -159,7 +174,7 @@ def fm_pass(graph: Rows, state: State, term: Terms, seeds: Seeds, stall: int) ->
 
 
 @compiled
-def rebalance(graph: Rows, state: State, term: Terms, seeds: Seeds) -> Ints:
+def rebalance(graph: GraphArrays, state: State, term: Terms, seeds: Seeds) -> Ints:
     """Move vertices out of overloaded blocks until all limits are met or no move fits.
 
     Vertices move in order of the cost of their move per unit of weight, cheapest first. If single moves
@@ -234,7 +249,7 @@ def rebalance(graph: Rows, state: State, term: Terms, seeds: Seeds) -> Ints:
 
 @compiled
 def _swap_vertices(
-    graph: Rows,
+    graph: GraphArrays,
     state: State,
     term: Terms,
     seeds: Seeds,
@@ -253,14 +268,14 @@ def _swap_vertices(
     vertex_count = len(state.part)
     current_overload = overload(state, term)
     swapped_vertices = np.empty(3, dtype=np.int64)
-    for attempt in range(EXCHANGES * vertex_count):
+    for attempt in range(SWAP_TRIES_PER_VERTEX * vertex_count):
         if current_overload <= 0.0 or move_count + _SWAP_LOG_ROWS > len(move_log):
             break
         # Pick two or three vertices. The last one will move from ``target`` to ``source``, and the others
         # from ``source`` to ``target``.
-        swap_size = 2 + draw(seeds, 2)
+        swap_size = 2 + random_below(seeds, 2)
         for index in range(swap_size):
-            swapped_vertices[index] = draw(seeds, vertex_count)
+            swapped_vertices[index] = random_below(seeds, vertex_count)
         source = state.part[swapped_vertices[0]]
         last_vertex = swapped_vertices[swap_size - 1]
         target = state.part[last_vertex]

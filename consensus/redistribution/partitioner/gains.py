@@ -29,7 +29,7 @@ UNLIMITED_BUDGET: Final = 2**62
 """The value of ``Terms.budget`` that allows any number of moves."""
 
 
-class Rows(NamedTuple):
+class GraphArrays(NamedTuple):
     """The arrays of a :class:`Hypergraph`, in a form that compiled code accepts.
 
     Attributes:
@@ -86,13 +86,13 @@ class State(NamedTuple):
     moved: Ints
 
 
-def rows(graph: Hypergraph) -> Rows:
-    return Rows(
+def to_graph_arrays(graph: Hypergraph) -> GraphArrays:
+    return GraphArrays(
         graph.net_start, graph.pins, graph.net_weight, graph.vertex_weight, graph.vertex_start, graph.nets
     )
 
 
-def terms(
+def make_terms(
     limit: Ints,
     k: int,
     *,
@@ -112,7 +112,7 @@ def terms(
 
 
 @compiled
-def fresh(graph: Rows, term: Terms, part: Ids, k: int) -> State:
+def compute_state(graph: GraphArrays, term: Terms, part: Ids, k: int) -> State:
     """Compute the state for the partition ``part``. The array is not copied, so later moves change it."""
     vertex_count = len(part)
     net_count = len(graph.net_weight)
@@ -149,7 +149,7 @@ def gain_of(state: State, term: Terms, vertex: int, target: int) -> int:
 
 
 @compiled
-def fits(graph: Rows, state: State, term: Terms, vertex: int, target: int) -> bool:
+def fits(graph: GraphArrays, state: State, term: Terms, vertex: int, target: int) -> bool:
     """Whether ``target`` has room for ``vertex`` and the budget allows the move."""
     for column in range(2):  # accounts, then load
         weight = graph.vertex_weight[vertex, column]
@@ -175,7 +175,14 @@ def overload(state: State, term: Terms) -> float:
 
 @compiled
 def move(
-    graph: Rows, state: State, term: Terms, vertex: int, target: int, touched: Ids, stamp: Ids, now: int
+    graph: GraphArrays,
+    state: State,
+    term: Terms,
+    vertex: int,
+    target: int,
+    touched: Ids,
+    stamp: Ids,
+    now: int,
 ) -> int:
     """Move ``vertex`` and update every gain.
 

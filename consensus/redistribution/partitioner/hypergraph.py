@@ -22,7 +22,7 @@ import numpy as np
 
 from consensus.redistribution.partitioner.compiled import Ids, Ints, compiled
 
-LOCAL_PINS: Final = 1 << 20
+UNSORTED_PINS_MAX: Final = 1 << 20
 """Above this many pins, a hypergraph does not fit in the CPU cache, so its nets are sorted for locality."""
 ACCOUNTS: Final = 0
 LOAD: Final = 1
@@ -166,7 +166,7 @@ def _sort_by_first_pin(vertices: int, net_start: Ints, pins: Ids, net_weight: In
     After sorting, many of the nets that contain the same vertex are adjacent in memory.
     """
     net_count = len(net_weight)
-    if len(pins) <= LOCAL_PINS:
+    if len(pins) <= UNSORTED_PINS_MAX:
         return net_start, pins, net_weight
     # A counting sort.
     next_index = np.zeros(vertices + 1, dtype=np.int64)

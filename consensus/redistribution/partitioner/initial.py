@@ -17,8 +17,16 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, Seeds, compiled, draw, shuffled
-from consensus.redistribution.partitioner.gains import Rows, Terms
+from consensus.redistribution.partitioner.compiled import (
+    Flags,
+    Ids,
+    Ints,
+    Seeds,
+    compiled,
+    random_below,
+    shuffled,
+)
+from consensus.redistribution.partitioner.gains import GraphArrays, Terms
 from consensus.redistribution.partitioner.refine import Stall, refine
 
 GROW_MAX: Final = 6_000
@@ -39,7 +47,7 @@ class Tries(NamedTuple):
 TRIES: Final = Tries()
 
 
-def best_of_tries(graph: Rows, k: int, term: Terms, seeds: Seeds, fixed: Ids, effort: Tries) -> Ids:
+def best_of_tries(graph: GraphArrays, k: int, term: Terms, seeds: Seeds, fixed: Ids, effort: Tries) -> Ids:
     """Return the best of several refined initial partitions.
 
     Partitions are compared by *overload*, the amount by which they exceed the limits, and then by cost.
@@ -68,7 +76,7 @@ def best_of_tries(graph: Rows, k: int, term: Terms, seeds: Seeds, fixed: Ids, ef
 
 
 @compiled
-def _cost(graph: Rows, part: Ids, k: int, pull: Ints) -> int:
+def _cost(graph: GraphArrays, part: Ids, k: int, pull: Ints) -> int:
     """The cost of a partition: each net costs its weight for every block that it touches beyond the first.
 
     ``pull[vertex, block]`` is a reward for having the vertex in that block, and is subtracted from the cost.
@@ -101,13 +109,13 @@ def _lightest_block(block_weight: Ints, limit: Ints, k: int) -> int:
 
 
 @compiled
-def _add_weight(graph: Rows, block_weight: Ints, target: int, vertex: int) -> None:
+def _add_weight(graph: GraphArrays, block_weight: Ints, target: int, vertex: int) -> None:
     for column in range(2):
         block_weight[target, column] += graph.vertex_weight[vertex, column]
 
 
 @compiled
-def _random_partition(graph: Rows, k: int, limit: Ints, seeds: Seeds, fixed: Ids) -> Ids:
+def _random_partition(graph: GraphArrays, k: int, limit: Ints, seeds: Seeds, fixed: Ids) -> Ids:
     """Put each vertex into the lightest block, heavy vertices first, equal ones in random order."""
     vertices = len(graph.vertex_weight)
     part = fixed.copy()
@@ -130,7 +138,7 @@ def _random_partition(graph: Rows, k: int, limit: Ints, seeds: Seeds, fixed: Ids
 
 
 @compiled
-def _grow_partition(graph: Rows, k: int, limit: Ints, seeds: Seeds, fixed: Ids) -> Ids:
+def _grow_partition(graph: GraphArrays, k: int, limit: Ints, seeds: Seeds, fixed: Ids) -> Ids:
     """Build a partition by greedy hypergraph growing."""
     vertices = len(graph.vertex_weight)
     part = np.full(vertices, -1, dtype=np.int32)
@@ -153,7 +161,7 @@ def _grow_partition(graph: Rows, k: int, limit: Ints, seeds: Seeds, fixed: Ids) 
             target = _lightest_block(block_weight, limit, k)
             best_shared_weight = 0
             # Scan the free vertices from a random position, so that ties are broken at random.
-            scan_start = draw(seeds, free_count)
+            scan_start = random_below(seeds, free_count)
             for at in range(free_count):
                 candidate = order[(at + scan_start) % free_count]
                 if shared_weight[candidate, target] > best_shared_weight:

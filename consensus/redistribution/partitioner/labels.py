@@ -12,7 +12,7 @@ from consensus.redistribution.partitioner.compiled import Ids, Ints
 from consensus.redistribution.partitioner.hypergraph import ACCOUNTS, Hypergraph
 
 
-def matched(graph: Hypergraph, part: Ids, current: Ids, k: int) -> Ids:
+def renumber_blocks(graph: Hypergraph, part: Ids, current: Ids, k: int) -> Ids:
     """Renumber the blocks of the new partition ``part``, so that it differs least from ``current``.
 
     Both arrays hold the block of each vertex. The difference is measured in accounts.

@@ -16,16 +16,16 @@ from typing import Any, Final
 
 import numpy as np
 
-from consensus.redistribution.partitioner.coarsen import Level, cluster, contract, summed
+from consensus.redistribution.partitioner.coarsen import Level, contract, merge_vertices, sum_by_cluster
 from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, Seeds
-from consensus.redistribution.partitioner.gains import UNLIMITED_BUDGET, Rows, Terms, rows
+from consensus.redistribution.partitioner.gains import UNLIMITED_BUDGET, GraphArrays, Terms, to_graph_arrays
 from consensus.redistribution.partitioner.hypergraph import Hypergraph
 from consensus.redistribution.partitioner.initial import TRIES, Tries, best_of_tries, fixed_blocks
 from consensus.redistribution.partitioner.refine import PATIENT, Observer, Stall, refine
 
-COARSEST: Final = 40
+COARSEST_VERTICES_PER_BLOCK: Final = 40
 """Coarsening stops at this many vertices per block."""
-HEAVIEST: Final = 1.2
+MERGED_WEIGHT_FACTOR: Final = 1.2
 """Maximum weight of a merged vertex, as a multiple of the mean weight at the coarsest level."""
 SHRINK_MIN: Final = 0.03
 """Coarsening stops when a new level would remove less than this fraction of the vertices."""
@@ -71,21 +71,26 @@ def multilevel(
     locked_by_level: list[Flags] = [locked]
     fixed_by_level = [fixed_blocks(fixed, locked, graph.vertices)]
     total_weight = graph.vertex_weight.sum(axis=0)
-    target_size = COARSEST * k
-    max_merged_weight = np.maximum(HEAVIEST * total_weight / target_size, 1).astype(np.int64)
+    target_size = COARSEST_VERTICES_PER_BLOCK * k
+    max_merged_weight = np.maximum(MERGED_WEIGHT_FACTOR * total_weight / target_size, 1).astype(np.int64)
     while levels[-1].graph.vertices > target_size and len(levels) < LEVELS_MAX:
         fine_graph = levels[-1].graph
         # A level shrinks by a factor of 1.8 at most, so that there are enough levels to refine.
         min_vertices = max(target_size, int(fine_graph.vertices / 1.8))
         # ``cluster`` groups the vertices to be merged. ``onto`` maps each vertex to its coarse vertex.
-        onto, coarse_size = cluster(
-            rows(fine_graph), part_by_level[-1], locked_by_level[-1], max_merged_weight, min_vertices, seeds
+        onto, coarse_size = merge_vertices(
+            to_graph_arrays(fine_graph),
+            part_by_level[-1],
+            locked_by_level[-1],
+            max_merged_weight,
+            min_vertices,
+            seeds,
         )
         if coarse_size > (1 - SHRINK_MIN) * fine_graph.vertices:
             break
         levels.append(Level(contract(fine_graph, onto, coarse_size), onto))
         fine_pull = pull_by_level[-1]
-        pull_by_level.append(summed(fine_pull, onto, coarse_size) if len(fine_pull) else fine_pull)
+        pull_by_level.append(sum_by_cluster(fine_pull, onto, coarse_size) if len(fine_pull) else fine_pull)
         part_by_level.append(_map_to_coarse_level(part_by_level[-1], onto, coarse_size))
         locked_by_level.append(_map_to_coarse_level(locked_by_level[-1], onto, coarse_size))
         fixed_by_level.append(_map_to_coarse_level(fixed_by_level[-1], onto, coarse_size))
@@ -101,7 +106,7 @@ def multilevel(
     # Go back from the coarsest level to the finest, and refine the partition on each.
     part = part_by_level[-1]
     for depth in range(len(levels) - 1, -1, -1):
-        level_graph: Rows = rows(levels[depth].graph)
+        level_graph: GraphArrays = to_graph_arrays(levels[depth].graph)
         constraints = Terms(
             limit,
             pull_by_level[depth],

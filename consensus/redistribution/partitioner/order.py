@@ -13,16 +13,22 @@ from typing import Final
 
 import numpy as np
 
-from consensus.redistribution.partitioner.buckets import below, empty, put, remove, top_of
+from consensus.redistribution.partitioner.buckets import (
+    empty_buckets,
+    highest_bucket,
+    highest_bucket_below,
+    put,
+    remove,
+)
 from consensus.redistribution.partitioner.compiled import Ids, Ints, compiled
-from consensus.redistribution.partitioner.gains import Rows, Terms, fits, fresh, gain_of, move
+from consensus.redistribution.partitioner.gains import GraphArrays, Terms, compute_state, fits, gain_of, move
 
 _SCAN_MAX: Final = 64
 """Maximum number of moves per block that are examined in search of one that fits."""
 
 
 @compiled
-def greedy(graph: Rows, term: Terms, current: Ids, target: Ids, k: int) -> Ints:
+def greedy(graph: GraphArrays, term: Terms, current: Ids, target: Ids, k: int) -> Ints:
     """Order the moves from ``current`` to ``target``, best first.
 
     Args:
@@ -38,10 +44,10 @@ def greedy(graph: Rows, term: Terms, current: Ids, target: Ids, k: int) -> Ints:
         its new block.
     """
     # ``state`` tracks the partition and the gains as the moves are made.
-    state = fresh(graph, term, current.copy(), k)
+    state = compute_state(graph, term, current.copy(), k)
     vertices = len(current)
     # The pending moves are queued by gain. For each target block, a bucket lists moves of similar gain.
-    buckets = empty(vertices, k)
+    buckets = empty_buckets(vertices, k)
     move_count = 0
     for vertex in range(vertices):
         if current[vertex] != target[vertex]:
@@ -56,7 +62,7 @@ def greedy(graph: Rows, term: Terms, current: Ids, target: Ids, k: int) -> Ints:
         best_fitting, best_fitting_gain = -1, 0
         best_overall, best_overall_gain = -1, 0
         for block in range(k):
-            bucket = top_of(buckets, block)
+            bucket = highest_bucket(buckets, block)
             scanned_count = 0
             while bucket >= 0 and scanned_count < _SCAN_MAX:
                 vertex = buckets.head[block, bucket]
@@ -70,7 +76,7 @@ def greedy(graph: Rows, term: Terms, current: Ids, target: Ids, k: int) -> Ints:
                             best_fitting, best_fitting_gain = vertex, gain
                         scanned_count = _SCAN_MAX  # leave both while loops
                     vertex = buckets.after[vertex, block]
-                bucket = below(buckets, block, bucket)
+                bucket = highest_bucket_below(buckets, block, bucket)
         vertex = best_fitting if best_fitting >= 0 else best_overall
         destination, source = target[vertex], state.part[vertex]
         move_rows[row, 0], move_rows[row, 1], move_rows[row, 2] = vertex, source, destination

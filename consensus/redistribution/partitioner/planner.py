@@ -24,10 +24,17 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, seed_state
-from consensus.redistribution.partitioner.gains import rows, terms
+from consensus.redistribution.partitioner.gains import make_terms, to_graph_arrays
 from consensus.redistribution.partitioner.hypergraph import Hypergraph, costs, imbalances, limits
 from consensus.redistribution.partitioner.order import greedy
-from consensus.redistribution.partitioner.portfolio import FLAT, QUICK, homeward, judged, key, partition
+from consensus.redistribution.partitioner.portfolio import (
+    FLAT,
+    QUICK,
+    evaluate_partition,
+    partition,
+    result_sort_key,
+    stay_rewards,
+)
 from consensus.redistribution.partitioner.refine import Observer, refine
 from consensus.redistribution.partitioner.request import NO_STRUCTURE, TRANSFERS_PER_ACCOUNT_MIN, coverage
 from consensus.redistribution.partitioner.window import Window, cross_shard_pct, hypergraph, split
@@ -43,13 +50,13 @@ SCALE: Final = 8
 
 It is above 1 so that the price of a move, also an integer, can be a fraction of a transaction.
 """
-ERRORS_MIN: Final = 3.0
+STANDARD_ERRORS_MIN: Final = 3.0
 """The drop in the cross-shard share must also exceed this many standard errors, to rule out noise."""
 HELD_OUT_SHARE: Final = (0.2, 0.5)
 """The smallest and the largest fraction of the window that may be held out."""
 HELD_OUT: Final = 2_500
 """The number of transactions to hold out, within the bounds of ``HELD_OUT_SHARE``."""
-FADES: Final = 2
+OVERFITTING_EXPONENT: Final = 2
 """The exponent in the estimate of how much the final plan overfits.
 
 The final plan uses the whole window, so it overfits less than the trial. The estimate is the trial's
@@ -223,7 +230,7 @@ def plan(
     cross_share = held_out_pct_before / 100
     # The standard error of a difference of two proportions, in percentage points.
     standard_error = 100 * (2 * cross_share * (1 - cross_share) / max(held_out_window.count, 1)) ** 0.5
-    min_gain_points = max(GAIN_MIN_POINTS, ERRORS_MIN * standard_error)
+    min_gain_points = max(GAIN_MIN_POINTS, STANDARD_ERRORS_MIN * standard_error)
     if gain_points < min_gain_points and not improves_load:
         predicted = figures_before._replace(cross_shard_pct=round(held_out_pct_after, 3))
         reason = _too_little_gain_reason(held_out_pct_before, held_out_pct_after, min_gain_points)
@@ -235,7 +242,7 @@ def plan(
     move_rows = _ordered_moves(graph, current, target_placement, options)
     figures_after = _measure_placement(seen, graph, target_placement, options.k)
     training_share = 1 - held_out_share
-    predicted_pct = figures_after.cross_shard_pct + overfitting_points * training_share**FADES
+    predicted_pct = figures_after.cross_shard_pct + overfitting_points * training_share**OVERFITTING_EXPONENT
     figures_after = figures_after._replace(cross_shard_pct=round(min(max(predicted_pct, 0.0), 100.0), 3))
     table = _benefit_table(seen, graph, current, move_rows, options.k)
     planned_moves = [_move_from_row(row) for row in move_rows.tolist()]
@@ -287,18 +294,22 @@ def _find_placement(
     )  # fmt: skip
     if after_search is not None:
         after_search()
-    stay_reward = homeward(graph, current, k, price)
+    stay_reward = stay_rewards(graph, current, k, price)
     seeds = seed_state(options.seed)
     part, method = result.part, result.method
     if method != FLAT:
         # Only the flat method has applied the price so far. Undo the moves that save less than the price.
-        constraints = terms(limit, k, pull=stay_reward, locked=locked)
-        part, _gain, _overload = refine(rows(graph), part, k, constraints, seeds, stall=QUICK.stall)
+        constraints = make_terms(limit, k, pull=stay_reward, locked=locked)
+        part, _gain, _overload = refine(
+            to_graph_arrays(graph), part, k, constraints, seeds, stall=QUICK.stall
+        )
     if max_moves is None or int((part != current).sum()) <= max_moves:
         return part, method
     # There are too many moves. Refine twice with ``max_moves`` as a constraint, and use the better result.
     # One run starts after the best ``max_moves`` moves, and the other starts from the current placement.
-    constraints_with_budget = terms(limit, k, pull=stay_reward, home=current, budget=max_moves, locked=locked)
+    constraints_with_budget = make_terms(
+        limit, k, pull=stay_reward, home=current, budget=max_moves, locked=locked
+    )
     moves = _ordered_moves(graph, current, part, options)[:max_moves]
     partly_moved = current.copy()
     accounts, targets = moves[:, 0], moves[:, 2]
@@ -306,10 +317,10 @@ def _find_placement(
     results = []
     for initial_part, initial_method in ((partly_moved, method), (current, FLAT)):
         refined_part, _gain, _overload = refine(
-            rows(graph), initial_part, k, constraints_with_budget, seeds, stall=QUICK.stall
+            to_graph_arrays(graph), initial_part, k, constraints_with_budget, seeds, stall=QUICK.stall
         )
-        results.append(judged(graph, refined_part, k, limit, current, initial_method))
-    best = min(results, key=lambda candidate: key(candidate, price))
+        results.append(evaluate_partition(graph, refined_part, k, limit, current, initial_method))
+    best = min(results, key=lambda candidate: result_sort_key(candidate, price))
     return best.part, best.method
 
 
@@ -317,7 +328,7 @@ def _ordered_moves(graph: Hypergraph, current: Ids, target: Ids, options: Option
     """The moves from ``current`` to ``target``, best first, as rows with the fields of :class:`Move`."""
     epsilon = options.transient
     limit = limits(graph, options.k, epsilon, None if options.load_epsilon is None else epsilon)
-    return greedy(rows(graph), terms(limit, options.k), current, target, options.k)
+    return greedy(to_graph_arrays(graph), make_terms(limit, options.k), current, target, options.k)
 
 
 def _measure_placement(window: Window, graph: Hypergraph, part: Ids, k: int) -> Figures:

@@ -31,19 +31,19 @@ from consensus.redistribution.partitioner.planner import SCALE, Options, Plan, p
 from consensus.redistribution.partitioner.request import Request
 from consensus.redistribution.partitioner.window import Window, window
 
-MOVES_TOLD_MAX: Final = 20_000
+MOVES_SENT_MAX: Final = 20_000
 """At most this many moves of the search are sent as events. Further moves are only counted."""
 WARM_ACCOUNTS: Final = 600
 """The size of the dummy problem that ``--warm`` solves to trigger compilation."""
-IDLE: Final = 19
+WARM_NICE: Final = 19
 """The nice value for ``--warm``: the lowest priority."""
 NICE: Final = 5
 """The nice value for planning, so that the running bank has priority."""
 VERTICES_SHOWN: Final = 1_000
 NETS_SHOWN: Final = 1_500
 """The maximum numbers of vertices and of nets in a :func:`snapshot`."""
-COURSE_POINTS: Final = 120
-"""The number of points at which :func:`course` measures a plan."""
+CURVE_POINTS: Final = 120
+"""The number of points at which :func:`cost_curve` measures a plan."""
 EXPLAINED_MAX: Final = 10_000
 """The number of moves for which :func:`partners` lists trading partners."""
 PARTNERS_SHOWN: Final = 6
@@ -82,18 +82,18 @@ def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict
         nonlocal moves_tried
         if event["k"] == "hg.moves":  # this "k" is the kind of event
             moves_tried += len(event["moves"])
-            if moves_tried > MOVES_TOLD_MAX:
+            if moves_tried > MOVES_SENT_MAX:
                 return
         on_event(event)
 
     new_plan = plan(traffic, current, options, locked=locked, observer=forward_event)
     return {
-        **asdict_of(new_plan),
-        "moves_told": min(moves_tried, MOVES_TOLD_MAX),  # the moves sent as events
+        **plan_to_dict(new_plan),
+        "moves_told": min(moves_tried, MOVES_SENT_MAX),  # the moves sent as events
         "moves_tried": moves_tried,
         "scale": SCALE,
         "snapshot": snapshot(traffic, current, new_plan),
-        "course": course(traffic, current, request.k, new_plan),
+        "course": cost_curve(traffic, current, request.k, new_plan),
         "weights": _block_weights(traffic, current, request.k).tolist(),
         "partners": partners(traffic, current, new_plan),
     }
@@ -104,7 +104,7 @@ def _array(data: bytes, dtype: str) -> Any:
     return np.frombuffer(data, dtype=dtype).copy()
 
 
-def asdict_of(made: Plan) -> dict[str, Any]:
+def plan_to_dict(made: Plan) -> dict[str, Any]:
     """Convert the plan ``made`` to plain values. Each move becomes a list of the fields of ``Move``."""
     document = asdict(made)
     document["moves"] = [list(move) for move in made.moves]
@@ -114,14 +114,14 @@ def asdict_of(made: Plan) -> dict[str, Any]:
     return document
 
 
-def course(seen: Window, current: Ids, k: int, made: Plan) -> list[list[float]]:
+def cost_curve(seen: Window, current: Ids, k: int, made: Plan) -> list[list[float]]:
     """Measure how cost and balance change as the moves of the plan ``made`` are carried out.
 
     Each row is (number of moves done, km1, load imbalance, account imbalance), measured on the window
     ``seen``. The cost km1 counts the clusters that each transaction touches beyond its first. An imbalance is
     the percentage by which the heaviest cluster exceeds the mean.
 
-    There are up to :data:`COURSE_POINTS` + 1 rows, from no moves to all. A plan without moves has no rows.
+    There are up to :data:`CURVE_POINTS` + 1 rows, from no moves to all. A plan without moves has no rows.
     """
     if not made.moves:
         return []
@@ -134,7 +134,7 @@ def course(seen: Window, current: Ids, k: int, made: Plan) -> list[list[float]]:
     km1 = first_benefit.km1 + sum(move.saved for move in made.moves[: first_benefit.moves])
     rows: list[list[float]] = []
     moves_done = 0
-    for move_count in np.unique(np.linspace(0, len(moves), COURSE_POINTS + 1).astype(int)).tolist():
+    for move_count in np.unique(np.linspace(0, len(moves), CURVE_POINTS + 1).astype(int)).tolist():
         _, source, target, saved, _, _, load = moves[moves_done:move_count].T
         moves_done = move_count
         km1 -= int(saved.sum())
@@ -243,14 +243,14 @@ def warm() -> None:
         for placement, locked_flags in ((current, None), (current, locked), (all_in_one_cluster, None)):
             new_plan = plan(traffic, placement, options, locked=locked_flags)
     snapshot(traffic, current, new_plan)
-    course(traffic, current, 3, new_plan)
+    cost_curve(traffic, current, 3, new_plan)
 
 
 def main() -> int:
     if sys.argv[1:] == ["--warm"]:
-        os.nice(IDLE)
+        os.nice(WARM_NICE)
         warm()
-        cache.warmed()
+        cache.mark_warm()
         return 0
     if cache.is_warm():
         # Lower the priority only if the code is compiled: at low priority, compiling can take minutes.

@@ -24,7 +24,7 @@ import numpy as np
 
 from consensus.redistribution.partitioner import K_MAX
 from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, Seeds, seed_state
-from consensus.redistribution.partitioner.gains import Terms, rows, terms
+from consensus.redistribution.partitioner.gains import Terms, make_terms, to_graph_arrays
 from consensus.redistribution.partitioner.hypergraph import (
     ACCOUNTS,
     Hypergraph,
@@ -33,7 +33,7 @@ from consensus.redistribution.partitioner.hypergraph import (
     imbalances,
 )
 from consensus.redistribution.partitioner.initial import TRIES, Tries
-from consensus.redistribution.partitioner.labels import matched
+from consensus.redistribution.partitioner.labels import renumber_blocks
 from consensus.redistribution.partitioner.multilevel import multilevel
 from consensus.redistribution.partitioner.parallel import Parallel
 from consensus.redistribution.partitioner.refine import PATIENT, Observer, Stall, refine
@@ -44,7 +44,7 @@ WORK: Final = 1_200_000
 
 Each V-cycle uses up one unit per *pin*. A pin is one occurrence of a vertex in a net.
 """
-AGAIN_CYCLES: Final = 1
+WARM_START_CYCLES: Final = 1
 """The maximum number of V-cycles if the search starts from a partition that is already good."""
 
 
@@ -134,24 +134,24 @@ def partition(
     _check_arguments(graph, k, current, locked, flat_only)
     seeds = seed_state(seed)
     locked_flags = np.zeros(0, dtype=np.bool_) if locked is None or not locked.any() else locked
-    stay_reward = homeward(graph, current, k, price)
-    flat_constraints = terms(limit, k, pull=stay_reward, locked=locked_flags)
+    stay_reward = stay_rewards(graph, current, k, price)
+    flat_constraints = make_terms(limit, k, pull=stay_reward, locked=locked_flags)
     run_flat = partial(_refine_flat, graph, current, k, flat_constraints, seed, effort)
     results: list[Result] = []
 
     def record_flat(part: Ids) -> None:
         # The flat result goes first, so that it wins a tie.
-        results.insert(0, judged(graph, part, k, limit, current, FLAT))
-        tell_quality(observer, graph, results[0], k)
+        results.insert(0, evaluate_partition(graph, part, k, limit, current, FLAT))
+        report_quality(observer, graph, results[0], k)
 
     def run_multilevel(search_observer: Observer | None) -> None:
         def record(part: Ids, method: str) -> Result:
             # Blocks cannot be renumbered if vertices are locked into them.
             if current is not None and not len(locked_flags):
-                part = matched(graph, part, current, k)
-            result = judged(graph, part, k, limit, current, method)
+                part = renumber_blocks(graph, part, current, k)
+            result = evaluate_partition(graph, part, k, limit, current, method)
             results.append(result)
-            tell_quality(search_observer, graph, result, k)
+            report_quality(search_observer, graph, result, k)
             return result
 
         fixed = None  # the block of each locked vertex, and -1 for the others
@@ -167,8 +167,8 @@ def partition(
         with Parallel(run_flat, record_flat, observer) as parallel:
             run_multilevel(parallel.second)
             parallel.join()
-    best = min(results, key=lambda candidate: key(candidate, price))
-    tell_quality(observer, graph, best, k, final=True)
+    best = min(results, key=lambda candidate: result_sort_key(candidate, price))
+    report_quality(observer, graph, best, k, final=True)
     return best
 
 
@@ -180,7 +180,7 @@ def rounds(graph: Hypergraph, effort: Effort = THOROUGH, *, again: bool = False)
     """
     affordable_cycles = WORK // max(len(graph.pins), 1)
     if again:
-        return 0, min(effort.cycles, affordable_cycles, AGAIN_CYCLES)
+        return 0, min(effort.cycles, affordable_cycles, WARM_START_CYCLES)
     affordable_repeats = affordable_cycles // 4  # a run from scratch is budgeted as four V-cycles
     return max(1, min(effort.repeats, affordable_repeats)), min(effort.cycles, affordable_cycles)
 
@@ -196,7 +196,7 @@ def _refine_flat(
 ) -> Ids:
     """Refine ``current`` directly, without coarsening."""
     part, _gain, _overload = refine(
-        rows(graph),
+        to_graph_arrays(graph),
         np.ascontiguousarray(current, dtype=np.int32),
         k,
         constraints,
@@ -241,7 +241,7 @@ def _multilevel_search(
             label=label,
         )
         result = record(part, "multilevel")
-        if best is None or key(result, price=0) < key(best, price=0):
+        if best is None or result_sort_key(result, price=0) < result_sort_key(best, price=0):
             best = result
     assert best is not None
     # For a large hypergraph, ``cycles`` may be 0, and then ``start`` is not improved here. That is
@@ -254,16 +254,16 @@ def _multilevel_search(
             observer=observer, label=label,
         )  # fmt: skip
         result = record(part, "v-cycle")
-        if key(result, price=0) < key(best, price=0):
+        if result_sort_key(result, price=0) < result_sort_key(best, price=0):
             best = result
 
 
-def key(result: Result, price: int) -> tuple[float, int]:
+def result_sort_key(result: Result, price: int) -> tuple[float, int]:
     """The sort key of a result. The best result has the lowest key."""
     return result.overload, result.km1 + price * result.moved
 
 
-def homeward(graph: Hypergraph, current: Ids | None, k: int, price: int) -> Ints:
+def stay_rewards(graph: Hypergraph, current: Ids | None, k: int, price: int) -> Ints:
     """Build the *pull* array, shape (n, k), which rewards each vertex for staying in its current block.
 
     The reward is ``price`` per account. If moves have no price, the array has shape (0, k).
@@ -275,7 +275,9 @@ def homeward(graph: Hypergraph, current: Ids | None, k: int, price: int) -> Ints
     return pull
 
 
-def judged(graph: Hypergraph, part: Ids, k: int, limit: Ints, current: Ids | None, method: str) -> Result:
+def evaluate_partition(
+    graph: Hypergraph, part: Ids, k: int, limit: Ints, current: Ids | None, method: str
+) -> Result:
     """Compute the costs of ``part``, and return them as a :class:`Result`."""
     km1, cut = costs(graph, part, k)
     # The overload is the sum of the amounts above the limits, each as a fraction of its limit.
@@ -284,7 +286,7 @@ def judged(graph: Hypergraph, part: Ids, k: int, limit: Ints, current: Ids | Non
     return Result(part, km1, cut, float(excess.sum()), moved, method)
 
 
-def tell_quality(
+def report_quality(
     observer: Observer | None, graph: Hypergraph, result: Result, k: int, *, final: bool = False
 ) -> None:
     """Send the quality of a result to the observer."""

@@ -15,7 +15,7 @@ import numpy as np
 
 from consensus.redistribution.partitioner.compiled import Ids, Ints, Seeds
 from consensus.redistribution.partitioner.fm import fm_pass, rebalance
-from consensus.redistribution.partitioner.gains import Rows, Terms, fresh, overload
+from consensus.redistribution.partitioner.gains import GraphArrays, Terms, compute_state, overload
 
 PASSES_MAX: Final = 20
 
@@ -56,7 +56,7 @@ MOVES_PER_EVENT: Final = 1_000
 
 
 def refine(
-    graph: Rows,
+    graph: GraphArrays,
     part: Ids,
     k: int,
     term: Terms,
@@ -84,7 +84,7 @@ def refine(
         The new partition, its gain over ``part``, and its overload. The price of the moves is already
         subtracted from the gain. The gain is negative if rebalancing cost more than the passes saved.
     """
-    state = fresh(graph, term, part.astype(np.int32, copy=True), k)
+    state = compute_state(graph, term, part.astype(np.int32, copy=True), k)
     total_gain = 0
     if overload(state, term) > 0:
         moves = rebalance(graph, state, term, seeds)

@@ -22,11 +22,11 @@ import numpy.typing as npt
 
 from consensus.protocol.types import NodeId
 
-KEPT: Final = 2_000_000
+ENTRIES_MAX: Final = 2_000_000
 """Maximum number of transactions stored for all nodes together. Reads have the same limit."""
 CHUNK: Final = 16_384
 """Small replies from nodes are merged into chunks of up to this many entries."""
-SEEN_BITS: Final = 32
+ACCOUNT_BITS: Final = 32
 """A node packs the two accounts of a pair into one 64-bit integer, with this many bits for each."""
 
 # Entries have no timestamps. Instead, a node periodically records a *mark*: a row with the time and the
@@ -121,7 +121,7 @@ class _Chunk:
 
 
 class _RecentEntries:
-    """The newest entries, about :data:`KEPT` of them. A stored chunk is never modified."""
+    """The newest entries, about :data:`ENTRIES_MAX` of them. A stored chunk is never modified."""
 
     def __init__(self) -> None:
         self._chunks: deque[_Chunk] = deque()
@@ -132,7 +132,7 @@ class _RecentEntries:
         if self._chunks and len(self._chunks[-1]) + len(chunk) <= CHUNK:
             chunk = self._chunks.pop().followed_by(chunk)
         self._chunks.append(chunk)
-        while self._entry_count > KEPT:
+        while self._entry_count > ENTRIES_MAX:
             self._entry_count -= len(self._chunks.popleft())
 
     def chunks(self) -> list[_Chunk]:
@@ -183,7 +183,7 @@ class Traffic:
         )
         marks = answer["marks"]
         packed_pairs = np.frombuffer(pairs["data"], dtype="<u8")
-        payers, payees = packed_pairs >> SEEN_BITS, packed_pairs & ((1 << SEEN_BITS) - 1)
+        payers, payees = packed_pairs >> ACCOUNT_BITS, packed_pairs & ((1 << ACCOUNT_BITS) - 1)
         pair_accounts = np.column_stack((payers, payees)).reshape(-1)
         at_ms = _entry_times(marks, _MARK_PAIRS, pairs["first"], len(packed_pairs), answer["now_ms"])
         self._add_entries(self._sets, at_ms, np.arange(len(packed_pairs) + 1) * 2, pair_accounts)

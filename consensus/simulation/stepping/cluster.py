@@ -24,7 +24,7 @@ from consensus.simulation.config import topology_of
 from consensus.simulation.exhaustive import meaning_of
 from consensus.simulation.invariants import Checker
 from consensus.simulation.manual_cluster import Flight, ManualCluster, Note
-from consensus.simulation.small_world import UNHEARD
+from consensus.simulation.small_world import OMITTED_MESSAGE_TYPES
 from consensus.simulation.stepping import words
 from consensus.simulation.stepping.film import Film
 from consensus.simulation.stepping.unchecked import Unchecked
@@ -248,7 +248,7 @@ class SteppedCluster(ManualCluster):
             return
         source, target, message = flight
         message_key = (source, target, meaning_of(message))
-        if type(message) in UNHEARD or message_key in self._sent_keys:
+        if type(message) in OMITTED_MESSAGE_TYPES or message_key in self._sent_keys:
             return
         self._sent_keys.add(message_key)
         kind = type(message).__name__
@@ -295,8 +295,8 @@ class SteppedCluster(ManualCluster):
             if len(first_node_by_value) > 1:
                 (first_value, first_node), (second_value, second_node) = list(first_node_by_value.items())[:2]
                 raise BrokenError(
-                    f"Slot {slot} has two values: “{words.value(first_value)}” for n{first_node},"
-                    f" “{words.value(second_value)}” for n{second_node}.{self._harm_to_client}"
+                    f"Slot {slot} has two values: “{words.describe_value(first_value)}” for n{first_node},"
+                    f" “{words.describe_value(second_value)}” for n{second_node}.{self._harm_to_client}"
                 )
 
     def _check_incoming_accept(self, sent: Sent) -> None:
@@ -311,8 +311,8 @@ class SteppedCluster(ManualCluster):
         entry = replica.acceptor.log.get(message.slot)
         if entry is not None and entry.chosen and entry.value != message.value:
             raise BrokenError(
-                f"n{sent.target} considers “{words.value(entry.value)}” chosen in slot {message.slot},"
-                f" and n{sent.source} replaces it with “{words.value(message.value)}”.{self._harm_to_client}"
+                f"n{sent.target} considers “{words.describe_value(entry.value)}” chosen in slot {message.slot},"
+                f" and n{sent.source} replaces it with “{words.describe_value(message.value)}”.{self._harm_to_client}"
             )
 
     @property
@@ -334,14 +334,14 @@ class SteppedCluster(ManualCluster):
         """Describe an output of a node (a journal record, a trace event or a reply) in ``effects``."""
         text = ""
         if note.kind == "persist":
-            text = words.record(note.what)
+            text = words.describe_record(note.what)
         elif note.kind == "event":
             self._step_events.append(note.what)
-            text = words.event(note.node, note.what)
+            text = words.describe_event(note.node, note.what)
         elif note.kind == "reply":
             if self.film is not None:
                 self.film.replied(note.node, note.what.message)
-            text = words.reply(note.what.message)
+            text = words.describe_reply(note.what.message)
             self.answered = self.answered or bool(text)
         if text:
             self.effects.append(f"n{note.node} {text}")

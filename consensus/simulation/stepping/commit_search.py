@@ -19,7 +19,7 @@ from consensus.protocol.codec import encode
 from consensus.protocol.types import NodeId
 from consensus.simulation.exhaustive import PROGRESS_EVERY, Event, Found
 from consensus.simulation.manual_cluster import Flight
-from consensus.simulation.small_world import UNHEARD
+from consensus.simulation.small_world import OMITTED_MESSAGE_TYPES
 from consensus.simulation.stepping.cluster import BrokenError
 from consensus.simulation.stepping.two_clusters import TwoClusters, check_payment
 
@@ -199,7 +199,7 @@ class _OneNode(TwoClusters):
     def _send(self, flight: Flight) -> None:
         if not self._clocks:  # still in the setup
             super()._send(flight)
-        elif flight.source == self._node and type(flight.message) not in UNHEARD:
+        elif flight.source == self._node and type(flight.message) not in OMITTED_MESSAGE_TYPES:
             self.outgoing.append(flight)
 
     def _check(self, node: NodeId) -> None:

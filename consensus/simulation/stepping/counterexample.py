@@ -89,7 +89,7 @@ class StepBefore(NamedTuple):
     commit: bool
 
 
-def search_of(scope: str, on_progress: Callable[[Found], None]) -> Search | CommitSearch:
+def create_search(scope: str, on_progress: Callable[[Found], None]) -> Search | CommitSearch:
     """Create the exhaustive search named ``scope``."""
     return CommitSearch(on_progress) if scope == NAME else Search(SCOPES[scope], on_progress)
 

@@ -81,7 +81,9 @@ class _EffectCollector:
         self.sentences: list[str] = []
 
     def stepped(self, world: World, node: SimNode, events: list[Event]) -> None:
-        self.sentences += [f"n{node.id} {text}" for event in events if (text := words.event(node.id, event))]
+        self.sentences += [
+            f"n{node.id} {text}" for event in events if (text := words.describe_event(node.id, event))
+        ]
 
     def sent(
         self, world: World, source: NodeId, to: NodeId, data: bytes, message: Message, lost: bool
@@ -92,7 +94,7 @@ class _EffectCollector:
         return 0
 
     def replied(self, world: World, node: NodeId, message: Message) -> None:
-        if text := words.reply(message):
+        if text := words.describe_reply(message):
             self.sentences.append(f"n{node} {text}")
 
 
@@ -260,11 +262,11 @@ def _view(run: FailedRun, world: SteppedWorld, turns: list[Turn], end: End, reas
         if verb == "deliver":
             source, target, payload, _ = argument
             message = decoded(payload)[0]
-            text = words.message(message)
+            text = words.describe_message(message)
             messages.append(MessageView(move, source, target, type(message).__name__, text, arrived=0))
         elif verb == "request":
             target, connection, requests = argument
-            text = " ".join(map(words.message, requests))
+            text = " ".join(map(words.describe_message, requests))
             client = world.client_of(connection)
             # A negative source marks a client.
             messages.append(MessageView(move, -client, target, type(requests[0]).__name__, text, arrived=0))

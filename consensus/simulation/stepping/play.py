@@ -148,7 +148,7 @@ def _view(cluster: SteppedCluster, turns: list[Turn], end: End, reason: str) -> 
             sent.source,
             sent.target,
             type(sent.message).__name__,
-            words.message(sent.message),
+            words.describe_message(sent.message),
             delivery_counts.get(sent.name, 0),
         )
         for sent in cluster.sent

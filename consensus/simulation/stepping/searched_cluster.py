@@ -16,7 +16,7 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, Ballot, NodeId, Slot
 from consensus.simulation.invariants import Checker
 from consensus.simulation.manual_cluster import Flight
-from consensus.simulation.small_invariants import ViolationError, check_chosen, check_node, decide
+from consensus.simulation.small_invariants import ViolationError, check_chosen, check_node, find_chosen_values
 from consensus.simulation.small_world import Vote
 from consensus.simulation.stepping.cluster import BrokenError, MoveError, SteppedCluster
 from consensus.simulation.stepping.unchecked import Unchecked
@@ -76,7 +76,7 @@ class SearchChecker(Unchecked):
         new_votes, self._new_votes = self._new_votes, []
         self._checked_votes += new_votes
         check_node(state_before, state_after, new_votes, restarted)
-        chosen_by_majority, _ = decide(self._checked_votes, self.majority)
+        chosen_by_majority, _ = find_chosen_values(self._checked_votes, self.majority)
         check_chosen(state_after, chosen_by_majority)
 
 

@@ -149,10 +149,10 @@ def node_view(
         first_slot = max(first_slot, min(last_slot - slots_shown + 1, log.watermark - 1))
         last_slot = min(last_slot, first_slot + slots_shown - 1)
     entries = [
-        Entry(slot, str(entry.ballot), words.value(entry.value), entry.chosen)
+        Entry(slot, str(entry.ballot), words.describe_value(entry.value), entry.chosen)
         for slot in range(first_slot, last_slot + 1)
         if (entry := log.get(slot)) is not None
-        and (show_sessions or words.value(entry.value) != words.SESSION)
+        and (show_sessions or words.describe_value(entry.value) != words.SESSION)
     ]
     accounts = replica.machine.state.accounts.values() if initial_balance else ()
     balances = {account.id: account.balance for account in accounts if account.balance != initial_balance}

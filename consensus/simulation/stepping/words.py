@@ -44,7 +44,7 @@ SESSION: Final = "a client begins"
 """The description of a log entry that opens a client's session."""
 
 
-def value(batch: bytes) -> str:
+def describe_value(batch: bytes) -> str:
     """Describe the content of a slot, for example ``5 from account 1 to 2``."""
     descriptions = map(_describe_entry, decode_batch(batch).entries)
     return ", ".join(filter(None, descriptions)) or NOTHING
@@ -85,13 +85,14 @@ def _describe_legs(legs: tuple[int, ...]) -> str:
 
 def _describe_values(entries: list[SlotValue]) -> str:
     parts = [
-        f"slot {entry.slot}: {value(entry.value)}" + (" (chosen)" if entry.chosen else f" in {entry.ballot}")
+        f"slot {entry.slot}: {describe_value(entry.value)}"
+        + (" (chosen)" if entry.chosen else f" in {entry.ballot}")
         for entry in entries
     ]
     return "; ".join(parts) or NOTHING
 
 
-def message(sent_message: Message) -> str:
+def describe_message(sent_message: Message) -> str:
     """Describe a message as a sentence that its sender says to its receiver."""
     match sent_message:
         case Prepare():
@@ -101,7 +102,7 @@ def message(sent_message: Message) -> str:
                 f"I promise {sent_message.ballot}. I have accepted {_describe_values(sent_message.entries)}."
             )
         case Accept():
-            return f"Accept in {sent_message.ballot}, slot {sent_message.slot}: {value(sent_message.value)}."
+            return f"Accept in {sent_message.ballot}, slot {sent_message.slot}: {describe_value(sent_message.value)}."
         case Accepted():
             return f"I have accepted slot {sent_message.slot} in {sent_message.ballot}."
         case Commit() | Heartbeat() | NewViewNotice():
@@ -189,18 +190,16 @@ def _describe_simulator_move(verb: str, arguments: str) -> str:
     return sentences.get(verb, "")
 
 
-def record(journal_record: Record) -> str:
+def describe_record(journal_record: Record) -> str:
     """Describe the effect of a journal record; empty for bookkeeping records."""
     if isinstance(journal_record, Promised):
         return f"promises {journal_record.ballot}"
     if isinstance(journal_record, AcceptedValue):
-        return (
-            f"accepts in {journal_record.ballot}, slot {journal_record.slot}: {value(journal_record.value)}"
-        )
+        return f"accepts in {journal_record.ballot}, slot {journal_record.slot}: {describe_value(journal_record.value)}"
     return ""
 
 
-def event(node: int, trace_event: Event) -> str:
+def describe_event(node: int, trace_event: Event) -> str:
     """Describe a trace event of ``node``; empty for events that only repeat a record or a message."""
     fields = dict(trace_event.fields)
     if trace_event.kind == "paxos.chosen":
@@ -211,7 +210,7 @@ def event(node: int, trace_event: Event) -> str:
     return ""
 
 
-def reply(sent_message: Message) -> str:
+def describe_reply(sent_message: Message) -> str:
     """Describe a reply that carries outcomes of payments; empty for any other message."""
     if not isinstance(sent_message, Replies):
         return ""

@@ -43,7 +43,7 @@ class Graph(Generic[Item]):
         """The node of an operation."""
         return self._node_by_operation_id[id(operation)]
 
-    def helper(self, why: str) -> int:
+    def add_helper_node(self, why: str) -> int:
         """Add a helper node with the reason ``why``, and return the new node."""
         self._successors.append([])
         self._helper_reasons.append(why)
@@ -53,7 +53,7 @@ class Graph(Generic[Item]):
         """Add an edge from the node ``before`` to the node ``after``."""
         self._successors[before].append(after)
 
-    def real_time(self) -> None:
+    def add_real_time_edges(self) -> None:
         """Add real-time edges: A precedes B if A was answered before B was invoked."""
         # The (end time, node) of every answered operation, in order of time.
         answers = sorted(
@@ -69,7 +69,7 @@ class Graph(Generic[Item]):
             while answered_count < len(answers) and answers[answered_count][0] < begin_ns:
                 answered_count += 1
             if answered_count > previous_count:
-                instant = self.helper("real time")
+                instant = self.add_helper_node("real time")
                 if previous_instant >= 0:
                     self.edge(previous_instant, instant)
                 for _, answered_node in answers[previous_count:answered_count]:

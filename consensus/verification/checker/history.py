@@ -35,7 +35,7 @@ class HistoryError(Exception):
     """A file is not a valid history. The message begins with the line number."""
 
 
-class Seen(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class AccountState(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """An account in a reply: how many committed changes it has had, and its balance after them."""
 
     version: int
@@ -69,7 +69,7 @@ class Event(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     t_ns: int
     legs: list[tuple[int, int]] = []
     positions: list[Position] = []
-    accounts: dict[int, Seen] = {}
+    accounts: dict[int, AccountState] = {}
     reason: str | None = None
     total: int | None = None
     via: Literal["", "rest"] = ""
@@ -109,16 +109,16 @@ class Operation(msgspec.Struct):
         return deltas
 
     @property
-    def seen(self) -> dict[int, Seen]:
+    def reported_accounts(self) -> dict[int, AccountState]:
         """The version and balance of each account in the answer; empty if there is no answer."""
         return {} if self.answer is None else self.answer.accounts
 
-    def words(self) -> str:
+    def describe(self) -> str:
         """Describe the operation in one line, as evidence in the report of an anomaly."""
         legs = ", ".join(f"{account} {delta:+d}" for account, delta in self.invoke.legs) or "no legs"
         accounts = ", ".join(
             f"{account} v{reported.version} = {reported.balance}"
-            for account, reported in sorted(self.seen.items())[:_DESCRIBED_ACCOUNTS_MAX]
+            for account, reported in sorted(self.reported_accounts.items())[:_DESCRIBED_ACCOUNTS_MAX]
         )
         end_text = "open" if self.end_ns == FOREVER_NS else str(self.end_ns)
         text = f"{self.invoke.op} {self.id} by {self.invoke.process} [{self.invoke.t_ns}, {end_text}] ns"
@@ -129,7 +129,7 @@ class Operation(msgspec.Struct):
 class History(msgspec.Struct):
     """The state at the beginning and all operations in the order of their invocation."""
 
-    genesis: dict[int, Seen]
+    genesis: dict[int, AccountState]
     operations: list[Operation]
 
 
@@ -158,7 +158,7 @@ def write(path: Path, events: Iterable[Event]) -> None:
 
 def collect(events: Iterable[tuple[int, Event]]) -> History:
     """Pair events, given with their line numbers, into operations. Raises :class:`HistoryError`."""
-    genesis: dict[int, Seen] | None = None
+    genesis: dict[int, AccountState] | None = None
     operations: dict[str, Operation] = {}
     # The id of each process's unanswered operation.
     pending_id_by_process: dict[str, str] = {}

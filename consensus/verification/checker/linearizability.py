@@ -51,7 +51,7 @@ def _apply(operation: Operation, state: dict[int, tuple[int, int]]) -> dict[int,
             if balance + delta < 0:
                 return None
             state[account] = (version + 1, balance + delta)
-    for account, reported in operation.seen.items():  # the accounts in the answer
+    for account, reported in operation.reported_accounts.items():  # the accounts in the answer
         version, balance = state[account]
         if reported.balance != balance or reported.version not in (version, UNVERSIONED):
             return None

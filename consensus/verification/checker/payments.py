@@ -37,10 +37,12 @@ def check(history: History) -> list[Anomaly]:
             for account in rest_accounts & operation.deltas.keys():
                 payments_by_account[account].append(operation)
         elif operation.invoke.op == READ:
-            last_read_by_account |= dict.fromkeys(rest_accounts & operation.seen.keys(), operation)
+            last_read_by_account |= dict.fromkeys(
+                rest_accounts & operation.reported_accounts.keys(), operation
+            )
     anomaly_by_payment_id: dict[str, Anomaly] = {}
     for account, chain in sorted(chains_of(history, rest_accounts).items()):
-        for gap in chain.unexplained:
+        for gap in chain.unexplained_gaps:
             for payment in _explaining_payments(gap, account, payments_by_account[account]):
                 anomaly_by_payment_id.setdefault(
                     payment.id, _describe_anomaly(payment, gap, payments_by_account[account])
@@ -48,7 +50,7 @@ def check(history: History) -> list[Anomaly]:
         if account in last_read_by_account:
             for payment in _lost_payments(chain, last_read_by_account[account], payments_by_account[account]):
                 text = f"{payment.id} was acknowledged, but its money did not move"
-                evidence = (payment.words(), last_read_by_account[account].words())
+                evidence = (payment.describe(), last_read_by_account[account].describe())
                 anomaly_by_payment_id.setdefault(payment.id, Anomaly("payment_lost", text, evidence))
     return list(anomaly_by_payment_id.values())
 
@@ -64,7 +66,7 @@ def _explaining_payments(gap: VersionGap, account: int, payments: list[Operation
     # If a failed payment's answer lists account versions (`seen`), the bank itself aborted the payment, so it
     # is not a suspect. The other failed payments count as refused.
     refused_payments = [
-        payment for payment in earlier_payments if payment.outcome == "fail" and not payment.seen
+        payment for payment in earlier_payments if payment.outcome == "fail" and not payment.reported_accounts
     ]
     ok_or_unknown_payments = [payment for payment in earlier_payments if payment.outcome != "fail"]
     refused_payments = refused_payments[-SUSPECTS_MAX:]
@@ -78,7 +80,7 @@ def _explaining_payments(gap: VersionGap, account: int, payments: list[Operation
 
 
 def _describe_anomaly(culprit: Operation, gap: VersionGap, payments: list[Operation]) -> Anomaly:
-    evidence = [culprit.words()] + ([] if gap.source is None else [gap.source.words()])
+    evidence = [culprit.describe()] + ([] if gap.source is None else [gap.source.describe()])
     if culprit.outcome != "fail":
         text = f"{culprit.id} was acknowledged at most once, but moved its money twice"
         return Anomaly("paid_twice", text, tuple(evidence))
@@ -92,22 +94,22 @@ def _describe_anomaly(culprit: Operation, gap: VersionGap, payments: list[Operat
         return Anomaly("told_aborted", text, tuple(evidence))
     retry = successful_retries[0]
     text = f"{culprit.id} was reported as not done and sent again as {retry.id}; both moved the money"
-    return Anomaly("paid_twice", text, (evidence[0], retry.words()))
+    return Anomaly("paid_twice", text, (evidence[0], retry.describe()))
 
 
 def _lost_payments(chain: Chain, last_read: Operation, payments: list[Operation]) -> list[Operation]:
     """Find payments that were acknowledged before the last read but are missing from the balance it saw."""
-    read_version, read_begin_ns = last_read.seen[chain.account].version, last_read.invoke.t_ns
+    read_version, read_begin_ns = last_read.reported_accounts[chain.account].version, last_read.invoke.t_ns
     lost_payments = []
     for payment in payments:
         if payment.outcome == "ok" and payment.end_ns < read_begin_ns:
-            written_version = payment.seen[chain.account].version
+            written_version = payment.reported_accounts[chain.account].version
             if written_version > read_version or chain.writers[written_version] is not payment:
                 lost_payments.append(payment)
         elif (
             payment.outcome == "info"
             and (payment.acknowledged_ns or FOREVER_NS) < read_begin_ns
-            and payment in chain.unknown
+            and payment in chain.unanswered_transfers
         ):
             # The payment was acknowledged without versions, and no version in the chain is attributed to it.
             lost_payments.append(payment)

@@ -42,7 +42,7 @@ class Verdict(msgspec.Struct, frozen=True):
         """The verdict as a JSON object, which the command line option ``--json`` prints."""
         return {"verdict": "ok" if self.ok else "violation", **msgspec.to_builtins(self)}
 
-    def words(self) -> list[str]:
+    def text_lines(self) -> list[str]:
         """The verdict as lines of text. The anomaly with the shortest evidence comes first."""
         counts = ", ".join(f"{count} {outcome}" for outcome, count in sorted(self.outcomes.items()))
         lines = [f"{'ok' if self.ok else 'violation'}: {self.operations} operations ({counts})"]

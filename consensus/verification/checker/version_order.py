@@ -20,7 +20,7 @@ from consensus.verification.checker.graph import Graph
 from consensus.verification.checker.history import TRANSFER, History, Operation
 from consensus.verification.checker.verdict import Anomaly
 
-SUBSET_MAX: Final = 12
+SUBSET_SEARCH_TRANSFERS_MAX: Final = 12
 """The largest number of unanswered transfers on an account for which the check tries all subsets.
 
 The check looks for a subset that explains a gap in the account's versions. Above this limit, it only requires
@@ -46,15 +46,15 @@ class Chain:
 
     def __init__(self, account: int, version: int, balance: int) -> None:
         self.account = account
-        self.first = version
+        self.initial_version = version
         """The account's version at the start of the history."""
         self.writers: dict[int, Operation] = {}
         self.readers: dict[int, list[Operation]] = {}
         self.balances: dict[int, tuple[int, Operation | None]] = {version: (balance, None)}
         """By version: the balance, and the operation that revealed it (None for the initial balance)."""
-        self.unknown: list[Operation] = []
-        """Transfers without an answer. :meth:`fill` removes those to which it attributes a version."""
-        self.unexplained: list[VersionGap] = []
+        self.unanswered_transfers: list[Operation] = []
+        """Transfers without an answer. :meth:`attribute_missing_versions` removes those to which it attributes a version."""
+        self.unexplained_gaps: list[VersionGap] = []
         """The gaps that no unanswered transfer can explain."""
         self.anomalies: list[Anomaly] = []
 
@@ -66,7 +66,9 @@ class Chain:
         first_writer = self.writers.setdefault(version, operation)
         if first_writer is not operation:
             text = f"two committed transfers made version {version} of account {self.account}"
-            self.anomalies.append(Anomaly("lost_update", text, (first_writer.words(), operation.words())))
+            self.anomalies.append(
+                Anomaly("lost_update", text, (first_writer.describe(), operation.describe()))
+            )
             return
         self._record_balance(operation, version, balance)
         self._record_balance(operation, version - 1, balance - operation.deltas[self.account])
@@ -77,9 +79,9 @@ class Chain:
         self._record_balance(operation, version, balance)
 
     def _record_balance(self, operation: Operation, version: int, balance: int) -> None:
-        if version < self.first or balance < 0:
+        if version < self.initial_version or balance < 0:
             text = f"account {self.account} has version {version} with balance {balance}"
-            self.anomalies.append(Anomaly("impossible_value", text, (operation.words(),)))
+            self.anomalies.append(Anomaly("impossible_value", text, (operation.describe(),)))
             return
         known_balance, source = self.balances.setdefault(version, (balance, operation))
         if known_balance != balance:
@@ -87,10 +89,10 @@ class Chain:
                 f"version {version} of account {self.account} "
                 f"has balance {known_balance} and balance {balance}"
             )
-            known_from = "the genesis" if source is None else source.words()
-            self.anomalies.append(Anomaly("wrong_balance", text, (known_from, operation.words())))
+            known_from = "the genesis" if source is None else source.describe()
+            self.anomalies.append(Anomaly("wrong_balance", text, (known_from, operation.describe())))
 
-    def fill(self) -> None:
+    def attribute_missing_versions(self) -> None:
         """Attribute each version without a writer to an unanswered transfer, or report that none fits."""
         versions = sorted(self.balances)
         for low, high in pairwise(versions):
@@ -99,7 +101,7 @@ class Chain:
             low_balance, _ = self.balances[low]
             high_balance, source = self.balances[high]
             change, version_count = high_balance - low_balance, high - low
-            unanswered = self.unknown
+            unanswered = self.unanswered_transfers
             if version_count == 1:
                 matching_transfers = [
                     transfer for transfer in unanswered if transfer.deltas[self.account] == change
@@ -108,7 +110,7 @@ class Chain:
                     self.writers[high] = matching_transfers[0]
                     unanswered.remove(matching_transfers[0])
                 is_explainable = bool(matching_transfers)
-            elif len(unanswered) <= SUBSET_MAX:
+            elif len(unanswered) <= SUBSET_SEARCH_TRANSFERS_MAX:
                 matching_subsets = (
                     subset
                     for subset in combinations(unanswered, version_count)
@@ -117,7 +119,9 @@ class Chain:
                 # Two matches are enough to show that the choice is ambiguous.
                 first_matches = list(islice(matching_subsets, 2))
                 if len(first_matches) == 1:
-                    self.unknown = [transfer for transfer in unanswered if transfer not in first_matches[0]]
+                    self.unanswered_transfers = [
+                        transfer for transfer in unanswered if transfer not in first_matches[0]
+                    ]
                 is_explainable = bool(first_matches)
             else:
                 is_explainable = len(unanswered) >= version_count
@@ -126,9 +130,9 @@ class Chain:
                     f"account {self.account} went from version {low} to {high} with {change:+d}, and no "
                     "committed or unanswered transfer did that"
                 )
-                self.unexplained.append(VersionGap(low, high, change, source))
+                self.unexplained_gaps.append(VersionGap(low, high, change, source))
                 self.anomalies.append(
-                    Anomaly("aborted_read", text, () if source is None else (source.words(),))
+                    Anomaly("aborted_read", text, () if source is None else (source.describe(),))
                 )
 
     def _total_change(self, operations: tuple[Operation, ...]) -> int:
@@ -145,8 +149,8 @@ def chains_of(history: History, accounts: Iterable[int]) -> dict[int, Chain]:
         is_transfer = operation.invoke.op == TRANSFER
         if is_transfer and operation.answer is None:
             for account in operation.deltas.keys() & chains.keys():
-                chains[account].unknown.append(operation)
-        for account, state in operation.seen.items():
+                chains[account].unanswered_transfers.append(operation)
+        for account, state in operation.reported_accounts.items():
             if account not in chains:
                 continue
             if is_transfer and operation.outcome == "ok":
@@ -154,7 +158,7 @@ def chains_of(history: History, accounts: Iterable[int]) -> dict[int, Chain]:
             else:
                 chains[account].read(operation, state.version, state.balance)
     for chain in chains.values():
-        chain.fill()
+        chain.attribute_missing_versions()
     return chains
 
 
@@ -170,7 +174,9 @@ def check(history: History) -> list[Anomaly]:
     cycle = _build_precedence_graph(history, chains).smallest_cycle()
     if cycle:
         text = f"{len(cycle)} operations form a cycle: each must precede the next"
-        evidence = tuple(f"{operation.words()}; precedes the next by {reason}" for operation, reason in cycle)
+        evidence = tuple(
+            f"{operation.describe()}; precedes the next by {reason}" for operation, reason in cycle
+        )
         anomalies.append(Anomaly("cycle", text, evidence))
     return anomalies
 
@@ -184,7 +190,7 @@ def _build_precedence_graph(history: History, chains: dict[int, Chain]) -> Graph
         for version in sorted(chain.readers.keys() | chain.writers.keys()):
             # `begin` and `end` are extra nodes that stand for no operation. The version's writer
             # precedes `begin`, and its readers lie between `begin` and `end`.
-            begin, end = graph.helper(reason), graph.helper(reason)
+            begin, end = graph.add_helper_node(reason), graph.add_helper_node(reason)
             graph.edge(begin, end)
             writer = chain.writers.get(version)
             if previous_end >= 0:
@@ -198,5 +204,5 @@ def _build_precedence_graph(history: History, chains: dict[int, Chain]) -> Graph
                     graph.edge(begin, graph.node(reader))
                     graph.edge(graph.node(reader), end)
             previous_end = end
-    graph.real_time()
+    graph.add_real_time_edges()
     return graph

@@ -88,7 +88,7 @@ class Injector:
         description, undo = await getattr(self, f"_{kind}")(node, span_s)
         return Injected(kind, description, node, undo)
 
-    async def back(self, node: NodeId) -> None:
+    async def wait_until_rejoined(self, node: NodeId) -> None:
         """Wait until ``node`` has rejoined its cluster as leader or follower.
 
         Raises:

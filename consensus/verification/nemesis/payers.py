@@ -72,7 +72,7 @@ class Request(NamedTuple):
         return items if self.is_batch else items[0]
 
 
-def payers(topology: Topology, rest: RestClient, recorder: Recorder, random: Random) -> list[Payer]:
+def create_payers(topology: Topology, rest: RestClient, recorder: Recorder, random: Random) -> list[Payer]:
     """Create eight clients, one for each combination of three choices.
 
     A client uses idempotency keys or not, sends single payments or batches, and pays within one cluster or
@@ -122,7 +122,7 @@ class Payer:
         self._accounts = next(account_pairs)
         self.has_keys = self.is_batch = False
         self.timeout_s = SHORT_TIMEOUT_S
-        self.payments = self.repeated = self.followed = 0
+        self.payments = self.resent_count = self.polled_count = 0
         self.unfinished: list[str] = []
         self._id_prefix = f"{REST}-{number}"
         self._rest = rest
@@ -188,7 +188,7 @@ class Payer:
                 self._give_up(request, f"the last answer was {answer.status} {answer.body}")
                 return
             await asyncio.sleep(answer.retry_after_s)
-            self.repeated += 1
+            self.resent_count += 1
             if was_sent_without_key:
                 # The site refused with a 503. Record that as final, and retry the payments under new ids.
                 for payment_id in request.payment_ids:
@@ -199,7 +199,7 @@ class Payer:
     async def _repeat_finished(self, request: Request) -> None:
         """Repeat a request after its final answer: the same key must give the same answer."""
         answer = await self._rest.post(request.path, request.body, self.timeout_s, request.key)
-        self.repeated += 1
+        self.resent_count += 1
         if answer.status == OK:
             for payment_id, body in zip(request.payment_ids, _payment_results(request, answer), strict=True):
                 self._recorder.record_transfer_answer(payment_id, body)
@@ -220,7 +220,7 @@ class Payer:
 
     async def _poll_outcome(self, payment_id: str, location: str) -> Any:
         """Poll a transaction until its outcome is final. Returns None if the deadline passes first."""
-        self.followed += 1
+        self.polled_count += 1
         while True:
             answer = await self._rest.get(location, self.timeout_s)
             if answer.status == OK and answer.body["outcome"] != UNKNOWN:

@@ -15,12 +15,12 @@ from consensus.verification.checker.history import (
     GENESIS,
     READ,
     TRANSFER,
+    AccountState,
     Event,
     Position,
-    Seen,
 )
 
-KINDS: Final[dict[str, Literal["ok", "fail", "info"]]] = {
+EVENT_TYPE_BY_OUTCOME: Final[dict[str, Literal["ok", "fail", "info"]]] = {
     COMMITTED: "ok",
     ABORTED: "fail",
     REFUSED: "fail",
@@ -43,7 +43,9 @@ class Recorder:
     """
 
     def __init__(self, client: BankClient, genesis: dict[AccountId, int]) -> None:
-        initial_states = {account: Seen(version=0, balance=balance) for account, balance in genesis.items()}
+        initial_states = {
+            account: AccountState(version=0, balance=balance) for account, balance in genesis.items()
+        }
         self.events = [
             Event(
                 process="bank",
@@ -54,7 +56,7 @@ class Recorder:
                 accounts=initial_states,
             )
         ]
-        self.operations = 0
+        self.operation_count = 0
         """Number of transfers and reads that were sent."""
         self._client = client
 
@@ -68,14 +70,14 @@ class Recorder:
 
     async def read(self, accounts: Sequence[AccountId]) -> bool:
         """Read accounts of one cluster linearizably; returns whether the read was answered."""
-        self.operations += 1
-        operation_id = f"read-{self.operations}"
+        self.operation_count += 1
+        operation_id = f"read-{self.operation_count}"
         # In the history, each operation is its own process, so its id also serves as the process name.
         self.events.append(Event(operation_id, "invoke", READ, operation_id, time.monotonic_ns()))
         result = await self._client.read(accounts)
         is_answered = result.outcome == "ok"
         account_states = (
-            {account: Seen(*value) for account, value in result.values.items()} if is_answered else {}
+            {account: AccountState(*value) for account, value in result.values.items()} if is_answered else {}
         )
         event_type: Literal["ok", "fail"] = "ok" if is_answered else "fail"
         self.events.append(
@@ -97,7 +99,7 @@ class Recorder:
         self, operation_id: str, legs: list[tuple[int, int]], via: Literal["", "rest"] = ""
     ) -> None:
         """Record a transfer before it is sent. ``legs`` are its (account, change of balance) pairs."""
-        self.operations += 1
+        self.operation_count += 1
         self.events.append(
             Event(operation_id, "invoke", TRANSFER, operation_id, time.monotonic_ns(), legs=legs, via=via)
         )
@@ -108,11 +110,11 @@ class Recorder:
         ``body`` is a result of the REST API or of :meth:`TxResult.to_json`, which have the same form.
         """
         outcome, reason = body["outcome"], body["reason"]
-        event_type = KINDS[outcome]
-        account_states: dict[int, Seen] = {}
+        event_type = EVENT_TYPE_BY_OUTCOME[outcome]
+        account_states: dict[int, AccountState] = {}
         if outcome == COMMITTED or reason == INSUFFICIENT:
             account_states = {
-                int(account): Seen(state["version"], state["balance"])
+                int(account): AccountState(state["version"], state["balance"])
                 for account, state in body["accounts"].items()
             }
         if outcome == COMMITTED and not account_states:

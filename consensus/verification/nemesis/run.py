@@ -24,15 +24,29 @@ from consensus.supervisor.launcher import LocalBank
 from consensus.verification.checker.history import Event
 from consensus.verification.nemesis.faults import SITE_KINDS
 from consensus.verification.nemesis.outcome import Outage, Outcome, Period, RestCounters
-from consensus.verification.nemesis.payers import PAYER_COUNT, SHARED_ACCOUNTS, Payer, payers
+from consensus.verification.nemesis.payers import PAYER_COUNT, SHARED_ACCOUNTS, Payer, create_payers
 from consensus.verification.nemesis.probe import Probe
 from consensus.verification.nemesis.recorder import Recorder
 from consensus.verification.nemesis.rest_client import RestClient
-from consensus.verification.nemesis.schedule import CALM_S, LEADER_SHARE, SPAN_S, Schedule
+from consensus.verification.nemesis.schedule import (
+    LEADER_SHARE,
+    NODE_FAULT_RANGE_S,
+    NODE_PAUSE_RANGE_S,
+    Schedule,
+)
 from consensus.verification.nemesis.site import SiteProcess
 
 # The names other than `break_bank` are re-exported from the `outcome` and `schedule` modules.
-__all__ = ["CALM_S", "LEADER_SHARE", "SPAN_S", "Outage", "Outcome", "Period", "RestCounters", "break_bank"]
+__all__ = [
+    "LEADER_SHARE",
+    "NODE_FAULT_RANGE_S",
+    "NODE_PAUSE_RANGE_S",
+    "Outage",
+    "Outcome",
+    "Period",
+    "RestCounters",
+    "break_bank",
+]
 
 READ_SHARE: Final = 0.3
 """Share of the load's operations that are reads."""
@@ -119,7 +133,7 @@ class _Run:
             rest_payers: list[Payer] = []
             if self._site is not None:
                 rest = await stack.enter_async_context(RestClient(self._site, PAYER_COUNT))
-                rest_payers = payers(topology, rest, recorder, self._random)
+                rest_payers = create_payers(topology, rest, recorder, self._random)
             shared_accounts = self._shared_accounts()
             self._started_s = time.monotonic()
             schedule = Schedule(
@@ -208,7 +222,7 @@ class _Run:
 
     def _report_fault(self, kind: str, description: str, node: NodeId, phase: str) -> None:
         at_s = round(time.monotonic() - self._started_s, 2)
-        operation_count = self._recorder.operations if self._recorder is not None else 0
+        operation_count = self._recorder.operation_count if self._recorder is not None else 0
         report = {"at_s": at_s, "kind": kind, "what": description, "node": node, "phase": phase}
         self._on_fault({**report, "operations": operation_count})
 
@@ -216,8 +230,8 @@ class _Run:
 def _sum_rest_counters(rest_payers: list[Payer], rest: RestClient) -> RestCounters:
     return RestCounters(
         payments=sum(payer.payments for payer in rest_payers),
-        repeated=sum(payer.repeated for payer in rest_payers),
-        followed=sum(payer.followed for payer in rest_payers),
+        repeated=sum(payer.resent_count for payer in rest_payers),
+        followed=sum(payer.polled_count for payer in rest_payers),
         answers=dict(sorted(rest.answers.items())),
         unfinished=[text for payer in rest_payers for text in payer.unfinished],
     )

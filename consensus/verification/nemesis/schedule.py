@@ -38,9 +38,9 @@ from consensus.verification.nemesis.outcome import EVERYWHERE, Outage, Period
 from consensus.verification.nemesis.probe import Probe
 from consensus.verification.nemesis.site import SiteProcess
 
-SPAN_S: Final = (0.4, 1.5)
+NODE_FAULT_RANGE_S: Final = (0.4, 1.5)
 """The shortest and the longest duration of a node's fault."""
-CALM_S: Final = (0.2, 0.8)
+NODE_PAUSE_RANGE_S: Final = (0.2, 0.8)
 """The shortest and longest pause after a node has rejoined, before the next fault in its cluster."""
 LEADER_SHARE: Final = 0.4
 """Probability that a node's fault is aimed at the leader."""
@@ -133,7 +133,7 @@ class Schedule:
 
     async def _break_nodes_repeatedly(self, cluster: Cluster) -> None:
         while not self._stop.is_set():
-            await self._sleep_unless_stopped(self._random.uniform(*CALM_S))
+            await self._sleep_unless_stopped(self._random.uniform(*NODE_PAUSE_RANGE_S))
             async with self._fault_locks[cluster.id]:
                 if self._stop.is_set():
                     return
@@ -145,7 +145,7 @@ class Schedule:
                 await self._break_one_node(cluster, node, targets_leader)
 
     async def _break_one_node(self, cluster: Cluster, node: NodeId, is_leader: bool) -> None:
-        kind, span_s = self._node_kinds.next(), self._random.uniform(*SPAN_S)
+        kind, span_s = self._node_kinds.next(), self._random.uniform(*NODE_FAULT_RANGE_S)
         begin_s = time.monotonic()
         try:
             injected = await self._injector.inject(kind, node, span_s)
@@ -155,7 +155,7 @@ class Schedule:
         self._on_fault(kind, injected.what, node, "begin")
         await asyncio.sleep(span_s)
         await injected.undo()
-        await self._injector.back(node)
+        await self._injector.wait_until_rejoined(node)
         self._record_end(injected, cluster.id, is_leader, begin_s)
 
     def _record_end(self, injected: Injected, cluster_id: int, is_leader: bool, begin_s: float) -> None:
@@ -190,7 +190,7 @@ class Schedule:
     async def _break_network(self) -> None:
         """Repeatedly drop the packets of the whole bank, of one cluster, or of one node."""
         scopes = ShuffledCycle(("everything", "cluster", "node"), self._random)
-        await self._sleep_unless_stopped(self._random.uniform(*CALM_S))
+        await self._sleep_unless_stopped(self._random.uniform(*NODE_PAUSE_RANGE_S))
         while not self._stop.is_set():
             scope = scopes.next()
             affected_clusters = list(self._topology.clusters)
@@ -229,7 +229,7 @@ class Schedule:
         await self._wait_for_commits(affected_ids, end_s)
         for cluster in affected_clusters:
             for member in cluster.members:
-                await self._injector.back(member)
+                await self._injector.wait_until_rejoined(member)
         injected = Injected(NETWORK, description, node, undo=_undo_nothing)
         self._record_end(injected, cluster_id, is_leader=False, begin_s=begin_s)
 

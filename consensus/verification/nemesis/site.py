@@ -84,7 +84,7 @@ class SiteProcess:
         deadline_s = time.monotonic() + START_TIMEOUT_S
         while not await asyncio.to_thread(self._is_healthy):
             if not self._child.running:
-                raise StartError(f"the site {self._child.describe_end()}:\n{self._child.tail()}")
+                raise StartError(f"the site {self._child.describe_exit()}:\n{self._child.tail()}")
             if time.monotonic() > deadline_s:
                 raise StartError(
                     f"the site does not answer after {START_TIMEOUT_S:g} s:\n{self._child.tail()}"

@@ -21,7 +21,7 @@ from consensus.protocol.topology import Topology
 from consensus.supervisor import browser, capacity, choice, ports
 from consensus.supervisor.folder import DataFolder, FolderError, write_durably
 from consensus.supervisor.launcher import LocalBank, StartError
-from consensus.supervisor.progress import unfailing
+from consensus.supervisor.progress import never_raising
 from consensus.supervisor.supervisor import Site, Supervisor
 
 HEALTH_PATH: Final = "/api/health/live/"
@@ -67,7 +67,7 @@ class Command(BaseCommand):
 
     def _report(self, text: str) -> None:
         """Print a line. A failed write, such as to a closed pipe, does not stop the bank."""
-        print_without_raising = unfailing(self._print)
+        print_without_raising = never_raising(self._print)
         print_without_raising(text)
 
     def _print(self, text: str) -> None:

@@ -19,7 +19,7 @@ from django.core.management.base import BaseCommand, CommandError, CommandParser
 from django.db import DatabaseError, connection, connections
 
 from bankweb import lazy_imports
-from bankweb.database_errors import described
+from bankweb.database_errors import describe_database_error
 from consensus.net import descriptors
 from consensus.net.tls import CERTIFICATE_FILE, KEY_FILE
 
@@ -68,7 +68,9 @@ class Command(BaseCommand):
         except DatabaseError as error:
             # The database may only be restarting. CommandError exits with status 1, after which runbank
             # starts the site again.
-            raise CommandError(f"the site's database failed: {described(error)} ({error})") from error
+            raise CommandError(
+                f"the site's database failed: {describe_database_error(error)} ({error})"
+            ) from error
         connections.close_all()
         if _TLS_FOLDER:
             listen_options = ["-e", _tls_endpoint(Path(_TLS_FOLDER), options["host"], options["port"])]

@@ -24,7 +24,7 @@ from consensus.simulation.run import STEPS, Run, record, report, run_seeds
 from consensus.simulation.scenarios import SCENARIOS
 from consensus.simulation.schedule import ScheduleError, load
 from consensus.simulation.stepping.commit_search import NAME as TWO_PHASE_COMMIT_SCOPE
-from consensus.simulation.stepping.counterexample import StepBefore, search_of, step_before
+from consensus.simulation.stepping.counterexample import StepBefore, create_search, step_before
 from consensus.simulation.stepping.failed_run import FailedRun, failed_run
 from consensus.simulation.stepping.rules import RULES, switched_off
 
@@ -151,7 +151,7 @@ class Command(BaseCommand):
     def _store_failure(self, run: FailedRun) -> str:
         """Store a failed run, and return the URL of a page that shows it one step before the violation."""
         try:
-            return failed_runs.keep(run)
+            return failed_runs.store_run(run)
         except OSError as error:
             self.stderr.write(f"simulate: seed {run.seed} cannot be opened on the site: {error}")
             return ""
@@ -162,7 +162,7 @@ class Command(BaseCommand):
         has_violation = False
         for scope in scopes:
             with switched_off(disabled_rule):
-                search = search_of(scope, self._print_search_progress)
+                search = create_search(scope, self._print_search_progress)
                 result = search.run()
             has_violation = has_violation or bool(result.violation)
             step = step_before(search, disabled_rule) if result.violation else None

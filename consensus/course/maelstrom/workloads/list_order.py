@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
-from consensus.course.maelstrom.operations import Findings, Operation, short
+from consensus.course.maelstrom.operations import Findings, Operation, compact_json
 from consensus.verification.checker.graph import Graph
 
 Element = Any
@@ -98,7 +98,7 @@ class ListHistory:
             differs_from_earlier_read = key in earlier_reads and earlier_reads[key] != values_from_others
             if not ends_with_own_appends or differs_from_earlier_read:
                 if self.model.reads_before_writes:
-                    text = f"a transaction read {short(values)} from key {key}, contradicting its own steps"
+                    text = f"a transaction read {compact_json(values)} from key {key}, contradicting its own steps"
                     self.findings.add("internal", text, operation)
                 values_from_others = [element for element in values if element not in own_appends]
             earlier_reads[key] = values_from_others
@@ -129,11 +129,11 @@ class ListHistory:
         """
         anomaly_count_before = self.findings.counts.total()
         if any(isinstance(element, list | dict) or element not in writers for element in read.values):
-            text = f"a read of key {key} shows a value that was never appended: {short(read.values)}"
+            text = f"a read of key {key} shows a value that was never appended: {compact_json(read.values)}"
             self.findings.add("invented_value", text, read.operation)
             return False
         if len(set(read.values)) < len(read.values):
-            text = f"a read of key {key} shows a value twice: {short(read.values)}"
+            text = f"a read of key {key} shows a value twice: {compact_json(read.values)}"
             self.findings.add("duplicate_value", text, read.operation)
         for element in read.values:
             if writers[element].outcome == "fail":
@@ -164,7 +164,7 @@ def judge(operations: Sequence[Operation], model: Model, findings: Findings) -> 
         ordered_writers = [writers[value] for value in order]
         _add_key_edges(graph, key, ordered_writers, unread_writers, history)
     if model.real_time:
-        graph.real_time()  # adds an edge from A to B if A was answered before B began
+        graph.add_real_time_edges()  # adds an edge from A to B if A was answered before B began
     cycle = graph.smallest_cycle()
     if cycle:
         _report_cycle(cycle, findings)
@@ -204,7 +204,7 @@ def _add_key_edges(
 
     def add_edge(before: Operation, after: Operation, why: str) -> None:
         if before is not after:
-            reason_node = graph.helper(why)  # an extra node that carries the reason for the edge
+            reason_node = graph.add_helper_node(why)  # an extra node that carries the reason for the edge
             graph.edge(graph.node(before), reason_node)
             graph.edge(reason_node, graph.node(after))
 

@@ -8,7 +8,7 @@ from typing import Any, ClassVar
 
 import msgspec
 
-from consensus.course.maelstrom.operations import Body, Operation, short
+from consensus.course.maelstrom.operations import Body, Operation, compact_json
 from consensus.course.maelstrom.workloads.base import Workload
 
 
@@ -53,7 +53,7 @@ class UniqueIds(Workload):
         earlier_node = self._node_by_digest.get(digest)
         if earlier_node is not None:
             message = (
-                f"{operation.node} returned the id {short(generated_id)}, "
+                f"{operation.node} returned the id {compact_json(generated_id)}, "
                 f"which {earlier_node} had returned before"
             )
             self.findings.add("duplicate_id", message, operation)
