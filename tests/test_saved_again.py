@@ -16,7 +16,7 @@ import pytest
 from consensus.cli import check_history_command
 from consensus.simulation import schedule
 from consensus.simulation.schedule import Fault, ScheduleError
-from consensus.trace.checking import checked
+from consensus.trace.checking import validate_recording
 from consensus.verification.checker.history import write
 from tests.verification.checker.histories import serial
 
@@ -31,11 +31,11 @@ SAVED: dict[str, Callable[[str], bytes]] = {
 @pytest.mark.parametrize("form", SAVED)
 def test_recordings(form: str) -> None:
     text = (TRACES / "failover.ndjson").read_text("utf-8")
-    expected = list(checked(io.BytesIO(text.encode())))
+    expected = list(validate_recording(io.BytesIO(text.encode())))
     data = SAVED[form](text)
     assert len(expected) > 10
-    assert list(checked(io.BytesIO(data))) == expected
-    assert list(checked(io.BytesIO(gzip.compress(data)))) == expected
+    assert list(validate_recording(io.BytesIO(data))) == expected
+    assert list(validate_recording(io.BytesIO(gzip.compress(data)))) == expected
 
 
 @pytest.mark.parametrize("form", [*SAVED, "gzip"])

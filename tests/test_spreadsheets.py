@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from consensus.spreadsheets import NoTextError, decoded, printable
-from consensus.text_files import DECOMPRESSION_ERRORS, as_text, opened
+from consensus.spreadsheets import NoTextError, decode_file, repair_legacy_encoding
+from consensus.text_files import DECOMPRESSION_ERRORS, as_text, open_as_text
 
 TEXT = "name,sum\nJürgen,5\n"
 
@@ -46,15 +46,15 @@ PACKED = {
 
 @pytest.mark.parametrize("form", PLAIN)
 def test_the_text_of_a_whole_file(form: str) -> None:
-    assert decoded(PLAIN[form]) == TEXT
+    assert decode_file(PLAIN[form]) == TEXT
 
 
 @pytest.mark.parametrize("form", [*PLAIN, *PACKED])
 def test_the_text_of_a_file_piece_by_piece(form: str, tmp_path: Path) -> None:
     path = tmp_path / "a"
     path.write_bytes({**PLAIN, **PACKED}[form])
-    with opened(path) as text:
-        assert printable("".join(text)) == TEXT
+    with open_as_text(path) as text:
+        assert repair_legacy_encoding("".join(text)) == TEXT
 
 
 @pytest.mark.parametrize(
@@ -74,7 +74,7 @@ def test_what_holds_no_text_is_named(data: bytes, words: str) -> None:
 def test_packed_files_are_not_unpacked_into_memory() -> None:
     for data in PACKED.values():
         with pytest.raises(NoTextError, match="is packed"):
-            decoded(data)
+            decode_file(data)
 
 
 @pytest.mark.parametrize("pack", [gzip.compress, lzma.compress])

@@ -20,7 +20,7 @@ def test_numbers_are_those_of_decimal() -> None:
         f"{draw.randrange(10 ** draw.randrange(1, 13))}.{draw.randrange(100):02}" for _ in range(99)
     ]
     block = Block("".join(f"x,  {cell} ,y\n" for cell in cells), ",")
-    digits, powers, good = block.numbers(block.column(1), ".")
+    digits, powers, good = block.parse_numbers(block.column(1), ".")
     assert good.all()
     for cell, value, power in zip(cells, digits.tolist(), powers.tolist(), strict=True):
         assert value == int(Decimal(cell).scaleb(-power)) or power > 0
@@ -32,12 +32,12 @@ def test_numbers_are_those_of_decimal() -> None:
 )
 def test_what_is_no_plain_number_is_left_to_a_closer_look(cell: str) -> None:
     block = Block(f"a,{cell}\nb,5.5\n", ",")
-    assert block.numbers(block.column(1), ".")[2].tolist() == [False, True]
+    assert block.parse_numbers(block.column(1), ".")[2].tolist() == [False, True]
 
 
 def test_a_long_number_keeps_its_first_digits() -> None:
     block = Block("2000000000000000000123\n7\n", ",")
-    digits, powers, good = block.numbers(block.column(0), ".")
+    digits, powers, good = block.parse_numbers(block.column(0), ".")
     assert (digits.tolist(), powers.tolist()) == ([20_000_000_000_000_000, 7], [5, 0])
     assert good.all()
 
@@ -78,6 +78,6 @@ def test_names_have_keys_of_their_own() -> None:
 
 def test_times_of_day() -> None:
     block = Block("13:45:07\n00:00:00 UTC\n25:00:00\n1:00:00\n13:45:07+02\n", ",")
-    at_s, good = block.clocks(block.column(0))
+    at_s, good = block.parse_times_of_day(block.column(0))
     assert good.tolist() == [True, True, False, False, False]
     assert at_s[:2].tolist() == [13 * 3_600 + 45 * 60 + 7, 0]

@@ -19,7 +19,7 @@ from urllib.request import urlopen
 import pytest
 
 from consensus.benchmark.engines import postgres
-from consensus.benchmark.engines.missing import MissingError, binaries
+from consensus.benchmark.engines.missing import MissingError, postgres_bin_folder
 from consensus.benchmark.options import BenchOptions
 from consensus.cli import against_floor, bench_engines, bench_replay
 from consensus.cli.bench_command import add_arguments, bench_options, floor_loads
@@ -99,7 +99,7 @@ async def test_a_package_that_is_missing_is_named(monkeypatch: pytest.MonkeyPatc
     def missing() -> Path:
         raise MissingError("PostgreSQL is not installed here; on Debian: apt-get install postgresql")
 
-    monkeypatch.setattr(postgres, "binaries", missing)
+    monkeypatch.setattr(postgres, "postgres_bin_folder", missing)
     with pytest.raises(UsageError, match=r"--engine postgres: .*apt-get install postgresql"):
         async with bench_engines.running("postgres", generate(3, 3), BenchOptions()):
             pass
@@ -225,7 +225,7 @@ def test_the_newest_postgresql_is_chosen(monkeypatch: pytest.MonkeyPatch) -> Non
     found = [Path(f"/usr/lib/postgresql/{version}/bin/initdb") for version in ("9.6", "16", "10", "old")]
     with monkeypatch.context() as patch:
         patch.setattr(Path, "glob", lambda *_: found)
-        folder = binaries()
+        folder = postgres_bin_folder()
     assert folder == Path("/usr/lib/postgresql/16/bin")
 
 

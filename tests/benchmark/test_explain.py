@@ -6,10 +6,15 @@ from typing import Any
 
 import pytest
 
-from consensus.benchmark.explain import FIRST, FURTHER, cut_short, explained
+from consensus.benchmark.explain import (
+    FURTHER_SENTENCES,
+    OPENING_SENTENCES,
+    explain_result,
+    explain_unfinished_run,
+)
 from consensus.benchmark.load import Window
 from consensus.benchmark.metrics import RunMetrics
-from consensus.benchmark.runner import generators, machine_busy
+from consensus.benchmark.runner import generator_usage, machine_busy
 
 LATENCY = {"mean": 3.0, "p50": 2.345, "p95": 9.0, "p99": 12.4, "p999": 20.0, "max": 30.0}
 
@@ -158,26 +163,26 @@ FURTHERS = [
 
 @pytest.mark.parametrize(("given", "sentence"), FIRSTS)
 def test_the_first_sentence_says_what_came_of_it(given: dict[str, Any], sentence: str) -> None:
-    assert explained(result(**given))[0] == sentence
+    assert explain_result(result(**given))[0] == sentence
 
 
 @pytest.mark.parametrize(("given", "sentences"), FURTHERS)
 def test_others_name_what_else_shaped_the_figures(given: dict[str, Any], sentences: list[str]) -> None:
-    assert explained(result(**given))[1:] == sentences
+    assert explain_result(result(**given))[1:] == sentences
 
 
 def test_every_sentence_has_a_case() -> None:
-    said = {sentence for given, _ in (*FIRSTS, *FURTHERS) for sentence in explained(result(**given))}
-    for one in (*FIRST, *FURTHER):
+    said = {sentence for given, _ in (*FIRSTS, *FURTHERS) for sentence in explain_result(result(**given))}
+    for one in (*OPENING_SENTENCES, *FURTHER_SENTENCES):
         fixed = max(one.text.replace("}", "{").split("{")[::2], key=len)
         assert any(fixed in sentence for sentence in said), one.text
 
 
 def test_results_with_few_figures_are_explained() -> None:
     """Those of earlier releases, and of a run in which nothing ended."""
-    assert explained({"throughput_tps": 5.0}) == ["No operation completed in 0 s."]
+    assert explain_result({"throughput_tps": 5.0}) == ["No operation completed in 0 s."]
     empty = {**RunMetrics().report(1.0), "parameters": {}, "conserved": True, "replicas_agree": True}
-    assert explained(empty) == ["No operation completed in 1 s."]
+    assert explain_result(empty) == ["No operation completed in 1 s."]
 
 
 @pytest.mark.parametrize(
@@ -195,7 +200,7 @@ def test_results_with_few_figures_are_explained() -> None:
     ],
 )
 def test_a_run_that_was_cut_short(status: str, progress: dict[str, Any], sentence: str) -> None:
-    assert cut_short(status, progress) == sentence
+    assert explain_unfinished_run(status, progress) == sentence
 
 
 def test_how_busy_machine_and_generators_were() -> None:
@@ -204,14 +209,14 @@ def test_how_busy_machine_and_generators_were() -> None:
     cores = os.cpu_count() or 1
     window = Window(10.0, 20.0, 4.0, 0.1, machine_s=9.5 * cores)
     assert machine_busy([window]) == 0.95
-    assert generators([window])["bottleneck"] is False
+    assert generator_usage([window])["bottleneck"] is False
 
 
 def test_the_announced_verb_agrees_with_the_number_of_clients() -> None:
-    from consensus.benchmark.announce import announced
+    from consensus.benchmark.announce import describe_load
     from consensus.benchmark.options import BenchOptions
 
-    assert announced(BenchOptions(clients=1)).startswith("1 client sends one")
-    assert announced(BenchOptions(clients=1, rate=5)).startswith("1 client begins 5")
-    assert announced(BenchOptions(clients=2)).startswith("2 clients send one")
-    assert announced(BenchOptions(clients=2, rate=5)).startswith("2 clients begin 5")
+    assert describe_load(BenchOptions(clients=1)).startswith("1 client sends one")
+    assert describe_load(BenchOptions(clients=1, rate=5)).startswith("1 client begins 5")
+    assert describe_load(BenchOptions(clients=2)).startswith("2 clients send one")
+    assert describe_load(BenchOptions(clients=2, rate=5)).startswith("2 clients begin 5")

@@ -175,7 +175,7 @@ def test_no_percentile_exceeds_the_maximum() -> None:
         123.457, 98_765.431, 98_765.431, 98_765.431,
     )  # fmt: skip
     assert max(ms for _, ms in tally.distribution()) == 98_765.431
-    assert tally.every().quantile(0.999) == latency["p999"]
+    assert tally.all_latencies().quantile(0.999) == latency["p999"]
 
 
 def result(outcome: str, reason: str | None = None, clusters: tuple[int, ...] = (1,)) -> TxResult:
@@ -192,11 +192,11 @@ def test_only_commits_and_answered_reads_count_as_throughput() -> None:
         result("unknown"),
         result("refused", "overloaded"),
     ):
-        tally.transfer(each, each.latency_ms)
-    tally.read(ReadValues("ok", None, 1, 1, {}, 0, 2.0), 2.0)
-    tally.read(ReadValues("refused", "unavailable", 1, 0, {}, 0, 2.0), 2.0)
+        tally.record_transfer(each, each.latency_ms)
+    tally.record_read(ReadValues("ok", None, 1, 1, {}, 0, 2.0), 2.0)
+    tally.record_read(ReadValues("refused", "unavailable", 1, 0, {}, 0, 2.0), 2.0)
     report = tally.report(0.5)
-    assert tally.ended == 7
+    assert tally.finished_count == 7
     assert report["throughput_tps"] == 6.0
     assert (report["committed"], report["reads"], report["unknown"]) == (2, 1, 1)
     assert report["aborted"] == {"insufficient_funds": 1}

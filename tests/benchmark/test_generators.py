@@ -16,8 +16,8 @@ from consensus.benchmark.generator_pool import GeneratorError, GeneratorPool
 from consensus.benchmark.load import Share, Window
 from consensus.benchmark.metrics import Counts, RunMetrics
 from consensus.benchmark.options import BenchOptions
-from consensus.benchmark.runner import generators, run_bench
-from consensus.cli.bench_progress import Documents
+from consensus.benchmark.runner import generator_usage, run_bench
+from consensus.cli.bench_progress import JsonProgressPrinter
 from consensus.client.results import ReadValues, TxResult
 from consensus.protocol.messages.client import Submit
 from consensus.protocol.types import TxId
@@ -91,10 +91,10 @@ def test_shares_add_up() -> None:
             sizes = [Share(number, of).size(whole) for number in range(of)]
             assert sum(sizes) == whole
             assert max(sizes) - min(sizes) <= 1
-    assert BenchOptions(clients=50).sockets(3) == 3
-    assert BenchOptions(clients=50, generators=4).sockets(3) == 12
-    assert BenchOptions(clients=5, generators=4).sockets(3) == 5
-    assert BenchOptions(clients=50, generators=4, connections=9).sockets(3) == 9
+    assert BenchOptions(clients=50).connection_count(3) == 3
+    assert BenchOptions(clients=50, generators=4).connection_count(3) == 12
+    assert BenchOptions(clients=5, generators=4).connection_count(3) == 5
+    assert BenchOptions(clients=50, generators=4, connections=9).connection_count(3) == 9
 
 
 @pytest.mark.parametrize(
@@ -124,11 +124,11 @@ def test_parts_add_up_to_the_whole() -> None:
         result = TxResult(TxId(bytes(16), 1), outcome, reason, clusters, (), None, 0, latency_ms)
         values = ReadValues(draw.choice(["ok", "refused"]), "unavailable", 1, 1, {}, 0, latency_ms)
         for tally in (whole, parts[number % 2]):
-            tally.transfer(result, latency_ms)
-            tally.read(values, latency_ms)
-            tally.operation(f"kind {number % 3}", outcome == "committed", latency_ms)
+            tally.record_transfer(result, latency_ms)
+            tally.record_read(values, latency_ms)
+            tally.record_operation(f"kind {number % 3}", outcome == "committed", latency_ms)
             if reason:
-                tally.retry(result)
+                tally.record_retry(result)
     for part in parts:
         sent = msgspec.json.encode(part.counts())
         sum_of_parts.add(msgspec.json.decode(sent, type=Counts))
@@ -140,21 +140,21 @@ def test_parts_add_up_to_the_whole() -> None:
 
 def test_a_busy_generator_is_called_the_bottleneck() -> None:
     idle, busy = Window(10.0, 20.0, 4.0, 0.1), Window(10.0, 20.0, 9.1, 0.1)
-    assert generators([idle, idle]) == {
+    assert generator_usage([idle, idle]) == {
         "processes": 2,
         "processor_share": [0.4, 0.4],
         "bottleneck": False,
     }
-    assert generators([idle, busy])["bottleneck"] is True
+    assert generator_usage([idle, busy])["bottleneck"] is True
 
 
 def test_progress_tells_what_is_new(capfd: pytest.CaptureFixture[str]) -> None:
-    tally, documents = RunMetrics(), Documents()
+    tally, documents = RunMetrics(), JsonProgressPrinter()
     for ms in (1.0, 2.0, 3.0, 4.0):
-        tally.read(ReadValues("ok", None, 1, 1, {}, 0, ms), ms)
+        tally.record_read(ReadValues("ok", None, 1, 1, {}, 0, ms), ms)
     documents(0.5, tally, 10)
     for ms in (50.0, 60.0):
-        tally.read(ReadValues("ok", None, 1, 1, {}, 0, ms), ms)
+        tally.record_read(ReadValues("ok", None, 1, 1, {}, 0, ms), ms)
     documents(1.0, tally, 10)
     documents(1.5, tally, 10)
     documents(0.5, RunMetrics(), 10)
@@ -174,7 +174,7 @@ async def test_progress_ends_with_the_window(bank: FakeBank, processes: int) -> 
     told: list[tuple[float, int]] = []
     options = BenchOptions(clients=4, duration_s=1.2, warmup_s=0.4, generators=processes, rate=2_000.0)
     result = await run_bench(
-        bank.topology, SECRET, options, lambda seconds, tally, _: told.append((seconds, tally.ended))
+        bank.topology, SECRET, options, lambda seconds, tally, _: told.append((seconds, tally.finished_count))
     )
     times = [seconds for seconds, _ in told]
     assert times == sorted(times)

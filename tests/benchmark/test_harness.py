@@ -53,7 +53,7 @@ async def test_further_rounds_settle_a_close_verdict(capsys: pytest.CaptureFixtu
     report = Report()
     await report.measure(group_of({"share": [0.41, 0.49, 0.46, 0.47, 0.47, 0.47, 0.47]}, 0.45), 3)
     (row,) = report.rows
-    assert 3 < len(row.values) < ROUNDS_FACTOR_MAX * 3 and row.met and not row.is_open
+    assert 3 < len(row.values) < ROUNDS_FACTOR_MAX * 3 and row.met and not row.is_too_close_to_call
     assert "share, round 4 of at most 15, as the targets are close" in capsys.readouterr().err
 
 
@@ -69,7 +69,7 @@ async def test_the_number_of_rounds_is_bounded(values: list[float], rounds: int,
     report = Report()
     await report.measure(group_of({"share": values}, 0.45), rounds)
     assert len(report.rows[0].values) == taken
-    assert report.rows[0].is_open is (taken > rounds)
+    assert report.rows[0].is_too_close_to_call is (taken > rounds)
 
 
 @pytest.mark.parametrize(
@@ -125,7 +125,7 @@ async def test_programs_measure_a_bank_with_its_site(monkeypatch: pytest.MonkeyP
         for program in (live_bench, memory_bench, rest_bench):
             monkeypatch.setattr(program, "served_bank", running)
         await live_data_is_read_in_turn(topology)
-        monkeypatch.setattr(memory_bench, "EVERY_S", 0.2)
+        monkeypatch.setattr(memory_bench, "SAMPLE_INTERVAL_S", 0.2)
         await memory_is_watched_all_the_time(topology)
         monkeypatch.setattr(rest_bench, "LOADS", ((2, 1), (1, 20)))
         monkeypatch.setattr(rest_bench, "RATE", 40.0)
@@ -157,7 +157,7 @@ async def test_sizes_are_measured(monkeypatch: pytest.MonkeyPatch) -> None:
 
 async def memory_is_watched_all_the_time(topology: Topology) -> None:
     bench = BenchOptions(clients=4, cross_pct=5.0, duration_s=1.0, warmup_s=0.0)
-    result = await memory_bench.measured(topology, bench)
+    result = await memory_bench.run_and_sample_memory(topology, bench)
     assert result["conserved"] and len(result["seen"]) >= 4
     nodes, site, transfers = memory_bench.figures({memory_bench.LOAD: result})
     for figure in (nodes, site):

@@ -10,7 +10,7 @@ from typing import Any
 from consensus.benchmark import htmlfile
 from consensus.benchmark.load import Window
 from consensus.benchmark.metrics import RunMetrics
-from consensus.benchmark.runner import generators
+from consensus.benchmark.runner import generator_usage
 
 
 class Seen(HTMLParser):
@@ -34,11 +34,11 @@ class Seen(HTMLParser):
 def result(**more: Any) -> dict[str, Any]:
     tally = RunMetrics()
     tally.start(1.0)
-    tally.operation("send_payment", True, 4.5)
+    tally.record_operation("send_payment", True, 4.5)
     tally.aborted["lock_timeout"] = 3
     return {
         **tally.report(1.05),
-        "generators": generators([Window(0.0, 1.0, 0.95, 0.0)]),
+        "generators": generator_usage([Window(0.0, 1.0, 0.95, 0.0)]),
         "conserved": True,
         "replicas_agree": False,
         "parameters": {"clients": 5, "preset": None, "replay": "</script><script>alert(1)"},

@@ -26,7 +26,7 @@ def test_processor_time_counts_what_runs_and_what_has_ended() -> None:
     ) as child:
         assert child.stdin is not None and child.stdout is not None
         child.stdout.readline()
-        processes = Processes.below(os.getpid())
+        processes = Processes.from_process_tree(os.getpid())
         before = processes.nodes()
         assert before.seconds > 0.085  # the system counts in hundredths
         assert (processes.nodes() - before).seconds < 0.05

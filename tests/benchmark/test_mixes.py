@@ -10,7 +10,7 @@ import pytest
 
 from consensus.benchmark import smallbank, ycsb
 from consensus.benchmark.generator import LoadError, Mix
-from consensus.benchmark.operations import Operation, Seen, branches
+from consensus.benchmark.operations import AccountSnapshot, Operation, branches
 from consensus.benchmark.options import PRESETS, BenchOptions
 from consensus.benchmark.runner import run_bench
 from consensus.benchmark.smallbank import SmallBank, cheque
@@ -28,7 +28,7 @@ CHECKING, SAVINGS, VAULT = 301, 302, 600
 
 def small(mix: Mix | None = None, seed: str = "1") -> SmallBank:
     mix = mix or Mix()
-    return SmallBank(branches(TOPOLOGY, mix, 1, smallbank.WIDTH), 2, mix, seed)
+    return SmallBank(branches(TOPOLOGY, mix, 1, smallbank.ACCOUNTS_PER_CUSTOMER), 2, mix, seed)
 
 
 def drawn(operations: SmallBank | Ycsb, count: int = 4_000) -> list[Operation]:
@@ -39,7 +39,7 @@ def written(operation: Operation, *balances: int) -> tuple[tuple[int, ...], tupl
     """The transaction an operation runs, when it finds these balances."""
     if operation.decide is None:
         return operation.legs, ()
-    return operation.decide([Seen(7, balance) for balance in balances])
+    return operation.decide([AccountSnapshot(7, balance) for balance in balances])
 
 
 def test_shares_of_the_six_kinds() -> None:
@@ -101,7 +101,7 @@ def test_amalgamate_moves_everything() -> None:
     ],
 )
 def test_cheques(current: int, saved: int, legs: tuple[int, ...]) -> None:
-    found, conditions = cheque(CHECKING, VAULT, 10, [Seen(3, current), Seen(5, saved)])
+    found, conditions = cheque(CHECKING, VAULT, 10, [AccountSnapshot(3, current), AccountSnapshot(5, saved)])
     assert found == legs
     assert well_formed(found, conditions)
     assert conditions == (CHECKING, 2, 3, SAVINGS, 2, 5)
@@ -120,7 +120,7 @@ def test_share_of_second_customers_elsewhere() -> None:
 @pytest.mark.parametrize("name", list(ycsb.READ_SHARE))
 def test_ycsb_shares(name: str) -> None:
     mix = Mix(distribution="zipf", skewness=ycsb.SKEWNESS)
-    operations = Ycsb(name, branches(TOPOLOGY, mix, 1, ycsb.WIDTH), 2, mix, "1")
+    operations = Ycsb(name, branches(TOPOLOGY, mix, 1, ycsb.ACCOUNTS_PER_CUSTOMER), 2, mix, "1")
     found = drawn(operations, 10_000)
     kinds = Counter(operation.kind for operation in found)
     assert kinds["read"] / 10_000 == pytest.approx(ycsb.READ_SHARE[name], abs=0.02)
@@ -135,9 +135,9 @@ def test_ycsb_shares(name: str) -> None:
 
 def test_banks_that_are_too_small() -> None:
     with pytest.raises(LoadError, match="cluster 1 has 4 accounts; two customers and a teller need 5"):
-        branches(generate(accounts=12), Mix(), 1, smallbank.WIDTH)
+        branches(generate(accounts=12), Mix(), 1, smallbank.ACCOUNTS_PER_CUSTOMER)
     with pytest.raises(LoadError, match="cross-shard: needs two clusters"):
-        branches(generate(clusters=1), Mix(cross_pct=1), 1, smallbank.WIDTH)
+        branches(generate(clusters=1), Mix(cross_pct=1), 1, smallbank.ACCOUNTS_PER_CUSTOMER)
     with pytest.raises(LoadError, match="mix: smallbank chooses its own reads"):
         BenchOptions(mix="smallbank", read_pct=5).check()
     for preset in ("smallbank", *ycsb.READ_SHARE):

@@ -7,15 +7,15 @@ import io
 
 from consensus.benchmark import csvfile
 from consensus.benchmark.communities import Traffic
-from consensus.benchmark.community_load import CommunityGenerator, Crowd
+from consensus.benchmark.community_load import CommunityGenerator, TransferSampler
 from consensus.benchmark.generator import Mix
 from consensus.benchmark.metrics import RunMetrics
 
 
 def test_transfers_stay_among_people_who_know_each_other() -> None:
-    generator = CommunityGenerator(Crowd(300, people=7, seed=1), Mix(amount_max=5), seed=1)
-    again = CommunityGenerator(Crowd(300, people=7, seed=1), Mix(amount_max=5), seed=1)
-    other = CommunityGenerator(Crowd(300, people=7, seed=2), Mix(amount_max=5), seed=2)
+    generator = CommunityGenerator(TransferSampler(300, people=7, seed=1), Mix(amount_max=5), seed=1)
+    again = CommunityGenerator(TransferSampler(300, people=7, seed=1), Mix(amount_max=5), seed=1)
+    other = CommunityGenerator(TransferSampler(300, people=7, seed=2), Mix(amount_max=5), seed=2)
     drawn = [generator.legs() for _ in range(5_000)]
     assert drawn == [again.legs() for _ in range(5_000)] != [other.legs() for _ in range(5_000)]
     community = Traffic("planted", 300, 7).community
@@ -27,7 +27,7 @@ def test_transfers_stay_among_people_who_know_each_other() -> None:
 
 
 def test_reads_are_drawn_as_asked() -> None:
-    generator = CommunityGenerator(Crowd(60, people=1, seed=1), Mix(read_pct=25), seed=1)
+    generator = CommunityGenerator(TransferSampler(60, people=1, seed=1), Mix(read_pct=25), seed=1)
     assert 200 < sum(generator.is_read() for _ in range(1_000)) < 300
     assert 1 <= generator.account() <= 60
 
@@ -46,7 +46,7 @@ def test_figures_as_csv() -> None:
 
 
 def test_people_pay_where_their_account_lies() -> None:
-    crowd = Crowd(300, people=7, seed=1)
+    crowd = TransferSampler(300, people=7, seed=1)
     homes = {account: 1 + account // 101 for account in range(1, 301)}
     first, second = (CommunityGenerator(crowd, Mix(), 1, cluster, homes.get) for cluster in (1, 2))
     for generator, lies_in in ((first, 1), (second, 2)):

@@ -11,10 +11,10 @@ import pytest
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay import forms
 from consensus.benchmark.replay.table import ColumnsError
-from consensus.benchmark.replay.trace import Reading, Trace, prepare
+from consensus.benchmark.replay.trace import ParseOptions, Trace, prepare
 from consensus.benchmark.replay.transfers import Transfers
 from consensus.cli import bench_replay
-from consensus.cli.bench_replay import about
+from consensus.cli.bench_replay import describe_trace
 from consensus.cli.command import UsageError
 
 HOUR_S, DAY_S = 3_600, 86_400
@@ -28,7 +28,7 @@ PAYSIM_ROWS = (
 def read(folder: Path, text: str | bytes, **reading: Any) -> Trace:
     file = folder / "trace"
     file.write_bytes(text if isinstance(text, bytes) else text.encode())
-    return prepare(str(file), str(folder), Reading(**reading))
+    return prepare(str(file), str(folder), ParseOptions(**reading))
 
 
 def transfers(trace: Trace) -> list[tuple[float, int, int, int]]:
@@ -102,11 +102,11 @@ def test_what_was_found_is_said(tmp_path: Path) -> None:
     rows = "1,PAYMENT,0.0,C1,0,0,C2,0,0,0,0\n1,PAYMENT,-1,C1,0,0,C2,0,0,0,0\n1,PAYMENT,0,C1,0,0,C2,0,0,0,0\n"
     trace = read(tmp_path, PAYSIM + PAYSIM_ROWS + rows)
     assert trace.left_out_for == {"an amount of zero": 2, "a negative amount": 1}
-    said = "\n".join(about(trace, 1.0))
+    said = "\n".join(describe_trace(trace, 1.0))
     assert "paid in: 1 transfers, which go from the second account to the first" in said
     assert "left out: 2 with an amount of zero, 1 with a negative amount; line 5: the amount '0.0' is" in said
     assert "each transfer moves 1" in "\n".join(
-        about(read(tmp_path, FORMS["SNAP's temporal networks"][0]), 1.0)
+        describe_trace(read(tmp_path, FORMS["SNAP's temporal networks"][0]), 1.0)
     )
 
 

@@ -7,12 +7,12 @@ import asyncio
 import pytest
 
 from consensus.benchmark.http import Connection, HttpError, Site
-from consensus.cli.rest_bench import Transfers
+from consensus.cli.rest_bench import TransferGenerator
 from consensus.protocol.topology_file import generate
 
 
 def test_a_fifth_of_the_transfers_crosses() -> None:
-    transfers = Transfers(generate(accounts=90), 1)
+    transfers = TransferGenerator(generate(accounts=90), 1)
     drawn = [transfers.next() for _ in range(4_000)]
     assert all(each["sender"] != each["receiver"] and 1 <= each["amount"] <= 10 for each in drawn)
     across = sum((each["sender"] - 1) // 30 != (each["receiver"] - 1) // 30 for each in drawn)
@@ -20,7 +20,7 @@ def test_a_fifth_of_the_transfers_crosses() -> None:
 
 
 def test_an_address_names_host_port_and_token() -> None:
-    assert Site.at("http://127.0.0.1:8123/?token=abc") == Site("127.0.0.1", 8123, "abc")
+    assert Site.from_url("http://127.0.0.1:8123/?token=abc") == Site("127.0.0.1", 8123, "abc")
 
 
 async def test_one_connection_for_many_requests() -> None:

@@ -12,9 +12,9 @@ from consensus.benchmark import due
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.pace import read_replay
 from consensus.benchmark.replay import transfers
-from consensus.benchmark.replay.length import length
-from consensus.benchmark.replay.trace import Reading, Trace, prepare
-from consensus.cli.bench_replay import about
+from consensus.benchmark.replay.length import describe_length
+from consensus.benchmark.replay.trace import ParseOptions, Trace, prepare
+from consensus.cli.bench_replay import describe_trace
 
 PAYSIM = """step,type,amount,nameOrig,oldbalanceOrg,newbalanceOrig,nameDest,oldbalanceDest,newbalanceDest,sum
 3,PAYMENT,8.10,C77,20.0,11.9,M5,0.0,0.0,0
@@ -27,7 +27,7 @@ PAID = [(1, 2, 810), (3, 1, 30_000), (1, 4, 5)]
 def read(folder: Path, text: str | bytes, accounts: int = 9_000, **reading: Any) -> Trace:
     file = folder / "trace.csv"
     file.write_bytes(text if isinstance(text, bytes) else text.encode())
-    return prepare(str(file), str(folder), Reading(**reading), accounts)
+    return prepare(str(file), str(folder), ParseOptions(**reading), accounts)
 
 
 def test_names_are_numbered_and_amounts_are_scaled(tmp_path: Path) -> None:
@@ -36,7 +36,7 @@ def test_names_are_numbered_and_amounts_are_scaled(tmp_path: Path) -> None:
     assert (trace.transfers, trace.accounts, trace.highest, trace.left_out) == (3, 4, 4, 0)
     assert (trace.times, trace.length_s, trace.power) == ("hours", 7_200.0, 2)
     assert trace.balance == 30_000, "nobody runs dry"
-    assert "numbered 1 to 4" in "\n".join(about(trace, 1.0))
+    assert "numbered 1 to 4" in "\n".join(describe_trace(trace, 1.0))
 
 
 @pytest.mark.parametrize(
@@ -159,7 +159,7 @@ def test_amounts_of_the_own_form_may_have_fractions(tmp_path: Path) -> None:
 
 
 def test_a_file_larger_than_memory_is_sorted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(transfers, "BLOCK", 4_096)
+    monkeypatch.setattr(transfers, "BLOCK_SIZE", 4_096)
     order = [(number * 7_919) % 20_011 for number in range(20_011)]
     file = tmp_path / "a.csv"
     file.write_text("time,from,to,amount\n" + "".join(f"{at},{at + 1},30000,{at % 50 + 1}\n" for at in order))
@@ -176,7 +176,7 @@ def test_transfers_of_one_time_step_are_spread_over_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert dues(read(tmp_path, PAYSIM)) == [0, 1_800, 7_200]
-    monkeypatch.setattr(transfers, "BLOCK", 8)
+    monkeypatch.setattr(transfers, "BLOCK_SIZE", 8)
     days = [7, 3, 7, 3, 3, *[5] * 24, 7, 7]
     text = "date,payer,payee,amount\n" + "".join(f"2024-01-{day:02},a,b,1\n" for day in days)
     day_s = 86_400
@@ -209,7 +209,7 @@ def test_files_without_transfers(tmp_path: Path, content: bytes, words: str) -> 
 
 
 def test_the_length_is_said() -> None:
-    assert length(185 * 86_400, 1) == "185 days of trace; --speed 10000 makes that 27 min"
-    assert length(1_228, 1) == "20 min of trace; --speed 10 makes that 2 min"
-    assert length(86_400, 100) == "1 day of trace; --speed 100 makes that 14 min"
-    assert length(4.25, 1) == "4.2 s of trace"
+    assert describe_length(185 * 86_400, 1) == "185 days of trace; --speed 10000 makes that 27 min"
+    assert describe_length(1_228, 1) == "20 min of trace; --speed 10 makes that 2 min"
+    assert describe_length(86_400, 100) == "1 day of trace; --speed 100 makes that 14 min"
+    assert describe_length(4.25, 1) == "4.2 s of trace"

@@ -58,7 +58,9 @@ def test_what_is_given_counts_more(tmp_path: Path) -> None:
 
 def test_operations_have_the_shares_of_the_file(tmp_path: Path) -> None:
     _, bench = options_of(tmp_path, TEXT)
-    draws = Ycsb("ycsb", branches(generate(3, 1, 600), bench.drawn, 1, 1), 1, bench.drawn, "1")
+    draws = Ycsb(
+        "ycsb", branches(generate(3, 1, 600), bench.operation_mix, 1, 1), 1, bench.operation_mix, "1"
+    )
     kinds = [draws.operation().kind for _ in range(5_000)]
     for kind, share in (("read", 0.6), ("update", 0.1), ("read_modify_write", 0.3)):
         assert kinds.count(kind) / len(kinds) == pytest.approx(share, abs=0.03)

@@ -12,7 +12,7 @@ import pytest
 from playwright.sync_api import Locator, Page, expect
 
 from consensus.benchmark.engines import ETCD, POSTGRES
-from consensus.benchmark.engines.missing import missing
+from consensus.benchmark.engines.missing import missing_engines
 from tests.browser.conftest import Visitor
 from tests.browser.test_consensus import ask
 from tests.browser.test_frame import COPIES, pasted, toggled
@@ -43,7 +43,7 @@ CHOSEN = {
     "Accounts drawn": ("distribution", "zipf"),
     "Reads are": ("consistency", "eventual"),
 }
-OTHERS = [engine for engine in (POSTGRES, ETCD) if engine not in missing()]
+OTHERS = [engine for engine in (POSTGRES, ETCD) if engine not in missing_engines()]
 """Systems beside the bank that are installed here, and therefore offered."""
 SMALL = {"Clusters": 1, "Nodes in each": 1, "Accounts": 60}
 
@@ -161,7 +161,7 @@ def test_curves_of_runs_are_laid_over_each_other(visit: Visit, tmp_path: Path) -
     expect(page.get_by_role("heading", level=1)).to_have_text("Compare benchmarks")
 
 
-@pytest.mark.skipif(not OTHERS, reason=" ".join(missing().values()))
+@pytest.mark.skipif(not OTHERS, reason=" ".join(missing_engines().values()))
 def test_the_same_load_goes_to_another_system_and_to_the_bank_on_show(visit: Visit) -> None:
     visitor = visit()
     page = visitor.live()

@@ -8,7 +8,7 @@ from playwright.sync_api import Browser, expect
 
 from bankweb.observatory.page_file import write_page
 from consensus.course.judge.marks import Lost, SetMarks
-from consensus.course.judge.protocol import Done, Held, Reply, Started, Transferred
+from consensus.course.judge.protocol import BalanceAnswer, Done, Reply, ResetAnswer, TransferAnswer
 from consensus.course.judge.recording import SetRecording
 from consensus.course.judge.witness import now_us
 from consensus.protocol.topology_file import generate
@@ -22,14 +22,14 @@ def saved(folder: Path) -> Path:
     """The page of a set with a transfer, a failed node, a wrong balance and a right one."""
     marks = SetMarks(3, "", 10)
     recording = SetRecording("./my-bank", generate(3, 3), range(1, 10), marks)
-    recording.on_answer("reset", {}, now_us(), Reply(Started()))
+    recording.on_answer("reset", {}, now_us(), Reply(ResetAnswer()))
     fields = {"from": 7418, "to": 7419, "amount": 2}
-    recording.on_answer("transfer", fields, now_us(), Reply(Transferred("committed")))
+    recording.on_answer("transfer", fields, now_us(), Reply(TransferAnswer("committed")))
     recording.on_answer("fail", {"node": 7}, now_us(), Reply(Done()))
-    recording.on_answer("balance", {"account": 7418}, now_us(), Reply(Held(10)))
+    recording.on_answer("balance", {"account": 7418}, now_us(), Reply(BalanceAnswer(10)))
     marks.lost.append(Lost("command 3", "(7418)", "8", "10"))
-    recording.on_answer("balance", {"account": 7419}, now_us(), Reply(Held(12)))
-    marks.count()
+    recording.on_answer("balance", {"account": 7419}, now_us(), Reply(BalanceAnswer(12)))
+    marks.compute_marks()
     recording.write(folder / "set-3.ndjson.gz")
     write_page(folder / "set-3.ndjson.gz", folder / "set-3.html")
     return folder / "set-3.html"

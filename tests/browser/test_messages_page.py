@@ -30,7 +30,7 @@ def saved(folder: Path) -> Path:
         recording.received(message, kind)
     recording.cut("n0", "n1")
     recording.lost(messages[2], "gossip", "cut")
-    recording.judged([("n1 lacks 1 of 1 values: 7", 0)])
+    recording.add_verdict([("n1 lacks 1 of 1 values: 7", 0)])
     recording.write(folder / "run.ndjson.gz")
     write_page(folder / "run.ndjson.gz", folder / "run.html")
     return folder / "run.html"

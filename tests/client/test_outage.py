@@ -10,7 +10,7 @@ import pytest
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.client.errors import SecretError
-from consensus.client.outage import Outage, names
+from consensus.client.outage import Outage, format_node_names
 from consensus.protocol.messages.client import (
     Leads,
     Level,
@@ -94,17 +94,17 @@ async def test_transactions_wait_for_a_majority_and_say_what_was_missing(
 def test_every_node_is_asked_before_a_majority_counts_as_missing() -> None:
     members = tuple(Node(number, "nowhere", number) for number in range(4, 9))
     outage = Outage(Cluster(2, members, 1, 10))
-    outage.asked(10.0)
-    outage.answered(4, (4, 5), 10.0)
-    assert outage.sentence(10.1) == "", "the others may be about to answer"
-    assert outage.sentence(10.3) == "cluster 2 has no majority (n4, n5 of n4–n8)"
-    outage.answered(8, (6, 7, 8), 10.3)
-    assert outage.sentence(10.3) == "cluster 2 has no majority (n4–n8 do not reach each other)"
-    outage.answered(8, (), 10.4)
-    assert outage.sentence(10.4) == "", "n8 sees an election, or a leader"
-    outage.answered(8, (8,), 10.4)
-    assert outage.sentence(11.5) == "", "what was said long ago does not count"
-    assert names([3, 1]) == "n1, n3"
+    outage.record_probe(10.0)
+    outage.record_answer(4, (4, 5), 10.0)
+    assert outage.no_majority_message(10.1) == "", "the others may be about to answer"
+    assert outage.no_majority_message(10.3) == "cluster 2 has no majority (n4, n5 of n4–n8)"
+    outage.record_answer(8, (6, 7, 8), 10.3)
+    assert outage.no_majority_message(10.3) == "cluster 2 has no majority (n4–n8 do not reach each other)"
+    outage.record_answer(8, (), 10.4)
+    assert outage.no_majority_message(10.4) == "", "n8 sees an election, or a leader"
+    outage.record_answer(8, (8,), 10.4)
+    assert outage.no_majority_message(11.5) == "", "what was said long ago does not count"
+    assert format_node_names([3, 1]) == "n1, n3"
 
 
 # --- the secret ----------------------------------------------------------------------------------

@@ -26,7 +26,7 @@ from consensus.cli.shell.backend import (
 )
 from consensus.cli.shell.commands import COMMANDS, Shell
 from consensus.cli.shell.local import LocalBackend, log_entry
-from consensus.cli.shell.prompt import ShellCompleter, piped, toolbar
+from consensus.cli.shell.prompt import ShellCompleter, run_piped_commands, toolbar
 from consensus.cli.shell.rest import SiteBackend
 from consensus.course.testset.parser import parse
 from consensus.course.testset.report import CommandResult, SetReport
@@ -248,9 +248,9 @@ async def test_comments_and_empty_lines(session: Session) -> None:
 
 
 async def test_pipe_goes_on_after_an_error_and_tells_it_in_its_status(session: Session) -> None:
-    assert await piped(session.shell, io.StringIO("send 1 2 3\nnonsense\nfail 2\n")) == 1
+    assert await run_piped_commands(session.shell, io.StringIO("send 1 2 3\nnonsense\nfail 2\n")) == 1
     assert session.backend.calls == [("send", 1, 2, 3), ("fail", 2)]
-    assert await piped(session.shell, io.StringIO("fail 1\nquit\nfail 2\n")) == 0
+    assert await run_piped_commands(session.shell, io.StringIO("fail 1\nquit\nfail 2\n")) == 0
     assert session.backend.calls[-1] == ("fail", 1)
 
 

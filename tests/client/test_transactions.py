@@ -256,7 +256,7 @@ async def test_silent_leader_is_replaced_by_probing(bank: FakeBank, connect: Any
 async def test_a_slow_leader_is_asked_before_the_others_are_bothered(
     bank: FakeBank, connect: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(cluster_channel, "DEAF_S", 60.0)
+    monkeypatch.setattr(cluster_channel, "PROBE_AFTER_SILENCE_S", 60.0)
     client = await connect(bank)
     bank.nodes[1].script = lambda node, message: [] if isinstance(message, Submit) else None
     before = sum(isinstance(message, WhoLeads) for message in bank.nodes[1].heard)
@@ -284,7 +284,7 @@ async def test_a_leader_that_lost_and_won_gets_everything_again(
 async def test_a_leader_that_talks_gets_more_time(
     bank: FakeBank, connect: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(cluster_channel, "PATIENCE_S", 60.0)
+    monkeypatch.setattr(cluster_channel, "EXTRA_RESEND_DELAY_S", 60.0)
     client = await connect(bank)
 
     def holds_the_first(node: FakeNode, message: Any) -> list[Any] | None:

@@ -106,7 +106,7 @@ def gap_repair_tells_accepted_values(patch: Patch) -> None:
 
 def gaps_stay(patch: Patch) -> None:
     """8: nobody asks for what is missing."""
-    patch.setattr(Catchup, "need", lambda self, target, source: None)
+    patch.setattr(Catchup, "fetch_up_to", lambda self, target, source: None)
 
 
 def reads_without_a_round(patch: Patch) -> None:
@@ -189,7 +189,7 @@ def settled_numbers_run_again(patch: Patch) -> None:
 
 def checkpoint_of_a_moving_state(patch: Patch) -> None:
     """10: rows are copied while the state goes on."""
-    patch.setattr(StateCapture, "keep", lambda self, account: None)
+    patch.setattr(StateCapture, "copy_before_change", lambda self, account: None)
 
 
 def gaps_above_the_own_watermark(patch: Patch) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from consensus.core.bank import twophase
 from consensus.core.bank.machine import Machine
-from consensus.core.bank.migration_rules import MigrationRules, accounts_of
+from consensus.core.bank.migration_rules import MigrationRules, accounts_to_send
 from consensus.core.bank.state import BankState
 from consensus.core.bank.twophase_state import Prepared
 from consensus.core.migration.source import OutgoingBatch, Source
@@ -40,7 +40,7 @@ def outcomes_stay_behind(patch: Patch) -> None:
     """14: the new owner of a payer does not know what the old one told its clients."""
 
     def bare(self: Source, number: int, since: int) -> list[tuple[list[MovedAccount], list[MovedSession]]]:
-        return [(accounts_of(self._state(), number), [])]
+        return [(accounts_to_send(self._state(), number), [])]
 
     patch.setattr(Source, "_split_into_chunks", bare)
 

@@ -180,7 +180,7 @@ async def test_idle_messages_are_pongs_only_for_nodes_that_read_them(monkeypatch
         assert not node.owner.of("peer frame") and here.process_idle()
     # A node of the first release: its welcome has four fields, and it ignores pongs.
     welcome = codec.encode([121, PROTOCOL_VERSION, 1, 9, 3])  # type: ignore[arg-type]
-    monkeypatch.setattr(Server, "_welcome", lambda self: welcome)
+    monkeypatch.setattr(Server, "_encode_welcome", lambda self: welcome)
     async with station() as node, dialling(node.port) as (owner, peers, _):
         await owner.heard("incarnation")
         peers.wires[1].send_idle(NACK)

@@ -169,7 +169,7 @@ async def play(firsts: list[bytes], events: list[Any]) -> Station:
             case "late":
                 for wire, timer in list(server._hello_timers.items()):
                     timer.cancel()
-                    server._hello_timed_out(wire)
+                    server._on_hello_timeout(wire)
             case "turn":
                 await asyncio.sleep(0)
             case "stop":

@@ -115,7 +115,7 @@ class Kernel:
 def test_only_tries_without_any_answer_end_a_connection(
     retransmits: int, probes: int, last_ack_ms: int, gone: bool
 ) -> None:
-    assert sockets.unanswered(Kernel(retransmits, probes, last_ack_ms)) is gone
+    assert sockets.is_stuck(Kernel(retransmits, probes, last_ack_ms)) is gone
 
 
 async def test_a_connection_ends_and_comes_back_when_nothing_is_acknowledged(
@@ -123,7 +123,7 @@ async def test_a_connection_ends_and_comes_back_when_nothing_is_acknowledged(
 ) -> None:
     monkeypatch.setattr(wire, "NETWORK_CHECK_S", 0.01)
     outage = False
-    monkeypatch.setattr(sockets, "unanswered", lambda sock: outage)
+    monkeypatch.setattr(sockets, "is_stuck", lambda sock: outage)
     async with station() as node:
         owner = Owner()
         peers = Peers(2, [Node(1, "127.0.0.1", node.port)], SECRET, owner, node.counters, 1 << 20)
@@ -154,7 +154,7 @@ async def test_a_peer_that_lives_and_does_not_read_is_not_cut_off(
                 connected.send(bytes(1 << 16))
             except BlockingIOError:
                 await asyncio.sleep(0.01)
-            assert not sockets.unanswered(connected)
+            assert not sockets.is_stuck(connected)
 
 
 async def test_an_attempt_without_an_answer_is_followed_at_once(monkeypatch: pytest.MonkeyPatch) -> None:

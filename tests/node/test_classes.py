@@ -8,7 +8,7 @@ import pytest
 
 from consensus.core.step_io import Event
 from consensus.net.lamport import LamportClock
-from consensus.node.access_stats import AccessCounts
+from consensus.node.access_stats import AccessRecords
 from consensus.node.heat import Heat
 from consensus.node.sampling import CLASS_PER_S
 from consensus.node.slow_replies import SAMPLES_MIN
@@ -27,7 +27,7 @@ class Desk:
         self.applied = 0
         self.telemetry = Telemetry(
             1, 1, (2, 3), LamportClock(), dict, dict, lambda level: None, lambda: self.applied,
-            lambda: 0, lambda below, slots: None, Heat(AccessCounts, 9),
+            lambda: 0, lambda below, slots: None, Heat(AccessRecords, 9),
         )  # fmt: skip
         self.telemetry.watch(self, 1.0, 1)  # type: ignore[arg-type]
         (self._watch,) = self.telemetry._watchers.values()
@@ -73,7 +73,7 @@ async def test_aborts_and_timeouts_do_not_crowd_each_other_out(desk: Desk) -> No
 
 async def test_answers_later_than_99_of_100_are_told_of(desk: Desk) -> None:
     for _ in range(SAMPLES_MIN):
-        desk.telemetry.latency(hist_index(1_000))
+        desk.telemetry.count_latency(hist_index(1_000))
     numbers = list(range(1, 2 * CLASS_PER_S + 1))
     desk.telemetry.replies.submitted(Submit(SESSION, 0, [Item(n, (1, -5, 2, 5)) for n in numbers]), 10_000)
     outcome = Outcome(Status.COMMITTED, 7, 0, Ballot(1, 1), ())

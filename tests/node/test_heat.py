@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from consensus.node.access_stats import AccessCounts
-from consensus.node.heat import TOP, Heat
+from consensus.node.access_stats import AccessRecords
+from consensus.node.heat import TOP_ACCOUNT_COUNT, Heat
 from consensus.protocol.messages.client import ReadItem
 from consensus.protocol.messages.entries import Item
 from consensus.trace.events import HEAT_WINDOW_US, heat_bins
@@ -15,7 +15,7 @@ class Node:
     """The counts of a node with ``accounts`` accounts; a window is open."""
 
     def __init__(self, accounts: int = 9_000) -> None:
-        self.access = AccessCounts()
+        self.access = AccessRecords()
         self.heat = Heat(lambda: self.access, accounts)
         self.now_us = 5 * HEAT_WINDOW_US
         assert self.heat.collect(self.now_us, ending=False) is None
@@ -66,12 +66,14 @@ def test_numbers_that_are_no_accounts_are_left_out() -> None:
 
 def test_the_busiest_are_named() -> None:
     node = Node()
-    for account in range(1, 3 * TOP):
+    for account in range(1, 3 * TOP_ACCOUNT_COUNT):
         for _ in range(account):
             node.read(account)
     told = node.look(2 * SOON)
     assert told is not None
-    assert told["topk"] == [[account, account] for account in range(3 * TOP - 1, 2 * TOP - 1, -1)]
+    assert told["topk"] == [
+        [account, account] for account in range(3 * TOP_ACCOUNT_COUNT - 1, 2 * TOP_ACCOUNT_COUNT - 1, -1)
+    ]
 
 
 def test_what_came_before_somebody_watched_is_not_told() -> None:
@@ -84,6 +86,6 @@ def test_what_came_before_somebody_watched_is_not_told() -> None:
 def test_after_a_reset_all_is_counted_anew() -> None:
     node = Node()
     node.transfer(1, 2)
-    node.access = AccessCounts()
+    node.access = AccessRecords()
     node.transfer(3, 4)
     assert node.look(2 * SOON) == {"heat": {"0": 2}, "topk": [[3, 1], [4, 1]]}

@@ -106,7 +106,7 @@ def test_all_transactions_are_recorded_in_light_traffic_and_a_share_in_heavy(
     session = b"a client's name."
     applied, told = 0, []
     sampler = sampling.Sampler(lambda: applied, told.append)
-    sampler.roll()
+    sampler.adapt_to_traffic()
 
     def run(count: int) -> list[int]:
         """Transactions are applied, one by one: those in the sample as it stands then."""
@@ -116,25 +116,25 @@ def test_all_transactions_are_recorded_in_light_traffic_and_a_share_in_heavy(
             if in_sample(session, number, sampler.every):
                 taken.append(number)
             applied += 1
-            sampler.roll()
+            sampler.adapt_to_traffic()
         return taken
 
     assert run(40) == list(range(40)) and sampler.includes_all()
     first = run(4_000)
     assert 20 <= len(first) <= 250, "the second in which a load begins is not recorded whole"
     now += 1_000_000_000
-    sampler.roll()
+    sampler.adapt_to_traffic()
     taken = run(4_000)
     assert 10 <= len(taken) <= 60
     assert not sampler.includes_all() and told[-1] == sampler.every
     now += 1_000_000_000
-    sampler.roll()
+    sampler.adapt_to_traffic()
     assert run(4_000) == taken, "the same rate: the same ones"
     name = session.hex()
     assert [n for n in range(4_000) if sampler.includes(f"{name}-{n}")] == taken
     for _ in range(2):
         now += 1_000_000_000
-        sampler.roll()
+        sampler.adapt_to_traffic()
     assert run(40) == list(range(40)), "light again"
 
 

@@ -46,7 +46,7 @@ async def test_a_node_listens_where_it_is_told_to() -> None:
 async def test_a_node_that_others_cannot_reach_says_so(
     caplog: pytest.LogCaptureFixture, listens_on: list[str], hosts: list[str], said: bool
 ) -> None:
-    await reachability.warn(Node(1, "node-1", 7101), listens_on, hosts)
+    await reachability.warn_if_unreachable(Node(1, "node-1", 7101), listens_on, hosts)
     assert ("node 1 listens on node-1, which is a loopback address" in caplog.text) is said
     assert (ELSEWHERE in caplog.text) is said
 

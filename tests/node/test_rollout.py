@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from consensus.cli.grow_command import grown
+from consensus.cli.grow_command import with_new_cluster
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.client.formation import FormationError, form
@@ -48,7 +48,7 @@ async def service(bank: Bank, changed: Topology) -> AsyncIterator[None]:
 @pytest.mark.long
 async def test_a_bank_grows_by_a_cluster_while_it_serves(tmp_path: Path) -> None:
     small = msgspec.structs.replace(topology(), init=True, limits=Limits())
-    large = grown(small, ["127.0.0.1"] * 3)
+    large = with_new_cluster(small, ["127.0.0.1"] * 3)
     large = with_ports(large, [*(node.port for node in small.nodes.values()), *ports.free_ports(3)])
     assert large.clusters[1].members == (4, 5, 6) and large.accounts == small.accounts
     bank, added = Bank(small, tmp_path / "old"), Bank(large, tmp_path / "new")
@@ -158,4 +158,4 @@ async def test_a_cluster_that_lost_all_its_disks_is_not_formed_anew(tmp_path: Pa
 
 def test_init_forms_the_added_cluster_of_a_bank_that_began_with_bootstrap() -> None:
     before = msgspec.structs.replace(topology(), limits=Limits())
-    assert not before.init and grown(before, ["127.0.0.1"]).init
+    assert not before.init and with_new_cluster(before, ["127.0.0.1"]).init

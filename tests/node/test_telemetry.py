@@ -91,7 +91,7 @@ async def test_an_idle_node_closes_no_windows(bank: Bank) -> None:
     await watcher.operator.call("watch", hz=50.0, level=0)
     telemetry = bank.nodes[leader].node._telemetry
     await until(lambda: telemetry._window_timer is None)
-    telemetry.latency(3)
+    telemetry.count_latency(3)
     assert telemetry._window_timer is not None, "an answer begins one"
     await watcher.until_kinds("agg")
     await until(lambda: telemetry._window_timer is None)

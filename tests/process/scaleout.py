@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from consensus.benchmark.engines.missing import binaries
+from consensus.benchmark.engines.missing import postgres_bin_folder
 from tests.process.served import ROOT, until
 
 GUIDE = ROOT / "docs" / "howto" / "deploy.md"
@@ -74,7 +74,7 @@ class Postgres:
         self._run("pg_ctl", "-D", self._data, "-l", self._folder / "log", "-m", "fast", "-w", command)
 
     def _run(self, program: str, *arguments: str | Path) -> None:
-        command = [*self._user, str(binaries() / program), *map(str, arguments)]
+        command = [*self._user, str(postgres_bin_folder() / program), *map(str, arguments)]
         # What pg_ctl starts keeps its output open, so none is read.
         subprocess.run(command, check=True, cwd="/", stdout=subprocess.DEVNULL)
 

@@ -12,7 +12,7 @@ from consensus.benchmark.engines.missing import MissingError
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.runner import run_bench
 from consensus.benchmark.smallbank import SHARES
-from consensus.benchmark.steps import CHANGED
+from consensus.benchmark.steps import CONDITION_FAILED
 from consensus.cli import bench_engines
 from consensus.supervisor.temporary_bank import topology_of
 
@@ -30,7 +30,7 @@ ENGINES = [
         "postgres",
         {"insufficient_funds", "lock_timeout"},
         marks=pytest.mark.skipif(
-            not installed(postgres.binaries),
+            not installed(postgres.postgres_bin_folder),
             reason="PostgreSQL is not installed: apt-get install postgresql",
         ),
     ),
@@ -38,7 +38,7 @@ ENGINES = [
         "etcd",
         {"insufficient_funds", "lock_conflict"},
         marks=pytest.mark.skipif(
-            not installed(etcd.binary), reason="etcd is not installed: apt-get install etcd-server"
+            not installed(etcd.etcd_path), reason="etcd is not installed: apt-get install etcd-server"
         ),
     ),
 ]
@@ -71,8 +71,8 @@ async def _refuses_what_changed(client: EngineClient) -> None:
     assert await client.look((1, 2)) == {1: (0, 50), 2: (0, 50)}
     assert await client.transfer((1, -5, 2, 5, 3, 0), {1: 0, 2: 0}) is None
     assert await client.look((1, 2, 3)) == {1: (1, 45), 2: (1, 55), 3: (0, 50)}
-    assert await client.transfer((1, -5, 2, 5), {1: 1, 2: 0}) == CHANGED
-    assert await client.transfer((1, -5, 101, 5), {1: 0}) == CHANGED, "across shards, too"
+    assert await client.transfer((1, -5, 2, 5), {1: 1, 2: 0}) == CONDITION_FAILED
+    assert await client.transfer((1, -5, 101, 5), {1: 0}) == CONDITION_FAILED, "across shards, too"
     assert await client.transfer((1, -5, 101, 5), {1: 1, 101: 0}) is None
     assert await client.transfer((1, -5, 2, 5), {102: 0}) is None, "of an account that is no party"
     await client.close()

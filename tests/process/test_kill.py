@@ -139,7 +139,7 @@ async def test_a_polite_stop_loses_nothing(bank: LocalBank, nodes: tuple[int, ..
         for node in nodes:
             child = bank.children[node]
             await child.stop(10)
-            assert child.exit_status == 0, f"node {node} {child.describe_end()}: {child.tail()}"
+            assert child.exit_status == 0, f"node {node} {child.describe_exit()}: {child.tail()}"
             bank.restart(node)
             await bank.wait_ready()
         await load.progress(AFTER)

@@ -11,7 +11,7 @@ import pytest
 
 from consensus.client.bank import BankClient
 from consensus.supervisor.launcher import LocalBank
-from consensus.verification.checker.history import Seen, read, write
+from consensus.verification.checker.history import AccountState, read, write
 from consensus.verification.checker.judge import judge
 from consensus.verification.nemesis.recorder import Recorder
 from tests.process.load import leader_of
@@ -56,11 +56,11 @@ async def test_leaders_killed_under_recorded_load(bank: LocalBank, tmp_path: Pat
     path = tmp_path / "history"
     write(path, recorder.events)
     verdict = judge(read(path))
-    assert verdict.ok, "\n".join(verdict.words())
+    assert verdict.ok, "\n".join(verdict.text_lines())
     assert verdict.outcomes["ok"] > 300
     spoiled = list(recorder.events)
     last = spoiled[-1]
-    changed = {a: Seen(s.version + 1, s.balance) for a, s in last.accounts.items()}
+    changed = {a: AccountState(s.version + 1, s.balance) for a, s in last.accounts.items()}
     spoiled[-1] = msgspec.structs.replace(last, accounts=changed)
     write(path, spoiled)
     assert not judge(read(path)).ok

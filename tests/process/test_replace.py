@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from consensus.cli.replace_command import replaced
+from consensus.cli.replace_command import with_node_replaced
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.protocol.topology import Topology
@@ -58,7 +58,7 @@ async def test_a_successor_votes_and_the_old_process_no_longer_counts(tmp_path: 
     """The old process comes back with its disk; clients with the old topology find the successor."""
     topology = topology_of(clusters=2, nodes=3, accounts=20, balance=100)
     (port,) = ports.free_ports(1)
-    changed = replaced(topology, 3, port=port)
+    changed = with_node_replaced(topology, 3, port=port)
     async with (
         private_bank(topology) as bank,
         BankClient(topology, bank.secret) as client,
@@ -70,7 +70,7 @@ async def test_a_successor_votes_and_the_old_process_no_longer_counts(tmp_path: 
             async with asyncio.timeout(WAIT_S):
                 await fleet.wait([3], lambda found: 3 in found and found[3]["role"] == "follower", WAIT_S)
                 await old.wait()
-            assert old.exit_status == 2 and "another process has its id now" in old.last_words()
+            assert old.exit_status == 2 and "another process has its id now" in old.exit_reason_from_log()
 
             # The cluster now needs the successor's vote, and the client its address.
             bank.children[2].kill()
@@ -89,7 +89,7 @@ async def test_a_successor_votes_and_the_old_process_no_longer_counts(tmp_path: 
             assert successor.returncode is None
 
         # Its folder is that of life 1: the node of the old topology may go on with it, a life 2 may not.
-        again = replaced(changed, 3)
+        again = with_node_replaced(changed, 3)
         async with process_of(again, 3, tmp_path / "new", bank.secret) as refused:
             _, words = await asyncio.wait_for(refused.communicate(), WAIT_S)
         assert refused.returncode == 2 and b"delete it" in words
@@ -97,7 +97,7 @@ async def test_a_successor_votes_and_the_old_process_no_longer_counts(tmp_path: 
 
 def test_a_node_gets_the_next_life() -> None:
     topology = topology_of(clusters=1, nodes=3, accounts=10, balance=1)
-    changed = replaced(replaced(topology, 2, "10.0.0.9"), 2, port=7_000)
+    changed = with_node_replaced(with_node_replaced(topology, 2, "10.0.0.9"), 2, port=7_000)
     node = changed.nodes[2]
     assert (node.host, node.port, node.life) == ("10.0.0.9", 7_000, 2)
     assert [changed.nodes[other] for other in (1, 3)] == [topology.nodes[other] for other in (1, 3)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from consensus.course.report import htmlfile
-from consensus.course.report.answers import Filled
+from consensus.course.report.answers import CaseResult
 from consensus.course.report.cases import CASES, Case
 from consensus.course.report.runner import fill
 from consensus.course.testset.parser import parse
@@ -33,7 +33,7 @@ class Heard:
     def begins(self, case: Case) -> None:
         self.begun.append(case.number)
 
-    def ends(self, filled: Filled) -> None:
+    def ends(self, filled: CaseResult) -> None:
         self.ended.append(filled.case)
 
 
@@ -66,7 +66,7 @@ async def test_the_form_is_answered_from_the_events_of_the_file() -> None:
 
     assert load.ok, load.wrong
     assert load.benches[0]["committed"] + load.benches[0]["reads"] == 200
-    written = htmlfile.text(
+    written = htmlfile.render_html(
         {
             "file": "own <sets>.csv",
             "cases": msgspec.to_builtins([leader, absent, moved, load], str_keys=True),

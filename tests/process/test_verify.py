@@ -13,8 +13,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from consensus.cli.verify_command import judged
-from consensus.verification.checker.history import Event, Seen
+from consensus.cli.verify_command import build_verdict_document
+from consensus.verification.checker.history import AccountState, Event
 from consensus.verification.nemesis.faults import NODE_KINDS
 from consensus.verification.nemesis.outcome import Outage, Outcome, Period, RestCounters
 from consensus.verification.nemesis.probe import Gap
@@ -53,9 +53,9 @@ def test_the_bank_survives_faults_and_the_history_says_so(tmp_path: Path) -> Non
     assert injected.pop("site") >= 1 and sum(injected.values()) >= 3
     events = [msgspec.json.decode(line, type=Event) for line in path.read_bytes().splitlines()]
     last = max(n for n, event in enumerate(events) if event.op == "read" and event.accounts)
-    changed = {a: Seen(s.version + 1, s.balance) for a, s in events[last].accounts.items()}
+    changed = {a: AccountState(s.version + 1, s.balance) for a, s in events[last].accounts.items()}
     events[last] = msgspec.structs.replace(events[last], accounts=changed)
-    assert judged(events, True, {}, {})["verdict"] == "violation"
+    assert build_verdict_document(events, True, {}, {})["verdict"] == "violation"
 
 
 def can_drop_packets() -> bool:
@@ -103,12 +103,12 @@ def test_silence_is_put_down_to_the_faults_of_its_cluster() -> None:
     outcome = Outcome([], faults, gaps, conserved=True)
     assert outcome.injected == {"kill": 1, "pause": 1}
     assert outcome.unavailable_ms() == {"kill": 500.0, "none": 200.0, "pause": 100.0}
-    genesis = [Event("bank", "ok", "genesis", "genesis", 0, accounts={1: Seen(0, 5)})]
-    document = judged(genesis, True, {}, {"kill": 1_501.0})
+    genesis = [Event("bank", "ok", "genesis", "genesis", 0, accounts={1: AccountState(0, 5)})]
+    document = build_verdict_document(genesis, True, {}, {"kill": 1_501.0})
     assert (document["verdict"], document["available"]) == ("ok", False)
-    assert judged(genesis, False, {}, {})["verdict"] == "violation"
+    assert build_verdict_document(genesis, False, {}, {})["verdict"] == "violation"
     unfinished = RestCounters(unfinished=["rest-0-1: 404"])
-    assert judged(genesis, True, {}, {}, unfinished)["verdict"] == "violation"
+    assert build_verdict_document(genesis, True, {}, {}, unfinished)["verdict"] == "violation"
 
 
 def test_while_the_network_is_cut_a_cluster_may_be_silent_but_not_after() -> None:

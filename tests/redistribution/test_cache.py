@@ -31,14 +31,14 @@ async def test_what_is_warm_is_not_warmed_again(tmp_path: Path, monkeypatch: pyt
     monkeypatch.setattr(asyncio, "create_subprocess_exec", begin)
     await plans.warm()
     assert begun == [("-m", "consensus.redistribution.partitioner.planning", "--warm")]
-    cache.warmed()
+    cache.mark_warm()
     await plans.warm()
     assert len(begun) == 1
 
 
 def test_a_copied_folder_is_not_warm(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cache, "folder", lambda: tmp_path)
-    cache.warmed()
+    cache.mark_warm()
     assert cache.is_warm()
     monkeypatch.setattr(cache, "__file__", str(tmp_path / "copy" / "cache.py"))
     assert not cache.is_warm()

@@ -13,7 +13,7 @@ import pytest
 from consensus.cli import partition_command
 from consensus.redistribution.partitioner import hmetis
 from consensus.redistribution.partitioner.hypergraph import costs, limits
-from consensus.redistribution.partitioner.labels import assignment, matched
+from consensus.redistribution.partitioner.labels import assignment, renumber_blocks
 from consensus.redistribution.partitioner.portfolio import partition
 from tests.redistribution.graphs import communities, graph_of, least_km1
 
@@ -112,7 +112,7 @@ def test_labels_keep_most_accounts_in_place() -> None:
     graph = graph_of(6, [(1, (0, 1))])
     current = np.array([0, 0, 1, 1, 2, 2], dtype=np.int32)
     part = np.array([2, 2, 0, 0, 1, 0], dtype=np.int32)
-    assert matched(graph, part, current, 3).tolist() == [0, 0, 1, 1, 2, 1]
+    assert renumber_blocks(graph, part, current, 3).tolist() == [0, 0, 1, 1, 2, 1]
     rng = np.random.default_rng(3)
     cost = rng.integers(-50, 50, (6, 6))
     chosen = assignment(cost)

@@ -12,7 +12,13 @@ from hypothesis import strategies as st
 from consensus.redistribution.partitioner.buckets import BUCKETS, bucket_of
 from consensus.redistribution.partitioner.compiled import seed_state
 from consensus.redistribution.partitioner.fm import fm_pass, rebalance
-from consensus.redistribution.partitioner.gains import fresh, gain_of, overload, rows, terms
+from consensus.redistribution.partitioner.gains import (
+    compute_state,
+    gain_of,
+    make_terms,
+    overload,
+    to_graph_arrays,
+)
 from consensus.redistribution.partitioner.hypergraph import block_weights, costs, limits
 from consensus.redistribution.partitioner.refine import Stall, refine
 from tests.redistribution.graphs import Net, communities, graph_of, small
@@ -40,17 +46,17 @@ def test_the_kept_prefix_gains_what_it_says_and_leaves_exact_gains(
     part = np.array(start, dtype=np.int32)
     pull = np.zeros((vertices, k), dtype=np.int64)
     pull[np.arange(vertices), part] = price
-    term = terms(limits(graph, k, 1.0, 1.0), k, pull=pull)
-    state = fresh(rows(graph), term, part.copy(), k)
+    term = make_terms(limits(graph, k, 1.0, 1.0), k, pull=pull)
+    state = compute_state(to_graph_arrays(graph), term, part.copy(), k)
     before, above = costs(graph, part, k)[0], overload(state, term)
-    moves, gain = fm_pass(rows(graph), state, term, seed_state(seed), 1000)
+    moves, gain = fm_pass(to_graph_arrays(graph), state, term, seed_state(seed), 1000)
     away = int((state.part != part).sum())
     assert costs(graph, state.part, k)[0] + price * away == before - gain
     assert gain == moves[:, 3].sum()
     assert overload(state, term) <= above
     if above == 0:
         assert gain >= 0
-    again = fresh(rows(graph), term, state.part.copy(), k)
+    again = compute_state(to_graph_arrays(graph), term, state.part.copy(), k)
     for name in ("pins_in", "sums", "block"):
         assert np.array_equal(getattr(state, name), getattr(again, name)), name
     replayed = part.copy()
@@ -65,8 +71,8 @@ def test_a_gain_is_the_difference_of_costs(drawn: tuple[Case, list[int], int]) -
     (vertices, nets, loads, k), start, _seed = drawn
     graph = graph_of(vertices, nets, loads)
     part = np.array(start, dtype=np.int32)
-    term = terms(limits(graph, k, 1.0), k)
-    state = fresh(rows(graph), term, part.copy(), k)
+    term = make_terms(limits(graph, k, 1.0), k)
+    state = compute_state(to_graph_arrays(graph), term, part.copy(), k)
     for vertex in range(vertices):
         for target in range(k):
             if target != part[vertex]:
@@ -85,8 +91,8 @@ def test_budget_locks_and_limits_hold(
     part = np.array(start, dtype=np.int32)
     locked = np.array(data.draw(st.lists(st.booleans(), min_size=vertices, max_size=vertices)))
     limit = limits(graph, k, 0.5, 0.5)
-    term = terms(limit, k, home=part.copy(), budget=budget, locked=locked)
-    result, _gain, above = refine(rows(graph), part, k, term, seed_state(seed))
+    term = make_terms(limit, k, home=part.copy(), budget=budget, locked=locked)
+    result, _gain, above = refine(to_graph_arrays(graph), part, k, term, seed_state(seed))
     assert (result != part).sum() <= budget
     assert np.array_equal(result[locked], part[locked])
     start_above = np.maximum(block_weights(graph, part, k) - limit, 0)
@@ -100,10 +106,10 @@ def test_an_overloaded_start_is_brought_below_both_limits() -> None:
     loads = [1 + vertex % 7 for vertex in range(vertices)]
     graph = graph_of(vertices, nets, loads)
     part = np.zeros(vertices, dtype=np.int32)
-    term = terms(limits(graph, 3, 0.05, 0.05), 3)
-    state = fresh(rows(graph), term, part, 3)
+    term = make_terms(limits(graph, 3, 0.05, 0.05), 3)
+    state = compute_state(to_graph_arrays(graph), term, part, 3)
     assert overload(state, term) > 0
-    moves = rebalance(rows(graph), state, term, seed_state(0))
+    moves = rebalance(to_graph_arrays(graph), state, term, seed_state(0))
     assert overload(state, term) == 0
     assert len(moves) < 2 * vertices
 
@@ -112,8 +118,10 @@ def test_the_same_seed_gives_the_same_partition_and_another_seed_another() -> No
     vertices, nets = communities(20, 10, 30, 200, seed=2)
     graph = graph_of(vertices, nets)
     part = np.arange(vertices, dtype=np.int32) % 4
-    term = terms(limits(graph, 4, 0.03), 4)
-    results = [refine(rows(graph), part, 4, term, seed_state(seed))[0].tolist() for seed in (5, 5, 6)]
+    term = make_terms(limits(graph, 4, 0.03), 4)
+    results = [
+        refine(to_graph_arrays(graph), part, 4, term, seed_state(seed))[0].tolist() for seed in (5, 5, 6)
+    ]
     assert results[0] == results[1]
     assert results[0] != results[2]
 
@@ -122,9 +130,9 @@ def passes_of(stall: Stall) -> list[dict[str, Any]]:
     """What is told of the passes over 1,200 vertices in communities that lie across three blocks."""
     vertices, nets = communities(40, 30, 90, 900, 3)
     graph, part = graph_of(vertices, nets), np.arange(vertices, dtype=np.int32) % 3
-    term = terms(limits(graph, 3, 0.05, 0.05), 3)
+    term = make_terms(limits(graph, 3, 0.05, 0.05), 3)
     told: list[dict[str, Any]] = []
-    refine(rows(graph), part, 3, term, seed_state(1), stall=stall, observer=told.append)
+    refine(to_graph_arrays(graph), part, 3, term, seed_state(1), stall=stall, observer=told.append)
     return told
 
 
@@ -155,10 +163,12 @@ def test_the_observer_sees_every_move_and_changes_nothing() -> None:
     vertices, nets = communities(20, 10, 30, 200, seed=3)
     graph = graph_of(vertices, nets)
     part = np.arange(vertices, dtype=np.int32) % 4
-    term = terms(limits(graph, 4, 0.03), 4)
+    term = make_terms(limits(graph, 4, 0.03), 4)
     events: list[dict[str, Any]] = []
-    watched, gain, _above = refine(rows(graph), part, 4, term, seed_state(5), observer=events.append)
-    alone, _gain, _above = refine(rows(graph), part, 4, term, seed_state(5))
+    watched, gain, _above = refine(
+        to_graph_arrays(graph), part, 4, term, seed_state(5), observer=events.append
+    )
+    alone, _gain, _above = refine(to_graph_arrays(graph), part, 4, term, seed_state(5))
     assert watched.tolist() == alone.tolist()
     replayed, total = part.copy(), 0
     for event in events:

@@ -74,7 +74,7 @@ def test_the_course_begins_with_what_is_and_ends_with_what_is_promised() -> None
     made = planning.answer(request_of(replace(sample, reads=reads), current, 3), lambda event: None)
     course = made["course"]
     moves = [row[0] for row in course]
-    assert moves == sorted(set(moves)) and 2 < len(moves) <= planning.COURSE_POINTS + 1
+    assert moves == sorted(set(moves)) and 2 < len(moves) <= planning.CURVE_POINTS + 1
     for row, told, figures in ((course[0], 0, "before"), (course[-1], len(made["moves"]), "predicted")):
         assert row[0] == told
         assert row[2:] == [made[figures]["load_imbalance_pct"], made[figures]["account_imbalance_pct"]]

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from consensus.node import access_stats as access_module
-from consensus.node.access_stats import AccessCounts, Ring
+from consensus.node.access_stats import AccessRecords, Ring
 from consensus.protocol.messages.client import ReadItem
 from consensus.protocol.messages.entries import Item
 from consensus.redistribution.partitioner import traffic as traffic_module
@@ -30,7 +30,7 @@ def test_a_ring_hands_out_what_is_left_of_it() -> None:
     assert ring.since(13, 100) == (13, np.array([13], dtype="<u4").tobytes())
 
 
-def gather(traffic: Traffic, node: int, access: AccessCounts, limit: int = 100) -> int:
+def gather(traffic: Traffic, node: int, access: AccessRecords, limit: int = 100) -> int:
     rounds = 0
     more = True
     while more:
@@ -41,7 +41,7 @@ def gather(traffic: Traffic, node: int, access: AccessCounts, limit: int = 100) 
 
 
 def test_everything_arrives_once_whole_and_from_every_node() -> None:
-    first, second, traffic = AccessCounts(), AccessCounts(), Traffic(9)
+    first, second, traffic = AccessRecords(), AccessRecords(), Traffic(9)
     first.submitted([transfer(i, 1 + i % 3, 4) for i in range(30)], 1_000_000)
     first.submitted([Item(31, (1, -2, 2, 1, 9, 1)), Item(32, (1, -2, 200, 1, 9, 1))], 1_100_000)
     first.read([ReadItem(1, (5, 6)), ReadItem(2, (99,))], 1_200_000)
@@ -58,7 +58,7 @@ def test_everything_arrives_once_whole_and_from_every_node() -> None:
 
 def test_a_node_that_started_anew_is_read_from_its_beginning() -> None:
     traffic = Traffic(9)
-    old, new = AccessCounts(), AccessCounts()
+    old, new = AccessRecords(), AccessRecords()
     old.submitted([transfer(i, 1, 2) for i in range(5)], 1)
     new.submitted([transfer(i, 3, 4) for i in range(2)], 1)
     new.started_ms = old.started_ms + 1
@@ -69,15 +69,15 @@ def test_a_node_that_started_anew_is_read_from_its_beginning() -> None:
 
 
 def test_what_was_forgotten_in_between_is_counted(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(access_module, "PAIRS", 8)
-    traffic, access = Traffic(9), AccessCounts()
+    monkeypatch.setattr(access_module, "PAIR_CAPACITY", 8)
+    traffic, access = Traffic(9), AccessRecords()
     access.submitted([transfer(i, 1, 2) for i in range(20)], 1)
     gather(traffic, 1, access)
     assert (traffic.window(access.started_ms, 1e9).count, traffic.missed) == (8, 12)
 
 
 def test_old_traffic_fades_by_half_lives() -> None:
-    traffic, access = Traffic(9), AccessCounts()
+    traffic, access = Traffic(9), AccessRecords()
     access.submitted([transfer(i, 1, 2) for i in range(2_000)], 1)
     gather(traffic, 1, access, limit=8_192)
     now_ms = access.started_ms + 60_000
@@ -91,9 +91,9 @@ def test_old_traffic_fades_by_half_lives() -> None:
 
 
 def test_memory_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(traffic_module, "KEPT", 50)
+    monkeypatch.setattr(traffic_module, "ENTRIES_MAX", 50)
     monkeypatch.setattr(traffic_module, "CHUNK", 20)
-    traffic, access = Traffic(9), AccessCounts()
+    traffic, access = Traffic(9), AccessRecords()
     for round_ in range(70):
         access.submitted([transfer(i, 1 + round_ % 8, 9) for i in range(3)], 1)
         gather(traffic, 1, access)
@@ -105,7 +105,7 @@ def test_memory_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize("payee", [4 << 32 | 3, -1])
 def test_a_payee_that_cannot_be_is_left_out(payee: int) -> None:
-    traffic, access = Traffic(9), AccessCounts()
+    traffic, access = Traffic(9), AccessRecords()
     access.submitted([transfer(0, 1, payee), transfer(1, 2, 3)], 1)
     gather(traffic, 1, access)
     seen = traffic.window(access.started_ms, 1e9)
@@ -113,7 +113,7 @@ def test_a_payee_that_cannot_be_is_left_out(payee: int) -> None:
 
 
 def test_shares_and_loads_of_a_sample() -> None:
-    traffic, access = Traffic(4), AccessCounts()
+    traffic, access = Traffic(4), AccessRecords()
     access.submitted([transfer(0, 1, 2), transfer(1, 1, 3), Item(2, (1, -2, 2, 1, 4, 1))], 1)
     access.read([ReadItem(1, (4,))], 1)
     gather(traffic, 1, access)
@@ -132,7 +132,7 @@ def test_partners_of_an_account() -> None:
 
 
 def test_history_by_age_and_place() -> None:
-    traffic, access = Traffic(4), AccessCounts()
+    traffic, access = Traffic(4), AccessRecords()
     access.submitted([transfer(0, 1, 2), transfer(1, 1, 4)], 1)
     gather(traffic, 1, access)
     rows = traffic.history(access.started_ms + 3_000, bucket_s=2.0, buckets=3, bins=2)

@@ -85,21 +85,21 @@ def step(**action: Any) -> spec.Step:
 
 
 async def test_a_killed_node_is_not_asked_and_time_counts_from_its_death(acting: Actions) -> None:
-    assert await acting.do(step(fault=spec.Cause("kill", "leader of 1"))) == "n1 was killed"
-    await acting.do(step(locked=spec.Place(61)))
-    await acting.do(step(fault=spec.Cause("heal")))
+    assert await acting.do(step(fault=spec.FaultAction("kill", "leader of 1"))) == "n1 was killed"
+    await acting.do(step(locked=spec.AccountArgument(61)))
+    await acting.do(step(fault=spec.FaultAction("heal")))
     words = await acting.do(step(new_leader=spec.NewLeader(1)))
     assert words.startswith("n2 leads cluster 1, ") and words.endswith(" ms after n1 was killed")
     assert await acting.nodes("follower of 1") == [3]
-    assert await acting.do(step(fault=spec.Cause("restart", "victim"))) == "n1 started again"
+    assert await acting.do(step(fault=spec.FaultAction("restart", "victim"))) == "n1 started again"
     assert 1 in acting.living
 
 
 async def test_a_balance_is_explained_by_what_the_node_missed(nodes: Nodes, acting: Actions) -> None:
     fleet: Any = nodes
     questions = Questions(TOPOLOGY, acting, fleet, ScenarioObserver(TOPOLOGY, ""))
-    await acting.do(step(fault=spec.Cause("fail", "n3")))
-    ask = spec.Question("What does {victim} hold?", balance=spec.Held(1, "victim"))
+    await acting.do(step(fault=spec.FaultAction("fail", "n3")))
+    ask = spec.Question("What does {victim} hold?", balance=spec.BalanceArgument(1, "victim"))
     asked = await questions.ask(ask)
     assert (asked.question, asked.choices) == ("What does n3 hold?", [])
     await acting.do(step(transfer=spec.Transfer(1, 2, 2)))
@@ -110,7 +110,7 @@ async def test_a_balance_is_explained_by_what_the_node_missed(nodes: Nodes, acti
         answer.reason
         == "n3 has 10, the others 8: n3 failed before the transfer of 2 from account 1 to account 2."
     )
-    await acting.do(step(fault=spec.Cause("recover", "victim")))
+    await acting.do(step(fault=spec.FaultAction("recover", "victim")))
     nodes.balances[3] = 8
     again = await questions.answer([4], step(ask=ask), asked, 0)
     assert (
@@ -121,7 +121,7 @@ async def test_a_balance_is_explained_by_what_the_node_missed(nodes: Nodes, acti
 async def test_a_step_on_a_node_that_there_is_not_fails_in_words(nodes: Nodes, acting: Actions) -> None:
     acting.dead |= {2, 3}
     with pytest.raises(UnexpectedError, match="cluster 1 has no running follower"):
-        await acting.do(step(fault=spec.Cause("fail", "follower of 1")))
+        await acting.do(step(fault=spec.FaultAction("fail", "follower of 1")))
 
     async def never(*_: object) -> None:
         raise TimeoutError
@@ -139,7 +139,7 @@ async def test_a_scenario_makes_links_between_clusters_faulty(acting: Actions, n
         called.append((node, arguments))
 
     nodes.call = call  # type: ignore[method-assign]
-    fault = spec.Cause("link", from_=1, to=2, link=LinkFault(loss=0.5))
+    fault = spec.FaultAction("link", from_=1, to=2, link=LinkFault(loss=0.5))
     step = spec.Step("Half of the messages get lost.", fault=fault)
     assert await acting.do(step) == "links from cluster 1 to cluster 2: loses 50 % of messages"
     assert len(called) == 9

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from consensus.cli.scenario_guide import Lines, TerminalGuide
-from consensus.scenarios.questions import Answer, Asked, Choice
+from consensus.cli.scenario_guide import LineReader, TerminalGuide
+from consensus.scenarios.questions import Answer, Choice, PreparedQuestion
 from consensus.scenarios.runner import WaitingStep
 
 CHOICES = [Choice("n2", "n2"), Choice("none", "no node")]
@@ -25,7 +25,7 @@ def pipe() -> Iterator[tuple[int, int]]:
 
 async def test_each_line_is_a_step_until_the_input_ends(pipe: tuple[int, int]) -> None:
     source, target = pipe
-    lines = Lines(None, source=source)
+    lines = LineReader(None, source=source)
     os.write(target, b"n2\n\n")
     assert [await lines.next(), await lines.next()] == ["n2", ""]
     waiting = asyncio.ensure_future(lines.next())
@@ -39,7 +39,7 @@ async def test_each_line_is_a_step_until_the_input_ends(pipe: tuple[int, int]) -
 
 async def test_who_does_not_type_in_time_is_not_waited_for_again(pipe: tuple[int, int]) -> None:
     source, target = pipe
-    lines = Lines(0.01, source=source)
+    lines = LineReader(0.01, source=source)
     async with asyncio.timeout(5):
         assert [await lines.next() for _ in range(3)] == ["", "", ""]
     os.write(target, b"late\n")
@@ -49,11 +49,11 @@ async def test_who_does_not_type_in_time_is_not_waited_for_again(pipe: tuple[int
 
 async def test_an_answer_is_marked(pipe: tuple[int, int], capsys: pytest.CaptureFixture[str]) -> None:
     source, target = pipe
-    guide = TerminalGuide(Lines(None, source=source))
+    guide = TerminalGuide(LineReader(None, source=source))
     os.write(target, b"N2\nnone\n")
     os.close(target)
     for _ in range(3):
-        await guide.wait(WaitingStep(0, 1, "The leader dies.", Asked("Who leads?", CHOICES)))
+        await guide.wait(WaitingStep(0, 1, "The leader dies.", PreparedQuestion("Who leads?", CHOICES)))
         guide.show_answer(Answer(0, 0, "Who leads?", CHOICES, "n2", "n2", "It won."))
     said = capsys.readouterr().err
     assert "none: no node" in said

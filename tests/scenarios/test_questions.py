@@ -76,7 +76,7 @@ async def test_a_question_about_a_move_says_where_the_partners_are(
     questions: Questions, actions: Actions, fleet: Fleet
 ) -> None:
     actions.partners[7] = {37, 38, 67}
-    ask = spec.Question("Where is account 7 afterwards?", together=spec.Place(7))
+    ask = spec.Question("Where is account 7 afterwards?", together=spec.AccountArgument(7))
     asked = await questions.ask(ask)
     assert asked.question == (
         "Account 7 is in cluster 1. It trades with 37 and 38 in cluster 2, 67 in cluster 3. "
@@ -118,6 +118,6 @@ async def test_a_balance_has_no_answer_while_no_node_of_its_cluster_runs(
         return {account: {} for account in accounts}
 
     monkeypatch.setattr(actions, "balances_by_node", held_by_no_node)
-    ask = spec.Question("What does account 7 hold?", balance=spec.Held(7))
+    ask = spec.Question("What does account 7 hold?", balance=spec.BalanceArgument(7))
     answer = await questions.answer([0], spec.Step("All nodes die.", ask=ask), await questions.ask(ask), 0)
     assert (answer.truth, answer.reason) == ("", "No node that holds account 7 is running.")

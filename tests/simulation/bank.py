@@ -22,7 +22,7 @@ class ManualClient:
 
     def open(self, node: NodeId) -> ManualClient:
         self.cluster.request(node, Open(self.session), connection=self.connection)
-        self.cluster.quiet()
+        self.cluster.run_due_events()
         assert any(m.session == self.session for m in self.cluster.replies(self.connection, Opened))
         return self
 
@@ -43,7 +43,7 @@ class ManualClient:
         """So many transfers, one after the other, each in a slot of its own."""
         for _ in range(count):
             number = self.send(node)
-            self.cluster.quiet()
+            self.cluster.run_due_events()
             assert self.done.get(number) == 0
 
     @property

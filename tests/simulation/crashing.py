@@ -12,7 +12,7 @@ from consensus.simulation.client import SimClient, Transaction
 from consensus.simulation.client_requests import Habits
 from consensus.simulation.config import Config, topology_of
 from consensus.simulation.crash_points import CrashPoints, Point
-from consensus.simulation.liveness import settle, unrest
+from consensus.simulation.liveness import settle, unrest_reason
 from consensus.simulation.world import World
 
 ACCOUNTS = 4
@@ -44,10 +44,10 @@ class Payer(SimClient):
     outcome: Outcome | None = None
 
     def _begin(self, now_us: int) -> list[Transaction]:
-        if self._next or now_us < BEGIN_US:
+        if self._next_number or now_us < BEGIN_US:
             return []
-        self._next = 1
-        tx = self._open[0] = Transaction(Item(0, self.wish.legs), now_us, now_us, self._home)
+        self._next_number = 1
+        tx = self._open_by_number[0] = Transaction(Item(0, self.wish.legs), now_us, now_us, self._home)
         return [tx]
 
     def _outcome(self, now_us: int, number: int, outcome: Outcome) -> None:
@@ -107,7 +107,7 @@ class Play:
 
     def quiet(self) -> list[Point]:
         """Run without a crash. Returns every point."""
-        assert self.world.run_until(self.is_over, 2_000_000, LOOK_US), unrest(self.world)
+        assert self.world.run_until(self.is_over, 2_000_000, LOOK_US), unrest_reason(self.world)
         settle(self.world)
         return self.points
 

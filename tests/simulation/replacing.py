@@ -95,7 +95,10 @@ class ReplacingWorld(World):
     def push(self, at_us: int, act: Callable[[Any], None], argument: Any) -> None:
         if act == self._deliver:
             _, target, message, _ = argument
-            act, argument = self._arrive, (self._stepping, self._stepping.replica.lives.own, target, message)
+            act, argument = (
+                self._arrive,
+                (self._stepping, self._stepping.replica.lives.own_life, target, message),
+            )
         super().push(at_us, act, argument)
 
     def _arrive(self, argument: tuple[SimNode, int, NodeId, Message]) -> None:

@@ -60,7 +60,7 @@ def values(cluster: ManualCluster, connection: int = 9) -> dict[int, tuple[int, 
 def elect(cluster: ManualCluster, node: int) -> None:
     """Have ``node`` campaign and win."""
     cluster.campaign(node)
-    cluster.quiet()
+    cluster.run_due_events()
     assert cluster.replica(node).leader is not None
 
 
@@ -95,7 +95,7 @@ def test_03_no_accept_slips_in_while_the_promise_is_being_stored() -> None:
     client = ManualClient(cluster).open(1)
     cluster.hold(1, 3)
     client.send(1)
-    cluster.quiet()
+    cluster.run_due_events()
     cluster.stuck.add(3)
     cluster.arrive(Flight(2, 3, Prepare(SECOND, 0)))
     assert not sent(cluster, Promise, 3), "not before it is on the disk"
@@ -128,7 +128,7 @@ def test_05_values_of_a_new_view_are_not_chosen_before_a_majority_accepts_them()
     cluster.hold(2, 1)
     cluster.stuck.add(1)
     number = client.send(1)
-    cluster.quiet()
+    cluster.run_due_events()
     cluster.crash(1)
     assert cluster.replica(2).acceptor.log.last == 2
     cluster.intercept = lambda f: type(f.message) is not Accept
@@ -152,7 +152,7 @@ def test_06_commit_does_not_make_a_value_of_another_ballot_chosen() -> None:
     cluster.stuck.add(1)
     cluster.hold(3, 1)
     client.send(1, amount=5)
-    cluster.quiet()
+    cluster.run_due_events()
     cluster.crash(1)
     cluster.heal()
     cluster.restart(1)
@@ -178,7 +178,7 @@ def test_07_gap_repair_tells_chosen_values_only() -> None:
     cluster.hold(2, 1)
     cluster.hold(3, 1)
     client.send(1)
-    cluster.quiet()
+    cluster.run_due_events()
     assert cluster.replica(2).acceptor.log.last == 2
     cluster.arrive(Flight(3, 2, Fetch(1, 2)))
     answer = sent(cluster, Chosen, 2)
@@ -227,12 +227,12 @@ def test_11_no_slot_is_used_again_in_another_ballot() -> None:
     cluster.cut(1, 2)
     cluster.cut(1, 3)
     first = client.send(1, amount=5)
-    cluster.quiet()
+    cluster.run_due_events()
     waiting = client.send(1, amount=6)
-    cluster.quiet()
+    cluster.run_due_events()
     assert cluster.replica(1).queue.pending
     cluster.arrive(Flight(2, 1, Prepare(SECOND, 1)))
-    cluster.quiet()
+    cluster.run_due_events()
     cluster.run(30)
     proposed = [f.message for f in cluster.dropped if type(f.message) is Accept]
     assert {m.ballot for m in proposed} == {FIRST}
@@ -269,7 +269,7 @@ def test_13_dead_leader_is_replaced_under_reads_alone() -> None:
     cluster = ManualCluster()
     ManualClient(cluster).open(1)
     read(cluster, 1, request=1)
-    cluster.quiet()
+    cluster.run_due_events()
     assert 1 in values(cluster)
     cluster.crash(1)
     for request in range(2, 60):
@@ -291,12 +291,12 @@ def test_33_acknowledgements_of_earlier_rounds_confirm_no_later_read() -> None:
     elect(cluster, 3)
     cluster.run(5)
     client.send(3)
-    cluster.quiet()
+    cluster.run_due_events()
     read(cluster, 1, request=1)
-    cluster.quiet()
+    cluster.run_due_events()
     for flight in acks:
         cluster.arrive(flight)
-    cluster.quiet()
+    cluster.run_due_events()
     assert values(cluster) == {}
 
 
@@ -328,10 +328,10 @@ def test_15_later_number_that_ends_first_does_not_swallow_an_earlier_one() -> No
     client.items = {1: Item(1, (1, -5, 2, 5)), 2: Item(2, (1, -7, 2, 7))}
     client.number = 2
     client.again(1, 2)
-    cluster.quiet()
+    cluster.run_due_events()
     assert client.done == {2: Status.COMMITTED}
     client.again(1, 1)
-    cluster.quiet()
+    cluster.run_due_events()
     assert client.done == {1: Status.COMMITTED, 2: Status.COMMITTED}
     assert cluster.replica(1).machine.state.accounts[2].balance == 112
 
@@ -355,20 +355,20 @@ def test_17_unknown_is_made_final_and_stays_what_it_was() -> None:
     cluster.hold(2, 1)
     cluster.hold(3, 1)
     number = client.send(1, amount=5)
-    cluster.quiet()
+    cluster.run_due_events()
     cluster.request(1, ResolveRequest(SESSION, [number, number + 1]))
-    cluster.quiet()
+    cluster.run_due_events()
     assert [m.reason for m in cluster.refusals(1)] == [Refusal.IN_DOUBT]
     assert number not in client.done
     cluster.heal()
     cluster.run(50)
     for _ in range(2):
         cluster.request(1, ResolveRequest(SESSION, [number, number + 1]))
-        cluster.quiet()
+        cluster.run_due_events()
     assert client.done == {number: Status.COMMITTED, number + 1: Status.COORDINATOR_TIMEOUT}
     client.items[number + 1] = Item(number + 1, (1, -5, 2, 5))
     client.again(1, number + 1)
-    cluster.quiet()
+    cluster.run_due_events()
     assert client.done[number + 1] == Status.COORDINATOR_TIMEOUT
     assert cluster.replica(1).machine.state.accounts[2].balance == 105
 
@@ -383,7 +383,7 @@ def test_18_amounts_that_make_no_sense_change_nothing(legs: tuple[int, ...]) -> 
     client.items[1] = Item(1, legs)
     client.number = 1
     client.again(1, 1)
-    cluster.quiet()
+    cluster.run_due_events()
     assert client.done == {1: Status.INVALID}
     assert {a.balance for a in cluster.replica(1).machine.state.accounts.values()} == {100}
 
@@ -394,7 +394,7 @@ def test_36_refusal_is_not_remembered() -> None:
     cluster.hold(2, 1)
     cluster.hold(3, 1)
     numbers = [client.send(1) for _ in range(4)]
-    cluster.quiet()
+    cluster.run_due_events()
     refused = {n for m in cluster.replies(1, Refused) if m.reason == Refusal.OVERLOADED for n in m.numbers}
     assert refused
     cluster.heal()
@@ -489,7 +489,7 @@ def test_34_candidate_that_is_behind_fills_no_chosen_slot() -> None:
 
     cluster.intercept = note
     cluster.campaign(3)
-    cluster.quiet()
+    cluster.run_due_events()
     cluster.run_until(lambda: bool(notices))
     assert notices[0][0] == 3 and notices[0][1] >= floor
     cluster.intercept = lambda flight: True
@@ -504,7 +504,7 @@ def test_40_truncation_keeps_the_promise_and_slots_that_are_not_chosen() -> None
     client.transfers(1, 12)
     cluster.run(30)
     cluster.arrive(Flight(2, 3, Prepare(Ballot(7, 2), 0)))
-    cluster.quiet()
+    cluster.run_due_events()
     cluster.run(1_000)
     leader = cluster.leaders[0]
     client.transfers(leader, 12)

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from consensus.simulation.exhaustive import SCOPES, Found, Scope, Search, State, name_of
+from consensus.simulation.exhaustive import SCOPES, Found, Scope, Search, State, hash_of_state
 from tests.mutations import cluster as mutations
 from tests.mutations.cluster import Mutation
 
@@ -26,7 +26,7 @@ FOUND_IN: list[tuple[Mutation, str]] = [
 
 
 def test_states_that_differ_in_two_bits_61_apart_are_told_apart() -> None:
-    assert name_of((1, 2, 3, 1 << 70 | 1 << 3, 0)) != name_of((1, 2, 3, 1 << 9 | 1 << 64, 0))
+    assert hash_of_state((1, 2, 3, 1 << 70 | 1 << 3, 0)) != hash_of_state((1, 2, 3, 1 << 9 | 1 << 64, 0))
     assert hash((1, 2, 3, 1 << 70 | 1 << 3, 0)) == hash((1, 2, 3, 1 << 9 | 1 << 64, 0)), "else it need not be"
 
 

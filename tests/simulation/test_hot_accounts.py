@@ -36,8 +36,8 @@ def test_hot_accounts_commit_and_nobody_starves() -> None:
     committed = sum(client.committed for client in clients)
     attempts = committed + sum(client.aborted for client in clients)
     assert committed >= 0.3 * attempts, f"{committed} of {attempts} attempts"
-    assert min(client.crossed for client in clients) >= 10, "each client's own transfers"
-    waiting = [world.now_us - item.age_us for client in clients for item in client.wishes]
+    assert min(client.cross_cluster_commits for client in clients) >= 10, "each client's own transfers"
+    waiting = [world.now_us - item.age_us for client in clients for item in client.unfinished_items]
     slowest_us = max([*waiting, *(client.slowest_us for client in clients)])
     assert slowest_us <= HABITS.deadline_us, "with every further attempt, and those that still try"
     settle(world)

@@ -38,10 +38,10 @@ SOURCE, DESTINATION = 1, 4
 
 def stage_of() -> ManualCluster:
     clusters = ManualCluster(topology=topology_of(3, accounts=10, balance=100, clusters=3))
-    clusters.quiet()
+    clusters.run_due_events()
     for node in (SOURCE, DESTINATION, 7):
         clusters.request(node, Open(SESSION), connection=node)
-    clusters.quiet()
+    clusters.run_due_events()
     return clusters
 
 
@@ -83,12 +83,12 @@ def test_a_batch_moves_and_its_accounts_are_served_by_the_new_owner() -> None:
     clusters = stage_of()
     client = ManualClient(clusters, connection=SOURCE)
     paid = client.send(SOURCE, 1, 2, 30)
-    clusters.quiet()
+    clusters.run_due_events()
     move(clusters, 1, 2)
-    clusters.quiet()
+    clusters.run_due_events()
     assert (owners(clusters, 1), owners(clusters, 2), owners(clusters, 3)) == ([2], [2], [1])
     late = client.send(SOURCE, 1, 3, 1)
-    clusters.quiet()
+    clusters.run_due_events()
     refused = clusters.refusals(SOURCE)[-1]
     assert (refused.numbers, refused.reason, refused.owners[:3]) == ([late], Refusal.WRONG_OWNER, (1, 2, 1))
     assert refused.owners[3:] == (1, 2, 1, 2, 2, 1), "and where others went, in turn"
@@ -96,10 +96,10 @@ def test_a_batch_moves_and_its_accounts_are_served_by_the_new_owner() -> None:
     new = ManualClient(clusters, connection=DESTINATION)
     new.items, new.number = client.items, client.number
     new.again(DESTINATION, paid)
-    clusters.quiet()
+    clusters.run_due_events()
     assert outcome_of(clusters, DESTINATION, paid) == before, "a retry finds what the old owner told"
     new.send(DESTINATION, 1, 2, 5)
-    clusters.quiet()
+    clusters.run_due_events()
     assert outcome_of(clusters, DESTINATION, new.number).legs == (2, 65, 2, 135)
     new.again(DESTINATION, late)
     at_rest(clusters)
@@ -111,7 +111,7 @@ def test_a_batch_moves_and_its_accounts_are_served_by_the_new_owner() -> None:
 def test_everybody_learns_where_the_accounts_went() -> None:
     clusters = stage_of()
     move(clusters, 1, 2)
-    clusters.quiet()
+    clusters.run_due_events()
     for node in (1, 4, 5, 6, 7, 8, 9):
         assert clusters.replica(node).shards.owner(1) == 2, node
     third = ManualClient(clusters, connection=7)
@@ -124,11 +124,11 @@ def test_a_coordinator_that_was_not_told_learns_from_the_vote() -> None:
     clusters = stage_of()
     clusters.intercept = lambda flight: not isinstance(flight.message, MapNews)
     move(clusters, 1)
-    clusters.quiet()
+    clusters.run_due_events()
     assert clusters.replica(7).shards.owner(1) == 1
     third = ManualClient(clusters, connection=7)
     number = third.send(7, 21, 1, 10)
-    clusters.quiet()
+    clusters.run_due_events()
     assert [r.reason for r in clusters.refusals(7)] == [Refusal.MIGRATING], "the attempt is taken back"
     assert clusters.replica(7).shards.owner(1) == 2
     clusters.run(100)
@@ -141,15 +141,15 @@ def test_taken_accounts_refuse_transactions_until_the_batch_is_over() -> None:
     clusters = stage_of()
     clusters.cut(SOURCE, DESTINATION)
     move(clusters, 1)
-    clusters.quiet()
+    clusters.run_due_events()
     client = ManualClient(clusters, connection=SOURCE)
     number = client.send(SOURCE, 1, 3, 1)
-    clusters.quiet()
+    clusters.run_due_events()
     refused: Refused = clusters.refusals(SOURCE)[-1]
     assert (refused.numbers, refused.reason) == ([number], Refusal.MIGRATING)
     clusters.run(400)
     client.again(SOURCE, number)
-    clusters.quiet()
+    clusters.run_due_events()
     assert client.done[number] == 0, "rolled back after 300 ms without a flip"
     at_rest(clusters)
     assert owners(clusters, 1) == [1]
@@ -159,7 +159,7 @@ def test_nobody_is_asked_to_prepare_for_a_payer_that_is_taken() -> None:
     clusters = stage_of()
     clusters.cut(SOURCE, DESTINATION)
     move(clusters, 1)
-    clusters.quiet()
+    clusters.run_due_events()
     asked: list[Flight] = []
 
     def note(flight: Flight) -> bool:
@@ -170,7 +170,7 @@ def test_nobody_is_asked_to_prepare_for_a_payer_that_is_taken() -> None:
     clusters.intercept = note
     client = ManualClient(clusters, connection=SOURCE)
     number = client.send(SOURCE, 1, 21, 1)
-    clusters.quiet()
+    clusters.run_due_events()
     assert [(r.numbers, r.reason) for r in clusters.refusals(SOURCE)] == [([number], Refusal.MIGRATING)]
     assert not asked
     at_rest(clusters)
@@ -180,7 +180,7 @@ def test_outcomes_go_ahead_in_chunks() -> None:
     clusters = stage_of()
     submit = Submit(SESSION, 0, [Item(number, (1, -1, 2, 1)) for number in range(60)])
     clusters.request(SOURCE, submit, connection=SOURCE)
-    clusters.quiet()
+    clusters.run_due_events()
     seen: list[int] = []
 
     def note(flight: Flight) -> bool:
@@ -191,7 +191,7 @@ def test_outcomes_go_ahead_in_chunks() -> None:
     clusters.intercept = note
     clusters.replica(SOURCE).ctx.limits = Limits(batch_bytes=4_096)
     move(clusters, 1)
-    clusters.quiet()
+    clusters.run_due_events()
     assert seen == list(range(seen[0], seen[0] + len(seen))) and len(seen) > 3
     clusters.request(DESTINATION, submit, connection=DESTINATION)
     at_rest(clusters)
@@ -204,7 +204,7 @@ def test_an_answer_to_an_earlier_leader_stands_for_no_chunk_of_this_one() -> Non
     clusters = stage_of()
     submit = Submit(SESSION, 0, [Item(number, (1, -1, 2, 1)) for number in range(60)])
     clusters.request(SOURCE, submit, connection=SOURCE)
-    clusters.quiet()
+    clusters.run_due_events()
     sent: list[int] = []
 
     def first_only(flight: Flight) -> bool:
@@ -228,7 +228,7 @@ def test_an_answer_to_an_earlier_leader_stands_for_no_chunk_of_this_one() -> Non
 def test_contents_come_right_behind_the_reserve() -> None:
     clusters = stage_of()
     ManualClient(clusters, connection=SOURCE).transfers(SOURCE, 2)
-    clusters.quiet()
+    clusters.run_due_events()
     slots: list[int] = []
     applied = clusters.replica(DESTINATION).machine
 
@@ -240,7 +240,7 @@ def test_contents_come_right_behind_the_reserve() -> None:
     before = applied.state.slot
     clusters.intercept = note
     move(clusters, 1, 2)
-    clusters.quiet()
+    clusters.run_due_events()
     assert slots[0] <= before + 2, "one slot, or two in a row, for the reserve and all of the contents"
     assert owners(clusters, 1) == [2]
 
@@ -248,9 +248,9 @@ def test_contents_come_right_behind_the_reserve() -> None:
 def test_a_batch_goes_there_and_back() -> None:
     clusters = stage_of()
     move(clusters, 1)
-    clusters.quiet()
+    clusters.run_due_events()
     move(clusters, 1, node=DESTINATION, to=1)
-    clusters.quiet()
+    clusters.run_due_events()
     assert owners(clusters, 1) == [1]
     assert clusters.replica(7).shards.epoch(1) == 2
     at_rest(clusters)
@@ -340,7 +340,7 @@ def test_a_crash_at_any_point_leaves_each_account_with_one_owner(
         )
         client = ManualClient(clusters, session=b"after the crash!", connection=99).open(leader)
         number = client.send(leader, 1, 2, 1)
-        clusters.quiet()
+        clusters.run_due_events()
         assert client.done[number] == 0, f"served again after a crash at: {NAMES[point - 1]}"
     if victims == MAJORITY and back_after_ms:
         assert ends == {1, 2}, "before the flip it is rolled back, after it it waits"
@@ -380,15 +380,15 @@ def test_late_copies_of_everything_change_nothing() -> None:
 
     clusters.intercept = keep
     move(clusters, 1)
-    clusters.quiet()
+    clusters.run_due_events()
     move(clusters, 1, node=DESTINATION, to=1)
-    clusters.quiet()
+    clusters.run_due_events()
     move(clusters, 2, part=1)
-    clusters.quiet()
+    clusters.run_due_events()
     clusters.intercept = lambda flight: True
     for flight in copies:
         clusters.arrive(flight)
-        clusters.quiet()
+        clusters.run_due_events()
     at_rest(clusters)
     assert (owners(clusters, 1), owners(clusters, 2)) == ([1], [2])
 
@@ -399,14 +399,14 @@ def test_a_deposed_leader_gives_up_no_batch_it_has_not_heard_of() -> None:
     for follower in (2, 3):
         clusters.cut(SOURCE, follower)
     clusters.campaign(2)
-    clusters.quiet()
+    clusters.run_due_events()
     assert {SOURCE, 2} <= set(clusters.leaders)
     clusters.intercept = lambda flight: not isinstance(flight.message, MoveFlip)
     move(clusters, 1, node=2)
-    clusters.quiet()
+    clusters.run_due_events()
     assert owners(clusters, 1) == [1], "the deposed leader still believes that it has the account"
     clusters.step(SOURCE, Receive(DESTINATION, [MoveResolve(2, 1, [1], 0)]))
-    clusters.quiet()
+    clusters.run_due_events()
     clusters.intercept = lambda flight: True
     at_rest(clusters)
     assert owners(clusters, 1) == [2]
@@ -427,10 +427,10 @@ def test_a_replica_that_lost_its_disk_learns_of_batches_and_forwards() -> None:
     clusters = stage_of()
     clusters.crash(2)
     move(clusters, 1)
-    clusters.quiet()
+    clusters.run_due_events()
     clusters.cut(SOURCE, DESTINATION)
     move(clusters, 2, part=1)
-    clusters.quiet()
+    clusters.run_due_events()
     clusters.lose_disk(2)
     clusters.restart(2)
     clusters.run(100)

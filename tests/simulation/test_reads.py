@@ -35,7 +35,7 @@ class Reader:
     def read(self, node: int, level: Level, bound: int = 0, versions: tuple[int, ...] = ()) -> int | None:
         """The balance, None if there is no answer at this moment."""
         request = self.ask(node, level, bound, versions)
-        self.cluster.quiet()
+        self.cluster.run_due_events()
         return self.balance(request)
 
     def balance(self, request: int) -> int | None:
@@ -50,7 +50,7 @@ class Reader:
 def started(nodes: int = 3, lease: bool = False) -> tuple[ManualCluster, ManualClient, Reader]:
     """A bank with one transfer to account 2, known everywhere, and heartbeats for a while."""
     cluster = ManualCluster(topology=topology_of(nodes, accounts=10, balance=100, lease=lease))
-    cluster.quiet()
+    cluster.run_due_events()
     client = ManualClient(cluster).open(1)
     client.transfers(1, 1)
     cluster.run(200)
@@ -67,7 +67,7 @@ def apart(cluster: ManualCluster, left: tuple[int, ...]) -> None:
 def other_side_moves_on(cluster: ManualCluster, leader: int) -> None:
     """The nodes that ``leader`` reaches elect it and run a transfer; nobody else hears of it."""
     cluster.campaign(leader)
-    cluster.quiet()
+    cluster.run_due_events()
     assert leader in cluster.leaders
     client = ManualClient(cluster, b"another session2", connection=2).open(leader)
     client.transfers(leader, 1)
@@ -87,7 +87,7 @@ def test_a_follower_beside_a_leader_of_the_past_answers_no_linearizable_read() -
     other_side_moves_on(cluster, 3)
     assert reader.read(3, Level.LINEARIZABLE) == 102
     asked = reader.ask(2, Level.LINEARIZABLE)
-    cluster.quiet()
+    cluster.run_due_events()
     assert 1 in cluster.leaders, "n1 does not know yet"
     assert reader.balance(asked) is None
     cluster.heal()
@@ -99,9 +99,9 @@ def test_a_follower_that_was_told_the_index_waits_until_it_has_applied_it() -> N
     cluster, client, reader = started()
     cluster.hold(1, 2)
     client.send(1)
-    cluster.quiet()
+    cluster.run_due_events()
     asked = reader.ask(2, Level.LINEARIZABLE)
-    cluster.quiet()
+    cluster.run_due_events()
     for flight in [f for f in cluster.in_flight if isinstance(f.message, IndexReply)]:
         cluster.in_flight.remove(flight)
         cluster.arrive(flight)
@@ -115,7 +115,7 @@ def test_a_question_is_asked_again_and_given_up_in_the_end() -> None:
     cluster, _, reader = started()
     cluster.cut(2, 1)
     lost = reader.ask(2, Level.LINEARIZABLE)
-    cluster.quiet()
+    cluster.run_due_events()
     cluster.heal()
     cluster.run(60)
     assert reader.balance(lost) == 101
@@ -170,7 +170,7 @@ def test_a_follower_that_lacks_the_version_waits_a_moment_for_it() -> None:
     cluster, client, reader = started()
     cluster.hold(1, 2)
     client.send(1)
-    cluster.quiet()
+    cluster.run_due_events()
     request = reader.ask(2, Level.RYW, versions=(2,))
     assert (reader.balance(request), reader.refusal(request)) == (None, None)
     cluster.deliver(1, 2)
@@ -208,9 +208,9 @@ def test_nobody_promises_while_a_lease_may_hold(restarted: bool) -> None:
         for node in (2, 3):
             cluster.crash(node)
             cluster.restart(node)
-        cluster.quiet()
+        cluster.run_due_events()
     cluster.campaign(2)
-    cluster.quiet()
+    cluster.run_due_events()
     if 2 in cluster.leaders:
         ManualClient(cluster, b"another session2", connection=2).open(2).transfers(2, 1)
     balance = reader.read(1, Level.LEASE)

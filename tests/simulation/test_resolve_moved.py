@@ -23,9 +23,9 @@ STRANGER = 99
 def test_a_former_owner_names_the_new_one_and_ends_nothing() -> None:
     cluster = stage_of()
     move(cluster, 1, 2)
-    cluster.quiet()
+    cluster.run_due_events()
     cluster.request(SOURCE, ResolveRequest(SESSION, [5, 6], (1, 2)), connection=STRANGER)
-    cluster.quiet()
+    cluster.run_due_events()
     refused = cluster.refusals(STRANGER)
     assert [(r.numbers, r.reason) for r in refused] == [
         ([5], Refusal.WRONG_OWNER),
@@ -38,7 +38,7 @@ def test_a_former_owner_names_the_new_one_and_ends_nothing() -> None:
     at_rest(cluster)
     assert outcome_of(cluster, DESTINATION, 5).status == Status.COMMITTED, "a copy that comes late still runs"
     cluster.request(DESTINATION, ResolveRequest(SESSION, [5, 6], (1, 2)), connection=STRANGER)
-    cluster.quiet()
+    cluster.run_due_events()
     assert outcome_of(cluster, STRANGER, 5).status == Status.COMMITTED
     assert outcome_of(cluster, STRANGER, 6).status == Status.COORDINATOR_TIMEOUT
 
@@ -46,13 +46,13 @@ def test_a_former_owner_names_the_new_one_and_ends_nothing() -> None:
 def test_an_outcome_goes_with_a_payer_that_moves_twice_and_comes_back() -> None:
     cluster = stage_of()
     paid = ManualClient(cluster, connection=SOURCE).send(SOURCE, 1, 3, 30)
-    cluster.quiet()
+    cluster.run_due_events()
     for part, (node, to) in enumerate([(SOURCE, 2), (DESTINATION, 3), (7, 1)]):
         move(cluster, 1, part=part, node=node, to=to)
-        cluster.quiet()
+        cluster.run_due_events()
         leader = cluster.topology.cluster_by_id[to].first_leader
         cluster.request(leader, ResolveRequest(SESSION, [paid], (1,)), connection=STRANGER + part)
-        cluster.quiet()
+        cluster.run_due_events()
         assert outcome_of(cluster, STRANGER + part, paid).status == Status.COMMITTED, to
 
 
@@ -60,9 +60,9 @@ def test_a_payer_that_is_moving_is_asked_about_again_later() -> None:
     cluster = stage_of()
     cluster.cut(SOURCE, DESTINATION)
     move(cluster, 1)
-    cluster.quiet()
+    cluster.run_due_events()
     cluster.request(SOURCE, ResolveRequest(SESSION, [5], (1,)), connection=STRANGER)
-    cluster.quiet()
+    cluster.run_due_events()
     assert [(r.numbers, r.reason) for r in cluster.refusals(STRANGER)] == [([5], Refusal.MIGRATING)]
     at_rest(cluster)
 

@@ -129,13 +129,13 @@ def test_state_that_arrives_at_a_new_leader_is_ignored() -> None:
     cluster.hold(1, 3)
     cluster.intercept = lambda f: type(f.message) is not Accept
     cluster.arrive(Flight(1, 3, Chosen(floor, floor, [])))
-    cluster.quiet()
+    cluster.run_due_events()
     state = [f for f in cluster.in_flight if type(f.message) is StateChunk]
     assert len(state) == 1 and state[0].message.last and state[0].message.slot >= floor
     cluster.crash(1)
     cluster.campaign(3)
     cluster.intercept = lambda f: type(f.message) is not Accept
-    cluster.quiet()
+    cluster.run_due_events()
     assert cluster.replica(3).leader is not None and cluster.replica(3).leader.in_flight
     assert cluster.replica(3).acceptor.log.watermark < floor
     cluster.arrive(state[0])

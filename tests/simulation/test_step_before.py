@@ -9,7 +9,7 @@ import pytest
 from consensus.simulation.exhaustive import SCOPES, Found
 from consensus.simulation.run import run_seed
 from consensus.simulation.stepping.commit_search import NAME, CommitSearch
-from consensus.simulation.stepping.counterexample import search_of, step_before
+from consensus.simulation.stepping.counterexample import create_search, step_before
 from consensus.simulation.stepping.failed_run import FailedRun, failed_run, play_run
 from consensus.simulation.stepping.play import play
 from consensus.simulation.stepping.rules import RULES, switched_off
@@ -35,7 +35,7 @@ def bounded(found: Found) -> None:
 
 def check(scope: str, rule: str = "") -> None:
     """Search, open the step before the violation as the site does, and make the last move."""
-    search = search_of(scope, bounded)
+    search = create_search(scope, bounded)
     with switched_off(rule):
         found = search.run()
     assert found.violation

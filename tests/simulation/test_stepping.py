@@ -8,12 +8,12 @@ import msgspec
 import pytest
 
 from consensus.simulation.exhaustive import SCOPES, Search, State, ViolationError
-from consensus.simulation.small_world import Done, Local
+from consensus.simulation.small_world import EventEffect, NodeSnapshot
 from consensus.simulation.stepping.counterexample import moves_of
 from consensus.simulation.stepping.play import View, play, play_with_rule_on
 from consensus.simulation.stepping.rules import RULES, switched_off
 from consensus.simulation.stepping.words import move_in_words
-from consensus.trace.checking import checked
+from consensus.trace.checking import validate_recording
 
 SCOPE = {"promise-on-disk": "restarts", "accepted-on-disk": "restarts", "highest-ballot": "ballots"}
 
@@ -22,7 +22,7 @@ class ForTwoValues(Search):
     """Looks for two nodes that take different values for chosen, as a visitor does."""
 
     @staticmethod
-    def _check_node(local: Local, done: Done, restarted: bool) -> None:
+    def _check_node(local: NodeSnapshot, done: EventEffect, restarted: bool) -> None:
         pass
 
     def _check(self, state: State, node: int) -> None:
@@ -73,7 +73,7 @@ def test_each_rule_is_broken_at_par_and_holds_when_it_is_on(rule):
 def test_a_filmed_play_is_a_recording_with_a_caption_for_each_move():
     moves = shortest("earlier-values")
     filmed = play(moves, "earlier-values", filmed=True)
-    events = list(checked(BytesIO(b"".join(bytes(line) + b"\n" for line in filmed.trace))))
+    events = list(validate_recording(BytesIO(b"".join(bytes(line) + b"\n" for line in filmed.trace))))
     assert [event["text"] for event in events[1:] if event["k"] == "mark"] == [
         move_in_words(move) for move in moves
     ]

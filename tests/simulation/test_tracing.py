@@ -10,7 +10,7 @@ import pytest
 from consensus.simulation.multi_cluster import draw_run
 from consensus.simulation.run import COMMITS, play, record
 from consensus.simulation.world import World
-from consensus.trace.checking import checked
+from consensus.trace.checking import validate_recording
 from consensus.trace.fold import begin, fold, fold_all
 from consensus.trace.transactions import KINDS, Rows, clusters_of
 
@@ -24,7 +24,7 @@ Events = tuple[dict[str, Any], list[dict[str, Any]]]
 
 def read(path: Path) -> list[dict[str, Any]]:
     with path.open("rb") as file:
-        return list(checked(file))
+        return list(validate_recording(file))
 
 
 @pytest.fixture(scope="module")
@@ -118,11 +118,14 @@ def test_a_failing_run_ends_with_what_was_broken(tmp_path: Path, monkeypatch: ob
 def test_transactions_of_a_run_are_told_from_the_question_to_the_answer(told: Events) -> None:
     head, events = told
     rows = Rows(clusters_of(head))
-    rows.take(event for event in events if event["k"] in KINDS)
+    rows.add_events(event for event in events if event["k"] in KINDS)
     found = rows.since(0)
-    answered = [row for row in found if row.about["ms"] is not None]
+    answered = [row for row in found if row.json_fields["ms"] is not None]
     assert len(answered) > len(found) // 4
-    assert all(row.about["outcome"] in ("committed", "aborted") and row.about["ms"] >= 0 for row in answered)
+    assert all(
+        row.json_fields["outcome"] in ("committed", "aborted") and row.json_fields["ms"] >= 0
+        for row in answered
+    )
     assert any(len(row.clusters) > 1 for row in answered)
     # A leader answers what it was asked, once.
     asked = {(event["n"], event["tx"]) for event in events if event["k"] == "tx.submit"}

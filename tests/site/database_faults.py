@@ -122,7 +122,7 @@ class _Lost:
 def installed() -> Iterator[DatabaseFaults]:
     """The faults, between the site and its database."""
     faults = DatabaseFaults()
-    put, apply, ask = store.Writer.put, store._apply, store._ask
+    put, apply, ask = store.Writer.put, store._apply, store._run_query
     execute, execute_many = CursorWrapper._execute, CursorWrapper._executemany
 
     def noted_put(self: Any, handler: Any, item: Any) -> Any:
@@ -150,7 +150,7 @@ def installed() -> Iterator[DatabaseFaults]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(store.Writer, "put", noted_put)
         patch.setattr(store, "_apply", lossy_apply)
-        patch.setattr(store, "_ask", noted_ask)
+        patch.setattr(store, "_run_query", noted_ask)
         patch.setattr(CursorWrapper, "_execute", checked(execute))
         patch.setattr(CursorWrapper, "_executemany", checked(execute_many))
         yield faults

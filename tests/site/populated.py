@@ -49,7 +49,7 @@ async def populate(site: Site, workers: dict[int, FakeWorker]) -> Populated:
 
 
 def _answer_all(worker: FakeWorker) -> None:
-    from consensus.node.access_stats import AccessCounts
+    from consensus.node.access_stats import AccessRecords
 
     worker.hold(300, [[worker.node, 10, 1, 0, ""]])
     worker.answers |= {
@@ -66,7 +66,7 @@ def _answer_all(worker: FakeWorker) -> None:
             "records": [{"account": 1, "delta": -3, "tx": "ab-1", "prepared_in": 4}],
             "unfinished": [{"tx": "ab-3", "number": 3, "commit": True, "participants": [2]}],
         },
-        "access": AccessCounts().document(0, 0, 0, 10),
+        "access": AccessRecords().document(0, 0, 0, 10),
         "map": {"moved": 1, "rows": [[1, 2, 1]], "next": None},
         "summary": {"count": 1, "min": 1, "max": 1, "total": 1},
     }

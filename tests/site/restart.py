@@ -20,7 +20,7 @@ async def kill_site() -> None:
         task.cancel()
     await asyncio.gather(*running, return_exceptions=True)
     sending._running.clear()
-    resolver.unknown_outcomes.cache_clear()
+    resolver.outcome_resolver.cache_clear()
     if unstored.unstored.cache_info().currsize:
         before = unstored.unstored()
         before._held.clear()  # What is being written ends as in a process that is no more.

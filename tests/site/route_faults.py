@@ -126,7 +126,7 @@ class Machines:
             connection = Connection(node, 1, partial(self._serve, node), self._closed)
             connections().attach(connection)
             status = {"node": node, "state": state, "incarnation": self.incarnation}
-            connections().received(connection, Telemetry(1, status, [], 0))
+            connections().handle_message(connection, Telemetry(1, status, [], 0))
 
     async def _closed(self, code: int) -> None: ...
 
@@ -148,7 +148,7 @@ class Machines:
             connections().detach(connection)
         else:
             is_known = is_act or command.name == "watch"
-            connections().received(connection, CommandReply(command.id, is_known, {}))
+            connections().handle_message(connection, CommandReply(command.id, is_known, {}))
 
     def _act(self, node: int, name: str, args: dict[str, Any]) -> None:
         match name:
@@ -176,7 +176,7 @@ class Machines:
         if after == KILLED:
             await self.outside.die()
         if before or after:
-            raise control_socket.SilentError("the supervisor gives no answer")
+            raise control_socket.NoResponseError("the supervisor gives no answer")
         return self._status(node)
 
     def _status(self, node: int) -> dict[str, Any]:
@@ -243,7 +243,7 @@ async def next_process(outside: Outside, machines: Machines) -> None:
     records.PROCESS_STARTED = datetime.datetime.now(datetime.UTC)  # type: ignore[misc]
     machines.connect()
     for begin in (
-        service.redistributions().resume_unfinished, trigger.trigger().begin, resolver.resolve_inherited,
+        service.redistributions().resume_unfinished, trigger.trigger().start_if_enabled, resolver.resolve_inherited,
         benchmark_records.fail_unfinished, lab_records.fail_unfinished, ambient.ambient().begin,
     ):  # fmt: skip
         await begin()

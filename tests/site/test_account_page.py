@@ -134,7 +134,7 @@ async def test_a_balance_after_an_unknown_outcome_is_not_known(site: Site, holdi
     for tx, outcome, after in (("5", "refused", "unchanged"), ("6", "unknown", "not known")):
         told = {"id": tx, "outcome": outcome, "reason": None, "clusters": [], "positions": [], "accounts": {}}
         ended = records.Ended(tx, outcome, json.dumps(told).encode(), (1, -1, 2, 1), "rest", "local")
-        await sync_to_async(records.end)([ended])
+        await sync_to_async(records.store_transactions)([ended])
         row = (await site.get("/accounts/1/")).text.split("<tbody>")[2].split("</tr>")[0]
         assert f'<span class="muted">{after}</span>' in row
 

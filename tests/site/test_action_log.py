@@ -15,14 +15,14 @@ async def test_what_was_done_is_not_denied_because_the_log_failed(
     from bankweb.identity import action_log
     from bankweb.identity.models import Action
 
-    before = action_log.lost()
+    before = action_log.lost_entry_count()
     database.fail(kind)
     answer = await site.post("/api/nodes/2/fail/")
     assert (answer.status, workers[2].received("fail")) == (200, [{}])
     database.heal()
     # A database that was restarted takes the whole entry when the action is over.
     missing = 0 if kind == "restarted" else 1
-    assert action_log.lost() == before + missing
+    assert action_log.lost_entry_count() == before + missing
     assert await Action.objects.acount() == 1 - missing
     assert (await site.post("/api/nodes/2/recover/")).status == 200
     assert [row.command async for row in Action.objects.order_by("id")][1 - missing :] == ["recover"]

@@ -82,12 +82,12 @@ async def test_rest_refuses_what_is_no_switch(site: Site, body: dict[str, Any]) 
 
 async def test_an_experiment_silences_it(site: Site, bank: FakeBank, quick: None, settings: Any) -> None:
     settings.BANK_AMBIENT = "on"
-    experiments().take(STORY)
+    experiments().reserve_or_refuse(STORY)
     await ambient().begin()
     await until(lambda: ambient().mode == "silent")
     assert bank.submitted == []
     assert ambient().why == "Kill the leader"
-    experiments().give(STORY)
+    experiments().release_bank(STORY)
     await until(lambda: bank.submitted)
 
 

@@ -156,7 +156,7 @@ async def test_thousands_in_doubt_are_all_settled_and_a_repetition_asks_once(
     assert [one["outcome"] for one in again] == ["aborted", "committed"] * (count // 2)
     assert [one["id"] for one in again] == [one["id"] for one in first]
     assert reads == []
-    await until(lambda: not resolver.unknown_outcomes(), "each is settled")
+    await until(lambda: not resolver.outcome_resolver(), "each is settled")
     assert await Kept.objects.exclude(outcome="unknown").acount() == count
 
 

@@ -67,12 +67,12 @@ async def listed(site: Site) -> list[Any]:
 @pytest.mark.parametrize("preset", ["", *PRESETS])
 def test_the_grey_values_are_those_that_run(preset: str) -> None:
     from bankweb.benchmarks.forms import BenchmarkForm
-    from bankweb.benchmarks.plan import planned
+    from bankweb.benchmarks.plan import preview_run
 
     options = parsed(*(("--preset", preset) if preset else ()))
     load = bench_options(options)
     form = BenchmarkForm()
-    form.show(planned({"preset": preset}))
+    form.set_placeholders(preview_run({"preset": preset}))
     shown = Form(form.as_div()).fields
     counted, rate = shown["transactions"]["placeholder"], shown["rate"]["placeholder"]
     assert counted == (f"{load.transactions}" if load.transactions else "as many as come")
@@ -155,7 +155,7 @@ async def test_an_engine_that_is_not_installed_is_not_offered(
     def lacking() -> str:
         raise MissingError("etcd is not installed here; on Debian: apt-get install etcd-server")
 
-    monkeypatch.setattr("consensus.benchmark.engines.missing.binary", lacking)
+    monkeypatch.setattr("consensus.benchmark.engines.missing.etcd_path", lacking)
     await site.sign_in()
     page = await site.get("/benchmarks/", token=None)
     assert 'value="etcd"' not in page.text

@@ -253,7 +253,7 @@ async def test_a_page_says_how_to_run_it_again(site: Site, endless: None) -> Non
 async def test_another_engine_runs_right_after_the_bank(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     from bankweb.benchmarks.records import records
 
-    monkeypatch.setattr("consensus.benchmark.engines.missing.binary", lambda: "etcd")
+    monkeypatch.setattr("consensus.benchmark.engines.missing.etcd_path", lambda: "etcd")
     await site.sign_in()
     answer = await site.form("/benchmarks/", preset="read-only", engine="etcd", bank="private", clients="7")
     assert answer.status == 302, answer.text
@@ -266,7 +266,7 @@ async def test_another_engine_runs_right_after_the_bank(site: Site, monkeypatch:
     )
     for row in (first, other):
         await ended(site, row.pk)
-    rows = await records.found([other.pk])
+    rows = await records.find_many([other.pk])
     assert "file" in rows[0].result  # the process was started with what the service says
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("bankweb.benchmarks.pages.KINDS", ())
@@ -300,7 +300,7 @@ async def test_on_the_bank_on_show_they_wait_for_it(site: Site) -> None:
     from bankweb.benchmarks.service import benchmarks
 
     story = Experiment(SCENARIO, "Kill the leader", "/lab/7/")
-    experiments().take(story)
+    experiments().reserve_or_refuse(story)
     keys = []
     for preset in ("default", "stress"):
         answer = await site.post("/api/benchmarks/", {"preset": preset, "bank": "shown"})
@@ -313,13 +313,13 @@ async def test_on_the_bank_on_show_they_wait_for_it(site: Site) -> None:
     assert (await site.request("DELETE", f"/api/benchmarks/{keys[0]}/")).json["status"] == "cancelled"
     await until(lambda: [one.path for one in experiments().waiting] == [f"/benchmarks/{keys[1]}/"])
     assert benchmarks().running is None
-    experiments().give(story)
+    experiments().release_bank(story)
     assert (await ended(site, keys[1]))["status"] == "done"
     assert experiments().row() == {"running": [], "waiting": []}
 
 
 async def test_the_command_gets_numbers_unrounded(site: Site) -> None:
-    from bankweb.benchmarks.service import asked
+    from bankweb.benchmarks.service import bench_arguments
 
-    assert asked({"rate": 123456.75}, "private") == ["--rate", "123456.75"]
-    assert asked({"rate": 200.0}, "private") == ["--rate", "200"]
+    assert bench_arguments({"rate": 123456.75}, "private") == ["--rate", "123456.75"]
+    assert bench_arguments({"rate": 200.0}, "private") == ["--rate", "200"]

@@ -37,13 +37,13 @@ def test_every_parameter_has_words() -> None:
 
 
 def test_what_differs_is_in_words() -> None:
-    from bankweb.benchmarks.comparing import differing
+    from bankweb.benchmarks.comparing import differing_parameters
 
     rows = [
         row(1, 1.0, cross_pct=20.0, rate=1_000.0, seed=1, preset=None),
         row(2, 1.0, "postgres", cross_pct=0.0, rate=0.0, seed=1, preset="default"),
     ]
-    assert differing(rows) == [
+    assert differing_parameters(rows) == [
         ("Preset", ["–", "default"]),
         ("System", ["Paxos Bank", "PostgreSQL"]),
         ("Rate per second", ["1,000", "as fast as it goes"]),
@@ -64,9 +64,9 @@ def test_what_differs_is_in_words() -> None:
     ],
 )
 def test_the_comparison_says_what_it_shows(figures: list[float], words: str) -> None:
-    from bankweb.benchmarks.comparing import finding
+    from bankweb.benchmarks.comparing import comparison_sentence
 
-    assert finding([row(number, tps) for number, tps in enumerate(figures, 1)]) == words
+    assert comparison_sentence([row(number, tps) for number, tps in enumerate(figures, 1)]) == words
 
 
 async def test_the_page_has_the_names(site: Site) -> None:

@@ -28,8 +28,8 @@ async def test_ends_that_differ_are_told_once_they_last(site: Site, workers: Wor
 
     ended(workers, {"number": 3, "commit": False}, {"number": None, "commit": True})
     check = Atomic()
-    assert (await check.look())["ok"], "the participant may have applied it meanwhile"
-    verdict = await check.look()
+    assert (await check.run_check())["ok"], "the participant may have applied it meanwhile"
+    verdict = await check.run_check()
     assert (verdict["name"], verdict["ok"]) == ("2PC atomic", False)
     assert verdict["detail"] == f"{TX} aborted in cluster 2, committed in cluster 1"
     ended(workers, {"number": 3, "commit": True}, {"number": 3, "commit": False})
@@ -53,15 +53,15 @@ async def test_locks_that_stay_are_told_unless_a_cluster_has_no_leader(site: Sit
 
     now = 0.0
     check = Locks(lambda: now)
-    assert await check.look() is None
+    assert await check.run_check() is None
     for leader in (1, 4):
         workers[leader].answers["locks"] = {"locks": [], "waiting": []}
-    assert (await check.look())["detail"] == "none is held"
+    assert (await check.run_check())["detail"] == "none is held"
     workers[4].answers["locks"] = {"locks": [{"account": 33, "tx": TX, "coordinator": 1}], "waiting": []}
-    assert (await check.look())["ok"]
+    assert (await check.run_check())["ok"]
     now += LOCK_TIME_MAX_S + 1
-    verdict = await check.look()
+    verdict = await check.run_check()
     assert (verdict["ok"], TX in verdict["detail"]) == (False, True)
     await workers[1].close()
-    verdict = await check.look()
+    verdict = await check.run_check()
     assert verdict["ok"] and "1 wait for a coordinator without a leader" in verdict["detail"]

@@ -13,7 +13,7 @@ from django.contrib.sessions.models import Session
 from django.db import OperationalError, connection
 from django.utils import timezone
 
-from bankweb.database_errors import described
+from bankweb.database_errors import describe_database_error
 from tests.site.fakes import FakeWorker, Site, until
 
 SECRET = 'connection to server at "10.1.2.3", port 5432 failed: FATAL: password of user "bank"'
@@ -134,9 +134,11 @@ class _Postgres(Exception):
 
 
 def test_each_kind_of_error_says_what_to_do() -> None:
-    assert "read-only" in described(_sqlite_error("PRAGMA query_only = 1", then="CREATE TABLE a (b)"))
-    assert described(_sqlite_error("nonsense")) == "the site's log says why"
+    assert "read-only" in describe_database_error(
+        _sqlite_error("PRAGMA query_only = 1", then="CREATE TABLE a (b)")
+    )
+    assert describe_database_error(_sqlite_error("nonsense")) == "the site's log says why"
     for state, said in (("53100", "disk is full"), ("28P01", "password"), ("25006", "only reads")):
         error = OperationalError("wrapped")
         error.__cause__ = _Postgres(state)
-        assert said in described(error)
+        assert said in describe_database_error(error)

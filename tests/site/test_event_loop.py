@@ -82,14 +82,16 @@ async def test_a_large_test_set_in_a_form(site: Site, loop_watch: LoopWatch) -> 
 async def test_a_run_of_many_sets(site: Site, loop_watch: LoopWatch) -> None:
     """Its page, asked for again and again while it runs, and its reports over REST."""
     from bankweb.testsets.pages import SETS_MAX
-    from bankweb.testsets.run import Ended
+    from bankweb.testsets.run import FinishedSet
     from bankweb.testsets.runs import runs
 
     sent = {"content": SETS.decode(), "accounts": 60}
     run = runs().get((await site.post("/api/testsets/", sent)).json["id"])
     bench = await FakeBench.open(run.topology)
     for test_set in run.sets[:100]:
-        run.ended.append(Ended(test_set, await bench.run(test_set, lambda over: None), run.topology))
+        run.finished_sets.append(
+            FinishedSet(test_set, await bench.run(test_set, lambda over: None), run.topology)
+        )
     await site.sign_in()
     with loop_watch.watching():
         page = await site.get(f"/testsets/{run.id}/", token=None)

@@ -30,22 +30,22 @@ SET = Experiment(TESTSET, "course.csv", "/testsets/1/")
 
 async def test_who_takes_a_bank_that_is_taken_is_told_by_whom(site: Site) -> None:
     here = Experiments()
-    here.take(STORY)
+    here.reserve_or_refuse(STORY)
     with pytest.raises(Problem, match=r"Kill the leader uses the live bank \(/lab/7/\)"):
-        here.take(SET)
-    here.give(STORY)
-    here.take(SET)
+        here.reserve_or_refuse(SET)
+    here.release_bank(STORY)
+    here.reserve_or_refuse(SET)
     assert here.holders == [SET]
 
 
 async def test_a_redistribution_shares_the_bank_with_its_load_and_with_nothing_else(site: Site) -> None:
     here = Experiments()
-    here.take(LOAD)
-    here.take(MOVE)
+    here.reserve_or_refuse(LOAD)
+    here.reserve_or_refuse(MOVE)
     assert here.holders == [LOAD, MOVE]
     for another in (OTHER_LOAD, MOVE._replace(path="/redistributions/cd/"), STORY):
         with pytest.raises(Problem):
-            here.take(another)
+            here.reserve_or_refuse(another)
 
 
 async def test_turns_come_in_order_and_a_cancelled_one_leaves_the_queue(site: Site) -> None:
@@ -75,7 +75,7 @@ async def test_turns_come_in_order_and_a_cancelled_one_leaves_the_queue(site: Si
 
 async def test_one_whose_turn_comes_as_it_is_cancelled_gives_the_bank_on(site: Site) -> None:
     here = Experiments()
-    here.take(STORY)
+    here.reserve_or_refuse(STORY)
 
     async def run() -> None:
         async with here.turn(SET):
@@ -83,7 +83,7 @@ async def test_one_whose_turn_comes_as_it_is_cancelled_gives_the_bank_on(site: S
 
     task = asyncio.create_task(run())
     await asyncio.sleep(0)
-    here.give(STORY)
+    here.release_bank(STORY)
     assert here.holders == [SET]
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
@@ -97,27 +97,27 @@ async def test_a_command_on_this_machine_has_the_bank(site: Site, settings: Any)
     assert isinstance(claimed, ExperimentLock)
     here = Experiments()
     with pytest.raises(Problem, match="A scenario in a shell uses the live bank; one experiment at a time"):
-        here.take(LOAD)
-    waiting = asyncio.create_task(here.have(LOAD))
+        here.reserve_or_refuse(LOAD)
+    waiting = asyncio.create_task(here.wait_and_reserve(LOAD))
     await until(lambda: here.waiting)
     claimed.release()
     await asyncio.wait_for(waiting, 10)
     assert here.holders == [LOAD]
     assert isinstance(claim(Path(settings.BANK_DATA), {"what": SCENARIO}), dict), "and now the command waits"
-    here.give(LOAD)
+    here.release_bank(LOAD)
     assert isinstance(claim(Path(settings.BANK_DATA), {"what": SCENARIO}), ExperimentLock)
 
 
 async def test_a_reset_waits_for_the_experiment(site: Site) -> None:
     here = Experiments()
     here.require_reset_allowed()
-    here.take(STORY)
+    here.reserve_or_refuse(STORY)
     here.require_reset_allowed()  # the one that the scenario begins with
     here.mark_started(STORY)
     with pytest.raises(Problem, match=r"Kill the leader uses the live bank; cancel it \(/lab/7/\)"):
         here.require_reset_allowed()
-    here.give(STORY)
-    here.take(SET)
+    here.release_bank(STORY)
+    here.reserve_or_refuse(SET)
     with pytest.raises(Problem, match=r"course\.csv"):
         here.require_reset_allowed()
 
@@ -125,7 +125,7 @@ async def test_a_reset_waits_for_the_experiment(site: Site) -> None:
 async def test_pages_have_a_banner_and_rest_says_who(site: Site) -> None:
     await site.sign_in()
     assert 'id="experiments"' in (await site.get("/help/", token=None)).text
-    experiments().take(STORY)
+    experiments().reserve_or_refuse(STORY)
     page = (await site.get("/help/", token=None)).text
     assert '<a href="/#story">Kill the leader</a>' in page
     answer = await site.get("/api/experiments/")
@@ -133,9 +133,9 @@ async def test_pages_have_a_banner_and_rest_says_who(site: Site) -> None:
 
 
 async def test_a_reset_waits_for_an_experiment_to_end(site: Site, workers: dict[int, FakeWorker]) -> None:
-    await experiments().have(LOAD)
+    await experiments().wait_and_reserve(LOAD)
     refused = await site.post("/api/reset/")
     assert (refused.status, "uses the live bank" in refused.json["detail"]) == (409, True)
     assert not workers[1].received("reset")
-    experiments().give(LOAD)
+    experiments().release_bank(LOAD)
     assert (await site.post("/api/reset/")).status == 200

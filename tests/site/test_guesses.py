@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from bankweb.testsets.predictions import ACCOUNTS_MAX, guess_of, marked, questions
+from bankweb.testsets.predictions import ACCOUNTS_MAX, grade_guess, guess_of, questions
 from consensus.course.report.reasons import explain
 from consensus.course.testset.parser import TestSet, parse
 from consensus.course.testset.report import CommandResult, SetReport
@@ -58,7 +58,7 @@ def test_each_answer_is_marked_and_wrong_ones_have_a_reason_from_the_run() -> No
     }  # fmt: skip
     guess = guess_of(fields, SET, TOPOLOGY)
     assert guess is not None
-    found = marked(guess, REPORT, TOPOLOGY, explain(SET, REPORT.commands, REPORT.balances, TOPOLOGY))
+    found = grade_guess(guess, REPORT, TOPOLOGY, explain(SET, REPORT.commands, REPORT.balances, TOPOLOGY))
     assert (found["right"], found["total"]) == (3, 6)
     assert [each["right"] for each in found["commands"]] == [True, False]
     cells = {

@@ -107,27 +107,27 @@ async def test_a_page_that_was_open_before_is_told_after_the_site_came_back(
 
 async def test_elections_and_restarts_are_the_same_history(site: Site, workers: Workers) -> None:
     """A deposed leader that reports on, nodes that do not answer, a leader that is ahead."""
-    from bankweb.observatory.bank_identity import Past, change
+    from bankweb.observatory.bank_identity import Past, describe_change
 
     _stand(workers, 20)
     past = Past(1, {1: 20, 2: 20})
-    assert await change(past) == ""
+    assert await describe_change(past) == ""
     workers[1].said |= {"proposed": 12, "watermark": 12}
     workers[2].said |= {"role": "leader", "ballot": [2, 2], "leader": 2, "proposed": 25}
     workers[3].said |= {"ballot": [2, 2], "leader": 2}
-    assert await change(past) == ""
+    assert await describe_change(past) == ""
     await workers[3].close()
-    assert await change(past) is None, "no majority follows either"
-    text = await change(Past(1, {1: 20, 2: 21}))
+    assert await describe_change(past) is None, "no majority follows either"
+    text = await describe_change(Past(1, {1: 20, 2: 21}))
     assert text is not None
     assert "cluster 2 was at slot 21 and is now at slot 20. An older backup was restored" in text
 
 
 async def test_a_reset_is_told_as_one(site: Site, workers: Workers) -> None:
-    from bankweb.observatory.bank_identity import RESET, Past, change
+    from bankweb.observatory.bank_identity import RESET, Past, describe_change
 
     _stand(workers, 3, incarnation=2)
-    assert await change(Past(1, {1: 20, 2: 20})) == RESET
+    assert await describe_change(Past(1, {1: 20, 2: 20})) == RESET
 
 
 async def test_a_recording_that_a_full_disk_ended_goes_on_when_there_is_room(
@@ -148,7 +148,7 @@ async def test_a_recording_that_a_full_disk_ended_goes_on_when_there_is_room(
         await lives.live_feed().record()
         first = lives.live_feed().recording
         assert first is not None
-        await until(lambda: not first.runs)
+        await until(lambda: not first.is_writing)
         await _report(workers)
         assert lives.live_feed().recording is first
     trouble.clear()

@@ -29,7 +29,9 @@ async def test_a_host_that_is_gone_is_named_with_the_way_back(
     monkeypatch.setattr(NodeConnections, "_close_if_silent", lambda self, node: None)
     for node in (1, 6, 2):
         await until(lambda node=node: connections().nodes[node].reports)
-        connections().nodes[node].pulse.rest(connections().listening.seconds() - SLOW_NODE_TIMEOUT_S - 1)
+        connections().nodes[node].pulse.restart_timeout(
+            connections().silence_clock.seconds() - SLOW_NODE_TIMEOUT_S - 1
+        )
     page = (await site.get("/", token=None)).text
     assert shown(page, "1 6")
     assert "10.20.0.1 is gone" in page

@@ -41,8 +41,8 @@ async def test_what_is_dropped_leaves_no_accounts_behind(site: Site, settings: A
 
     settings.KEPT_TRANSACTIONS_MAX = 100
     ended = [_ended(number, 1, -1, 2 + number % 5, 1) for number in range(records.PRUNE_EVERY)]
-    await sync_to_async(records.end)(ended[:-50])
-    await sync_to_async(records.end)(ended[-50:])
+    await sync_to_async(records.store_transactions)(ended[:-50])
+    await sync_to_async(records.store_transactions)(ended[-50:])
     assert await KeptLeg.objects.acount() == 2 * 100
     rows = await sync_to_async(records.page)(10**9, 1_000, "", 3)
     assert [row.tx for row in rows] == [one.tx for one in reversed(ended[-100:]) if 3 in one.legs[::2]]

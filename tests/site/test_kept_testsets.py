@@ -81,7 +81,7 @@ async def test_a_damaged_file_costs_one_run_and_a_full_disk_none(
     def full(run: stored_runs.StoredRun, sets: list[TestSet]) -> None:
         raise OSError(28, "No space left on device")
 
-    monkeypatch.setattr(stored_runs, "begin", full)
+    monkeypatch.setattr(stored_runs, "store_new_run", full)
     assert (await run_next(site, await added(site)))["sets_over"] == 1
 
 

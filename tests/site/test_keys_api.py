@@ -127,13 +127,13 @@ async def test_the_bank_must_not_forget_an_outcome_before_it_is_stored(
     from bankweb.ledger import records
 
     held: list[set[int]] = []
-    end = records.end
+    end = records.store_transactions
 
     def looking(ended: list[Any]) -> list[None]:
         held.append({tx_id.number for tx_id in bank.reserved})
         return end(ended)
 
-    monkeypatch.setattr(records, "end", looking)
+    monkeypatch.setattr(records, "store_transactions", looking)
     await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
     assert min(held[0]) < bank.submitted[0][0].number
     assert not bank.reserved

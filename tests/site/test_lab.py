@@ -221,13 +221,13 @@ async def test_a_scenario_on_the_bank_on_show_has_it_to_itself(
     for module in ("requests", "scenario_panel"):
         monkeypatch.setattr(f"bankweb.lab.{module}.misfit", lambda scenario, topology: "")
     benchmark = Experiment(BENCHMARK, "Benchmark stress", "/benchmarks/4/")
-    experiments().take(benchmark)
+    experiments().reserve_or_refuse(benchmark)
     await site.sign_in()
     key = (await site.post("/api/scenarios/", {"name": "kill-the-leader", "bank": "shown"})).json["id"]
     await until(lambda: experiments().waiting)
     assert [one.path for one in experiments().waiting] == [f"/lab/{key}/"]
     assert lab().running is None
-    experiments().give(benchmark)
+    experiments().release_bank(benchmark)
     body = await ended(site, key)
     assert body["result"]["told"][2:4] == ["--bank", str(settings.BANK_DATA)]
     assert body["result"]["held"], "its process does not wait for the site that started it"
@@ -301,7 +301,7 @@ async def test_what_has_the_bank_can_be_stopped_from_the_queue(
 ) -> None:
     from bankweb.benchmarks.models import Benchmark
     from bankweb.benchmarks.service import benchmarks
-    from bankweb.lab.estimates import ahead
+    from bankweb.lab.estimates import runs_ahead
     from bankweb.lab.models import Verdict
 
     progress = {"seconds": 400.0, "ended": 9, "of": None}
@@ -309,13 +309,13 @@ async def test_what_has_the_bank_can_be_stopped_from_the_queue(
     monkeypatch.setattr(benchmarks(), "running", row)
     holder = benchmarks().experiment(row)
     assert holder is not None
-    experiments().take(holder)
+    experiments().reserve_or_refuse(holder)
     queued = Verdict(pk=1, kind="scenario", parameters={"scenario": "learn-and-move", "bank": "shown"})
-    (first,) = ahead(queued)
+    (first,) = runs_ahead(queued)
     assert (first.title, first.left, first.stop) == ("Benchmark x", "about 4 min", "/benchmarks/4/cancel/")
     row.parameters = {"transactions": 1_000}
-    assert ahead(queued)[0].left == "", "it ends when they have"
-    experiments().give(holder)
+    assert runs_ahead(queued)[0].left == "", "it ends when they have"
+    experiments().release_bank(holder)
 
 
 @pytest.mark.parametrize("bank", ["public", 5, None])

@@ -86,6 +86,6 @@ def test_the_steps_of_the_last_click_are_the_latest() -> None:
         {"answer": "n2"}, {"waits": {"step": 3, "of": 4}},
     ]  # fmt: skip
     for line in lines:
-        told = progress.after(told, line)
+        told = progress.apply_line(told, line)
     assert told["steps"][told["first"] :] == [1, 2]
     assert told["waits"]["step"] == 3 and told["answers"] == ["n2"]

@@ -244,17 +244,17 @@ async def test_checks_notice_replicas_that_differ(site: Site, workers: dict[int,
 
     await until(lambda: all(view.reports for view in connections().nodes.values()))
     check = checks.Replicas()
-    assert await check.look() == {
+    assert await check.run_check() == {
         "k": "check",
         "name": "replicas agree",
         "ok": True,
         "detail": "compared in 2 clusters",
     }
     connections().nodes[5].status["hash"] = {"slot": 1_000, "hash": "cd"}
-    assert (await check.look())["ok"]
+    assert (await check.run_check())["ok"]
     connections().nodes[5].status["hash"] = {"slot": 0, "hash": "cd"}
-    assert (await check.look())["ok"], "seen once only: it may be about to be reset"
-    verdict = await check.look()
+    assert (await check.run_check())["ok"], "seen once only: it may be about to be reset"
+    verdict = await check.run_check()
     assert (verdict["ok"], verdict["detail"]) == (False, "nodes 4, 6 and nodes 5 differ at slot 0")
 
 
@@ -266,10 +266,10 @@ async def test_checks_compare_the_hashes_of_now(site: Site, workers: dict[int, F
         worker.answers["hash"] = {"slot": 70 + node % 2, "hash": "ef"}
         connections().nodes[node].status.pop("hash", None)
     check = checks.Replicas()
-    assert (await check.look())["detail"] == "compared in 2 clusters"
+    assert (await check.run_check())["detail"] == "compared in 2 clusters"
     workers[3].answers["hash"] = {"slot": 71, "hash": "00"}
-    await check.look()
-    assert (await check.look())["detail"] == "nodes 1 and nodes 3 differ at slot 71"
+    await check.run_check()
+    assert (await check.run_check())["detail"] == "nodes 1 and nodes 3 differ at slot 71"
 
 
 async def test_checks_notice_money_that_is_gone(site: Site, workers: dict[int, FakeWorker]) -> None:

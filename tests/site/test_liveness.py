@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from bankweb.orchestration.liveness import (
-    CALM_S,
     CHECK_INTERVAL_S,
     SILENT_S,
+    SLOW_NODE_PERIOD_S,
     SLOW_NODE_TIMEOUT_S,
     Pulse,
     UnblockedClock,
@@ -37,7 +37,7 @@ def test_a_node_that_was_only_late_is_given_more_time_for_a_while() -> None:
     assert not pulse.is_silent(105 + SLOW_NODE_TIMEOUT_S - 0.1)
     assert pulse.is_silent(105 + SLOW_NODE_TIMEOUT_S + 0.1)
     last = 105.0
-    while last < 105 + CALM_S:
+    while last < 105 + SLOW_NODE_PERIOD_S:
         last += 1
         pulse.beat(last)
     assert pulse.is_silent(last + SILENT_S + 0.1)
@@ -57,7 +57,7 @@ def test_time_in_which_this_process_stood_still_is_no_silence() -> None:
     clock.now += 60
     assert listening.seconds() - before <= 2 * CHECK_INTERVAL_S
     for _ in range(20):
-        listening.look()
+        listening.advance()
         clock.now += CHECK_INTERVAL_S
     assert listening.seconds() - before >= 20 * CHECK_INTERVAL_S
 
@@ -66,7 +66,9 @@ def _silence(node: int) -> None:
     """As if nothing had come from a node for longer than any node is waited for."""
     from bankweb.orchestration.node_connections import connections
 
-    connections().nodes[node].pulse.rest(connections().listening.seconds() - SLOW_NODE_TIMEOUT_S - 1)
+    connections().nodes[node].pulse.restart_timeout(
+        connections().silence_clock.seconds() - SLOW_NODE_TIMEOUT_S - 1
+    )
 
 
 async def test_a_vanished_node_is_down_everywhere_and_its_connection_closed(

@@ -92,7 +92,7 @@ async def test_what_an_admin_changes_holds_at_once(site: Site) -> None:
     assert (await browser.form("/transactions/", sender=1, receiver=2, amount=1)).status == 302
     await User.objects.filter(username="ann").aupdate(is_active=False)
     assert (await browser.get("/", token=None)).status == 302
-    await open_sockets().look()
+    await open_sockets().close_ended_sessions()
     while (output := await socket.receive_output(10))["type"] != "websocket.close":
         pass
     assert output["code"] == 4401

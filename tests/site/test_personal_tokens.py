@@ -47,7 +47,7 @@ async def test_a_token_has_the_role_of_its_person_until_it_is_revoked(site: Site
         assert token not in (row.digest, row.token_key)
         assert (await browser.form(f"/tokens/{row.digest}/revoke/")).status == 302
         assert (await program.get("/api/nodes/", token=token)).status == 401
-        await open_sockets().look()
+        await open_sockets().close_ended_sessions()
         while (output := await socket.receive_output(10))["type"] != "websocket.close":
             pass
         assert output["code"] == 4401

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from consensus.course.judge.marks import Lost, SetMarks
-from consensus.course.judge.protocol import Reply, Started, Transferred
+from consensus.course.judge.protocol import Reply, ResetAnswer, TransferAnswer
 from consensus.course.judge.recording import SetRecording
 from consensus.course.judge.witness import now_us
 from consensus.protocol.topology_file import generate
@@ -87,9 +87,9 @@ async def test_a_judged_set_is_imported_without_what_its_nodes_do_not_report(
     settings.BANK_DATA = tmp_path / "data"
     marks = SetMarks(3, "", 10, lost=[Lost("command 2", "(1, 2, 3)", "committed", "aborted")])
     recording = SetRecording("./my-bank", generate(3, 3), range(1, 10), marks)
-    recording.on_answer("reset", {}, now_us(), Reply(Started()))
+    recording.on_answer("reset", {}, now_us(), Reply(ResetAnswer()))
     recording.on_answer(
-        "transfer", {"from": 1, "to": 9000, "amount": 3}, now_us(), Reply(Transferred("aborted"))
+        "transfer", {"from": 1, "to": 9000, "amount": 3}, now_us(), Reply(TransferAnswer("aborted"))
     )
     recording.write(tmp_path / "set-3.ndjson.gz")
     sent = await site.post(

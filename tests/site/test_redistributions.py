@@ -209,7 +209,7 @@ async def test_the_time_of_an_earlier_search_is_not_that_of_a_new_plan(site: Sit
     from bankweb.redistribution import pages, service
 
     service.redistributions().search_began -= datetime.timedelta(hours=1)
-    planning = pages._planning(await service.redistributions().begin_plan({}, ""))
+    planning = pages._planning_progress(await service.redistributions().begin_plan({}, ""))
     assert planning is not None
     assert planning["seconds"] < 1_800
 
@@ -375,19 +375,19 @@ async def test_what_only_watches_cannot_be_paused(
 
 async def test_it_has_the_bank_while_it_moves_and_not_while_it_is_paused(site: Site, leader: Leader) -> None:
     await planned(range(1, 31))
-    experiments().take(STORY)
+    experiments().reserve_or_refuse(STORY)
     refused = await site.post(f"/api/redistributions/{KEY}/apply/")
     assert (refused.status, "Kill the leader" in refused.json["detail"]) == (409, True)
-    experiments().give(STORY)
+    experiments().release_bank(STORY)
     await site.post(f"/api/redistributions/{KEY}/apply/")
     await until(lambda: bool(leader.asked))
     [holder] = experiments().holders
     assert (holder.what, holder.path) == ("redistribution", f"/redistributions/{KEY}/")
     await site.post(f"/api/redistributions/{KEY}/pause/")
-    experiments().take(STORY)
+    experiments().reserve_or_refuse(STORY)
     assert (await site.post(f"/api/redistributions/{KEY}/resume/")).status == 409
     assert (await said(site))["status"] == "paused"
-    experiments().give(STORY)
+    experiments().release_bank(STORY)
     await site.post(f"/api/redistributions/{KEY}/resume/")
     assert experiments().holders == [holder]
     leader.over = True
@@ -516,7 +516,7 @@ async def test_why_an_account_stays(site: Site, leader: Leader) -> None:
     """Its partners count where the plan puts them."""
     from bankweb.redistribution import records
     from bankweb.redistribution.models import Redistribution
-    from bankweb.redistribution.reasons import staying
+    from bankweb.redistribution.reasons import explain_staying
     from bankweb.redistribution.traffic import gatherer
 
     far = gatherer().placement.accounts
@@ -526,7 +526,7 @@ async def test_why_an_account_stays(site: Site, leader: Leader) -> None:
     def plan(moves: list[list[int]]) -> Redistribution:
         return Redistribution(key=KEY, plan=records.packed({"moves": moves}))
 
-    told = await staying(plan([]), 1)
+    told = await explain_staying(plan([]), 1)
     assert told == {
         "account": 1,
         "cluster": here,
@@ -534,7 +534,7 @@ async def test_why_an_account_stays(site: Site, leader: Leader) -> None:
         "transactions": 4,
         "best": True,
     }
-    told = await staying(plan([[2, here, there, 1, 0, 1, 1]]), 1)
+    told = await explain_staying(plan([[2, here, there, 1, 0, 1, 1]]), 1)
     assert told["clusters"][0] == {"cluster": there, "transactions": 3}
     assert not told["best"]
 

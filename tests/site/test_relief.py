@@ -21,7 +21,7 @@ async def test_less_is_asked_for_while_answers_are_late_and_longer_each_time(sit
         found = []
         for one in late:
             now[0] += 1.0
-            relief.look(late=one)
+            relief.record_probe(late=one)
             found.append(relief.on)
         return found
 
@@ -79,7 +79,7 @@ async def test_a_page_gets_counts_only_meanwhile(site: Site, workers: dict[int, 
     assert (await socket.connect())[0]
     await until(lambda: workers[1].received("watch")[-1] == {"hz": 10.0, "level": 1})
     for _ in range(2):
-        live_feed()._backpressure.look(late=True)
+        live_feed()._backpressure.record_probe(late=True)
     await until(lambda: workers[1].received("watch")[-1] == {"hz": 2.0, "level": 0})
     await socket.disconnect()
     await until(lambda: not live_feed()._backpressure.on, "the next visitor begins with everything")

@@ -24,12 +24,12 @@ def bench(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def test_a_trace_is_taken_with_its_mapping(site: Site) -> None:
-    from bankweb.benchmarks.service import asked, benchmarks
+    from bankweb.benchmarks.service import bench_arguments, benchmarks
 
     body = {"replay": TRACE, "columns": MAP, "speed": 10_000, "time_format": "minutes"}
     answer = await site.post("/api/benchmarks/", body)
     assert answer.status == 200, answer.text
-    command = asked(answer.json["parameters"], "private")
+    command = bench_arguments(answer.json["parameters"], "private")
     assert command[command.index("--columns") + 1] == MAP
     assert command[command.index("--speed") + 1] == "10000"
     assert command[command.index("--time-format") + 1] == "minutes"
@@ -99,7 +99,7 @@ def test_a_file_is_the_same_by_page_rest_and_command(site: Site, tmp_path: Path,
     assert form.is_valid(), form.errors
     (body,) = form.bodies()
     by_command = prepare(str(file), str(tmp_path))
-    for trace in (by_command, replays.look(text)[1], replays.look(body["replay"])[1]):
+    for trace in (by_command, replays.store_and_parse(text)[1], replays.store_and_parse(body["replay"])[1]):
         assert (trace.first, trace.left_out) == (first, left_out)
 
 
@@ -108,11 +108,11 @@ def test_a_file_with_unknown_columns_is_kept_to_be_mapped(site: Site) -> None:
     from bankweb.rest.problems import Problem
 
     with pytest.raises(Problem) as caught:
-        replays.look(TRACE)
+        replays.store_and_parse(TRACE)
     extra = caught.value.extra
     assert extra["columns"] == ["step", "who", "whom", "much"]
     assert extra["found"] == {"time": "step"}
-    name, trace = replays.look(extra["replay"], {"columns": MAP, "transactions": 1})
+    name, trace = replays.store_and_parse(extra["replay"], {"columns": MAP, "transactions": 1})
     assert (name, trace.transfers, trace.first) == (extra["replay"], 1, [(1, 2, 1_250)])
 
 

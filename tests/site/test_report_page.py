@@ -123,5 +123,5 @@ async def test_only_the_newest_files_are_kept(
     settings.BANK_DATA = tmp_path
     monkeypatch.setattr(reports, "FILES_KEPT", 2)
     for account in range(1, 5):
-        await reports.keep(SETS.replace("21", str(account)).encode(), "")
+        await reports.store_upload(SETS.replace("21", str(account)).encode(), "")
     assert len(list((tmp_path / "lab" / "reports").iterdir())) == 2

@@ -165,13 +165,13 @@ async def _close_code(socket: WebsocketCommunicator) -> int:
 
 async def test_every_websocket_needs_a_person_who_may_see(site: Site) -> None:
     from bankweb.asgi import SOCKETS
-    from bankweb.identity.roles import Needs, Role, needs_of
+    from bankweb.identity.roles import RequiredRoles, Role, required_roles_of
 
     closed = {str(route.pattern) for route in SOCKETS} - OPEN_SOCKETS
     assert closed == {"ws/live/"}
     for route in SOCKETS:
         if str(route.pattern) in closed:
-            assert needs_of(route.callback) == Needs(Role.VIEWER, Role.OPERATOR), route
+            assert required_roles_of(route.callback) == RequiredRoles(Role.VIEWER, Role.OPERATOR), route
     for path in closed:
         headers = [(b"host", b"localhost"), (b"origin", b"http://localhost")]
         socket = WebsocketCommunicator(site.application, f"/{path}", headers)

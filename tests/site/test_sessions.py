@@ -77,7 +77,7 @@ async def test_a_session_that_is_over_closes_its_sockets(site: Site, settings: A
 
     await site.sign_in()
     socket = await _watch(site)
-    await open_sockets().look()
+    await open_sockets().close_ended_sessions()
     assert '"type":"key"' in await socket.receive_from(10)
     if how == "deleted":
         await Session.objects.all().adelete()
@@ -85,7 +85,7 @@ async def test_a_session_that_is_over_closes_its_sockets(site: Site, settings: A
         await Session.objects.all().aupdate(expire_date=timezone.now())
     else:
         settings.BANK_TOKEN = "the-next"
-    await open_sockets().look()
+    await open_sockets().close_ended_sessions()
     assert await _code(socket) == 4401
     await socket.disconnect()
-    assert not open_sockets()._ends
+    assert not open_sockets()._callbacks_by_session

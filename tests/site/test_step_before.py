@@ -90,6 +90,6 @@ def test_old_runs_make_room(settings: Any, tmp_path: Any, monkeypatch: pytest.Mo
     settings.BANK_DATA = tmp_path
     monkeypatch.setattr(failed_runs, "KEPT_MAX", 2)
     runs = [FailedRun(seed, 1, 1, "agreement", []) for seed in range(4)]
-    names = [failed_runs.keep(run).partition("run=")[2] for run in runs]
+    names = [failed_runs.store_run(run).partition("run=")[2] for run in runs]
     assert failed_runs.find(names[-1]) == runs[-1]
     assert [failed_runs.find(name) is not None for name in names].count(True) == 2

@@ -85,10 +85,10 @@ async def test_one_transaction_and_all_of_them_are_bounded(
 async def test_of_many_single_calls_some_are_recorded(site: Site, bank: FakeBank) -> None:
     """A program that floods the site costs no more records than one that does not."""
     allowance = Allowance()
-    assert all(allowance.takes("rest", 50.0) for _ in range(100))
-    assert not allowance.takes("rest", 50.0)
-    assert allowance.takes("form", 50.0), "people are always followed"
-    assert [allowance.takes("rest", 51.0) for _ in range(51)].count(True) == 50
+    assert all(allowance.should_trace("rest", 50.0) for _ in range(100))
+    assert not allowance.should_trace("rest", 50.0)
+    assert allowance.should_trace("form", 50.0), "people are always followed"
+    assert [allowance.should_trace("rest", 51.0) for _ in range(51)].count(True) == 50
 
     sent = await site.post("/api/transactions/", {"sender": 1, "receiver": 33, "amount": 3})
     assert bank.kept == [True]

@@ -321,10 +321,10 @@ async def test_on_the_bank_on_show_it_has_that_to_itself_until_it_is_given_back(
     run = answer.json["id"]
     assert (answer.json["on_show"], answer.json["clusters"], answer.json["accounts"]) == (True, 2, 60)
     story = Experiment(SCENARIO, "Kill the leader", "/lab/7/")
-    experiments().take(story)
+    experiments().reserve_or_refuse(story)
     refused = await site.post(f"/api/testsets/{run}/next/")
     assert (refused.status, "Kill the leader" in refused.json["detail"]) == (409, True)
-    experiments().give(story)
+    experiments().release_bank(story)
     body = await run_next(site, run)
     assert (body["state"], body["bank"]) == ("ready", True)
     assert [one.path for one in experiments().holders] == [f"/testsets/{run}/"], (

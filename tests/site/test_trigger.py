@@ -70,7 +70,7 @@ def served(monkeypatch: pytest.MonkeyPatch, status: str) -> Service:
 
 async def looks(automatic: trigger.AutomaticTrigger, *windows: dict[str, Any] | None) -> None:
     for window in windows:
-        await automatic.look(SETTINGS, window)
+        await automatic.check_window(SETTINGS, window)
 
 
 async def test_acts_in_the_second_high_window_and_again_after_low_water(
@@ -131,14 +131,14 @@ async def test_the_cool_down_outlives_the_site(clock: Clock, monkeypatch: pytest
     service = Service(records.PLANNED)
     monkeypatch.setattr(trigger, "redistributions", lambda: service)
     one = trigger.AutomaticTrigger()
-    await one.begin()
+    await one.start_if_enabled()
     for _ in range(2):
-        await one.look(SETTINGS, seen(40))
+        await one.check_window(SETTINGS, seen(40))
     assert not service.locked, "70 s of the cool-down are left"
     clock.now_s += 71
-    await one.look(SETTINGS, seen(40))
+    await one.check_window(SETTINGS, seen(40))
     assert len(service.locked) == 1
     last[0].started = records.now()
     other = trigger.AutomaticTrigger()
-    await other.begin()
+    await other.start_if_enabled()
     assert not other.armed, "it acted, and the share has not been low since"

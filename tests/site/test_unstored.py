@@ -223,7 +223,7 @@ async def test_the_next_process_goes_on_by_itself(
     database.heal()
     await resolver.resolve_inherited()
     await stored()
-    await until(lambda: not resolver.unknown_outcomes())
+    await until(lambda: not resolver.outcome_resolver())
     assert [row.outcome async for row in Kept.objects.all()] == ["committed"] * 2
 
 

@@ -13,7 +13,7 @@ from consensus.protocol.messages.records import LearnerMark, SegmentHead
 from consensus.protocol.messages.rows import Row
 from consensus.protocol.types import BALLOT_NONE, Ballot
 from consensus.storage.errors import FolderInUse, StorageError
-from consensus.storage.folder import UNKNOWN, NodeFolder, Opened
+from consensus.storage.folder import UNKNOWN_INCARNATION, NodeFolder, OpenedIncarnation
 from consensus.storage.segments import SEGMENT_BYTES_MIN
 from tests.storage.faulty import FaultyFiles, flip
 
@@ -24,7 +24,7 @@ def folder(path: Path) -> NodeFolder:
     return NodeFolder(path, 5, FIRST, SEGMENT_BYTES_MIN)
 
 
-def start(path: Path, bootstrap: bool = False) -> Opened:
+def start(path: Path, bootstrap: bool = False) -> OpenedIncarnation:
     """Start and close again, as a crash right after the start would."""
     node = folder(path)
     try:
@@ -50,9 +50,13 @@ def test_an_empty_folder_without_leave_to_begin_is_a_loss(tmp_path: Path) -> Non
     opened = start(tmp_path)
     assert opened.loss == "the node's folder is missing"
     recovered = opened.recovered
-    assert (recovered.incarnation, recovered.bootstrap, recovered.learner) == (UNKNOWN, False, True)
+    assert (recovered.incarnation, recovered.bootstrap, recovered.learner) == (
+        UNKNOWN_INCARNATION,
+        False,
+        True,
+    )
     again = start(tmp_path, bootstrap=True).recovered
-    assert (again.incarnation, again.bootstrap, again.learner) == (UNKNOWN, False, True)
+    assert (again.incarnation, again.bootstrap, again.learner) == (UNKNOWN_INCARNATION, False, True)
 
 
 def test_a_second_worker_is_refused(tmp_path: Path) -> None:

@@ -22,7 +22,7 @@ from consensus.storage import segments
 from consensus.storage.errors import StorageError
 from consensus.storage.format import HEADER_BYTES, SECTOR_BYTES, Verdict, scan_segment
 from consensus.storage.journal import Journal
-from consensus.storage.segments import Found, Tracked, segment_path
+from consensus.storage.segments import RecoveredJournal, SegmentHeadState, segment_path
 from tests.storage.faulty import FaultyFiles, flip, zero
 from tests.waiting import until
 
@@ -41,13 +41,13 @@ class Shelf:
         self.opened: list[Journal] = []
 
     def create(self, learner: bool = False) -> None:
-        head = Tracked(PROMISED, 0, learner)
+        head = SegmentHeadState(PROMISED, 0, learner)
         segments.create(self.files, self.folder, NODE, INCARNATION, head, SIZE)
 
-    def recover(self, checkpoint: int = 0) -> Found:
+    def recover(self, checkpoint: int = 0) -> RecoveredJournal:
         return segments.recover(self.files, self.folder, NODE, INCARNATION, SIZE, checkpoint)
 
-    def open(self, found: Found | None = None) -> Journal:
+    def open(self, found: RecoveredJournal | None = None) -> Journal:
         loop = asyncio.get_running_loop()
         journal = Journal(
             self.files,
@@ -95,7 +95,7 @@ async def test_what_was_synced_is_there_after_reopening(shelf: Shelf) -> None:
     await shelf.write(*content)
     found = shelf.recover()
     assert found.records == [HEAD, *content]
-    assert found.tracked == Tracked(Ballot(2, 2), 2, False)
+    assert found.tracked == SegmentHeadState(Ballot(2, 2), 2, False)
     assert (found.loss, found.closed, found.current.slot) == ("", {}, 2)
     shelf.files.close(found.current.fd)
 
@@ -118,13 +118,13 @@ async def test_what_gathers_during_a_sync_goes_out_with_the_next(shelf: Shelf) -
     for slot in range(2, 12):
         journal.append(value(slot), slot)
         journal.flush(20)
-    assert journal.oldest_unsynced_us(110) == 100
+    assert journal.oldest_unsynced_age_us(110) == 100
     assert shelf.synced == []
     shelf.files.gate.set()
     await until(lambda: journal.synced == 11)
     assert len(shelf.files.writes) == 2
     assert shelf.synced[-1] == 11
-    assert journal.oldest_unsynced_us(200) == 0
+    assert journal.oldest_unsynced_age_us(200) == 0
     assert scan_segment(shelf.path(1).read_bytes()).records[1:] == [value(slot) for slot in range(1, 12)]
 
 
@@ -288,14 +288,14 @@ async def test_a_flipped_bit_makes_a_learner_that_keeps_what_is_good(shelf: Shel
 async def test_a_learner_may_become_a_voter_again(shelf: Shelf) -> None:
     flip(shelf.path(1), HEADER_BYTES + 12)
     found = shelf.recover()
-    assert found.tracked == Tracked(Ballot(0, 0), 0, True)
+    assert found.tracked == SegmentHeadState(Ballot(0, 0), 0, True)
     journal = shelf.open(found)
     journal.append(Promised(Ballot(4, 1)))
     journal.append(LearnerMark(False))
     assert journal.close()
     again = shelf.recover()
     shelf.files.close(again.current.fd)
-    assert again.tracked == Tracked(Ballot(4, 1), 0, False)
+    assert again.tracked == SegmentHeadState(Ballot(4, 1), 0, False)
 
 
 async def test_a_torn_tail_in_a_closed_segment_is_damage(shelf: Shelf) -> None:
@@ -339,7 +339,7 @@ async def test_an_empty_folder_is_a_loss(shelf: Shelf) -> None:
 
 
 async def test_a_segment_of_another_node_is_a_loss(shelf: Shelf, tmp_path: Path) -> None:
-    segments.create(shelf.files, tmp_path / "other", NODE + 1, INCARNATION, Tracked(), SIZE)
+    segments.create(shelf.files, tmp_path / "other", NODE + 1, INCARNATION, SegmentHeadState(), SIZE)
     segment_path(tmp_path / "other", 1).replace(shelf.path(1))
     found = shelf.recover()
     shelf.files.close(found.current.fd)

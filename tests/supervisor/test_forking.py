@@ -43,7 +43,7 @@ async def test_a_node_is_our_child_and_known_by_its_command_line(tmp_path: Path)
             assert os.getsid(child.pid) == child.pid
             assert f'"node":{node}' in child.tail()
         bank.kill(3)
-        assert bank.children[3].describe_end() == "was ended by SIGKILL"
+        assert bank.children[3].describe_exit() == "was ended by SIGKILL"
         server = fork_server()
     assert [child.exit_status for child in bank.children.values()] == [0, 0, -signal.SIGKILL]
     assert not server.is_running()

@@ -40,7 +40,7 @@ def test_children_end_with_a_parent_that_is_killed() -> None:
 @pytest.mark.long
 async def test_a_bank_without_a_fork_server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(process_lifetime, "_LIBC", None)
-    monkeypatch.setattr(launcher, "ADOPTS", False)
+    monkeypatch.setattr(launcher, "CAN_ADOPT_ORPHANS", False)
     monkeypatch.delattr(os, "pidfd_open")
     monkeypatch.delattr(os, "sched_getaffinity")
     async with launcher.LocalBank(small_topology(1, 1), tmp_path) as bank:

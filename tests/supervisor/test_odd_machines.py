@@ -106,7 +106,7 @@ async def test_folders_are_noted_once_the_disk_has_room(
     bank = make_bank(mode="headless")
     supervisor = Supervisor(bank, report=told.append)
     await supervisor.start(timeout_s=0.0)
-    note, full = bank.note_created, True
+    note, full = bank.record_created_nodes, True
 
     def note_created() -> set[int]:
         if full:
@@ -116,7 +116,7 @@ async def test_folders_are_noted_once_the_disk_has_room(
     monkeypatch.setattr(bank, "note_created", note_created)
     await until(lambda: "the disk is full" in told, "it is said")
     full = False
-    await until(lambda: bank.folder.created() == {1, 2, 3}, "all folders are noted")
+    await until(lambda: bank.folder.created_nodes() == {1, 2, 3}, "all folders are noted")
     await supervisor.stop()
     assert told.count("the disk is full") == 1
 
@@ -162,7 +162,7 @@ async def test_the_words_of_a_process_say_why_it_ended(tmp_path: Path, said: lis
     watcher = asyncio.create_task(process.watch())
     await until(lambda: bool(process.reason), "its end is noticed")
     watcher.cancel()
-    assert child.last_words() == words
+    assert child.exit_reason_from_log() == words
     why = f"stopped with status 3: {words}" if words else "stopped with status 3"
     assert process.reason == f"{why}; starting it again in 0.25 s"
 

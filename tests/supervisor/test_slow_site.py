@@ -46,7 +46,7 @@ async def test_a_site_that_hangs_ends_the_start(make_bank: Make) -> None:
 async def test_a_site_that_computes_without_end_ends_the_start(
     make_bank: Make, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(supervisor, "SITE_PROCESSOR_MAX_S", 1.0)
+    monkeypatch.setattr(supervisor, "SITE_START_CPU_MAX_S", 1.0)
     site = make_site(ports.free_ports(1)[0], "while True: pass")
     with pytest.raises(StartError, match="the site does not finish its start"):
         await Supervisor(make_bank(), site).start()
@@ -57,7 +57,7 @@ async def test_a_growing_log_is_headway(tmp_path: Path) -> None:
     child = Child("site", [sys.executable, "-c", program], env={}, cwd=tmp_path, log_path=tmp_path / "log")
     child.spawn()
     progress = StartupProgress(child)
-    await until(lambda: child.logged() > 0, "it has logged a line")
+    await until(lambda: child.logged_bytes() > 0, "it has logged a line")
     progress.idle_s()
     before = progress.idle_s()
     with child.log_path.open("a") as log:

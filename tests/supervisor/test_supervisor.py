@@ -119,7 +119,7 @@ async def test_pause_and_resume(make_bank: Make) -> None:
 
 
 async def test_back_off_doubles_up_to_a_limit(make_bank: Make, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(supervised_process, "BACKOFF_MOST_S", 1.0)
+    monkeypatch.setattr(supervised_process, "BACKOFF_MAX_S", 1.0)
     told: list[str] = []
     async with running(make_bank(mode="crash"), told=told):
         await until(lambda: sum("node-1" in line for line in told) >= 4, "node 1 ends four times", 60)
@@ -160,7 +160,7 @@ async def test_folders_that_come_late_are_noted(make_bank: Make) -> None:
     supervisor = Supervisor(make_bank(mode="headless"))
     bank = supervisor.bank
     await supervisor.start(timeout_s=0.0)
-    await until(lambda: bank.folder.created() == {1, 2, 3}, "all folders are noted")
+    await until(lambda: bank.folder.created_nodes() == {1, 2, 3}, "all folders are noted")
     await supervisor.stop()
     shutil.rmtree(bank.data_dir / "node-2")
     bank.prepare()

@@ -8,14 +8,14 @@ from scripts import glossary
 
 
 def test_pages_have_the_definitions_of_the_glossary() -> None:
-    assert glossary.TARGET.read_text(encoding="utf-8") == glossary.document(), "run scripts/glossary.py"
+    assert glossary.TARGET.read_text(encoding="utf-8") == glossary.build_json(), "run scripts/glossary.py"
 
 
 def test_rows_of_several_terms_are_divided() -> None:
     rows = (
         "| **leader, follower** | Proposes; accepts. |\n| **fail, recover** | Acts `dead`. |\n| not | a row |"
     )
-    assert glossary.terms(rows) == {
+    assert glossary.parse_definitions(rows) == {
         "leader": "Proposes.",
         "follower": "Accepts.",
         "fail": "Acts dead.",
@@ -24,6 +24,6 @@ def test_rows_of_several_terms_are_divided() -> None:
 
 
 def test_a_word_stands_for_one_term() -> None:
-    marked = json.loads(glossary.document())["marked"]
+    marked = json.loads(glossary.build_json())["marked"]
     assert sum(len(words) for words in glossary.TOOLTIP_WORDS.values()) == len(marked)
     assert all(word == word.lower() for word in marked)

@@ -61,9 +61,9 @@ def test_what_is_generated_is_read_back_equal(clusters: int, nodes: int, account
     assert parse(dump(topology)) == topology
     assert topology.accounts == accounts
     assert len(topology.nodes) == clusters * nodes
-    owners = [topology.home(account) for account in (1, accounts)]
+    owners = [topology.initial_owner(account) for account in (1, accounts)]
     assert None not in owners
-    assert topology.home(accounts + 1) is None
+    assert topology.initial_owner(accounts + 1) is None
 
 
 def test_every_key_of_the_file_has_a_comment() -> None:

@@ -75,7 +75,7 @@ def packed(folder: Path) -> Path:
     """As the site saves a run now: a reader can begin at each member."""
     recording = Recording(ring(folder))
     with (folder / "packed.ndjson.gz").open("wb") as file:
-        assert sum(1 for _ in blocks.members([line(HEAD), *recording.raw()], file)) > len(EVENTS)
+        assert sum(1 for _ in blocks.write_gzip_members([line(HEAD), *recording.raw()], file)) > len(EVENTS)
     return folder / "packed.ndjson.gz"
 
 
@@ -219,7 +219,7 @@ def test_another_recording_under_the_same_name_has_its_own_index(tmp_path: Path)
 
 def forget() -> None:
     """As a new process begins."""
-    for cache in (blocks._first_keyframe, blocks._segment_digest, blocks._divided):
+    for cache in (blocks._first_keyframe, blocks._segment_digest, blocks._load_or_build_blocks):
         cache.cache_clear()
 
 

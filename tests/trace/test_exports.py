@@ -15,7 +15,7 @@ import pytest
 from consensus.course.testset.parser import parse
 from consensus.trace import export_script, export_shiviz
 from consensus.trace.events import TraceError, validate
-from consensus.trace.export import FORMS
+from consensus.trace.export import EXPORT_FORMATS
 from consensus.trace.fold import begin
 
 TRACES = Path(__file__).parent.parent / "data" / "traces"
@@ -29,7 +29,7 @@ def fixture(name: str) -> tuple[dict[str, Any], list[dict[str, Any]]]:
 
 
 def exported(form: str, head: dict[str, Any], events: list[dict[str, Any]]) -> str:
-    return "".join(FORMS[form].export(head, begin(head), events))
+    return "".join(EXPORT_FORMATS[form].export(head, begin(head), events))
 
 
 @pytest.mark.parametrize("name", sorted(path.stem for path in TRACES.glob("*.ndjson")))

@@ -17,9 +17,9 @@ import pytest
 
 from consensus.course.testset.parser import parse
 from consensus.trace import checking, transactions
-from consensus.trace.checking import checked
+from consensus.trace.checking import validate_recording
 from consensus.trace.events import KINDS, TraceError
-from consensus.trace.export import FORMS
+from consensus.trace.export import EXPORT_FORMATS
 from consensus.trace.fold import begin, fold
 from consensus.trace.narrate import LEVELS, narrate
 from tests.trace.test_exports import TRACES, exported, fixture, session
@@ -39,7 +39,7 @@ def uploaded(
     head: dict[str, Any], events: list[dict[str, Any]]
 ) -> tuple[dict[str, Any], list[dict[str, Any]]]:
     lines = "\n".join(json.dumps(value) for value in (head, *events))
-    taken, *rest = checked(io.BytesIO(lines.encode()))
+    taken, *rest = validate_recording(io.BytesIO(lines.encode()))
     return taken, rest
 
 
@@ -127,13 +127,13 @@ def test_whatever_is_taken_can_be_read_in_every_way() -> None:
         except TraceError:
             continue
         taken += 1
-        for form in FORMS:
+        for form in EXPORT_FORMATS:
             with suppress(TraceError):  # nothing in it for this form
                 exported(form, found, events)
         for level in LEVELS:
             assert [narrate(event, level) for event in events]
         rows = transactions.Rows(transactions.clusters_of(found))
-        rows.take(event for event in events if event["k"] in transactions.KINDS)
+        rows.add_events(event for event in events if event["k"] in transactions.KINDS)
         assert all(row.told() for row in rows.since(0))
     assert taken > 300
 
@@ -217,6 +217,6 @@ def test_a_keyframe_is_checked_like_events() -> None:
 
 
 def test_every_form_of_export_is_tried_here() -> None:
-    assert set(FORMS) == {"chrome", "shiviz", "rest", "shell", "testset"}, (
+    assert set(EXPORT_FORMATS) == {"chrome", "shiviz", "rest", "shell", "testset"}, (
         "a new form: say above what it may hold"
     )

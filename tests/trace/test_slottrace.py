@@ -54,7 +54,7 @@ def told() -> Told:
 
 def follower(told: Told, level: int = 1) -> SlotTrace:
     trace = SlotTrace(2, (1, 3), told, told.drop, told)
-    trace.watched(level)
+    trace.set_watcher_level(level)
     return trace
 
 
@@ -119,10 +119,10 @@ def test_in_light_traffic_every_slot_is_recorded_from_its_accept_on(told: Told) 
 
 def hurry(trace: SlotTrace, told: Told) -> None:
     """A second with more slots than are recorded one by one."""
-    trace.passed(0)
-    trace.passed(SLOTS_PER_S + 1)
+    trace.count_slots(0)
+    trace.count_slots(SLOTS_PER_S + 1)
     told.wait(1_000)
-    trace.passed(0)
+    trace.count_slots(0)
     assert not trace.light_traffic
 
 
@@ -153,7 +153,7 @@ def test_a_second_without_many_slots_brings_all_of_them_back(told: Told) -> None
     trace = follower(told)
     hurry(trace, told)
     told.wait(1_000)
-    trace.passed(3)
+    trace.count_slots(3)
     assert trace.light_traffic
 
 
@@ -177,7 +177,7 @@ def test_at_level_0_nothing_else_is_recorded(told: Told) -> None:
 
 def test_a_leader_tells_what_its_messages_came_from(told: Told) -> None:
     trace = SlotTrace(1, (2, 3), told, told.drop, told)
-    trace.watched(1)
+    trace.set_watcher_level(1)
     trace.on_event("paxos.accepted", {"s": 5, "b": [1, 1]}, True)
     for to in (2, 3):
         trace.sent(to, "a", [codec.encode(accept(5))], 1)
@@ -248,7 +248,7 @@ def test_a_second_holds_so_many_events_and_the_rest_is_counted(told: Told) -> No
 
 def test_a_leader_closes_a_slot_in_time_although_a_follower_is_down(told: Told) -> None:
     trace = SlotTrace(1, (2, 3), told, told.drop, told)
-    trace.watched(1)
+    trace.set_watcher_level(1)
     trace.on_event("paxos.accepted", {"s": 5, "b": [1, 1]}, True)
     trace.sent(2, "a", [codec.encode(accept(5))], 1)
     trace.on_event("paxos.applied", {"s": 5}, True)

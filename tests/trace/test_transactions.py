@@ -20,8 +20,8 @@ def _event(kind: str, node: int, tx: str = KEPT, **fields: Any) -> dict[str, Any
 def rows(events: list[dict[str, Any]], nodes: dict[int, int]) -> tuple[list[Row], int]:
     made = Rows(nodes)
     half = len(events) // 2
-    made.take(events[:half])
-    made.take(events[half:])
+    made.add_events(events[:half])
+    made.add_events(events[half:])
     return made.since(0), made.left_out
 
 
@@ -50,10 +50,12 @@ def test_without_a_decision_the_one_that_was_asked_last_and_worked_comes_first()
     worked = [*asked, _event("lock", 2), _event("lock", 5)]
     (row,), _ = rows(worked, NODES)
     assert row.clusters == [2, 1]
-    assert row.about["outcome"] == "unknown"
-    assert (row.about["ts"], row.about["q"]) == (1_001, 1), "the earliest, whichever was told first"
+    assert row.json_fields["outcome"] == "unknown"
+    assert (row.json_fields["ts"], row.json_fields["q"]) == (1_001, 1), (
+        "the earliest, whichever was told first"
+    )
     (alone,), _ = rows([_event("apply", 5, s=1, outcome="aborted", why="insufficient_funds")], NODES)
-    assert (alone.clusters, alone.about["why"]) == ([2], "insufficient_funds")
+    assert (alone.clusters, alone.json_fields["why"]) == ([2], "insufficient_funds")
 
 
 def test_what_cannot_be_an_account_is_none() -> None:
@@ -65,5 +67,5 @@ def test_what_cannot_be_an_account_is_none() -> None:
 def test_the_oldest_are_left_out_and_counted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(transactions, "ROWS_MAX", 3)
     found, left_out = rows([_event("lock", 1, f"aa-{number}") for number in range(5)], NODES)
-    assert [row.about["id"] for row in found] == ["aa-2", "aa-3", "aa-4"]
+    assert [row.json_fields["id"] for row in found] == ["aa-2", "aa-3", "aa-4"]
     assert left_out == 2

@@ -10,8 +10,8 @@ from consensus.core.bank.audit import (
     AccountCut,
     AuditReport,
     PreparedPart,
+    audited_accounts,
     commits,
-    counted,
     from_document,
     report,
     to_document,
@@ -84,7 +84,7 @@ def test_the_accounts_of_a_cut_add_up_at_every_step_of_a_transaction() -> None:
         rows = [
             row
             for c, m in machines.items()
-            for row in counted(AccountCut(m.state).rows(0, 100)[0], reports[c], committed)
+            for row in audited_accounts(AccountCut(m.state).rows(0, 100)[0], reports[c], committed)
         ]
         assert sum(balance for _, balance, _ in rows) == MONEY
         decided = bool(committed) or (machines[1].state.accounts[1].version == 1)

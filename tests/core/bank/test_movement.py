@@ -8,19 +8,27 @@ import pytest
 
 from consensus.core.bank import machine as machine_module
 from consensus.core.bank import migration_rules as movement_module
-from consensus.core.bank.audit import AccountCut, AuditReport, commits, counted, report, total, under_way
+from consensus.core.bank.audit import (
+    AccountCut,
+    AuditReport,
+    accounts_in_flight,
+    audited_accounts,
+    commits,
+    report,
+    total,
+)
 from consensus.core.bank.machine import Applied, Machine
 from consensus.core.bank.migration_rules import (
     BatchEnded,
     BatchProgress,
     BatchStarted,
-    accounts_of,
-    sessions_of,
+    accounts_to_send,
+    sessions_to_send,
 )
 from consensus.core.bank.migration_state import PARTS_KEPT, PartAnswer, Phase
 from consensus.core.bank.state import BankState
 from consensus.core.bank.twophase import CrossPrepared, Decided, PartDecided, PartPrepared
-from consensus.core.bank.twophase_messages import part_rows
+from consensus.core.bank.twophase_messages import prepare_rows_by_participant
 from consensus.protocol.messages.client import Outcome, Refusal, Status
 from consensus.protocol.messages.entries import (
     Abort,
@@ -71,8 +79,10 @@ def prepare(accounts: Iterable[int], part: int = 0, destination: int = 2) -> Mov
 
 
 def install(source: Machine, number: int = 1) -> MoveInstall:
-    chunks = sessions_of(source.state, number, 1 << 14)
-    return MoveInstall(source.own, number, accounts_of(source.state, number), [s for c in chunks for s in c])
+    chunks = sessions_to_send(source.state, number, 1 << 14)
+    return MoveInstall(
+        source.own, number, accounts_to_send(source.state, number), [s for c in chunks for s in c]
+    )
 
 
 def effectless(machine: Machine, entry: Entry) -> None:
@@ -89,10 +99,10 @@ def move(source: Machine, destination: Machine, accounts: Iterable[int], part: i
     (taken,) = apply(source, prepare(accounts, part, destination.own))
     assert isinstance(taken, BatchStarted)
     number = taken.answer.number
-    apply(destination, MoveReserve(source.own, number, source.state.moves.below))
+    apply(destination, MoveReserve(source.own, number, source.state.moves.finished_below))
     apply(destination, install(source, number))
     apply(source, MoveFlip(number))
-    apply(destination, MoveActivate(source.own, number, source.state.moves.below))
+    apply(destination, MoveActivate(source.own, number, source.state.moves.finished_below))
     apply(source, MoveFinish([number]))
     return number
 
@@ -198,7 +208,7 @@ def test_a_rolled_back_batch_stays() -> None:
     for late in (MoveReserve(1, 1, 1), MoveActivate(1, 1, 1)):
         assert apply(destination, late) == [BatchProgress(1, 1, Step.DROPPED, ())]
     apply(source, MoveFinish([1]))
-    assert not source.state.moves.batches and source.state.moves.below == 2
+    assert not source.state.moves.batches and source.state.moves.finished_below == 2
 
 
 def test_the_first_of_flip_and_rollback_counts() -> None:
@@ -392,12 +402,12 @@ def test_the_destination_hears_of_sessions_used_since_it_last_heard() -> None:
         apply(source, transact(0, pay(3, 2, 1), session=session))
         apply(source, transact(1, pay(3, 2, 1), session=session, below=1))
     apply(source, prepare([1]))
-    both = sessions_of(source.state, 1, 1 << 14)
+    both = sessions_to_send(source.state, 1, 1 << 14)
     assert [moved.id for chunk in both for moved in chunk] == [ALICE, BOB]
     since = source.state.sessions[BOB].used_slot
-    (news,) = sessions_of(source.state, 1, 1 << 14, since)
+    (news,) = sessions_to_send(source.state, 1, 1 << 14, since)
     assert [moved.id for moved in news] == [BOB]
-    assert len(sessions_of(source.state, 1, 1)) == 2, "in chunks"
+    assert len(sessions_to_send(source.state, 1, 1)) == 2, "in chunks"
 
 
 def test_an_outcome_known_at_the_destination_is_never_replaced() -> None:
@@ -414,12 +424,14 @@ def test_outcomes_go_ahead_in_chunks_and_the_accounts_last() -> None:
     for number in range(20):
         run(source, number, pay(1, 2, 1))
     apply(source, prepare([1]))
-    chunks = sessions_of(source.state, 1, 300)
+    chunks = sessions_to_send(source.state, 1, 300)
     assert len(chunks) > 3
     apply(destination, MoveReserve(1, 1, 1))
     for chunk in chunks:
         assert apply(destination, MoveInstall(1, 1, [], chunk)) == [BatchProgress(1, 1, Step.RESERVED, ())]
-    assert apply(destination, MoveInstall(1, 1, accounts_of(source.state, 1), []))[0].step == Step.INSTALLED  # type: ignore[union-attr]
+    assert (
+        apply(destination, MoveInstall(1, 1, accounts_to_send(source.state, 1), []))[0].step == Step.INSTALLED
+    )  # type: ignore[union-attr]
     assert destination.state.sessions[ALICE].outcomes == source.state.sessions[ALICE].outcomes
 
 
@@ -484,7 +496,7 @@ def test_an_attempt_is_taken_back_and_the_next_one_commits() -> None:
     legs = (1, -30, 11, 10, 21, 20)
     first = cross(0, legs)
     apply(coordinator, first)
-    rows = part_rows(ALICE, first.items[0], 2, 1)
+    rows = prepare_rows_by_participant(ALICE, first.items[0], 2, 1)
     (told,) = apply(old, PartPrepare(1, 0, [rows[2]]))
     assert isinstance(told, PartPrepared) and told.votes[0].status == MOVED
     apply(new, PartPrepare(1, 0, [rows[3]]))
@@ -505,7 +517,7 @@ def test_an_attempt_is_taken_back_and_the_next_one_commits() -> None:
 
     apply(coordinator, again)
     at = coordinator.state.slot
-    row = part_rows(ALICE, again.items[0], at, 1)[3]
+    row = prepare_rows_by_participant(ALICE, again.items[0], at, 1)[3]
     assert apply(new, PartPrepare(1, 0, [rows[3]]))[0] == PartPrepared(1, [], []), "a late copy of the first"
     (yes,) = apply(new, PartPrepare(1, 0, [row]))
     assert isinstance(yes, PartPrepared) and yes.votes[0].status == Status.COMMITTED
@@ -558,9 +570,11 @@ def listed(machines: Iterable[Machine]) -> list[tuple[int, int]]:
     found: list[tuple[int, int]] = []
     for machine, told in zip(machines, held, strict=True):
         cut = AccountCut(machine.state)
-        rows = counted(cut.rows(0, 100)[0], told, commits(held))
+        rows = audited_accounts(cut.rows(0, 100)[0], told, commits(held))
         found += [(account, balance) for account, balance, _ in rows]
-        found += [(account, balance) for account, balance, _ in under_way(cut.arriving, machine.own, held)]
+        found += [
+            (account, balance) for account, balance, _ in accounts_in_flight(cut.arriving, machine.own, held)
+        ]
     return sorted(found)
 
 

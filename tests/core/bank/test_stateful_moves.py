@@ -21,14 +21,14 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from consensus.core.bank.audit import AccountCut, commits, counted, report, total, under_way
+from consensus.core.bank.audit import AccountCut, accounts_in_flight, audited_accounts, commits, report, total
 from consensus.core.bank.machine import Applied, Machine, Result
 from consensus.core.bank.migration_rules import (
     BatchEnded,
     BatchProgress,
     BatchStarted,
-    accounts_of,
-    sessions_of,
+    accounts_to_send,
+    sessions_to_send,
 )
 from consensus.core.bank.migration_state import Phase
 from consensus.core.bank.state import BankState
@@ -216,10 +216,10 @@ class MovingAccounts(RuleBasedStateMachine):
     def tell_contents(self, cluster: ClusterId, number: int) -> None:
         state = self.state(cluster)
         self.contents[cluster, number] = state.slot
-        chunks = sessions_of(state, number, CHUNK_BYTES, self.told[cluster]) or [[]]
-        self.tell(cluster, MoveReserve(cluster, number, state.moves.below))
+        chunks = sessions_to_send(state, number, CHUNK_BYTES, self.told[cluster]) or [[]]
+        self.tell(cluster, MoveReserve(cluster, number, state.moves.finished_below))
         # A source sends a chunk when the one before is applied, so they come in order, in one entry here.
-        accounts = accounts_of(state, number)
+        accounts = accounts_to_send(state, number)
         self.tell(cluster, MoveInstall(cluster, number, accounts, list(chain.from_iterable(chunks))))
 
     def tell(self, cluster: ClusterId, entry: Entry) -> None:
@@ -258,7 +258,7 @@ class MovingAccounts(RuleBasedStateMachine):
             self.apply(cluster, MoveFlip(number))
 
     def left(self, cluster: ClusterId, left: BatchEnded) -> None:
-        below = self.state(cluster).moves.below
+        below = self.state(cluster).moves.finished_below
         ends: Any = MoveActivate if left.phase == Phase.FLIPPED else MoveDrop
         self.tell(cluster, ends(cluster, left.number, below))
 
@@ -294,8 +294,8 @@ class MovingAccounts(RuleBasedStateMachine):
         found: list[tuple[int, int, int]] = []
         for held in reports:
             cut = AccountCut(self.state(held.cluster))
-            found += counted(cut.rows(0, 2 * ACCOUNTS)[0], held, commits(reports))
-            found += under_way(cut.arriving, held.cluster, reports)
+            found += audited_accounts(cut.rows(0, 2 * ACCOUNTS)[0], held, commits(reports))
+            found += accounts_in_flight(cut.arriving, held.cluster, reports)
         assert len({account for account, _, _ in found}) == len(found) == ACCOUNTS
         assert sum(balance for _, balance, _ in found) == MONEY * ACCOUNTS
 

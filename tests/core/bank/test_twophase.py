@@ -11,8 +11,8 @@ from consensus.core.bank.twophase import (
     PartDecided,
     PartPrepared,
 )
-from consensus.core.bank.twophase_messages import local_part, part_rows
-from consensus.core.bank.twophase_state import Unfinished, others_of
+from consensus.core.bank.twophase_messages import local_part, prepare_rows_by_participant
+from consensus.core.bank.twophase_state import Unfinished, clusters_other_than
 from consensus.protocol.messages.client import Outcome, Refusal, Status
 from consensus.protocol.messages.entries import (
     Condition,
@@ -93,7 +93,7 @@ def test_prepare_takes_the_deltas_and_locks() -> None:
     assert cross_state.locks == {1: TX, 2: TX} and cross_state.undo == {1: -30, 2: 10}
     held = cross_state.prepared[TX]
     assert (held.attempt_slot, held.slot, held.after, held.homes) == (2, 2, (1, 70, 1, 110), (1, 1, 2))
-    assert held.coordinates and others_of(held.homes, 1) == (2,)
+    assert held.coordinates and clusters_other_than(held.homes, 1) == (2,)
     assert [machine.state.committed_balance(a) for a in list(machine.state.accounts.values())[:2]] == [
         100,
         100,
@@ -142,7 +142,7 @@ def test_conditions_go_to_the_cluster_of_their_account() -> None:
     assert local_part(item, 1) == ((1, -30, 2, 0), (2, 2, 0, 1, 1, 30))
     assert local_part(item, 2) == ((11, 10), (11, 1, 5))
     assert local_part(item, 3) == ((21, 20), ())
-    rows = part_rows(ALICE, item, 7, own=1)
+    rows = prepare_rows_by_participant(ALICE, item, 7, own=1)
     assert list(rows) == [2, 3]
     assert rows[2] == PrepareRow(ALICE, 4, 7, 9, (11, 10), (11, 1, 5))
     assert run(machine_of(), 0, pay(1, 2, 1), (2, Condition.VERSION_EQUALS, 0)).status == Status.COMMITTED

@@ -43,39 +43,39 @@ def values(*slots: int, value: bytes = b"v") -> list[SlotValue]:
 
 def test_a_node_that_is_behind_asks_whoever_said_so() -> None:
     catchup = node_2(chosen=2)
-    catchup.need(9, 3)
+    catchup.fetch_up_to(9, 3)
     assert sent(catchup) == [Send((3,), Fetch(3, 9), 0)]
     assert catchup.retry_us == catchup.ctx.now_us + catchup.ctx.resend_us
 
 
 def test_one_question_is_out_at_a_time() -> None:
     catchup = node_2()
-    catchup.need(5, 3)
-    catchup.need(8, 4)
-    catchup.need(7, 4)
+    catchup.fetch_up_to(5, 3)
+    catchup.fetch_up_to(8, 4)
+    catchup.fetch_up_to(7, 4)
     assert sent(catchup) == [Send((3,), Fetch(1, 5), 0)]
     assert (catchup.target, catchup.source) == (8, 3), "the furthest target is kept for the next question"
 
 
 def test_nobody_is_asked_for_what_is_held() -> None:
     catchup = node_2(chosen=5)
-    catchup.need(5, 3)
+    catchup.fetch_up_to(5, 3)
     assert sent(catchup) == [] and not catchup.retry_us
 
 
 def test_a_question_ends_before_what_is_known_as_chosen_and_has_a_bound() -> None:
     catchup = node_2()
     catchup.acceptor.log.learn(4, B1, b"known")
-    catchup.need(9, 3)
+    catchup.fetch_up_to(9, 3)
     assert sent(catchup)[0].message == Fetch(1, 3)
     catchup = node_2()
-    catchup.need(10 * FETCH_SLOTS_MAX, 3)
+    catchup.fetch_up_to(10 * FETCH_SLOTS_MAX, 3)
     assert sent(catchup)[0].message == Fetch(1, FETCH_SLOTS_MAX)
 
 
 def test_an_unanswered_question_goes_to_the_next_member_all_around() -> None:
     catchup = node_2()
-    catchup.need(5, 3)
+    catchup.fetch_up_to(5, 3)
     asked = []
     for _ in range(4):
         catchup.ctx.now_us = catchup.retry_us
@@ -88,7 +88,7 @@ def test_an_unanswered_question_goes_to_the_next_member_all_around() -> None:
 
 def test_an_answer_is_followed_by_the_next_question_until_the_target_is_reached() -> None:
     catchup = node_2()
-    catchup.need(4, 3)
+    catchup.fetch_up_to(4, 3)
     sent(catchup)
     assert catchup.on_chosen(3, Chosen(4, 0, values(1, 2)))
     assert sent(catchup) == [Send((3,), Fetch(3, 4), 0)]
@@ -99,7 +99,7 @@ def test_an_answer_is_followed_by_the_next_question_until_the_target_is_reached(
 
 def test_a_late_answer_of_another_member_is_taken_and_asks_nothing() -> None:
     catchup = node_2()
-    catchup.need(4, 3)
+    catchup.fetch_up_to(4, 3)
     sent(catchup)
     assert catchup.on_chosen(1, Chosen(4, 0, values(1, 2)))
     assert catchup.acceptor.log.watermark == 2 and sent(catchup) == [] and catchup.retry_us
@@ -114,14 +114,14 @@ def test_an_answer_that_closes_no_gap_moves_nothing() -> None:
 
 def test_values_that_came_another_way_settle_the_question() -> None:
     catchup = node_2()
-    catchup.need(2, 3)
+    catchup.fetch_up_to(2, 3)
     catchup.acceptor.learn(1, B1, b"v")
     catchup.acceptor.log.advance()
-    catchup.settled()
+    catchup.stop_if_caught_up()
     assert catchup.retry_us, "slot 2 is still missing"
     catchup.acceptor.learn(2, B1, b"v")
     catchup.acceptor.log.advance()
-    catchup.settled()
+    catchup.stop_if_caught_up()
     assert not catchup.retry_us
 
 
@@ -169,11 +169,11 @@ def test_who_asks_for_slots_below_the_floor_is_told_the_floor_and_gets_no_values
 
 def test_a_source_whose_log_starts_above_us_means_that_its_state_is_needed() -> None:
     catchup = node_2(chosen=2)
-    catchup.need(90, 3)
+    catchup.fetch_up_to(90, 3)
     sent(catchup)
     assert not catchup.on_chosen(4, Chosen(90, 40, []))
     assert catchup.needs_state_transfer and catchup.source == 4 and not catchup.retry_us
-    catchup.need(95, 3)
+    catchup.fetch_up_to(95, 3)
     assert sent(catchup) == [], "values are no help any more"
     catchup.stop()
     assert (catchup.target, catchup.retry_us, catchup.needs_state_transfer) == (0, 0, False)
@@ -181,6 +181,6 @@ def test_a_source_whose_log_starts_above_us_means_that_its_state_is_needed() -> 
 
 def test_an_empty_answer_of_a_member_that_is_no_further_means_nothing() -> None:
     catchup = node_2(chosen=8)
-    catchup.need(9, 3)
+    catchup.fetch_up_to(9, 3)
     catchup.on_chosen(3, Chosen(6, 5, []))
     assert not catchup.needs_state_transfer and catchup.retry_us

@@ -60,17 +60,17 @@ def test_heartbeats_from_before_the_loss_do_not_say_how_far_to_catch_up() -> Non
     assert old[-1].message.confirmed >= old[0].message.round
     cluster.cut(1, 2)
     number = client.send(1)
-    cluster.quiet()
+    cluster.run_due_events()
     assert client.done[number] == 0, "chosen by nodes 1 and 3"
     cluster.lose_disk(3)
     cluster.heal()
     cluster.intercept = lambda flight: type(flight.message) in (LearnerQuery, LearnerReply)
     cluster.restart(3)
-    cluster.quiet()
+    cluster.run_due_events()
     cluster.intercept = lambda flight: 1 not in (flight.source, flight.target)
     for flight in (old[0], old[-1]):
         cluster.arrive(flight)
-        cluster.quiet()
+        cluster.run_due_events()
     cluster.crash(1)
     cluster.run(2_000)
     assert cluster.replica(3).acceptor.learner
@@ -103,7 +103,7 @@ def test_candidate_that_still_counts_a_lost_promise_cannot_be_overlooked() -> No
 
     cluster.intercept = only_three
     cluster.run_until(lambda: bool(prepares), within_ms=390)
-    cluster.quiet()
+    cluster.run_due_events()
     assert cluster.replica(3).acceptor.promised == Ballot(2, 2)
     cluster.heal()
     for node in (1, 3, 4, 5):
@@ -159,7 +159,7 @@ def test_answers_to_an_earlier_process_are_not_counted() -> None:
     cluster.intercept = keep
     cluster.lose_disk(3)
     cluster.restart(3)
-    cluster.quiet()
+    cluster.run_due_events()
     assert len(replies) == 2
     cluster.crash(3)
     cluster.isolate(3)

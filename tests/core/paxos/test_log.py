@@ -107,9 +107,9 @@ def test_the_missing_run_ends_before_the_next_chosen_slot() -> None:
     log = chosen_log(2)
     log.accept(4, B1, b"accepted")
     log.learn(6, B1, b"chosen")
-    assert log.missing_from(3, 9) == 5
-    assert log.missing_from(3, 4) == 4
-    assert log.missing_from(7, 9) == 9
+    assert log.gap_end_from(3, 9) == 5
+    assert log.gap_end_from(3, 4) == 4
+    assert log.gap_end_from(7, 9) == 9
 
 
 @pytest.mark.parametrize(
@@ -119,7 +119,7 @@ def test_the_missing_run_ends_before_the_next_chosen_slot() -> None:
 def test_what_is_retained_stays_below_slots_and_bytes(slots: int, size: int, floor: int) -> None:
     log = chosen_log(12)
     log.truncate(2)
-    assert log.retained_from(10, slots, size) == floor
+    assert log.floor_after_checkpoint(10, slots, size) == floor
 
 
 class AnyHistory(RuleBasedStateMachine):

@@ -10,7 +10,7 @@ from consensus.simulation.manual_cluster import ManualCluster
 def minority(cluster: ManualCluster, node: int) -> tuple[int, ...]:
     """What ``node`` tells a client that asks who leads."""
     cluster.request(node, WhoLeads(), connection=90 + node)
-    cluster.quiet()
+    cluster.run_due_events()
     return cluster.replies(90 + node, Leads)[-1].minority
 
 

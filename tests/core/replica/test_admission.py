@@ -253,7 +253,7 @@ def test_who_asks_again_for_a_session_has_nobody_else_evicted(monkeypatch: pytes
     node.submit(Item(0, pay(1, 2, 1)))
     for _ in range(5):
         node.ask(Open(b"c" * 16))
-    assert node.replica.queue.control == 2, "one goes, one comes"
+    assert node.replica.queue.control_count == 2, "one goes, one comes"
     node.answering = True
     node.wait(100)
     assert list(node.replica.machine.state.sessions) == [BOB, b"d" * 16, b"c" * 16]

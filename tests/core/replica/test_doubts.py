@@ -125,7 +125,7 @@ def test_a_prepare_entry_that_prepared_nothing_is_taken_back_at_once() -> None:
     (at,) = [
         row.attempt_slot for s in node.sent if isinstance(s.message, TxPrepare) for row in s.message.rows
     ]
-    node.replica.machine.state.cross.decided(TxId(ALICE, 0), Unfinished(1, False, (2,)))
+    node.replica.machine.state.cross.store_unfinished(TxId(ALICE, 0), Unfinished(1, False, (2,)))
     node.answering = True
     node.sent.clear()
     node.wait(60)

@@ -12,7 +12,7 @@ from consensus.protocol.messages.paxos import Accepted, Heartbeat, LearnerQuery,
 from consensus.protocol.messages.records import LearnerMark, MemberLife, Record, SegmentHead
 from consensus.protocol.types import Ballot
 from consensus.simulation.config import topology_of
-from consensus.storage.segments import Tracked
+from consensus.storage.segments import SegmentHeadState
 
 TOPOLOGY = topology_of(nodes=3, accounts=10, balance=100)
 FIRST = Ballot(1, 1)
@@ -60,7 +60,7 @@ def test_votes_of_the_replaced_node_choose_nothing() -> None:
 def test_lives_outlast_restarts_and_segments() -> None:
     records = [SegmentHead(1, FIRST, 0, False, {2: 1}), MemberLife(3, 1), MemberLife(3, 2)]
     assert member(1, *records).lives.known == {2: 1, 3: 2}
-    tracked = Tracked()
+    tracked = SegmentHeadState()
     for record in records:
         tracked = tracked.after(record)
     assert tracked.head(4) == SegmentHead(4, FIRST, 0, False, {2: 1, 3: 2})

@@ -113,7 +113,7 @@ def test_a_damaged_checkpoint_is_replaced_before_the_node_votes() -> None:
     assert found == [(8, True), (11, False), (14, False)]
     # A voter that takes over a state later on is not rebuilt once more.
     position = replica.position
-    replica.learner.check()
+    replica.learner.vote_if_caught_up()
     assert replica.position == position
 
 

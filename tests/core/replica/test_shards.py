@@ -38,7 +38,7 @@ def test_the_order_in_which_flips_are_heard_of_makes_no_difference(
     assert anyhow.rows(0, 99) == inorder.rows(0, 99)
     for account in range(1, 10):
         last = max((flip for flip in made if flip[0] == account), key=lambda flip: flip[2], default=None)
-        home = TOPOLOGY.home(account)
+        home = TOPOLOGY.initial_owner(account)
         assert home is not None
         assert inorder.owner(account) == (last[1] if last else home.id)
 

@@ -81,7 +81,7 @@ def test_a_batch_is_looked_at_as_its_transactions_are(
     ctx.trace_level = 1
     ctx.sample_every = 1 << log_every
     wanted = [place for place, number in enumerate(numbers) if ctx.traces_tx(session, number)]
-    assert ctx.sampled(session, numbers) == wanted
+    assert ctx.traced_indexes(session, numbers) == wanted
     rows = [TxId(session, number) for number in numbers]
     assert ctx.traced_rows(rows) == [rows[place] for place in wanted]
     if isinstance(numbers, range) and not session.startswith(KEPT_PREFIX):

@@ -136,7 +136,7 @@ class TakingPart(Party):
     def wait(self, ms: float) -> None:
         self.pass_ms(ms)
         self.participant.on_timer()
-        for waiter in self.waiting.expired(self.ctx.now_us):
+        for waiter in self.waiting.pop_expired(self.ctx.now_us):
             self.participant.timed_out(waiter.payload)
         self.participant.flush()
 

@@ -133,10 +133,10 @@ def test_prepares_are_gathered_by_session_and_by_coordinator() -> None:
 def test_finishes_wait_for_other_work() -> None:
     queue = ProposalQueue(Limits())
     queue.add_finish(TxRow(ALICE, 1, 1))
-    assert not queue.pending and queue.finishes == 1
+    assert not queue.pending and queue.finish_count == 1
     queue.add_transactions(group(ALICE, 0))
     assert [type(entry) for entry in entries_of(queue)] == [Transact, Finish]
-    assert queue.finishes == 0
+    assert queue.finish_count == 0
 
 
 def test_a_cut_deserves_a_slot_and_is_made_once() -> None:
@@ -153,7 +153,7 @@ def test_control_entries_are_bounded_in_number_and_size() -> None:
     for number in range(queue_module.CONTROL_MAX):
         assert queue.add_control(OpenSession(number.to_bytes(16)))
     assert not queue.add_control(OpenSession(ALICE))
-    assert queue.control == queue_module.CONTROL_MAX
+    assert queue.control_count == queue_module.CONTROL_MAX
     queue.clear()
     room_for = (Limits().batch_bytes - 32) // 9 // 3 - 1
     assert queue.add_control(Resolve(ALICE, list(range(room_for))))
@@ -170,7 +170,9 @@ def test_a_control_entry_that_is_asked_for_again_waits_once() -> None:
     assert queue.has_control(OpenSession(ALICE)) and not queue.has_control(OpenSession(BOB))
     assert entries_of(queue) == [OpenSession(ALICE), Resolve(ALICE, [3], (7,))]
     assert not queue.pending and not queue.has_control(OpenSession(ALICE))
-    assert queue.add_control(OpenSession(ALICE)) and queue.control == 1, "the first may have come to nothing"
+    assert queue.add_control(OpenSession(ALICE)) and queue.control_count == 1, (
+        "the first may have come to nothing"
+    )
 
 
 def test_the_oldest_is_what_came_into_an_empty_queue() -> None:
@@ -195,7 +197,7 @@ def test_clearing_gives_back_the_clients_transactions_only() -> None:
     queue.request_audit(4)
     entries_of(queue)  # the decisions
     assert queue.clear() == [(ALICE, [0, 1, 2]), (BOB, [7])]
-    assert not queue.pending and queue.queued == queue.finishes == queue.oldest_us == 0
+    assert not queue.pending and queue.queued == queue.finish_count == queue.oldest_us == 0
     assert entries_of(queue) == []
     queue.add_part(2, PrepareRow(BOB, 1, 4, 9, (3, 5)), 10)
     (entry,) = entries_of(queue)

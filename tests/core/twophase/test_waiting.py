@@ -151,8 +151,8 @@ def test_the_wait_ends_at_its_deadline() -> None:
     for number, deadline in enumerate((100, 100, 150)):
         locks.enter(number, 1, deadline=deadline)
     assert locks.waiting.wake_us() == 100
-    assert locks.waiting.expired(99) == []
-    assert [w.tx.number for w in locks.waiting.expired(100)] == [0, 1]
+    assert locks.waiting.pop_expired(99) == []
+    assert [w.tx.number for w in locks.waiting.pop_expired(100)] == [0, 1]
     assert locks.waiting.wake_us() == 150
     assert locks.free(1) == [2]
 
@@ -161,8 +161,8 @@ def test_ages_of_those_ahead_that_hold_locks_elsewhere() -> None:
     locks = Locks(1)
     locks.enter(0, 1, 2, age=7)
     locks.enter(1, 1)
-    assert locks.waiting.ahead((1,)) == [Age(7, tx(0))], "a transaction of one cluster holds nothing"
-    assert locks.waiting.ahead((3,)) == []
+    assert locks.waiting.waiting_ages((1,)) == [Age(7, tx(0))], "a transaction of one cluster holds nothing"
+    assert locks.waiting.waiting_ages((3,)) == []
     assert Age(7, tx(0)) < Age(7, tx(1)) < Age(8, tx(0)), "earlier is older, then the TxId decides"
 
 

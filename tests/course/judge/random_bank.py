@@ -6,12 +6,19 @@ from collections import Counter
 from random import Random
 
 from consensus.course.judge.possible import Transfer
-from consensus.course.judge.protocol import LATE, UNAVAILABLE, Held, Printed, Reply, Transferred
+from consensus.course.judge.protocol import (
+    LATE,
+    UNAVAILABLE,
+    BalanceAnswer,
+    PrintBalanceAnswer,
+    Reply,
+    TransferAnswer,
+)
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import majority
 
 BUSY = Reply(error=UNAVAILABLE)
-UNANSWERED = (Reply(error=LATE), Reply(Transferred("unknown")))
+UNANSWERED = (Reply(error=LATE), Reply(TransferAnswer("unknown")))
 
 
 class RandomBank:
@@ -35,7 +42,7 @@ class RandomBank:
         return sum(node in self.live for node in members) >= majority(len(members))
 
     def home(self, account: int) -> int:
-        found = self.topology.home(account)
+        found = self.topology.initial_owner(account)
         assert found is not None
         return found.id
 
@@ -84,14 +91,14 @@ class RandomBank:
             self.go_on()
         if not self.decides(transfer):
             self.prepare_in_vain(transfer)
-            answers = (BUSY, Reply(Transferred("aborted", "locked")), *UNANSWERED)
+            answers = (BUSY, Reply(TransferAnswer("aborted", "locked")), *UNANSWERED)
             return self.answer(transfer, self.random.choice(answers))
         if self.balance(transfer.sender) < transfer.amount:
-            return Reply(Transferred("aborted", "funds"))
+            return Reply(TransferAnswer("aborted", "funds"))
         if self.calm or self.random.random() < 0.7:
             self.run(transfer)
             lost = not self.calm and self.random.random() < 0.2
-            return self.random.choice(UNANSWERED) if lost else Reply(Transferred("committed"))
+            return self.random.choice(UNANSWERED) if lost else Reply(TransferAnswer("committed"))
         return self.answer(transfer, self.random.choice((BUSY, *UNANSWERED)))
 
     def answer(self, transfer: Transfer, reply: Reply) -> Reply:
@@ -112,17 +119,17 @@ class RandomBank:
     def read(self, account: int) -> Reply:
         self.go_on()
         if not self.able(self.home(account)):
-            return self.random.choice((BUSY, Reply(Held(self.random.randint(0, 20)))))
+            return self.random.choice((BUSY, Reply(BalanceAnswer(self.random.randint(0, 20)))))
         if account in self.locks or (not self.calm and self.random.random() < 0.1):
             return BUSY
-        return Reply(Held(self.balance(account)))
+        return Reply(BalanceAnswer(self.balance(account)))
 
     def print_balance(self, account: int) -> Reply:
         self.go_on()
         cluster = self.topology.cluster_by_id[self.home(account)]
         first = self.topology.initial_balance
         return Reply(
-            Printed(
+            PrintBalanceAnswer(
                 {
                     node: first
                     + sum(d for a, d in self.log[cluster.id][: self.applied[node]] if a == account)

@@ -15,12 +15,12 @@ from consensus.course.judge.answers import (
 )
 from consensus.course.judge.expectations import Expectations
 from consensus.course.judge.possible import PossibleStates, Transfer
-from consensus.course.judge.protocol import Held, Printed, Reply, Transferred
+from consensus.course.judge.protocol import BalanceAnswer, PrintBalanceAnswer, Reply, TransferAnswer
 from consensus.protocol.topology_file import generate
 from tests.course.judge.random_bank import RandomBank
 
 ACCOUNTS = (1, 2, 31, 32, 61, 62)
-COMMITTED = Reply(Transferred("committed"))
+COMMITTED = Reply(TransferAnswer("committed"))
 
 
 def run(seed: int, nodes: int, kind: type[RandomBank] = RandomBank) -> int:
@@ -109,21 +109,21 @@ def test_a_wrong_bank_is_found(kind: type[RandomBank]) -> None:
 
 def test_a_transfer_without_an_outcome_may_run_at_any_time() -> None:
     states = PossibleStates(10)
-    states.unknown(Transfer(1, 2, 7))
+    states.record_unknown(Transfer(1, 2, 7))
     assert states.balances(1) == {3, 10}
-    assert states.read(2, 10)
-    assert states.read(2, 17)  # it has run since
-    assert not states.read(1, 10)
-    assert not states.committed(Transfer(1, 3, 4))
-    assert states.aborted_for_funds(Transfer(1, 3, 4))
+    assert states.record_read(2, 10)
+    assert states.record_read(2, 17)  # it has run since
+    assert not states.record_read(1, 10)
+    assert not states.record_committed(Transfer(1, 3, 4))
+    assert states.record_aborted_for_funds(Transfer(1, 3, 4))
 
 
 def test_states_of_connected_accounts_stay_together() -> None:
     states = PossibleStates(10)
-    states.unknown(Transfer(1, 2, 10))
-    states.unknown(Transfer(2, 3, 15))
+    states.record_unknown(Transfer(1, 2, 10))
+    states.record_unknown(Transfer(2, 3, 15))
     assert states.balances(3) == {10, 25}
-    assert states.read(3, 25)  # so both have run
+    assert states.record_read(3, 25)  # so both have run
     assert states.balances(1) == {0}
     assert states.balances(2) == {5}
 
@@ -131,9 +131,9 @@ def test_states_of_connected_accounts_stay_together() -> None:
 def test_too_many_open_transfers_are_not_judged() -> None:
     states = PossibleStates(10)
     for _ in range(9):
-        states.unknown(Transfer(1, 2, 1))
+        states.record_unknown(Transfer(1, 2, 1))
     assert states.balances(2) is None
-    assert states.read(2, 77)
+    assert states.record_read(2, 77)
     assert states.balances(3) == {10}
 
 
@@ -165,22 +165,22 @@ def test_an_impossible_transfer_is_refused(expected: Expectations) -> None:
 def test_a_failed_node_keeps_what_it_had(expected: Expectations) -> None:
     expected.fail(3)
     assert judge_transfer(expected, Transfer(1, 2, 2), COMMITTED) is None
-    assert judge_print(expected, 1, Reply(Printed({1: 8, 2: 8, 3: 10}))) is None
-    wrong = judge_print(expected, 1, Reply(Printed({1: 8, 2: 8, 3: 8})))
+    assert judge_print(expected, 1, Reply(PrintBalanceAnswer({1: 8, 2: 8, 3: 10}))) is None
+    wrong = judge_print(expected, 1, Reply(PrintBalanceAnswer({1: 8, 2: 8, 3: 8})))
     assert wrong == Wrong("n1 : 8, n2 : 8, n3 : 10", again=True)
-    assert judge_print(expected, 1, Reply(Printed({1: 8, 2: 8}))) is not None
+    assert judge_print(expected, 1, Reply(PrintBalanceAnswer({1: 8, 2: 8}))) is not None
 
 
 def test_a_recovered_node_may_catch_up_with_the_next_transfer(expected: Expectations) -> None:
     expected.fail(3)
     assert judge_transfer(expected, Transfer(1, 2, 2), COMMITTED) is None
     expected.recover(3)
-    assert judge_print(expected, 1, Reply(Printed({1: 8, 2: 8, 3: 10}))) is None
+    assert judge_print(expected, 1, Reply(PrintBalanceAnswer({1: 8, 2: 8, 3: 10}))) is None
     assert judge_transfer(expected, Transfer(3, 4, 1), COMMITTED) is None
-    assert judge_print(expected, 1, Reply(Printed({1: 8, 2: 8, 3: 10}))) is not None
+    assert judge_print(expected, 1, Reply(PrintBalanceAnswer({1: 8, 2: 8, 3: 10}))) is not None
 
 
 def test_money_comes_from_somewhere(expected: Expectations) -> None:
     assert judge_transfer(expected, Transfer(1, 2, 10), COMMITTED) is None
     assert judge_transfer(expected, Transfer(1, 2, 1), COMMITTED) == Wrong("aborted: account 1 holds 0")
-    assert judge_balance(expected, 2, Reply(Held(21))) == Wrong("20")
+    assert judge_balance(expected, 2, Reply(BalanceAnswer(21))) == Wrong("20")

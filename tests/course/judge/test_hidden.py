@@ -8,11 +8,11 @@ import pytest
 
 from consensus.course.judge.burst import Burst, BurstLog
 from consensus.course.judge.hidden import hidden_sets
-from consensus.course.judge.protocol import LATE, Held, Reply, Transferred
+from consensus.course.judge.protocol import LATE, BalanceAnswer, Reply, TransferAnswer
 from consensus.course.testset.parser import Command
 from consensus.protocol.topology_file import generate
 
-COMMITTED = Reply(Transferred("committed"))
+COMMITTED = Reply(TransferAnswer("committed"))
 PAY = Command("(1, 2, 4)", "transfer", 0, 0, (1, 2), 4)
 READ = Command("(2)", "read", 0, 0, (2,))
 
@@ -37,16 +37,16 @@ def log(monkeypatch: pytest.MonkeyPatch) -> BurstLog:
 
 
 def test_a_read_beside_a_transfer_may_come_before_or_after_it(log: BurstLog) -> None:
-    log.add(READ, 1, Reply(Held(14)))
-    log.add(READ, 11, Reply(Held(14)))
+    log.add(READ, 1, Reply(BalanceAnswer(14)))
+    log.add(READ, 11, Reply(BalanceAnswer(14)))
     log.add(PAY, 2, COMMITTED)
     assert log.judge() is None
 
 
 def test_a_stale_read_is_named_with_what_was_possible(log: BurstLog) -> None:
     log.add(PAY, 1, COMMITTED)
-    log.add(READ, 11, Reply(Held(10)))
-    log.add(READ, 21, Reply(Held(14)))
+    log.add(READ, 11, Reply(BalanceAnswer(10)))
+    log.add(READ, 21, Reply(BalanceAnswer(14)))
     lost = log.judge()
     assert lost is not None
     assert (lost.place, lost.command, lost.came) == ("answer 2 of 3", "(2)", "10")
@@ -55,10 +55,10 @@ def test_a_stale_read_is_named_with_what_was_possible(log: BurstLog) -> None:
 
 def test_a_transfer_without_an_answer_may_run_later(log: BurstLog) -> None:
     log.add(PAY, 1, Reply(error=LATE))
-    log.add(READ, 11, Reply(Held(10)))
-    log.add(READ, 21, Reply(Held(14)))
+    log.add(READ, 11, Reply(BalanceAnswer(10)))
+    log.add(READ, 21, Reply(BalanceAnswer(14)))
     assert log.judge() is None
-    log.add(READ, 31, Reply(Held(10)))
+    log.add(READ, 31, Reply(BalanceAnswer(10)))
     lost = log.judge()
     assert lost is not None and lost.place == "answer 4 of 4"
 
@@ -88,7 +88,7 @@ def test_a_correct_bank_passes_whatever_the_order(log: BurstLog, monkeypatch: py
             sender, receiver = random.sample((1, 2, 3), 2)
             if random.random() < 0.4:
                 command = Command("", "read", 0, 0, (sender,))
-                answers.append((ended, sent, command, Reply(Held(held[sender]))))
+                answers.append((ended, sent, command, Reply(BalanceAnswer(held[sender]))))
             elif held[sender] >= 3:
                 held[sender] -= 3
                 held[receiver] += 3

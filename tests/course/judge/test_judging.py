@@ -21,7 +21,7 @@ def judge(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch):
 
     def run(program: object, **options: object):
         given = {
-            "program": str(program), "file": judge_command.SHIPPED, "sets": "", "clusters": 3, "nodes": 3,
+            "program": str(program), "file": judge_command.DEFAULT_TEST_SETS_PATH, "sets": "", "clusters": 3, "nodes": 3,
             "accounts": 9_000, "balance": 10, "lines": False, "seed": None,
             "isolate": False, "memory": None, "minutes": 60.0, "results": None, "json": True,
         }  # fmt: skip

@@ -166,11 +166,11 @@ def test_what_a_program_cannot_be_asked_is_refused(arguments: tuple[str, ...], w
 
 def test_a_transfer_without_an_outcome_allows_both() -> None:
     ledger = LoadLedger(10)
-    ledger.committed((1, -3, 2, 3))
-    ledger.unknown((2, -4, 3, 4))
+    ledger.record_committed((1, -3, 2, 3))
+    ledger.record_unknown((2, -4, 3, 4))
     assert [ledger.bounds(account) for account in (1, 2, 3, 4)] == [(7, 7), (9, 13), (10, 14), (10, 10)]
-    assert not ledger.fault(2, 9)
-    assert ledger.fault(2, 8) == "account 2 holds 8, but its transfers' outcomes imply 9 to 13"
+    assert not ledger.balance_error(2, 9)
+    assert ledger.balance_error(2, 8) == "account 2 holds 8, but its transfers' outcomes imply 9 to 13"
     assert (ledger.used, ledger.unsettled) == ([1, 2, 3], [2, 3])
 
 

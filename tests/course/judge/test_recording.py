@@ -12,18 +12,18 @@ import pytest
 from consensus.cli import judge_command
 from consensus.course.judge import set_run
 from consensus.course.judge.marks import SetMarks
-from consensus.course.judge.protocol import LATE, Printed, Reply, Started
+from consensus.course.judge.protocol import LATE, PrintBalanceAnswer, Reply, ResetAnswer
 from consensus.course.judge.recording import SetRecording
 from consensus.course.judge.witness import now_us
 from consensus.protocol.topology_file import generate
-from consensus.trace.checking import checked
+from consensus.trace.checking import validate_recording
 from consensus.trace.contents import contents_of
 from consensus.trace.narrate import narrate
 from consensus.trace.reader import Recording
 from tests.course.judge.test_judging import PROGRAMS
 
 GIVEN = {
-    "file": judge_command.SHIPPED, "sets": "", "clusters": 3, "nodes": 3, "accounts": 9_000, "balance": 10,
+    "file": judge_command.DEFAULT_TEST_SETS_PATH, "sets": "", "clusters": 3, "nodes": 3, "accounts": 9_000, "balance": 10,
     "lines": False, "seed": None, "isolate": False, "memory": None, "minutes": 60.0, "results": None,
     "json": False,
 }  # fmt: skip
@@ -46,7 +46,7 @@ def saved(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, t
 def sentences(path: Path) -> list[str]:
     """The events that pages show, in words. Fails if the file is no valid recording."""
     with path.open("rb") as file:
-        lines = list(checked(file))
+        lines = list(validate_recording(file))
     return [said for event in lines[1:] if "k" in event and (said := narrate(event, "plain"))]
 
 
@@ -110,14 +110,16 @@ def test_a_burst_is_recorded_with_the_moment_of_the_wrong_answer(saved: Any) -> 
 def test_processes_and_missing_answers_are_recorded(tmp_path: Path) -> None:
     marks = SetMarks(106, "", 1)
     recording = SetRecording("./my\nbank", generate(3, 3), range(1, 10), marks)
-    recording.on_answer("reset", {}, now_us(), Reply(Started()))
+    recording.on_answer("reset", {}, now_us(), Reply(ResetAnswer()))
     recording.on_process("node.down", 2)
     recording.on_process("node.pause", 5)
     recording.on_process("node.up", 5)
     late = Reply(error=LATE, text="no answer to transfer within 5 s")
     recording.on_answer("transfer", {"from": 1, "to": 2, "amount": 3}, now_us(), late)
     for _ in range(3):  # asked again, with the same answer
-        recording.on_answer("print_balance", {"account": 1}, now_us(), Reply(Printed({1: 7, 2: 10})))
+        recording.on_answer(
+            "print_balance", {"account": 1}, now_us(), Reply(PrintBalanceAnswer({1: 7, 2: 10}))
+        )
     recording.write(tmp_path / "set.ndjson.gz")
     assert sentences(tmp_path / "set.ndjson.gz") == [
         "Status of nodes at the end of 0 ms",

@@ -13,8 +13,8 @@ import pytest
 from consensus.course.maelstrom import run as running
 from consensus.course.maelstrom.network import Conditions
 from consensus.course.maelstrom.recording import Recording
-from consensus.course.maelstrom.run import WORKLOADS, Plan, Result, play
-from consensus.trace.checking import checked
+from consensus.course.maelstrom.run import WORKLOADS, Plan, Result, run_plan
+from consensus.trace.checking import validate_recording
 
 NODE = Path(__file__).parent / "nodes" / "node.py"
 MISTAKES = {
@@ -37,7 +37,7 @@ async def played(
     )
     draw = random.Random(1)
     before = set(psutil.Process().children(recursive=True))
-    found = await play(plan, WORKLOADS[workload](draw, plan.clients), draw, lambda node, line: None)
+    found = await run_plan(plan, WORKLOADS[workload](draw, plan.clients), draw, lambda node, line: None)
     assert set(psutil.Process().children(recursive=True)) <= before
     return found
 
@@ -107,7 +107,7 @@ async def test_the_messages_are_a_recording_that_the_site_accepts(tmp_path: Path
     path = tmp_path / "run.ndjson.gz"
     recording.write(path)
     with path.open("rb") as file:
-        head, *events = checked(file)
+        head, *events = validate_recording(file)
     (cluster,) = head["topology"]["clusters"]
     names = cluster["names"]
     ways = {

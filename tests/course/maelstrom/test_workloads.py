@@ -24,7 +24,7 @@ def did(
     operation = Operation("c1", "n1", request, begin)
     if end is not None:
         kind = "error" if reply and "code" in reply else f"{request['type']}_ok"
-        operation.answer({"type": kind, **(reply or {})}, end)
+        operation.record_answer({"type": kind, **(reply or {})}, end)
     return operation
 
 

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from consensus.cli.command import UsageError
-from consensus.cli.testset_command import choose
+from consensus.cli.testset_command import select_sets
 from consensus.course.testset.parser import parse
 
 PROJECT = Path(__file__).resolve().parents[3]
@@ -133,8 +133,8 @@ def test_a_file_is_judged_without_a_bank(tmp_path: Path) -> None:
 
 def test_choosing_sets() -> None:
     sets = parse(FILE.read_bytes())
-    assert [each.number for each in choose(sets, " 3, 1")] == [1, 3]
-    assert choose(sets, "") == sets
+    assert [each.number for each in select_sets(sets, " 3, 1")] == [1, 3]
+    assert select_sets(sets, "") == sets
     for wrong in ("1,11", "one", "1;2"):
         with pytest.raises(UsageError, match="--sets: "):
-            choose(sets, wrong)
+            select_sets(sets, wrong)

@@ -69,7 +69,7 @@ def test_what_moves_no_money_is_no_transfer() -> None:
 def test_accounts_belong_to_the_clusters_of_a_generated_topology(accounts: int) -> None:
     oracle, topology = Oracle(accounts=accounts), generate(accounts=accounts)
     for account in range(-1, accounts + 3):
-        home = topology.home(account)
+        home = topology.initial_owner(account)
         if home is None:
             assert oracle.cluster(account) not in oracle.members
         else:

@@ -18,7 +18,7 @@ def no_bank(monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*args: Any) -> None:
         raise AssertionError("a bank would start")
 
-    monkeypatch.setattr(runner, "running", refuse)
+    monkeypatch.setattr(runner, "start_temporary_bank", refuse)
 
 
 @pytest.mark.parametrize(

@@ -12,13 +12,13 @@ import pytest
 
 from consensus.client.errors import ClientError
 from consensus.course.report import htmlfile, runner
-from consensus.course.report.answers import Filled, conclude
+from consensus.course.report.answers import CaseResult, conclude
 from consensus.course.report.cases import CASES, Case, Part
-from consensus.course.report.levels import ROUNDS, Round, judged
+from consensus.course.report.levels import ROUNDS, Round, compare_rounds
 from consensus.course.report.prints import Row, Table, accounts_by_cluster
 from consensus.course.report.resharding import why_moved
-from consensus.course.report.runner import stages
-from consensus.course.report.views import missing, with_causes
+from consensus.course.report.runner import plan_stages
+from consensus.course.report.views import missing_view_errors, with_causes
 from consensus.course.testset.parser import TestSet, parse
 from consensus.course.testset.report import CommandResult
 from consensus.protocol.topology_file import generate
@@ -51,7 +51,7 @@ def test_what_is_measured_runs_alone_and_sets_run_on_banks_that_they_fit() -> No
     sets = {number: set_of("(1,2,1)", number) for number in range(1, 11)} | {15: fives}
     found = [
         (str(stage.shape.size), stage.banks, [case.number for case in stage.cases])
-        for stage in stages(CASES, sets)
+        for stage in plan_stages(CASES, sets)
     ]
     assert found == [
         ("3 clusters of 3", 2, [1, 2, 3, 4, 5, 6, 7, 8, 9]),
@@ -64,13 +64,13 @@ def test_what_is_measured_runs_alone_and_sets_run_on_banks_that_they_fit() -> No
 def test_a_case_without_something_that_the_form_asks_for_is_not_ok() -> None:
     case = Case(3, "", (Part.BALANCES, Part.VIEWS))
     table = Table([7], [Row(1, True, [None]), Row(2, False, [9])])
-    filled = Filled(3, "", tables=[table])
+    filled = CaseResult(3, "", tables=[table])
     conclude(case, filled, 1.0)
     assert (filled.ok, filled.wrong) == (False, ["the form asks for PrintView, which is missing"])
-    whole = Filled(3, "", tables=[table], views=[])
+    whole = CaseResult(3, "", tables=[table], views=[])
     conclude(case, whole, 1.0)
     assert whole.ok
-    empty = Filled(3, "", tables=[Table([7], [Row(1, False, [None])])], views=[])
+    empty = CaseResult(3, "", tables=[Table([7], [Row(1, False, [None])])], views=[])
     conclude(case, empty, 1.0)
     assert empty.wrong == ["the form asks for PrintBalance, which is missing"]
 
@@ -87,8 +87,8 @@ def test_a_new_leader_has_a_cause() -> None:
         "n7, which led before, failed",
         "n9 led before and did not fail: its heartbeats came late on a busy machine",
     ]
-    assert missing(views, test_set, ended(test_set), BANK) == []  # n4 left no majority behind
-    assert missing(views[:1], test_set, ended(test_set), BANK) == [
+    assert missing_view_errors(views, test_set, ended(test_set), BANK) == []  # n4 left no majority behind
+    assert missing_view_errors(views[:1], test_set, ended(test_set), BANK) == [
         "n7, which led cluster 3, failed, but no other node took over"
     ]
 
@@ -107,7 +107,7 @@ def rounds(*times_ms: float) -> list[Round]:
     ],
 )
 def test_levels_differ_only_if_one_is_faster_each_time(others: list[float], differs: bool, said: str) -> None:
-    found = judged({"linearizable": rounds(*[1.0] * ROUNDS), "eventual": rounds(*others)})
+    found = compare_rounds({"linearizable": rounds(*[1.0] * ROUNDS), "eventual": rounds(*others)})
     assert found.differs is differs and found.text.startswith(said)
 
 
@@ -127,7 +127,7 @@ def test_a_report_of_the_first_release_can_still_be_written() -> None:
         "sets": [found], "benches": [bench], "seconds": 1.0,
         "reshard": {"reason": "", "moved": 1, "moves": [[5, 1, 2]], "before_pct": 9.0, "predicted_pct": 1.0},
     }  # fmt: skip
-    written = htmlfile.text({"cases": [case], "passed": 1, "commit": "", "machine": {}})
+    written = htmlfile.render_html({"cases": [case], "passed": 1, "commit": "", "machine": {}})
     assert "(5, c1, c2)" in written and "--clients 5" in written and "insufficient_funds" in written
 
 
@@ -148,7 +148,7 @@ async def test_a_form_that_is_cancelled_ends_although_its_load_fails_then(
         finally:
             raise ClientError("the client is closed")
 
-    monkeypatch.setattr(runner, "running", running)
+    monkeypatch.setattr(runner, "start_temporary_bank", running)
     monkeypatch.setattr(runner, "fill_load", fill_load)
     listener = SimpleNamespace(begins=lambda case: None, ends=lambda filled: None)
     form = asyncio.create_task(runner.fill([CASES[10], CASES[13]], [], listener))

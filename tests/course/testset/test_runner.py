@@ -253,9 +253,9 @@ async def test_json_has_the_keys_of_the_contract() -> None:
 
 def test_a_node_that_does_not_exist_is_a_fault_of_the_file() -> None:
     with pytest.raises(FaultError, match="line 3, column 3: there is no node n10"):
-        runner.check([a_set("F(n10)")], TOPOLOGY)
+        runner.check_nodes_exist([a_set("F(n10)")], TOPOLOGY)
     with pytest.raises(FaultError, match="no node n99"):
-        runner.check([a_set(live="[n99]")], TOPOLOGY)
+        runner.check_nodes_exist([a_set(live="[n99]")], TOPOLOGY)
 
 
 def test_performance_counts_only_what_was_answered() -> None:
@@ -346,4 +346,4 @@ async def test_a_set_that_is_stopped_early_leaves_elections_free(monkeypatch: py
     running.cancel()
     with pytest.raises(asyncio.CancelledError):
         await running
-    assert orders == [("reset", {"hold_s": runner.HOLD_S}), ("hold", {"span_s": 0})]
+    assert orders == [("reset", {"hold_s": runner.ELECTION_HOLD_S}), ("hold", {"span_s": 0})]

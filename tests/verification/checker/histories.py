@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from random import Random
 
-from consensus.verification.checker.history import Event, History, Position, Seen, collect
+from consensus.verification.checker.history import AccountState, Event, History, Position, collect
 
 BEGIN = 100
 
 
 def genesis(accounts: int, balance: int = BEGIN) -> Event:
     return Event(
-        "bank", "ok", "genesis", "genesis", 0, accounts={a: Seen(0, balance) for a in range(accounts)}
+        "bank", "ok", "genesis", "genesis", 0, accounts={a: AccountState(0, balance) for a in range(accounts)}
     )
 
 
@@ -30,7 +30,7 @@ def serial(
         )
         if kind != "transfer":
             chosen = list(state) if kind == "audit" else random.sample(list(state), 2)
-            values = {a: Seen(*state[a]) for a in chosen}
+            values = {a: AccountState(*state[a]) for a in chosen}
             events.append(Event(process, "invoke", kind, name, begin))
             events.append(Event(process, "ok", kind, name, end, accounts=values))
             continue
@@ -47,11 +47,11 @@ def serial(
         if lost:
             events.append(Event(process, "info", "transfer", name, end))
         elif enough:
-            values = {a: Seen(*state[a]) for a, _ in legs}
+            values = {a: AccountState(*state[a]) for a, _ in legs}
             place = [Position(1, at + 1, 0)]
             events.append(Event(process, "ok", "transfer", name, end, positions=place, accounts=values))
         else:
-            values = {sender: Seen(*state[sender])}
+            values = {sender: AccountState(*state[sender])}
             reason = "insufficient_funds"
             events.append(Event(process, "fail", "transfer", name, end, accounts=values, reason=reason))
     return events
@@ -66,7 +66,7 @@ def ok(
 ) -> list[Event]:
     """A committed transfer, or without legs a read."""
     op = "transfer" if legs else "read"
-    values = {a: Seen(*value) for a, value in seen.items()}
+    values = {a: AccountState(*value) for a, value in seen.items()}
     return [
         Event(name, "invoke", op, name, begin, legs=legs),
         Event(name, "ok", op, name, end, accounts=values),

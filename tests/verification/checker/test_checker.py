@@ -16,10 +16,10 @@ from consensus.cli import check_history_command
 from consensus.verification.checker import version_order
 from consensus.verification.checker.history import (
     UNVERSIONED,
+    AccountState,
     Event,
     HistoryError,
     Position,
-    Seen,
     parse,
     read,
     write,
@@ -57,7 +57,7 @@ def test_both_checkers_agree_on_short_histories(seed: int, width: int, spoil: bo
             step = random.choice([(-1, 0), (1, 0), (0, 7)])
             if old.version + step[0] == UNVERSIONED:
                 step = (-2, 0)
-            changed = event.accounts | {account: Seen(old.version + step[0], old.balance + step[1])}
+            changed = event.accounts | {account: AccountState(old.version + step[0], old.balance + step[1])}
             events[at] = msgspec.structs.replace(event, accounts=changed)
         else:
             for one in range(len(events)):
@@ -93,7 +93,9 @@ PLANTED = {
         "doubled_acknowledgement",
         [
             *COMMITTED,
-            Event("t1", "ok", "transfer", "t1", 25, accounts={0: Seen(2, 90), 1: Seen(2, 110)}),
+            Event(
+                "t1", "ok", "transfer", "t1", 25, accounts={0: AccountState(2, 90), 1: AccountState(2, 110)}
+            ),
         ],
     ),
     "shared position": (
@@ -143,7 +145,7 @@ PLANTED = {
                 "transfer",
                 "t1",
                 20,
-                accounts={0: Seen(0, 100)},
+                accounts={0: AccountState(0, 100)},
                 reason="insufficient_funds",
             ),
         ],
@@ -177,7 +179,7 @@ def test_a_long_history_with_one_stale_read() -> None:
     assert kinds(events) == set()
     last = max(event.t_ns for event in events)
     account = next(event for event in events if event.op == "transfer" and event.type == "ok").accounts
-    stale = {next(iter(account)): Seen(0, 100)}
+    stale = {next(iter(account)): AccountState(0, 100)}
     verdict = judge(
         paired(
             [

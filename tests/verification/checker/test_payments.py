@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from consensus.verification.checker.history import ACKNOWLEDGED, Event, Seen
+from consensus.verification.checker.history import ACKNOWLEDGED, AccountState, Event
 from consensus.verification.checker.judge import judge
 from tests.verification.checker.histories import genesis, ok, paired
 
@@ -23,7 +23,7 @@ def told(name: str, begin: int, kind: str, legs: list[tuple[int, int]], **answer
 
 def committed(name: str, begin: int, legs: list[tuple[int, int]], version: int, moved: int) -> list[Event]:
     """``moved``: what has left account 0 by then."""
-    seen = {0: Seen(version, 100 - moved), 1: Seen(version, 100 + moved)}
+    seen = {0: AccountState(version, 100 - moved), 1: AccountState(version, 100 + moved)}
     return told(name, begin, "ok", legs, accounts=seen)
 
 

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from consensus.protocol.topology_file import generate
-from consensus.verification.nemesis.payers import BATCH_SIZE, SHARED_ACCOUNTS, Payer, payers
+from consensus.verification.nemesis.payers import BATCH_SIZE, SHARED_ACCOUNTS, Payer, create_payers
 from consensus.verification.nemesis.recorder import Recorder
 from consensus.verification.nemesis.rest_client import Answer
 
@@ -102,7 +102,7 @@ async def test_an_unknown_outcome_is_followed_at_its_address() -> None:
     payer, events = await run(rest, has_keys=True)
     assert [path for path, _, _ in rest.asked[1:]] == ["/api/transactions/s-1/"] * 3
     assert events == [("invoke", "0"), ("info", "0"), ("ok", "0")]
-    assert payer.followed == 1 and not payer.unfinished
+    assert payer.polled_count == 1 and not payer.unfinished
 
 
 async def test_each_payment_of_a_batch_has_its_own_outcome() -> None:
@@ -127,7 +127,7 @@ async def test_an_answer_that_makes_no_sense_is_reported() -> None:
 
 def test_no_two_clients_share_an_account() -> None:
     topology = generate(clusters=3, nodes=3, accounts=360, balance=10)
-    found = payers(topology, SimpleNamespace(), SimpleNamespace(), Random(1))  # type: ignore[arg-type]
+    found = create_payers(topology, SimpleNamespace(), SimpleNamespace(), Random(1))  # type: ignore[arg-type]
     pairs = [payer._accounts for payer in found] + [next(payer._pairs) for payer in found]
     used = [account for pair in pairs for account in pair]
     assert len(used) == len(set(used)) == 32
