@@ -35,7 +35,8 @@ def reconnect_if_stale() -> None:
         stat = os.stat(database.settings_dict["NAME"])
     except OSError as error:
         database.close()
-        # Imitate the error of the driver, so that ``database_errors.describe_database_error`` finds the remedy.
+        # Imitate the error of the driver, so that ``database_errors.describe_database_error`` finds the
+        # remedy.
         cause = sqlite3.OperationalError(str(error))
         cause.sqlite_errorname = "SQLITE_CANTOPEN"
         raise OperationalError("the database's file is gone") from cause

@@ -36,8 +36,8 @@ def as_text(file: IO[bytes]) -> io.TextIOWrapper:
     """A text stream over ``file``, compressed or not, with all line endings converted to line feeds.
 
     Bytes that are not UTF-8 become lone surrogates. That way, two different names in a legacy encoding
-    stay different, and the encoding need not be guessed. :func:`.spreadsheets.repair_legacy_encoding` turns the
-    surrogates into letters.
+    stay different, and the encoding need not be guessed. :func:`.spreadsheets.repair_legacy_encoding` turns
+    the surrogates into letters.
 
     Raises:
         NoTextError: it is not text.

@@ -125,7 +125,7 @@ async def signed_in_person(request: HttpRequest) -> Person | None:
 
 
 async def person_of_cookies(cookies: Mapping[str, str]) -> tuple[Person | None, str]:
-    """Like :func:`signed_in_person`, but takes cookies instead of a request, and also returns the session key."""
+    """Like :func:`signed_in_person`, but takes cookies and also returns the session key."""
     key = cookies.get(settings.SESSION_COOKIE_NAME, "")
     person = await sync_to_async(person_of_key)(key) if key else None
     return person, key

@@ -83,7 +83,8 @@ async def consensus(request: HttpRequest, cluster: int) -> HttpResponse:
         known: the cluster's current state, from :func:`bankweb.orchestration.nodes.cluster_row`. Absent for a
             recording.
 
-    For a recording, the context also has the keys of :func:`bankweb.observatory.recording_pages.recording_context`.
+    For a recording, the context also has the keys of
+    :func:`bankweb.observatory.recording_pages.recording_context`.
     """
     context: dict[str, Any] = {"cluster": cluster}
     if "recording" in request.GET:

@@ -212,7 +212,7 @@ async def cluster(request: HttpRequest, recording: str) -> HttpResponse:
 
 
 async def context_with_clusters(recording: str) -> dict[str, Any]:
-    """The context of :func:`recording_context`, plus ``clusters`` as on the live page but without node states."""
+    """Like :func:`recording_context`, plus ``clusters`` as on the live page but without node states."""
     context = await recording_context(recording)
     return {**context, "clusters": cluster_rows(context["topology"])}
 
@@ -257,7 +257,7 @@ async def recording_context(recording: str) -> dict[str, Any]:
 
 
 def context_from_description(about: dict[str, Any], topology: dict[str, Any]) -> dict[str, Any]:
-    """Build the context of :func:`recording_context` from a recording's REST description (``about``) and topology."""
+    """Build the template context from a recording's REST description (``about``) and its topology."""
     is_simulation = about["src"] == "sim"
     is_judged = about["src"] == JUDGED
     return {

@@ -40,7 +40,7 @@ class Upload:
         name: the file name.
         recording: id of the new recording; "" until the file is checked.
         error: why the file was refused; "" unless it was.
-        share: the fraction of the file checked so far, 0 to 1.
+        fraction_checked: the fraction of the file checked so far, 0 to 1.
         ended_s: the monotonic time at which the file was accepted or refused; None until then.
     """
 

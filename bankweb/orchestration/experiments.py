@@ -102,7 +102,10 @@ class Experiments:
         self._started_scenarios.add(experiment)
 
     async def wait_and_reserve(self, wanted: Experiment) -> None:
-        """Wait for the bank (first come, first served) and reserve it. Release it with :meth:`release_bank`."""
+        """Wait for the bank (first come, first served) and reserve it.
+
+        Release it with :meth:`release_bank`.
+        """
         if wanted in self.holders:
             return
         if not self._waiting and self._try_reserve(wanted) is None:

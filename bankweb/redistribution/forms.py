@@ -47,7 +47,10 @@ def _integer_field(label: str, name: str) -> forms.IntegerField:
 
 
 class PartitionForm(forms.Form):
-    """An uploaded hypergraph and how to divide it. An empty field gets its default from :data:`PARAMETER_RANGES`."""
+    """An uploaded hypergraph and how to divide it.
+
+    An empty field gets its default from :data:`PARAMETER_RANGES`.
+    """
 
     file = forms.FileField(label="hMETIS file (.hgr or .hgr.gz)", widget=LimitedFileInput)
     parts = _integer_field("Parts", "parts")

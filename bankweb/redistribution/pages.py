@@ -247,8 +247,8 @@ async def _account_context(row: Redistribution, account_text: str) -> dict[str, 
     """The template context that explains why the plan does or does not move the account in ``account_text``.
 
     Context:
-        why: :func:`bankweb.redistribution.reasons.explain_move`, or None. Its extra key ``halfway_us`` is a time
-            at which the account was in transit.
+        why: :func:`bankweb.redistribution.reasons.explain_move`, or None. Its extra key ``halfway_us`` is a
+            time at which the account was in transit.
         stays: :func:`bankweb.redistribution.reasons.explain_staying`, or None.
         why_error: an error message, or "".
         first_moved: the first account that the plan moves, or "".

@@ -95,7 +95,7 @@ class Planning(ABC):
         return row
 
     async def begin_plan(self, options: dict[str, Any], actor: str, origin: str = "hand") -> Redistribution:
-        """Store a row with the status ``planning``, which pages show while :meth:`start_background_plan` makes the plan."""
+        """Store a row with the status ``planning``, which pages show while the plan is being made."""
         self._require_idle()
         row = Redistribution(
             key=secrets.token_hex(16),

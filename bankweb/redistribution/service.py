@@ -301,7 +301,10 @@ class Redistributions(Planning):
             experiments().release_bank(experiment(row))
 
     async def _record_measurements(self, execution: Execution) -> None:
-        """Add a measurement to ``row.series`` every second. :func:`recent_measurements` describes the columns."""
+        """Add a measurement to ``row.series`` every second.
+
+        :func:`recent_measurements` describes the columns.
+        """
         row, traffic = execution.row, gatherer()
         if not row.series:
             await traffic.gather(fresh_s=0.0)

@@ -54,9 +54,9 @@ class Run:
         next_index: index of the next set.
         commands_finished: the number of finished commands in the running set.
         on_show: whether the run uses the live bank, which the site shows, instead of a temporary one.
-        ended: the sets that were run or skipped, in order.
+        finished_sets: the sets that were run or skipped, in order.
         guess: the visitor's prediction for the next set.
-        html_by_index: cached HTML of finished sets, by index in ``ended``.
+        html_by_index: cached HTML of finished sets, by index in ``finished_sets``.
         bank: the bank that the run is using, or None if it has none at the moment.
         task: the latest background task, which runs a set, reshards or stops the run.
     """

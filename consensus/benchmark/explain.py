@@ -172,7 +172,7 @@ class Figures:
 
 
 class Sentence(NamedTuple):
-    """``text`` is used when ``applies`` is true; its placeholders are keys of :meth:`Figures.placeholder_values`."""
+    """A ``text`` for when ``applies`` is true, with placeholders from :meth:`Figures.placeholder_values`."""
 
     applies: Callable[[Figures], bool]
     text: str

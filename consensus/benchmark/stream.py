@@ -72,7 +72,7 @@ class Stream:
     """The clients that share one connection. Their transfers are paid from accounts in one cluster.
 
     Args:
-        client: the connection to the bank. It is not one of the load's :class:`Client` objects.
+        bank_client: the connection to the bank. It is not one of the load's :class:`Client` objects.
         cluster: the cluster of the paying accounts.
         run: the state that all streams share.
         new_client: creates one :class:`Client` of this stream.
@@ -182,7 +182,7 @@ class Client:
         generator: draws transfers and reads; None if a subclass draws them.
 
     Attributes:
-        progress_s: the time of its last success; initially the time at which measuring began.
+        last_success_s: the time of its last success; initially the time at which measuring began.
         stalled_s: the longest time without success in the measured window, excluding idle time.
     """
 

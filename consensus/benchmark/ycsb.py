@@ -38,7 +38,8 @@ class Ycsb:
         everywhere: the *branch* of each cluster, that is, its customer and vault accounts.
         cluster: the cluster whose customer accounts are read and updated.
         mix: ``cross_pct`` is the share of updates that use a vault in another cluster, and ``amount_max`` is
-            the maximum amount. The workload ``CONFIGURABLE_WORKLOAD`` also uses ``read_pct`` and ``modify_pct``.
+            the maximum amount. The workload ``CONFIGURABLE_WORKLOAD`` also uses ``read_pct`` and
+            ``modify_pct``.
         seed: the same seed gives the same sequence.
     """
 

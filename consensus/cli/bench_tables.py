@@ -92,5 +92,6 @@ def _show_outcomes(console: Console, result: dict[str, Any]) -> None:
         f"without success {result['longest_without_success_ms']:,.0f} ms"
     )
     console.print(
-        f"conserved: {format_check_result(result['conserved'])}, replicas agree: {format_check_result(result['replicas_agree'])}"
+        f"conserved: {format_check_result(result['conserved'])}, "
+        f"replicas agree: {format_check_result(result['replicas_agree'])}"
     )

@@ -192,7 +192,8 @@ class Report:
             )
         console.print(f"targets missed: {self.missed}")
         console.print(
-            f"conserved: {format_check_result(self.conserved)}, replicas agree: {format_check_result(self.replicas_agree)}"
+            f"conserved: {format_check_result(self.conserved)}, "
+            f"replicas agree: {format_check_result(self.replicas_agree)}"
         )
 
     def deliver(self, as_json: bool, strict: bool = False) -> int:

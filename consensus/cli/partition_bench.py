@@ -279,7 +279,8 @@ def measure_planning_time() -> Iterator[Figure]:
 
 
 PARTS: Final[dict[str, Callable[[], Iterator[Figure]]]] = {
-    "quality": quality, "hubs": measure_hub_graphs, "plans": measure_plans, "drift": drift, "times": measure_planning_time,
+    "quality": quality, "hubs": measure_hub_graphs, "plans": measure_plans,
+    "drift": drift, "times": measure_planning_time,
 }  # fmt: skip
 
 

@@ -352,7 +352,7 @@ class ClusterChannel:
         ``busy_since_s`` is the start time of the oldest pending request.
         """
         link = self.leader_link
-        # A leader without a connection counts as silent for DEAF_S, so all nodes are probed.
+        # A leader without a connection counts as silent for long enough that all nodes are probed.
         silent_s = now - max(link.last_frame_at, busy_since_s) if link is not None else PROBE_AFTER_SILENCE_S
         if silent_s <= SILENT_S:
             self._probe_interval_s = SILENT_S

@@ -72,8 +72,14 @@ class Outage:
         members = self._cluster.members
         if len(reachable_nodes) >= majority(len(members)):
             # Enough nodes are up, but the network has split them into minorities.
-            return f"cluster {self._cluster.id} has no majority ({format_node_names(members)} do not reach each other)"
-        return f"cluster {self._cluster.id} has no majority ({format_node_names(reachable_nodes)} of {format_node_names(members)})"
+            return (
+                f"cluster {self._cluster.id} has no majority "
+                f"({format_node_names(members)} do not reach each other)"
+            )
+        return (
+            f"cluster {self._cluster.id} has no majority "
+            f"({format_node_names(reachable_nodes)} of {format_node_names(members)})"
+        )
 
 
 def format_node_names(nodes: Iterable[NodeId]) -> str:

@@ -28,8 +28,8 @@ Event = dict[str, Any]
 class ScenarioObserver:
     """A context manager that collects the newest events of all nodes.
 
-    It has one :class:`TelemetryConnection` connection per node. The connections call :meth:`start`, :meth:`add_event` and
-    :meth:`add_report`.
+    It has one :class:`TelemetryConnection` per node. The connections call :meth:`start`, :meth:`add_event`
+    and :meth:`add_report`.
     """
 
     def __init__(self, topology: Topology, secret: str) -> None:

@@ -27,7 +27,8 @@ _PLAIN_TYPE_NAMES: Final = {"str": "text", "int": "a whole number", "float": "a 
                             "object": "keys with values", "bool": "true or false"}  # fmt: skip
 _STRUCT_BY_KEY: Final[dict[str, type[msgspec.Struct]]] = {
     "transfer": steps.Transfer, "legs": steps.Legs, "burst": steps.Burst, "read": steps.Read,
-    "replicas": steps.Read, "node_state": steps.NodeState, "locked": steps.AccountArgument, "unlocked": steps.AccountArgument,
+    "replicas": steps.Read, "node_state": steps.NodeState,
+    "locked": steps.AccountArgument, "unlocked": steps.AccountArgument,
     "fault": steps.FaultAction, "new_leader": steps.NewLeader, "resolve": steps.Resolve, "trade": steps.Trade,
     "reshard": steps.Reshard, "ask": Question, "leader": steps.NewLeader, "balance": steps.BalanceArgument,
     "home": steps.AccountArgument, "link": LinkFault,

@@ -122,7 +122,8 @@ def draw_config(seed: int, schedule: list[Fault] | None = None) -> Config:
     )
     profile = _draw_network_profile(rng)
     small_limits = draw_small_limits(rng)
-    # SESSION_NAMES lists the constants that limit the number of sessions. They are all lowered, or none is.
+    # SESSION_LIMIT_NAMES lists the constants that limit the number of sessions. They are all lowered, or none
+    # is.
     has_small_session_limit = SESSION_LIMIT_NAMES[0] in small_limits
     habits = _draw_client_habits(rng, many_sessions=has_small_session_limit)
     chance_per_kind = rng.pick((0.1, 0.3, 0.7))

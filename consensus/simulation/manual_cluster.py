@@ -2,8 +2,8 @@
 
 It has the same nodes, disks and checkers as :mod:`consensus.simulation.world`, but no randomness. Tests use
 it to play one exact scenario. Messages wait in the order in which they were sent, until
-:meth:`ManualCluster.run_due_events` or :meth:`ManualCluster.deliver` delivers them. A link that is *cut* drops its
-messages; a link that is *held* keeps them for later.
+:meth:`ManualCluster.run_due_events` or :meth:`ManualCluster.deliver` delivers them. A link that is *cut*
+drops its messages; a link that is *held* keeps them for later.
 """
 
 from __future__ import annotations

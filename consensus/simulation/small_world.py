@@ -1,6 +1,6 @@
 """States of a single replica in the exhaustive search, and their transitions.
 
-A replica is deterministic, so its inputs determine its state. A :class:`NodeSnapshot` is a snapshot of one node. It
+A replica is deterministic, so its inputs determine its state. A :class:`NodeSnapshot` describes one node. It
 stores the node's inputs, from which a :class:`ReplicaDriver` can rebuild the replica.
 
 A snapshot also has a *key*: the part of the replica's state that affects votes, promises and chosen values.
@@ -64,8 +64,8 @@ class Budget(NamedTuple):
 class NodeSnapshot:
     """A snapshot of one node's state.
 
-    It keeps no reference to the :class:`ReplicaDriver` that it was taken from. If ``disk`` is set, its key includes
-    what a restart would recover from the disk.
+    It keeps no reference to the :class:`ReplicaDriver` that it was taken from. If ``disk`` is set, its key
+    includes what a restart would recover from the disk.
 
     Attributes:
         inputs: all inputs since the process started, with their times.

@@ -148,8 +148,8 @@ class NodeFolder:
         """Record durably that this node has never voted, so that it need not begin as a learner.
 
         This is called while a new bank is being formed. The record is a file in the folder of the
-        placeholder incarnation, :data:`UNKNOWN_INCARNATION`. So it disappears when the node starts a real incarnation or
-        loses its disk.
+        placeholder incarnation, :data:`UNKNOWN_INCARNATION`. So it disappears when the node starts a real
+        incarnation or loses its disk.
 
         Raises:
             StorageError: the disk fails.

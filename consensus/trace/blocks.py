@@ -8,8 +8,9 @@ events produce). :mod:`consensus.trace.reader` uses the blocks to seek. There ar
 * A single file may hold a gibibyte of uncompressed data. It is divided into blocks at the first seek.
 
 Decompression cannot start at an arbitrary offset of a gzip file. However, a gzip file can consist of several
-independently compressed *members*, and :func:`write_gzip_members` writes such files. In them, each block starts at a
-member. In other gzip files, each block keeps a copy of the state that the decompressor had at its start.
+independently compressed *members*, and :func:`write_gzip_members` writes such files. In them, each block
+starts at a member. In other gzip files, each block keeps a copy of the state that the decompressor had at its
+start.
 
 The most recently used indexes stay in memory. An index is also stored in a file next to the recording, unless
 it contains decompressor states, which cannot be serialized.

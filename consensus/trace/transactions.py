@@ -30,7 +30,7 @@ class Row:
         clusters: the cluster of each node.
 
     Attributes:
-        about: the row's JSON fields.
+        json_fields: the row's JSON fields.
         accounts: the accounts of the transaction that its events mention.
         first_event: the order number of the first reported event.
     """

@@ -88,7 +88,7 @@ class AccountCut:
     """Every account of one cluster at its cut. Balances include the deltas of prepared transactions.
 
     * ``flat``: (account, balance, version) of each account, flattened and sorted by id.
-    * ``held``: for each locked account, the delta and the key of the prepared transaction.
+    * ``prepared_by_account``: for each locked account, the delta and the key of the prepared transaction.
     * ``arriving``: [source, batch number, account, balance, version] of each account that has been copied
       here but is not owned yet.
     """

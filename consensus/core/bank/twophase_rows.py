@@ -95,7 +95,7 @@ def _finished_below_row(cross: TwoPhaseState, cluster: ClusterId) -> Row:
 
 
 def restore_cross(cross: TwoPhaseState, row: Row) -> None:
-    """Restore a row. After the last row, call :meth:`TwoPhaseState.rebuild_indexes` to rebuild derived attributes.
+    """Restore a row. After the last row, call :meth:`TwoPhaseState.rebuild_indexes`.
 
     Raises:
         ValueError: :func:`cross_row` does not reproduce the row from the restored state.

@@ -134,7 +134,7 @@ class Dispatch:
         self._on_leader_watermark(sender, message.ballot, message.watermark)
         if replica.acceptor.learner:
             replica.learner.on_heartbeat(message)
-            replica.applier.replace_damaged_checkpoint()  # replaces a damaged checkpoint once the learner has caught up
+            replica.applier.replace_damaged_checkpoint()  # acts only once the learner has caught up
             return
         freshness = replica.reads.freshness  # tracks how stale this follower's state can be
         freshness.on_heartbeat(message)

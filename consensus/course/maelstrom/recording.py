@@ -124,7 +124,8 @@ class Recording:
             b'{"q":%d,%b\n' % (sequence, line[1:]) for sequence, line in enumerate(self._encoded_events, 1)
         )
         with path.open("wb") as file:
-            # `blocks.write_gzip_members` compresses and writes block by block, but only as it is iterated over.
+            # `blocks.write_gzip_members` compresses and writes block by block, but only as it is iterated
+            # over.
             for _ in blocks.write_gzip_members(
                 chain([msgspec.json.encode(self._header) + b"\n"], events), file
             ):

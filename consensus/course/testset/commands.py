@@ -151,7 +151,10 @@ def usual_command(
     amount: str | None,
     level_name: str | None,
 ) -> Command | None:
-    """Make a command from the groups of :data:`USUAL_COMMAND_REGEX`. Returns None if ``level_name`` is not a known name."""
+    """Make a command from the groups of :data:`USUAL_COMMAND_REGEX`.
+
+    Returns None for an unknown ``level_name``.
+    """
     level = Level.LINEARIZABLE if level_name is None else _LEVELS_WITH_SYNONYMS.get(level_name)
     if level is None:
         return None

@@ -28,9 +28,9 @@ class Table:
 
     Attributes:
         text: the text with LF line ends.
-        at: the offset of the next row in ``text``.
+        offset: the offset of the next row in ``text``.
         line: the line number of the next row. Code that reads rows directly from ``text`` must update both
-            ``at`` and ``line``.
+            ``offset`` and ``line``.
     """
 
     def __init__(self, text: str) -> None:

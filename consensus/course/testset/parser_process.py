@@ -55,7 +55,10 @@ def _parse_into_frames(data: bytes) -> Iterable[Frame]:
 
 
 def split_into_frames(sets: Iterable[TestSet]) -> Iterator[Frame]:
-    """Split sets into frames that are quick to encode and decode. :func:`append_frame` reassembles the sets."""
+    """Split sets into frames that are quick to encode and decode.
+
+    :func:`append_frame` reassembles the sets.
+    """
     unsent_sets: list[TestSet] = []
     for test_set in sets:
         unsent_sets.append(msgspec.structs.replace(test_set, commands=[]))

@@ -4,9 +4,9 @@ A partition assigns each vertex (account) to a block (cluster). A *move* puts a 
 and its *gain* is the cost that it saves, which may be negative. Each target block has its own buckets. A
 bucket holds the vertices whose moves have about the same gain, as a doubly linked list, last in first out.
 
-Every gain with a magnitude below ``EXACT_GAIN_LIMIT`` has its own bucket. Above that, each range from one power of two
-to the next (an *octave*) is divided into 128 buckets. This keeps the number of buckets fixed, however large
-the gains are. A bitmap marks the non-empty buckets, so that a search can skip the empty ones.
+Every gain with a magnitude below ``EXACT_GAIN_LIMIT`` has its own bucket. Above that, each range from one
+power of two to the next (an *octave*) is divided into 128 buckets. This keeps the number of buckets fixed,
+however large the gains are. A bitmap marks the non-empty buckets, so that a search can skip the empty ones.
 """
 
 from __future__ import annotations

@@ -311,8 +311,10 @@ class SteppedCluster(ManualCluster):
         entry = replica.acceptor.log.get(message.slot)
         if entry is not None and entry.chosen and entry.value != message.value:
             raise BrokenError(
-                f"n{sent.target} considers “{words.describe_value(entry.value)}” chosen in slot {message.slot},"
-                f" and n{sent.source} replaces it with “{words.describe_value(message.value)}”.{self._harm_to_client}"
+                f"n{sent.target} considers “{words.describe_value(entry.value)}” "
+                f"chosen in slot {message.slot},"
+                f" and n{sent.source} replaces it with “{words.describe_value(message.value)}”."
+                f"{self._harm_to_client}"
             )
 
     @property

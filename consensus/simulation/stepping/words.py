@@ -102,7 +102,10 @@ def describe_message(sent_message: Message) -> str:
                 f"I promise {sent_message.ballot}. I have accepted {_describe_values(sent_message.entries)}."
             )
         case Accept():
-            return f"Accept in {sent_message.ballot}, slot {sent_message.slot}: {describe_value(sent_message.value)}."
+            return (
+                f"Accept in {sent_message.ballot}, slot {sent_message.slot}: "
+                f"{describe_value(sent_message.value)}."
+            )
         case Accepted():
             return f"I have accepted slot {sent_message.slot} in {sent_message.ballot}."
         case Commit() | Heartbeat() | NewViewNotice():
@@ -195,7 +198,10 @@ def describe_record(journal_record: Record) -> str:
     if isinstance(journal_record, Promised):
         return f"promises {journal_record.ballot}"
     if isinstance(journal_record, AcceptedValue):
-        return f"accepts in {journal_record.ballot}, slot {journal_record.slot}: {describe_value(journal_record.value)}"
+        return (
+            f"accepts in {journal_record.ballot}, slot {journal_record.slot}: "
+            f"{describe_value(journal_record.value)}"
+        )
     return ""
 
 

@@ -53,7 +53,10 @@ class Chain:
         self.balances: dict[int, tuple[int, Operation | None]] = {version: (balance, None)}
         """By version: the balance, and the operation that revealed it (None for the initial balance)."""
         self.unanswered_transfers: list[Operation] = []
-        """Transfers without an answer. :meth:`attribute_missing_versions` removes those to which it attributes a version."""
+        """Transfers without an answer.
+
+        :meth:`attribute_missing_versions` removes those to which it attributes a version.
+        """
         self.unexplained_gaps: list[VersionGap] = []
         """The gaps that no unanswered transfer can explain."""
         self.anomalies: list[Anomaly] = []

@@ -105,8 +105,8 @@ class Payer:
     Attributes:
         has_keys: whether its requests carry an Idempotency-Key.
         payments: the number of payments that it has started.
-        repeated: the number of requests that it has sent again.
-        followed: the number of payments whose outcome it had to poll.
+        resent_count: the number of requests that it has sent again.
+        polled_count: the number of payments whose outcome it had to poll.
         unfinished: descriptions of the requests that got no final answer, or an invalid one.
     """
 

@@ -98,7 +98,10 @@ class ListHistory:
             differs_from_earlier_read = key in earlier_reads and earlier_reads[key] != values_from_others
             if not ends_with_own_appends or differs_from_earlier_read:
                 if self.model.reads_before_writes:
-                    text = f"a transaction read {compact_json(values)} from key {key}, contradicting its own steps"
+                    text = (
+                        f"a transaction read {compact_json(values)} from key {key}, "
+                        f"contradicting its own steps"
+                    )
                     self.findings.add("internal", text, operation)
                 values_from_others = [element for element in values if element not in own_appends]
             earlier_reads[key] = values_from_others
