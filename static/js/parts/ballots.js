@@ -1,6 +1,7 @@
 /**
  * Lists a cluster's ballots, newest first: the candidate, why it started the election, which nodes promised, and the
- * result. Each `view` here is one ballot's entry in `state.paxos[cluster].views`.
+ * result. Each `view` here is one ballot's entry in `state.paxos[cluster].views`: `b` is the ballot,
+ * `n` the candidate, `ts` the start, `why` the cause, and `led` the time of victory, or 0.
  */
 
 import { attribute, find, findAll, make, show } from "../dom.js";
@@ -18,7 +19,7 @@ export class Ballots {
    */
   constructor(root, narrate, select) {
     this.list = find("[data-views=list]", root);
-    this.empty = find("[data-views=empty]", root);
+    this.emptyNotice = find("[data-views=empty]", root);
     this.narrate = narrate;
     this.select = select;
     this.views = null;
@@ -29,32 +30,32 @@ export class Ballots {
     });
   }
 
-  /** Redraw at the next update, after the detail level has changed. */
+  /** Make the next update redraw. Called when the detail level changes. */
   redrawText() {
     this.views = null;
   }
 
-  update({ views }, cluster, selected) {
-    const selectionKey = JSON.stringify(selected);
+  update({ views }, cluster, selectedBallot) {
+    const selectionKey = JSON.stringify(selectedBallot);
     if (this.views === views && this.shownSelection === selectionKey) return;
     this.views = views;
     this.shownSelection = selectionKey;
-    show(this.empty, views.length === 0);
+    show(this.emptyNotice, views.length === 0);
     // Keep the focus when the list is rebuilt.
     const focusedBallot = this.list.contains(document.activeElement) ? document.activeElement.dataset.ballot : null;
     const openGroups = new Set(findAll("details[open]", this.list).map((group) => group.dataset.group));
     this.list.replaceChildren(...groupsOf(views).map((group) => {
-      const rows = group.map((view) => this.#row(view, views, cluster, selected));
+      const rows = group.map((view) => this.#makeRow(view, views, cluster, selectedBallot));
       return rows.length === 1 ? rows[0] : collapsedGroup(group, rows, openGroups);
     }));
     if (focusedBallot) find(`[data-ballot="${focusedBallot}"]`, this.list)?.focus();
   }
 
-  #row(view, views, cluster, selected) {
+  #makeRow(view, views, cluster, selectedBallot) {
     const outcome = endOf(view, views);
     const duration = view.led && view.why ? `, ${millis((view.led - view.ts) / 1000)} ms from candidate to leader` : "";
     const button = make("button", { type: "button", class: "button button-s", "data-ballot": view.b.join(".") }, "Messages");
-    attribute(button, "aria-pressed", String(selected !== null && sameBallot(selected, view.b)));
+    attribute(button, "aria-pressed", String(selectedBallot !== null && sameBallot(selectedBallot, view.b)));
     attribute(button, "aria-label", `Messages of ballot ${ballot(view.b)}`);
     return make("li", { "data-view": view.b.join("."), "data-end": outcome },
       make("div", { class: "view-head" }, make("strong", {}, ballot(view.b)),

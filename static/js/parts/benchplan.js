@@ -9,15 +9,16 @@ import { find, show, text } from "../dom.js";
 const DEBOUNCE_MS = 250;
 /** Show a notice if reading a file takes longer than this. */
 const NOTICE_DELAY_MS = 1000;
+const PREVIOUS_FILE_FIELDS = ["kept", "workload", "file_name"];
 
 /**
- * The form data for a preview request (`look=1`). The file may be large, so it is sent only when it was just chosen.
- * The fields that refer to the previous file are then left out.
+ * The form data for a preview request (`look=1`). The file (field `replay`) may be large, so it is sent only when it
+ * was just chosen.
  */
 function previewData(form, isNewFile) {
   const data = new FormData(form);
   if (!isNewFile) data.delete("replay");
-  for (const name of isNewFile ? ["kept", "workload", "file_name"] : []) data.delete(name);
+  else for (const name of PREVIOUS_FILE_FIELDS) data.delete(name);
   data.set("look", "1");
   return data;
 }
@@ -32,18 +33,18 @@ function showDefaults(form, values) {
 }
 
 /** Show the file's summary without moving the focus. */
-function showFile(part) {
+function showFile(filePart) {
   const { id } = document.activeElement;
-  find("#plan-file").replaceWith(part);
+  find("#plan-file").replaceWith(filePart);
   if (id && document.activeElement?.id !== id) document.getElementById(id)?.focus();
 }
 
 function start(form) {
-  const { preset, shown_for: presetShown, replay: fileField } = form.elements;
+  const { preset: presetField, shown_for: shownPresetField, replay: fileField } = form.elements;
   const readingNotice = find("[data-reading]", form);
   let debounceTimer = 0;
   let latestRequest = 0;
-  let leaving = false;
+  let isSubmitting = false;
 
   /** @param {EventTarget} changedField */
   async function preview(changedField) {
@@ -58,15 +59,16 @@ function start(form) {
       const plan = find("#plan", page);
       text(find("#plan"), plan.textContent);
       const filePart = find("#plan-file", page);
-      // A file replaces the preset. Redraw the file's section only if the visitor cannot be typing in it.
-      if (filePart.dataset.kind) preset.value = "";
+      // A file replaces the preset.
+      if (filePart.dataset.kind) presetField.value = "";
+      // Redraw the file's section only if the visitor cannot be typing in it.
       if (isNewFile || changedField.closest?.("#plan-file select")) showFile(filePart);
       showDefaults(form, JSON.parse(plan.dataset.values));
     } catch (error) {
-      if (!leaving) text(find("#plan"), `The site did not describe this load: ${error.message}.`);
+      if (!isSubmitting) text(find("#plan"), `The site did not describe this load: ${error.message}.`);
     } finally {
       clearTimeout(noticeTimer);
-      if (!leaving) show(readingNotice, false);
+      if (!isSubmitting) show(readingNotice, false);
     }
   }
 
@@ -78,14 +80,14 @@ function start(form) {
     }, target === fileField ? 0 : DEBOUNCE_MS);
   });
   form.addEventListener("submit", () => {
-    leaving = true;
-    presetShown.value = preset.value;
+    isSubmitting = true;
+    shownPresetField.value = presetField.value;
   });
   // After Back or Reload the browser restores the fields, so the description must be fetched again.
   window.addEventListener("pageshow", (event) => {
     const [navigation] = performance.getEntriesByType("navigation");
-    leaving = false;
-    if (event.persisted || navigation?.type !== "navigate") preview(preset);
+    isSubmitting = false;
+    if (event.persisted || navigation?.type !== "navigate") preview(presetField);
   });
 }
 

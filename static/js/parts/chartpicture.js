@@ -1,6 +1,6 @@
 /** A chart as a standalone image, with title, legend and units. */
 
-/** Sizes in CSS pixels: the space above and below the chart, the margin, and the width of a legend line. */
+/** Sizes in CSS pixels. A swatch is the short coloured line before a legend label. */
 const HEADER_PX = 72;
 const FOOTER_PX = 26;
 const MARGIN = 16;
@@ -21,8 +21,8 @@ export function pictureOf(createCanvas, chart, captions, style) {
   const { ratio } = style;
   const picture = createCanvas(chart.width, chart.height + (HEADER_PX + FOOTER_PX) * ratio);
   const context = picture.getContext("2d");
-  // Returns the width of the text.
-  const write = (text, x, y, size, colour, weight = 400) => {
+  // Draws a text and returns its width.
+  const drawText = (text, x, y, size, colour, weight = 400) => {
     context.fillStyle = colour;
     context.font = `${weight} ${size * ratio}px ${style.font}`;
     context.fillText(text, x * ratio, y * ratio, picture.width - 2 * MARGIN * ratio);
@@ -30,16 +30,16 @@ export function pictureOf(createCanvas, chart, captions, style) {
   };
   context.fillStyle = style.ground;
   context.fillRect(0, 0, picture.width, picture.height);
-  write(captions.title, MARGIN, 22, 15, style.text, 650);
-  write(captions.note, MARGIN, 40, 12, style.muted);
+  drawText(captions.title, MARGIN, 22, 15, style.text, 650);
+  drawText(captions.note, MARGIN, 40, 12, style.muted);
   let x = MARGIN;
   for (const [label, colour] of captions.lines) {
     context.fillStyle = colour;
     context.fillRect(x * ratio, 55 * ratio, SWATCH_PX * ratio, 3 * ratio);
     x += SWATCH_PX + 6;
-    x += write(label, x, 61, 12, style.text) + MARGIN;
+    x += drawText(label, x, 61, 12, style.text) + MARGIN;
   }
   context.drawImage(chart, 0, HEADER_PX * ratio);
-  write(captions.x, MARGIN, HEADER_PX + chart.height / ratio + 16, 12, style.muted);
+  drawText(captions.x, MARGIN, HEADER_PX + chart.height / ratio + 16, 12, style.muted);
   return picture;
 }

@@ -7,7 +7,7 @@ import { chartSeries } from "../select.js";
 export const CHART_SECONDS = 180;
 /** How many seconds the table next to a chart lists. */
 const TABLE_SECONDS = 10;
-/** The axis reaches at least this far, so that a quiet bank does not look busy. */
+/** The y axis reaches at least this value, so that a quiet bank does not look busy. */
 const Y_AXIS_MIN = 4;
 
 const CHARTS = {
@@ -33,15 +33,15 @@ class Chart {
   constructor(root, spec) {
     this.root = root;
     this.spec = spec;
-    this.second = 0;
+    this.shownSecond = 0;
     root.setAttribute("role", "img");
     new ResizeObserver(() => this.#resize()).observe(root);
   }
 
   update(view) {
     const second = Math.floor(view.ts / 1_000_000);
-    if (second === this.second || second === 0) return;
-    this.second = second;
+    if (second === this.shownSecond || second === 0) return;
+    this.shownSecond = second;
     this.series = chartSeries(view, CHART_SECONDS);
     this.data = [this.series.time, ...this.spec.lines.map((line) => this.series[line.key])];
     if (this.plot) this.plot.setData(this.data);
@@ -84,7 +84,7 @@ class Chart {
     return { width: Math.max(160, this.root.clientWidth - 16), height: Math.max(90, this.root.clientHeight - legendHeight - 12) };
   }
 
-  /** While the pointer is off the plot, show the values of the last second in the legend. */
+  /** While the pointer is off the plot, show the newest values in the legend. */
   #showLatestInLegend() {
     if ((this.plot.cursor.left ?? -1) < 0) this.plot.setLegend({ idx: this.series.time.length - 1 });
   }
@@ -119,7 +119,7 @@ export function startCharts() {
   };
 }
 
-/** Writes the current metrics into the elements named by `data-kpi`. */
+/** Write each metric into the element whose `data-kpi` attribute names it. */
 export function showFigures(values) {
   const formatted = {
     committed: rate(values.committed), aborted: rate(values.aborted), p50: millis(values.p50),

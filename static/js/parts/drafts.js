@@ -1,6 +1,6 @@
 /**
- * Restores the input of a form that was rejected because the session had expired. The input stays in sessionStorage
- * while the user signs in again, and is filled in when the browser returns to the original page.
+ * Restores the input of a form that was rejected because the session had expired. The input is saved as a draft in
+ * sessionStorage while the user signs in again. It is restored when the browser returns to the original page.
  */
 
 import { find, findAll } from "../dom.js";
@@ -11,21 +11,21 @@ const REJECTION_PAGES = new Set(["sign-in", "error"]);
 /** Field types that are not saved: secrets, and fields that a script cannot set. */
 const UNSAVED_TYPES = new Set(["hidden", "password", "file", "submit", "button", "reset", "image"]);
 
-const isChoice = ({ type }) => type === "checkbox" || type === "radio";
+const isCheckable = ({ type }) => type === "checkbox" || type === "radio";
 const optionsOf = (field) => [...(field.options ?? [])];
 
 function isChanged(field) {
-  if (isChoice(field)) return field.checked !== field.defaultChecked;
+  if (isCheckable(field)) return field.checked !== field.defaultChecked;
   if (field.options) return optionsOf(field).some((option) => option.selected !== option.defaultSelected);
   return field.value !== field.defaultValue;
 }
 
 const valueOf = (field) => {
-  if (isChoice(field)) return field.checked;
+  if (isCheckable(field)) return field.checked;
   return field.options ? optionsOf(field).filter(({ selected }) => selected).map(({ value }) => value) : field.value;
 };
 
-/** The changed fields: `[action, index in the form, name, value]`. */
+/** The fields that the user changed, each as `[form's action, index in the form, name, value]`. */
 export function changedFields(forms) {
   return forms.flatMap((form) => [...form.elements].flatMap((field, index) => {
     if (!field.name || UNSAVED_TYPES.has(field.type) || !isChanged(field)) return [];
@@ -34,25 +34,25 @@ export function changedFields(forms) {
 }
 
 /** Restore saved fields, skipping missing ones. @returns {number} how many were restored */
-export function fill(forms, rows) {
-  let filled = 0;
-  for (const [action, index, name, value] of rows) {
+export function fill(forms, savedFields) {
+  let restoredCount = 0;
+  for (const [action, index, name, value] of savedFields) {
     const candidates = forms.map((form) => (form.getAttribute("action") === action ? form.elements[index] : null));
     const field = candidates.find((candidate) => candidate?.name === name);
     if (!field) continue;
-    if (isChoice(field)) field.checked = value;
+    if (isCheckable(field)) field.checked = value;
     else if (field.options) optionsOf(field).forEach((option) => { option.selected = value.includes(option.value); });
     else field.value = value;
     field.dispatchEvent(new Event("input", { bubbles: true }));
-    filled += 1;
+    restoredCount += 1;
   }
-  return filled;
+  return restoredCount;
 }
 
-/** Call `use` with sessionStorage. Returns null if the browser blocks it; the input is then not saved. */
-function withStorage(use) {
+/** Call `callback` with sessionStorage. Returns null if the browser blocks the storage. */
+function withStorage(callback) {
   try {
-    return use(globalThis.sessionStorage);
+    return callback(globalThis.sessionStorage);
   } catch (error) {
     console.info(`input is not kept: ${error.message}`);
     return null;
@@ -75,15 +75,15 @@ const discardDraft = () => withStorage((storage) => storage.removeItem(STORAGE_K
  * @param {(words: string, tone: string) => void} showToast
  */
 export function startDrafts(isSignedOut, showToast) {
-  const saved = JSON.parse(withStorage((storage) => storage.getItem(STORAGE_KEY)) ?? "null");
+  const draft = JSON.parse(withStorage((storage) => storage.getItem(STORAGE_KEY)) ?? "null");
   if (REJECTION_PAGES.has(document.body.dataset.page)) {
-    if (saved) withStorage((storage) => storage.setItem(STORAGE_KEY, JSON.stringify({ ...saved, refused: true })));
+    if (draft) withStorage((storage) => storage.setItem(STORAGE_KEY, JSON.stringify({ ...draft, refused: true })));
     return;
   }
-  if (saved) {
-    // Sign-in returns to the same page; on any other page, discard the draft.
+  if (draft) {
+    // A draft gets one chance to be restored, because signing in leads straight back to its page.
     discardDraft();
-    if (saved.refused && saved.address === currentUrl() && fill(pageForms(), saved.rows) > 0) {
+    if (draft.refused && draft.address === currentUrl() && fill(pageForms(), draft.rows) > 0) {
       showToast("Your input has been restored. It was not sent.", "info");
     }
   }
@@ -95,6 +95,7 @@ export function startDrafts(isSignedOut, showToast) {
       keepTyped(false);
       return;
     }
+    // The site would reject the form, so sign in first. The link's click handler saves the draft.
     event.preventDefault();
     event.stopImmediatePropagation();
     signInLink.click();

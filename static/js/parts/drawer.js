@@ -1,7 +1,8 @@
 /**
- * Opens a node's details panel (its drawer) when its card is selected or the URL fragment refers to it. The panel docks
- * at the bottom of the window, as does the dialog for link faults (`#link-picker`). The page scrolls to keep the node's
- * cluster visible above whichever is open.
+ * Opens the drawer with a node's details when the node's card is clicked or the URL fragment names the node.
+ *
+ * Two kinds of panel dock at the bottom of the window: a drawer, and the dialog for link faults (`#link-picker`). The
+ * page scrolls to keep the node's cluster visible above the open panel.
  */
 
 import { attribute, find, findAll } from "../dom.js";
@@ -12,19 +13,19 @@ const findOpenDrawer = () => (NODE_FRAGMENT.test(location.hash) ? find(location.
 
 export function startDrawers() {
   const linkPicker = find("#link-picker");
-  const makeRoomForPanel = (scrollToNode) => {
+  const makeRoomForPanel = (shouldScroll) => {
     const panel = linkPicker?.open ? linkPicker : findOpenDrawer();
     document.documentElement.style.setProperty("--dock", `${panel?.offsetHeight ?? 0}px`);
-    if (!panel || !scrollToNode) return;
+    if (!panel || !shouldScroll) return;
     const node = panel === linkPicker ? find("select", linkPicker).value : panel.dataset.drawer;
-    reveal(node);
+    scrollToCard(node);
   };
-  const syncCards = (movesFocus) => {
+  const syncCards = (shouldFocus) => {
     const drawer = findOpenDrawer();
     for (const card of findAll("[data-node]")) {
       attribute(card, "aria-expanded", String(drawer?.dataset.drawer === card.dataset.node));
     }
-    if (drawer && movesFocus) drawer.focus({ preventScroll: true });
+    if (drawer && shouldFocus) drawer.focus({ preventScroll: true });
     makeRoomForPanel(true);
   };
   addEventListener("hashchange", () => syncCards(true));
@@ -52,21 +53,21 @@ function setHash(hash) {
   scrollTo(scrollX, scrollY);
 }
 
-/** Whether the open node's card is visible. A visitor who scrolled away is not pulled back. */
+/** Whether the open drawer's card is visible. If not, the visitor has scrolled away and must not be pulled back. */
 function isCardInView() {
   const drawer = findOpenDrawer();
   const cardBox = drawer && find(`[data-node="${drawer.dataset.drawer}"]`)?.getBoundingClientRect();
   return Boolean(cardBox) && cardBox.bottom > 0 && cardBox.top < innerHeight;
 }
 
-function reveal(node) {
+function scrollToCard(node) {
   const card = find(`[data-node="${node}"]`);
   // If the cluster does not fit the window, show at least the node.
   card?.closest("[data-cluster]").scrollIntoView({ block: "nearest" });
   card?.scrollIntoView({ block: "nearest" });
 }
 
-/** Close the panel and give the focus back to the node's card. */
+/** Close the drawer and give the focus back to the node's card. */
 export function closeDrawer() {
   const drawer = findOpenDrawer();
   if (!drawer) return;

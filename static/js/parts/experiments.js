@@ -12,19 +12,20 @@ export function showExperiments(view, isLive) {
   if (!list) return;
   const runningTitle = isLive ? "On this bank now" : "Ran at this moment";
   text(find("[data-experiments-title]"), running.length ? runningTitle : "Finished");
-  show(find("[data-experiments-rest]"), isLive && running.length > 0);
-  // A finished experiment stays listed until the next page, so that the layout does not shift.
+  const othersWaitNote = find("[data-experiments-rest]");
+  show(othersWaitNote, isLive && running.length > 0);
+  // A finished experiment stays listed until the next page load, so that the layout does not shift.
   if (!running.length) return;
   show(find("#experiments"), true);
   const key = running.map(({ path, title }) => `${path} ${title}`).join("|");
   if (list.dataset.shown === key) return;
   list.dataset.shown = key;
   list.replaceChildren(...running.map((experiment) =>
-    make("li", {}, make("a", { href: addressOf(experiment, isLive) }, experiment.title))));
+    make("li", {}, make("a", { href: experimentUrl(experiment, isLive) }, experiment.title))));
 }
 
 /** The URL of an experiment. A running scenario links to its panel on the Cluster page. */
-function addressOf({ what, path }, isLive) {
+function experimentUrl({ what: kind, path }, isLive) {
   const [, id] = /(\d+)\/$/.exec(path) ?? [];
-  return isLive && what === "scenario" && id ? `${find("a.brand").pathname}?scenario=${id}#story` : path;
+  return isLive && kind === "scenario" && id ? `${find("a.brand").pathname}?scenario=${id}#story` : path;
 }

@@ -6,13 +6,13 @@ import { count } from "../format.js";
 const SECOND_US = 1_000_000;
 
 /**
- * The time range `[from, to]` to export, or null for the whole recording. `choice` holds the seconds before and after
- * `clock`, such as "60 0".
+ * The time range `[from, to]` to export, in microseconds, or null for the whole recording. `choice` holds the seconds
+ * before and after the playback position, such as "60 0".
  */
-export function spanOf(choice, clock) {
+export function exportRange(choice, positionUs) {
   if (choice === "") return null;
   const [before, after] = choice.split(" ").map(Number);
-  return [Math.round(clock - before * SECOND_US), Math.round(clock + after * SECOND_US)];
+  return [Math.round(positionUs - before * SECOND_US), Math.round(positionUs + after * SECOND_US)];
 }
 
 /** @param {import("../store.js").Store} store */
@@ -22,10 +22,10 @@ export function startExports(store) {
   const statusLine = find("[data-export-said]");
 
   function fillRangeFields() {
-    const span = spanOf(find("[data-export-span]").value, store.timeline?.clock ?? 0);
+    const range = exportRange(find("[data-export-span]").value, store.timeline?.clock ?? 0);
     for (const [index, name] of ["from", "to"].entries()) {
-      form.elements[name].disabled = span === null;
-      if (span) form.elements[name].value = String(Math.max(0, span[index]));
+      form.elements[name].disabled = range === null;
+      if (range) form.elements[name].value = String(Math.max(0, range[index]));
     }
   }
 

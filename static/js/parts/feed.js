@@ -1,4 +1,7 @@
-/** The event feed: one sentence (from narrate.js) for each notable trace event, newest first. */
+/**
+ * The event feed: one sentence (from narrate.js) for each notable trace event, newest first. An event's `k` is its
+ * kind, `q` its sequence number, and `n` its node.
+ */
 
 import { find, findAll, icon, make, show } from "../dom.js";
 import { timeOfDay } from "../format.js";
@@ -36,9 +39,9 @@ export function toneOf(event) {
  * drown out the rest.
  */
 export function feedRows(view, filter, limit = ROWS_MAX) {
-  const system = filter === "tx" ? [] : view.feed;
+  const systemEvents = filter === "tx" ? [] : view.feed;
   const transactions = filter === "system" ? [] : view.tx.filter((tx) => tx.outcome && (filter === "tx" || !isAmbient(tx.id)));
-  const rows = [...system, ...transactions.map((tx) => ({ ...tx, k: "tx.reply", tx: tx.id }))];
+  const rows = [...systemEvents, ...transactions.map((tx) => ({ ...tx, k: "tx.reply", tx: tx.id }))];
   // Nodes send their events in periodic batches, so events from different nodes can arrive out of order.
   rows.sort((a, b) => b.ts - a.ts || b.q - a.q);
   return rows.slice(0, limit);
@@ -47,11 +50,11 @@ export function feedRows(view, filter, limit = ROWS_MAX) {
 /** Id prefix of transactions whose every step is recorded: KEPT_PREFIX of consensus/protocol/types.py, in hex. */
 const FULLY_TRACED_PREFIX = "6b656570";
 
-/** Whether a transaction has a details page. One in a recording has none, because it may be from another bank. */
-const hasPage = (tx) => typeof tx === "string" && tx.startsWith(FULLY_TRACED_PREFIX) && "live" in document.body.dataset;
+/** Whether a transaction has a details page. Recordings have no such pages, because they may be from another bank. */
+const hasPage = (txId) => typeof txId === "string" && txId.startsWith(FULLY_TRACED_PREFIX) && "live" in document.body.dataset;
 
 /** The `data-why` value for an event's Why button (see why.js), or "" if the event has no such button. */
-export function whyOf(event) {
+export function whyQuestionOf(event) {
   if (event.k === "tx.reply") return event.outcome === "committed" ? "" : `tx ${event.tx}`;
   if (event.k === "paxos.leader") return `node ${event.leader}`;
   return ["node.down", "node.fail", "node.pause", "paxos.ballot"].includes(event.k) ? `node ${event.n}` : "";
@@ -63,9 +66,9 @@ export class Feed {
     this.narrate = narrate;
     this.list = find("[data-feed-list]");
     this.filter = "all";
-    this.rows = new Map();
+    this.rowByKey = new Map();
     this.view = null;
-    this.paced = new Paced((view) => this.#draw(view), REDRAW_MS);
+    this.redrawThrottle = new Paced((view) => this.#draw(view), REDRAW_MS);
     for (const button of findAll("[data-feed]")) {
       button.addEventListener("click", () => this.#setFilter(button));
     }
@@ -85,43 +88,43 @@ export class Feed {
   update(view, force = false) {
     const isUnchanged = this.view && this.view.feed === view.feed && this.view.tx === view.tx;
     this.view = view;
-    if (!isUnchanged || force) this.paced.update(view, force);
+    if (!isUnchanged || force) this.redrawThrottle.update(view, force);
   }
 
   #draw(view) {
     const events = feedRows(view, this.filter);
     show(find("[data-feed-empty]"), events.length === 0);
-    const nextRows = new Map();
+    const nextRowByKey = new Map();
     let newRowCount = 0;
     for (const event of events) {
       // A transaction's fields are filled in over several events. Its row is reused until its sentence changes.
       const sentence = this.narrate(event);
       if (sentence === null) continue;
       const key = `${event.tx ?? event.q}|${sentence}`;
-      const existingRow = this.rows.get(key);
+      const existingRow = this.rowByKey.get(key);
       if (!existingRow) newRowCount += 1;
-      nextRows.set(key, existingRow ?? this.#row(event, sentence));
+      nextRowByKey.set(key, existingRow ?? this.#makeRow(event, sentence));
     }
-    this.paced.everyMs = newRowCount > ROWS_MAX / 2 ? FLOOD_REDRAW_MS : REDRAW_MS;
-    for (const [key, row] of this.rows) if (!nextRows.has(key)) row.remove();
-    this.rows = nextRows;
-    this.#orderRows([...nextRows.values()]);
+    this.redrawThrottle.everyMs = newRowCount > ROWS_MAX / 2 ? FLOOD_REDRAW_MS : REDRAW_MS;
+    for (const [key, row] of this.rowByKey) if (!nextRowByKey.has(key)) row.remove();
+    this.rowByKey = nextRowByKey;
+    this.#orderRows([...nextRowByKey.values()]);
   }
 
   /** Put the rows in order, without touching those that are already in the right place. */
   #orderRows(rows) {
     rows.forEach((row, index) => {
-      const current = this.list.children[index];
-      if (current !== row) this.list.insertBefore(row, current ?? null);
+      const rowInPlace = this.list.children[index];
+      if (rowInPlace !== row) this.list.insertBefore(row, rowInPlace ?? null);
     });
   }
 
-  #row(event, sentence) {
+  #makeRow(event, sentence) {
     const time = make("time", { datetime: new Date(event.ts / 1000).toISOString() }, timeOfDay(event.ts));
     const description = make("span", {}, sentence);
     if (isAmbient(event.tx)) description.append(" ", make("span", { class: "tag" }, "ambient"));
     markTerms(description, this.list);
-    const question = whyOf(event);
+    const question = whyQuestionOf(event);
     if (hasPage(event.tx)) {
       description.append(" ", make("a", { href: `/transactions/${event.tx}/`, "aria-label": `Details of: ${sentence}` }, "Details"));
     }

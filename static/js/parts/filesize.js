@@ -11,15 +11,15 @@ export function complaint(file, maxBytes) {
   return `${file.name} is ${sizeMib.toFixed(sizeMib < 10 ? 2 : 0)} MB; choose one of at most ${(maxBytes / MIB).toFixed(1)} MB.`;
 }
 
-function check(field) {
+function validateSize(field) {
   field.setCustomValidity(complaint(field.files[0], Number(field.dataset.bytesMax)));
   if (field.validationMessage && field.files.length) field.reportValidity();
 }
 
 if (globalThis.document) {
   for (const field of findAll("input[type=file][data-bytes-max]")) {
-    field.addEventListener("change", () => check(field));
+    field.addEventListener("change", () => validateSize(field));
     // After Back, the browser may have restored a chosen file.
-    check(field);
+    validateSize(field);
   }
 }

@@ -10,9 +10,9 @@ import { attribute, find, icon, iconAddress, make, show, text } from "../dom.js"
 import { age, ago, count } from "../format.js";
 import { activeFaults, hasMajority } from "../select.js";
 
-const MODES = { live: "LIVE", replay: "REPLAY", sim: "SIM" };
-/** Label and tooltip of each check's chip. Other checks use their name. */
-const CHECKS = {
+const MODE_LABELS = { live: "LIVE", replay: "REPLAY", sim: "SIM" };
+/** The chip's label and tooltip, by name of the check. A check that is not listed is labelled with its name. */
+const CHIP_TEXTS = {
   "Σ balances constant": ["money", "All balances, plus the money in transit between clusters, add up to the initial total."],
   "replicas agree": ["copies", "Nodes that have applied the same slots have the same balances. A node that was down has older balances until it has caught up."],
   "2PC atomic": ["commits", "A transfer between clusters changed both sides or neither."],
@@ -22,7 +22,7 @@ const CHECKS = {
 const REPLICAS_CHECK = "replicas agree";
 const MAJORITY_CHIP = "majority";
 const NO_MAJORITY_TIP = "Too few of its nodes are up and connected. Transfers on its accounts wait or are refused until a majority is back: press Recover, Restart or “Heal everything”. Nothing that was decided is lost.";
-/** States of a node in which it applies nothing. */
+/** In these states (a node's `up` field), a node applies no log entries. */
 const INACTIVE_STATES = new Set(["failed", "down", "killed", "paused"]);
 
 /** This check gets a banner instead of a chip. Each line of its `detail` is one sentence. */
@@ -42,27 +42,27 @@ export function showBadge(store, connection) {
   const badge = find("#live");
   const status = connection ? connection.status() : "replay";
   const labels = {
-    live: MODES.live, stale: "STALE", waiting: "CONNECTING", "signed-out": "SIGNED OUT",
-    replay: store.view.src === "sim" ? MODES.sim : MODES.replay,
+    live: MODE_LABELS.live, stale: "STALE", waiting: "CONNECTING", "signed-out": "SIGNED OUT",
+    replay: store.view.src === "sim" ? MODE_LABELS.sim : MODE_LABELS.replay,
   };
   const isHeld = store.held && status === "live";
   attribute(badge, "data-link", isHeld ? "paused" : status);
-  const heldMode = store.paused ? "PAUSED" : MODES.replay;
+  const heldMode = store.paused ? "PAUSED" : MODE_LABELS.replay;
   text(find("[data-live=mode]"), isHeld ? heldMode : labels[status]);
-  text(find("[data-live=age]"), ageOf(store, connection));
-  const missed = store.view.lost + store.missing;
-  const gaps = find("[data-live=gaps]");
-  text(gaps, `not every step is shown (${count(missed)} left out)`);
-  show(gaps, missed > 0);
+  text(find("[data-live=age]"), dataAgeText(store, connection));
+  const missedEvents = store.view.lost + store.missing;
+  const gapNotice = find("[data-live=gaps]");
+  text(gapNotice, `not every step is shown (${count(missedEvents)} left out)`);
+  show(gapNotice, missedEvents > 0);
   attribute(badge, "data-live-ready", store.head.run ? "" : null);
   show(find("#signed-out"), status === "signed-out");
 }
 
 /**
  * The age of the displayed data. On a live page, it is the time since the last message from the site. In a recording,
- * it is how long ago the playback position was. A simulated run has no real time, so it gets "".
+ * it is the age of the moment being shown. A simulated run has no real time, so the result is "".
  */
-function ageOf(store, connection) {
+function dataAgeText(store, connection) {
   if (connection) {
     const seconds = connection.ageSeconds();
     return seconds === null ? "" : age(seconds);
@@ -72,7 +72,7 @@ function ageOf(store, connection) {
 
 /** Update the Pause button, and the strip that shows the playback position while the view is held. */
 export function showHeld(store, narrate) {
-  const { timeline, live } = store;
+  const { timeline, live: isLive } = store;
   show(find("#held"), store.held);
   const button = find("#live [data-do=pause]");
   attribute(button, "aria-pressed", String(store.paused));
@@ -81,7 +81,7 @@ export function showHeld(store, narrate) {
   if (!timeline) return;
   text(find("[data-live=what]"), heldLabel(store));
   text(find("[data-live=new]"), `+${count(store.eventsSincePause)} new`);
-  show(find("#held [data-do=live]"), live);
+  show(find("#held [data-do=live]"), isLive);
   const { currentEvent, view } = store;
   const position = currentEvent
     ? `at event ${count(currentEvent.q)}: ${narrate(currentEvent) ?? fallbackText(currentEvent)}`
@@ -117,7 +117,7 @@ export function showFaults(view, isLive) {
   list.replaceChildren(...lines.map((line) => make("li", {}, line)));
 }
 
-/** The banner of disks that are full. */
+/** Update the banner that lists full disks. */
 export function showDisks(view) {
   const check = view.checks[DISKS_CHECK];
   const list = find("[data-disks]");
@@ -130,35 +130,36 @@ export function showDisks(view) {
 
 /** Show a chip for each invariant that has been checked, and one more if any cluster has no majority. */
 export function showChecks(view) {
-  const box = find("[data-checks]");
-  const inactive = Object.values(view.nodes).filter(({ up }) => INACTIVE_STATES.has(up)).map(({ id }) => `n${id}`).join(", ");
-  const stalled = Object.values(view.clusters).filter(({ id }) => !hasMajority(view, id)).map(({ id }) => id).join(", ");
-  const key = JSON.stringify([view.checks, inactive, stalled]);
-  if (!box || box.dataset.shown === key) return;
-  box.dataset.shown = key;
-  const existingChips = new Map([...box.children].map((element) => [element.dataset.check, element]));
+  const chipList = find("[data-checks]");
+  const inactiveNodes = Object.values(view.nodes).filter(({ up }) => INACTIVE_STATES.has(up)).map(({ id }) => `n${id}`).join(", ");
+  const stalledClusters = Object.values(view.clusters).filter(({ id }) => !hasMajority(view, id)).map(({ id }) => id).join(", ");
+  const key = JSON.stringify([view.checks, inactiveNodes, stalledClusters]);
+  if (!chipList || chipList.dataset.shown === key) return;
+  chipList.dataset.shown = key;
+  const existingChips = new Map([...chipList.children].map((chip) => [chip.dataset.check, chip]));
   const chips = Object.entries(view.checks).filter(([name]) => name !== DISKS_CHECK).map(([name, { ok, detail }]) => {
     // Reuse the chip while only its details change, so that its tooltip stays open.
-    const element = existingChips.get(name)?.dataset.ok === String(ok) ? existingChips.get(name) : chip(name, ok);
-    const [label, tooltip] = CHECKS[name] ?? [];
-    if (name === REPLICAS_CHECK && ok) text(find(".term", element), inactive ? `${label}, without ${inactive}` : label);
-    find(".term", element).dataset.tip = [tooltip, ok ? "Last checked:" : "THIS DOES NOT HOLD:", detail].filter(Boolean).join(" ");
-    return element;
+    const oldChip = existingChips.get(name);
+    const chip = oldChip?.dataset.ok === String(ok) ? oldChip : makeChip(name, ok);
+    const [label, tooltip] = CHIP_TEXTS[name] ?? [];
+    if (name === REPLICAS_CHECK && ok) text(find(".term", chip), inactiveNodes ? `${label}, without ${inactiveNodes}` : label);
+    find(".term", chip).dataset.tip = [tooltip, ok ? "Last checked:" : "THIS DOES NOT HOLD:", detail].filter(Boolean).join(" ");
+    return chip;
   });
-  if (stalled) {
-    const element = existingChips.get(MAJORITY_CHIP) ?? chip(MAJORITY_CHIP, false);
-    text(find(".term", element), `no majority in cluster ${stalled}`);
-    find(".term", element).dataset.tip = NO_MAJORITY_TIP;
-    chips.unshift(element);
+  if (stalledClusters) {
+    const chip = existingChips.get(MAJORITY_CHIP) ?? makeChip(MAJORITY_CHIP, false);
+    text(find(".term", chip), `no majority in cluster ${stalledClusters}`);
+    find(".term", chip).dataset.tip = NO_MAJORITY_TIP;
+    chips.unshift(chip);
   }
-  show(box, chips.length > 0);
-  if (chips.length !== box.children.length || chips.some((element, index) => element !== box.children[index])) {
-    box.replaceChildren(...chips);
+  show(chipList, chips.length > 0);
+  if (chips.length !== chipList.children.length || chips.some((chip, index) => chip !== chipList.children[index])) {
+    chipList.replaceChildren(...chips);
   }
 }
 
-function chip(name, ok) {
-  const label = make("span", { class: "term", tabindex: "0", "data-term": name }, ok ? (CHECKS[name]?.[0] ?? name) : `NOT ${name}`);
+function makeChip(name, ok) {
+  const label = make("span", { class: "term", tabindex: "0", "data-term": name }, ok ? (CHIP_TEXTS[name]?.[0] ?? name) : `NOT ${name}`);
   return make("li", { class: `tag ${ok ? "tag-good" : "tag-bad"}`, "data-check": name, "data-ok": String(ok) },
     icon(ok ? "check" : "failed"), label, ...(ok ? [make("span", { class: "unseen" }, "holds")] : []));
 }

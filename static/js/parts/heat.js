@@ -1,9 +1,9 @@
 /**
- * Colours and layout for the shard map and the heat maps. Heat is how busy a cell is. The shard map tints each
- * cluster's colour by heat; plots of heat alone use the Cividis colour scale.
+ * Colours and layout for the shard map and the heat maps. A cell's heat is its number of accesses. The shard
+ * map tints each cluster's colour by heat. The heat maps use the Cividis colour scale.
  */
 
-/** Cividis (Nuñez, Anderton and Renslow 2018) at nine points. */
+/** Nine colours of the Cividis scale (Nuñez, Anderton and Renslow 2018). */
 const CIVIDIS = [
   [0, 34, 78], [18, 53, 112], [59, 73, 108], [87, 93, 109], [112, 113, 115],
   [138, 134, 120], [165, 156, 116], [195, 179, 105], [254, 232, 56],

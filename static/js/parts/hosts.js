@@ -1,4 +1,4 @@
-/** Notices for hosts that are down. The server renders one per host of a multi-host bank. */
+/** Notices for hosts that are down. The server renders one per host, with its node ids in `data-host`. */
 
 import { findAll, show } from "../dom.js";
 
@@ -10,7 +10,7 @@ export function startHosts(root = document) {
   };
 }
 
-/** Whether all of the nodes are "down". A node that was stopped on purpose has another state, such as "killed". */
+/** Whether all of the nodes are "down". Nodes stopped on purpose do not count: they have states such as "killed". */
 export function isGone(view, nodes) {
   return nodes.every((node) => view.nodes[node]?.up === "down");
 }

@@ -1,7 +1,9 @@
 /**
  * Lays out the hypergraph of the traffic. A vertex is an account, and a net (hyperedge) joins the accounts of one
- * transaction. Each cluster is a disc with its busiest accounts in the middle. A `place` is a vertex's index in the
- * snapshot, and its `home` is its cluster. The functions are pure; pages/redistribution.js draws their results.
+ * transaction. Each cluster is a disc with its busiest accounts in the middle. The functions are pure;
+ * pages/redistribution.js draws their results.
+ *
+ * A vertex's `place` is its index in the snapshot of the hypergraph. Its `home` is the cluster that it is in.
  */
 
 /** The golden angle, which spreads points evenly along a spiral. */
@@ -14,7 +16,7 @@ const GOLDEN_ANGLE = Math.PI * (3 - Math.sqrt(5));
  *   [weight, …places]
  * @param {number[][]} moves rows [account, from, to]
  * @returns {{places: Map<number, number>, homes: number[], moves: {place: number, from: number, to: number, at: number}[]}}
- *   `places` maps accounts to vertices, and `homes` has the initial cluster of each vertex. A move's `at` is its
+ *   `places` maps each account to its place, and `homes` has the initial cluster of each vertex. A move's `at` is its
  *   position in the whole plan, counted from 1.
  */
 export function film(snapshot, moves) {
@@ -28,20 +30,20 @@ export function film(snapshot, moves) {
   };
 }
 
-/** The cluster of each vertex after the first `count` moves. */
-export function homesAfter({ homes, moves }, count) {
-  const current = [...homes];
-  for (const { place, to } of moves.slice(0, count)) current[place] = to;
-  return current;
+/** The cluster of each vertex after the first `moveCount` moves. */
+export function homesAfter({ homes, moves }, moveCount) {
+  const newHomes = [...homes];
+  for (const { place, to } of moves.slice(0, moveCount)) newHomes[place] = to;
+  return newHomes;
 }
 
 /** The total weight of the nets that cross clusters (`across`) and of all nets (`all`). */
 export function cut(nets, homes) {
   let across = 0;
   let all = 0;
-  for (const [weight, ...ends] of nets) {
+  for (const [weight, ...places] of nets) {
     all += weight;
-    if (ends.some((end) => homes[end] !== homes[ends[0]])) across += weight;
+    if (places.some((place) => homes[place] !== homes[places[0]])) across += weight;
   }
   return { across, all };
 }
@@ -52,9 +54,9 @@ export function cut(nets, homes) {
  * @returns {[number, number][]}
  */
 export function positions(homes, clusters) {
-  const counts = new Map(clusters.map((cluster) => [cluster, 0]));
-  for (const home of homes) counts.set(home, counts.get(home) + 1);
-  const largestCount = Math.max(1, ...counts.values());
+  const sizeByCluster = new Map(clusters.map((cluster) => [cluster, 0]));
+  for (const home of homes) sizeByCluster.set(home, sizeByCluster.get(home) + 1);
+  const largestSize = Math.max(1, ...sizeByCluster.values());
   const ringRadius = clusters.length > 1 ? 0.56 : 0;
   // Keep neighbouring discs from touching.
   const discRadius = clusters.length > 1 ? Math.min(0.42, ringRadius * Math.sin(Math.PI / clusters.length) * 0.9) : 0.9;
@@ -67,7 +69,7 @@ export function positions(homes, clusters) {
     const rank = placedCounts.get(home);
     placedCounts.set(home, rank + 1);
     const [x, y] = centres.get(home);
-    const radius = discRadius * Math.sqrt((rank + 0.5) / largestCount);
+    const radius = discRadius * Math.sqrt((rank + 0.5) / largestSize);
     return [x + radius * Math.cos(rank * GOLDEN_ANGLE), y + radius * Math.sin(rank * GOLDEN_ANGLE)];
   });
 }

@@ -2,9 +2,9 @@
 
 import { find } from "../dom.js";
 
-/** Pressing `g` and then a letter goes to a page. This is how long the second key may take. */
+/** Pressing `g` and then a letter goes to a page. The letter must follow within this time. */
 const SECOND_KEY_MS = 1_500;
-/** How long after a digit a point or a comma counts as part of a number. */
+/** For this long after a digit is typed, "." and "," are part of a number, not shortcuts. */
 const NUMBER_MS = 2_000;
 
 const isTyping = (target) =>
@@ -15,25 +15,24 @@ const isActivatedBySpace = (target) => target instanceof Element && target.close
  * @param {Record<"play"|"back"|"forward"|"earlier"|"later"|"live"|"keys"|"close", () => void>} actions
  */
 export function startKeyboard(actions) {
-  let secondKeyUntil = 0;
-  let inNumberUntil = 0;
-  const pages = {
+  let secondKeyDeadline = 0;
+  let numberDeadline = 0;
+  const pageByKey = {
     c: "Cluster", x: "Consensus", t: "Transactions", m: "Shards", r: "Redistribution", b: "Benchmarks", s: "Test sets", v: "Recordings", h: "Help",
   };
 
   function goToPage(key) {
     const links = [...document.querySelectorAll(".nav a")];
-    links.find((link) => link.textContent.trim() === pages[key])?.click();
+    links.find((link) => link.textContent.trim() === pageByKey[key])?.click();
   }
 
   document.addEventListener("keydown", (event) => {
     if (event.key === "Escape") actions.close();
     if (event.ctrlKey || event.metaKey || event.altKey || isTyping(event.target)) return;
-    // If a number is typed outside a field, its decimal point is not a shortcut.
-    if (/^\d$/.test(event.key)) inNumberUntil = event.timeStamp + NUMBER_MS;
-    if (event.timeStamp < inNumberUntil && ",.".includes(event.key)) return;
-    if (event.timeStamp < secondKeyUntil && event.key in pages) {
-      secondKeyUntil = 0;
+    if (/^\d$/.test(event.key)) numberDeadline = event.timeStamp + NUMBER_MS;
+    if (event.timeStamp < numberDeadline && ",.".includes(event.key)) return;
+    if (event.timeStamp < secondKeyDeadline && event.key in pageByKey) {
+      secondKeyDeadline = 0;
       goToPage(event.key);
       return;
     }
@@ -47,7 +46,7 @@ export function startKeyboard(actions) {
       L: actions.live,
       "?": actions.keys,
       "/": () => find("main input:not([type=hidden])")?.focus(),
-      g: () => { secondKeyUntil = event.timeStamp + SECOND_KEY_MS; },
+      g: () => { secondKeyDeadline = event.timeStamp + SECOND_KEY_MS; },
     }[event.key];
     if (!action) return;
     event.preventDefault();

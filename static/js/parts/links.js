@@ -23,11 +23,11 @@ export class LinkPicker {
     }
   }
 
-  /** Open the dialog for the link between two nodes; by default, the previous pair. */
-  open(a = null, b = null) {
+  /** Open the dialog for the link between two nodes. Without arguments, the previous choice stays. */
+  open(sourceId = null, targetId = null) {
     const { source, target } = this.form.elements;
-    if (a !== null) source.value = a;
-    if (b !== null) target.value = b;
+    if (sourceId !== null) source.value = sourceId;
+    if (targetId !== null) target.value = targetId;
     if (source.value === target.value) target.selectedIndex = source.selectedIndex === 0 ? 1 : 0;
     this.#showStatus();
     this.dialog.showModal();
@@ -42,17 +42,17 @@ export class LinkPicker {
     const { source, target } = this.form.elements;
     const directions = this.view ? [[source.value, target.value], [target.value, source.value]] : [];
     const faults = directions
-      .map(([a, b]) => [a, b, faultOf(this.view, a, b)])
+      .map(([from, to]) => [from, to, faultOf(this.view, from, to)])
       .filter(([, , fault]) => fault)
-      .map(([a, b, fault]) => `n${a} → n${b} ${fault}`);
+      .map(([from, to, fault]) => `n${from} → n${to} ${fault}`);
     text(find("[data-link-now]", this.dialog), faults.length ? faults.join("; ") : "The link works.");
   }
 
-  /** Submit the form with only the field of the action `name` enabled. */
-  #submit(name) {
+  /** Submit one action: a kind of fault, or "heal". The fields of all other actions are disabled, so they are not sent. */
+  #submit(action) {
     for (const { dataset } of findAll("[data-link-act]", this.dialog)) {
       const field = this.form.elements[dataset.linkAct];
-      if (field) field.disabled = dataset.linkAct !== name;
+      if (field) field.disabled = dataset.linkAct !== action;
     }
     // Convert each visible input from its displayed unit to the unit of the submitted field.
     for (const { dataset, value } of findAll("[data-link-value]", this.dialog)) {

@@ -1,8 +1,8 @@
 /**
  * Plays one transaction in slow motion: the client, leaders and replicas, and the messages between them.
  *
- * This module only draws. What is visible at each moment is computed by its namesake, static/js/microscope.js.
- * A "lane" is the client or one node.
+ * This module only draws. static/js/microscope.js computes the "scene": what is visible at one moment. The input is a
+ * `chart` from static/js/waterfall.js. Its `rows` are the transaction's steps, and its `lanes` the client and the nodes.
  * `progress` is the playback position from 0 to 1, and `at` is real time in milliseconds.
  */
 
@@ -18,39 +18,39 @@ const LEADER_Y = 112;
 const REPLICA_Y = 196;
 const ROW_HEIGHT = 44;
 const REPLICAS_PER_ROW = 4;
-const LEADER_R = 24;
-const REPLICA_R = 15;
+const LEADER_RADIUS = 24;
+const REPLICA_RADIUS = 15;
 /** With reduced motion, playback jumps between steps at this interval. */
 const STEP_SECONDS = 1.2;
 /** The number of positions of the slider. */
 const SLIDER_STEPS = 1_000;
 /** Gap between a node and a message that is about to leave. */
 const GAP = 8;
-/** A message's label is on its right, unless the message is beyond this share of the width. */
-const LABEL_FLIP = 0.65;
+/** A label is to the right of its message. Beyond this share of the picture's width, it flips to the left. */
+const LABEL_FLIP_SHARE = 0.65;
 
 export class Microscope {
   /**
    * @param {HTMLElement} root
    * @param {(at: number, step: number) => void} onMove called with the time shown and the index of the last step reached
-   * @param {(playing: boolean) => void} onPlayingChange called when playback starts or stops
+   * @param {(isPlaying: boolean) => void} onPlayingChange called when playback starts or stops
    */
   constructor(root, onMove, onPlayingChange) {
     this.root = root;
     this.onMove = onMove;
     this.onPlayingChange = onPlayingChange;
     this.stage = find("[data-microscope-stage]", root);
-    this.button = find("[data-microscope-play]", root);
+    this.playButton = find("[data-microscope-play]", root);
     this.slider = find("[data-microscope-position]", root);
     this.speedInput = find("[data-microscope-speed]", root);
     this.reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
     this.chart = null;
     this.progress = 0;
-    this.playing = false;
+    this.isPlaying = false;
     this.lastFrameAt = 0;
     this.secondsOnStep = 0;
     this.frameRequest = 0;
-    this.button.addEventListener("click", () => (this.playing ? this.pause() : this.#start()));
+    this.playButton.addEventListener("click", () => (this.isPlaying ? this.pause() : this.#start()));
     this.slider.addEventListener("input", () => {
       this.pause();
       this.#seek(Number(this.slider.value) / SLIDER_STEPS);
@@ -63,7 +63,7 @@ export class Microscope {
     this.chart = chart;
     this.pacing = pace(chart);
     this.progress = playbackPositionAt(this.pacing, at);
-    this.#build();
+    this.#buildPicture();
     this.#drawScene();
     show(this.root, chart.rows.length > 1);
   }
@@ -83,12 +83,12 @@ export class Microscope {
   }
 
   pause() {
-    this.playing = false;
+    this.isPlaying = false;
     this.#showPlaying();
   }
 
   #start() {
-    this.playing = true;
+    this.isPlaying = true;
     this.lastFrameAt = 0;
     this.secondsOnStep = 0;
     if (this.progress >= 1) this.progress = 0;
@@ -97,14 +97,14 @@ export class Microscope {
   }
 
   #showPlaying() {
-    text(this.button, this.playing ? "Pause" : "Play in slow motion");
-    attribute(this.root, "data-playing", this.playing ? "" : null);
-    this.onPlayingChange(this.playing);
+    text(this.playButton, this.isPlaying ? "Pause" : "Play in slow motion");
+    attribute(this.root, "data-playing", this.isPlaying ? "" : null);
+    this.onPlayingChange(this.isPlaying);
   }
 
   /** Playback loops until paused. */
   #onFrame(now) {
-    if (!this.playing || !this.root.isConnected) return;
+    if (!this.isPlaying || !this.root.isConnected) return;
     const elapsedSeconds = this.lastFrameAt ? Math.min(0.1, (now - this.lastFrameAt) / 1_000) * Number(this.speedInput.value) : 0;
     this.lastFrameAt = now;
     if (this.reducedMotion.matches) this.#advanceByStep(elapsedSeconds);
@@ -134,33 +134,34 @@ export class Microscope {
 
   // --- the picture ------------------------------------------------------------------------------------
 
-  #build() {
+  #buildPicture() {
     const { lanes } = this.chart;
-    this.places = placesOf(lanes);
-    const height = Math.max(...this.places.map(({ y }) => y)) + REPLICA_R + 20;
-    const links = pairsOf(this.chart.arrows).map(([from, to]) => {
-      const [a, b] = [this.places[from], this.places[to]];
+    this.positions = lanePositions(lanes);
+    const height = Math.max(...this.positions.map(({ y }) => y)) + REPLICA_RADIUS + 20;
+    const links = communicatingPairs(this.chart.arrows).map(([from, to]) => {
+      const [a, b] = [this.positions[from], this.positions[to]];
       return svg("line", { class: "ms-link", x1: a.x, y1: a.y, x2: b.x, y2: b.y });
     });
     const replicaLinks = lanes.flatMap((lane, index) => {
       if (lane.role !== "replica") return [];
-      const leader = lanes.findIndex((other) => other.cluster === lane.cluster);
-      const [a, b] = [this.places[leader], this.places[index]];
+      // A cluster's first lane is its leader.
+      const leaderIndex = lanes.findIndex((other) => other.cluster === lane.cluster);
+      const [a, b] = [this.positions[leaderIndex], this.positions[index]];
       return [svg("line", { class: "ms-behind", x1: a.x, y1: a.y, x2: b.x, y2: b.y })];
     });
     this.messageLayer = svg("g", {});
-    this.nodes = lanes.map((lane, index) => this.#node(lane, this.places[index]));
+    this.laneShapes = lanes.map((lane, index) => this.#makeLaneShape(lane, this.positions[index]));
     const clusters = [...new Set(lanes.map(({ cluster }) => cluster).filter(Boolean))];
     const titles = clusters.map((cluster) => {
-      const first = this.places[lanes.findIndex((lane) => lane.cluster === cluster)];
-      return svg("text", { class: "ms-cluster", x: first.x, y: LEADER_Y - LEADER_R - 10 }, `cluster ${cluster}`);
+      const leaderPosition = this.positions[lanes.findIndex((lane) => lane.cluster === cluster)];
+      return svg("text", { class: "ms-cluster", x: leaderPosition.x, y: LEADER_Y - LEADER_RADIUS - 10 }, `cluster ${cluster}`);
     });
     this.picture = svg("svg", { class: "microscope", viewBox: `0 0 ${WIDTH} ${height}`, role: "img" },
-      ...links, ...replicaLinks, ...titles, ...this.nodes.map(({ group }) => group), this.messageLayer);
+      ...links, ...replicaLinks, ...titles, ...this.laneShapes.map(({ group }) => group), this.messageLayer);
     this.stage.replaceChildren(this.picture);
   }
 
-  #node(lane, { x, y, r }) {
+  #makeLaneShape(lane, { x, y, r }) {
     const shape = lane.cluster
       ? svg("circle", { class: "ms-node", r })
       : svg("rect", { class: "ms-node", x: -34, y: -13, width: 68, height: 26, rx: 13 });
@@ -177,11 +178,11 @@ export class Microscope {
     const at = realTimeAt(this.pacing, this.progress);
     const scene = sceneAt(this.chart, this.pacing, at);
     scene.lanes.forEach((state, index) => {
-      const { group, glyph, lane } = this.nodes[index];
+      const { group, glyph, lane } = this.laneShapes[index];
       attribute(group, "data-phase", state.phase || null);
       attribute(group, "data-locked", state.locked ? "" : null);
-      attribute(group, "data-no", state.no ? "" : null); // it voted no
-      attribute(group, "data-mark", state.mark || null);
+      attribute(group, "data-no", state.no ? "" : null); // a "no" vote or an abort
+      attribute(group, "data-mark", state.mark || null); // the furthest step reached
       if (lane.cluster) text(glyph, state.no ? "×" : (GLYPHS[state.mark] ?? ""));
     });
     this.#drawMessages(scene.flights);
@@ -199,16 +200,15 @@ export class Microscope {
     while (this.messageLayer.childElementCount < flights.length) {
       this.messageLayer.append(svg("g", {}, svg("circle", { class: "ms-dot", r: 6 }), svg("text", { class: "ms-word", y: 4 })));
     }
-    flights.forEach(({ from, to, m, part: travelled, guessed }, index) => {
+    flights.forEach(({ from, to, m: type, part: travelled, guessed: isTimeEstimated }, index) => {
       const dot = this.messageLayer.children[index];
-      const { x, y } = pointBetween(this.places[from], this.places[to], travelled);
+      const { x, y } = pointBetween(this.positions[from], this.positions[to], travelled);
       dot.setAttribute("transform", `translate(${x} ${y})`);
-      // Put the label on the side of the dot that has room for it.
-      const isLabelLeft = x > WIDTH * LABEL_FLIP;
+      const isLabelLeft = x > WIDTH * LABEL_FLIP_SHARE;
       attribute(dot.lastElementChild, "x", isLabelLeft ? -10 : 10);
       dot.lastElementChild.style.textAnchor = isLabelLeft ? "end" : "start";
-      attribute(dot, "class", `ms-flight ms-${m.replace(".", "-")}${guessed ? " ms-guessed" : ""}`);
-      text(dot.lastElementChild, MESSAGES[m] ?? (m === "submit" ? "request" : "answer"));
+      attribute(dot, "class", `ms-flight ms-${type.replace(".", "-")}${isTimeEstimated ? " ms-guessed" : ""}`);
+      text(dot.lastElementChild, MESSAGES[type] ?? (type === "submit" ? "request" : "answer"));
     });
   }
 }
@@ -225,7 +225,7 @@ function pointBetween(a, b, fraction) {
  * The position of each lane: the client at the top, the leaders below it, and each leader's replicas in rows below
  * that.
  */
-function placesOf(lanes) {
+function lanePositions(lanes) {
   const clusters = [...new Set(lanes.map(({ cluster }) => cluster).filter(Boolean))];
   const clusterWidth = WIDTH / Math.max(1, clusters.length);
   const placedCounts = new Map();
@@ -234,29 +234,29 @@ function placesOf(lanes) {
     const x = clusterWidth * (clusters.indexOf(lane.cluster) + 0.5);
     const rank = placedCounts.get(lane.cluster) ?? 0;
     placedCounts.set(lane.cluster, rank + 1);
-    if (rank === 0) return { x, y: LEADER_Y, r: LEADER_R };
+    if (rank === 0) return { x, y: LEADER_Y, r: LEADER_RADIUS };
     const replicaCount = lanes.filter(({ cluster }) => cluster === lane.cluster).length - 1;
     const row = Math.floor((rank - 1) / REPLICAS_PER_ROW);
-    const inRow = Math.min(REPLICAS_PER_ROW, replicaCount - row * REPLICAS_PER_ROW);
-    const spacing = Math.min(52, (clusterWidth - 8) / inRow);
-    const columnsFromCentre = (rank - 1) % REPLICAS_PER_ROW - (inRow - 1) / 2;
-    return { x: x + columnsFromCentre * spacing, y: REPLICA_Y + row * ROW_HEIGHT, r: REPLICA_R };
+    const replicasInRow = Math.min(REPLICAS_PER_ROW, replicaCount - row * REPLICAS_PER_ROW);
+    const spacing = Math.min(52, (clusterWidth - 8) / replicasInRow);
+    const columnsFromCentre = (rank - 1) % REPLICAS_PER_ROW - (replicasInRow - 1) / 2;
+    return { x: x + columnsFromCentre * spacing, y: REPLICA_Y + row * ROW_HEIGHT, r: REPLICA_RADIUS };
   });
 }
 
 /** The pairs of lanes that exchange messages, without duplicates. */
-function pairsOf(arrows) {
+function communicatingPairs(arrows) {
   const pairs = new Map(arrows.map(({ from, to }) => [[from, to].sort((a, b) => a - b).join(), [from, to]]));
   return [...pairs.values()];
 }
 
 /** Describe a scene for screen readers. */
 function describeScene(scene, lanes) {
-  const name = (index) => (lanes[index].cluster ? `n${lanes[index].node}` : "client");
-  const messages = scene.flights.map(({ from, to, m }) => `${MESSAGES[m] ?? m} from ${name(from)} to ${name(to)}`);
+  const laneName = (index) => (lanes[index].cluster ? `n${lanes[index].node}` : "client");
+  const messages = scene.flights.map(({ from, to, m: type }) => `${MESSAGES[type] ?? type} from ${laneName(from)} to ${laneName(to)}`);
   const laneStates = scene.lanes.flatMap(({ mark, phase, locked, no }, index) => {
-    const words = [mark && `${MARKS[mark]}${no ? " (no)" : ""}`, locked && "holds locks", phase && PHASES[phase] && `in ${phase}`];
-    return words.some(Boolean) ? [`${name(index)} ${words.filter(Boolean).join(", ")}`] : [];
+    const phrases = [mark && `${MARKS[mark]}${no ? " (no)" : ""}`, locked && "holds locks", phase && PHASES[phase] && `in ${phase}`];
+    return phrases.some(Boolean) ? [`${laneName(index)} ${phrases.filter(Boolean).join(", ")}`] : [];
   });
   return [...messages, ...laneStates].join("; ") || "nothing has happened yet";
 }

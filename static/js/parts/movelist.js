@@ -1,4 +1,4 @@
-/** Migrating accounts, listed at their source and target clusters. */
+/** Lists migrating accounts under their source and target clusters. A move's status is in its field `is`. */
 
 import { attribute, find, make, show } from "../dom.js";
 import { count } from "../format.js";
@@ -14,8 +14,8 @@ const STATUS_LABELS = { moving: "on its way", moved: "arrived", back: "went back
  * @returns {{id: number, leaving: object[], arriving: object[]}[]}
  */
 export function movesByCluster(view) {
-  const recent = (view.moves ?? []).filter((move) => move.is === "moving" || view.ts - move.ts < LISTED_FOR_US);
-  const rows = recent.toReversed().flatMap((move) => move.accounts.map((account) => ({ ...move, account })));
+  const recentMoves = (view.moves ?? []).filter((move) => move.is === "moving" || view.ts - move.ts < LISTED_FOR_US);
+  const rows = recentMoves.toReversed().flatMap((move) => move.accounts.map((account) => ({ ...move, account })));
   return Object.values(view.clusters).map(({ id }) => ({
     id,
     leaving: rows.filter(({ from }) => from === id),
@@ -23,21 +23,22 @@ export function movesByCluster(view) {
   }));
 }
 
-function accountList(rows, otherCluster, plansUrl) {
+function accountList(rows, otherClusterOf, plansUrl) {
   const items = rows.slice(0, ROWS_MAX).map((row) => {
-    const link = plansUrl ? make("a", {
-      href: `${plansUrl}${row.plan}/?account=${row.account}#why`, title: `${STATUS_LABELS[row.is]}. Why?`,
-    }, String(row.account)) : make("span", { title: STATUS_LABELS[row.is] }, String(row.account));
-    return make("li", { "data-is": row.is }, link, " ",
-      make("span", { class: "tag cluster-tag", "data-hue": String(otherCluster(row)) }, `C${otherCluster(row)}`));
+    const status = STATUS_LABELS[row.is];
+    const label = plansUrl
+      ? make("a", { href: `${plansUrl}${row.plan}/?account=${row.account}#why`, title: `${status}. Why?` }, String(row.account))
+      : make("span", { title: status }, String(row.account));
+    return make("li", { "data-is": row.is }, label, " ",
+      make("span", { class: "tag cluster-tag", "data-hue": String(otherClusterOf(row)) }, `C${otherClusterOf(row)}`));
   });
   if (rows.length > ROWS_MAX) items.push(make("li", { class: "muted" }, `and ${count(rows.length - ROWS_MAX)} more`));
   return make("ul", { class: "move-list" }, ...items);
 }
 
 /**
- * The list in the element `root`. Its `data-redistributions` attribute is the base URL of the plans' pages; without it,
- * accounts are not linked.
+ * The list in the element `root`. Its `data-redistributions` attribute is the base URL of the redistribution
+ * pages. Without it, accounts are not linked.
  */
 export class MoveList {
   constructor(root) {
@@ -54,8 +55,8 @@ export class MoveList {
     if (key === this.shownKey) return;
     this.shownKey = key;
     const { redistributions: plansUrl } = this.root.dataset;
-    const listed = hasMoves ? clusters : [];
-    this.root.replaceChildren(...listed.map(({ id, leaving, arriving }) => make("section", { class: "move-end" },
+    const listedClusters = hasMoves ? clusters : [];
+    this.root.replaceChildren(...listedClusters.map(({ id, leaving, arriving }) => make("section", { class: "move-end" },
       make("h3", {}, make("span", { class: "tag cluster-tag", "data-hue": String(id) }, `C${id}`)),
       make("div", {}, make("h4", {}, `leaving ${count(leaving.length)}`), accountList(leaving, ({ to }) => to, plansUrl)),
       make("div", {}, make("h4", {}, `arriving ${count(arriving.length)}`), accountList(arriving, ({ from }) => from, plansUrl)),

@@ -2,7 +2,7 @@
  * Animates messages as dots on a canvas that lies over the node cards (stage.js).
  *
  * Nodes report exact message counts per link for each short reporting window (`agg.links` in the trace). Only some
- * messages become dots: a link shows about 1 + 3·log10(rate) of them, and the whole page at most DOTS_MAX.
+ * messages become dots: a link shows about 1 + 3·log10(rate) dots at a time, and the whole page at most DOTS_MAX.
  */
 
 import { colour, find, findAll, text } from "../dom.js";
@@ -21,6 +21,7 @@ const SPEED_MIN = 0.02;
 const JUMP_US = 5_000_000;
 /** Weight of the newest window in the running rate of a link. */
 const NEWEST_WEIGHT = 0.1;
+/** The decay per update of `recentDots` and `recentMessages`. */
 const LEGEND_DECAY = 0.98;
 
 /** The share of messages that become dots, given their rate per second. */
@@ -29,36 +30,36 @@ export function shareDrawn(rate) {
   return Math.min(1, (1 + 3 * Math.log10(rate)) / (rate * TRAVEL_S));
 }
 
-/** Whether a node at either end of a link is not up, so that no message gets through. */
+/** Whether a node at either end of a link is not up, so that no message gets through. `key` is like "1>2". */
 const hasDownEnd = ({ nodes }, key) => key.split(">").some((id) => nodes?.[id] && nodes[id].up !== "up");
 
 /** Decides which messages become dots, from a moving average of each link's rate. It does not draw. */
 export class Sampler {
   constructor() {
-    this.links = new Map();
-    this.ts = 0;
+    this.linkStates = new Map();
+    this.lastViewTs = 0;
   }
 
   /**
    * Sample the reporting windows that are new in `view`.
    *
-   * Each of the returned `dots` has a sender `a`, a receiver `b`, a message class and a delay in seconds. `messages` is
-   * how many messages they represent. `hasJumped` is true if the view has jumped in time, which makes the dots in
-   * flight stale.
+   * Each of the returned `dots` has a sender `a`, a receiver `b`, a message class `cls` and a `delay` in seconds.
+   * `messages` is how many messages they represent. `hasJumped` is true if the view has jumped in time, which makes
+   * the dots in flight stale.
    */
   take(view) {
     const dots = [];
     let messages = 0;
-    const wentBack = view.ts < this.ts;
-    const hasJumped = wentBack || view.ts - this.ts > JUMP_US;
-    // After a backward seek, the stored windows lie in the future and would hide the new ones.
-    if (wentBack) this.links.clear();
-    this.ts = view.ts;
+    const wentBack = view.ts < this.lastViewTs;
+    const hasJumped = wentBack || view.ts - this.lastViewTs > JUMP_US;
+    // After a backward seek, the stored timestamps lie in the future, so new windows would be skipped as old.
+    if (wentBack) this.linkStates.clear();
+    this.lastViewTs = view.ts;
     for (const [key, link] of Object.entries(view.links)) {
-      const linkState = this.links.get(key) ?? { ts: 0, rates: {}, remainders: {} };
+      const linkState = this.linkStates.get(key) ?? { ts: 0, rates: {}, remainders: {} };
       if (link.ts <= linkState.ts) continue;
       linkState.ts = link.ts;
-      this.links.set(key, linkState);
+      this.linkStates.set(key, linkState);
       if (view.ts - link.ts > JUMP_US || hasDownEnd(view, key)) continue;
       messages += this.#sampleWindow(key, link, linkState, dots);
     }
@@ -68,13 +69,13 @@ export class Sampler {
   /** Append the dots for one window of a link to `dots`. Returns the window's number of messages. */
   #sampleWindow(key, link, linkState, dots) {
     const [a, b] = key.split(">");
-    const counts = {};
-    for (const [name, value] of Object.entries(link.m)) {
-      counts[classOf(name)] = (counts[classOf(name)] ?? 0) + value;
+    const countByClass = {};
+    for (const [messageType, count] of Object.entries(link.m)) {
+      countByClass[classOf(messageType)] = (countByClass[classOf(messageType)] ?? 0) + count;
     }
     let messages = 0;
     for (const cls of CLASSES) {
-      const messageCount = counts[cls] ?? 0;
+      const messageCount = countByClass[cls] ?? 0;
       const rate = (messageCount * 1000) / link.window;
       linkState.rates[cls] = (linkState.rates[cls] ?? 0) * (1 - NEWEST_WEIGHT) + rate * NEWEST_WEIGHT;
       // `remainders` carries the fraction of a dot that was left over from the previous window.
@@ -100,10 +101,10 @@ export class Particles {
     this.clock = 0;
     this.speed = 1;
     this.reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
-    this.running = false;
+    this.isAnimating = false;
     /** Decaying sums of the dots drawn and of the messages that they represent, for the legend. */
-    this.drawn = 0;
-    this.represented = 0;
+    this.recentDots = 0;
+    this.recentMessages = 0;
     stage.onLayout(() => this.#fitCanvas());
     this.recolour();
     canvas.hidden = false;
@@ -114,13 +115,13 @@ export class Particles {
       text: colour("--text"), muted: colour("--muted"), warn: colour("--warn"), surface: colour("--surface"),
       accent: colour("--accent"),
     };
-    this.hues = new Map(findAll("[data-cluster]", this.stage.root).flatMap((group) => {
+    this.hueByNode = new Map(findAll("[data-cluster]", this.stage.root).flatMap((group) => {
       const hue = colour("--hue", group);
       return findAll("[data-node]", group).map((element) => [element.dataset.node, hue]);
     }));
   }
 
-  /** Start dots for new counts, spread over the window. `isPaused` freezes them; `speed` is the playback speed. */
+  /** Start dots for the new reporting windows. `isPaused` freezes the dots; `speed` is the playback speed. */
   update(view, isPaused, speed = 1) {
     this.isPaused = isPaused;
     this.speed = Math.max(SPEED_MIN, Math.min(1, speed));
@@ -131,10 +132,10 @@ export class Particles {
       if (this.dots.length >= DOTS_MAX) break;
       this.dots.push({ ...dot, startsAt: this.clock + START_DELAY_S[dot.cls] + dot.delay });
     }
-    this.drawn = this.drawn * LEGEND_DECAY + dots.length;
-    this.represented = this.represented * LEGEND_DECAY + messages;
-    if (this.dots.length && !this.running) {
-      this.running = true;
+    this.recentDots = this.recentDots * LEGEND_DECAY + dots.length;
+    this.recentMessages = this.recentMessages * LEGEND_DECAY + messages;
+    if (this.dots.length && !this.isAnimating) {
+      this.isAnimating = true;
       this.lastFrameAt = performance.now() / 1000;
       requestAnimationFrame(() => this.#draw());
     }
@@ -142,7 +143,7 @@ export class Particles {
 
   /** About how many messages one dot stands for. */
   messagesPerDot() {
-    return this.drawn < 1 ? 1 : Math.max(1, Math.round(this.represented / this.drawn));
+    return this.recentDots < 1 ? 1 : Math.max(1, Math.round(this.recentMessages / this.recentDots));
   }
 
   #fitCanvas() {
@@ -161,8 +162,8 @@ export class Particles {
       if (!this.stage.boxes.has(a) || !this.stage.boxes.has(b)) return null;
       const [from, to] = this.stage.segment(a, b);
       const length = Math.hypot(to.x - from.x, to.y - from.y) || 1;
-      const side = { x: (-(to.y - from.y) / length) * SIDE_OFFSET_PX, y: ((to.x - from.x) / length) * SIDE_OFFSET_PX };
-      path = { x: from.x + side.x, y: from.y + side.y, dx: to.x - from.x, dy: to.y - from.y };
+      const sideOffset = { x: (-(to.y - from.y) / length) * SIDE_OFFSET_PX, y: ((to.x - from.x) / length) * SIDE_OFFSET_PX };
+      path = { x: from.x + sideOffset.x, y: from.y + sideOffset.y, dx: to.x - from.x, dy: to.y - from.y };
       this.paths.set(key, path);
     }
     return path;
@@ -182,24 +183,24 @@ export class Particles {
       if (path) this.#drawDot(dot, path.x + path.dx * progress, path.y + path.dy * progress);
     }
     if (this.dots.length) requestAnimationFrame(() => this.#draw());
-    else this.running = false;
+    else this.isAnimating = false;
   }
 
   #drawDot({ a, cls }, x, y) {
     const { context, colours } = this;
-    const hue = this.hues.get(a) ?? colours.text;
-    if (cls === "heartbeat") return this.#disc(x, y, 1.5, colours.muted);
-    if (cls === "accept") return this.#disc(x, y, 3.6, hue);
-    if (cls === "accepted") return this.#ring(x, y, hue);
+    const hue = this.hueByNode.get(a) ?? colours.text;
+    if (cls === "heartbeat") return this.#drawDisc(x, y, 1.5, colours.muted);
+    if (cls === "accept") return this.#drawDisc(x, y, 3.6, hue);
+    if (cls === "accepted") return this.#drawRing(x, y, hue);
     if (cls === "repair") {
       context.fillStyle = colours.muted;
       return context.fillRect(x - 2.2, y - 2.2, 4.4, 4.4);
     }
-    if (cls === "twopc") return this.#polygon(colours.accent, [[x, y - 4.4], [x + 4.2, y + 3.2], [x - 4.2, y + 3.2]]);
-    return this.#polygon(colours.warn, [[x, y - 4.6], [x + 4.6, y], [x, y + 4.6], [x - 4.6, y]]);
+    if (cls === "twopc") return this.#drawPolygon(colours.accent, [[x, y - 4.4], [x + 4.2, y + 3.2], [x - 4.2, y + 3.2]]);
+    return this.#drawPolygon(colours.warn, [[x, y - 4.6], [x + 4.6, y], [x, y + 4.6], [x - 4.6, y]]);
   }
 
-  #polygon(style, points) {
+  #drawPolygon(style, points) {
     const { context } = this;
     context.fillStyle = style;
     context.beginPath();
@@ -207,7 +208,7 @@ export class Particles {
     context.fill();
   }
 
-  #disc(x, y, radius, style) {
+  #drawDisc(x, y, radius, style) {
     const { context } = this;
     context.fillStyle = style;
     context.beginPath();
@@ -215,9 +216,9 @@ export class Particles {
     context.fill();
   }
 
-  #ring(x, y, style) {
+  #drawRing(x, y, style) {
     const { context } = this;
-    this.#disc(x, y, 3.2, this.colours.surface);
+    this.#drawDisc(x, y, 3.2, this.colours.surface);
     context.strokeStyle = style;
     context.lineWidth = 1.6;
     context.stroke();

@@ -3,18 +3,18 @@
 import { find, text } from "../dom.js";
 
 const SHOW_AFTER_MS = 500;
-/** The notice times out, since a cancelled navigation fires no event. */
+/** A cancelled navigation fires no event, so the notice hides itself after this time. */
 const HIDE_AFTER_MS = 60_000;
 const NOTICE = "The site is working on it…";
 /** An htmx request triggered by one of these events comes from the visitor. Other requests are background updates. */
 const USER_EVENTS = new Set(["click", "submit", "change"]);
 
-let timer = 0;
-/** The button that sent a form; disabled until the response arrives. */
+let noticeTimer = 0;
+/** The button that submitted a form. It is disabled until the response arrives. */
 let pressedButton = null;
 
 function disableButton(button) {
-  // Wait until the browser has read the form, because it leaves a disabled button's name and value out of the request.
+  // Wait until the browser has read the form, because a disabled button's name and value are not sent.
   setTimeout(() => {
     pressedButton = button;
     button.disabled = true;
@@ -30,16 +30,16 @@ function enableButton() {
 }
 
 function beginWaiting() {
-  clearTimeout(timer);
-  timer = setTimeout(() => {
+  clearTimeout(noticeTimer);
+  noticeTimer = setTimeout(() => {
     text(find("[data-pending]"), NOTICE);
-    timer = setTimeout(endWaiting, HIDE_AFTER_MS);
+    noticeTimer = setTimeout(endWaiting, HIDE_AFTER_MS);
   }, SHOW_AFTER_MS);
 }
 
 function endWaiting() {
   enableButton();
-  clearTimeout(timer);
+  clearTimeout(noticeTimer);
   text(find("[data-pending]"), "");
 }
 

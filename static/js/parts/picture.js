@@ -9,14 +9,14 @@ import { colour, find, findAll, make } from "../dom.js";
 
 const SVG_NAMESPACE = "http://www.w3.org/2000/svg";
 /** The largest canvas side that browsers support, in pixels. A longer page is cut off. */
-const SIDE_MAX = 16_000;
+const CANVAS_SIDE_MAX = 16_000;
 const MARGIN = 16;
 /** Elements left out of the image. */
 const OMITTED_ELEMENTS = "script, [hidden], .unseen, dialog";
 /** An HTML element keeps only `HTML_ATTRIBUTES`. An SVG element keeps all but `DROPPED_SVG_ATTRIBUTES`. */
 const HTML_ATTRIBUTES = ["type", "placeholder", "colspan", "rowspan", "start", "open", "max", "checked"];
 const DROPPED_SVG_ATTRIBUTES = /^(class|style|href|id|tabindex|role|aria-.*|data-.*|xmlns.*|on.*)$/;
-/** Styles that are copied; others have no effect on these pages. */
+/** The CSS properties that are copied. The others have no effect on this site's pages. */
 const COPIED_PROPERTIES = [
   "display", "position", "inset", "z-index", "float", "box-sizing", "width", "height", "min-width", "min-height", "max-width",
   "max-height", "margin", "padding", "border-top", "border-right", "border-bottom", "border-left", "border-radius",
@@ -37,12 +37,12 @@ const escapeXml = (text) => text
   .replace(/[&<>"]/g, (character) => ENTITIES[character]);
 
 /**
- * An element as self-contained XML. It is built as text because the page's CSP forbids setting style attributes; the
- * CSP does not apply inside an image.
+ * An element as self-contained XML. It is built as text because the page's Content Security Policy (CSP) forbids
+ * setting style attributes. The CSP does not apply inside an image.
  */
 function toXml(element, icons) {
   if (element.matches(OMITTED_ELEMENTS)) return "";
-  if (element instanceof SVGUseElement) return iconOf(element, icons);
+  if (element instanceof SVGUseElement) return iconXml(element, icons);
   const styleAttribute = `style="${escapeXml(inlineStyleOf(element))}"`;
   if (element instanceof HTMLCanvasElement) return `<img ${styleAttribute} alt="" src="${dataUrlOf(element)}" />`;
   const { localName } = element;
@@ -51,16 +51,16 @@ function toXml(element, icons) {
     if (child.nodeType === Node.TEXT_NODE) return escapeXml(child.data);
     return child.nodeType === Node.ELEMENT_NODE ? toXml(child, icons) : "";
   });
-  const inside = [pseudoElementXml(element, "::before"), ...children, pseudoElementXml(element, "::after")].join("");
-  return `<${localName} ${attributesOf(element)} ${styleAttribute}>${inside}</${localName}>`;
+  const innerXml = [pseudoElementXml(element, "::before"), ...children, pseudoElementXml(element, "::after")].join("");
+  return `<${localName} ${attributesOf(element)} ${styleAttribute}>${innerXml}</${localName}>`;
 }
 
 /** An element's ::before or ::after content. */
 function pseudoElementXml(element, selector) {
-  const computed = getComputedStyle(element, selector);
-  if (computed.content === "none" || computed.content === "normal") return "";
-  const text = /^"(.*)"$/s.exec(computed.content)?.[1] ?? "";
-  return `<span style="${escapeXml(serializeStyle(computed))}">${escapeXml(text)}</span>`;
+  const computedStyle = getComputedStyle(element, selector);
+  if (computedStyle.content === "none" || computedStyle.content === "normal") return "";
+  const text = /^"(.*)"$/s.exec(computedStyle.content)?.[1] ?? "";
+  return `<span style="${escapeXml(serializeStyle(computedStyle))}">${escapeXml(text)}</span>`;
 }
 
 function attributesOf(element) {
@@ -74,9 +74,9 @@ function attributesOf(element) {
 const inlineStyleOf = (element) => serializeStyle(getComputedStyle(element));
 
 /** Serialize styles, clipping overflow instead of showing scrollbars. */
-function serializeStyle(computed) {
+function serializeStyle(computedStyle) {
   const valueOf = (name) => {
-    const value = computed.getPropertyValue(name);
+    const value = computedStyle.getPropertyValue(name);
     return name === "overflow" ? value.replace(/auto|scroll/g, "hidden") : value;
   };
   return COPIED_PROPERTIES.map((name) => `${name}:${valueOf(name)}`).join(";");
@@ -85,16 +85,16 @@ function serializeStyle(computed) {
 const dataUrlOf = (canvas) => (canvas.width && canvas.height ? canvas.toDataURL() : "data:,");
 
 /** Inline the symbol that a `<use>` element refers to, because an image cannot fetch the sprite sheet. */
-function iconOf(use, icons) {
-  const symbol = icons.get(use.getAttribute("href")?.split("#")[1]);
+function iconXml(useElement, icons) {
+  const symbol = icons.get(useElement.getAttribute("href")?.split("#")[1]);
   if (!symbol) return "";
   return `<svg xmlns="${SVG_NAMESPACE}" viewBox="${symbol.getAttribute("viewBox")}">${symbol.innerHTML}</svg>`;
 }
 
 async function fetchIcons() {
   const response = await fetch(document.body.dataset.icons);
-  const parsed = new DOMParser().parseFromString(await response.text(), "image/svg+xml");
-  return new Map([...parsed.querySelectorAll("symbol")].map((symbol) => [symbol.id, symbol]));
+  const spriteSheet = new DOMParser().parseFromString(await response.text(), "image/svg+xml");
+  return new Map([...spriteSheet.querySelectorAll("symbol")].map((symbol) => [symbol.id, symbol]));
 }
 
 /**
@@ -103,8 +103,8 @@ async function fetchIcons() {
  */
 async function inlineFonts() {
   const rules = [...document.styleSheets].flatMap((sheet) => [...sheet.cssRules].map((rule) => [rule, sheet.href]));
-  const faces = rules.filter(([rule]) => rule instanceof CSSFontFaceRule);
-  return Promise.all(faces.map(async ([rule, href]) => {
+  const fontFaces = rules.filter(([rule]) => rule instanceof CSSFontFaceRule);
+  return Promise.all(fontFaces.map(async ([rule, href]) => {
     const source = new URL(/url\("?([^")]+)"?\)/.exec(rule.style.getPropertyValue("src"))[1], href);
     const bytes = new Uint8Array(await (await fetch(source)).arrayBuffer());
     const base64 = btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
@@ -117,10 +117,10 @@ async function inlineFonts() {
 async function toSvg(element) {
   const box = element.getBoundingClientRect();
   const width = Math.ceil(box.width) + 2 * MARGIN;
-  const height = Math.min(SIDE_MAX, Math.ceil(element.scrollHeight) + 2 * MARGIN);
+  const height = Math.min(CANVAS_SIDE_MAX, Math.ceil(element.scrollHeight) + 2 * MARGIN);
   const wrapperStyle = `padding:${MARGIN}px;width:${width}px;box-sizing:border-box`;
-  const faces = (await inlineFonts()).join("");
-  const text = `<svg xmlns="${SVG_NAMESPACE}" width="${width}" height="${height}"><style>${faces}</style>`
+  const fontFaces = (await inlineFonts()).join("");
+  const text = `<svg xmlns="${SVG_NAMESPACE}" width="${width}" height="${height}"><style>${fontFaces}</style>`
     + `<foreignObject width="100%" height="100%"><div xmlns="http://www.w3.org/1999/xhtml" style="${wrapperStyle}">`
     + `${toXml(element, await fetchIcons())}</div></foreignObject></svg>`;
   return { text, width, height };
@@ -140,7 +140,7 @@ export async function toCanvas(element, ratio = Math.min(window.devicePixelRatio
   const { text, width, height } = await toSvg(element);
   // The CSP allows images from data URLs, but not from blobs.
   const image = await loadImage(`data:image/svg+xml;charset=utf-8,${encodeURIComponent(text)}`);
-  const scale = Math.min(ratio, SIDE_MAX / height, SIDE_MAX / width);
+  const scale = Math.min(ratio, CANVAS_SIDE_MAX / height, CANVAS_SIDE_MAX / width);
   const canvas = make("canvas", { width: Math.round(width * scale), height: Math.round(height * scale) });
   const context = canvas.getContext("2d");
   context.fillStyle = colour("--bg");
@@ -149,10 +149,10 @@ export async function toCanvas(element, ratio = Math.min(window.devicePixelRatio
   return canvas;
 }
 
-/** Download an image of the `data-picture` element, or else of the main content. */
+/** Download an image of the main content. If exactly one `data-picture` element is visible, only that is shown. */
 export async function savePicture(name) {
-  const marked = findAll("[data-picture]").filter((element) => element.checkVisibility());
-  const canvas = await toCanvas(marked.length === 1 ? marked[0] : find("main"));
+  const pictureElements = findAll("[data-picture]").filter((element) => element.checkVisibility());
+  const canvas = await toCanvas(pictureElements.length === 1 ? pictureElements[0] : find("main"));
   const blob = await new Promise((resolve) => {
     canvas.toBlob(resolve);
   });

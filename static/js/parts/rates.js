@@ -8,8 +8,8 @@ const UPDATE_MS = 1_000;
 
 /** @returns {(view: object) => void} */
 export function startRates() {
-  const body = find("[data-rates]");
-  const details = body.closest("details");
+  const tableBody = find("[data-rates]");
+  const details = tableBody.closest("details");
   let updatedAt = -UPDATE_MS;
   return (view) => {
     const now = performance.now();
@@ -18,10 +18,10 @@ export function startRates() {
     const rows = Object.entries(linkRates(view));
     if (rows.length === 0) return;
     rows.sort(([a], [b]) => a.localeCompare(b, "en", { numeric: true }));
-    body.replaceChildren(...rows.map(([key, rates]) => {
-      const [a, b] = key.split(">");
+    tableBody.replaceChildren(...rows.map(([key, rates]) => {
+      const [from, to] = key.split(">");
       const cells = [rates.accept + rates.accepted, rates.repair, rates.twopc, rates.election, rates.heartbeat];
-      return make("tr", {}, make("td", {}, `n${a} → n${b}`),
+      return make("tr", {}, make("td", {}, `n${from} → n${to}`),
         ...cells.map((value) => make("td", { class: "num" }, rate(value))));
     }));
   };

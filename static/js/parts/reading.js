@@ -1,4 +1,4 @@
-/** Shows a "still reading" notice if the site needs more than one second for a file. Its form has `data-reads`. */
+/** In upload forms marked `data-reads`, shows a "still reading" notice if the site is slow to read the file. */
 
 import { find, findAll, show } from "../dom.js";
 

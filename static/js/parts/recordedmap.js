@@ -1,6 +1,6 @@
 /**
  * The shard map of a recording at the playback position, with tables of its clusters, its moved accounts and its
- * busiest accounts. An account is "away" if it is no longer in its first cluster, its "home".
+ * busiest accounts. An account's "home" is its original cluster. The account is "away" if it is now in another one.
  */
 
 import { historyAt, hottestAt, RECENT_S } from "../busy.js";
@@ -28,8 +28,8 @@ export class RecordedMap {
     this.shardMap = new ShardMap(this.canvas, find("[data-map=cursor]"));
     this.moveList = new MoveList(find("[data-moves=ends]"));
     this.shownShards = null;
-    this.movedPanel = find("[data-map=away-panel]");
-    this.movedPanel.addEventListener("toggle", () => this.#listMovedAccounts());
+    this.awayPanel = find("[data-map=away-panel]");
+    this.awayPanel.addEventListener("toggle", () => this.#listAwayAccounts());
   }
 
   draw() {
@@ -46,28 +46,29 @@ export class RecordedMap {
     find("[data-map=clusters]").replaceChildren(...shards.clusters.map(({ id, accounts, came, left }) => make("tr", {},
       make("th", { scope: "row" }, clusterTag(id)),
       ...[accounts, came, left].map((value) => make("td", { class: "num" }, count(value))))));
-    text(find("[data-map=away-title]"), `${shards.full ? "At least " : ""}${count(shards.away.length)} outside their original cluster`);
-    this.#listMovedAccounts();
+    const { full: isTruncated } = shards;
+    text(find("[data-map=away-title]"), `${isTruncated ? "At least " : ""}${count(shards.away.length)} outside their original cluster`);
+    this.#listAwayAccounts();
     this.#showActivity(view, shards.accounts);
   }
 
-  #showActivity(view, accounts) {
-    const history = historyAt(view, accounts);
+  #showActivity(view, accountCount) {
+    const history = historyAt(view, accountCount);
     show(find("[data-map=busy]"), history !== null);
-    drawHistory(find("[data-map=history]"), history, accounts);
+    drawHistory(find("[data-map=history]"), history, accountCount);
     const hottest = hottestAt(view).map(([account, accesses]) => `${account} (${count(accesses)})`).join(", ");
     text(find("[data-map=hottest]"), hottest ? `Busiest in the last ${RECENT_S} s (at least this many accesses): ${hottest}.` : "");
   }
 
-  /** Fill the table of moved accounts, but only while its panel is open. */
-  #listMovedAccounts() {
-    if (!this.movedPanel.open || !this.shownShards) return;
+  /** Fill the table of accounts that are away, but only while its panel is open. */
+  #listAwayAccounts() {
+    if (!this.awayPanel.open || !this.shownShards) return;
     const { away } = this.shownShards;
     find("[data-map=away]").replaceChildren(...away.slice(0, AWAY_ROWS_MAX).map(({ account, home, cluster }) => make("tr", {},
       make("th", { scope: "row", class: "num" }, String(account)),
       make("td", {}, clusterTag(home)), make("td", {}, clusterTag(cluster)))));
-    const more = find("[data-map=away-more]");
-    show(more, away.length > AWAY_ROWS_MAX);
-    text(more, `and ${count(away.length - AWAY_ROWS_MAX)} more`);
+    const moreNote = find("[data-map=away-more]");
+    show(moreNote, away.length > AWAY_ROWS_MAX);
+    text(moreNote, `and ${count(away.length - AWAY_ROWS_MAX)} more`);
   }
 }

@@ -1,5 +1,6 @@
 /**
- * For a recording of an external program, draws the last messages before the playback position in a space-time diagram.
+ * Draws a space-time diagram of the last messages before the playback position. It is used for recordings that come
+ * from another program.
  */
 
 import { lastMessages } from "../spacetime.js";
@@ -16,10 +17,10 @@ export class RecordedMessages {
   update(view) {
     const [cluster] = Object.values(view.clusters);
     const paxosState = view.paxos[cluster.id];
-    const communicating = new Set(lastMessages(paxosState, RECENT_MESSAGES).flatMap(({ n, to }) => [n, to]));
-    // Clients and services never report being up. They get a line in the diagram only if they have a message in it.
-    const lanes = cluster.nodes.filter((id) => communicating.has(id) || view.nodes[id].up !== "unknown");
-    const nodes = lanes.map((id) => ({ id, name: cluster.names[id] }));
+    const activeIds = new Set(lastMessages(paxosState, RECENT_MESSAGES).flatMap(({ n: from, to }) => [from, to]));
+    // Clients and services never report their state. They are shown only if they sent or received one of these messages.
+    const shownIds = cluster.nodes.filter((id) => activeIds.has(id) || view.nodes[id].up !== "unknown");
+    const nodes = shownIds.map((id) => ({ id, name: cluster.names[id] }));
     this.diagram.update(paxosState, nodes, { most: RECENT_MESSAGES }, { name: "the last moment", grows: false });
   }
 }

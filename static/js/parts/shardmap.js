@@ -7,11 +7,11 @@ import { attribute, colour, find, show, text } from "../dom.js";
 import { count } from "../format.js";
 import { channels, cividis, shape as gridShape, logScale, tinted } from "./heat.js";
 
-const HUES = 6;
-const hue = (cluster) => `--c${((cluster - 1) % HUES) + 1}`;
-/** Heat assumed for a cell without data. */
-const UNKNOWN_HEAT = 0.75;
-/** Minimum size of a migrating account, in device pixels. */
+const HUE_COUNT = 6;
+const hueProperty = (cluster) => `--c${((cluster - 1) % HUE_COUNT) + 1}`;
+/** The colour strength of all cells when the map has no heat data. */
+const DEFAULT_STRENGTH = 0.75;
+/** Minimum size of the mark on a moving account, in device pixels. */
 const MOVING_MIN_PX = 5;
 /** Maximum line width and hatch spacing for large cells, in CSS pixels. */
 const LINE_MAX_PX = 3;
@@ -26,6 +26,7 @@ export class ShardMap {
   constructor(canvas, caption) {
     this.canvas = canvas;
     this.caption = caption;
+    /** The index of the cell under the cursor. */
     this.cursor = null;
     /** The account at which the cursor starts; 0 for none. */
     this.startAccount = 0;
@@ -53,36 +54,36 @@ export class ShardMap {
     canvas.height = grid.rows * cellSize;
     canvas.style.aspectRatio = `${grid.columns} / ${grid.rows}`;
     const background = channels(colour("--surface"));
-    const hues = new Map(map.clusters.map(({ id }) => [id, channels(colour(hue(id)))]));
+    const rgbByCluster = new Map(map.clusters.map(({ id }) => [id, channels(colour(hueProperty(id)))]));
     const maxHeat = Math.max(1, ...(map.heat ?? []));
-    const strengthOf = (cell) => (map.heat ? logScale(map.heat[cell], maxHeat) : UNKNOWN_HEAT);
+    const strengthOf = (cell) => (map.heat ? logScale(map.heat[cell], maxHeat) : DEFAULT_STRENGTH);
     const image = new ImageData(grid.columns, grid.rows);
     map.cells.forEach((cluster, cell) => {
-      image.data.set([...tinted(hues.get(cluster) ?? background, background, strengthOf(cell)), 255], 4 * cell);
+      image.data.set([...tinted(rgbByCluster.get(cluster) ?? background, background, strengthOf(cell)), 255], 4 * cell);
     });
     const buffer = new OffscreenCanvas(grid.columns, grid.rows);
     buffer.getContext("2d").putImageData(image, 0, 0);
     const context = canvas.getContext("2d");
     context.imageSmoothingEnabled = false;
     context.drawImage(buffer, 0, 0, canvas.width, canvas.height);
-    map.moving.forEach((moving) => this.#hatch(context, cellSize, moving));
+    map.moving.forEach((move) => this.#hatch(context, cellSize, move));
     if (this.cursor === null) return;
     context.strokeStyle = colour("--text");
     context.lineWidth = lineWidthFor(cellSize, 2);
-    context.strokeRect(...this.#corner(this.cursor, cellSize), cellSize, cellSize);
+    context.strokeRect(...this.#topLeftOf(this.cursor, cellSize), cellSize, cellSize);
   }
 
-  #corner(cell, cellSize) {
+  #topLeftOf(cell, cellSize) {
     return [(cell % this.grid.columns) * cellSize, Math.floor(cell / this.grid.columns) * cellSize];
   }
 
-  /** Hatch a migrating account in its target cluster's colour. */
+  /** Hatch a moving account in its target cluster's colour. */
   #hatch(context, cellSize, { account, to }) {
     const size = Math.max(cellSize, MOVING_MIN_PX);
-    const [left, top] = this.#corner(Math.floor((account - 1) / this.map.per_cell), cellSize);
+    const [left, top] = this.#topLeftOf(Math.floor((account - 1) / this.map.per_cell), cellSize);
     context.fillStyle = colour("--surface");
     context.fillRect(left, top, size, size);
-    context.strokeStyle = colour(hue(to));
+    context.strokeStyle = colour(hueProperty(to));
     context.lineWidth = lineWidthFor(size, 1);
     context.save();
     context.beginPath();
@@ -125,11 +126,11 @@ export class ShardMap {
   #describeCursor() {
     const { map, cursor } = this;
     if (cursor === null) return;
-    const first = cursor * map.per_cell + 1;
-    const last = Math.min(map.accounts, first + map.per_cell - 1);
-    const name = first === last ? `Account ${count(first)}` : `Accounts ${count(first)} to ${count(last)}`;
-    const moving = map.moving.find(({ account }) => account >= first && account <= last);
-    const moveNote = moving ? `, on the way from C${moving.from} to C${moving.to}` : "";
+    const firstAccount = cursor * map.per_cell + 1;
+    const lastAccount = Math.min(map.accounts, firstAccount + map.per_cell - 1);
+    const name = firstAccount === lastAccount ? `Account ${count(firstAccount)}` : `Accounts ${count(firstAccount)} to ${count(lastAccount)}`;
+    const move = map.moving.find(({ account }) => account >= firstAccount && account <= lastAccount);
+    const moveNote = move ? `, on the way from C${move.from} to C${move.to}` : "";
     const homeNote = map.homes && map.homes[cursor] !== map.cells[cursor] ? `, originally in C${map.homes[cursor]}` : "";
     text(this.caption, `${name}: C${map.cells[cursor]}${homeNote}${heatInWords(map, cursor)}${moveNote}.`);
   }
@@ -138,15 +139,15 @@ export class ShardMap {
 /** Describe a cell's access count. If `near` is not 0, the count covers that many accounts around the cell. */
 function heatInWords({ heat, near, recent_s: seconds }, cell) {
   if (!heat) return "";
-  const around = near ? ` to the ${count(near)} accounts around it` : "";
-  return `, ${count(heat[cell])} accesses${around} in the last ${seconds} s`;
+  const rangeNote = near ? ` to the ${count(near)} accounts around it` : "";
+  return `, ${count(heat[cell])} accesses${rangeNote} in the last ${seconds} s`;
 }
 
 /**
  * Draw accesses over time. Each row is a period, newest on top, and each column is a range of accounts. Brighter means
  * busier. `history` is null if nothing was recorded.
  */
-export function drawHistory(canvas, history, accounts) {
+export function drawHistory(canvas, history, accountCount) {
   show(canvas, history !== null);
   if (!history) {
     text(find("[data-map=history-text]"), "Nothing was recorded at this time.");
@@ -160,7 +161,7 @@ export function drawHistory(canvas, history, accounts) {
   cells.forEach((accesses, index) => picture.data.set([...cividis(logScale(accesses, maxHeat)), 255], 4 * index));
   canvas.getContext("2d").putImageData(picture, 0, 0);
   const description = cells.some((accesses) => accesses > 0)
-    ? `Columns: ${count(Math.ceil(accounts / history.bins))} neighbouring accounts each. `
+    ? `Columns: ${count(Math.ceil(accountCount / history.bins))} neighbouring accounts each. `
       + `Brightest: ${count(maxHeat)} ${maxHeat === 1 ? "access" : "accesses"} in ${history.bucket_s} s.`
     : "No account was used in this time.";
   text(find("[data-map=history-text]"), description);
