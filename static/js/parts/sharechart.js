@@ -1,6 +1,6 @@
 /**
- * Charts a redistribution's effect with uPlot: the share of cross-shard transactions and the throughput, second by
- * second, each with the plan's prediction.
+ * Charts the effect of a redistribution, which moves accounts between clusters. uPlot draws the share of cross-shard
+ * transactions and the throughput over time, each with the plan's prediction.
  */
 
 import { attribute, colour, find, text } from "../dom.js";
@@ -8,6 +8,7 @@ import { count } from "../format.js";
 import { legendHooks } from "./legend.js";
 
 const PLOT_HEIGHT = 250;
+const EMPTY_SERIES = [[0], [1]];
 const percent = (value) => (value === null || value === undefined ? "–" : `${value.toFixed(1)} %`);
 const rate = (value) => (value === null || value === undefined ? "–" : `${count(Math.round(value))} /s`);
 
@@ -18,34 +19,37 @@ const rate = (value) => (value === null || value === undefined ? "–" : `${coun
  * - the throughput: measured and predicted.
  *
  * The predictions are drawn from the start of the moves.
- * @param {object} redistribution as REST returns it
+ * @param {object} redistribution from the REST API. A row of its `series` is [second, share, accounts moved, tps, …].
  */
 export function columns(redistribution) {
-  const rows = redistribution.series.length ? redistribution.series : [[0], [1]];
+  const rows = redistribution.series.length ? redistribution.series : EMPTY_SERIES;
   const hasBegun = rows.some(([second]) => second >= 0);
   const predictionColumn = (value) => rows.map(([second]) => (second >= 0 || !hasBegun ? (value ?? null) : null));
   return [
     rows.map(([second]) => second),
-    rows.map(([, share]) => share ?? null), rows.map(() => redistribution.before?.cross_shard_pct ?? null),
+    rows.map(([, share]) => share ?? null),
+    rows.map(() => redistribution.before?.cross_shard_pct ?? null),
     predictionColumn(redistribution.predicted?.cross_shard_pct),
-    rows.map(([, , , tps]) => tps ?? null), predictionColumn(redistribution.predicted?.throughput_tps),
+    rows.map(([, , , tps]) => tps ?? null),
+    predictionColumn(redistribution.predicted?.throughput_tps),
   ];
 }
 
 /** What the chart shows, in words. */
 export function describeChart(redistribution) {
-  const last = redistribution.series.findLast(([, share]) => share !== null && share !== undefined);
-  if (!last) return "Nothing measured yet.";
-  const [, share, , tps] = last;
-  const compared = [
-    redistribution.before ? `Before ${percent(redistribution.before.cross_shard_pct)}` : "",
-    redistribution.predicted ? `predicted ${percent(redistribution.predicted.cross_shard_pct)}` : "",
+  const { series, before, predicted, started } = redistribution;
+  const latestRow = series.findLast(([, share]) => share !== null && share !== undefined);
+  if (!latestRow) return "Nothing measured yet.";
+  const [, share, , tps] = latestRow;
+  const comparison = [
+    before ? `Before ${percent(before.cross_shard_pct)}` : "",
+    predicted ? `predicted ${percent(predicted.cross_shard_pct)}` : "",
   ].filter(Boolean).join(", ");
-  const shareText = `Now ${percent(share)} across clusters.${compared ? ` ${compared}.` : ""}`;
+  const shareText = `Now ${percent(share)} across clusters.${comparison ? ` ${comparison}.` : ""}`;
   if (!tps) return shareText;
-  const speedup = redistribution.before?.throughput_tps && redistribution.started
-    ? `, ${(tps / redistribution.before.throughput_tps).toFixed(1)} times as many as before` : "";
-  const expectation = redistribution.predicted?.throughput_tps ? `; expected ${rate(redistribution.predicted.throughput_tps)}` : "";
+  const speedup = before?.throughput_tps && started
+    ? `, ${(tps / before.throughput_tps).toFixed(1)} times as many as before` : "";
+  const expectation = predicted?.throughput_tps ? `; expected ${rate(predicted.throughput_tps)}` : "";
   return `${shareText} ${rate(tps)} committed${speedup}${expectation}.`;
 }
 
@@ -55,7 +59,7 @@ export class ShareChart {
     new ResizeObserver(() => this.plot?.setSize(this.#size())).observe(root);
   }
 
-  /** @param {object} redistribution as REST returns it */
+  /** @param {object} redistribution from the REST API */
   update(redistribution) {
     this.data = columns(redistribution);
     if (this.plot) this.plot.setData(this.data);
@@ -82,6 +86,7 @@ export class ShareChart {
       ...this.#size(),
       padding: [8, 8, 0, 0],
       cursor: { points: { size: 6 }, drag: { x: false, y: false } },
+      // By default, the legend shows the last row with a measured share.
       hooks: legendHooks(() => this.data[1].findLastIndex((share) => share !== null)),
       scales: { x: { time: false }, y: { range: rangeFromZero(10) }, tps: { range: rangeFromZero(10) } },
       axes: [

@@ -9,19 +9,19 @@ export class SlotDetail {
   constructor(root, transactionUrl) {
     this.root = root;
     this.transactionUrl = transactionUrl;
-    this.shownKey = "";
+    this.renderedKey = "";
   }
 
   /**
-   * @param {object | null} slot entry of the state, or null if unknown
-   * @param {{isGone: boolean, newer: number}} options `isGone` is true if the state has dropped the slot and `slot`
-   *   is an earlier copy. `newer` is how many later slots are chosen.
+   * @param {object | null} slot null if unknown. `slot.b` is its ballot, and `slot.at` has each replica's times by node id.
+   * @param {{isGone: boolean, newer: number}} options `isGone` is true if the page no longer tracks the slot, so that
+   *   `slot` is an earlier copy. `newer` is the number of later slots that are already chosen.
    */
   update(slotNumber, slot, nodes, { isGone, newer }) {
     const cells = slot ? nodes.map((node) => cellOf(slot, node)) : [];
     const key = JSON.stringify([slotNumber, slot, cells, isGone, newer]);
-    if (key === this.shownKey) return;
-    this.shownKey = key;
+    if (key === this.renderedKey) return;
+    this.renderedKey = key;
     text(find("[data-slot=title]", this.root), slotNumber ? `Slot ${count(slotNumber)}` : "Slot");
     show(find("[data-slot=body]", this.root), slot !== null);
     const whyButton = find("[data-slot=why]", this.root);
@@ -46,14 +46,15 @@ export class SlotDetail {
   }
 
   #showReplicas(slot, nodes, cells) {
-    const times = Object.values(slot.at).flatMap((cell) => [cell.accepted, cell.chosen, cell.applied]).filter(Boolean);
+    const times = Object.values(slot.at).flatMap((replica) => [replica.accepted, replica.chosen, replica.applied]).filter(Boolean);
     const start = Math.min(...times);
     const sinceStart = (ts) => (ts ? `+${millis((ts - start) / 1000)}` : "–");
     find("[data-slot=rows]", this.root).replaceChildren(...nodes.map((node, index) => {
       const stageTimes = slot.at[node.id] ?? {};
-      const { stage, b } = cells[index];
+      const { stage, b: replicaBallot } = cells[index];
       const row = make("tr", {}, make("th", { scope: "row" }, `n${node.id}`),
-        make("td", { class: "nowrap" }, stage ? `${GLYPHS[stage]} ${stage}` : "–"), make("td", { class: "num" }, b ? ballot(b) : "–"),
+        make("td", { class: "nowrap" }, stage ? `${GLYPHS[stage]} ${stage}` : "–"),
+        make("td", { class: "num" }, replicaBallot ? ballot(replicaBallot) : "–"),
         ...["accepted", "chosen", "applied"].map((name) => make("td", { class: "num" }, sinceStart(stageTimes[name]))));
       attribute(row, "data-stage", stage);
       return row;

@@ -1,7 +1,8 @@
 /**
- * Draws a cluster's log on a canvas, with a row per replica and a column per slot. The grid has a cursor and an
- * equivalent table. When slots are chosen too fast to see, a heat strip of rates replaces it. ../slotgrid.js computes
- * the data.
+ * Draws a cluster's log on a canvas, with a row per replica and a column per slot. The grid has a cursor, and is
+ * also offered as a table. When slots are chosen too fast to see, a heat map of rates (the "strip") replaces the grid.
+ *
+ * ../slotgrid.js computes the data. There, `s` is a slot number, `b` a ballot, and `node.up` a status such as "down".
  */
 
 import { attribute, colour, find, make, show, text } from "../dom.js";
@@ -17,29 +18,27 @@ const COLUMN_PX = 32;
 const ROW_PX = 40;
 const HEAD_PX = 24;
 const FOOT_PX = 22;
-const NUMBER_FONT = 11;
+const FONT_PX = 11;
 /** Tint strength of a cell, and of the stripes that mark an older ballot. */
 const FILL_TINT = 0.06;
 const STRIPE_TINT = 0.12;
 const STRIPE_SPACING_PX = 7;
-/** The table and the label change at most this often, so that they can be read. */
+/** The table and the canvas's aria-label change at most this often, so that they can be read. */
 const TEXT_UPDATE_MS = 500;
 
 export class SlotGrid {
   /**
-   * The grid inside the element `root`.
-   * @param {HTMLElement} root
-   * @param {(slot: number) => void} select called with the slot under the cursor, or with 0 if there is none
+   * @param {(slot: number) => void} onSelect called with the slot under the cursor, or with 0 if there is none
    */
-  constructor(root, select) {
+  constructor(root, onSelect) {
     this.canvas = find("[data-grid=canvas]", root);
     this.caption = find("[data-grid=cursor]", root);
-    this.rows = find("[data-grid=rows]", root);
-    this.head = find("[data-grid=head]", root);
+    this.tableBody = find("[data-grid=rows]", root);
+    this.tableHead = find("[data-grid=head]", root);
     this.table = find("[data-grid=table]", root);
     this.stripNote = find("[data-grid=busy]", root);
     this.samplingNote = find("[data-grid=sampled]", root);
-    this.select = select;
+    this.onSelect = onSelect;
     this.cursor = null;
     this.model = null;
     this.isStrip = false;
@@ -47,7 +46,7 @@ export class SlotGrid {
     this.recolour();
     this.canvas.addEventListener("click", (event) => this.#onClick(event));
     this.canvas.addEventListener("keydown", (event) => this.#onKey(event));
-    this.table.addEventListener("toggle", () => this.#tabulate());
+    this.table.addEventListener("toggle", () => this.#fillTable());
     new ResizeObserver(() => this.#redraw()).observe(this.canvas);
   }
 
@@ -58,24 +57,23 @@ export class SlotGrid {
     this.#redraw();
   }
 
-  /** Show a state. While the view is `paused`, the grid is drawn however fast slots were being chosen. */
+  /** Show the log of `cluster`. While playback is `paused`, the strip never replaces the grid. */
   update(state, cluster, paused) {
     this.state = state;
     this.cluster = cluster;
-    const perSecond = slotRate(state, cluster);
-    this.isStrip = wantsStrip(perSecond, this.isStrip, paused);
-    this.perSecond = perSecond;
+    this.slotsPerSecond = slotRate(state, cluster);
+    this.isStrip = wantsStrip(this.slotsPerSecond, this.isStrip, paused);
     this.#redraw();
     const now = performance.now();
     if (now - this.textUpdatedAt < TEXT_UPDATE_MS && !paused) return;
     this.textUpdatedAt = now;
     this.#describeGrid();
-    this.#tabulate();
+    this.#fillTable();
   }
 
-  /** Put the cursor on a slot, keeping its row (initially the first); 0 removes it. */
+  /** Move the cursor to a slot, within its current row. Slot 0 removes the cursor. */
   point(slot) {
-    this.cursor = slot ? { s: slot, row: this.cursor?.row ?? 0 } : null;
+    this.cursor = slot ? { slot, row: this.cursor?.row ?? 0 } : null;
     this.#redraw();
     this.#describeCursor();
   }
@@ -84,19 +82,19 @@ export class SlotGrid {
     if (!this.state || this.canvas.clientWidth === 0) return;
     const maxColumns = Math.max(2, Math.floor((this.canvas.clientWidth - LABEL_PX) / COLUMN_PX));
     this.model = slotGrid(this.state, this.cluster, maxColumns);
-    this.ages = ballotAges(this.model.columns);
+    this.ageByBallot = ballotAges(this.model.columns);
     if (this.isStrip) this.#drawStrip();
     else this.#drawGrid();
     show(this.stripNote, this.isStrip);
     show(this.caption, !this.isStrip);
   }
 
-  // --- drawing ----------------------------------------------------------------------------------------
+  // --- drawing ---
 
-  #prepareCanvas(rows) {
+  #prepareCanvas(rowCount) {
     const { canvas } = this;
     const width = canvas.clientWidth;
-    const height = HEAD_PX + rows * ROW_PX + FOOT_PX;
+    const height = HEAD_PX + rowCount * ROW_PX + FOOT_PX;
     const scale = devicePixelRatio;
     if (canvas.width !== Math.round(width * scale) || canvas.height !== Math.round(height * scale)) {
       canvas.width = Math.round(width * scale);
@@ -110,11 +108,11 @@ export class SlotGrid {
     return pen;
   }
 
-  #write(pen, words, x, y, { size = NUMBER_FONT, weight = 400, ink = "--text", align = "center" } = {}) {
+  #write(pen, label, x, y, { size = FONT_PX, weight = 400, ink = "--text", align = "center" } = {}) {
     pen.font = `${weight} ${size}px ${this.font}`;
     pen.textAlign = align;
     pen.fillStyle = this.colours[ink];
-    pen.fillText(words, x, y);
+    pen.fillText(label, x, y);
   }
 
   #drawGrid() {
@@ -133,8 +131,8 @@ export class SlotGrid {
     nodes.forEach((node, row) => {
       const y = HEAD_PX + row * ROW_PX;
       this.#write(pen, `n${node.id}`, 0, y + ROW_PX / 2 - 7, { size: 13, weight: 650, align: "left" });
-      const word = node.up === "up" ? node.role : node.up;
-      this.#write(pen, word, 0, y + ROW_PX / 2 + 9, { ink: "--muted", align: "left" });
+      const status = node.up === "up" ? node.role : node.up;
+      this.#write(pen, status, 0, y + ROW_PX / 2 + 9, { ink: "--muted", align: "left" });
     });
   }
 
@@ -146,8 +144,8 @@ export class SlotGrid {
       this.#write(pen, lastDigits, x + COLUMN_PX / 2, HEAD_PX / 2, { ink: "--muted" });
     }
     column.cells.forEach((cell, row) => this.#drawCell(pen, cell, x, HEAD_PX + row * ROW_PX, this.model.nodes[row], column));
-    const foot = HEAD_PX + this.model.nodes.length * ROW_PX + FOOT_PX / 2;
-    this.#write(pen, contents(column), x + COLUMN_PX / 2, foot, { ink: "--muted" });
+    const footerY = HEAD_PX + this.model.nodes.length * ROW_PX + FOOT_PX / 2;
+    this.#write(pen, contents(column), x + COLUMN_PX / 2, footerY, { ink: "--muted" });
     if (column.missing > 0) this.#drawGap(pen, x);
   }
 
@@ -155,8 +153,10 @@ export class SlotGrid {
     pen.globalAlpha = node.up === "up" ? 1 : 0.5;
     const hasValue = cell.stage !== "" && cell.stage !== "promised";
     const ink = this.colours[hasValue ? "--hue" : "--muted"];
+    // `column.next` marks the empty column for the next slot.
     const background = channels(this.colours[column.next ? "--sunken" : "--surface"]);
-    const age = cell.b ? this.ages.get(String(cell.b)) : -1;
+    // The newest ballot has age 0.
+    const age = cell.b ? this.ageByBallot.get(String(cell.b)) : -1;
     if (hasValue && age === 0) {
       pen.fillStyle = `rgb(${tinted(channels(ink), background, FILL_TINT)})`;
       pen.fillRect(x + 1, y + 1, COLUMN_PX - 2, ROW_PX - 2);
@@ -190,9 +190,9 @@ export class SlotGrid {
     pen.strokeStyle = ink;
     pen.lineWidth = 2;
     pen.beginPath();
-    for (let at = -ROW_PX; at < COLUMN_PX; at += STRIPE_SPACING_PX) {
-      pen.moveTo(x + at, isRising ? y + ROW_PX : y);
-      pen.lineTo(x + at + ROW_PX, isRising ? y : y + ROW_PX);
+    for (let offset = -ROW_PX; offset < COLUMN_PX; offset += STRIPE_SPACING_PX) {
+      pen.moveTo(x + offset, isRising ? y + ROW_PX : y);
+      pen.lineTo(x + offset + ROW_PX, isRising ? y : y + ROW_PX);
     }
     pen.stroke();
     pen.restore();
@@ -226,21 +226,21 @@ export class SlotGrid {
     const { nodes, times, rows, most: maxRate } = paceStrip(this.state, this.cluster);
     const pen = this.#prepareCanvas(nodes.length);
     this.#drawNodeLabels(pen, nodes);
-    const width = (this.canvas.clientWidth - LABEL_PX) / Math.max(1, times.length);
-    rows.forEach((row, index) => row.forEach((perSecond, at) => {
+    const cellWidth = (this.canvas.clientWidth - LABEL_PX) / Math.max(1, times.length);
+    rows.forEach((rates, row) => rates.forEach((perSecond, timeIndex) => {
       pen.fillStyle = perSecond === null ? this.colours["--sunken"] : `rgb(${cividis(logScale(perSecond, maxRate))})`;
-      pen.fillRect(LABEL_PX + at * width, HEAD_PX + index * ROW_PX + 3, Math.ceil(width), ROW_PX - 6);
+      pen.fillRect(LABEL_PX + timeIndex * cellWidth, HEAD_PX + row * ROW_PX + 3, Math.ceil(cellWidth), ROW_PX - 6);
     }));
     const seconds = Math.round(times.length / 4); // `times` has an entry per quarter of a second
-    const words = `slots applied per second, last ${seconds} s; brightest ${rate(maxRate)}`;
-    this.#write(pen, words, this.canvas.clientWidth, HEAD_PX / 2, { ink: "--muted", align: "right" });
+    const label = `slots applied per second, last ${seconds} s; brightest ${rate(maxRate)}`;
+    this.#write(pen, label, this.canvas.clientWidth, HEAD_PX / 2, { ink: "--muted", align: "right" });
   }
 
-  // --- the cursor ---------------------------------------------------------------------------------------
+  // --- the cursor ---
 
   /** The index of the column that the cursor is on, or -1 if its slot is not in view. */
   #cursorColumn() {
-    return this.cursor && this.model ? this.model.columns.findIndex(({ s }) => s === this.cursor.s) : -1;
+    return this.cursor && this.model ? this.model.columns.findIndex(({ s }) => s === this.cursor.slot) : -1;
   }
 
   #onClick(event) {
@@ -255,37 +255,37 @@ export class SlotGrid {
   #onKey(event) {
     if (!this.model || this.isStrip) return;
     const { columns, nodes } = this.model;
-    const last = columns.length - 1;
-    // The "next" column is empty, so the cursor starts at the newest slot.
+    const lastColumn = columns.length - 1;
+    // The last column is empty, so a new cursor starts one column before it.
     const isUnplaced = this.#cursorColumn() < 0;
-    const index = isUnplaced ? Math.max(0, last - 1) : this.#cursorColumn();
+    const index = isUnplaced ? Math.max(0, lastColumn - 1) : this.#cursorColumn();
     const step = isUnplaced ? 0 : 1;
     const row = this.cursor?.row ?? 0;
     const targets = {
       ArrowLeft: [index - step, row], ArrowRight: [index + step, row],
       ArrowUp: [index, row - 1], ArrowDown: [index, row + step],
-      Home: [0, row], End: [last, row],
+      Home: [0, row], End: [lastColumn, row],
     };
-    if (event.key === "Escape") this.select(0);
+    if (event.key === "Escape") this.onSelect(0);
     else if (event.key in targets) {
       const [targetColumn, targetRow] = targets[event.key];
-      this.#moveCursor(Math.min(last, Math.max(0, targetColumn)), Math.min(nodes.length - 1, Math.max(0, targetRow)));
+      this.#moveCursor(Math.min(lastColumn, Math.max(0, targetColumn)), Math.min(nodes.length - 1, Math.max(0, targetRow)));
     } else return;
     event.preventDefault();
     event.stopPropagation();
   }
 
   #moveCursor(index, row) {
-    this.cursor = { s: this.model.columns[index].s, row };
+    this.cursor = { slot: this.model.columns[index].s, row };
     this.#redraw();
     this.#describeCursor();
-    this.select(this.cursor.s);
+    this.onSelect(this.cursor.slot);
   }
 
   #describeCursor() {
     const index = this.#cursorColumn();
     if (index < 0) {
-      text(this.caption, this.cursor ? `Slot ${count(this.cursor.s)} has left the grid.`
+      text(this.caption, this.cursor ? `Slot ${count(this.cursor.slot)} has left the grid.`
         : "Click a cell, or use the arrow keys, to see what is in a slot.");
       return;
     }
@@ -295,16 +295,16 @@ export class SlotGrid {
     text(this.caption, `${cellInWords(column, node, column.cells[this.cursor.row])}. In it: ${summary}.`);
   }
 
-  // --- words ----------------------------------------------------------------------------------------------
+  // --- text alternatives ---
 
   #describeGrid() {
     const { columns, nodes } = this.model ?? { columns: [], nodes: [] };
-    const proposed = columns.filter(({ next }) => !next);
-    const span = proposed.length ? `slots ${proposed[0].s} to ${proposed.at(-1).s}` : "no slot recorded yet";
-    const what = this.isStrip
-      ? `${rate(this.perSecond)} slots a second on ${nodes.length} replicas, as a strip; pause the view to see single slots`
-      : `${span} on ${nodes.length} replicas, newest right; arrow keys move the cursor`;
-    attribute(this.canvas, "aria-label", `Cluster ${this.cluster}: ${what}`);
+    const slots = columns.filter(({ next }) => !next);
+    const slotRange = slots.length ? `slots ${slots[0].s} to ${slots.at(-1).s}` : "no slot recorded yet";
+    const description = this.isStrip
+      ? `${rate(this.slotsPerSecond)} slots a second on ${nodes.length} replicas, as a strip; pause the view to see single slots`
+      : `${slotRange} on ${nodes.length} replicas, newest right; arrow keys move the cursor`;
+    attribute(this.canvas, "aria-label", `Cluster ${this.cluster}: ${description}`);
     const missing = this.isStrip ? 0 : leftOut(columns);
     show(this.samplingNote, missing > 0);
     text(this.samplingNote, `${count(missing)} slots are left out at the dotted lines: under heavy load, `
@@ -312,13 +312,13 @@ export class SlotGrid {
     this.#describeCursor();
   }
 
-  #tabulate() {
+  #fillTable() {
     if (!this.table.open || !this.model) return;
     const { nodes, columns } = this.model;
-    this.head.replaceChildren(
+    this.tableHead.replaceChildren(
       make("th", { scope: "col", class: "num" }, "Slot"), make("th", { scope: "col" }, "Holds"),
       ...nodes.map((node) => make("th", { scope: "col" }, `n${node.id}`)));
-    this.rows.replaceChildren(...[...columns].reverse().map((column) => make("tr", {},
+    this.tableBody.replaceChildren(...[...columns].reverse().map((column) => make("tr", {},
       make("th", { scope: "row", class: "num" }, count(column.s)), make("td", {}, contentsInWords(column)),
       ...column.cells.map((cell) => make("td", {}, cell.stage === ""
         ? "–" : `${GLYPHS[cell.stage]} ${cell.stage}${cell.b ? ` ${ballot(cell.b)}` : ""}`)))));

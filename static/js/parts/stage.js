@@ -1,7 +1,8 @@
 /**
- * Updates the "stage", the page's picture of all nodes. It has a card per node, a details panel (drawer) per node, and
- * the links between them. The server renders the cards and drawers. Below, `f` holds an element's children by their
- * `data-f` name.
+ * Updates the "stage", the page's picture of all nodes. Each node has a card and a details panel (a drawer), both
+ * rendered by the server. This module fills them in, and draws the links between the cards.
+ *
+ * Below, `parts` holds an element's children by their `data-f` name.
  */
 
 import { attribute, fields, find, findAll, iconAddress, show, text } from "../dom.js";
@@ -10,13 +11,12 @@ import {
   actionsFor, faultOf, isElecting, lagOf, leaderNews, leaderOf, leaderSentence, linkRates, rangeWords, stateWord,
 } from "../select.js";
 
-const SVG = "http://www.w3.org/2000/svg";
-/** Free space between a card and the end of its lines, in pixels. */
-const LINE_GAP = 3;
+const SVG_NS = "http://www.w3.org/2000/svg";
+/** Free space between a card and the end of its lines. */
+const LINE_GAP_PX = 3;
 
 export class Stage {
   /**
-   * The stage inside the element `root`.
    * @param {((a: string, b: string) => void) | null} onPick called with the two nodes of a link when the visitor
    *   selects it. If it is null, links cannot be selected.
    */
@@ -25,15 +25,15 @@ export class Stage {
     this.onPick = onPick;
     this.reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
     this.clusters = findAll("[data-cluster]", root).map((element) => ({
-      id: element.dataset.cluster, f: { ...fields(find(".cluster-head", element)), news: find("[data-f=news]", element) },
+      id: element.dataset.cluster, parts: { ...fields(find(".cluster-head", element)), news: find("[data-f=news]", element) },
     }));
     this.cards = new Map(findAll("[data-node]", root).map((element) => [
-      element.dataset.node, { element, f: fields(element) },
+      element.dataset.node, { element, parts: fields(element) },
     ]));
     this.drawers = findAll("[data-drawer]").map((element) => ({
-      id: element.dataset.drawer, element, f: fields(element), actionForms: findAll("[data-act]", element),
+      id: element.dataset.drawer, element, parts: fields(element), actionForms: findAll("[data-act]", element),
     }));
-    this.svg = document.createElementNS(SVG, "svg");
+    this.svg = document.createElementNS(SVG_NS, "svg");
     this.svg.setAttribute("class", "stage-links");
     if (onPick) {
       attribute(this.svg, "role", "group");
@@ -42,10 +42,11 @@ export class Stage {
       attribute(this.svg, "aria-hidden", "true");
     }
     root.append(this.svg);
-    this.lines = new Map();
+    this.links = new Map();
+    /** The centre and size of each card, by node id. */
     this.boxes = new Map();
     this.listeners = [];
-    new ResizeObserver(() => this.#measure()).observe(root);
+    new ResizeObserver(() => this.#layOutLinks()).observe(root);
   }
 
   /** `listener(stage)` runs whenever cards have moved. */
@@ -55,14 +56,14 @@ export class Stage {
   }
 
   update(view) {
-    for (const { id, f } of this.clusters) {
+    for (const { id, parts } of this.clusters) {
       const cluster = view.clusters[id];
       if (!cluster) continue;
-      text(f.watermark, count(cluster.watermark));
-      text(f.leader, leaderSentence(view, cluster));
-      attribute(f.leader, "data-election", isElecting(view, cluster) ? "" : null);
-      if (view.owners !== this.owners) text(f.range, rangeWords(view, cluster));
-      text(f.news, leaderNews(view, cluster));
+      text(parts.watermark, count(cluster.watermark));
+      text(parts.leader, leaderSentence(view, cluster));
+      attribute(parts.leader, "data-election", isElecting(view, cluster) ? "" : null);
+      if (view.owners !== this.owners) text(parts.range, rangeWords(view, cluster));
+      text(parts.news, leaderNews(view, cluster));
     }
     this.owners = view.owners;
     for (const [id, card] of this.cards) {
@@ -74,41 +75,42 @@ export class Stage {
     this.#updateLinks(view);
   }
 
-  #updateCard(view, node, { element, f }) {
-    const word = stateWord(view, node);
+  #updateCard(view, node, { element, parts }) {
+    const status = stateWord(view, node);
     attribute(element, "data-state", node.up);
     attribute(element, "data-role", node.role);
     attribute(element, "data-lead", node.id === leaderOf(view, node.cluster) ? "" : null);
-    attribute(f.icon, "href", iconAddress(word === "up" ? "check" : word));
-    text(f.role, word);
-    text(f.ballot, ballot(node.ballot));
-    text(f.applied, count(node.applied));
-    text(f.lag, count(lagOf(view, node)));
-    text(f.queue, count(node.queue));
+    attribute(parts.icon, "href", iconAddress(status === "up" ? "check" : status));
+    text(parts.role, status);
+    text(parts.ballot, ballot(node.ballot));
+    text(parts.applied, count(node.applied));
+    text(parts.lag, count(lagOf(view, node)));
+    text(parts.queue, count(node.queue));
   }
 
-  #updateDrawer(view, node, { element, f, actionForms }) {
-    const word = stateWord(view, node);
+  #updateDrawer(view, node, { element, parts, actionForms }) {
+    const status = stateWord(view, node);
     attribute(element, "data-state", node.up);
-    text(f["state-tag"], word);
-    attribute(f["state-tag"], "class", `tag ${node.up === "up" ? "tag-good" : "tag-bad"}`);
-    text(f.ballot, ballot(node.ballot));
-    text(f.follows, node.leader ? `n${node.leader}` : "no node");
+    text(parts["state-tag"], status);
+    attribute(parts["state-tag"], "class", `tag ${node.up === "up" ? "tag-good" : "tag-bad"}`);
+    text(parts.ballot, ballot(node.ballot));
+    text(parts.follows, node.leader ? `n${node.leader}` : "no node");
     for (const name of ["watermark", "applied", "proposed", "checkpoint", "queue", "in_flight"]) {
-      text(f[name], count(node[name]));
+      text(parts[name], count(node[name]));
     }
-    text(f.lag, count(lagOf(view, node)));
-    const available = actionsFor(node);
+    text(parts.lag, count(lagOf(view, node)));
+    const actions = actionsFor(node);
     const losesFocus = actionForms.some((form) =>
-      !form.hidden && !available.includes(form.dataset.act) && form.contains(document.activeElement));
-    for (const form of actionForms) show(form, available.includes(form.dataset.act));
+      !form.hidden && !actions.includes(form.dataset.act) && form.contains(document.activeElement));
+    for (const form of actionForms) show(form, actions.includes(form.dataset.act));
     // The pressed button is now hidden; keep the focus in the node's panel.
     if (losesFocus) element.focus({ preventScroll: true });
   }
 
   #updateLinks(view) {
+    // With reduced motion, messages are not animated, so each link shows its message rate.
     const rates = this.reducedMotion.matches ? linkRates(view) : null;
-    for (const [key, { group, line, label, a, b }] of this.lines) {
+    for (const [key, { group, line, label, a, b }] of this.links) {
       const hasDownEnd = [a, b].some((id) => view.nodes[id] && view.nodes[id].up !== "up");
       const faults = [faultOf(view, a, b), faultOf(view, b, a)];
       const faultText = describeFaults(...faults);
@@ -122,26 +124,25 @@ export class Stage {
   }
 
   #rateText(rates, forwardKey, backwardKey) {
-    const sum = [rates[forwardKey], rates[backwardKey]]
-      .filter(Boolean)
-      .reduce((total, row) => total + Object.values(row).reduce((part, value) => part + value, 0), 0);
-    return sum ? `${count(sum)}/s` : "";
+    const sumOf = (rateByClass) => Object.values(rateByClass ?? {}).reduce((sum, rate) => sum + rate, 0);
+    const total = sumOf(rates[forwardKey]) + sumOf(rates[backwardKey]);
+    return total ? `${count(total)}/s` : "";
   }
 
-  #measure() {
+  #layOutLinks() {
     const origin = this.root.getBoundingClientRect();
     this.boxes = new Map();
     for (const [id, { element }] of this.cards) {
       const box = element.getBoundingClientRect();
       this.boxes.set(id, {
         x: box.left - origin.left + box.width / 2, y: box.top - origin.top + box.height / 2,
-        halfWidth: box.width / 2 + LINE_GAP, halfHeight: box.height / 2 + LINE_GAP,
+        halfWidth: box.width / 2 + LINE_GAP_PX, halfHeight: box.height / 2 + LINE_GAP_PX,
       });
     }
     this.svg.replaceChildren();
-    this.lines.clear();
-    for (const group of findAll("[data-cluster]", this.root)) {
-      const ids = findAll("[data-node]", group).map((element) => element.dataset.node);
+    this.links.clear();
+    for (const cluster of findAll("[data-cluster]", this.root)) {
+      const ids = findAll("[data-node]", cluster).map((element) => element.dataset.node);
       ids.forEach((a, index) => ids.slice(index + 1).forEach((b) => this.#drawLink(a, b)));
     }
     this.listeners.forEach((listener) => listener(this));
@@ -149,7 +150,7 @@ export class Stage {
 
   #drawLink(a, b) {
     const [from, to] = this.segment(a, b);
-    const [group, clickTarget, line, label] = ["g", "line", "line", "text"].map((name) => document.createElementNS(SVG, name));
+    const [group, clickTarget, line, label] = ["g", "line", "line", "text"].map((name) => document.createElementNS(SVG_NS, name));
     for (const stroke of [clickTarget, line]) {
       for (const [name, value] of [["x1", from.x], ["y1", from.y], ["x2", to.x], ["y2", to.y]]) {
         stroke.setAttribute(name, value.toFixed(1));
@@ -161,10 +162,10 @@ export class Stage {
     group.append(line, label);
     if (this.onPick) this.#makePickable(group, clickTarget, a, b);
     this.svg.append(group);
-    this.lines.set(`${a}>${b}`, { group, line, label, a, b });
+    this.links.set(`${a}>${b}`, { group, line, label, a, b });
   }
 
-  /** A wide invisible stroke is the click target; Tab reaches the link, too. */
+  /** Make a link selectable by mouse and keyboard. `clickTarget` is a wide, invisible line. */
   #makePickable(group, clickTarget, a, b) {
     attribute(clickTarget, "class", "link-hit");
     group.prepend(clickTarget);
@@ -188,7 +189,7 @@ export class Stage {
   }
 }
 
-/** Describe the faults of a link's two directions. A direction without a fault has "". */
+/** Describe the faults of a link's two directions. An argument is "" if its direction has no fault. */
 function describeFaults(forward, backward) {
   if (forward === backward) return forward;
   if (forward && backward) return `${forward}, one way; ${backward}, the other`;
@@ -202,7 +203,7 @@ function borderPoint(box, other) {
   const fraction = Math.min(
     dx === 0 ? Infinity : box.halfWidth / Math.abs(dx),
     dy === 0 ? Infinity : box.halfHeight / Math.abs(dy),
-    0.5,
+    0.5, // never past the midpoint
   );
   return { x: box.x + dx * fraction, y: box.y + dy * fraction };
 }

@@ -1,8 +1,8 @@
 /**
- * Shows which step the partitioner has reached while it computes a redistribution plan. It reads `view.hg`, which
- * summarizes the partitioner's trace events, because these arrive more often than the page polls.
+ * Shows which step the partitioner has reached while it computes a redistribution plan. The partitioner merges
+ * accounts into ever larger groups, level by level. It then places the coarsest groups, and refines that placement.
  *
- * The partitioner merges accounts into ever coarser levels, places the coarsest level, and then refines the placement.
+ * `view.hg` (for "hypergraph") summarizes the partitioner's trace events. It is more current than the page's polling.
  */
 
 import { attribute, find, findAll, show, text } from "../dom.js";
@@ -12,8 +12,8 @@ import { count } from "../format.js";
 const COARSEN = 1;
 const PLACE = 2;
 const REFINE = 3;
-/** The step for each kind of partitioner event (`hg.is`). */
-const STEP_OF = { snapshot: COARSEN, level: COARSEN, moves: PLACE, quality: REFINE };
+/** The step for each value of `hg.is`, the kind of the partitioner's latest event. */
+const STEP_BY_EVENT = { snapshot: COARSEN, level: COARSEN, moves: PLACE, quality: REFINE };
 
 /** Describe what the partitioner is doing now. */
 export function describeProgress(hg) {
@@ -27,23 +27,23 @@ export function describeProgress(hg) {
 }
 
 /** The index of the current step. Moves on any level finer than the coarsest count as refinement. */
-export function stepOf(hg, coarsest) {
-  const step = STEP_OF[hg.is] ?? 0;
-  return step === PLACE && hg.level < coarsest ? REFINE : step;
+export function stepOf(hg, coarsestLevel) {
+  const step = STEP_BY_EVENT[hg.is] ?? 0;
+  return step === PLACE && hg.level < coarsestLevel ? REFINE : step;
 }
 
 export class Stepper {
-  constructor(plan) {
-    this.plan = plan;
-    this.coarsest = 0;
+  constructor(planId) {
+    this.planId = planId;
+    this.coarsestLevel = 0;
   }
 
   /** @param {object} view the displayed state */
   update(view) {
     const { hg } = view;
-    if (hg?.plan !== this.plan || find("#state")?.dataset.status !== "planning") return;
-    this.coarsest = hg.is === "level" ? hg.level : Math.max(this.coarsest, hg.level);
-    const currentStep = stepOf(hg, this.coarsest);
+    if (hg?.plan !== this.planId || find("#state")?.dataset.status !== "planning") return;
+    this.coarsestLevel = hg.is === "level" ? hg.level : Math.max(this.coarsestLevel, hg.level);
+    const currentStep = stepOf(hg, this.coarsestLevel);
     findAll("#state .stepper li").forEach((item, index) => {
       if (index === currentStep) attribute(item, "data-step", "now");
       else attribute(item, "data-step", index < currentStep ? "done" : "later");

@@ -1,6 +1,6 @@
 /**
- * Shows one transaction's steps as a waterfall chart and in slow motion (the microscope). It keeps both in sync with
- * each other and with the page's time bar.
+ * Shows one transaction's steps in two ways: as a waterfall chart, and as a slow-motion animation (the "microscope").
+ * The two stay in sync with each other and with the page's time bar.
  */
 
 import { find, show, text } from "../dom.js";
@@ -13,19 +13,19 @@ export class Steps {
    * @param {HTMLElement} root the element that templates/partials/steps.html renders
    * @param {{store: import("../store.js").Store, narrate: Function, moves: import("../moves.js").PlaybackControls}} shell
    */
-  constructor(root, { store, narrate, moves }) {
+  constructor(root, { store, narrate, moves: playback }) {
     this.root = root;
     this.store = store;
-    /** The time of the first step; Infinity while no transaction is shown. */
+    /** The time of the first step in microseconds; Infinity while no transaction is shown. */
     this.startedAt = Infinity;
     this.chart = null;
     this.waterfall = new Waterfall(root, narrate);
     this.microscope = new Microscope(find("[data-microscope]", root),
-      (at, row) => this.waterfall.showTime(at, row), (playing) => this.waterfall.muteAnnouncements(playing));
-    this.waterfall.onstep = (at) => this.microscope.showTime(at);
+      (ms, step) => this.waterfall.showTime(ms, step), (playing) => this.waterfall.muteAnnouncements(playing));
+    this.waterfall.onstep = (ms) => this.microscope.showTime(ms);
     this.goToStartButton = find("[data-steps-moment]", root);
-    this.goToStartButton.addEventListener("click", () => moves.goto(this.startedAt, null));
-    // While the view is paused or replaying, the waterfall's cursor follows the time bar.
+    this.goToStartButton.addEventListener("click", () => playback.goto(this.startedAt, null));
+    // While the view is paused or replaying (`store.held`), the waterfall's cursor follows the time bar.
     this.followedClock = null;
     store.subscribe(() => {
       const isRecorded = store.source !== null && store.source.start <= this.startedAt && this.startedAt !== Infinity;
@@ -36,27 +36,28 @@ export class Steps {
     });
   }
 
-  /** Show a transaction's known steps; returns the result of waterfall(). */
+  /** Show a transaction's known steps; returns the computed chart. */
   update(steps, clusters) {
     this.chart = waterfall(steps, clusters);
     this.waterfall.update(this.chart);
     this.microscope.update(this.chart);
     this.startedAt = Math.min(...steps.map(({ ts }) => ts));
     const clock = this.store.held ? this.store.timeline.clock : -Infinity;
-    if (clock >= this.startedAt && clock <= this.startedAt + 1_000 * this.chart.span) this.waterfall.follow(clock);
+    const endedAt = this.startedAt + 1_000 * this.chart.span; // `span` is in ms
+    if (clock >= this.startedAt && clock <= endedAt) this.waterfall.follow(clock);
     this.store.wake();
     return this.chart;
   }
 
   /** Show a note instead of the steps. An empty note shows the steps again. */
-  say(words) {
+  say(message) {
     const note = find("[data-steps-note]", this.root);
-    text(note, words);
-    show(note, words !== "");
-    show(find("[data-steps-body]", this.root), words === "");
+    text(note, message);
+    show(note, message !== "");
+    show(find("[data-steps-body]", this.root), message === "");
   }
 
-  /** Redraw after the detail level has changed. */
+  /** Redraw after the texts' level of detail has changed. */
   redrawText() {
     if (this.chart) this.waterfall.update(this.chart);
   }

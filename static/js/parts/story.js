@@ -1,6 +1,7 @@
 /**
- * Shows a scenario (a "story" in the markup) next to the nodes on the Cluster page. On the running bank, this keeps the
- * server-rendered panel up to date and in view. In a recording, it shows each step's caption and controls playback.
+ * Shows a scenario next to the nodes on the Cluster page. A scenario, or "story", is a guided experiment in steps.
+ * On the running bank, this module keeps the server-rendered panel up to date and in view. In a recording, it shows
+ * each step's caption and controls playback.
  */
 
 import { find, findAll, show, text } from "../dom.js";
@@ -48,7 +49,7 @@ function followSteps(root) {
   });
 }
 
-/** When another visitor starts a scenario, load its panel. A queued scenario on this page is not replaced. */
+/** When another visitor starts a scenario, load its panel, unless this page shows a queued scenario (`.story-ahead`). */
 function followLive(root, store) {
   let loadedPath = "";
   store.subscribe((view) => {
@@ -61,17 +62,17 @@ function followLive(root, store) {
 }
 
 class RecordedStory {
-  constructor(root, { store, moves }) {
+  constructor(root, { store, moves: playback }) {
     this.root = root;
     this.store = store;
-    this.moves = moves;
+    this.playback = playback;
     this.steps = [];
     /** The index of the step after which playback stops, or -1 if all steps are played. */
     this.soloStep = -1;
     /** The last wait that was skipped: the index of the step after it, and its length in microseconds. */
-    this.skipped = { before: -1, us: 0 };
+    this.skippedWait = { nextStep: -1, us: 0 };
     /** The step being shown, and when it first appeared. */
-    this.shown = { index: -1, since: 0 };
+    this.shownStep = { index: -1, since: 0 };
     this.isSeeking = false;
     for (const button of findAll("[data-story-do]", root)) {
       button.addEventListener("click", () => this.#playAdjacent(button.dataset.storyDo === "next" ? 1 : -1));
@@ -90,30 +91,30 @@ class RecordedStory {
   /** Play the next step, or the one before. */
   async #playAdjacent(direction) {
     const index = Math.max(0, stepAt(this.steps, this.store.timeline.clock) + direction);
-    this.skipped = { before: -1, us: 0 };
+    this.skippedWait = { nextStep: -1, us: 0 };
     if (index < this.steps.length) await this.#playFrom(index, true);
   }
 
   async #playFrom(index, isSolo) {
     this.isSeeking = true;
-    await this.moves.goto(this.steps[index].ts, null);
+    await this.playback.goto(this.steps[index].ts, null);
     this.soloStep = isSolo ? index : -1;
     this.isSeeking = false;
-    this.moves.play(true);
+    this.playback.play(true);
   }
 
-  /** Hold playback at the end of a step long enough to read it. */
+  /** Give the visitor time to read the step. Playback does not pass `timeline.until`. */
   #allowReadingTime(timeline) {
     const index = stepAt(this.steps, timeline.clock);
     const now = performance.now();
-    if (index !== this.shown.index || !timeline.playing) this.shown = { index, since: now };
-    timeline.until = playableUntil(this.steps, index, now - this.shown.since, timeline.speed);
+    if (index !== this.shownStep.index || !timeline.playing) this.shownStep = { index, since: now };
+    timeline.until = playableUntil(this.steps, index, now - this.shownStep.since, timeline.speed);
   }
 
-  #note(timeline, index) {
+  #noteText(timeline, index) {
     if (timeline.playing && timeline.clock >= timeline.until) return "Playback pauses for a moment, so that you can read this.";
-    if (index < 0 || index !== this.skipped.before) return "";
-    return `The wait of ${age(this.skipped.us / 1e6)} before this step was skipped.`;
+    if (index < 0 || index !== this.skippedWait.nextStep) return "";
+    return `The wait of ${age(this.skippedWait.us / 1e6)} before this step was skipped.`;
   }
 
   /** Stop playback at the end of a step that is played alone. Otherwise, skip the wait until the next step. */
@@ -121,9 +122,9 @@ class RecordedStory {
     if (!timeline.playing) this.soloStep = -1;
     const action = timeline.playing ? nextPlaybackAction(this.steps, timeline.clock, this.soloStep) : null;
     if (action?.stop) {
-      this.moves.seek(action.stop);
+      this.playback.seek(action.stop);
     } else if (action) {
-      this.skipped = { before: action.next, us: this.steps[action.next].ts - timeline.clock };
+      this.skippedWait = { nextStep: action.next, us: this.steps[action.next].ts - timeline.clock };
       this.#playFrom(action.next, false);
     }
   }
@@ -137,8 +138,9 @@ class RecordedStory {
     const index = stepAt(this.steps, timeline.clock);
     const step = this.steps[index];
     text(find("[data-story-caption]", this.root), step?.caption ?? `First: ${this.steps[0].caption}`);
-    text(find("[data-story-result]", this.root), step && timeline.clock >= step.over ? step.result : "");
-    text(find("[data-story-note]", this.root), this.#note(timeline, index));
+    const hasFinished = step && timeline.clock >= step.over;
+    text(find("[data-story-result]", this.root), hasFinished ? step.result : "");
+    text(find("[data-story-note]", this.root), this.#noteText(timeline, index));
     text(find("[data-story-count]", this.root), `step ${index + 1} of ${this.steps.length}`);
     find("[data-story-do=before]", this.root).disabled = index < 0;
     find("[data-story-do=next]", this.root).disabled = index + 1 >= this.steps.length;

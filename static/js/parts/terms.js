@@ -5,12 +5,11 @@ import { termFinder } from "../glossary.js";
 
 const GAP_PX = 6;
 const SKIPPED_ELEMENTS = "a, button, input, select, textarea, code, pre, option, .term, [data-no-terms]";
+const SEARCHED_ELEMENTS = ".page-head p, .panel-head p, .scenarios > p, .cluster-slot .label, .legend > span, main dt, main th";
+
 let glossary = null;
 let splitAtTerms = null;
 let tip = null;
-
-/** The elements that are searched for terms. */
-const SEARCHED_ELEMENTS = ".page-head p, .panel-head p, .scenarios > p, .cluster-slot .label, .legend > span, main dt, main th";
 
 /** Fetch the glossary, mark its terms, and handle hover and focus everywhere. */
 export async function startTerms() {
@@ -19,9 +18,9 @@ export async function startTerms() {
   splitAtTerms = termFinder(glossary);
   tip = make("div", { id: "term-tip", role: "tooltip", class: "term-tip", hidden: "" });
   document.body.append(tip);
-  for (const [begin, end] of [["pointerover", "pointerout"], ["focusin", "focusout"]]) {
-    document.addEventListener(begin, (event) => showTip(event.target.closest?.(".term")));
-    document.addEventListener(end, (event) => event.target.closest?.(".term") && hideTip());
+  for (const [showEvent, hideEvent] of [["pointerover", "pointerout"], ["focusin", "focusout"]]) {
+    document.addEventListener(showEvent, (event) => showTip(event.target.closest?.(".term")));
+    document.addEventListener(hideEvent, (event) => event.target.closest?.(".term") && hideTip());
   }
   document.addEventListener("keydown", (event) => event.key === "Escape" && hideTip());
   document.addEventListener("scroll", hideTip, { capture: true, passive: true });
@@ -30,11 +29,10 @@ export async function startTerms() {
 }
 
 /**
- * Mark the glossary terms in `root`. Only a term's first occurrence in `within` becomes a tab stop. The terms that
- * already have one are listed in `within.dataset.focusing`.
- * @param {Element} root
+ * Mark the glossary terms in `root`. Only a term's first occurrence in the element `scope` becomes a tab stop.
+ * `scope.dataset.tabStops` lists the terms that already have one, separated by "|".
  */
-export function markTerms(root, within = root) {
+export function markTerms(root, scope = root) {
   if (!splitAtTerms) return;
   const walker = document.createTreeWalker(root, NodeFilter.SHOW_TEXT);
   const textNodes = [];
@@ -42,16 +40,17 @@ export function markTerms(root, within = root) {
   for (const node of textNodes) {
     const parts = splitAtTerms(node.data);
     if (parts.length === 1 && !parts[0].term) continue;
-    node.replaceWith(...parts.map(({ text, term }) => (term ? termSpan(text, term, within) : text)));
+    node.replaceWith(...parts.map(({ text, term }) => (term ? termSpan(text, term, scope) : text)));
   }
 }
 
-function termSpan(text, term, within) {
+function termSpan(text, term, scope) {
   const span = make("span", { class: "term", "data-term": term }, text);
-  const existingTabStop = within.querySelector(`.term[tabindex][data-term="${CSS.escape(term)}"]`);
-  if (!existingTabStop && !within.dataset.focusing?.split("|").includes(term)) {
+  const existingTabStop = scope.querySelector(`.term[tabindex][data-term="${CSS.escape(term)}"]`);
+  const isListed = scope.dataset.tabStops?.split("|").includes(term);
+  if (!existingTabStop && !isListed) {
     span.tabIndex = 0;
-    within.dataset.focusing = `${within.dataset.focusing ?? ""}|${term}`;
+    scope.dataset.tabStops = `${scope.dataset.tabStops ?? ""}|${term}`;
   }
   return span;
 }

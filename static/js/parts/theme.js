@@ -1,4 +1,4 @@
-/** The theme switch: system, light, dark, in turn. */
+/** The button that cycles through the themes: system, light and dark. */
 
 import { find, text } from "../dom.js";
 
@@ -13,11 +13,11 @@ function setTheme(theme) {
     if (theme === "system") localStorage.removeItem("theme");
     else localStorage.setItem("theme", theme);
   } catch {
-    // Storage may be blocked; the choice then lasts as long as the page.
+    // Storage may be blocked; the choice then lasts until the next page load.
   }
 }
 
-/** Calls `onChange` whenever the switch or the system changes the colours. */
+/** Calls `onChange` whenever the button or the operating system changes the colours. */
 export function startTheme(onChange) {
   const button = find("[data-do=theme]");
   const updateLabel = () => {

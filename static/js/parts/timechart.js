@@ -1,4 +1,4 @@
-/** A run's metrics over time, drawn with uPlot, with a pointer or keyboard cursor and image export. */
+/** Charts a benchmark's metrics over time with uPlot. The chart has a cursor, and can be saved as an image. */
 
 import { attribute, colour, make } from "../dom.js";
 import { count } from "../format.js";
@@ -10,10 +10,10 @@ const KEY_STEPS = { ArrowLeft: -1, ArrowRight: 1, PageUp: -10, PageDown: 10 };
 
 export class TimeChart {
   /**
-   * @param {HTMLElement} root focusable, `role=img`
+   * @param {HTMLElement} root a focusable element with `role=img`
    * @param {{label: string, title: string, format: (value: number) => string, lines: [string, string, number][]}} spec
-   *   `title` is used in the exported image and includes the unit. Each entry of `lines` is [label, CSS colour property,
-   *   column in the data rows]. Column 0 is the time in seconds.
+   *   `label` is for screen readers. `title` is for the saved image, and includes the unit. Each entry of `lines` is
+   *   [label, CSS colour variable, column in the data rows]. Column 0 is the time in seconds.
    */
   constructor(root, spec) {
     this.root = root;
@@ -30,9 +30,9 @@ export class TimeChart {
   show(rows) {
     const hadRows = this.rows.length > 0;
     this.rows = rows;
-    if (hadRows) this.plot.setData(this.#data());
+    if (hadRows) this.plot.setData(this.#columns());
     else this.draw();
-    this.#describe();
+    this.#updateLabel();
   }
 
   /** Rebuild the plot with the current theme's colours. */
@@ -60,21 +60,21 @@ export class TimeChart {
           value: (_, value) => (value === null || value === undefined ? "–" : format(value)),
         })),
       ],
-    }, this.#data(), this.root);
-    this.#describe();
+    }, this.#columns(), this.root);
+    this.#updateLabel();
   }
 
   /** Download the chart as an image; `note` describes what was measured. */
-  save(name, note) {
+  save(fileName, note) {
     const { title, lines } = this.spec;
-    const captions = { title, note, x: "seconds since measuring began", lines: lines.map(([label, hue]) => [label, colour(hue)]) };
+    const captions = { title, note, x: "seconds since measuring began", lines: lines.map(([label, colourName]) => [label, colour(colourName)]) };
     const style = {
       ground: colour("--surface"), text: colour("--text"), muted: colour("--muted"),
       font: getComputedStyle(document.body).fontFamily, ratio: globalThis.devicePixelRatio || 1,
     };
     const createCanvas = (width, height) => make("canvas", { width, height });
     pictureOf(createCanvas, this.plot.ctx.canvas, captions, style).toBlob((blob) => {
-      const link = make("a", { href: URL.createObjectURL(blob), download: name });
+      const link = make("a", { href: URL.createObjectURL(blob), download: fileName });
       link.click();
       URL.revokeObjectURL(link.href);
     });
@@ -85,17 +85,17 @@ export class TimeChart {
     if (this.rows.length && plot.cursor.left < 0) plot.setLegend({ idx: this.rows.length - 1 });
   }
 
-  #data() {
+  #columns() {
     if (!this.rows.length) return [[0, 1], ...this.spec.lines.map(() => [null, null])];
     return [this.rows.map(([second]) => second), ...this.spec.lines.map(([, , column]) => this.rows.map((row) => row[column]))];
   }
 
   #onKey(event) {
-    const last = this.rows.length - 1;
-    if (last < 0 || event.ctrlKey || event.altKey || event.metaKey) return;
+    const lastRow = this.rows.length - 1;
+    if (lastRow < 0 || event.ctrlKey || event.altKey || event.metaKey) return;
     if (event.key === "Home") this.#moveCursor(0);
-    else if (event.key === "End") this.#moveCursor(last);
-    else if (event.key in KEY_STEPS) this.#moveCursor(Math.min(last, Math.max(0, (this.cursorRow ?? last) + KEY_STEPS[event.key])));
+    else if (event.key === "End") this.#moveCursor(lastRow);
+    else if (event.key in KEY_STEPS) this.#moveCursor(Math.min(lastRow, Math.max(0, (this.cursorRow ?? lastRow) + KEY_STEPS[event.key])));
     else return;
     event.preventDefault();
   }
@@ -104,10 +104,10 @@ export class TimeChart {
     this.cursorRow = rowIndex;
     const left = rowIndex === null ? OFF_PLOT_PX : this.plot.valToPos(this.rows[rowIndex][0], "x");
     this.plot.setCursor({ left, top: rowIndex === null ? OFF_PLOT_PX : PLOT_HEIGHT / 4 });
-    this.#describe();
+    this.#updateLabel();
   }
 
-  #describe() {
+  #updateLabel() {
     const { label, lines, format } = this.spec;
     const row = this.cursorRow === null ? this.rows.at(-1) : this.rows[this.cursorRow];
     const when = this.cursorRow === null ? "latest values" : `at ${row[0]} s`;
@@ -120,7 +120,7 @@ export class TimeChart {
   }
 }
 
-/** Append new rows, first clearing the table if its rows do not match. */
+/** Append the `rows` that the table lacks. A table with other data is cleared first. */
 export function fillTable(body, rows, formats) {
   const isStale = body.rows.length > rows.length
     || (body.rows.length && body.rows[0].dataset.at !== String(rows[0][0]));

@@ -1,4 +1,4 @@
-/** Toasts. All but errors disappear after a few seconds. */
+/** Shows toasts (short pop-up messages). Errors stay, and all others disappear after a few seconds. */
 
 import { find, icon, make } from "../dom.js";
 
@@ -14,12 +14,12 @@ export function toast(message, tone = "info") {
 
 const isError = (element) => /toast-(bad|error)/.test(element.className);
 
-/** Manages all toasts, including server-rendered ones. */
+/** Limit the number and the lifetime of all toasts, including server-rendered ones. */
 export function startToasts() {
   const box = find("#toasts");
   const prune = () => {
     const toasts = [...box.children];
-    for (const old of toasts.slice(0, Math.max(0, toasts.length - TOASTS_MAX))) old.remove();
+    for (const oldToast of toasts.slice(0, Math.max(0, toasts.length - TOASTS_MAX))) oldToast.remove();
     for (const element of box.children) {
       if (element.dataset.timed) continue;
       element.dataset.timed = "yes";

@@ -3,15 +3,15 @@
 import { find, text } from "../dom.js";
 import { activeFaults, clusterOf, leaderOf } from "../select.js";
 
-/** @returns {(view: object) => void} to be called when the state changed */
+/** @returns {(view: object) => void} call this whenever the displayed state changes */
 export function startTransfer() {
   let view = null;
-  let isFaulty = false;
+  let hasFaults = false;
   const update = () => {
     const form = find("[data-transfer]");
     if (!form || !view) return;
-    const numberIn = (name) => Number(form.elements[name].value || NaN);
-    text(find("[data-preview]"), preview(view, numberIn("sender"), numberIn("receiver")));
+    const fieldNumber = (name) => Number(form.elements[name].value || NaN);
+    text(find("[data-preview]"), preview(view, fieldNumber("sender"), fieldNumber("receiver")));
   };
   document.addEventListener("input", (event) => {
     if (event.target.closest("[data-transfer]")) update();
@@ -19,20 +19,21 @@ export function startTransfer() {
   document.addEventListener("htmx:afterSwap", update);
   return (nextView) => {
     view = nextView;
-    const wasFaulty = isFaulty;
-    isFaulty = activeFaults(view).length > 0;
-    // A transfer refused because a node was unavailable can be retried now.
-    if (wasFaulty && !isFaulty) text(find("[data-refused]"), "The faults are healed: send it again.");
+    const hadFaults = hasFaults;
+    hasFaults = activeFaults(view).length > 0;
+    // If a transfer was refused because a node was unavailable, it can be retried now.
+    if (hadFaults && !hasFaults) text(find("[data-refused]"), "The faults are healed: send it again.");
     update();
   };
 }
 
-/** The sentence under the form. */
+/** The sentence under the form. `sender` and `receiver` are account numbers, or NaN for an empty field. */
 export function preview(view, sender, receiver) {
   const lastAccount = Math.max(0, ...Object.values(view.clusters).map((cluster) => cluster.last));
   if (!Number.isFinite(sender) && !Number.isFinite(receiver)) return `Any two of the accounts 1–${lastAccount}.`;
   for (const account of [sender, receiver]) {
-    if (Number.isFinite(account) && !(Number.isInteger(account) && clusterOf(view, account))) {
+    const exists = Number.isInteger(account) && clusterOf(view, account);
+    if (Number.isFinite(account) && !exists) {
       return `There is no account ${account}; accounts are 1–${lastAccount}.`;
     }
   }
@@ -40,8 +41,8 @@ export function preview(view, sender, receiver) {
   const from = clusterOf(view, sender);
   const to = clusterOf(view, receiver);
   if (!from || !to) {
-    const known = from ?? to;
-    return `Account ${from ? sender : receiver} is in cluster ${known.id}.`;
+    const knownCluster = from ?? to;
+    return `Account ${from ? sender : receiver} is in cluster ${knownCluster.id}.`;
   }
   if (from === to) return `Both in cluster ${from.id}: ${describeLocalDecision(view, from)}`;
   return `Clusters ${from.id} and ${to.id} must both agree: ${leaderLabel(view, from)} coordinates, ${leaderLabel(view, to)} takes part (two-phase commit).`;

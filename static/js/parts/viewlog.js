@@ -1,6 +1,6 @@
 /**
- * Lists the NEW-VIEW entries in a cluster's log, as the PrintView command does. They are fetched from the running bank
- * when the list is opened, so a recording has no such list.
+ * Lists the NEW-VIEW entries in a cluster's log, as the PrintView command does. Each starts a new leader's
+ * ballot. They are fetched from the running bank when the list is opened, so a recording has no such list.
  */
 
 import { find, make, text } from "../dom.js";
@@ -39,8 +39,9 @@ export class ViewLog {
 }
 
 function viewRow(view) {
-  const reproposed = view.slots.map((slot) => (slot.bytes ? `${count(slot.slot)} of ${ballot(slot.ballot)}` : `${count(slot.slot)} no-op`));
+  const reproposedSlots = view.slots.map((entry) =>
+    (entry.bytes ? `${count(entry.slot)} of ${ballot(entry.ballot)}` : `${count(entry.slot)} no-op`));
   return make("tr", {}, make("th", { scope: "row", class: "num" }, ballot(view.ballot)), make("td", {}, `n${view.leader}`),
     make("td", { class: "num" }, count(view.slot)), make("td", { class: "num" }, count(view.watermark)),
-    make("td", {}, reproposed.join(", ") || "–"));
+    make("td", {}, reproposedSlots.join(", ") || "–"));
 }

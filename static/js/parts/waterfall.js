@@ -1,7 +1,7 @@
 /**
  * Draws one transaction as a waterfall chart, with a table of its steps and a cursor that moves through both.
- * ../waterfall.js computes the chart. It has a lane (a row) for the client and each node, bars for phases, and marks
- * for single events.
+ * ../waterfall.js computes the chart. It has a lane (a row) for the client and for each node, bars for phases, arrows
+ * for messages, and marks for single events. The fields `at` and `span` are milliseconds since the first event.
  */
 
 import { attribute, find, make, show, svg, text } from "../dom.js";
@@ -10,6 +10,7 @@ import { MARKS, MESSAGES, PHASES, ticks } from "../waterfall.js";
 
 const LABEL_PX = 112;
 const RIGHT_PX = 14;
+const PLOT_MIN_PX = 200;
 const TOP_PX = 26;
 const ROW_PX = 30;
 /** Offset of a node's role label, after a one-digit id and after a longer one. */
@@ -19,7 +20,6 @@ const BAR_PX = 14;
 const TICK_PX = 90;
 const TICKS_MAX = 8;
 export const GLYPHS = { submit: "?", lock: "P", vote: "V", decide: "D", apply: "■", reply: "!" };
-/** Legend texts for the glyphs. */
 const GLYPH_LEGEND = {
   submit: "asked", lock: "prepared: the account is locked, and the change can be undone", vote: "votes yes",
   decide: "decided", apply: "applied to the balances", reply: "answered",
@@ -28,7 +28,7 @@ const GLYPH_LEGEND = {
 const LATE_VOTE_NOTE = "Another cluster has already refused. Both were asked at the same time, "
   + "and this one had already logged the request, so its vote changes nothing";
 
-/** Scroll only the table, so that `tableRow` is visible. */
+/** Make `tableRow` visible by scrolling the table, but not the page. */
 function keepInView(table, tableRow) {
   const headerHeight = find("thead", table).offsetHeight;
   if (tableRow.offsetTop - headerHeight < table.scrollTop) table.scrollTop = tableRow.offsetTop - headerHeight;
@@ -70,15 +70,15 @@ export class Waterfall {
     text(find("[data-waterfall-step]", this.root), this.hint);
   }
 
-  get #x() {
-    const width = Math.max(200, this.frame.clientWidth - LABEL_PX - RIGHT_PX);
-    return (ms) => LABEL_PX + (ms / this.chart.span) * width;
+  #x(ms) {
+    const width = Math.max(PLOT_MIN_PX, this.frame.clientWidth - LABEL_PX - RIGHT_PX);
+    return LABEL_PX + (ms / this.chart.span) * width;
   }
 
   #draw() {
     if (!this.chart || this.frame.clientWidth === 0) return;
     const { lanes } = this.chart;
-    const width = Math.max(200 + LABEL_PX + RIGHT_PX, this.frame.clientWidth);
+    const width = Math.max(PLOT_MIN_PX + LABEL_PX + RIGHT_PX, this.frame.clientWidth);
     const height = TOP_PX + lanes.length * ROW_PX + 8;
     const title = `Waterfall over ${millis(this.chart.span)} ms and ${lanes.length - 1} nodes; the table below has every step`;
     const picture = svg("svg", {
@@ -110,6 +110,7 @@ export class Waterfall {
       const y = this.#y(index);
       const startsCluster = index > 0 && lane.cluster !== this.chart.lanes[index - 1].cluster;
       const name = lane.cluster ? `n${lane.node}` : "client";
+      // `lane.first` is true if the transaction involves only one cluster.
       const roleLabels = { coordinator: lane.first ? "leader" : "coordinates", participant: "takes part", replica: "replica", client: "" };
       const group = svg("g", lane.cluster ? { "data-hue": lane.cluster } : {});
       if (lane.cluster) group.append(svg("rect", { class: "wf-stripe", x: 0, y: y - ROW_PX / 2 + 1, width: 4, height: ROW_PX - 2 }));
@@ -153,11 +154,12 @@ export class Waterfall {
     });
   }
 
+  /** `mark.no` is true for a no vote or an abort. */
   #marks() {
     return this.chart.marks.map((mark) => {
       const attributes = { class: mark.no ? "wf-mark wf-no" : "wf-mark", x: this.#x(mark.at), y: this.#y(mark.lane) + 3, "text-anchor": "middle" };
-      const words = `${MARKS[mark.mark]}${mark.no ? " (no)" : ""} at ${millis(mark.at)} ms`;
-      return svg("text", attributes, mark.no ? "×" : GLYPHS[mark.mark], svg("title", {}, words));
+      const tooltip = `${MARKS[mark.mark]}${mark.no ? " (no)" : ""} at ${millis(mark.at)} ms`;
+      return svg("text", attributes, mark.no ? "×" : GLYPHS[mark.mark], svg("title", {}, tooltip));
     });
   }
 
@@ -167,30 +169,30 @@ export class Waterfall {
       const tableRow = make("tr", {},
         make("td", { class: "num" }, millis(row.at)),
         make("td", {}, `n${row.node}`),
-        make("td", {}, this.#sentence(row)));
+        make("td", {}, this.#describeRow(row)));
       tableRow.addEventListener("click", () => this.#goToStep(index));
       return tableRow;
     }));
     show(find("[data-waterfall-table]", this.root), this.chart.rows.length > 0);
   }
 
-  #sentence({ event, late }) {
+  #describeRow({ event, late: isLateVote }) {
     const sentence = this.narrate(event) ?? event.k;
-    return late ? `${sentence}. ${LATE_VOTE_NOTE}` : sentence;
+    return isLateVote ? `${sentence}. ${LATE_VOTE_NOTE}` : sentence;
   }
 
   #fillLegend() {
-    const used = [...new Set(this.chart.bars.map((bar) => bar.phase))].filter((phase) => phase in PHASES);
-    find("[data-waterfall-legend]", this.root).replaceChildren(...Object.keys(PHASES).filter((phase) => used.includes(phase)).map((phase) =>
+    const { bars, marks } = this.chart;
+    const usedPhases = Object.keys(PHASES).filter((phase) => bars.some((bar) => bar.phase === phase));
+    find("[data-waterfall-legend]", this.root).replaceChildren(...usedPhases.map((phase) =>
       make("li", {}, make("span", { class: `wf-swatch wf-${phase}`, "aria-hidden": "true" }), PHASES[phase])));
-    const { marks } = this.chart;
     const usedMarks = Object.keys(GLYPH_LEGEND).filter((name) => marks.some(({ mark, no }) => mark === name && !no));
-    const words = usedMarks.map((name) => `${GLYPHS[name]} ${GLYPH_LEGEND[name]}`);
-    if (marks.some(({ no }) => no)) words.push("× no, or aborted");
-    text(find("[data-waterfall-signs]", this.root), `${words.join(" · ")}. Each node measures times by its own clock.`);
+    const glyphTexts = usedMarks.map((name) => `${GLYPHS[name]} ${GLYPH_LEGEND[name]}`);
+    if (marks.some(({ no }) => no)) glyphTexts.push("× no, or aborted");
+    text(find("[data-waterfall-signs]", this.root), `${glyphTexts.join(" · ")}. Each node measures times by its own clock.`);
   }
 
-  // --- the cursor -------------------------------------------------------------------------------------
+  // --- the cursor ---
 
   #onKey(event) {
     const keySteps = { ArrowRight: 1, ArrowDown: 1, ArrowLeft: -1, ArrowUp: -1 };
@@ -207,14 +209,14 @@ export class Waterfall {
     if (this.chart) this.#goToStep(Math.max(0, this.chart.rows.findLastIndex(({ event }) => event.ts <= time)));
   }
 
-  /** Stop screen readers from announcing each step if `quiet` is true, and let them resume if it is false. */
-  muteAnnouncements(quiet) {
-    attribute(find("[data-waterfall-step]", this.root), "aria-live", quiet ? "off" : "polite");
+  /** While `isMuted` is true, screen readers do not announce the steps. */
+  muteAnnouncements(isMuted) {
+    attribute(find("[data-waterfall-step]", this.root), "aria-live", isMuted ? "off" : "polite");
   }
 
-  /** Move the cursor to the time `at` of the slow-motion playback. `step` is the last step before that time, or -1. */
-  showTime(at, step) {
-    this.#placeCursor(Math.min(this.chart.span, Math.max(0, at)));
+  /** Move the cursor to the time `ms`, for slow-motion playback. `step` is the index of the last step before it, or -1. */
+  showTime(ms, step) {
+    this.#placeCursor(Math.min(this.chart.span, Math.max(0, ms)));
     if (step === this.stepIndex) return;
     this.stepIndex = step;
     this.#describeStep();
@@ -235,8 +237,8 @@ export class Waterfall {
     this.#describeStep();
   }
 
-  #placeCursor(at) {
-    const x = this.#x(at);
+  #placeCursor(ms) {
+    const x = this.#x(ms);
     attribute(this.cursor, "visibility", null);
     attribute(this.cursor, "x1", x);
     attribute(this.cursor, "x2", x);
@@ -244,10 +246,10 @@ export class Waterfall {
 
   #describeStep() {
     const row = this.chart.rows[this.stepIndex];
-    const words = row
-      ? `Step ${this.stepIndex + 1} of ${this.chart.rows.length}, ${millis(row.at)} ms: ${this.#sentence(row)}`
+    const description = row
+      ? `Step ${this.stepIndex + 1} of ${this.chart.rows.length}, ${millis(row.at)} ms: ${this.#describeRow(row)}`
       : "Before the first step: the request is on its way.";
-    text(find("[data-waterfall-step]", this.root), words);
+    text(find("[data-waterfall-step]", this.root), description);
     const table = find("[data-waterfall-table]", this.root);
     for (const [step, tableRow] of [...find("[data-waterfall-rows]", this.root).children].entries()) {
       attribute(tableRow, "aria-current", step === this.stepIndex ? "step" : null);

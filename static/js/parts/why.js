@@ -11,15 +11,13 @@ import { markTerms } from "./terms.js";
 
 /** How many recent events are searched for the steps of a transaction. */
 const SEARCHED_EVENTS = 20_000;
-/**
- * The states in which a node cannot list its locks. A "failed" node still can: it only simulates a disconnection.
- */
-const UNRESPONSIVE = new Set(["down", "paused"]);
+/** The values of `node.up` for which a node cannot list its locks. A "failed" node can: it only acts disconnected. */
+const UNRESPONSIVE_STATES = new Set(["down", "paused"]);
 
 export class Why {
   /**
    * @param {import("../store.js").Store} store
-   * @param {Function} narrate
+   * @param {Function} narrate turns a trace event into a sentence
    * @param {string} replayUrl the URL of the page that shows a recording at a given time
    */
   constructor(store, narrate, replayUrl) {
@@ -45,13 +43,14 @@ export class Why {
     // Each question gets a new element, so that a late response to an earlier question is not shown.
     const locksBox = make("div");
     find("[data-why-locks]", this.dialog).replaceChildren(locksBox);
-    const canListLocks = kind === "node" && !UNRESPONSIVE.has(this.store.view.nodes[ids[0]]?.up);
-    if (canListLocks && this.store.live && !this.store.held) this.#showLocks(Number(ids[0]), locksBox);
+    const canListLocks = kind === "node" && !UNRESPONSIVE_STATES.has(this.store.view.nodes[ids[0]]?.up);
+    const showsPresent = this.store.live && !this.store.held;
+    if (canListLocks && showsPresent) this.#showLocks(Number(ids[0]), locksBox);
     if (this.dialog.open) this.dialog.close();
     this.dialog.showModal();
   }
 
-  /** Redraw the same chain at a new detail level, without reading the state again. */
+  /** Redraw the same chain after the texts' level of detail has changed. */
   redrawText() {
     if (this.dialog.open) this.#render();
   }
@@ -60,10 +59,10 @@ export class Why {
     const { title, links } = this.chain;
     find("[data-why-title]", this.dialog).textContent = title;
     const list = find("[data-why-links]", this.dialog);
-    list.replaceChildren(...links.map((link) => this.#chainItem(link)));
+    list.replaceChildren(...links.map((cause) => this.#chainItem(cause)));
     if (!links.length) list.append(make("li", { class: "muted" }, "The history on this page does not reach back that far."));
-    // Reset markTerms()'s list of the terms that already have a tab stop.
-    delete list.dataset.focusing;
+    // The items are new, so markTerms() must assign the tab stops again.
+    delete list.dataset.tabStops;
     markTerms(list);
   }
 
@@ -75,13 +74,15 @@ export class Why {
     return null;
   }
 
-  #chainItem(link) {
-    const sentence = link.event ? this.narrate(link.event) : link.words;
-    const ts = link.event?.ts ?? link.ts;
-    return make("li", {}, make("p", {}, sentence), this.#momentLink(ts, link.event?.q));
+  /** A `cause` has either a trace `event`, or a finished sentence in `words`. */
+  #chainItem(cause) {
+    const sentence = cause.event ? this.narrate(cause.event) : cause.words;
+    const ts = cause.event?.ts ?? cause.ts;
+    return make("li", {}, make("p", {}, sentence), this.#replayLink(ts, cause.event?.q));
   }
 
-  #momentLink(ts, q) {
+  /** A link to the recording at the time `ts`. `q` is the event's sequence number. */
+  #replayLink(ts, q) {
     const url = new URL(this.replayUrl, location.href);
     url.search = new URLSearchParams({ recording: this.store.view.run, t: ts, ...(q ? { q } : {}) });
     return make("a", { class: "small", href: url.href }, timeOfDay(ts));
@@ -91,8 +92,9 @@ export class Why {
     try {
       const locks = lockWords(this.store.view, await read(`nodes/${node}/locks/`));
       if (!locks.length) return;
-      root.append(make("h3", {}, "Locks it holds"), make("ul", {}, ...locks.map(({ words, tx }) => make("li", {}, words, " ",
-        ...(tx ? [make("button", { class: "button button-s", type: "button", "data-why": `tx ${tx}` }, "Why?")] : [])))));
+      const txButton = (tx) => make("button", { class: "button button-s", type: "button", "data-why": `tx ${tx}` }, "Why?");
+      const items = locks.map(({ words, tx }) => make("li", {}, words, " ", ...(tx ? [txButton(tx)] : [])));
+      root.append(make("h3", {}, "Locks it holds"), make("ul", {}, ...items));
     } catch (error) {
       root.append(make("p", { class: "muted small" }, `Its locks could not be fetched: ${error.message}`));
     }
