@@ -22,7 +22,7 @@ function storedLevel() {
  * Wrap a narrator (narrate.js) so that it uses the current level by default.
  * @param {(event: object, level?: string) => string | null} narrate
  */
-export const leveled = (narrate) => (event, level = currentLevel) => narrate(event, level);
+export const withCurrentLevel = (narrate) => (event, level = currentLevel) => narrate(event, level);
 
 /** Connect every `[data-level]` control to the level. `onChange` is called whenever the visitor picks one. */
 export function startLevels(onChange) {

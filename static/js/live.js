@@ -37,7 +37,6 @@ export class Live {
     this.phase = "waiting";
     this.lastMessageAt = null;
     this.retryMs = RETRY_MS_MIN;
-    this.lastFrame = 0;
   }
 
   /** Seconds since the last message arrived, or null before the first one. */
@@ -87,7 +86,6 @@ export class Live {
       this.handlers.key(frame);
     } else if (frame.type === "frame" && this.phase === "live") {
       this.handlers.frame(frame);
-      this.lastFrame = frame.f;
       this.send({ type: "ack", f: frame.f });
     } else if (frame.type === "gap") {
       // No frame can be applied until the next keyframe.

@@ -48,7 +48,7 @@ export function landmarkWord(state) {
 /** Older marks of one class are merged if they are this close. On a bar that spans ten minutes, they would overlap. */
 const MERGE_WITHIN_US = 5_000_000;
 /** How many marks are kept for a finished recording, which may be hours long. */
-export const RECORDED_MAX = 5_000;
+export const RECORDED_MARKS_MAX = 5_000;
 
 /**
  * @typedef {object} Mark

@@ -45,7 +45,7 @@ export function notability(sentences) {
 }
 
 /** Replace node ids such as "n3" in a sentence with node names. Only nodes of external programs have names. */
-export function named(text, view) {
+export function withNodeNames(text, view) {
   const names = Object.assign({}, ...Object.values(view.clusters).map((cluster) => cluster.names ?? {}));
   return text && text.replace(NODE_ID, (word, id) => names[id] ?? word);
 }

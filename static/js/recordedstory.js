@@ -6,7 +6,7 @@
 /** The prefix of a mark that holds a result. It must equal RESULT in consensus/scenarios/runner.py. */
 export const RESULT = "→ ";
 /** After a step's result appears, playback continues for this long and then skips to the next step. */
-export const REST_US = 3_000_000;
+export const SHOW_RESULT_US = 3_000_000;
 /** Minimum wall-clock time for which each step is shown. */
 export const READ_MS = 3_000;
 
@@ -48,7 +48,7 @@ export function nextPlaybackAction(steps, time, soloStep) {
   const index = soloStep < 0 ? stepAt(steps, time) : soloStep;
   if (index < 0) return null;
   const nextStep = steps[index + 1];
-  const skipAt = steps[index].over + REST_US;
+  const skipAt = steps[index].over + SHOW_RESULT_US;
   if (soloStep >= 0) {
     const stop = nextStep ? Math.min(skipAt, nextStep.ts - 1) : skipAt;
     return time < stop ? null : { stop };

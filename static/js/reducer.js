@@ -50,7 +50,7 @@ export function begin(header) {
   state.ts = header.t0;
   for (const definition of header.topology.clusters) {
     state.clusters[definition.id] = freshCluster(definition);
-    state.paxos[definition.id] = paxos.fresh();
+    state.paxos[definition.id] = paxos.emptyPaxosState();
     for (const node of definition.nodes) state.nodes[node] = freshNode(node, definition.id);
   }
   return state;
@@ -106,7 +106,7 @@ function startIncarnation(draft, incarnation) {
     state.clusters = mapValues(state.clusters, freshCluster);
     state.nodes = mapValues(state.nodes, (node) => ({ ...freshNode(node.id, node.cluster), up: node.up }));
     Object.assign(state, { tx: [], moves: [], owners: {}, heat: [], epoch: 0 });
-    state.paxos = mapValues(state.clusters, paxos.fresh);
+    state.paxos = mapValues(state.clusters, paxos.emptyPaxosState);
   }
   state.inc = incarnation;
 }
@@ -184,7 +184,7 @@ function onChosen(draft, event) {
     node.watermark = event.s;
     raiseWatermark(draft, node.cluster, event.s);
   }
-  paxos.reached(draft, event.n, event.s, "chosen", event.ts);
+  paxos.markSlotsUpTo(draft, event.n, event.s, "chosen", event.ts);
 }
 
 function raiseWatermark(draft, clusterId, slot) {
@@ -215,7 +215,7 @@ function onAgg(draft, event) {
   }
   for (const [nodeId, status] of Object.entries(event.nodes ?? {})) onStatus(draft, nodeId, status, event.ts);
   if (hasKeys(event.tx) || hasKeys(event.hist)) addCounts(draft, event);
-  if (hasKeys(event.heat)) heat.used(draft, event);
+  if (hasKeys(event.heat)) heat.addAccesses(draft, event);
 }
 
 function hasKeys(map) {
@@ -280,8 +280,8 @@ function onGap(draft, event) {
 }
 
 function onMigration(draft, event) {
-  moves.migration(draft, event);
-  if (moves.whole(event)) addToFeed(draft, event); // a whole plan, not a batch
+  moves.onMigration(draft, event);
+  if (moves.isAboutWholePlan(event)) addToFeed(draft, event); // a whole plan, not a batch
 }
 
 function onExperiment(draft, event) {
@@ -320,23 +320,23 @@ const HANDLERS = {
   "msg.send": paxos.message,
   "msg.recv": paxos.message,
   "msg.drop": paxos.message,
-  "timer.set": moves.timer,
-  "timer.fire": moves.timer,
-  "timer.cancel": moves.timer,
-  "map.epoch": moves.epoch,
-  "map.moved": moves.moved,
+  "timer.set": moves.onTimerEvent,
+  "timer.fire": moves.onTimerEvent,
+  "timer.cancel": moves.onTimerEvent,
+  "map.epoch": moves.onMapEpoch,
+  "map.moved": moves.onMapMoved,
   "mig.plan": onMigration,
-  "mig.start": moves.migration,
-  "mig.chunk": moves.migration,
-  "mig.flip": moves.migration,
+  "mig.start": moves.onMigration,
+  "mig.chunk": moves.onMigration,
+  "mig.flip": moves.onMigration,
   "mig.done": onMigration,
   "mig.abort": onMigration,
-  "hg.snapshot": moves.partitioner,
-  "hg.level": moves.partitioner,
-  "hg.moves": moves.partitioner,
-  "hg.quality": moves.partitioner,
+  "hg.snapshot": moves.onPartitioner,
+  "hg.level": moves.onPartitioner,
+  "hg.moves": moves.onPartitioner,
+  "hg.quality": moves.onPartitioner,
   "tx.submit": tx.submit,
-  "tx.lock": paxos.holds,
+  "tx.lock": paxos.addToSlot,
   "tx.apply": tx.apply,
   "tx.reply": tx.reply,
   agg: onAgg,

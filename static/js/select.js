@@ -218,7 +218,7 @@ const NEWS_US = 30_000_000;
  * `views` has an entry for each of the cluster's ballots, and `view` is the entry of this election. In an entry, `n` is
  * the candidate, `silent` is the node that it blamed, and `led` is when it became leader (0 if it has not).
  */
-export function silentBefore(views, view) {
+export function silentLeaderId(views, view) {
   const previousLeader = views.slice(0, views.indexOf(view)).findLast(({ led }) => led);
   return previousLeader && previousLeader.n !== view.silent ? 0 : (view.silent ?? 0);
 }
@@ -228,7 +228,7 @@ export function leaderNews(state, cluster) {
   const views = state.paxos?.[cluster.id]?.views ?? [];
   const view = views.at(-1);
   if (!view?.led || state.ts - view.led > NEWS_US || leaderOf(state, cluster.id) !== view.n) return "";
-  const silentId = silentBefore(views, view);
+  const silentId = silentLeaderId(views, view);
   if (!silentId) return "";
   const silence = `silent for ${count(view.since_ms)} ms`;
   if (state.nodes[silentId].up === "up") return `n${view.n} leads now: n${silentId} was too slow, ${silence}`;

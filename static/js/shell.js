@@ -8,14 +8,14 @@
 
 import { writeToUrl } from "./address.js";
 import { find, findAll, show } from "./dom.js";
-import { leveled, startLevels } from "./level.js";
+import { withCurrentLevel, startLevels } from "./level.js";
 import { Live } from "./live.js";
-import { RECORDED_MAX } from "./marks.js";
+import { RECORDED_MARKS_MAX } from "./marks.js";
 import { PlaybackControls, numberParam } from "./moves.js";
-import { named, narrator, notability } from "./narrate.js";
+import { withNodeNames, narrator, notability } from "./narrate.js";
 import { startCopy } from "./parts/copy.js";
 import { startAnnouncements } from "./parts/announce.js";
-import { keepTyped, startDrafts } from "./parts/drafts.js";
+import { saveDraft, startDrafts } from "./parts/drafts.js";
 import { closeDrawer } from "./parts/drawer.js";
 import { startExports } from "./parts/exports.js";
 import { showExperiments } from "./parts/experiments.js";
@@ -63,8 +63,8 @@ async function loadNarrator() {
   const response = await fetch(new URL("./sentences.json", import.meta.url));
   const sentences = await response.json();
   useSentences(sentences);
-  const narrate = leveled(narrator(sentences));
-  return { narrate: (...args) => named(narrate(...args), store.view), isNotable: notability(sentences) };
+  const narrate = withCurrentLevel(narrator(sentences));
+  return { narrate: (...args) => withNodeNames(narrate(...args), store.view), isNotable: notability(sentences) };
 }
 
 /**
@@ -94,7 +94,7 @@ function startLive(path, narrate) {
     key: async (frame) => {
       if (wasSignedOut) {
         // Forms from the expired session would be rejected. Save what the visitor has typed, and reload.
-        keepTyped(true);
+        saveDraft(true);
         location.reload();
         return;
       }
@@ -161,7 +161,7 @@ async function startReplay(recordingUrl, narrate) {
     showHeld(store, narrate);
   });
   await playback.goto(time, numberParam(new URLSearchParams(location.search), "q"));
-  playback.marks.olderMax = RECORDED_MAX;
+  playback.marks.olderMax = RECORDED_MARKS_MAX;
   playback.marks.add(await recorded.marks(metadata.start));
   store.wake();
   document.body.dataset.replayReady = "";

@@ -66,7 +66,7 @@ export function slotGrid(state, cluster, maxColumns) {
 }
 
 /** How many slots between the grid's columns were not recorded. */
-export const leftOut = (columns) => columns.reduce((sum, { missing }) => sum + missing, 0);
+export const missingSlotCount = (columns) => columns.reduce((sum, { missing }) => sum + missing, 0);
 
 /** Ballots of a grid by age: 0 for the newest, 1 for the one before it, and so on. @returns {Map<string, number>} */
 export function ballotAges(columns) {

@@ -187,7 +187,7 @@ export function axis(times) {
  * The number of the newest slot that has messages and that every running replica has applied. The fallbacks are the
  * newest slot with any messages, then the newest known slot, then 0.
  */
-export function newestWhole(group, nodes) {
+export function newestCompleteSlot(group, nodes) {
   const upIds = nodes.filter((node) => node.up === "up").map((node) => node.id);
   const slotsWithMessages = new Set(group.messages.map(({ s }) => s));
   const isComplete = ({ s, at }) => slotsWithMessages.has(s) && upIds.length > 0 && upIds.every((node) => at[node]?.applied);

@@ -22,7 +22,7 @@ export function eventsOf(view, cluster) {
 const FAILED = "failed";
 
 /** A ballot's status. The newest ballot is "leads" or still "open"; an older one is "led" or "failed". */
-export function endOf(view, views) {
+export function ballotStatus(view, views) {
   if (view.led) return views.at(-1) === view ? "leads" : "led";
   return views.at(-1) === view ? "open" : FAILED;
 }
@@ -31,7 +31,7 @@ export function endOf(view, views) {
 export function groupsOf(views) {
   const groups = [];
   for (const view of [...views].reverse()) {
-    const failed = endOf(view, views) === FAILED;
+    const failed = ballotStatus(view, views) === FAILED;
     const lastGroup = groups.at(-1);
     if (failed && lastGroup?.failed) lastGroup.views.push(view);
     else groups.push({ failed, views: [view] });

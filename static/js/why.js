@@ -11,7 +11,7 @@
 
 import { ballot, count, timeOfDay } from "./format.js";
 import { compareBallots } from "./fold/ballots.js";
-import { hasMajority, silentBefore } from "./select.js";
+import { hasMajority, silentLeaderId } from "./select.js";
 import { explain } from "./words.js";
 
 /** A command counts as the cause of an event that follows within this time. */
@@ -93,7 +93,7 @@ export function whyCandidate(state, cluster, b) {
   const election = ballotEntry(state, cluster, b);
   if (!election) return [];
   const candidacy = { k: "paxos.ballot", n: election.n, b: election.b, ts: election.ts, q: election.q };
-  const silentLeader = silentBefore(state.paxos[cluster].views, election);
+  const silentLeader = silentLeaderId(state.paxos[cluster].views, election);
   const causeFields = silentLeader ? ["why", "since_ms", "silent"] : ["why"];
   for (const name of causeFields) if (election[name]) candidacy[name] = election[name];
   const links = [{ event: candidacy }];

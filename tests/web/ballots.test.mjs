@@ -4,7 +4,7 @@ import { test } from "node:test";
 
 import { narrator } from "../../static/js/narrate.js";
 import { begin, foldAll } from "../../static/js/reducer.js";
-import { endOf, eventsOf } from "../../static/js/views.js";
+import { ballotStatus, eventsOf } from "../../static/js/views.js";
 import { load } from "./fixtures.mjs";
 
 const sentences = JSON.parse(readFileSync(new URL("../../static/js/sentences.json", import.meta.url), "utf8"));
@@ -24,6 +24,6 @@ test("a view tells who stood and why, who promised, and what was proposed again"
 
 test("a view ends in leading, or in nothing once there is a later one", () => {
   assert.deepEqual(views.map(({ b }) => b.join()), ["1,1", "1,3", "2,2"]);
-  assert.deepEqual(views.map((view) => endOf(view, views)), ["led", "failed", "leads"]);
-  assert.equal(endOf(views[1], views.slice(0, 2)), "open");
+  assert.deepEqual(views.map((view) => ballotStatus(view, views)), ["led", "failed", "leads"]);
+  assert.equal(ballotStatus(views[1], views.slice(0, 2)), "open");
 });

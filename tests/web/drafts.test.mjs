@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { fill, changedFields } from "../../static/js/parts/drafts.js";
+import { restoreFields, changedFields } from "../../static/js/parts/drafts.js";
 
 globalThis.Event ??= class {};
 
@@ -23,12 +23,12 @@ test("what was typed comes back in a new copy of the form, and nothing secret is
   assert.ok(!JSON.stringify(rows).includes("secret"));
   assert.deepEqual(rows.map(([, , name]) => name), ["sender", "urgent", "to"]);
   const fresh = transfer("", "as it was", false, "a");
-  assert.equal(fill([form("/heal/"), fresh], rows), 3);
+  assert.equal(restoreFields([form("/heal/"), fresh], rows), 3);
   const [, sender, memo, , urgent, to] = fresh.elements;
   assert.deepEqual([sender.value, memo.value, urgent.checked], ["1001", "as it was", true]);
   assert.deepEqual(to.options.filter(({ selected }) => selected).map(({ value }) => value), ["c"]);
 });
 
 test("a form that is no longer there is left out", () => {
-  assert.equal(fill([form("/lab/", { name: "seed" })], changedFields([transfer("1001", "", false, "a")])), 0);
+  assert.equal(restoreFields([form("/lab/", { name: "seed" })], changedFields([transfer("1001", "", false, "a")])), 0);
 });

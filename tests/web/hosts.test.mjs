@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { isGone } from "../../static/js/parts/hosts.js";
+import { areAllDown } from "../../static/js/parts/hosts.js";
 
 test("a host is gone when none of its nodes answers", () => {
   const view = { nodes: { 3: { up: "down" }, 5: { up: "down" }, 7: { up: "up" }, 8: { up: "killed" } } };
-  assert.equal(isGone(view, ["3", "5"]), true);
-  assert.equal(isGone(view, ["3", "5", "7"]), false);
-  assert.equal(isGone(view, ["3", "8"]), false);
-  assert.equal(isGone(view, ["3", "9"]), false);
+  assert.equal(areAllDown(view, ["3", "5"]), true);
+  assert.equal(areAllDown(view, ["3", "5", "7"]), false);
+  assert.equal(areAllDown(view, ["3", "8"]), false);
+  assert.equal(areAllDown(view, ["3", "9"]), false);
 });

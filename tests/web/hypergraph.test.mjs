@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { columns } from "../../static/js/parts/coursechart.js";
-import { cividis, shape, logScale, tinted } from "../../static/js/parts/heat.js";
-import { cut, film, homesAfter, positions } from "../../static/js/parts/hypergraph.js";
+import { cividis, gridShape, logScale, tinted } from "../../static/js/parts/heat.js";
+import { netWeights, prepareAnimation, homesAfter, positions } from "../../static/js/parts/hypergraph.js";
 
 const SNAPSHOT = {
   vertices: [[10, 1, 9], [20, 2, 8], [30, 2, 7], [40, 3, 1]],
@@ -14,16 +14,16 @@ const SNAPSHOT = {
 const MOVES = [[10, 1, 2], [77, 3, 1], [40, 3, 2]];
 
 test("moves of accounts that are not shown are left out", () => {
-  const made = film(SNAPSHOT, MOVES);
+  const made = prepareAnimation(SNAPSHOT, MOVES);
   assert.deepEqual(made.homes, [1, 2, 2, 3]);
   assert.deepEqual(made.moves, [{ place: 0, from: 1, to: 2, at: 1 }, { place: 3, from: 3, to: 2, at: 3 }]);
 });
 
 test("homes after so many moves, and what is cut then", () => {
-  const made = film(SNAPSHOT, MOVES);
-  assert.deepEqual(cut(SNAPSHOT.nets, homesAfter(made, 0)), { across: 7, all: 10 });
-  assert.deepEqual(cut(SNAPSHOT.nets, homesAfter(made, 1)), { across: 2, all: 10 });
-  assert.deepEqual(cut(SNAPSHOT.nets, homesAfter(made, 2)), { across: 0, all: 10 });
+  const made = prepareAnimation(SNAPSHOT, MOVES);
+  assert.deepEqual(netWeights(SNAPSHOT.nets, homesAfter(made, 0)), { across: 7, all: 10 });
+  assert.deepEqual(netWeights(SNAPSHOT.nets, homesAfter(made, 1)), { across: 2, all: 10 });
+  assert.deepEqual(netWeights(SNAPSHOT.nets, homesAfter(made, 2)), { across: 0, all: 10 });
   assert.deepEqual(made.homes, [1, 2, 2, 3], "the film itself stays as it is");
 });
 
@@ -65,8 +65,8 @@ test("heat is a share on a log scale, and a colour", () => {
 
 test("maps are about ten to six and have room for every cell", () => {
   for (const cells of [1, 7, 90, 9_000, 8_999]) {
-    const { columns, rows } = shape(cells);
+    const { columns, rows } = gridShape(cells);
     assert.ok(columns * rows >= cells && columns * (rows - 1) < cells);
   }
-  assert.deepEqual(shape(9_000), { columns: 123, rows: 74 });
+  assert.deepEqual(gridShape(9_000), { columns: 123, rows: 74 });
 });

@@ -3,7 +3,7 @@ import { test } from "node:test";
 
 import { OWNERS_MAX } from "../../static/js/fold/moves.js";
 import { OwnersMap, ownersAt } from "../../static/js/owners.js";
-import { wordsOf } from "../../static/js/parts/recordedmap.js";
+import { describeMap } from "../../static/js/parts/recordedmap.js";
 import { Player } from "../../static/js/player.js";
 import { begin, empty, fold, foldAll } from "../../static/js/reducer.js";
 import { load } from "./fixtures.mjs";
@@ -102,7 +102,7 @@ test("accounts that are held are bounded, and the words say so", () => {
   const state = fold({ ...empty(), clusters: { 1: { id: 1, first: 1, last: 50_000 }, 2: { id: 2, first: 50_001, last: 50_002 } } },
     { k: "map.moved", ts: 1, rows });
   assert.equal(Object.keys(state.owners).length, OWNERS_MAX);
-  assert.match(wordsOf(ownersAt(state)), /At least 20,000 outside their original cluster/);
+  assert.match(describeMap(ownersAt(state)), /At least 20,000 outside their original cluster/);
   assert.equal(fold(state, { k: "map.moved", ts: 2, rows: [3, 1, 2, 49_000, 2, 1] }).owners[3][0], 1);
 });
 

@@ -4,7 +4,8 @@ import { test } from "node:test";
 import { PACE_MAX, PACE_US } from "../../static/js/fold/paxos.js";
 import { begin, foldAll } from "../../static/js/reducer.js";
 import {
-  ballotAges, cellInWords, cellOf, contents, contentsInWords, GLYPHS, groupOf, leftOut, paceStrip, slotGrid, slotRate, STAGES, wantsStrip,
+  ballotAges, cellInWords, cellOf, contents, contentsInWords, GLYPHS, groupOf, missingSlotCount, paceStrip,
+  slotGrid, slotRate, STAGES, wantsStrip,
 } from "../../static/js/slotgrid.js";
 import { load } from "./fixtures.mjs";
 
@@ -136,6 +137,6 @@ test("a grid says how many slots it leaves out, and which ballots are older", ()
     { s: 4117, missing: 5, next: false, cells: [cell(3, 2), { stage: "", b: null }] },
     { s: 4228, missing: 110, next: true, cells: [cell(2, 3), cell(3, 2)] },
   ];
-  assert.equal(leftOut(columns), 115);
+  assert.equal(missingSlotCount(columns), 115);
   assert.deepEqual([...ballotAges(columns)], [["3,2", 0], ["2,3", 1], ["1,1", 2]]);
 });

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { begin, foldAll } from "../../static/js/reducer.js";
-import { axis, cone, isIn, newestWhole, spaceTime } from "../../static/js/spacetime.js";
+import { axis, cone, isIn, newestCompleteSlot, spaceTime } from "../../static/js/spacetime.js";
 import { load } from "./fixtures.mjs";
 
 const { header, events } = load("consensus");
@@ -116,9 +116,9 @@ test("an axis of one moment has it in the middle", () => {
 
 test("the newest whole slot is applied by every replica that is up, and has its messages", () => {
   const up = NODES.map((id) => ({ id, up: "up" }));
-  assert.equal(newestWhole(afterSlot2, up), 2);
-  assert.equal(newestWhole(afterElection, [{ id: 1, up: "failed" }, up[1], up[2]]), 3);
-  assert.equal(newestWhole(afterElection, up), 2, "n1 has not applied slot 3");
-  assert.equal(newestWhole({ ...afterElection, messages: [] }, up), 3, "without messages the newest");
-  assert.equal(newestWhole({ slots: [], messages: [] }, up), 0);
+  assert.equal(newestCompleteSlot(afterSlot2, up), 2);
+  assert.equal(newestCompleteSlot(afterElection, [{ id: 1, up: "failed" }, up[1], up[2]]), 3);
+  assert.equal(newestCompleteSlot(afterElection, up), 2, "n1 has not applied slot 3");
+  assert.equal(newestCompleteSlot({ ...afterElection, messages: [] }, up), 3, "without messages the newest");
+  assert.equal(newestCompleteSlot({ slots: [], messages: [] }, up), 0);
 });

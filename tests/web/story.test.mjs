@@ -3,7 +3,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { READ_MS, REST_US, nextPlaybackAction, playableUntil, stepAt, stepsOf } from "../../static/js/recordedstory.js";
+import {
+  READ_MS, SHOW_RESULT_US, nextPlaybackAction, playableUntil, stepAt, stepsOf,
+} from "../../static/js/recordedstory.js";
 
 const MARKS = [
   { ts: 1_000_000, text: "The leader is killed." }, { ts: 1_100_000, text: "→ n1 was killed" },
@@ -23,9 +25,9 @@ test("a mark that begins with an arrow is the result of the step before it", () 
 test("a view that plays passes over the wait for a click, and stops after a single step", () => {
   const steps = stepsOf(MARKS);
   assert.equal(nextPlaybackAction(steps, 0, -1), null);
-  assert.equal(nextPlaybackAction(steps, 1_400_000 + REST_US - 1, -1), null);
-  assert.deepEqual(nextPlaybackAction(steps, 1_400_000 + REST_US, -1), { next: 2 });
-  assert.deepEqual(nextPlaybackAction(steps, 1_400_000 + REST_US, 1), { stop: 1_400_000 + REST_US });
+  assert.equal(nextPlaybackAction(steps, 1_400_000 + SHOW_RESULT_US - 1, -1), null);
+  assert.deepEqual(nextPlaybackAction(steps, 1_400_000 + SHOW_RESULT_US, -1), { next: 2 });
+  assert.deepEqual(nextPlaybackAction(steps, 1_400_000 + SHOW_RESULT_US, 1), { stop: 1_400_000 + SHOW_RESULT_US });
   assert.equal(nextPlaybackAction(steps, 99_000_000, -1), null, "the last step has no end");
 });
 

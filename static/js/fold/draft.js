@@ -10,7 +10,7 @@ export class Draft {
   }
 
   /** Return a writable `parent[key]` (a map or list), or undefined if there is none. `parent` must be writable. */
-  own(parent, key) {
+  writableChild(parent, key) {
     const value = parent[key];
     if (value === undefined || this.copies.has(value)) return value;
     const copy = Array.isArray(value) ? value.slice() : { ...value };
@@ -20,12 +20,12 @@ export class Draft {
 
   /** Return a writable `state[name]`. */
   part(name) {
-    return this.own(this.state, name);
+    return this.writableChild(this.state, name);
   }
 
   /** Return a writable `state[name][key]`, or undefined if there is none. */
   entry(name, key) {
-    return this.state[name][key] === undefined ? undefined : this.own(this.part(name), key);
+    return this.state[name][key] === undefined ? undefined : this.writableChild(this.part(name), key);
   }
 
   /**
@@ -38,10 +38,10 @@ export class Draft {
     const rows = this.state[name];
     if (rows.length === 0 || rows.at(-1).ts < newRow.ts) {
       this.push(name, newRow, limit);
-      return this.own(this.part(name), this.state[name].length - 1);
+      return this.writableChild(this.part(name), this.state[name].length - 1);
     }
     for (let index = rows.length - 1; index >= Math.max(0, rows.length - searchDepth); index -= 1) {
-      if (rows[index].ts === newRow.ts) return this.own(this.part(name), index);
+      if (rows[index].ts === newRow.ts) return this.writableChild(this.part(name), index);
     }
     return undefined;
   }

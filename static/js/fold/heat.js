@@ -14,14 +14,14 @@ const TOP_MAX = 60;
 
 /**
  * Add the accesses that one node reported. `event.heat` counts them per bin (a range of accounts), and `event.topk`
- * lists the busiest accounts. `draft.own` makes a writable copy.
+ * lists the busiest accounts.
  */
-export function used(draft, event) {
+export function addAccesses(draft, event) {
   const row = draft.row("heat", { ts: event.ts - (event.ts % ROW_US), uses: {}, top: {} }, ROWS_MAX, SEARCHED_ROWS);
   if (!row) return;
-  const uses = draft.own(row, "uses");
+  const uses = draft.writableChild(row, "uses");
   for (const [bin, count] of Object.entries(event.heat)) uses[bin] = (uses[bin] ?? 0) + count;
-  const top = draft.own(row, "top");
+  const top = draft.writableChild(row, "top");
   for (const [account, count] of event.topk ?? []) top[account] = (top[account] ?? 0) + count;
   const entries = Object.entries(top);
   if (entries.length <= TOP_MAX) return;

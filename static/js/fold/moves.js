@@ -23,7 +23,7 @@ const PLAN_STATUS = {
 };
 
 /** Record the last change of a node's timer. */
-export function timer(draft, event) {
+export function onTimerEvent(draft, event) {
   const node = draft.entry("nodes", event.n);
   if (!node) return;
   const timers = { ...node.timers };
@@ -33,7 +33,7 @@ export function timer(draft, event) {
 }
 
 /** Handle `map.epoch`: record the highest epoch so far, and the new owner of the accounts that the event lists. */
-export function epoch(draft, event) {
+export function onMapEpoch(draft, event) {
   draft.state.epoch = Math.max(draft.state.epoch, event.epoch);
   if ("accounts" in event) setOwner(draft, event, event.cl ?? 0);
 }
@@ -42,7 +42,7 @@ export function epoch(draft, event) {
  * Handle `map.moved`, which reports moves whose events the site missed. `rows` is a flat list of triples: account,
  * cluster, epoch.
  */
-export function moved(draft, { rows }) {
+export function onMapMoved(draft, { rows }) {
   const tripleAt = (index) => rows.slice(3 * index, 3 * index + 3);
   applyClaims(draft, Array.from({ length: Math.floor(rows.length / 3) }, (_, index) => tripleAt(index)));
 }
@@ -77,11 +77,11 @@ function applyClaims(draft, claims) {
 }
 
 /** Whether a `mig.*` event is about a whole plan rather than one of its batches. */
-export const whole = (event) => !("batch" in event);
+export const isAboutWholePlan = (event) => !("batch" in event);
 
 /** Update a plan's progress from a `mig.*` event. The states "done" and "aborted" are final. */
-export function migration(draft, event) {
-  if ("accounts" in event && !whole(event)) {
+export function onMigration(draft, event) {
+  if ("accounts" in event && !isAboutWholePlan(event)) {
     recordBatch(draft, event);
     if (event.k === "mig.flip") setOwner(draft, event, event.to ?? 0);
   }
@@ -92,8 +92,10 @@ export function migration(draft, event) {
     draft.push("plans", newPlan, PLANS_MAX);
     index = plans.length - 1;
   }
-  const plan = draft.own(plans, index);
-  if (plan.state !== "done" && plan.state !== "aborted") plan.state = whole(event) ? PLAN_STATUS[event.k] : "running";
+  const plan = draft.writableChild(plans, index);
+  if (plan.state !== "done" && plan.state !== "aborted") {
+    plan.state = isAboutWholePlan(event) ? PLAN_STATUS[event.k] : "running";
+  }
   plan.ts = event.ts;
   plan.batch = Math.max(plan.batch, event.batch ?? 0);
   plan.chunks += event.k === "mig.chunk" ? 1 : 0;
@@ -114,14 +116,14 @@ function recordBatch(draft, event) {
     draft.push("moves", newBatch, BATCHES_MAX);
     index = batches.length - 1;
   }
-  Object.assign(draft.own(batches, index), { is: BATCH_STATUS[event.k], ts: event.ts });
+  Object.assign(draft.writableChild(batches, index), { is: BATCH_STATUS[event.k], ts: event.ts });
 }
 
 /**
  * Update `state.hg`, the progress of the hypergraph partitioner. `km1` is the cost that it minimizes: a transaction
  * that spans k clusters adds k − 1.
  */
-export function partitioner(draft, event) {
+export function onPartitioner(draft, event) {
   let progress = draft.state.hg;
   if (progress.plan !== event.plan || event.k === "hg.snapshot") {
     progress = { plan: event.plan, level: 0, moved: 0, km1: 0, imbalance: 0, ts: 0 };

@@ -31,13 +31,13 @@ const SLOT_MESSAGES = new Set(["accept", "accepted", "commit", "heartbeat"]);
 const OPTIONAL_FIELDS = ["w", "again", "first", "last", "granted", "body"];
 
 /** The initial state of a cluster. */
-export const fresh = () => ({ slots: [], views: [], messages: [], elections: [], pace: [] });
+export const emptyPaxosState = () => ({ slots: [], views: [], messages: [], elections: [], pace: [] });
 
 /** The writable state of a node's cluster; undefined for an unknown node. */
 function groupOf(draft, node) {
   const nodeState = draft.state.nodes[node];
   if (!nodeState) return undefined;
-  if (!(nodeState.cluster in draft.state.paxos)) draft.part("paxos")[nodeState.cluster] = fresh();
+  if (!(nodeState.cluster in draft.state.paxos)) draft.part("paxos")[nodeState.cluster] = emptyPaxosState();
   return draft.entry("paxos", nodeState.cluster);
 }
 
@@ -48,27 +48,27 @@ function groupOf(draft, node) {
 function findOrInsert(draft, list, compare, makeEntry, limit) {
   let index = list.length;
   while (index > 0 && compare(list[index - 1]) > 0) index -= 1;
-  if (index > 0 && compare(list[index - 1]) === 0) return draft.own(list, index - 1);
+  if (index > 0 && compare(list[index - 1]) === 0) return draft.writableChild(list, index - 1);
   if (index === 0 && list.length >= limit) return undefined;
   list.splice(index, 0, makeEntry());
   if (list.length > limit) {
     list.shift();
     index -= 1;
   }
-  return draft.own(list, index);
+  return draft.writableChild(list, index);
 }
 
 // --- slots ------------------------------------------------------------------------------------------
 
 function slotOf(draft, group, event) {
   const makeEntry = () => ({ s: event.s, b: [0, 0], ts: event.ts, has: [], count: 0, tx: [], at: {} });
-  return findOrInsert(draft, draft.own(group, "slots"), (entry) => entry.s - event.s, makeEntry, SLOTS_MAX);
+  return findOrInsert(draft, draft.writableChild(group, "slots"), (entry) => entry.s - event.s, makeEntry, SLOTS_MAX);
 }
 
 function slotAtNode(draft, entry, node) {
-  const at = draft.own(entry, "at");
+  const at = draft.writableChild(entry, "at");
   at[node] ??= { b: [0, 0], accepted: 0, chosen: 0, applied: 0 };
-  return draft.own(at, node);
+  return draft.writableChild(at, node);
 }
 
 export function accepted(draft, event) {
@@ -84,15 +84,15 @@ export function accepted(draft, event) {
 }
 
 /** Mark every slot up to `slot` as "chosen" or "applied" (given by `field`) on `node`. */
-export function reached(draft, node, slot, field, ts) {
+export function markSlotsUpTo(draft, node, slot, field, ts) {
   const group = groupOf(draft, node);
   if (!group) return;
   let { slots } = group;
   for (let index = slots.length - 1; index >= 0; index -= 1) {
     if (slots[index].s > slot) continue;
     if (slots[index].at[node]?.[field]) return; // All lower slots are marked already.
-    slots = draft.own(group, "slots");
-    const cell = slotAtNode(draft, draft.own(slots, index), node);
+    slots = draft.writableChild(group, "slots");
+    const cell = slotAtNode(draft, draft.writableChild(slots, index), node);
     cell[field] = ts;
     cell.chosen ||= ts; // An applied slot is also chosen.
   }
@@ -103,11 +103,11 @@ export function applied(draft, event) {
   const group = groupOf(draft, event.n);
   const entry = group && slotOf(draft, group, event);
   if (entry && event.has) Object.assign(entry, { has: [...event.has], count: event.count ?? 0 });
-  reached(draft, event.n, event.s, "applied", event.ts);
+  markSlotsUpTo(draft, event.n, event.s, "applied", event.ts);
 }
 
 /** Add a transaction to its slot. */
-export function holds(draft, event) {
+export function addToSlot(draft, event) {
   const group = "s" in event ? groupOf(draft, event.n ?? 0) : undefined;
   const entry = group && slotOf(draft, group, event);
   if (entry && !entry.tx.includes(event.tx) && entry.tx.length < SLOT_TX_MAX) entry.tx = [...entry.tx, event.tx];
@@ -122,7 +122,8 @@ function viewOf(draft, event) {
     b: [...event.b], n: event.b[1], ts: event.ts, q: event.q ?? 0, why: "", since_ms: 0,
     silent: 0, promised: [], led: 0, w: 0, quorum: [], again: [],
   });
-  return findOrInsert(draft, draft.own(group, "views"), (view) => compareBallots(view.b, event.b), makeEntry, VIEWS_MAX);
+  const views = draft.writableChild(group, "views");
+  return findOrInsert(draft, views, (view) => compareBallots(view.b, event.b), makeEntry, VIEWS_MAX);
 }
 
 /** Handle `paxos.ballot`: a node has become a candidate, or has promised a candidate's ballot. */
@@ -164,7 +165,7 @@ export function message(draft, event) {
   if (!isElection && !isAboutSlot && !isExternal(draft, event.n)) return;
   const group = groupOf(draft, event.n);
   if (!group) return;
-  const messages = draft.own(group, isElection ? "elections" : "messages");
+  const messages = draft.writableChild(group, isElection ? "elections" : "messages");
   let index = findMessage(messages, event.mid);
   if (index < 0) {
     const present = OPTIONAL_FIELDS.filter((name) => name in event);
@@ -176,7 +177,7 @@ export function message(draft, event) {
     if (messages.length > MESSAGES_MAX) messages.shift();
     index = messages.length - 1;
   }
-  const entry = draft.own(messages, index);
+  const entry = draft.writableChild(messages, index);
   entry[event.k === "msg.recv" ? "got" : "sent"] = event.ts;
   if (event.k === "msg.drop") entry.lost = event.why ?? "lost";
 }
@@ -196,15 +197,15 @@ function findMessage(messages, mid) {
 export function status(draft, node, ts) {
   const group = groupOf(draft, node.id);
   if (!group) return;
-  reached(draft, node.id, node.applied, "applied", ts);
-  reached(draft, node.id, node.watermark, "chosen", ts);
+  markSlotsUpTo(draft, node.id, node.applied, "applied", ts);
+  markSlotsUpTo(draft, node.id, node.watermark, "chosen", ts);
   const periodStart = ts - (ts % PACE_US);
-  const pace = draft.own(group, "pace");
+  const pace = draft.writableChild(group, "pace");
   if (pace.length === 0 || pace.at(-1).ts < periodStart) {
     pace.push({ ts: periodStart, at: {} });
     if (pace.length > PACE_MAX) pace.shift();
   }
   if (pace.at(-1).ts !== periodStart) return;
-  const byNode = draft.own(draft.own(pace, pace.length - 1), "at");
+  const byNode = draft.writableChild(draft.writableChild(pace, pace.length - 1), "at");
   byNode[node.id] = [node.watermark, node.applied];
 }

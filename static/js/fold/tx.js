@@ -5,7 +5,7 @@
  * Fields: `cl` is a cluster, `s` a slot, `b` a ballot, `n` a node, and `q` an event's sequence number.
  */
 
-import { holds as addToSlot } from "./paxos.js";
+import { addToSlot } from "./paxos.js";
 
 export const TRANSACTIONS_MAX = 100;
 /** How many of the stored transactions may be ambient. The limit keeps room for the visitors' transactions. */

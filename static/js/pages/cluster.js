@@ -3,7 +3,7 @@
 import { find, show, text } from "../dom.js";
 import { Paced } from "../paced.js";
 import { showAmbient } from "../parts/ambient.js";
-import { showFigures, startCharts } from "../parts/charts.js";
+import { showMetrics, startCharts } from "../parts/charts.js";
 import { startDrawers } from "../parts/drawer.js";
 import { Feed } from "../parts/feed.js";
 import { startHosts } from "../parts/hosts.js";
@@ -44,7 +44,7 @@ export function start({ store, narrate, moves, onTheme, onLevel }) {
     updateHosts(view);
   }, NODES_MS);
   const pacedMetrics = new Paced((view) => {
-    showFigures(figures(view));
+    showMetrics(figures(view));
     showScale(particles);
     showSampling(store.recent(SAMPLE_EVENTS));
   }, METRICS_MS);

@@ -9,7 +9,7 @@ import { SpaceTime } from "../parts/spacetime.js";
 import { ViewLog } from "../parts/viewlog.js";
 import { leaderSentence } from "../select.js";
 import { groupOf, replicasOf, slotRate } from "../slotgrid.js";
-import { newestWhole } from "../spacetime.js";
+import { newestCompleteSlot } from "../spacetime.js";
 
 /** The diagram moves on to a newer slot at most this often, so that it can be read. */
 const FOLLOW_MS = 1_500;
@@ -71,13 +71,13 @@ class ConsensusPage {
     }
     const log = find("[data-viewlog]");
     this.log = log ? new ViewLog(log, this.cluster) : null;
-    this.grid.point(this.selected.slot);
+    this.grid.moveCursorToSlot(this.selected.slot);
   }
 
   select(selection) {
     this.selected.set(selection);
     this.slotCopy = null;
-    this.grid.point(this.selected.slot);
+    this.grid.moveCursorToSlot(this.selected.slot);
     this.show();
   }
 
@@ -100,7 +100,7 @@ class ConsensusPage {
     const { followed } = this;
     const now = performance.now();
     if (!this.store.held && now - followed.shownSince < FOLLOW_MS) return;
-    const newest = newestWhole(group, nodes);
+    const newest = newestCompleteSlot(group, nodes);
     if (newest !== followed.slot) followed.shownSince = now;
     followed.slot = newest;
     followed.newerCount = newest ? Math.max(0, lastChosenSlot(nodes) - newest) : 0;

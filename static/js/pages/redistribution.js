@@ -7,7 +7,7 @@
 import { attribute, colour, find, show, text } from "../dom.js";
 import { count } from "../format.js";
 import { CourseChart } from "../parts/coursechart.js";
-import { cut, film, homesAfter, positions } from "../parts/hypergraph.js";
+import { netWeights, prepareAnimation, homesAfter, positions } from "../parts/hypergraph.js";
 import { ShareChart } from "../parts/sharechart.js";
 import { Stepper } from "../parts/stepper.js";
 import { read, repeat } from "../rest.js";
@@ -35,7 +35,7 @@ class Graph {
     /** Called with the number of the plan's moves drawn so far. */
     this.onShown = onShown;
     this.snapshot = snapshot;
-    this.film = film(snapshot, redistribution.moves);
+    this.film = prepareAnimation(snapshot, redistribution.moves);
     this.clusters = [...new Set([
       ...this.film.homes, ...this.film.moves.map(({ to }) => to),
     ])].sort((a, b) => a - b);
@@ -140,7 +140,7 @@ class Graph {
   }
 
   #describe(homes) {
-    const { across, all } = cut(this.snapshot.nets, homes);
+    const { across, all } = netWeights(this.snapshot.nets, homes);
     const percentAcross = all ? (100 * across) / all : 0;
     const moveCount = this.film.moves.length;
     const description = `${count(homes.length)} of ${count(this.snapshot.vertices_total)} accounts with traffic, `

@@ -22,9 +22,9 @@ async function pollSteps(root, stepsPanel) {
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt += 1) {
     const reply = await fetchSteps(root.dataset.steps);
     if (reply.problem) {
-      stepsPanel.say(`The steps could not be fetched: ${reply.problem}`);
+      stepsPanel.showNote(`The steps could not be fetched: ${reply.problem}`);
     } else if (reply.steps.length > 0) {
-      stepsPanel.say("");
+      stepsPanel.showNote("");
       if (reply.steps.length !== shownCount) {
         const { missing: missingNodes } = stepsPanel.update(reply.steps, reply.clusters);
         awaitsNodes = missingNodes.length > 0;
@@ -36,7 +36,7 @@ async function pollSteps(root, stepsPanel) {
     if (reply.settled && (!awaitsNodes || reply.steps.length === 0)) break;
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));
   }
-  if (shownCount < 0) stepsPanel.say(NOT_RECORDED);
+  if (shownCount < 0) stepsPanel.showNote(NOT_RECORDED);
   root.dataset.stepsReady = "";
 }
 

@@ -7,7 +7,7 @@
 import { attribute, find, findAll, make, show } from "../dom.js";
 import { ballot, count, millis, timeOfDay } from "../format.js";
 import { sameBallot } from "../spacetime.js";
-import { endOf, eventsOf, groupsOf } from "../views.js";
+import { ballotStatus, eventsOf, groupsOf } from "../views.js";
 
 const TAG_CLASSES = { leads: "tag-good", open: "tag-warn" };
 
@@ -52,7 +52,7 @@ export class Ballots {
   }
 
   #makeRow(view, views, cluster, selectedBallot) {
-    const outcome = endOf(view, views);
+    const outcome = ballotStatus(view, views);
     const duration = view.led && view.why ? `, ${millis((view.led - view.ts) / 1000)} ms from candidate to leader` : "";
     const button = make("button", { type: "button", class: "button button-s", "data-ballot": view.b.join(".") }, "Messages");
     attribute(button, "aria-pressed", String(selectedBallot !== null && sameBallot(selectedBallot, view.b)));

@@ -120,7 +120,7 @@ export function startCharts() {
 }
 
 /** Write each metric into the element whose `data-kpi` attribute names it. */
-export function showFigures(values) {
+export function showMetrics(values) {
   const formatted = {
     committed: rate(values.committed), aborted: rate(values.aborted), p50: millis(values.p50),
     p99: millis(values.p99), messages: rate(values.messages), elections: String(values.elections),

@@ -34,7 +34,7 @@ export function changedFields(forms) {
 }
 
 /** Restore saved fields, skipping missing ones. @returns {number} how many were restored */
-export function fill(forms, savedFields) {
+export function restoreFields(forms, savedFields) {
   let restoredCount = 0;
   for (const [action, index, name, value] of savedFields) {
     const candidates = forms.map((form) => (form.getAttribute("action") === action ? form.elements[index] : null));
@@ -63,7 +63,7 @@ const currentUrl = () => location.pathname + location.search;
 const pageForms = () => findAll("main form");
 
 /** Save the page's form input. If `refused` is true, the next visit to the page restores it. */
-export function keepTyped(refused) {
+export function saveDraft(refused) {
   const rows = changedFields(pageForms());
   withStorage((storage) => storage.setItem(STORAGE_KEY, JSON.stringify({ address: currentUrl(), rows, refused })));
 }
@@ -83,16 +83,16 @@ export function startDrafts(isSignedOut, showToast) {
   if (draft) {
     // A draft gets one chance to be restored, because signing in leads straight back to its page.
     discardDraft();
-    if (draft.refused && draft.address === currentUrl() && fill(pageForms(), draft.rows) > 0) {
+    if (draft.refused && draft.address === currentUrl() && restoreFields(pageForms(), draft.rows) > 0) {
       showToast("Your input has been restored. It was not sent.", "info");
     }
   }
   const signInLink = find("#signed-out a");
-  signInLink?.addEventListener("click", () => keepTyped(true));
+  signInLink?.addEventListener("click", () => saveDraft(true));
   document.addEventListener("submit", (event) => {
     if (event.target.method === "dialog") return;
     if (!isSignedOut() || !signInLink) {
-      keepTyped(false);
+      saveDraft(false);
       return;
     }
     // The site would reject the form, so sign in first. The link's click handler saves the draft.

@@ -32,7 +32,7 @@ export function tinted([red, green, blue], background, strength) {
 export const channels = (colour) => colour.match(/[\d.]+/g).slice(0, 3).map(Number);
 
 /** Columns and rows of a map of `count` cells at an aspect ratio of about 10:6. */
-export function shape(count) {
+export function gridShape(count) {
   const columns = Math.max(1, Math.ceil(Math.sqrt((count * 10) / 6)));
   return { columns, rows: Math.ceil(count / columns) };
 }

@@ -6,11 +6,11 @@ import { findAll, show } from "../dom.js";
 export function startHosts(root = document) {
   const notices = findAll("[data-host]", root).map((element) => ({ element, nodes: element.dataset.host.split(" ") }));
   return (view) => {
-    for (const { element, nodes } of notices) show(element, isGone(view, nodes));
+    for (const { element, nodes } of notices) show(element, areAllDown(view, nodes));
   };
 }
 
 /** Whether all of the nodes are "down". Nodes stopped on purpose do not count: they have states such as "killed". */
-export function isGone(view, nodes) {
+export function areAllDown(view, nodes) {
   return nodes.every((node) => view.nodes[node]?.up === "down");
 }

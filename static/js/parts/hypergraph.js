@@ -19,7 +19,7 @@ const GOLDEN_ANGLE = Math.PI * (3 - Math.sqrt(5));
  *   `places` maps each account to its place, and `homes` has the initial cluster of each vertex. A move's `at` is its
  *   position in the whole plan, counted from 1.
  */
-export function film(snapshot, moves) {
+export function prepareAnimation(snapshot, moves) {
   const places = new Map(snapshot.vertices.map(([account], place) => [account, place]));
   return {
     places,
@@ -38,7 +38,7 @@ export function homesAfter({ homes, moves }, moveCount) {
 }
 
 /** The total weight of the nets that cross clusters (`across`) and of all nets (`all`). */
-export function cut(nets, homes) {
+export function netWeights(nets, homes) {
   let across = 0;
   let all = 0;
   for (const [weight, ...places] of nets) {

@@ -107,17 +107,17 @@ export class RecordedList {
     show(this.stepsPanel, tx !== "");
     if (tx === "") return;
     text(find("[data-steps-title]", this.stepsPanel), "Its steps");
-    this.steps.say("Reading its steps…");
+    this.steps.showNote("Reading its steps…");
     let transaction;
     try {
       transaction = await read(`${this.restPath}transactions/${encodeURIComponent(tx)}`);
     } catch (error) {
-      if (this.selectedTx === tx) this.steps.say(`Its steps cannot be shown: ${error.message}`);
+      if (this.selectedTx === tx) this.steps.showNote(`Its steps cannot be shown: ${error.message}`);
       return;
     }
     if (this.selectedTx !== tx) return;
     text(find("[data-steps-title]", this.stepsPanel), titleOf(transaction));
-    this.steps.say("");
+    this.steps.showNote("");
     this.steps.update(transaction.steps, transaction.clusters);
   }
 

@@ -15,7 +15,7 @@ const AWAY_ROWS_MAX = 200;
 const clusterTag = (cluster) => make("span", { class: "tag cluster-tag", "data-hue": String(cluster) }, `C${cluster}`);
 
 /** Describe a map for screen readers. */
-export function wordsOf({ accounts, clusters, away, moving, full: isTruncated }) {
+export function describeMap({ accounts, clusters, away, moving, full: isTruncated }) {
   const clusterSizes = clusters.map(({ id, accounts: accountCount }) => `C${id} ${count(accountCount)}`).join(", ");
   return `Map of ${count(accounts)} accounts at this moment: ${clusterSizes}. ${isTruncated ? "At least " : ""}`
     + `${count(away.length)} outside their original cluster, ${count(moving.length)} moving.`;
@@ -42,7 +42,7 @@ export class RecordedMap {
     if (shards === this.shownShards) return;
     this.shownShards = shards;
     this.shardMap.update(shards);
-    attribute(this.canvas, "aria-label", `${wordsOf(shards)} Arrow keys move the cursor.`);
+    attribute(this.canvas, "aria-label", `${describeMap(shards)} Arrow keys move the cursor.`);
     find("[data-map=clusters]").replaceChildren(...shards.clusters.map(({ id, accounts, came, left }) => make("tr", {},
       make("th", { scope: "row" }, clusterTag(id)),
       ...[accounts, came, left].map((value) => make("td", { class: "num" }, count(value))))));

@@ -5,7 +5,7 @@
 
 import { attribute, colour, find, show, text } from "../dom.js";
 import { count } from "../format.js";
-import { channels, cividis, shape as gridShape, logScale, tinted } from "./heat.js";
+import { channels, cividis, gridShape, logScale, tinted } from "./heat.js";
 
 const HUE_COUNT = 6;
 const hueProperty = (cluster) => `--c${((cluster - 1) % HUE_COUNT) + 1}`;

@@ -8,7 +8,8 @@
 import { attribute, colour, find, make, show, text } from "../dom.js";
 import { ballot, count, rate } from "../format.js";
 import {
-  ballotAges, cellInWords, contents, contentsInWords, GLYPHS, leftOut, paceStrip, slotGrid, slotRate, wantsStrip,
+  ballotAges, cellInWords, contents, contentsInWords, GLYPHS, missingSlotCount, paceStrip, slotGrid, slotRate,
+  wantsStrip,
 } from "../slotgrid.js";
 import { channels, cividis, logScale, tinted } from "./heat.js";
 
@@ -72,7 +73,7 @@ export class SlotGrid {
   }
 
   /** Move the cursor to a slot, within its current row. Slot 0 removes the cursor. */
-  point(slot) {
+  moveCursorToSlot(slot) {
     this.cursor = slot ? { slot, row: this.cursor?.row ?? 0 } : null;
     this.#redraw();
     this.#describeCursor();
@@ -305,7 +306,7 @@ export class SlotGrid {
       ? `${rate(this.slotsPerSecond)} slots a second on ${nodes.length} replicas, as a strip; pause the view to see single slots`
       : `${slotRange} on ${nodes.length} replicas, newest right; arrow keys move the cursor`;
     attribute(this.canvas, "aria-label", `Cluster ${this.cluster}: ${description}`);
-    const missing = this.isStrip ? 0 : leftOut(columns);
+    const missing = this.isStrip ? 0 : missingSlotCount(columns);
     show(this.samplingNote, missing > 0);
     text(this.samplingNote, `${count(missing)} slots are left out at the dotted lines: under heavy load, `
       + "the nodes report only a sample of the slots.");

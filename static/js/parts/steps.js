@@ -50,7 +50,7 @@ export class Steps {
   }
 
   /** Show a note instead of the steps. An empty note shows the steps again. */
-  say(message) {
+  showNote(message) {
     const note = find("[data-steps-note]", this.root);
     text(note, message);
     show(note, message !== "");

@@ -13,7 +13,7 @@ const MARKS_MAX = 500;
 const GAP_PX = 12;
 
 /** The URL of the scenario running on the live bank; "" without one. @param {object} view the displayed state */
-export function runningStory(view) {
+export function runningScenarioUrl(view) {
   return (view.experiments ?? []).find(({ what }) => what === "scenario")?.path ?? "";
 }
 
@@ -53,7 +53,7 @@ function followSteps(root) {
 function followLive(root, store) {
   let loadedPath = "";
   store.subscribe((view) => {
-    const path = runningStory(view);
+    const path = runningScenarioUrl(view);
     if (!path || path === loadedPath || find(".story-ahead", root)) return;
     loadedPath = path;
     const panelUrl = find("#scenario-panel", root)?.getAttribute("hx-get") ?? "";
