@@ -1,9 +1,9 @@
 /**
- * Colours and layout for the shard map and the heat maps. Heat is how busy a cell is. The shard map tints each
- * cluster's colour by heat; plots of heat alone use the Cividis colour scale.
+ * Colours and layout for the shard map and the heat maps. A cell's heat is its number of accesses. The shard
+ * map tints each cluster's colour by heat. The heat maps use the Cividis colour scale.
  */
 
-/** Cividis (Nuñez, Anderton and Renslow 2018) at nine points. */
+/** Nine colours of the Cividis scale (Nuñez, Anderton and Renslow 2018). */
 const CIVIDIS = [
   [0, 34, 78], [18, 53, 112], [59, 73, 108], [87, 93, 109], [112, 113, 115],
   [138, 134, 120], [165, 156, 116], [195, 179, 105], [254, 232, 56],
@@ -32,7 +32,7 @@ export function tinted([red, green, blue], background, strength) {
 export const channels = (colour) => colour.match(/[\d.]+/g).slice(0, 3).map(Number);
 
 /** Columns and rows of a map of `count` cells at an aspect ratio of about 10:6. */
-export function shape(count) {
+export function gridShape(count) {
   const columns = Math.max(1, Math.ceil(Math.sqrt((count * 10) / 6)));
   return { columns, rows: Math.ceil(count / columns) };
 }

@@ -1,4 +1,4 @@
-/** Notices for hosts that are down. The server renders one per host of a multi-host bank. */
+/** Notices for hosts that are down. The server renders one per host, with its node ids in `data-host`. */
 
 import { findAll, show } from "../dom.js";
 
@@ -6,11 +6,11 @@ import { findAll, show } from "../dom.js";
 export function startHosts(root = document) {
   const notices = findAll("[data-host]", root).map((element) => ({ element, nodes: element.dataset.host.split(" ") }));
   return (view) => {
-    for (const { element, nodes } of notices) show(element, isGone(view, nodes));
+    for (const { element, nodes } of notices) show(element, areAllDown(view, nodes));
   };
 }
 
-/** Whether all of the nodes are "down". A node that was stopped on purpose has another state, such as "killed". */
-export function isGone(view, nodes) {
+/** Whether all of the nodes are "down". Nodes stopped on purpose do not count: they have states such as "killed". */
+export function areAllDown(view, nodes) {
   return nodes.every((node) => view.nodes[node]?.up === "down");
 }
