@@ -84,6 +84,10 @@ def _register_with_guardian(guardian_fd: int) -> None:
     os.write(guardian_fd, b"%d\n" % os.getpid())
 
 
+_adoption_lock = threading.Lock()
+"""Adoption is a setting of the whole process, so one thread must not end it while another relies on it."""
+
+
 @contextlib.contextmanager
 def adopting() -> Iterator[None]:
     """Within the block, orphaned descendants of this process become its children.
@@ -91,11 +95,12 @@ def adopting() -> Iterator[None]:
     Raises:
         OSError: the kernel does not support that.
     """
-    _set_subreaper(True)
-    try:
-        yield
-    finally:
-        _set_subreaper(False)
+    with _adoption_lock:
+        _set_subreaper(True)
+        try:
+            yield
+        finally:
+            _set_subreaper(False)
 
 
 def _set_subreaper(enabled: bool) -> None:
