@@ -129,7 +129,7 @@ async def redistribute_under_load(bank: LocalBank, clock: _LoadClock) -> dict[st
 
 
 def figures(moved: dict[str, Any], results: Mapping[str, Any]) -> Iterator[Figure]:
-    """The metrics of the load and of the moves. ``moved`` is the result of :func:`redistribute_under_load`."""
+    """The metrics of the load and of the moves. ``moved`` comes from :func:`redistribute_under_load`."""
     result = results[LOAD_LABEL]
     # The number of successful transfers in each short interval (bin) of the run.
     bins = np.array(result["timeline"]["succeeded"], dtype=float)

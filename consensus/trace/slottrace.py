@@ -317,7 +317,7 @@ class SlotTrace:
     def note_traced_transaction(self, slot: Slot, least: int) -> None:
         """Note that a slot that is being applied contains a traced transaction.
 
-        ``min_level`` is the minimum level of that transaction's events.
+        ``least`` is the minimum level of that transaction's events.
         """
         open_slot = self.open.get(slot)
         if open_slot is not None:
