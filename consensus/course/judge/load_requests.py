@@ -59,7 +59,7 @@ class Requests:
 
     def end(self, cause: str) -> None:
         """Kill the program; every pending and future request fails with ``cause``."""
-        self._program.end(cause)
         if not self.ended.done():
+            self._program.end(cause)
             self.ended.set_exception(ProgramError(cause))
             self.ended.exception()  # keeps asyncio from logging the error if nobody awaits the future
