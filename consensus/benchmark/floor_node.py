@@ -244,8 +244,6 @@ class FloorNode:
             for client, rows in reads:
                 client.send((M_ANSWERS, [(request, self.balances[account]) for request, account in rows]))
 
-    beat_heard = beat_received  # deprecated alias
-
     def on_vote(self, number: int) -> None:
         """Count a vote for the cross-group transfer ``number``; log the decision once both groups voted."""
         state = self.cross_transfers[number]

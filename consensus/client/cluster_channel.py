@@ -374,6 +374,3 @@ class ClusterChannel:
         self.leadership.reset()
         self._queue.clear()
         self._open_sent_at.clear()
-
-    # Aliases for compatibility with the first release.
-    heard_leads, heard_redirect, heard_opened, heard_refused = on_leads, on_redirect, on_opened, on_refused

@@ -45,10 +45,6 @@ class LinkOwner(Protocol):
         """Handle the messages of one frame."""
 
 
-# Alias for compatibility with the first release.
-LinkOwner.heard = LinkOwner.link_frame  # type: ignore[attr-defined]
-
-
 class NodeLink:
     """A connection to ``node`` that is kept open until :meth:`close`.
 

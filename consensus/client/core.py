@@ -328,8 +328,6 @@ class ClientCore:
             elif message_type is Welcome:
                 self._update_members(message)
 
-    heard = link_frame  # alias for compatibility with the first release
-
     def _on_replies(self, link: NodeLink, message: Replies) -> None:
         session = self._sessions.get(message.session)
         now = self.now()

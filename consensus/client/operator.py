@@ -127,5 +127,3 @@ class Operator:
                 self._commands.on_reply(message)
             elif isinstance(message, Telemetry) and self._on_telemetry is not None:
                 self._on_telemetry(message)
-
-    heard = link_frame  # alias for compatibility with the first release

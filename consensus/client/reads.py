@@ -248,6 +248,3 @@ class Reads:
         now = self._host.now()
         for read in list(self._pending.values()):
             self._refuse_with_code(read, read.refusal, now)
-
-    # Aliases for compatibility with the first release.
-    heard_replies, heard_refused = on_replies, on_refused

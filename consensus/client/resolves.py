@@ -209,6 +209,3 @@ class Resolves:
         """Give up every request. Called when the client closes or the bank was reset."""
         for resolve in list(self._pending.values()):
             self._give_up_unanswered(resolve)
-
-    # Aliases for compatibility with the first release.
-    heard_outcome, heard_refused = on_outcome, on_refused

@@ -124,6 +124,3 @@ class Leadership:
     def on_outcome(self) -> None:
         """Called when the leader has answered. Resets the count of consecutive redirects."""
         self._redirect_count = 0
-
-    # Aliases for compatibility with the first release.
-    heard_leads, heard_refusal, heard_outcome = on_leads, on_refusal, on_outcome

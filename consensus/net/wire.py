@@ -15,7 +15,6 @@ import asyncio
 import logging
 import time
 from collections.abc import Callable
-from importlib import import_module
 from typing import Any, Final, cast
 
 from websockets.client import ClientProtocol
@@ -473,10 +472,3 @@ class Wire(asyncio.Protocol):
         if self.close_code:
             reason = f"closed with {self.close_code} {reason}".rstrip()
         self.on_lost(reason or "the other end closed the connection")
-
-
-def __getattr__(name: str) -> Any:
-    """Re-export ``dial`` for older programs. The import is lazy because it would be circular."""
-    if name == "dial":
-        return import_module("consensus.net.dial").dial
-    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

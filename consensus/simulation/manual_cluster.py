@@ -124,8 +124,6 @@ class ManualCluster:
         """All replies of one type on ``connection``."""
         return [message for message in self.answers.get(connection, []) if type(message) is kind]
 
-    told = replies  # an alias for programs that use the earlier name
-
     def outcomes(self, connection: int, session: SessionId) -> dict[int, int]:
         """The status of each transaction of ``session`` that was answered on ``connection``, by number."""
         return {

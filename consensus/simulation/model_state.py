@@ -104,8 +104,6 @@ class ModelSession:
     def in_window(self, number: int) -> bool:
         return self.settled_below <= number < self.settled_below + OPEN_SPAN
 
-    takes, spans = accepts, in_window  # aliases for programs that use the earlier names
-
     def settle(self, below: int) -> None:
         """Advance ``settled_below`` to ``below``, and forget the outcomes of lower numbers."""
         if below > self.settled_below:

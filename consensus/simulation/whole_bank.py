@@ -167,8 +167,6 @@ class WholeBank:
         if first_verdict != verdict and tx not in self._evicted_by:
             raise WholeBankError(f"a client received {first_verdict} for {tx}, and then {verdict}")
 
-    told = outcome_received  # its name in an earlier release
-
     def _check_aborts(self) -> None:
         """No cluster may commit a transaction whose client received an abort."""
         for tx, verdict in self._client_outcomes.items():

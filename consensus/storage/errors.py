@@ -47,6 +47,3 @@ def storage_error(action: str, path: Path | str, error: OSError) -> StorageError
     """
     advice = _ADVICE_BY_ERRNO.get(error.errno or 0, error.strerror or str(error))
     return StorageError(f"{action} {path} failed: {advice}")
-
-
-told = storage_error  # an alias for programs that use the name from the first release

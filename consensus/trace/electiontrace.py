@@ -95,8 +95,6 @@ class ElectionTrace:
         else:
             self._remember(name, ballot, number)
 
-    happened = on_event  # an alias for programs written for the first release
-
     @staticmethod
     def _message_fields(
         mid: str, sender: NodeId, receiver: NodeId, head: Head, size_bytes: int

@@ -227,8 +227,6 @@ class SlotTrace:
         """Whether the message was recorded already."""
         return mid in self._event_number_by_mid
 
-    was_told = was_traced  # its name in the first release
-
     def _record_message(self, frame: Frame, index: int, head: Head) -> None:
         """Record message ``index`` of the frame unless it is recorded already, and update the open slots."""
         is_sent = frame.sent
@@ -311,8 +309,6 @@ class SlotTrace:
                 self._open_slot(slot, min_level=1)
         if self.light_traffic or self.open:
             self._record_event(kind, fields)
-
-    happened = on_event  # its name in the first release
 
     def note_traced_transaction(self, slot: Slot, least: int) -> None:
         """Note that a slot that is being applied contains a traced transaction.

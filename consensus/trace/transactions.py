@@ -103,8 +103,6 @@ class Row:
         """The complete row. ``parties`` is the number of accounts involved."""
         return {**self.json_fields, "parties": len(self.accounts), "clusters": self.clusters}
 
-    told = to_json  # its name in the first release
-
 
 class Rows:
     """The rows of all transactions in the events so far.

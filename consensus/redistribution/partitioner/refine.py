@@ -112,6 +112,3 @@ def report_moves(observer: Observer | None, label: dict[str, Any], moves: Ints) 
         return
     for offset in range(0, len(moves), MOVES_PER_EVENT):
         observer({"k": "hg.moves", **label, "moves": moves[offset : offset + MOVES_PER_EVENT].tolist()})
-
-
-tell_moves = report_moves  # deprecated alias
