@@ -99,9 +99,9 @@ def _announced(process: subprocess.Popen[bytes], path: Path, log_path: Path) -> 
 
 
 @contextlib.contextmanager
-def chromium() -> Iterator[Browser]:
+def chromium(*extra_flags: str) -> Iterator[Browser]:
     """Debian's Chromium, headless and without any traffic of its own."""
-    flags = [*FLAGS, "--no-sandbox"] if os.geteuid() == 0 else FLAGS
+    flags = [*FLAGS, *extra_flags, *(["--no-sandbox"] if os.geteuid() == 0 else [])]
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=CHROMIUM, args=flags)
         try:

@@ -59,7 +59,8 @@ def site(data_folder: Path) -> Iterator[str]:
 
 @pytest.fixture(scope="session")
 def browser() -> Iterator[Browser]:
-    with chromium() as browser:
+    # A test's page closes before optimized code could repay the time that it takes to compile.
+    with chromium("--js-flags=--no-turbofan --no-maglev --single-threaded-gc") as browser:
         yield browser
 
 

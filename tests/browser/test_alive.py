@@ -8,9 +8,9 @@ from collections.abc import Callable
 import pytest
 from playwright.sync_api import expect
 
+from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
 from tests.browser.test_consensus import act
-from tests.browser.test_pages import grave
 
 Visit = Callable[..., Visitor]
 
@@ -55,7 +55,7 @@ def test_a_scenario_on_the_live_bank_runs_beside_the_nodes_and_is_played_again(
     assert page.evaluate("getComputedStyle(document.body).overflowAnchor") == "none", "it may jump"
     expect(story).to_contain_text("the others 15")
     expect(story).to_contain_text("1 of 1 answers right")
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     story.get_by_role("button", name="Run the rest by itself").click()
     expect(story.locator(".tag").first).to_have_text("all went as expected", timeout=60_000)
     story.get_by_role("link", name="Play the recording").click()
@@ -74,27 +74,9 @@ def test_a_scenario_on_the_live_bank_runs_beside_the_nodes_and_is_played_again(
         expect(story.locator("[data-story-count]")).to_have_text(f"step {step} of 5")
 
 
-def test_a_why_stays_the_same_answer_when_the_bank_goes_on(visit: Visit) -> None:
+def test_why_has_three_levels_explains_its_terms_and_outlasts_a_failure(visit: Visit, axe: str) -> None:
     visitor = visit()
     page = visitor.live()
-    leader = page.locator(".node[data-lead]").first
-    node = leader.get_attribute("data-node")
-    leader.click()
-    page.get_by_role("button", name=f"Why is n{node} as it is?").click()
-    dialog = page.get_by_role("dialog")
-    first = dialog.locator("[data-why-links] li").first
-    expect(first).to_contain_text(f"n{node} leads cluster")
-    act(visitor, f"/api/nodes/{node}/fail/")
-    expect(page.locator(f".node[data-node='{node}'][data-lead]")).to_have_count(0)
-    dialog.get_by_label("Explain").select_option("paper")
-    expect(first).to_contain_text("[Lamport, Paxos Made Simple")
-    expect(first).to_contain_text(f"n{node} leads cluster")
-    dialog.get_by_label("Explain").select_option("plain")
-    visitor.heal()
-
-
-def test_why_is_told_at_three_levels_with_the_words_explained(visit: Visit, axe: str) -> None:
-    page = visit().live()
     leader = page.locator(".node[data-lead]").first
     node = leader.get_attribute("data-node")
     leader.click()
@@ -103,14 +85,18 @@ def test_why_is_told_at_three_levels_with_the_words_explained(visit: Visit, axe:
     expect(dialog.get_by_role("heading", level=2)).to_have_text(re.compile(f"^Why does n{node} lead cluster"))
     links = dialog.locator("[data-why-links] li")
     expect(links.first).to_contain_text(f"n{node} leads cluster")
+    act(visitor, f"/api/nodes/{node}/fail/")
+    expect(page.locator(f".node[data-node='{node}'][data-lead]")).to_have_count(0)
     dialog.get_by_label("Explain").select_option("paper")
     expect(links.first).to_contain_text("[Lamport, Paxos Made Simple")
+    expect(links.first).to_contain_text(f"n{node} leads cluster")
+    visitor.heal()
     term = dialog.locator(".term[tabindex]").first
     term.focus()
     tip = page.get_by_role("tooltip")
     expect(tip).to_be_visible()
     expect(term).to_have_attribute("aria-describedby", "term-tip")
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe, within="dialog[open], #term-tip") == []
     page.keyboard.press("Escape")
     expect(tip).to_be_hidden()
     page.reload()

@@ -11,8 +11,8 @@ import pytest
 from playwright.sync_api import Locator, Page, expect
 
 from consensus.trace.events import Numbering, header
+from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.test_pages import grave
 from tests.browser.test_shell import send
 
 Visit = Callable[..., Visitor]
@@ -145,7 +145,7 @@ def test_an_election_tells_who_stood_why_and_what_led_to_what(visit: Visit, axe:
     expect(page.locator("[data-viewlog=rows] tr")).not_to_have_count(0)
     page.get_by_text("The messages as a table").click()
     expect(page.locator("[data-spacetime=rows]")).to_contain_text("Promise")
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
 
     page.locator("[data-panel=slot] [data-why]").click()
     dialog = page.get_by_role("dialog")
@@ -185,25 +185,34 @@ def test_the_cursor_goes_by_keys_and_stands_in_the_address(visit: Visit) -> None
     expect(page).not_to_have_url(re.compile("slot="))
 
 
-def test_the_same_moment_is_found_in_the_recording(visit: Visit, axe: str) -> None:
+def test_the_slot_of_a_transfer_is_a_click_away_and_is_found_in_the_recording(visit: Visit, axe: str) -> None:
     visitor = visit()
-    page = visitor.live("/consensus/1/")
+    page = visitor.live()
+    send(page, "241", "242")
+    details_url = page.locator("[data-result]").get_by_role("link", name="Details").get_attribute("href")
+    link = page.locator("[data-result-slot] a")
+    slot = int(link.inner_text())
+    link.click()
+    expect(page.locator("[data-slot=title]")).to_have_text(f"Slot {slot:,}")
+    expect(page.locator("[data-slot=holds]")).to_have_text("transfer; 1 transaction")
+    expect(page.locator("[data-slot=rows] tr").filter(has_text="■ applied")).to_have_count(3)
+    expect(page.locator("[data-spacetime=title]")).to_have_text(f"Messages of slot {slot:,}")
+    expect(page.locator("[data-spacetime=frame] svg .st-accepted")).not_to_have_count(0)
+
     page.get_by_text("The grid as a table").click()
-    told = act(visitor, "/api/transactions/", sender=231, receiver=232, amount=1)
-    slot = told["positions"][0]["slot"]
     expect(row_of(page, slot)).to_contain_text("applied")
     page.get_by_role("button", name="Pause", exact=True).click()
     expect(page).to_have_url(re.compile(r"recording=live-.*&t=\d+&q=\d+"))
-    page.goto(f"{page.url}&slot={slot}")
+    page.goto(page.url)
     page.locator("body[data-replay-ready]").wait_for()
     expect(page.locator("[data-slot=title]")).to_have_text(f"Slot {slot:,}")
     expect(page.locator("[data-slot=rows]")).to_contain_text("■ applied")
-    link = page.locator(f"[data-slot=tx] a[href='/transactions/{told['id']}/']")
+    link = page.locator(f"[data-slot=tx] a[href='{details_url}']")
     expect(link).to_have_count(1)
     # One to each follower and back; more where a loaded machine let the leader send it again.
     expect(page.locator("[data-spacetime=frame] svg .st-accept").nth(1)).to_be_attached()
     expect(page.locator("[data-spacetime=frame] svg .st-accepted").nth(1)).to_be_attached()
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     page.get_by_role("link", name="C2", exact=True).click()
     page.locator("body[data-replay-ready]").wait_for()
     expect(page).to_have_url(re.compile(r"/consensus/2/\?recording=live-.*&t=\d+"))
@@ -255,7 +264,7 @@ def test_too_many_slots_are_a_strip_until_the_view_stands_still(visit: Visit, ax
     page.get_by_role("button", name="Freeze the view").click()
     expect(busy).to_be_hidden()
     expect(grid).to_be_visible()
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
 
     address = page.url
     shown = page.get_by_role("region", name="The recording shown")
@@ -282,19 +291,6 @@ def test_it_is_reached_by_key_and_from_the_cluster(visit: Visit) -> None:
     page = visit().live()
     page.get_by_role("link", name="Cluster 2", exact=True).click()
     expect(page.locator("main h1")).to_have_text("Consensus of cluster 2")
-
-
-def test_the_slot_of_a_transfer_is_a_click_away(visit: Visit) -> None:
-    page = visit().live()
-    send(page, "241", "242")
-    link = page.locator("[data-result-slot] a")
-    slot = int(link.inner_text())
-    link.click()
-    expect(page.locator("[data-slot=title]")).to_have_text(f"Slot {slot:,}")
-    expect(page.locator("[data-slot=holds]")).to_have_text("transfer; 1 transaction")
-    expect(page.locator("[data-slot=rows] tr").filter(has_text="■ applied")).to_have_count(3)
-    expect(page.locator("[data-spacetime=title]")).to_have_text(f"Messages of slot {slot:,}")
-    expect(page.locator("[data-spacetime=frame] svg .st-accepted")).not_to_have_count(0)
 
 
 @pytest.mark.controls

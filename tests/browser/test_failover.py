@@ -55,7 +55,7 @@ def test_fail_the_leader_and_send_again(visit: Visit) -> None:
     page.wait_for_function(CAUGHT_UP, arg=[old, applied])
 
 
-def test_kill_and_restart_a_node(visit: Visit) -> None:
+def test_a_node_is_killed_and_restarted_and_another_paused_and_resumed(visit: Visit) -> None:
     page = visit().live("/#node-9")
     drawer = page.locator("#node-9")
     drawer.get_by_role("button", name="Kill").click()
@@ -64,9 +64,7 @@ def test_kill_and_restart_a_node(visit: Visit) -> None:
     expect(page.locator("[data-node='9']")).to_have_attribute("data-state", "up", timeout=30_000)
     expect(page.locator("[data-node='9'] [data-f=role]")).to_have_text(re.compile("follower|leader"))
 
-
-def test_pause_and_resume_a_node(visit: Visit) -> None:
-    page = visit().live("/#node-6")
+    page.goto("/#node-6")
     drawer = page.locator("#node-6")
     drawer.get_by_role("button", name="Pause").click()
     expect(page.locator("[data-node='6']")).to_have_attribute("data-state", "paused")

@@ -12,7 +12,7 @@ from consensus.course.judge.protocol import Done, Held, Reply, Started, Transfer
 from consensus.course.judge.recording import SetRecording
 from consensus.course.judge.witness import now_us
 from consensus.protocol.topology_file import generate
-from tests.browser.test_pages import grave
+from tests.browser.accessibility import serious_violations
 from tests.browser.test_recordings import opened
 
 BYTES_MAX = 2_000_000
@@ -56,7 +56,7 @@ def test_a_lost_mark_is_shown_with_what_led_to_it(browser: Browser, axe: str, tm
         expect(at).to_contain_text("Lost mark: command 3")
         page.get_by_role("button", name="One event back").click()
         expect(at).to_contain_text("The judge asked for the balance of 7418: 10")
-        assert grave(page, axe) == []
+        assert serious_violations(page, axe) == []
         assert faults == []
     finally:
         offline.close()

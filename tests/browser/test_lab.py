@@ -7,8 +7,8 @@ from collections.abc import Callable
 import pytest
 from playwright.sync_api import Page, expect
 
+from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.test_pages import grave
 
 Visit = Callable[..., Visitor]
 
@@ -24,10 +24,10 @@ def test_a_simulated_run_is_judged_and_played_in_the_same_viewer(visit: Visit, a
     state = page.locator("#verdict-state")
     expect(state.locator(".tag").first).to_have_text("ok", timeout=60_000)
     expect(state.get_by_role("row", name="crashes")).to_be_visible()
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     page.emulate_media(color_scheme="dark")
     page.set_viewport_size({"width": 390, "height": 844})
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     assert page.evaluate("document.documentElement.scrollWidth") <= 390
     page.set_viewport_size({"width": 1280, "height": 800})
     play = page.get_by_role("link", name="Play it")
@@ -63,7 +63,7 @@ def test_a_real_bank_is_broken_and_judged(visit: Visit, axe: str) -> None:
     expect(state.get_by_text("money conserved")).to_be_visible(timeout=90_000)
     expect(state.locator(".tag").first).to_have_text("ok")
     expect(state.locator("svg.timeline rect").first).to_be_visible()
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
 
 
 def start(page: Page, title: str, where: str = "Start on a private bank") -> None:
@@ -77,7 +77,7 @@ def test_a_scenario_runs_a_step_per_click_and_marks_a_guess(visit: Visit, axe: s
     start(page, "First transfer")
     story = page.locator("#scenario-panel")
     expect(story.get_by_text("Does this transfer commit")).to_be_visible(timeout=60_000)
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     story.get_by_label("it aborts").check()
     story.get_by_role("button", name="See what happens").click()
     expect(story).to_contain_text("You said it aborts. The right answer: it commits")
@@ -88,7 +88,7 @@ def test_a_scenario_runs_a_step_per_click_and_marks_a_guess(visit: Visit, axe: s
     story.get_by_role("button", name="Next step").click()
     expect(story.locator(".tag").first).to_have_text("all went as expected", timeout=60_000)
     expect(story.get_by_text("n1, n2 and n3 each hold 7")).to_be_visible()
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     story.get_by_role("link", name="Play the recording").click()
     page.locator("body[data-replay-ready]").wait_for()
     page.go_back()

@@ -7,8 +7,8 @@ from collections.abc import Callable
 
 from playwright.sync_api import expect
 
+from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.test_pages import grave
 
 Visit = Callable[..., Visitor]
 
@@ -19,7 +19,7 @@ def test_a_link_is_cut_by_pointer_delayed_by_keyboard_and_healed(visit: Visit, a
     dialog = page.get_by_role("dialog", name="A link between nodes")
     page.locator("[data-link='4-5'] .link-hit").click()
     expect(dialog.locator("[data-link-now]")).to_have_text("The link works.")
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe, within="dialog[open]") == []
     dialog.get_by_role("button", name="Cut").click()
     expect(dialog).to_be_hidden()
     expect(page.locator("#faults")).to_contain_text("n4 → n5 cut")

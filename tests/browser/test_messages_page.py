@@ -11,7 +11,7 @@ from playwright.sync_api import Browser, expect
 from bankweb.observatory.page_file import write_page
 from consensus.course.maelstrom.network import Message
 from consensus.course.maelstrom.recording import Recording
-from tests.browser.test_pages import grave
+from tests.browser.accessibility import serious_violations
 from tests.browser.test_recordings import opened
 
 
@@ -58,7 +58,7 @@ def test_messages_are_drawn_with_the_names_of_their_ends(browser: Browser, axe: 
         expect(page.locator("[data-spacetime=said]")).to_contain_text("gossip, n0 to n1: lost: cut")
         page.get_by_text("The messages as a table").click()
         expect(page.locator("[data-spacetime=rows]")).to_contain_text("n0 → c1")
-        assert grave(page, axe) == []
+        assert serious_violations(page, axe) == []
         assert faults == []
     finally:
         offline.close()

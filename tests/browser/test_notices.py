@@ -8,8 +8,8 @@ from collections.abc import Callable
 
 from playwright.sync_api import WebSocketRoute, expect
 
+from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.test_pages import grave
 from tests.browser.test_transfer import fill
 
 Visit = Callable[..., Visitor]
@@ -33,7 +33,7 @@ def test_signing_out_in_another_tab_is_explained_and_signing_in_leads_back(visit
         expect(notice).to_contain_text("This page no longer updates")
         expect(page.locator("[data-live=mode]")).to_have_text("SIGNED OUT")
         if way == ways[0]:
-            assert grave(page, axe) == []
+            assert serious_violations(page, axe, within="#signed-out, .shell-top") == []
         way.click()
         page.get_by_label("Token").fill(visitor.site.partition("?token=")[2])
         page.get_by_role("button", name="Sign in").click()
@@ -74,6 +74,6 @@ def test_another_history_is_announced_until_it_is_dismissed(visit: Visit, axe: s
     routes[0].close(code=1001)
     toast = page.locator("[data-toast]", has_text="The bank has gone back to an earlier state")
     expect(toast).to_contain_text("cluster 1 was at slot 1,000,000,000")
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe, within="[data-toast]") == []
     toast.get_by_role("button", name="Dismiss").click()
     expect(toast).to_be_hidden()

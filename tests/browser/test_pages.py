@@ -6,8 +6,9 @@ import re
 from collections.abc import Callable
 
 import pytest
-from playwright.sync_api import Page, expect
+from playwright.sync_api import expect
 
+from tests.browser.accessibility import problems_by_layout, serious_violations
 from tests.browser.conftest import Visitor
 
 Visit = Callable[..., Visitor]
@@ -43,46 +44,6 @@ DOTS = """() => {
 """Whether a dot is drawn. Read from a copy: browsers warn of a page whose own canvas is read repeatedly."""
 
 
-COLOURS = ("color-contrast", "link-in-text-block")
-"""Rules of axe-core that a change of theme can break."""
-
-
-def grave(page: Page, axe: str, rules: tuple[str, ...] = (), within: str = "html") -> list[str]:
-    """What axe-core finds serious or worse, once the colours a change of theme fades through have arrived.
-
-    All its rules are asked, or ``rules``, about the whole page or the part that ``within`` selects.
-    """
-    if not page.evaluate("'axe' in window"):
-        page.evaluate(axe)
-    # Not wait_for_function: what it asks again is evaluated in a way that the pages' policy forbids.
-    page.evaluate(
-        "Promise.allSettled("
-        "document.getAnimations().filter((a) => a instanceof CSSTransition).map((a) => a.finished))"
-    )
-    options = {"resultTypes": ["violations"], **({"runOnly": list(rules)} if rules else {})}
-    found = page.evaluate("([part, options]) => axe.run(part, options)", [within, options])
-    return [
-        f"{item['id']}: {node['target']} {node['failureSummary']}"
-        for item in found["violations"]
-        if item["impact"] in ("serious", "critical")
-        for node in item["nodes"]
-    ]
-
-
-def flaws(page: Page, axe: str, within: str = "html") -> dict[str, list[str]]:
-    """What is wrong with an open page, wide and narrow, light and dark; a theme changes colours only."""
-    found = {}
-    for width, height in ((1280, 900), (390, 844)):
-        page.set_viewport_size({"width": width, "height": height})
-        page.emulate_media(color_scheme="light")
-        wrong = grave(page, axe, within=within)
-        if not page.evaluate("document.documentElement.scrollWidth <= innerWidth"):
-            wrong.append("it is wider than the window")
-        page.emulate_media(color_scheme="dark")
-        found |= {f"{width} light": wrong, f"{width} dark": grave(page, axe, COLOURS, within)}
-    return {form: wrong for form, wrong in found.items() if wrong}
-
-
 @pytest.mark.parametrize("name", PAGES)
 def test_a_page_is_whole_and_accessible(visit: Visit, axe: str, name: str) -> None:
     page = visit().live(PAGES[name])
@@ -90,19 +51,19 @@ def test_a_page_is_whole_and_accessible(visit: Visit, axe: str, name: str) -> No
     if name == "cluster":
         page.locator("[data-chart=latency] canvas").wait_for()
     assert page.evaluate(TWICE) == []
-    assert flaws(page, axe) == {}
+    assert problems_by_layout(page, axe) == {}
     if name == "cluster":
         page.goto("/#node-1")
         expect(page.locator("#node-1")).to_be_visible()
         assert page.evaluate(TWICE) == []
-        assert flaws(page, axe, "#node-1") == {}
+        assert problems_by_layout(page, axe, "#node-1") == {}
 
 
 def test_the_sign_in_page_is_accessible(browser: object, site: str, axe: str) -> None:
     visitor = Visitor(browser, site)  # type: ignore[arg-type]
     visitor.page.goto("/sign-in/")
     expect(visitor.page.get_by_label("Token")).to_be_visible()
-    assert grave(visitor.page, axe) == []
+    assert serious_violations(visitor.page, axe) == []
     assert visitor.faults == []
     visitor.close()
 

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import expect
 
+from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.test_pages import grave
 
 WAIT_MS = 90_000
 """The partitioner loads its machine code, or makes it."""
@@ -49,7 +49,7 @@ def test_a_file_is_divided_and_its_parts_are_saved(
     parts = Path(download.value.path()).read_text().split()
     assert [parts.count(part) for part in "012"] == [20, 20, 20]
     expect(page.get_by_role("img", name=re.compile("^3 groups of dots"))).to_be_visible()
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
 
     page.get_by_label("Parts", exact=True).fill("2")
     page.get_by_label("Allowed weight above the mean").fill("5")

@@ -9,8 +9,8 @@ from urllib.parse import urlencode
 import pytest
 from playwright.sync_api import expect
 
+from tests.browser.accessibility import problems_by_layout
 from tests.browser.conftest import Visitor
-from tests.browser.test_pages import flaws
 
 Visit = Callable[..., Visitor]
 pytestmark = pytest.mark.controls
@@ -46,14 +46,14 @@ def test_a_viewer_signs_in_sees_all_and_makes_a_token(visit: Visit, axe: str) ->
     expect(page.get_by_text("You are a viewer")).to_be_visible()
     expect(page.get_by_role("button", name="Send transfer")).to_be_disabled()
     expect(page.get_by_role("button", name="Filter")).to_be_enabled()
-    assert flaws(page, axe) == {}
+    assert problems_by_layout(page, axe) == {}
 
     page.get_by_role("link", name="Tokens").click()
     page.get_by_label("What is it for?").fill("a nightly report")
     page.get_by_label("Valid for, in days").fill("3")
     page.get_by_role("button", name="Make a token").click()
     token = page.locator("pre").inner_text()
-    assert flaws(page, axe) == {}
+    assert problems_by_layout(page, axe) == {}
     page.get_by_role("button", name="Copy").click()
     program = {"Authorization": f"Token {token}"}
     visitor.context.clear_cookies()

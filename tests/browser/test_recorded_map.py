@@ -9,8 +9,8 @@ from pathlib import Path
 
 from playwright.sync_api import Page, expect
 
+from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.test_pages import grave
 from tests.browser.test_recordings import opened
 
 Visit = Callable[..., Visitor]
@@ -84,7 +84,7 @@ def test_accounts_move_on_the_map_of_a_recording(visit: Visit, axe: str, tmp_pat
     expect(page.locator("[data-map=away] tr")).to_have_text(
         [re.compile(words) for words in ("^7C1C2", "^8", "^100C2C1")]
     )
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     expect(page).to_have_url(re.compile(r"[?&]q=3(&|$)"))
     page.reload()
     opened(page)
@@ -93,7 +93,7 @@ def test_accounts_move_on_the_map_of_a_recording(visit: Visit, axe: str, tmp_pat
     shows(away=1, moving=2, c1=61, c2=59)
     page.emulate_media(color_scheme="dark")
     page.set_viewport_size({"width": 390, "height": 844})
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     assert page.evaluate("document.documentElement.scrollWidth") <= 390
     busy(page)
     held(page)

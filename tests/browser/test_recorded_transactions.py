@@ -12,8 +12,8 @@ from playwright.sync_api import Page, expect
 
 from consensus.protocol.types import AMBIENT_PREFIX
 from consensus.trace.events import header
+from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.test_pages import grave
 from tests.browser.test_recordings import opened
 from tests.browser.test_shell import send
 
@@ -41,7 +41,7 @@ def test_a_transaction_of_a_recording_is_found_and_played_in_slow_motion(visit: 
     expect(page).to_have_url(re.compile(r"[?&]account=808(&|$)"))
     expect(page).to_have_url(re.compile(r"[?&]tx=6b656570"))
     play_and_go_there(page)
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     page.reload()
     opened(page)
     followed(page)
@@ -49,7 +49,7 @@ def test_a_transaction_of_a_recording_is_found_and_played_in_slow_motion(visit: 
     expect(row).to_have_attribute("aria-current", "true")
     page.emulate_media(color_scheme="dark")
     page.set_viewport_size({"width": 390, "height": 844})
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     assert page.evaluate("document.documentElement.scrollWidth") <= 390
     page.get_by_role("button", name="Close").click()
     expect(page.get_by_role("img", name=re.compile("^Waterfall"))).to_have_count(0)

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Page, expect
 
+from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
 from tests.browser.test_consensus import act, another_leader
 from tests.browser.test_frame import COPIES, pasted
-from tests.browser.test_pages import grave
 from tests.browser.test_shell import send
 
 Visit = Callable[..., Visitor]
@@ -50,10 +50,10 @@ def test_what_was_seen_live_is_found_in_the_recording(visit: Visit, axe: str) ->
     page.get_by_role("button", name="Play", exact=True).click()
     expect(at).not_to_have_text(at_start)
     page.get_by_role("button", name="Pause", exact=True).click()
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     page.emulate_media(color_scheme="dark")
     page.set_viewport_size({"width": 390, "height": 844})
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     assert page.evaluate("document.documentElement.scrollWidth") <= 390
 
 
@@ -132,7 +132,7 @@ def test_a_moment_is_taken_elsewhere_as_a_picture_a_trace_and_a_test_set(
     assert link is not None
     page.goto(link)
     opened(page)
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
 
     def kept(name: str) -> bytes:
         file = tmp_path / "kept"

@@ -13,11 +13,11 @@ import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from consensus.redistribution.plans import warm
+from tests.browser.accessibility import serious_violations
 from tests.browser.bank import patient, running_bank
 from tests.browser.conftest import Visitor
 from tests.browser.test_consensus import act, ask
 from tests.browser.test_frame import toggled
-from tests.browser.test_pages import grave
 
 pytestmark = [pytest.mark.alone, pytest.mark.controls]
 WAIT_MS = 60_000
@@ -45,7 +45,7 @@ def test_learn_and_move(browser: Browser, bank: str, axe: str, everything: bool)
     visitor = Visitor(browser, bank, viewport={"width": 1280, "height": 900})
     page = visitor.sign_in()
     _too_little_traffic_for_a_plan(page)
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     if everything:
         _start_a_load_for_the_plan(page)
     else:
@@ -57,14 +57,14 @@ def test_learn_and_move(browser: Browser, bank: str, axe: str, everything: bool)
         _stop_the_load(page)
         page.goto(done)
     _see_what_it_brought(page)
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     if everything:
         _ask_why_and_read_the_charts(page)
         _take_back_in_steps(visitor)
         _redistribute_within_bounds(visitor)
         _stop_the_load(page)
     _look_at_the_map(page)
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     _turn_the_trigger_on_and_off(page)
     visitor.close()
     assert visitor.faults == []

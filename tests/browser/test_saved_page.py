@@ -8,8 +8,8 @@ from pathlib import Path
 
 from playwright.sync_api import Page, expect
 
+from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.test_pages import grave
 from tests.browser.test_recordings import opened
 from tests.browser.test_shell import send
 
@@ -66,5 +66,5 @@ def _try(page: Page, file: Path, axe: str) -> None:
     page.locator("[data-drawer]:visible").get_by_role("button", name=re.compile("^Why")).click()
     expect(page.locator("#why-dialog [data-why-links] li").first).to_be_visible()
     page.keyboard.press("Escape")
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     assert [url for url in asked if not url.startswith(("file:", "data:", "blob:"))] == []

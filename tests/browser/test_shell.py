@@ -19,7 +19,7 @@ def send(page: Page, sender: str, receiver: str) -> None:
     page.locator("[data-result=committed]").wait_for()
 
 
-def test_a_held_view_stands_still_can_be_stepped_and_jumps_to_live(visit: Visit) -> None:
+def test_the_view_is_paused_stepped_and_resumed_by_buttons_and_keys(visit: Visit) -> None:
     page = visit().live()
     watermark = page.locator("[data-cluster='1'] [data-f=watermark]")
     send(page, "701", "702")
@@ -40,10 +40,12 @@ def test_a_held_view_stands_still_can_be_stepped_and_jumps_to_live(visit: Visit)
     page.get_by_role("button", name="jump to live").click()
     expect(held).to_be_hidden()
     expect(watermark).not_to_have_text(before)
+    check_keyboard_shortcuts(page)
 
 
-def test_keys_do_what_the_list_says_but_not_while_typing(visit: Visit) -> None:
-    page = visit().live()
+def check_keyboard_shortcuts(page: Page) -> None:
+    """The shortcuts work, except while the visitor types in a field."""
+    page.locator("#main").focus()
     page.keyboard.press("Space")
     expect(page.get_by_text("View paused, bank running")).to_be_visible()
     page.keyboard.press("Space")
@@ -125,7 +127,7 @@ def test_on_a_narrow_screen_a_button_names_the_page_and_opens_all_entries(visit:
 
 
 def test_the_theme_can_be_switched_and_stays(visit: Visit) -> None:
-    page = visit(theme="dark").live()
+    page = visit(theme="dark").live("/help/")
     background = "getComputedStyle(document.body.parentElement).backgroundColor"
     dark = page.evaluate(background)
     page.get_by_role("button", name="Theme: system").click()

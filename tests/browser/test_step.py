@@ -14,8 +14,8 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from consensus.simulation.stepping.rules import RULES
+from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.test_pages import grave
 from tests.browser.test_verdicts import stored
 from tests.simulation.test_stepping import shortest
 
@@ -62,10 +62,10 @@ def test_each_rule_is_broken_by_hand_at_par_and_then_holds(
         expect(page.get_by_text(rule.sentence)).to_be_visible()
         page.goto(broken)
         expect(page.locator("#goal-title")).to_have_text("Broken")
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     page.emulate_media(color_scheme="dark")
     page.set_viewport_size({"width": 390, "height": 844})
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     assert page.evaluate("document.documentElement.scrollWidth") <= 390
 
 
@@ -147,7 +147,7 @@ def test_a_failed_run_is_taken_on_by_keyboard_from_the_event_before(
     page.keyboard.press("Enter")
     expect(title).to_have_text("Seed 1, one event before it fails")
     assert page.get_by_text("State ").inner_text() == before
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     page.get_by_text("Clients and faults: ").click()
     page.locator(".step-others a").first.click()
     expect(page.locator(".step-turns a")).to_have_count(1)
@@ -155,5 +155,5 @@ def test_a_failed_run_is_taken_on_by_keyboard_from_the_event_before(
     expect(page.locator(".step-turns a")).to_have_count(2)
     page.emulate_media(color_scheme="dark")
     page.set_viewport_size({"width": 390, "height": 844})
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     assert page.evaluate("document.documentElement.scrollWidth") <= 390

@@ -8,8 +8,8 @@ from collections.abc import Callable
 import pytest
 from playwright.sync_api import expect
 
+from tests.browser.accessibility import problems_by_layout, serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.test_pages import flaws, grave
 
 Visit = Callable[..., Visitor]
 CSV = """Set Number,Transactions,Live Nodes
@@ -47,7 +47,7 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str) -> None:
         page.get_by_label(f"Does {transfer} commit?").select_option("commits")
     page.get_by_label("Account 1 on n1").fill("7")
     page.get_by_label("Account 31 on n2").fill("30")
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     page.locator("#next-set").focus()
     page.keyboard.press("Enter")
     first = page.locator("#set-1")
@@ -66,7 +66,7 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str) -> None:
     expect(page.locator("#printed")).to_contain_text("n2 at slot")
     page.get_by_role("button", name="PrintReshard").click()
     expect(page.locator(".printed").first).to_contain_text("(31, c2, c1)", timeout=60_000)
-    assert flaws(page, axe) == {}
+    assert problems_by_layout(page, axe) == {}
     page.set_viewport_size({"width": 1280, "height": 900})
 
     page.locator("#next-set").click()
@@ -91,7 +91,7 @@ def test_a_run_fits_a_phone_in_the_dark(visit: Visit, axe: str) -> None:
     page.get_by_role("button", name="PrintView").click()
     expect(page.locator("#printed")).to_contain_text("c1 led by")
     assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
 
 
 @pytest.mark.controls

@@ -8,10 +8,10 @@ from collections.abc import Callable
 import pytest
 from playwright.sync_api import expect
 
+from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
 from tests.browser.test_consensus import act
 from tests.browser.test_frame import COPIES, pasted
-from tests.browser.test_pages import grave
 from tests.browser.test_shell import send
 
 pytestmark = pytest.mark.controls
@@ -79,9 +79,9 @@ def test_an_account_says_what_changed_it_and_follows_the_bank(visit: Visit, axe:
     act(visitor, "/api/transactions/", sender=2861, receiver=2863, amount=2)
     expect(balances).to_have_text(["5", "5", "5"])
     expect(page.locator("table.transactions tbody tr")).to_have_count(2)
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     page.set_viewport_size({"width": 390, "height": 844})
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     assert page.evaluate("document.documentElement.scrollWidth") <= 390
     page.get_by_role("link", name="2863", exact=True).click()
     expect(page.get_by_role("heading", level=1)).to_have_text("Account 2863")

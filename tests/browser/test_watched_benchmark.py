@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Page, expect
 
+from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.test_pages import grave
 
 Visit = Callable[..., Visitor]
 WAIT_MS = 60_000
@@ -39,7 +39,7 @@ def test_benchmarks_are_run_watched_and_compared(visit: Visit, axe: str) -> None
     expect(page.locator("#bench-state")).to_contain_text("money conserved", timeout=WAIT_MS)
     expect(page.locator("#bench-state")).to_contain_text("replicas agree")
     expect(page.locator("#bench-state .finding")).to_be_visible()
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     chart = page.get_by_role("img", name=re.compile("^Operations per second"))
     chart.focus()
     page.keyboard.press("End")
@@ -56,10 +56,10 @@ def test_benchmarks_are_run_watched_and_compared(visit: Visit, axe: str) -> None
     page.get_by_role("link", name="Curves").click()
     expect(page.locator("[data-plot=distribution] .main-svg").first).to_be_visible(timeout=WAIT_MS)
     expect(page.locator("[data-plot-text]")).to_be_visible()
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     page.goto("/benchmarks/")
     expect(page.get_by_role("row", name="from the page")).to_contain_text("done")
-    assert grave(page, axe) == []
+    assert serious_violations(page, axe) == []
     _choose_while_one_runs(page)
     # The browser itself reports an answer of 422 as an error, also one to the plan of a form half filled in.
     visitor.faults[:] = [fault for fault in visitor.faults if "422" not in fault]

@@ -8,8 +8,8 @@ from collections.abc import Callable
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
+from tests.browser.accessibility import problems_by_layout
 from tests.browser.conftest import Visitor
-from tests.browser.test_pages import flaws
 from tests.browser.test_transfer import fill
 
 Visit = Callable[..., Visitor]
@@ -52,7 +52,7 @@ def test_a_transfer_across_clusters_is_followed_to_its_waterfall(visit: Visit, a
     expect(page.locator("[data-waterfall-step]")).to_contain_text("received a prepare")
     page.get_by_role("slider", name="Moment").fill("0")
     expect(page.locator("main h1")).to_have_count(1)
-    assert flaws(page, axe) == {}
+    assert problems_by_layout(page, axe) == {}
     page.set_viewport_size({"width": 1280, "height": 900})
     steps_are_gone_through_by_key_button_and_click(page)
 
