@@ -9,12 +9,16 @@ from pathlib import Path
 import pytest
 
 from consensus.client.admin_client import AdminClient
-from consensus.protocol import topology_file
-from consensus.supervisor import ports
 from consensus.supervisor.launcher import LocalBank
+from tests.process.small_bank import small_topology
 
 NewBank = Callable[[int, int, int, int], Awaitable[LocalBank]]
 """(clusters, nodes, accounts, balance) → a running bank on which nothing has happened."""
+_NEXT_NEEDS_BANK = pytest.StashKey[bool]()
+
+
+def _needs_bank(item: pytest.Item | None) -> bool:
+    return "new_bank" in getattr(item, "fixturenames", ())
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -23,7 +27,12 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         if item.path.is_relative_to(here):
             item.add_marker(pytest.mark.process)
     # Between those that share a bank, it would only take time from others.
-    items.sort(key=lambda item: "new_bank" not in getattr(item, "fixturenames", ()))
+    items.sort(key=lambda item: not _needs_bank(item))
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> None:
+    item.stash[_NEXT_NEEDS_BANK] = _needs_bank(nextitem)
 
 
 class BankPool:
@@ -41,10 +50,7 @@ class BankPool:
                 await admin.reset()
             return self._bank
         await self.stop()
-        topology = topology_file.with_ports(
-            topology_file.generate(*sizes), ports.free_ports(clusters * nodes)
-        )
-        bank = LocalBank(topology, self._folder())
+        bank = LocalBank(small_topology(*sizes), self._folder())
         await bank.start()
         self._bank, self._sizes = bank, sizes
         return bank
@@ -73,7 +79,10 @@ def bank_pool(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BankPool]:
 async def new_bank(request: pytest.FixtureRequest, bank_pool: BankPool) -> AsyncIterator[NewBank]:
     failed = request.session.testsfailed
     yield bank_pool.new
-    await bank_pool.take_back(passed=request.session.testsfailed == failed)
+    if request.node.stash[_NEXT_NEEDS_BANK]:
+        await bank_pool.take_back(passed=request.session.testsfailed == failed)
+    else:
+        await bank_pool.stop()  # an idle bank would use processor time during all the other tests
 
 
 @pytest.fixture

@@ -17,17 +17,31 @@ from consensus.supervisor.launcher import LocalBank
 
 SETTLE_S = 40.0
 """Longest wait for something that must come about; ordinary runs take a fraction of it."""
+BURST = 60
+"""Commits that a cluster makes at full speed after those that a test has waited for."""
+PAUSE_S = 0.25
+"""A client's pause between two transfers after a burst."""
 
 
 class Load:
     """``clients`` transfers in flight over all clusters, until :meth:`stop`.
+
+    ``paced``: a cluster gets the full load only while :meth:`progress` waits for it, and for a ``BURST``
+    afterwards, so that a fault that follows meets transfers in flight. The rest of the time, as during
+    elections and restarts elsewhere, its clients pause between transfers.
 
     ``deadline_s``: when a transfer is given up; None for the topology's, which an outage of the whole bank
     may well outlast.
     """
 
     def __init__(
-        self, bank: LocalBank, clients: int = 45, seed: int = 1, deadline_s: float | None = None
+        self,
+        bank: LocalBank,
+        clients: int = 45,
+        seed: int = 1,
+        deadline_s: float | None = None,
+        *,
+        paced: bool = True,
     ) -> None:
         self.bank = bank
         self.client = BankClient(bank.topology, bank.secret, name="load")
@@ -36,9 +50,12 @@ class Load:
         self._random = random.Random(seed)
         self._clients = clients
         self._deadline_s = deadline_s
+        self._paced = paced
         self._tasks: list[asyncio.Task[None]] = []
         self._stopping = False
         self._news = asyncio.Event()
+        self._burst_ends: Counter[ClusterId] = Counter()
+        self._burst_begins = asyncio.Event()
 
     async def __aenter__(self) -> Self:
         await self.client.start()
@@ -62,6 +79,17 @@ class Load:
         accounts = range(cluster.first_account, cluster.last_account + 1)
         while not self._stopping:
             await self._pay(cluster_id, *self._random.sample(accounts, 2))
+            await self._pace(cluster_id)
+
+    async def _pace(self, cluster_id: ClusterId) -> None:
+        if self._paced and not self._stopping and self.committed[cluster_id] >= self._burst_ends[cluster_id]:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(PAUSE_S):
+                    await self._burst_begins.wait()
+
+    def _wake_clients(self) -> None:
+        self._burst_begins.set()
+        self._burst_begins.clear()
 
     async def _pay(self, cluster_id: ClusterId, sender: AccountId, receiver: AccountId) -> None:
         amount = self._random.randint(1, 3)
@@ -74,7 +102,14 @@ class Load:
     async def progress(self, count: int, clusters: set[ClusterId] | None = None) -> None:
         """Wait until each of ``clusters`` (default: all) has committed ``count`` more."""
         wanted = set(self.bank.topology.cluster_by_id) if clusters is None else clusters
-        goal = {cluster: self.committed[cluster] + count for cluster in wanted}
+        await self._commit(count, wanted)
+        await self._commit(1, wanted)  # a new burst for the clusters that had to wait for the others
+
+    async def _commit(self, count: int, clusters: set[ClusterId]) -> None:
+        goal = {cluster: self.committed[cluster] + count for cluster in clusters}
+        for cluster in self.bank.topology.cluster_by_id:
+            self._burst_ends[cluster] = goal.get(cluster, self.committed[cluster]) + BURST
+        self._wake_clients()
         deadline = time.monotonic() + SETTLE_S
         while any(self.committed[cluster] < least for cluster, least in goal.items()):
             for task in self._tasks:
@@ -89,6 +124,7 @@ class Load:
     async def stop(self) -> None:
         """Let every transfer in flight come to its end, and make the unknown ones final."""
         self._stopping = True
+        self._wake_clients()
         await asyncio.gather(*self._tasks)
         deadline = time.monotonic() + SETTLE_S
         for index, result in enumerate(self.results):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import signal
 import subprocess
 import sys
 import time
@@ -25,8 +24,8 @@ Met = TypeVar("Met")
 class Running:
     """A bank and its site behind ``runbank``, driven over REST."""
 
-    def __init__(self, process: subprocess.Popen[bytes], folder: DataFolder) -> None:
-        self.process = process
+    def __init__(self, pid: int, folder: DataFolder) -> None:
+        self.pid = pid
         self.url = folder.url_path.read_text(encoding="utf-8").strip()
         self.base, _, self.token = self.url.partition("/?token=")
 
@@ -46,7 +45,7 @@ class Running:
 
     def children(self) -> list[int]:
         """Pids of the workers, their fork server and the site."""
-        path = Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children")
+        path = Path(f"/proc/{self.pid}/task/{self.pid}/children")
         return [int(pid) for pid in path.read_text(encoding="utf-8").split()]
 
     def workers(self) -> list[int]:
@@ -67,7 +66,7 @@ def until(condition: Callable[[], Met], what: str) -> Met:
 
 @contextmanager
 def runbank(data: Path, *options: str) -> Iterator[Running]:
-    """Run it until the block ends, then stop it politely unless it is gone already."""
+    """Run it until the block ends, then stop it politely."""
     (site_port,) = ports.free_ports(1)
     folder = DataFolder(data)
     folder.url_path.unlink(missing_ok=True)
@@ -83,8 +82,8 @@ def runbank(data: Path, *options: str) -> Iterator[Running]:
     try:
         until(lambda: folder.url_path.exists() or process.poll() is not None, "runbank says its URL")
         assert process.poll() is None, log_path.read_text(encoding="utf-8")
-        yield Running(process, folder)
+        yield Running(process.pid, folder)
     finally:
         if process.poll() is None:
             process.terminate()
-        assert process.wait(WAIT_S) in (0, -signal.SIGKILL), log_path.read_text(encoding="utf-8")
+        assert process.wait(WAIT_S) == 0, log_path.read_text(encoding="utf-8")

@@ -24,6 +24,7 @@ class CrossLoad(Load):
             other = self._random.choice([c for c in topology.clusters if c.id != cluster_id])
             receiver = self._random.choice(_accounts(other))
             await self._pay(cluster_id, sender, receiver)
+            await self._pace(cluster_id)
 
 
 def _accounts(cluster: Any) -> range:
@@ -44,7 +45,10 @@ async def _audit(bank: LocalBank, fleet: AdminClient) -> BankCut:
 
 @pytest.mark.parametrize("audits", [12, pytest.param(40, marks=pytest.mark.deep)])
 async def test_the_total_is_exact_at_full_speed(bank: LocalBank, audits: int) -> None:
-    async with Load(bank, clients=15) as inner, CrossLoad(bank, clients=60, seed=2) as load:
+    async with (
+        Load(bank, clients=15, paced=False) as inner,
+        CrossLoad(bank, clients=60, seed=2, paced=False) as load,
+    ):
         async with AdminClient(bank.topology, bank.secret) as fleet:
             await load.progress(20)
             cuts = []
@@ -74,4 +78,5 @@ async def test_the_total_is_exact_while_a_leader_dies(bank: LocalBank) -> None:
         await asyncio.gather(_audit(bank, fleet), load.progress(20))
         bank.restart(leader)
         await bank.wait_ready()
+        await load.progress(1)
         await _audit(bank, fleet)

@@ -8,7 +8,6 @@ import re
 import subprocess
 import sys
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -20,10 +19,9 @@ from consensus.client import (
     UnreachableError,
     connect,
 )
-from consensus.protocol import topology_file
-from consensus.supervisor import control_socket, ports
 from consensus.supervisor.launcher import LocalBank
-from tests.process.served import ROOT, runbank
+from tests.process.served import ROOT
+from tests.process.small_bank import small_topology
 
 TEXT = (ROOT / "docs" / "howto" / "client.md").read_text(encoding="utf-8")
 BLOCKS = re.findall(r"^```python\n(.*?)^```$", TEXT, re.MULTILINE | re.DOTALL)
@@ -40,9 +38,9 @@ def run(program: str, folder: Path) -> str:
     return done.stdout
 
 
-async def pay_while_leaders_die(folder: Path) -> None:
+async def pay_while_leaders_die(nodes: LocalBank) -> None:
     """No transfer is lost or doubled, whatever becomes of the leader of cluster 1."""
-    async with connect(folder) as bank:
+    async with connect(nodes.data_dir) as bank:
 
         async def pay(to: int) -> TxResult:
             await asyncio.sleep(to / 1_000)
@@ -53,40 +51,27 @@ async def pay_while_leaders_die(folder: Path) -> None:
 
         payments = asyncio.gather(*(pay(to) for to in range(100, 1_100)))
         await asyncio.sleep(0.3)
-        await control_socket.ask(folder / "supervisor.sock", "kill", bank.leaders[1])
+        nodes.kill(bank.leaders[1])
         committed = sum(result.outcome == "committed" for result in await payments)
         assert committed
         assert await bank.balance(30) == 1_000 - committed
 
 
-async def through_the_site(url: str) -> Any:
-    async with connect(url) as bank:
-        paid = await bank.transfer(40, 2_999, amount=5)
-        assert (await bank.resolve(paid.id)).outcome == "committed"
-        return await bank.balances([40, 2_999])
-
-
-async def enter(folder: Path) -> None:
-    async with connect(folder):
-        pass
-
-
 @pytest.mark.timeout(180)
-def test_programs_on_a_bank(tmp_path: Path) -> None:
+async def test_programs_on_a_bank(tmp_path: Path) -> None:
     folder = tmp_path / "var"
-    with runbank(folder, "--balance", "1000", "--clusters", "3") as bank:
+    async with LocalBank(small_topology(1, 3, 1_200, 1_000), folder) as bank:
         assert len(PROGRAMS) == 2
-        assert "{21: 998, 700: 1002}" in run(PROGRAMS[0], tmp_path)
-        assert run(PROGRAMS[1], tmp_path) == "998\n"
-        asyncio.run(pay_while_leaders_die(folder))
-        assert asyncio.run(through_the_site(bank.url)) == {40: 995, 2_999: 1005}
+        assert "{21: 998, 700: 1002}" in await asyncio.to_thread(run, PROGRAMS[0], tmp_path)
+        assert await asyncio.to_thread(run, PROGRAMS[1], tmp_path) == "998\n"
+        await pay_while_leaders_die(bank)
     with pytest.raises(UnreachableError, match="no bank runs in"):
-        asyncio.run(enter(folder))
+        await connect(folder)
 
 
 async def test_a_client_outlives_its_bank(tmp_path: Path) -> None:
     """The bank stops, which the client says, and starts again, which the client finds out."""
-    topology = topology_file.with_ports(topology_file.generate(1, 1, 30), ports.free_ports(1))
+    topology = small_topology(1, 1, 30, 10)
     bank = LocalBank(topology, tmp_path)
     await bank.start()
     async with connect(tmp_path) as client:

@@ -114,6 +114,7 @@ async def test_a_lost_disk_is_rebuilt_before_the_node_votes(bank: LocalBank) -> 
         await bank.wait_ready()
         await load.progress(BEFORE)
         await agree_soon(load, (1, 2, 3))
+        await load.progress(1)
         # Now the rebuilt node is needed for a majority.
         bank.kill(other)
         await load.progress(AFTER)
@@ -142,6 +143,7 @@ async def test_a_polite_stop_loses_nothing(bank: LocalBank, nodes: tuple[int, ..
             assert child.exit_status == 0, f"node {node} {child.describe_end()}: {child.tail()}"
             bank.restart(node)
             await bank.wait_ready()
+            await load.progress(1)
         await load.progress(AFTER)
         await verify(load)
 

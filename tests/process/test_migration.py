@@ -79,7 +79,7 @@ def homes_of(bank: LocalBank) -> dict[AccountId, ClusterId]:
 
 async def test_accounts_move_under_load_and_clients_follow(bank: LocalBank) -> None:
     homes = homes_of(bank)
-    async with Load(bank, clients=12) as load:
+    async with Load(bank, clients=12, paced=False) as load:
         await load.progress(50)
         await asyncio.gather(
             moved(bank, 0, 1, 2, set(range(1, 9))),
@@ -102,7 +102,7 @@ async def test_accounts_move_under_load_and_clients_follow(bank: LocalBank) -> N
 @pytest.mark.deep
 async def test_leaders_die_while_accounts_move(bank: LocalBank) -> None:
     homes = homes_of(bank)
-    async with Load(bank, clients=12) as load:
+    async with Load(bank, clients=12, paced=False) as load:
         await load.progress(50)
         part = 0
         for round_ in range(6):

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from copy import deepcopy
 
+import pytest
+
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.protocol.types import AccountId, ClusterId
@@ -14,6 +16,13 @@ from tests.process.load import Load, leader_of
 from tests.process.test_migration import BUSY, DEPOSED, homes_of, verify
 
 PLAN = "5a" * 16
+
+
+@pytest.fixture(autouse=True)
+def short_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The load goes on while a mover pauses. No test here measures latency, and the attempts stay as many."""
+    monkeypatch.setattr("consensus.redistribution.mover.CALM_S", 0.1)
+    monkeypatch.setattr("consensus.redistribution.mover.AGAIN_MAX_S", 0.15)
 
 
 class Kept:
@@ -61,6 +70,8 @@ async def test_a_plan_survives_its_mover_and_a_leader(bank: LocalBank) -> None:
         second.pause()
         going = asyncio.create_task(second.run())
         second.resume()
+        while not going.done():
+            await load.progress(20)
         assert await going == DONE
         assert (second.moved, second.given_up) == ({step.account for step in steps}, {})
         homes.update({step.account: step.target for step in steps})

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import importlib.util
 import json
 import os
 import signal
+import struct
 import subprocess
 import sys
+import sysconfig
 import urllib.request
 import zipfile
 from pathlib import Path
@@ -17,11 +20,37 @@ from consensus.supervisor import ports
 from tests.waiting import until_blocking
 
 ROOT = Path(__file__).parents[2]
+LARGE_DEPENDENCIES = (
+    *("django", "rest_framework", "drf_spectacular", "twisted", "autobahn", "zope", "attr"),
+    *("websockets", "rich", "prompt_toolkit", "yaml", "structlog", "psutil", "prometheus_client"),
+)
 
 
 def uv(*words, **options):
     command = [sys.executable, "-m", "uv", *words, "--quiet"]
     return subprocess.run(command, check=True, capture_output=True, text=True, **options)
+
+
+def lend_bytecode(program, originals, packages):
+    """Give the installed files the bytecode of identical files here, since compiling takes seconds."""
+    (installed,) = program.parents[1].glob("lib/python*/site-packages")
+    for package in packages:
+        for source in (installed / package).rglob("*.py"):
+            original = originals / source.relative_to(installed)
+            compiled = Path(importlib.util.cache_from_source(original))
+            if not (compiled.exists() and original.exists() and original.read_bytes() == source.read_bytes()):
+                continue
+            bytecode = compiled.read_bytes()
+            if bytecode.startswith(bytecode_header(original)):
+                target = Path(importlib.util.cache_from_source(source))
+                target.parent.mkdir(exist_ok=True)
+                target.write_bytes(bytecode_header(source) + bytecode.removeprefix(bytecode_header(original)))
+
+
+def bytecode_header(source):
+    """How up-to-date bytecode of this file begins (PEP 552)."""
+    status = source.stat()
+    return importlib.util.MAGIC_NUMBER + struct.pack("<III", 0, int(status.st_mtime), status.st_size)
 
 
 def transfer(url):
@@ -52,6 +81,7 @@ def test_an_installed_package_runs_a_bank_in_an_empty_folder(tmp_path):
     assert "consensus/py.typed" in zipfile.ZipFile(wheel).namelist()
     uv("venv", "--python", sys.executable, "env", cwd=tmp_path)
     uv(*install, str(wheel))
+    lend_bytecode(program, Path(sysconfig.get_path("purelib")), LARGE_DEPENDENCIES)
     check_first_transfer(program, tmp_path / "wheel")
     uv("pip", "uninstall", "--python", str(program.with_name("python")), "paxos-bank")
     uv(*install, "--no-deps", f"git+file://{ROOT}")
@@ -59,6 +89,7 @@ def test_an_installed_package_runs_a_bank_in_an_empty_folder(tmp_path):
 
 
 def check_first_transfer(program, home):
+    lend_bytecode(program, ROOT, ("bankweb", "consensus"))
     home.mkdir()
     environment = {
         name: value for name, value in os.environ.items() if not name.startswith(("PAXOS", "PYTHON"))
@@ -66,7 +97,7 @@ def check_first_transfer(program, home):
     port = str(ports.free_ports(1)[0])
     with home.with_suffix(".log").open("w") as output:
         bank = subprocess.Popen(
-            [program, "--port", port, "--clusters", "1", "--accounts", "900"],
+            [program, "--port", port, "--clusters", "1", "--nodes", "1", "--accounts", "900"],
             cwd=home, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output,
         )  # fmt: skip
     try:

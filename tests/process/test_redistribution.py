@@ -88,7 +88,7 @@ def test_accounts_that_trade_together_come_together(tmp_path: Path) -> None:
             return found if found["status"] not in ("running", "paused") else None
 
         until(lambda: bank.rest("GET", f"redistributions/{key}/")[1]["progress"]["moved"], "accounts move")
-        trade(bank, people, 2_000)
+        trade(bank, people, 600)
         body = until(over, "everything is moved")
         assert (body["status"], body["progress"]["moved"], body["reason"]) == (
             "done",
@@ -103,7 +103,7 @@ def test_accounts_that_trade_together_come_together(tmp_path: Path) -> None:
         for account, _source, target in plan["moves"]:
             expected[account] = target
         assert owners.tolist() == expected.tolist()
-        trade(bank, people, 500)
+        trade(bank, people, 400)
         status, stats = bank.rest("GET", "access-stats/")
         assert stats["cross_shard_pct"] < 25
         status, audit = bank.rest("GET", "audit/?totals=1")

@@ -59,14 +59,14 @@ def test_a_bank_of_the_first_release_opens_whole(tmp_path: Path) -> None:
     for transaction in before["transactions"].values():
         del transaction["text"]
     assert lost(before, after) == []
-    assert _may_sign_in(data, "teacher", PASSWORD)
-    assert not _may_sign_in(data, "teacher", "another")
+    assert _may_sign_in(data, "teacher", [PASSWORD, "another"]) == [True, False]
 
 
-def _may_sign_in(data: Path, name: str, password: str) -> bool:
-    asked = f"username={name!r}, password={password!r}"
-    code = f"from django.contrib.auth import authenticate; print(authenticate({asked}))"
+def _may_sign_in(data: Path, name: str, passwords: list[str]) -> list[bool]:
+    code = "from django.contrib.auth import authenticate"
+    for password in passwords:
+        code += f"; print(authenticate(username={name!r}, password={password!r}))"
     command = [sys.executable, "manage.py", "shell", "--no-imports", "-c", code]
     environment = os.environ | {"PAXOS_BANK_DATA": str(data)}
     done = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=True)
-    return done.stdout.strip() == name
+    return [line == name for line in done.stdout.splitlines()]

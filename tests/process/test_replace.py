@@ -19,7 +19,8 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.topology_file import dump
 from consensus.protocol.types import NodeId
 from consensus.supervisor import ports
-from consensus.supervisor.temporary_bank import private_bank, topology_of
+from consensus.supervisor.temporary_bank import private_bank
+from tests.process.small_bank import small_topology
 
 pytestmark = pytest.mark.process
 WAIT_S = 60
@@ -56,7 +57,7 @@ async def process_of(
 
 async def test_a_successor_votes_and_the_old_process_no_longer_counts(tmp_path: Path) -> None:
     """The old process comes back with its disk; clients with the old topology find the successor."""
-    topology = topology_of(clusters=2, nodes=3, accounts=20, balance=100)
+    topology = small_topology(clusters=2, nodes=3, accounts=20, balance=100)
     (port,) = ports.free_ports(1)
     changed = replaced(topology, 3, port=port)
     async with (
@@ -96,7 +97,7 @@ async def test_a_successor_votes_and_the_old_process_no_longer_counts(tmp_path: 
 
 
 def test_a_node_gets_the_next_life() -> None:
-    topology = topology_of(clusters=1, nodes=3, accounts=10, balance=1)
+    topology = small_topology(clusters=1, nodes=3, accounts=10, balance=1)
     changed = replaced(replaced(topology, 2, "10.0.0.9"), 2, port=7_000)
     node = changed.nodes[2]
     assert (node.host, node.port, node.life) == ("10.0.0.9", 7_000, 2)

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import msgspec
+import pytest
 
-from consensus.course.report import htmlfile
+from consensus.course.report import htmlfile, runner
 from consensus.course.report.answers import Filled
 from consensus.course.report.cases import CASES, Case
 from consensus.course.report.runner import fill
 from consensus.course.testset.parser import parse
+from tests.process.small_bank import small_topology
 
 SETS = b"""Set Number,Transactions,Live Nodes
 3,"(7001, 7002, 4)","[n1, n2, n3, n4, n5, n6, n7, n8, n9, n10]"
@@ -37,7 +39,8 @@ class Heard:
         self.ended.append(filled.case)
 
 
-async def test_the_form_is_answered_from_the_events_of_the_file() -> None:
+async def test_the_form_is_answered_from_the_events_of_the_file(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(runner, "topology_of", small_topology)
     heard = Heard()
     cases = [BY_NUMBER[number] for number in (3, 7, 9, 11)]
     leader, absent, moved, load = await fill(cases, parse(SETS), heard)

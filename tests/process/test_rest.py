@@ -1,14 +1,13 @@
-"""Benchmarks and faults over REST, on one bank with its site."""
+"""The client library, benchmarks and faults over REST, on one bank with its site."""
 
 from __future__ import annotations
 
+import argparse
 import csv
 import io
 import json
 import os
 import signal
-import subprocess
-import sys
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
@@ -16,7 +15,9 @@ from typing import Any
 
 import pytest
 
-from tests.process.served import ROOT, Running, runbank, until
+from consensus.cli import bench_command
+from consensus.client import connect
+from tests.process.served import Running, runbank, until
 
 
 @pytest.fixture(scope="module")
@@ -49,7 +50,16 @@ def downloaded(bank: Running, key: int, name: str) -> str:
 
 
 @pytest.mark.timeout(240)
-def test_benchmarks_over_rest(bank: Running) -> None:
+async def test_the_client_library_through_the_site(bank: Running) -> None:
+    async with connect(bank.url) as client:
+        before = await client.balances([40, 89])
+        paid = await client.transfer(40, 89, amount=5)
+        assert (await client.resolve(paid.id)).outcome == "committed"
+        assert await client.balances([40, 89]) == {40: before[40] - 5, 89: before[89] + 5}
+
+
+@pytest.mark.timeout(240)
+def test_benchmarks_over_rest(bank: Running, capsys: pytest.CaptureFixture[str]) -> None:
     """On a private bank and on the live one: queued, cancelled, with figures."""
     small = {"transactions": 300, "clients": 6, "warmup": 0}
     status, shown = bank.rest(
@@ -82,21 +92,18 @@ def test_benchmarks_over_rest(bank: Running) -> None:
     assert f"Benchmark {private['id']}: mine" in report and "Plotly" in report
     assert body["result"]["generators"]["processes"] == 2
 
-    status, running = bank.rest("POST", "benchmarks/", {"duration": 600.0, "accounts": 60})
+    status, running = bank.rest(
+        "POST", "benchmarks/", {"duration": 600.0, "accounts": 60, "clusters": 1, "nodes": 1, "clients": 1}
+    )
     until(lambda: bank.rest("GET", f"benchmarks/{running['id']}/")[1]["progress"], "it is on its way")
     assert bank.rest("DELETE", f"benchmarks/{running['id']}/")[0] == 200
     assert ended(bank, running["id"])["status"] == "cancelled"
 
-    done = subprocess.run(
-        [
-            *(sys.executable, "manage.py", "bench", "--site", bank.url, "--transactions", "200"),
-            *("--clients", "5", "--amount", "1", "--warmup", "0", "--json"),
-        ],
-        cwd=ROOT,
-        capture_output=True,
-        check=True,
-    )
-    told = json.loads(done.stdout)
+    parser = argparse.ArgumentParser()
+    bench_command.add_arguments(parser)
+    options = ["--transactions", "200", "--clients", "5", "--amount", "1", "--warmup", "0", "--json"]
+    assert bench_command.main(vars(parser.parse_args(["--site", bank.url, *options]))) == 0
+    told = json.loads(capsys.readouterr().out)
     assert told["conserved"] and told["parameters"]["accounts"] == 90
     for wrong in ({"bank": "shown", "accounts": 60}, {"clients": 0}, {"preset": "no"}, {"x": 1}):
         assert bank.rest("POST", "benchmarks/", wrong)[0] == 400

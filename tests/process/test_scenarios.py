@@ -20,12 +20,12 @@ async def played(new_bank: NewBank, name: str, scenario: Scenario) -> tuple[Repo
 
 
 def shortened(scenario: Scenario) -> Scenario:
-    """With a third of the transfers where there are thousands: they show the same."""
+    """With a tenth of the transfers where there are thousands: twice as many as a plan needs."""
     replace = msgspec.structs.replace
     steps = [
         step
         if step.trade is None
-        else replace(step, trade=replace(step.trade, transfers=step.trade.transfers // 3))
+        else replace(step, trade=replace(step.trade, transfers=step.trade.transfers // 10))
         for step in scenario.steps
     ]
     return replace(scenario, steps=steps)

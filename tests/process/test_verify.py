@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 import json
 import os
 import shutil
@@ -13,12 +14,15 @@ from typing import Any
 import msgspec
 import pytest
 
+from consensus.cli import verify_command
 from consensus.cli.verify_command import judged
 from consensus.verification.checker.history import Event, Seen
+from consensus.verification.nemesis import payers, run, schedule
 from consensus.verification.nemesis.faults import NODE_KINDS
 from consensus.verification.nemesis.outcome import Outage, Outcome, Period, RestCounters
 from consensus.verification.nemesis.probe import Gap
 from tests.process.served import ROOT
+from tests.process.small_bank import small_topology
 
 
 def verify(*options: str, **environment: str) -> subprocess.CompletedProcess[str]:
@@ -35,19 +39,51 @@ def verify(*options: str, **environment: str) -> subprocess.CompletedProcess[str
 def sound(done: subprocess.CompletedProcess[str]) -> dict[str, Any]:
     """The document of a run that found nothing wrong; how long anything took is not for a test."""
     assert done.stdout, done.stderr
-    document: dict[str, Any] = json.loads(done.stdout)
-    assert (document["verdict"], document["anomalies"], document["conserved"]) == ("ok", [], True), (
-        done.stdout
-    )
+    return sound_document(done.stdout)
+
+
+def sound_document(output: str) -> dict[str, Any]:
+    document: dict[str, Any] = json.loads(output)
+    assert (document["verdict"], document["anomalies"], document["conserved"]) == ("ok", [], True), output
     assert document["rest"]["payments"] > 20 and not document["rest"]["unfinished"]
     return document
 
 
+FAULTS = ",".join((*NODE_KINDS, "site"))
+
+
 @pytest.mark.timeout(300)
-def test_the_bank_survives_faults_and_the_history_says_so(tmp_path: Path) -> None:
+def test_the_bank_survives_faults_and_the_history_says_so(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Short faults in quick succession, so that three seconds have room for every kind."""
+    monkeypatch.setattr(schedule, "SPAN_S", (0.3, 0.5))  # still longer than an election timeout
+    monkeypatch.setattr(schedule, "CALM_S", (0.05, 0.15))
+    monkeypatch.setattr(schedule, "SITE_SPAN_S", (0.5, 1.0))
+    monkeypatch.setattr(schedule, "SITE_CALM_S", (1.2, 1.4))
+    monkeypatch.setattr(run, "AUDIT_INTERVAL_S", 1.0)
+    monkeypatch.setattr(payers, "PAUSE_S", 0.15)
+    monkeypatch.setattr(verify_command, "topology_of", small_topology)
     path = tmp_path / "history.jsonl"
-    kinds = ",".join((*NODE_KINDS, "site"))
-    document = sound(verify("--duration", "8", "--faults", kinds, "--history", str(path)))
+    parser = argparse.ArgumentParser()
+    verify_command.add_arguments(parser)
+    options = ["--json", "--duration", "3", "--clients", "4", "--faults", FAULTS, "--history", str(path)]
+    verify_command.main(vars(parser.parse_args(options)))
+    output, errors = capsys.readouterr()
+    assert output, errors
+    check_faults_and_history(sound_document(output), path)
+
+
+@pytest.mark.deep
+@pytest.mark.timeout(300)
+def test_the_bank_survives_faults_of_the_usual_length(tmp_path: Path) -> None:
+    path = tmp_path / "history.jsonl"
+    done = verify("--duration", "8", "--faults", FAULTS, "--history", str(path))
+    check_faults_and_history(sound(done), path)
+
+
+def check_faults_and_history(document: dict[str, Any], path: Path) -> None:
+    """There were faults and work, and the history with one spoiled read is rejected."""
     assert document["acknowledged_lost"] == 0 and document["outcomes"]["ok"] > 500
     injected = document["faults_injected"]
     assert injected.pop("site") >= 1 and sum(injected.values()) >= 3

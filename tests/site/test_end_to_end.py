@@ -10,8 +10,10 @@ from typing import Any
 import pytest
 import websockets
 
+from consensus.protocol import topology_file
 from consensus.trace import fold
 from tests.process.served import Running, runbank
+from tests.process.small_bank import small_topology
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 WAIT_S = 60
@@ -21,7 +23,9 @@ WAIT_S = 60
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
     """One bank for all tests here. Nothing may have gone wrong in the site when it ends."""
     data = tmp_path_factory.mktemp("end-to-end") / "bank"
-    with runbank(data, "--clusters", "1", "--nodes", "3", "--accounts", "90") as bank:
+    config = data.with_suffix(".yaml")
+    config.write_text(topology_file.dump(small_topology(1, 3, 90, 10)), encoding="utf-8")
+    with runbank(data, "--config", str(config)) as bank:
         yield bank
     log = (data / "logs" / "site.log").read_text(encoding="utf-8")
     assert "Traceback" not in log, log
