@@ -22,7 +22,7 @@ from tests.waiting import until_blocking
 ROOT = Path(__file__).parents[2]
 LARGE_DEPENDENCIES = (
     *("django", "rest_framework", "drf_spectacular", "twisted", "autobahn", "zope", "attr"),
-    *("websockets", "rich", "prompt_toolkit", "yaml", "structlog", "psutil", "prometheus_client"),
+    *("websockets", "rich", "prompt_toolkit", "yaml", "structlog", "psutil", "prometheus_client", "numpy"),
 )
 
 
