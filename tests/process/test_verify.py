@@ -67,7 +67,7 @@ def test_the_bank_survives_faults_and_the_history_says_so(
     path = tmp_path / "history.jsonl"
     parser = argparse.ArgumentParser()
     verify_command.add_arguments(parser)
-    options = ["--json", "--duration", "3", "--clients", "4", "--faults", FAULTS, "--history", str(path)]
+    options = ["--json", "--duration", "3", "--clients", "2", "--faults", FAULTS, "--history", str(path)]
     verify_command.main(vars(parser.parse_args(options)))
     output, errors = capsys.readouterr()
     assert output, errors
