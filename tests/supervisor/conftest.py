@@ -20,6 +20,16 @@ from consensus.supervisor.launcher import LocalBank
 STAND_IN = Path(__file__).with_name("stand_in.py")
 ROOT = Path(__file__).parents[2]
 
+IDLE_MAX_S = 1.5
+COMPUTE = """
+import time
+for _ in range(4):
+    until = time.process_time() + 0.12
+    while time.process_time() < until: pass
+    time.sleep(0.4)
+"""
+"""A start that takes longer than ``IDLE_MAX_S``. Each burst uses enough CPU time to count as progress."""
+
 
 def command_of(topology: Topology) -> Callable[[Node, Path, Path, bool], list[str]]:
     """The command lines of stand-ins for the nodes of ``topology``."""

@@ -1,17 +1,17 @@
 """A stand-in for a worker: its folder, and a listener that sends a status as a JSON line.
 
 ``stand_in.py NODE HOST PORT DATA ROLE [--bootstrap]``, where ROLE is what the node is once its cluster works.
-It imports as little as possible, because the tests start hundreds of these.
+The tests start hundreds of these, so it does without ``json``, ``signal`` and ``socket``, whose imports would
+double its cost.
 
 ``STAND_IN`` in the environment makes it misbehave: ``refuse`` ends with status 2, ``disk`` with 3,
 ``broken`` with 1, ``crash`` with 1 half a second after it listens; ``stubborn`` ignores SIGTERM;
 ``headless`` never leads.
 """
 
-import json
+import _signal
+import _socket
 import os
-import signal
-import socket
 import sys
 import time
 
@@ -26,25 +26,29 @@ def main(node: str, host: str, port: str, data: str, role: str, *bootstrap: str)
     if mode == "disk":
         refuse("the disk is full", 3)
     if mode == "stubborn":
-        signal.signal(signal.SIGTERM, signal.SIG_IGN)
+        _signal.signal(_signal.SIGTERM, _signal.SIG_IGN)
     folder = os.path.join(data, f"node-{node}")
     if not os.path.exists(folder) and not bootstrap:
         role = "learner"
     elif mode == "headless":
         role = "follower"
     os.makedirs(os.path.join(folder, "incarnation-1"), exist_ok=True)
-    status = {"node": int(node), "role": role, "pid": os.getpid(), "secret": os.environ["PAXOS_BANK_SECRET"]}
-    listener = socket.create_server((host, int(port)))
+    secret = os.environ["PAXOS_BANK_SECRET"]
+    status = f'{{"node": {node}, "role": "{role}", "pid": {os.getpid()}, "secret": "{secret}"}}\n'
+    listener = _socket.socket()
+    listener.setsockopt(_socket.SOL_SOCKET, _socket.SO_REUSEADDR, 1)
+    listener.bind((host, int(port)))
+    listener.listen()
     end = time.monotonic() + 0.5
     while True:
         if mode == "crash":
             listener.settimeout(max(0.0, end - time.monotonic()))
         try:
-            connection, _ = listener.accept()
+            connection, _ = listener._accept()
         except (TimeoutError, BlockingIOError):
             refuse("something broke", 1)
-        connection.sendall(json.dumps(status).encode() + b"\n")
-        connection.close()
+        os.write(connection, status.encode())
+        os.close(connection)
 
 
 def refuse(text: str, status: int) -> None:

@@ -16,7 +16,7 @@ import pytest
 from consensus.protocol import topology_file
 from consensus.supervisor import forking
 from consensus.supervisor.launcher import LocalBank, StartError
-from tests.supervisor.conftest import ROOT, lives, small_topology
+from tests.supervisor.conftest import COMPUTE, IDLE_MAX_S, ROOT, lives, small_topology
 from tests.waiting import until
 
 pytestmark = pytest.mark.process
@@ -50,10 +50,10 @@ async def test_a_node_is_our_child_and_known_by_its_command_line(tmp_path: Path)
 
 
 async def test_the_loop_goes_on_while_the_fork_server_imports(tmp_path: Path) -> None:
-    bank = LocalBank(small_topology(), tmp_path / "bank")
+    bank = LocalBank(small_topology(1, 1), tmp_path / "bank")
     starting = asyncio.create_task(bank.start())
     turns = 0
-    while not bank.children:
+    while not bank.children and turns <= 100:
         assert not starting.done()
         turns += 1
         await asyncio.sleep(0)
@@ -105,8 +105,7 @@ async def test_a_node_that_cannot_import_says_why(tmp_path: Path) -> None:
 
 
 SLOW_IMPORT = """
-import sys, time
-while time.process_time() < 2: pass
+import sys
 sys.path.remove({folder!r})
 del sys.modules["uvloop"]
 import uvloop
@@ -116,10 +115,10 @@ import uvloop
 async def test_a_fork_server_may_import_for_longer_than_it_may_be_idle(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(forking, "ANSWER_TIMEOUT_S", 1.0)
+    monkeypatch.setattr(forking, "ANSWER_TIMEOUT_S", IDLE_MAX_S)
     folder = tmp_path / "slow"
     folder.mkdir()
-    (folder / "uvloop.py").write_text(SLOW_IMPORT.format(folder=str(folder)))
+    (folder / "uvloop.py").write_text(COMPUTE + SLOW_IMPORT.format(folder=str(folder)))
     environment = {**os.environ, "PYTHONPATH": str(folder)}
     server = forking.ForkServer(environment, ROOT, tmp_path / "log")
     try:

@@ -13,6 +13,7 @@ from consensus.supervisor.launcher import LocalBank, StartError
 from consensus.supervisor.process import Child
 from consensus.supervisor.startup_progress import StartupProgress
 from consensus.supervisor.supervisor import Supervisor
+from tests.supervisor.conftest import COMPUTE, IDLE_MAX_S
 from tests.supervisor.test_supervisor import SITE, make_site
 from tests.waiting import until
 
@@ -20,7 +21,6 @@ pytestmark = pytest.mark.process
 
 Make = Callable[..., LocalBank]
 
-COMPUTE = "import time\nwhile time.process_time() < 2: pass\n"
 HANG = "import time; print('asking the database', flush=True); time.sleep(600)"
 
 
@@ -29,7 +29,7 @@ async def test_a_site_that_computes_may_take_longer(make_bank: Make, monkeypatch
     told: list[str] = []
     bank = make_bank()
     started = Supervisor(bank, make_site(ports.free_ports(1)[0], COMPUTE + SITE), report=told.append)
-    await started.start(timeout_s=1.0)
+    await started.start(timeout_s=IDLE_MAX_S)
     assert all(process.child.running and not process.restarts for process in started.processes.values())
     await started.stop()
     lines = [line for line in told if line.startswith("waiting for the site to start: ")]
@@ -46,7 +46,7 @@ async def test_a_site_that_hangs_ends_the_start(make_bank: Make) -> None:
 async def test_a_site_that_computes_without_end_ends_the_start(
     make_bank: Make, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(supervisor, "SITE_PROCESSOR_MAX_S", 1.0)
+    monkeypatch.setattr(supervisor, "SITE_PROCESSOR_MAX_S", 0.2)
     site = make_site(ports.free_ports(1)[0], "while True: pass")
     with pytest.raises(StartError, match="the site does not finish its start"):
         await Supervisor(make_bank(), site).start()
