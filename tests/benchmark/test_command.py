@@ -2,19 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
 import importlib.util
 import json
 import socket
 import subprocess
 import sys
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
-from urllib.parse import urlsplit
-from urllib.request import urlopen
 
 import pytest
 
@@ -24,8 +19,7 @@ from consensus.benchmark.options import BenchOptions
 from consensus.cli import against_floor, bench_engines, bench_replay
 from consensus.cli.bench_command import add_arguments, bench_options, floor_loads
 from consensus.cli.command import UsageError
-from consensus.cli.served_bank import ServedBank, served_bank
-from consensus.protocol.topology import Topology
+from consensus.cli.served_bank import served_bank
 from consensus.protocol.topology_file import generate
 from consensus.protocol.types import NodeId
 from consensus.supervisor.launcher import StartError
@@ -51,8 +45,8 @@ def parsed(*arguments: str) -> dict[str, Any]:
 @pytest.mark.process
 def test_bench_measures_each_kind_conservation_and_agreement() -> None:
     done = run(
-        "manage.py", "bench", "--clients", "20", "--accounts", "60", "--transactions", "400",
-        "--warmup", "0.1",
+        "manage.py", "bench", "--clients", "20", "--accounts", "60", "--transactions", "120",
+        "--warmup", "0.1", "--clusters", "2",
         "--cross-shard", "50", "--read-only", "20", "--distribution", "hotspot", "--json",
     )  # fmt: skip
     assert done.returncode == 0, done.stderr
@@ -60,20 +54,21 @@ def test_bench_measures_each_kind_conservation_and_agreement() -> None:
     assert all(result["by_kind"][kind]["throughput_tps"] > 0 for kind in ("intra", "cross", "read"))
     ended = result["committed"] + sum(result["aborted"].values())
     assert result["transfers"] == ended
-    assert ended + result["reads"] == 400
+    assert ended + result["reads"] == 120
     assert (result["refused"], result["unknown"]) == ({}, 0)
     assert result["attempts"] >= result["transfers"]
     assert (result["conserved"], result["replicas_agree"]) == (True, True)
     assert result["audit"]["total"] == 60 * 100_000
     assert result["latency_ms"]["p999"] >= result["latency_ms"]["p50"] > 0
-    assert (result["parameters"]["clients"], result["parameters"]["connections"]) == (20, 3)
+    assert (result["parameters"]["clients"], result["parameters"]["connections"]) == (20, 2)
 
 
 @pytest.mark.process
 def test_floor_prints_one_json_line() -> None:
     done = run(
         "-m", "consensus.benchmark.floor",
-        "--clients", "12", "--seconds", "0.3", "--clusters", "2", "--cross", "50", "--read", "30",
+        "--clients", "12", "--seconds", "0.3", "--warmup", "0.05",
+        "--clusters", "2", "--cross", "50", "--read", "30",
     )  # fmt: skip
     assert done.returncode == 0, done.stderr
     result = json.loads(done.stdout)
@@ -173,7 +168,11 @@ def test_the_whole_table_unless_a_shape_is_asked_for() -> None:
 
 
 @pytest.mark.process
-async def test_against_floor_takes_turns(capsys: pytest.CaptureFixture[str]) -> None:
+@pytest.mark.usefixtures("small_journals")
+async def test_against_floor_takes_turns(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(against_floor, "WARMUP_S", 0.05)
     loads = (
         against_floor.Load("small", 4, clusters=1, nodes=1, share=0.0001, p99_times=0.0),
         against_floor.Load("across", 4, cross_pct=100.0, clusters=2, nodes=1),
@@ -189,27 +188,6 @@ async def test_against_floor_takes_turns(capsys: pytest.CaptureFixture[str]) -> 
     assert (report.conserved, report.replicas_agree, report.missed) == (True, True, 1)
     assert report.deliver(as_json=False) == 0
     assert "targets missed: 1" in capsys.readouterr().out
-
-
-@pytest.mark.process
-async def test_the_bank_beside_the_floor_is_served(monkeypatch: pytest.MonkeyPatch) -> None:
-    ready: list[dict[str, Any]] = []
-
-    @asynccontextmanager
-    async def asked(topology: Topology) -> AsyncIterator[ServedBank]:
-        async with served_bank(topology) as served:
-            address = urlsplit(served.url)
-            url = f"{address.scheme}://{address.netloc}/api/health/ready/"
-            ready.append(json.loads(await asyncio.to_thread(lambda: urlopen(url).read())))
-            yield served
-
-    monkeypatch.setattr(against_floor, "served_bank", asked)
-    load = against_floor.Load("small", 4, clusters=1, nodes=1)
-    report = await against_floor.against_floor(
-        accounts=90, balance=1_000, duration_s=0.3, loads=(load,), rounds=1
-    )
-    assert report.conserved
-    assert [answer["status"] for answer in ready] == ["ready"]
 
 
 @pytest.mark.long

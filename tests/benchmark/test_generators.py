@@ -68,7 +68,9 @@ async def test_what_a_process_complains_of_is_said(bank: FakeBank, tmp_path: Pat
 @pytest.mark.long
 async def test_cancelled_it_leaves_no_process(bank: FakeBank) -> None:
     crew = GeneratorPool(
-        bank.topology, SECRET, BenchOptions(clients=4, duration_s=600.0, warmup_s=0.0, generators=2)
+        bank.topology,
+        SECRET,
+        BenchOptions(clients=4, duration_s=600.0, warmup_s=0.0, generators=2, rate=100.0),
     )
 
     async def run() -> None:
@@ -172,7 +174,7 @@ def test_progress_tells_what_is_new(capfd: pytest.CaptureFixture[str]) -> None:
 async def test_progress_ends_with_the_window(bank: FakeBank, processes: int) -> None:
     """Times only rise, the first is long enough for a rate, the last is the end of the window."""
     told: list[tuple[float, int]] = []
-    options = BenchOptions(clients=4, duration_s=1.2, warmup_s=0.4, generators=processes, rate=2_000.0)
+    options = BenchOptions(clients=4, duration_s=1.2, warmup_s=0.4, generators=processes, rate=100.0)
     result = await run_bench(
         bank.topology, SECRET, options, lambda seconds, tally, _: told.append((seconds, tally.ended))
     )

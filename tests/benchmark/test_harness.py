@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import argparse
+import asyncio
 import json
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any
+from urllib.parse import urlsplit
+from urllib.request import urlopen
 
 import pytest
 
 from consensus.benchmark.options import BenchOptions
-from consensus.cli import live_bench, memory_bench, rest_bench, sizes_bench
+from consensus.cli import against_floor, live_bench, memory_bench, rest_bench, sizes_bench
 from consensus.cli.harness import ROUNDS_FACTOR_MAX, Figure, Group, Report, run_program
 from consensus.cli.served_bank import ServedBank, served_bank
 from consensus.cli.sizes_bench import MILLION, Size
@@ -114,26 +118,50 @@ def test_a_million_accounts_may_cost_a_tenth(tps: float, started_s: float, met: 
 
 
 @pytest.mark.process
+@pytest.mark.usefixtures("small_journals")
 async def test_programs_measure_a_bank_with_its_site(monkeypatch: pytest.MonkeyPatch) -> None:
+    """They share one bank, whose start is dearer than any of them. No figure here needs a long warm-up."""
     topology = topology_of(2, 1, 90, 100_000)
     async with served_bank(topology) as served:
+        await the_site_is_ready(served)
+        asked_for: list[Topology] = []
 
         @asynccontextmanager
-        async def running(_: Topology) -> AsyncIterator[ServedBank]:
+        async def running(wanted: Topology) -> AsyncIterator[ServedBank]:
+            asked_for.append(wanted)
             yield served
 
-        for program in (live_bench, memory_bench, rest_bench):
+        for program in (against_floor, live_bench, memory_bench, rest_bench):
             monkeypatch.setattr(program, "served_bank", running)
+        monkeypatch.setattr(against_floor, "topology_of", lambda *_: topology)
+        monkeypatch.setattr(against_floor, "WARMUP_S", 0.0)
+        await the_bank_is_measured_beside_the_floor()
+        assert asked_for == [topology], "the bank beside the floor is served"
         await live_data_is_read_in_turn(topology)
         monkeypatch.setattr(memory_bench, "EVERY_S", 0.2)
         await memory_is_watched_all_the_time(topology)
         monkeypatch.setattr(rest_bench, "LOADS", ((2, 1), (1, 20)))
         monkeypatch.setattr(rest_bench, "RATE", 40.0)
+        monkeypatch.setattr(rest_bench, "WARMUP_S", 0.06)
         await loads_over_rest_are_measured_and_judged(topology)
 
 
+async def the_site_is_ready(served: ServedBank) -> None:
+    address = urlsplit(served.url)
+    url = f"{address.scheme}://{address.netloc}/api/health/ready/"
+    assert json.loads(await asyncio.to_thread(lambda: urlopen(url).read()))["status"] == "ready"
+
+
+async def the_bank_is_measured_beside_the_floor() -> None:
+    load = against_floor.Load("small", 4, clusters=1, nodes=1)
+    report = await against_floor.against_floor(
+        accounts=90, balance=100_000, duration_s=0.1, loads=(load,), rounds=1
+    )
+    assert report.conserved
+
+
 async def live_data_is_read_in_turn(topology: Topology) -> None:
-    bench = BenchOptions(clients=8, cross_pct=20.0, duration_s=0.5, warmup_s=0.0)
+    bench = BenchOptions(clients=8, cross_pct=20.0, duration_s=0.5, warmup_s=0.0, rate=100.0)
     report = Report()
     await live_bench.measure(report, topology, bench, rounds=1)
     alone, *watched = report.rows
@@ -143,11 +171,13 @@ async def live_data_is_read_in_turn(topology: Topology) -> None:
 
 
 @pytest.mark.process
+@pytest.mark.usefixtures("small_journals")
 async def test_sizes_are_measured(monkeypatch: pytest.MonkeyPatch) -> None:
     small = {"clusters": 1, "clients": 4}
     sizes = (Size("few", accounts=90, **small), Size("slowly", accounts=90, batch=2, rate=50.0, **small))
     monkeypatch.setattr(sizes_bench, "SECTIONS", {"rate": sizes})
     monkeypatch.setattr(sizes_bench, "NODES", 1)
+    monkeypatch.setattr(sizes_bench, "BenchOptions", partial(BenchOptions, warmup_s=0.0))
     report = Report()
     await sizes_bench.measure(report, ["rate"], rounds=1, duration_s=0.5)
     few, slowly, latency = report.rows
@@ -156,7 +186,7 @@ async def test_sizes_are_measured(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def memory_is_watched_all_the_time(topology: Topology) -> None:
-    bench = BenchOptions(clients=4, cross_pct=5.0, duration_s=1.0, warmup_s=0.0)
+    bench = BenchOptions(clients=4, cross_pct=5.0, duration_s=1.0, warmup_s=0.0, rate=50.0)
     result = await memory_bench.measured(topology, bench)
     assert result["conserved"] and len(result["seen"]) >= 4
     nodes, site, transfers = memory_bench.figures({memory_bench.LOAD: result})

@@ -11,10 +11,12 @@ import msgspec
 import psutil
 import pytest
 
+from consensus.benchmark import processor
 from consensus.benchmark.processor import Processes, calculation_ms, ended_children_s
 from consensus.cli import laptop_bench
 from consensus.cli.harness import Report
 from consensus.cli.live_reader import Counts
+from consensus.supervisor.temporary_bank import topology_of
 
 WORK = "import sys, time\nwhile time.process_time() < 0.12: pass\nprint(flush=True)\nsys.stdin.read()"
 
@@ -52,9 +54,13 @@ def test_the_age_of_events_counts_for_each_connection() -> None:
 
 
 @pytest.mark.process
+@pytest.mark.usefixtures("small_journals")
 async def test_rows_of_small_banks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(laptop_bench, "SETTLE_S", 0.2)
     monkeypatch.setattr(laptop_bench, "KILLS", 1)
+    # One kill needs one cluster, and one calculation gives a speed.
+    monkeypatch.setattr(laptop_bench, "_nine_nodes", lambda: topology_of(1, 3, 90, 10))
+    monkeypatch.setattr(processor, "_REPETITIONS", 1)
     report = Report()
     await laptop_bench.measure(report, ["transfer", "failover"], rounds=1, seconds=1.0)
     transfer, failover = report.rows
