@@ -99,7 +99,9 @@ def test_a_question_holds_no_answer_and_can_be_answered(ask: str, words: str) ->
 
 
 @pytest.mark.parametrize(
-    "data", [b"[" * 30_000, b"x" * 70_000, b"\xff\xfe\x00", b"", b"\x00\x01", b"title: 2021-99-99"]
+    # Each bracket has a line of its own, because YAML's scanner is slow on many of them in one line.
+    "data",
+    [b"[\n" * 30_000, b"x" * 70_000, b"\xff\xfe\x00", b"", b"\x00\x01", b"title: 2021-99-99"],
 )
 def test_a_file_that_is_anything_else_is_refused_in_words(data: bytes) -> None:
     with pytest.raises(ScenarioError, match=r"^my\.yaml"):

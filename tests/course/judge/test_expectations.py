@@ -73,9 +73,10 @@ def run(seed: int, nodes: int, kind: type[RandomBank] = RandomBank) -> int:
 
 
 @pytest.mark.long
-def test_a_correct_bank_loses_no_mark() -> None:
-    assert sum(run(seed, 3) for seed in range(400)) > 400
-    assert sum(run(seed, 5) for seed in range(100)) > 100
+@pytest.mark.parametrize("seeds", [pytest.param(400, marks=pytest.mark.deep), 80], ids=["many", "some"])
+def test_a_correct_bank_loses_no_mark(seeds: int) -> None:
+    assert sum(run(seed, 3) for seed in range(seeds)) > seeds
+    assert sum(run(seed, 5) for seed in range(seeds // 4)) > seeds // 4
 
 
 class MakesMoney(RandomBank):
@@ -104,7 +105,9 @@ def test_a_wrong_bank_is_found(kind: type[RandomBank]) -> None:
             run(seed, 3, kind)
         except AssertionError:
             found += 1
-    assert found > 15
+        if found > 15:
+            return
+    pytest.fail(f"only {found} of 50 runs found it")
 
 
 def test_a_transfer_without_an_outcome_may_run_at_any_time() -> None:

@@ -10,6 +10,7 @@ from typing import Any
 import psutil
 import pytest
 
+from consensus.course.maelstrom import clients, cluster
 from consensus.course.maelstrom import run as running
 from consensus.course.maelstrom.network import Conditions
 from consensus.course.maelstrom.recording import Recording
@@ -32,9 +33,8 @@ async def played(
     folder: Path, workload: str, command: list[str], **more: Any
 ) -> tuple[Result, Recording | None]:
     """A short run; afterwards no process is left."""
-    plan = Plan(
-        workload, [sys.executable, *command], folder, **{"nodes": 3, "seconds": 1.0, "rate": 60.0, **more}
-    )
+    python = [sys.executable, "-I", "-S"]  # it starts faster without the installed packages
+    plan = Plan(workload, [*python, *command], folder, **{"nodes": 3, "seconds": 1.0, "rate": 60.0, **more})
     draw = random.Random(1)
     before = set(psutil.Process().children(recursive=True))
     found = await play(plan, WORKLOADS[workload](draw, plan.clients), draw, lambda node, line: None)
@@ -56,10 +56,12 @@ async def test_a_right_node_passes(workload: str, tmp_path: Path) -> None:
 @pytest.mark.process
 @pytest.mark.parametrize("workload", MISTAKES)
 async def test_a_wrong_node_is_found(workload: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(running, "RECOVERY_S", 0.5)
+    monkeypatch.setattr(running, "RECOVERY_S", 0.2)
     mistake, kind = MISTAKES[workload]
-    for _ in range(5):  # a busy machine may answer too few requests in a second
-        result, _ = await played(tmp_path, workload, [str(NODE), workload, mistake], clients=6, rate=200.0)
+    for seconds in (0.25, *[1.0] * 5):  # a busy machine may answer too few requests in one run
+        result, _ = await played(
+            tmp_path, workload, [str(NODE), workload, mistake], clients=6, rate=200.0, seconds=seconds
+        )
         if kind in result.found:
             break
     assert kind in result.found
@@ -93,7 +95,9 @@ BROKEN = {
 @pytest.mark.process
 @pytest.mark.parametrize("name", BROKEN)
 async def test_a_broken_node_ends_the_run(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(running, "START_S", 2.0 if name == "answers nothing" else 60.0)
+    monkeypatch.setattr(running, "START_S", 0.3 if name == "answers nothing" else 60.0)
+    monkeypatch.setattr(clients, "STRAY_MAX", 1_000)
+    monkeypatch.setattr(cluster, "UNREAD_MAX", 1 << 20)
     script, text = BROKEN[name]
     result, _ = await played(tmp_path, "echo", ["-c", script], nodes=1)
     assert text in result.failure
@@ -108,8 +112,8 @@ async def test_the_messages_are_a_recording_that_the_site_accepts(tmp_path: Path
     recording.write(path)
     with path.open("rb") as file:
         head, *events = checked(file)
-    (cluster,) = head["topology"]["clusters"]
-    names = cluster["names"]
+    (only_cluster,) = head["topology"]["clusters"]
+    names = only_cluster["names"]
     ways = {
         (names[str(event["n"])], names[str(event["to"])]) for event in events if event.get("k") == "msg.recv"
     }

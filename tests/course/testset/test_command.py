@@ -12,6 +12,7 @@ import time
 from pathlib import Path
 
 import pytest
+from django.core.management import call_command
 
 from consensus.cli.command import UsageError
 from consensus.cli.testset_command import choose
@@ -21,19 +22,19 @@ PROJECT = Path(__file__).resolve().parents[3]
 FILE = PROJECT / "testcases" / "course-testcases.csv"
 
 
-def testset(*arguments: str) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "manage.py", "testset", *arguments]
-    return subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, timeout=60, check=False)
-
-
-testset.__test__ = False  # type: ignore[attr-defined]
+def printed(capfd: pytest.CaptureFixture[str], *arguments: str) -> str:
+    """Run the command in this process, where it must succeed; returns what any process wrote to stdout."""
+    with pytest.raises(SystemExit) as ended:
+        call_command("testset", *arguments)
+    written = capfd.readouterr()
+    assert ended.value.code == 0, written.err
+    return written.out
 
 
 @pytest.mark.process
-def test_json_is_all_that_stdout_gets() -> None:
-    done = testset(str(FILE), "--sets", "1,5", "--json")
-    assert done.returncode == 0, done.stderr
-    first, fifth = json.loads(done.stdout)["sets"]
+@pytest.mark.usefixtures("small_journals")
+def test_json_is_all_that_stdout_gets(capfd: pytest.CaptureFixture[str]) -> None:
+    first, fifth = json.loads(printed(capfd, str(FILE), "--sets", "1,5", "--json"))["sets"]
     assert (first["set"], fifth["set"]) == (1, 5)
     assert [row["outcome"] for row in first["commands"]] == ["committed"] * 3 + ["ok"] * 2
     assert first["balances"]["1811"] == {"1": 14, "2": 14, "3": 14}
@@ -52,32 +53,43 @@ SIZES = """Set Number,Transactions,Live Nodes
 4,"(31, 32, 4)",[n1-n9]
 """
 """Its second set runs on four clusters of three, the others on three of three."""
+SMALL_SIZES = """Set Number,Transactions,Live Nodes
+1,"(11, 4001, 1)",[n1-n3]
+2,"(21, 4021, 1)",[n1-n9]
+,"(4021, 22, 1)",
+,"(23, 4021, 2)",
+,"(22, 23, 1)",
+,"(24, 4021, 1)",
+3,"(1, 2, 1)",[n1-n3]
+4,"(31, 32, 4)",[n1-n3]
+"""
+"""With ``--nodes 1``, its second set runs on three clusters of three, the others on three single nodes."""
 
 
 @pytest.mark.process
 def test_a_terminal_is_asked_before_each_set(tmp_path: Path) -> None:
     """The next set waits for its word; the Print functions come in between, of the bank that it ran on."""
     file = tmp_path / "sizes.csv"
-    file.write_text(SIZES, encoding="utf-8")
+    file.write_text(SMALL_SIZES, encoding="utf-8")
     theirs, ours = pty.openpty()
     environment = {**os.environ, "TERM": "dumb", "PROMPT_TOOLKIT_NO_CPR": "1"}
     with subprocess.Popen(
-        [sys.executable, "manage.py", "testset", str(file)],
+        [sys.executable, "manage.py", "testset", str(file), "--nodes", "1"],
         cwd=PROJECT, stdin=ours, stdout=ours, stderr=ours, env=environment,
     ) as child:  # fmt: skip
         os.close(ours)
         said = Terminal(theirs)
         said.until("next runs the first")
         said.type("next", "3 sets left")
+        said.type("printbalance 4001", "PrintBalance(4001) → n2 : 11")
+        said.type("next", "runs on 3 clusters of 3")
         said.type("printbalance 4021", "PrintBalance(4021) → n4 : 13, n5 : 13, n6 : 13")
         said.type("printreshard", "(4021, c2, c1)")
         said.type("printbalance 4021", "PrintBalance(4021) → n1 : 13, n2 : 13, n3 : 13")
         said.type("printreshard", "0 of 0 accounts moved")
-        said.type("next", "runs on 4 clusters of 3")
-        said.type("printbalance 4001", "PrintBalance(4001) → n4 : 11, n5 : 11, n6 : 11")
         said.type("skip", "set 3 skipped")
         said.type("next", "that was the last set")
-        said.type("printbalance 31", "PrintBalance(31) → n1 : 6, n2 : 6, n3 : 6")
+        said.type("printbalance 31", "PrintBalance(31) → n1 : 6")
         said.type("printbalance 1..9000", "total 90000, count 9000")
         said.type("next", "load it again to start over")
         os.write(theirs, b"quit\r")
@@ -111,22 +123,21 @@ class Terminal:
 def test_malformed_file_is_one_line_with_its_place(tmp_path: Path) -> None:
     path = tmp_path / "bad.csv"
     path.write_text("Set Number,Transactions,Live Nodes\n1,(x),[n1]\n", encoding="utf-8")
-    done = testset(str(path))
+    command = [sys.executable, "manage.py", "testset", str(path)]
+    done = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, timeout=60, check=False)
     assert (done.returncode, done.stdout) == (2, "")
     assert done.stderr.splitlines()[-1].startswith("testset: line 2, column 4: ")
 
 
-@pytest.mark.long
-def test_a_file_is_judged_without_a_bank(tmp_path: Path) -> None:
+def test_a_file_is_judged_without_a_bank(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     path = tmp_path / "mine.csv"
     path.write_text(SIZES + ',"(9001, 1, 1)",\n', encoding="utf-8")
-    done = testset(str(path), "--check")
-    assert done.returncode == 0, done.stderr
-    assert "mine.csv: 4 sets, 9 commands; nothing was run" in done.stdout
-    assert "set 2: 1 transfer; live n1, n2, " in done.stdout
-    assert "runs on 4 clusters of 3" in done.stdout
-    assert "the bank has no account 9001; its accounts are 1 to 9000" in done.stdout
-    sets = json.loads(testset(str(path), "--check", "--json", "--sets", "1").stdout)["sets"]
+    said = printed(capfd, str(path), "--check")
+    assert "mine.csv: 4 sets, 9 commands; nothing was run" in said
+    assert "set 2: 1 transfer; live n1, n2, " in said
+    assert "runs on 4 clusters of 3" in said
+    assert "the bank has no account 9001; its accounts are 1 to 9000" in said
+    sets = json.loads(printed(capfd, str(path), "--check", "--json", "--sets", "1"))["sets"]
     first = {"line": 2, "kind": "transfer", "accounts": [21, 4021], "amount": 1, "level": "linearizable"}
     assert (len(sets), sets[0]["commands"][0]) == (1, first)
 

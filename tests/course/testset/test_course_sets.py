@@ -16,6 +16,7 @@ FILE = Path(__file__).resolve().parents[3] / "testcases" / "course-testcases.csv
 
 
 @pytest.mark.process
+@pytest.mark.usefixtures("small_journals")
 async def test_every_set_comes_to_what_the_oracle_says() -> None:
     size = BankSize(3, 3)
     sets: dict[int, TestSet] = {

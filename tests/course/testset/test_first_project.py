@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.course.testset.test_command import testset
+from tests.course.testset.test_command import printed
 
 CSV = """Set Number,Transactions,Live Nodes
 1,"(D, E, 4)","[n1, n2, n3, n4, n5]"
@@ -17,12 +17,11 @@ CSV = """Set Number,Transactions,Live Nodes
 
 
 @pytest.mark.process
-def test_the_leader_fails_and_the_others_go_on(tmp_path: Path) -> None:
+@pytest.mark.usefixtures("small_journals")
+def test_the_leader_fails_and_the_others_go_on(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     path = tmp_path / "first.csv"
     path.write_text(CSV, encoding="utf-8")
-    done = testset(str(path), "--json")
-    assert done.returncode == 0, done.stderr
-    [report] = json.loads(done.stdout)["sets"]
+    [report] = json.loads(printed(capfd, str(path), "--json"))["sets"]
     assert report["notes"] == ["runs on 1 cluster of 5, for which its file is written"]
     assert [row["outcome"] for row in report["commands"]] == ["committed", "ok", "committed"]
     failed = report["commands"][1]["reason"].removesuffix(" was the leader").removeprefix("n")

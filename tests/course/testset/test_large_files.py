@@ -22,4 +22,5 @@ def test_eight_times_the_sets_take_about_eight_times_as_long() -> None:
         parse(HEAD + many_sets(size))
         return time.thread_time() - before
 
-    assert min(took(400_000) for _ in range(2)) < 25 * min(took(50_000) for _ in range(3))
+    limit_s = 25 * min(took(50_000) for _ in range(3))
+    assert any(took(400_000) < limit_s for _ in range(2))

@@ -24,6 +24,7 @@ SIZES = {
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=[pytest.mark.deep] * ("five" in name)) for name in SIZES]
 )
+@pytest.mark.usefixtures("small_journals")
 async def test_the_set_of_a_size(name: str) -> None:
     clusters, size, accounts = SIZES[name]
     topology = topology_of(clusters, size, accounts, 10)
@@ -36,6 +37,7 @@ async def test_the_set_of_a_size(name: str) -> None:
 
 
 @pytest.mark.process
+@pytest.mark.usefixtures("small_journals")
 async def test_a_recovery_does_not_commit_a_transfer_that_had_no_majority() -> None:
     """The deadline passes while the coordinator still waits for the other cluster's vote."""
     (test_set,) = parse(b'Set Number,Transactions,Live Nodes\n1,"(1, 11, 1)","[n1]"\n,R(n2),\n')

@@ -29,7 +29,9 @@ def outcome(data: str) -> list[TestSet] | str:
         return str(error)
 
 
-@pytest.mark.parametrize("seed", range(15))
+@pytest.mark.parametrize(
+    "seed", [*range(5), *(pytest.param(seed, marks=pytest.mark.deep) for seed in range(5, 15))]
+)
 @pytest.mark.parametrize("separator", [",", ";", "\t"])
 def test_both_ways_agree(seed: int, separator: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Commands, lines, columns and faults, on rows of all kinds behind those that show the columns."""
