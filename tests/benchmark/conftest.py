@@ -1,5 +1,5 @@
 """Fixtures from other folders."""
 
-from tests.supervisor.small_journals import small_journals
+from tests.supervisor.conftest import small_journals
 
 __all__ = ["small_journals"]

@@ -24,6 +24,7 @@ from consensus.protocol.topology_file import generate
 from consensus.protocol.types import NodeId
 from consensus.supervisor.launcher import StartError
 from consensus.supervisor.temporary_bank import topology_of
+from tests.supervisor.small_journals import WITH_SMALL_JOURNALS
 
 PROJECT = Path(__file__).resolve().parents[2]
 
@@ -45,8 +46,8 @@ def parsed(*arguments: str) -> dict[str, Any]:
 @pytest.mark.process
 def test_bench_measures_each_kind_conservation_and_agreement() -> None:
     done = run(
-        "manage.py", "bench", "--clients", "20", "--accounts", "60", "--transactions", "120",
-        "--warmup", "0.1", "--clusters", "2",
+        *WITH_SMALL_JOURNALS, "manage.py", "bench", "--clients", "20", "--accounts", "60",
+        "--transactions", "120", "--warmup", "0.1", "--clusters", "2",
         "--cross-shard", "50", "--read-only", "20", "--distribution", "hotspot", "--json",
     )  # fmt: skip
     assert done.returncode == 0, done.stderr

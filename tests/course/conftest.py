@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.supervisor.small_journals import small_journals
+from tests.supervisor.conftest import small_journals
 
 __all__ = ["small_journals"]
 

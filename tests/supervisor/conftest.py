@@ -16,6 +16,7 @@ from consensus.protocol import topology_file
 from consensus.protocol.topology import Node, Topology
 from consensus.supervisor import ports
 from consensus.supervisor.launcher import LocalBank
+from tests.supervisor.small_journals import generate_small
 
 STAND_IN = Path(__file__).with_name("stand_in.py")
 ROOT = Path(__file__).parents[2]
@@ -56,9 +57,13 @@ async def probe(node: Node, _secret: str) -> dict[str, Any]:
 
 
 def small_topology(clusters: int = 1, nodes: int = 3) -> Topology:
-    return topology_file.with_ports(
-        topology_file.generate(clusters, nodes, 30), ports.free_ports(clusters * nodes)
-    )
+    return topology_file.with_ports(generate_small(clusters, nodes, 30), ports.free_ports(clusters * nodes))
+
+
+@pytest.fixture
+def small_journals(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Topologies that are generated in this process have small journal segments."""
+    monkeypatch.setattr(topology_file, "generate", generate_small)
 
 
 @pytest.fixture

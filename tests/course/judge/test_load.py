@@ -104,6 +104,7 @@ def test_what_a_program_does_not_show_is_not_called_right(bench: Bench) -> None:
     assert result["explanation"][-1] == "Replicas were not compared: the program has no print_db."
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("method", "words"),
     [

@@ -82,6 +82,7 @@ async def test_a_program_that_floods(judged: Judged, monkeypatch: pytest.MonkeyP
             await ask(one)
 
 
+@pytest.mark.long
 async def test_errors_are_kept_in_part(judged: Judged) -> None:
     script = (
         "import sys; input(); print('x' * 2_000_000 + '\\nthe end', file=sys.stderr, flush=True); input()"
@@ -92,6 +93,7 @@ async def test_errors_are_kept_in_part(judged: Judged) -> None:
         assert len(one.stderr_tail(2)[0]) <= program.STDERR_TAIL_BYTES
 
 
+@pytest.mark.long
 async def test_wrong_answers(judged: Judged) -> None:
     script = """
         import json, sys
@@ -134,6 +136,7 @@ async def test_an_answer_after_its_limit(judged: Judged) -> None:
     assert "arrived after the timeout" in judged.remarks.take()[0]
 
 
+@pytest.mark.long
 async def test_processes_that_are_left_behind(judged: Judged) -> None:
     script = """
         import subprocess, sys

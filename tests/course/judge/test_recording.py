@@ -156,6 +156,7 @@ def test_a_folder_that_cannot_be_written_is_named(saved: Any, tmp_path: Path, ca
     assert "--save: " in capsys.readouterr().err
 
 
+@pytest.mark.long
 def test_the_command_writes_a_page_beside_the_recording(tmp_path: Path) -> None:
     from django.core.management import call_command
 

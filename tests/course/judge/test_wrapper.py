@@ -5,11 +5,14 @@ from __future__ import annotations
 import json
 import os
 import re
+import shlex
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+
+from tests.supervisor.small_journals import WITH_SMALL_JOURNALS
 
 ROOT = Path(__file__).parents[3]
 PAGE = (ROOT / "docs" / "howto" / "judge.md").read_text(encoding="utf-8")
@@ -24,7 +27,8 @@ def test_it_is_short() -> None:
 def test_the_bank_has_full_marks(tmp_path: Path) -> None:
     program = tmp_path / "our_bank.py"
     program.write_text(WRAPPER, encoding="utf-8")
-    command = [sys.executable, "manage.py", "judge", f"{sys.executable} {program}", "--json"]
+    bank = shlex.join([sys.executable, *WITH_SMALL_JOURNALS, str(program)])
+    command = [sys.executable, "manage.py", "judge", bank, "--json"]
     done = subprocess.run(
         [*command, "--sets", "3,7,106", "--seed", "1"],
         cwd=ROOT,

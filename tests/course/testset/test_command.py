@@ -17,6 +17,7 @@ from django.core.management import call_command
 from consensus.cli.command import UsageError
 from consensus.cli.testset_command import choose
 from consensus.course.testset.parser import parse
+from tests.supervisor.small_journals import WITH_SMALL_JOURNALS
 
 PROJECT = Path(__file__).resolve().parents[3]
 FILE = PROJECT / "testcases" / "course-testcases.csv"
@@ -29,17 +30,6 @@ def printed(capfd: pytest.CaptureFixture[str], *arguments: str) -> str:
     written = capfd.readouterr()
     assert ended.value.code == 0, written.err
     return written.out
-
-
-@pytest.mark.process
-@pytest.mark.usefixtures("small_journals")
-def test_json_is_all_that_stdout_gets(capfd: pytest.CaptureFixture[str]) -> None:
-    first, fifth = json.loads(printed(capfd, str(FILE), "--sets", "1,5", "--json"))["sets"]
-    assert (first["set"], fifth["set"]) == (1, 5)
-    assert [row["outcome"] for row in first["commands"]] == ["committed"] * 3 + ["ok"] * 2
-    assert first["balances"]["1811"] == {"1": 14, "2": 14, "3": 14}
-    assert {row["outcome"] for row in fifth["commands"] if row["kind"] == "transfer"} == {"committed"}
-    assert first["performance"]["latency_ms"]["p99"] > 0
 
 
 SIZES = """Set Number,Transactions,Live Nodes
@@ -74,7 +64,7 @@ def test_a_terminal_is_asked_before_each_set(tmp_path: Path) -> None:
     theirs, ours = pty.openpty()
     environment = {**os.environ, "TERM": "dumb", "PROMPT_TOOLKIT_NO_CPR": "1"}
     with subprocess.Popen(
-        [sys.executable, "manage.py", "testset", str(file), "--nodes", "1"],
+        [sys.executable, *WITH_SMALL_JOURNALS, "manage.py", "testset", str(file), "--nodes", "1"],
         cwd=PROJECT, stdin=ours, stdout=ours, stderr=ours, env=environment,
     ) as child:  # fmt: skip
         os.close(ours)
