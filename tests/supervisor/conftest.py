@@ -16,9 +16,20 @@ from consensus.protocol import topology_file
 from consensus.protocol.topology import Node, Topology
 from consensus.supervisor import ports
 from consensus.supervisor.launcher import LocalBank
+from tests.supervisor.small_journals import generate_small
 
 STAND_IN = Path(__file__).with_name("stand_in.py")
 ROOT = Path(__file__).parents[2]
+
+IDLE_MAX_S = 1.5
+COMPUTE = """
+import time
+for _ in range(4):
+    until = time.process_time() + 0.12
+    while time.process_time() < until: pass
+    time.sleep(0.4)
+"""
+"""A start that takes longer than ``IDLE_MAX_S``. Each burst uses enough CPU time to count as progress."""
 
 
 def command_of(topology: Topology) -> Callable[[Node, Path, Path, bool], list[str]]:
@@ -46,9 +57,13 @@ async def probe(node: Node, _secret: str) -> dict[str, Any]:
 
 
 def small_topology(clusters: int = 1, nodes: int = 3) -> Topology:
-    return topology_file.with_ports(
-        topology_file.generate(clusters, nodes, 30), ports.free_ports(clusters * nodes)
-    )
+    return topology_file.with_ports(generate_small(clusters, nodes, 30), ports.free_ports(clusters * nodes))
+
+
+@pytest.fixture
+def small_journals(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Topologies that are generated in this process have small journal segments."""
+    monkeypatch.setattr(topology_file, "generate", generate_small)
 
 
 @pytest.fixture
