@@ -2,8 +2,8 @@
 
 A *verdict* is one run (a simulation, verification, scenario or report) together with its result.
 
-The annotations ``about``, ``example`` and ``words`` give a field its description, its example and its allowed
-values in the OpenAPI document.
+The annotations ``about``, ``example`` and ``allowed_values`` give a field its description, its example and
+its allowed values in the OpenAPI document.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Request and response bodies of the REST API for recordings. Times are UTC microseconds.
 
-For the OpenAPI document, ``about`` gives a field its description, and ``words`` lists its allowed values.
+For the OpenAPI document, ``about`` gives a field its description, and ``allowed_values`` lists its allowed
+values.
 """
 
 from __future__ import annotations

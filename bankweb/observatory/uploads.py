@@ -58,7 +58,7 @@ class Upload:
 
 
 class _ProgressReader(io.RawIOBase):
-    """Wraps a file, and records in ``upload.share`` the fraction that has been read."""
+    """Wraps a file, and records in ``upload.fraction_checked`` the fraction that has been read."""
 
     def __init__(self, file: IO[bytes], size: int, upload: Upload) -> None:
         self._file, self._size, self._upload = file, max(1, size), upload

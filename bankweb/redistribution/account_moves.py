@@ -119,7 +119,7 @@ async def describe_placement(account: AccountId) -> str:
     Raises:
         Problem: the bank has no such account (404).
     """
-    # With an empty plan, `staying` counts the account's transactions under the current placement.
+    # With an empty plan, `explain_staying` counts the account's transactions under the current placement.
     traffic = await explain_staying(Redistribution(), account)
     location = f"It lives in cluster {traffic['cluster']}"
     times_moved = gatherer().placement.epoch(account)  # an account's epoch counts its moves

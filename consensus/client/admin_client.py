@@ -103,7 +103,7 @@ class AdminClient:
         Raises:
             OperatorError, SecretError: see :meth:`ask`.
         """
-        if self.topology.initial_owner(account) is None:  # ``home`` is the account's initial cluster
+        if self.topology.initial_owner(account) is None:
             return None
         # A node's shard map has a row (account, cluster, epoch) for each account that has moved. Ask every
         # node for the one row that could be this account's, and merge the rows.

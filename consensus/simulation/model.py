@@ -159,7 +159,6 @@ class Bank(ModelState):
         self, session_id: SessionId, session: ModelSession, number: int, verdict: Verdict
     ) -> None:
         tx = TxId(session_id, number)
-        # ``self.ended`` has the outcome of every transaction so far.
         first_verdict = self.verdict_by_tx.setdefault(tx, verdict)
         if first_verdict is not verdict:
             raise ModelError(f"{tx} ended at slot {first_verdict.slot} and again at {verdict.slot}")

@@ -63,7 +63,7 @@ async def ask(path: Path, op: str, node: int | None = None, *, timeout_s: float 
     """Send one request to the supervisor that listens on ``path``; returns the body of its response.
 
     Raises:
-        SilentError: no supervisor responds.
+        NoResponseError: no supervisor responds.
         ControlError: the supervisor has refused the request.
     """
     request = {"op": op} if node is None else {"op": op, "node": node}

@@ -2,7 +2,7 @@
 
 Each function gets a ``block`` (a chunk of the file) and the ``cells`` of one column in it. Cells in a simple
 notation, such as 12.50 or 13:45:07, are parsed together with NumPy. The remaining cells go through a slower
-parser, which ``block.distinct`` calls once for each distinct text.
+parser, which ``block.parse_distinct`` calls once for each distinct text.
 """
 
 from __future__ import annotations

@@ -290,7 +290,7 @@ class Admission:
         entry = OpenSession(message.session)
         if self.queue.has_control(entry):
             return
-        # ``queue.control`` counts the queued control entries, each of which may open another session.
+        # Each queued control entry may open another session.
         if (
             session is None
             and state.sessions

@@ -77,7 +77,7 @@ def multilevel(
         fine_graph = levels[-1].graph
         # A level shrinks by a factor of 1.8 at most, so that there are enough levels to refine.
         min_vertices = max(target_size, int(fine_graph.vertices / 1.8))
-        # ``cluster`` groups the vertices to be merged. ``onto`` maps each vertex to its coarse vertex.
+        # ``onto`` maps each vertex to its coarse vertex.
         onto, coarse_size = merge_vertices(
             to_graph_arrays(fine_graph),
             part_by_level[-1],

@@ -45,7 +45,7 @@ def check(history: History) -> list[Anomaly]:
             and operation.answer.reason == INSUFFICIENT
             and operation.reported_accounts
         ):
-            # `seen` holds the balances in the answer. The abort is wrong if they cover the transfer.
+            # The abort is wrong if the balances in the answer cover the transfer.
             deltas = operation.deltas
             balances_after = (
                 reported.balance + deltas.get(account, 0)

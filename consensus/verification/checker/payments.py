@@ -63,7 +63,7 @@ def _explaining_payments(gap: VersionGap, account: int, payments: list[Operation
     # `gap.source` is the operation whose answer revealed the gap.
     gap_observed_ns = FOREVER_NS if gap.source is None else gap.source.end_ns
     earlier_payments = [payment for payment in payments if payment.invoke.t_ns < gap_observed_ns]
-    # If a failed payment's answer lists account versions (`seen`), the bank itself aborted the payment, so it
+    # If a failed payment's answer lists account versions, the bank itself aborted the payment, so it
     # is not a suspect. The other failed payments count as refused.
     refused_payments = [
         payment for payment in earlier_payments if payment.outcome == "fail" and not payment.reported_accounts
