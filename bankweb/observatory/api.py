@@ -252,14 +252,14 @@ class RecordingTransactions(BankView):
         """
         query = read_query(request, _OUTCOME, _ACCOUNT, _AMBIENT, _BEFORE, _TRANSACTIONS_LIMIT)
         rows, left_out_count = await _read_in_thread(recordings.transaction_rows, await path_of(recording))
-        # ``row.about`` holds the JSON fields of a row. "ambient" marks the site's background transfers.
+        # ``row.json_fields`` holds the JSON fields of a row. "ambient" marks the site's background transfers.
         matching_rows = (
             row
             for row in reversed(rows)
-            if row.about["q"] < query["before"]
-            and (query["outcome"] is None or row.about["outcome"] == query["outcome"])
+            if row.json_fields["q"] < query["before"]
+            and (query["outcome"] is None or row.json_fields["outcome"] == query["outcome"])
             and (query["account"] is None or query["account"] in row.accounts)
-            and (query["ambient"] or not row.about["ambient"])
+            and (query["ambient"] or not row.json_fields["ambient"])
         )
         page = [row.to_json() for row in islice(matching_rows, query["limit"] + 1)]
         has_more = len(page) > query["limit"]
