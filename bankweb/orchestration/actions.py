@@ -240,6 +240,12 @@ async def _log_and_run(
     except Problem as problem:
         result = problem.detail
         raise
+    except asyncio.CancelledError:
+        result = "interrupted"
+        raise
+    except Exception:
+        result = "failed; the site's log says why"
+        raise
     finally:
         event = {"actor": actor, "cmd": command, "args": arguments, "result": result}
         connections().on_event({"k": "ctl", "ts": started_at_us, **event})

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from tests.site.database_faults import KINDS, DatabaseFaults
@@ -26,3 +28,21 @@ async def test_what_was_done_is_not_denied_because_the_log_failed(
     assert await Action.objects.acount() == 1 - missing
     assert (await site.post("/api/nodes/2/recover/")).status == 200
     assert [row.command async for row in Action.objects.order_by("id")][1 - missing :] == ["recover"]
+
+
+@pytest.mark.parametrize(
+    ("error", "result"),
+    [(RuntimeError, "failed; the site's log says why"), (asyncio.CancelledError, "interrupted")],
+)
+async def test_an_action_that_crashes_is_not_logged_as_ok(
+    site: Site, error: type[BaseException], result: str
+) -> None:
+    from bankweb.identity.models import Action
+    from bankweb.orchestration.actions import _log_and_run
+
+    async def crash() -> None:
+        raise error
+
+    with pytest.raises(error):
+        await _log_and_run("ada", "heal", {}, crash)
+    assert [row.result async for row in Action.objects.all()] == [result]
