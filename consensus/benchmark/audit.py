@@ -49,7 +49,6 @@ async def _compare_replicas(fleet: AdminClient, timeout_s: float) -> list[dict[s
     """
     topology = fleet.topology
     nodes = list(topology.nodes)
-    cluster_states: list[dict[str, Any]] = []
     try:
         async with asyncio.timeout(timeout_s):
             while True:
@@ -63,10 +62,9 @@ async def _compare_replicas(fleet: AdminClient, timeout_s: float) -> list[dict[s
                 have_common_slots = all(state["slot"] is not None for state in cluster_states)
                 if hashes_before == hashes_after and have_common_slots:
                     return cluster_states
-                cluster_states = []
                 await asyncio.sleep(POLL_S)
     except TimeoutError:
-        return cluster_states
+        return []
 
 
 async def _cluster_state(fleet: AdminClient, cluster: Cluster, hashes: dict[NodeId, Any]) -> dict[str, Any]:

@@ -6,10 +6,11 @@ import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
-from consensus.benchmark.audit import audit
+from consensus.benchmark.audit import _compare_replicas, audit
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.load import Load, Share
 from consensus.benchmark.options import BenchOptions
@@ -270,3 +271,9 @@ async def test_a_client_with_nothing_to_do_is_not_without_success(
 async def test_options_out_of_range(bank: FakeBank, options: BenchOptions, name: str) -> None:
     with pytest.raises(LoadError, match=f"^{name}: must (not )?be"):
         await run_bench(bank.topology, SECRET, options)
+
+
+async def test_replica_states_that_were_not_confirmed_in_time_are_not_reported() -> None:
+    fleet = AsyncMock(topology=generate(1, 1, 10))
+    fleet.ask.side_effect = [{1: {"slot": 5, "hash": "aa"}}, {1: {"total": 100}}, TimeoutError]
+    assert await _compare_replicas(fleet, timeout_s=60.0) == []
