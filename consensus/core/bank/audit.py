@@ -19,6 +19,7 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_right
+from collections import Counter
 from collections.abc import Iterable
 from typing import Any
 
@@ -163,6 +164,8 @@ def total(reports: Iterable[AuditReport]) -> tuple[int, int]:
 
     A prepared transaction's deltas count only if its coordinator committed it before taking the cut.
     Leaving out a later commit is consistent, because no participant's cut can contain that commit either.
+    A committed transaction's money is in flight while a participant is still prepared. The debits and credits
+    of such participants are the same money, so only the larger of the two sums counts.
 
     A migrating batch is counted at the destination if the destination owns it at its cut. If the source has
     flipped the batch and the destination does not own it yet, it is counted as in flight. The destination
@@ -177,17 +180,21 @@ def total(reports: Iterable[AuditReport]) -> tuple[int, int]:
     }
     money = 0
     in_flight = 0
+    debits_by_tx: Counter[bytes] = Counter()
+    credits_by_tx: Counter[bytes] = Counter()
     for cluster_report in all_reports:
         money += cluster_report.balances
         for part in cluster_report.prepared:
             if (part.coordinator, part.tx) in committed_txs:
-                in_flight += abs(part.delta)
+                amounts_by_tx = debits_by_tx if part.delta < 0 else credits_by_tx
+                amounts_by_tx[part.tx] += abs(part.delta)
             else:
                 money -= part.delta  # `balances` includes this delta, which does not count yet
         for batch in cluster_report.leaving:
             if (batch.destination, cluster_report.cluster, batch.number) not in arrived_batches:
                 money += batch.money
                 in_flight += batch.money
+    in_flight += (debits_by_tx | credits_by_tx).total()  # `|` keeps the larger amount of each transaction
     return money, in_flight
 
 

@@ -129,3 +129,14 @@ def test_a_commit_counts_for_its_own_coordinator_only() -> None:
 @pytest.mark.parametrize("number", [0, 1, 255, 2**64 - 1])
 def test_keys_of_transactions_come_back(number: int) -> None:
     assert tx_of_key(tx_key(TxId(ALICE, number))) == TxId(ALICE, number)
+
+
+def test_money_in_flight_between_two_participants_counts_once() -> None:
+    """Cluster 1 pays 30 and cluster 2 pays 10, both to cluster 3. Only cluster 1 has applied the commit."""
+    tx = tx_key(TxId(ALICE, 4))
+    reports = [
+        AuditReport(1, 1, 9, 10, 970, [], [tx]),
+        AuditReport(1, 2, 9, 10, 990, [PreparedPart(tx, 1, -10)], []),
+        AuditReport(1, 3, 9, 10, 1_040, [PreparedPart(tx, 1, 40)], []),
+    ]
+    assert total(reports) == (MONEY, 40)
