@@ -13,6 +13,7 @@ from consensus.benchmark.generator import LoadError
 from consensus.benchmark.pace import read_replay
 from consensus.benchmark.replay import transfers
 from consensus.benchmark.replay.length import describe_length
+from consensus.benchmark.replay.table import SAMPLE_LINES
 from consensus.benchmark.replay.trace import ParseOptions, Trace, prepare
 from consensus.cli.bench_replay import describe_trace
 
@@ -213,3 +214,10 @@ def test_the_length_is_said() -> None:
     assert describe_length(1_228, 1) == "20 min of trace; --speed 10 makes that 2 min"
     assert describe_length(86_400, 100) == "1 day of trace; --speed 100 makes that 14 min"
     assert describe_length(4.25, 1) == "4.2 s of trace"
+
+
+def test_transfers_after_a_whole_block_of_skipped_rows_are_read(tmp_path: Path) -> None:
+    header, *rows = PAYSIM.splitlines(keepends=True)
+    skipped_row = rows[0].replace("8.10", "-8.10")
+    trace = read(tmp_path, "".join([header, *[skipped_row] * SAMPLE_LINES, *rows]))
+    assert (trace.transfers, trace.left_out) == (3, SAMPLE_LINES)

@@ -247,7 +247,7 @@ def _write_transfers(
         except RowError as error:
             line_suffix = f", line {block.line(error.byte_offset)}" if error.byte_offset else ""
             raise LoadError(f"replay: {path}{line_suffix}: {error}") from error
-        if writer.count == limit:
+        if limit and writer.count == limit:
             break
         if writer.count > due.REPLAY_ROWS_MAX:
             raise too_many_rows_error(path)
