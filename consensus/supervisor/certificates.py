@@ -63,8 +63,13 @@ def make(hosts: Sequence[str], topology: str, output: Path, days: int = HOST_DAY
 
     Raises:
         OSError: a file cannot be read or written.
-        ValueError: the authority in ``output`` is damaged.
+        ValueError: the authority in ``output`` is damaged, or a host has the name of a reserved folder.
     """
+    for host in hosts:
+        if host.lower() in (AUTHORITY, CLIENT):  # some file systems ignore case
+            raise ValueError(
+                f"the folder name {host!r} is reserved; give that host's full name or its address"
+            )
     authority_folder = output / AUTHORITY
     authority_folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     ca_key, ca_certificate = _load_or_create_authority(authority_folder)

@@ -70,3 +70,14 @@ def test_what_cannot_be_is_refused(config: Path, tmp_path: Path, capsys: pytest.
     config.write_text(dump(generate_hosts(["a"], tls="")))
     assert certificates("--topology", config) == 2
     assert 'tls: must be "tls" for these certificates' in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("host", ["client", "authority", "Authority"])
+def test_a_host_named_like_a_reserved_folder_is_refused(
+    host: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    config, output = tmp_path / "nodes.yaml", tmp_path / "hosts"
+    config.write_text(dump(generate_hosts(["bank1.example", host])))
+    assert certificates("--topology", config, "--output", output) == 1
+    assert "is reserved" in capsys.readouterr().err
+    assert not output.exists()
