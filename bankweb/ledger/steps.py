@@ -49,12 +49,13 @@ class CollectedSteps(NamedTuple):
 class _EventBuffer:
     """The events of one transaction that have arrived so far."""
 
-    __slots__ = ("events", "is_stored", "quiet_since_s")
+    __slots__ = ("events", "is_stored", "quiet_since_s", "store_task")
 
     def __init__(self) -> None:
         self.events: list[dict[str, Any]] = []
         self.quiet_since_s = 0.0  # monotonic time of the latest event or the latest attempt to store
         self.is_stored = False
+        self.store_task: asyncio.Task[None] | None = None
 
 
 class StepCollector:
@@ -95,28 +96,31 @@ class StepCollector:
             return
         buffer.events.append(event)
         buffer.quiet_since_s = time.monotonic()
-        # The first event starts a task that stores the buffer. So does the first event that arrives after
-        # the buffer was stored, because the previous task has finished by then.
-        if len(buffer.events) == 1 or buffer.is_stored:
-            buffer.is_stored = False
+        buffer.is_stored = False
+        if buffer.store_task is None or buffer.store_task.done():
             task = asyncio.get_running_loop().create_task(self._store_when_quiet(tx, buffer))
+            buffer.store_task = task
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
 
     async def _store_when_quiet(self, tx: str, buffer: _EventBuffer) -> None:
         """Store the events of ``tx``. Retry a few times, because the transaction's row may not exist yet."""
-        for _ in range(STORE_ATTEMPTS_MAX):
+        failed_attempts = 0
+        while failed_attempts < STORE_ATTEMPTS_MAX:
             while (wait_s := buffer.quiet_since_s + QUIET_S - time.monotonic()) > 0:  # noqa: ASYNC110
                 await asyncio.sleep(wait_s)
             written_count = len(buffer.events)
             body = zlib.compress(_encode(_sorted_by_time(buffer.events)), level=1)
             try:
                 row_exists = await writer().write(records.store_steps, records.Steps(tx, body))
-                if row_exists and len(buffer.events) == written_count:
+                if row_exists:
+                    if len(buffer.events) > written_count:
+                        continue  # an event arrived during the write
                     buffer.is_stored = True
                     return
             except StoreError as error:
                 _log.warning("the steps of %s are not stored: %s", tx, error)
+            failed_attempts += 1
             buffer.quiet_since_s = time.monotonic()
 
     async def find(self, tx: str) -> CollectedSteps:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -100,3 +102,19 @@ async def test_of_many_single_calls_some_are_recorded(site: Site, bank: FakeBank
 
 async def test_steps_of_what_is_not_known_here(site: Site) -> None:
     assert (await site.get("/api/transactions/nonsense/steps/")).status == 404
+
+
+async def test_a_late_step_is_stored_after_all_attempts_have_failed(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    from bankweb.ledger import steps
+
+    database = AsyncMock()
+    monkeypatch.setattr(steps, "QUIET_S", 0.0)
+    monkeypatch.setattr(steps, "writer", lambda: database)
+    collector, tx = steps.StepCollector(), f"{KEPT_PREFIX.hex()}-1"
+    for row_exists in (False, True):
+        database.write.return_value = row_exists
+        collector._add_event(tx, _step("tx.lock", 4, 30, tx))
+        await asyncio.gather(*collector._tasks)
+        assert (await collector.find(tx)).settled is row_exists
