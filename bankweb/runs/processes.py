@@ -111,7 +111,10 @@ class Processes(Generic[Row]):
             Problem: the queue is full (503).
         """
         if len(self.waiting) >= QUEUE_MAX:
-            raise Problem("overloaded", f"{QUEUE_MAX} {self.noun}s wait; cancel one or come back later")
+            raise Problem(
+                "overloaded",
+                f"no room for another {self.noun}: {QUEUE_MAX} wait; cancel one or come back later",
+            )
         return await carry_out_decision(self._queue(row))
 
     async def _queue(self, row: Row) -> Row:

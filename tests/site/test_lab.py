@@ -359,3 +359,14 @@ def test_a_scenario_says_what_it_does_before_its_first_step() -> None:
 async def test_a_scenario_that_does_not_fit_is_refused_in_one_sentence(site: Site) -> None:
     answer = await site.post("/api/scenarios/", {"name": "kill-the-leader", "bank": "shown"})
     assert answer.json["detail"].startswith("cannot run on the live bank: it needs")
+
+
+async def test_a_full_queue_is_named_in_good_english(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    from bankweb.lab.service import Lab
+    from bankweb.rest.problems import Problem
+
+    monkeypatch.setattr("bankweb.runs.processes.QUEUE_MAX", 0)
+    row: Any = None
+    with pytest.raises(Problem) as refusal:
+        await Lab().queue(row)
+    assert refusal.value.detail.startswith("no room for another run of the lab: 0 wait")
