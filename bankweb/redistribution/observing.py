@@ -85,11 +85,11 @@ def outlook(sample: Sample, rate: float) -> Outlook:
     return Outlook(coverage.transactions, coverage.needed, eta_s=eta_s, enough=False, rate=rate)
 
 
-async def outlook_now() -> tuple[Outlook, Sample]:
-    """The outlook of the live bank, and the window that it describes."""
+async def outlook_now(seed: int = 0) -> tuple[Outlook, Sample]:
+    """The outlook of the live bank, and the window that it describes, which is sampled with ``seed``."""
     traffic = gatherer()
     await traffic.gather()
-    sample = await traffic.window()
+    sample = await traffic.window(seed)
     # Measure the rate up to the last time that a node answered, so that it does not drop while all nodes are
     # too busy to answer. Ignore the time before the load began.
     until_ms = traffic.answered_ms or now_ms()
@@ -101,12 +101,12 @@ async def outlook_now() -> tuple[Outlook, Sample]:
     return outlook(sample, rate=transactions / span_s), sample
 
 
-async def outlook_unless_load_starting() -> tuple[Outlook, Sample]:
+async def outlook_unless_load_starting(seed: int = 0) -> tuple[Outlook, Sample]:
     """Like :func:`outlook_now`, but reports too little traffic while a load is starting.
 
     Until the load's first transaction completes, the window and the rate reflect earlier traffic.
     """
-    estimate, sample = await outlook_now()
+    estimate, sample = await outlook_now(seed)
     if is_load_starting():
         estimate = estimate._replace(eta_s=None, enough=False)
     return estimate, sample
@@ -115,9 +115,10 @@ async def outlook_unless_load_starting() -> tuple[Outlook, Sample]:
 class Observing:
     """Waits for enough traffic for a plan, as long as more can be expected."""
 
-    def __init__(self, wait_s: float) -> None:
+    def __init__(self, wait_s: float, seed: int = 0) -> None:
         self.outlook: Outlook | None = None
         self._wait_s = wait_s
+        self._seed = seed
         self._stop_requested = asyncio.Event()
 
     @property
@@ -136,7 +137,7 @@ class Observing:
         now = asyncio.get_running_loop().time
         deadline = now() + self._wait_s
         while True:
-            self.outlook, sample = await outlook_unless_load_starting()
+            self.outlook, sample = await outlook_unless_load_starting(self._seed)
             eta_s = self.outlook.eta_s
             is_reachable_in_time = eta_s is not None and eta_s <= deadline - now()
             is_more_expected = current_load() is not None or is_reachable_in_time

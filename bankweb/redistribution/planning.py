@@ -242,10 +242,11 @@ class Planning(ABC):
         If there is too little traffic, this waits for more. The option ``wait_s`` limits the wait.
         """
         wait_s = float(row.options.get("wait_s", 0.0))
+        seed = int(row.options.get("seed", 0))
         if not wait_s:
             await gatherer().gather(fresh_s=0.0)
-            return await gatherer().window(int(row.options.get("seed", 0)))
-        self.observing = observing = Observing(wait_s)
+            return await gatherer().window(seed)
+        self.observing = observing = Observing(wait_s, seed)
         try:
             sample = await observing.wait()
         finally:

@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any
+from unittest.mock import AsyncMock
 
 import numpy as np
 import pytest
 
 from bankweb.redistribution import observing
-from bankweb.redistribution.observing import Outlook, in_words, outlook
-from bankweb.redistribution.traffic import coverage_of
+from bankweb.redistribution.observing import Outlook, in_words, outlook, outlook_now
+from bankweb.redistribution.traffic import coverage_of, gatherer
 from consensus.redistribution.partitioner.planner import Options, plan
 from consensus.redistribution.partitioner.request import TOO_THIN
 from consensus.redistribution.partitioner.traffic import Sample
@@ -125,7 +126,7 @@ class Traffic:
         self.now = THIN
         self.looks = 0
 
-    async def look(self) -> tuple[Outlook, Sample]:
+    async def look(self, seed: int = 0) -> tuple[Outlook, Sample]:
         self.looks += 1
         return self.now, window(1, accounts=60)
 
@@ -219,3 +220,13 @@ async def test_waiting_can_be_stopped(site: Site, traffic: Traffic) -> None:
     assert (await site.post(f"/api/redistributions/{row['id']}/abort/")).status == 409
     page = await site.get(f"/redistributions/{row['id']}/")
     assert "There is no plan" in page.text
+
+
+async def test_a_plan_that_waits_samples_with_its_seed(
+    site: Site, traffic: Traffic, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sample_window = AsyncMock(return_value=window(1, accounts=60))
+    monkeypatch.setattr(observing, "outlook_now", outlook_now)
+    monkeypatch.setattr(gatherer(), "window", sample_window)
+    await site.post("/api/redistributions/", {"wait_s": 60, "seed": 7})
+    assert sample_window.call_args_list[0].args == (7,)
