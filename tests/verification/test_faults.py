@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest.mock import AsyncMock, Mock
+
 import pytest
 
 from consensus.protocol import faults
@@ -36,3 +38,17 @@ def test_a_link_fault_reads_as_a_sentence() -> None:
         fault = LinkFault.usual(argument.name)
         assert fault != LinkFault()
         assert str(fault) == argument.state.format(argument.suggested_text)
+
+
+@pytest.mark.parametrize("kind", ["fail", "clock", "disk"])
+async def test_a_fault_that_is_not_confirmed_in_time_is_undone(kind: str) -> None:
+    bank, admin, random = Mock(), AsyncMock(), Mock(choice=lambda variants: variants[-1])
+    admin.call.side_effect = TimeoutError
+    with pytest.raises(TimeoutError):
+        await nemesis.Injector(bank, admin, random).inject(kind, 2, span_s=1.0)
+    if kind == "fail":
+        assert admin.call.call_args.args == (2, "recover")
+    elif kind == "clock":
+        assert admin.call.call_args.kwargs["skew_ms"] == 0.0
+    else:
+        bank.restart.assert_called_once_with(2)

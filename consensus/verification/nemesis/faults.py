@@ -7,6 +7,7 @@ whole network are only named here; ``site.py`` and ``network.py`` inject them.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Awaitable, Callable
 from random import Random
@@ -83,7 +84,8 @@ class Injector:
         """Cause a fault of ``kind`` at ``node``. The caller is expected to undo it after about ``span_s``.
 
         Raises:
-            TimeoutError, ConnectionError, OperatorError: a node did not confirm the fault.
+            TimeoutError, ConnectionError, OperatorError: a node did not confirm the fault. If it may have
+                taken effect all the same, it has been undone.
         """
         description, undo = await getattr(self, f"_{kind}")(node, span_s)
         return Injected(kind, description, node, undo)
@@ -112,6 +114,15 @@ class Injector:
         except (TimeoutError, ConnectionError, OperatorError):
             return None
 
+    async def _call_or_undo(self, node: NodeId, undo: Undo, command: str, **arguments: Any) -> None:
+        """Send the command that causes a fault. Without an answer it may still take effect, so undo it."""
+        try:
+            await self._admin.call(node, command, timeout_s=CALL_TIMEOUT_S, **arguments)
+        except (TimeoutError, ConnectionError):
+            with contextlib.suppress(TimeoutError, ConnectionError, OperatorError):
+                await undo()
+            raise
+
     # --- one method for each kind of fault ---------------------------------------------
 
     async def _kill(self, node: NodeId, span_s: float) -> tuple[str, Undo]:
@@ -132,11 +143,11 @@ class Injector:
 
     async def _fail(self, node: NodeId, span_s: float) -> tuple[str, Undo]:
         """Make the node act as if it were disconnected, while its process keeps running."""
-        await self._admin.call(node, "fail", timeout_s=CALL_TIMEOUT_S)
 
         async def undo() -> None:
             await self._admin.call(node, "recover", timeout_s=CALL_TIMEOUT_S)
 
+        await self._call_or_undo(node, undo, "fail")
         return f"n{node} acts disconnected", undo
 
     async def _partition(self, node: NodeId, span_s: float) -> tuple[str, Undo]:
@@ -165,22 +176,20 @@ class Injector:
 
     async def _clock(self, node: NodeId, span_s: float) -> tuple[str, Undo]:
         skew_ms = self._random.choice(SKEWS_MS)
-        await self._admin.call(node, "nemesis", timeout_s=CALL_TIMEOUT_S, skew_ms=skew_ms)
 
         async def undo() -> None:
             await self._admin.call(node, "nemesis", timeout_s=CALL_TIMEOUT_S, skew_ms=0.0)
 
+        await self._call_or_undo(node, undo, "nemesis", skew_ms=skew_ms)
         return f"clock of n{node} wrong by {skew_ms / 1_000:+g} s", undo
 
     async def _disk(self, node: NodeId, span_s: float) -> tuple[str, Undo]:
         variant = self._random.choice(DISK_VARIANTS)
-        await self._admin.call(
-            node, "nemesis", timeout_s=CALL_TIMEOUT_S, disk=variant, span_ms=span_s * 1_000
-        )
 
         async def undo() -> None:
             if variant != "stall":  # a stall ends by itself after `span_s`
                 # A node exits when its disk fails; restart it with a working disk.
                 self._bank.restart(node)
 
+        await self._call_or_undo(node, undo, "nemesis", disk=variant, span_ms=span_s * 1_000)
         return f"disk of n{node}: {variant}", undo

@@ -150,7 +150,8 @@ class Schedule:
         try:
             injected = await self._injector.inject(kind, node, span_s)
         except (TimeoutError, ConnectionError, OperatorError):
-            # The node did not confirm the fault; skip to the next one.
+            # The node did not confirm the fault. Skip to the next one, but never break two nodes at once.
+            await self._injector.wait_until_rejoined(node)
             return
         self._on_fault(kind, injected.what, node, "begin")
         await asyncio.sleep(span_s)
