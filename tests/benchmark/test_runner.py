@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -16,7 +17,7 @@ from consensus.benchmark.load import Load, Share
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.runner import run_bench
 from consensus.client.admin_client import AdminClient
-from consensus.client.results import TxResult
+from consensus.client.results import ReadValues, TxResult
 from consensus.core.bank.audit import AuditReport, to_document
 from consensus.protocol.messages.client import Read, Status, Submit
 from consensus.protocol.messages.control import Command, CommandReply
@@ -277,3 +278,17 @@ async def test_replica_states_that_were_not_confirmed_in_time_are_not_reported()
     fleet = AsyncMock(topology=generate(1, 1, 10))
     fleet.ask.side_effect = [{1: {"slot": 5, "hash": "aa"}}, {1: {"total": 100}}, TimeoutError]
     assert await _compare_replicas(fleet, timeout_s=60.0) == []
+
+
+async def test_etcd_refuses_to_read_an_unknown_account() -> None:
+    pytest.importorskip("grpc")
+    from consensus.benchmark.engines.etcd_client import EtcdClient
+
+    connection = AsyncMock()
+    connection.txn.return_value.responses = [Mock(response_range=Mock(kvs=[]))]
+    client = EtcdClient(Mock(topology=generate(1, 1, 10)))
+    client._round_robin = itertools.cycle([connection])
+    reads: list[ReadValues] = []
+    client.read_nowait((11,), reads.append)
+    await client.close()
+    assert [(read.outcome, read.reason) for read in reads] == [("refused", "unknown_account")]

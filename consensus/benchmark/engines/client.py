@@ -60,7 +60,7 @@ class EngineClient:
         raise NotImplementedError
 
     async def look(self, accounts: tuple[int, ...]) -> dict[int, tuple[int, int]]:
-        """Read the version and balance of each account from one linearizable snapshot."""
+        """Read the version and balance of each account that exists, from one linearizable snapshot."""
         raise NotImplementedError
 
     def named(self, failure: Exception) -> str:
@@ -130,6 +130,8 @@ class EngineClient:
         outcome, reason = "ok", None
         try:
             values = await self.look(accounts)
+            if len(values) < len(set(accounts)):
+                outcome, reason, values = REFUSED, "unknown_account", {}
         except RefusedError as refusal:
             outcome, reason = REFUSED, str(refusal)
         except self.failures as failure:

@@ -102,9 +102,10 @@ class EtcdClient(EngineClient):
     async def look(self, accounts: tuple[int, ...]) -> dict[int, tuple[int, int]]:
         """Read the version and balance of each account in one transaction."""
         txn_response = await next(self._round_robin).txn(TxnRequest(success=_read_requests(accounts)))
-        kvs = [response.response_range.kvs[0] for response in txn_response.responses]
         return {
-            account: (_account_version(kv), int(kv.value)) for account, kv in zip(accounts, kvs, strict=True)
+            account: (_account_version(kv), int(kv.value))
+            for account, response in zip(accounts, txn_response.responses, strict=True)
+            for kv in response.response_range.kvs  # empty if there is no such account
         }
 
     def named(self, failure: Exception) -> str:
