@@ -34,7 +34,7 @@ def show_set(console: Console, report: SetReport) -> None:
     console.print(_command_table(report.commands))
     omitted_count = len(report.commands) - len(_listed_commands(report.commands))
     if omitted_count:
-        console.print(f"… and {omitted_count} more that committed")
+        console.print(f"… and {omitted_count} more that succeeded")
     show_balances(console, report.balances)
     show_views(console, report.views)
     show_performance(console, report.performance)

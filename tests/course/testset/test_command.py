@@ -13,9 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from consensus.cli.command import UsageError
+from consensus.cli import testset_tables as tables
+from consensus.cli.command import UsageError, table_console
 from consensus.cli.testset_command import select_sets
 from consensus.course.testset.parser import parse
+from consensus.course.testset.report import CommandResult, SetReport
 
 PROJECT = Path(__file__).resolve().parents[3]
 FILE = PROJECT / "testcases" / "course-testcases.csv"
@@ -138,3 +140,12 @@ def test_choosing_sets() -> None:
     for wrong in ("1,11", "one", "1;2"):
         with pytest.raises(UsageError, match="--sets: "):
             select_sets(sets, wrong)
+
+
+def test_omitted_reads_are_not_said_to_have_committed(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(tables, "show_performance", lambda *_: None)
+    reads = [CommandResult("(1)", "linearizable", "read", "ok")] * 50
+    tables.show_set(table_console(), SetReport(1, [1], reads, {}, [], {}, []))
+    assert "and 30 more that succeeded" in capsys.readouterr().out
