@@ -437,3 +437,12 @@ async def test_a_private_bank_shows_the_newest_slots_of_a_long_log() -> None:
     topology = generate(clusters=1, nodes=3, accounts=10)
     await LocalBackend(topology, AsyncMock(), admin, "", 1.0).log(1, 2_000)
     admin.call.assert_awaited_with(1, "log", after=2_500, limit=500)
+
+
+async def test_site_database_omits_only_nodes_that_do_not_answer(site: FakeSite) -> None:
+    site.answers["/api/nodes/"] = (200, {"results": [{"id": 1}], "next": None})
+    site.answers["/api/nodes/1/db/?limit=1000"] = (503, {"detail": "node 1 is not connected"})
+    assert await SiteBackend(site.url, "").database() == []
+    site.answers["/api/nodes/1/db/?limit=1000"] = (500, {"detail": "the site failed"})
+    with pytest.raises(BackendError, match="the site failed"):
+        await SiteBackend(site.url, "").database()

@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections.abc import Callable, Sequence
+from http import HTTPStatus
 from typing import Any, Final
 from urllib.parse import urlencode
 
@@ -48,8 +49,9 @@ POLL_S: Final = 0.2
 class _HttpError(BackendError):
     """The site answered with an error. ``reason`` is the bank's reason for a refusal, if there is one."""
 
-    def __init__(self, message: str, reason: str | None) -> None:
+    def __init__(self, message: str, status: int, reason: str | None) -> None:
         super().__init__(message)
+        self.status = status
         self.reason = reason
 
 
@@ -127,8 +129,10 @@ class SiteBackend:
             node = row["id"]
             try:
                 body = await self._request("GET", f"nodes/{node}/db/?limit={PAGE_SIZE}")
-            except BackendError:
-                continue  # the node is down
+            except _HttpError as error:
+                if error.status in (HTTPStatus.NOT_FOUND, HTTPStatus.SERVICE_UNAVAILABLE):
+                    continue  # the node is gone or does not answer
+                raise
             accounts = [
                 (account["id"], account["balance"], account["version"]) for account in body["results"]
             ]
@@ -282,7 +286,7 @@ class SiteBackend:
         if response.status >= 400:
             detail = response.body.get("detail") or response.body.get("title") or "no reason given"
             hint = "; give --token or set PAXOS_BANK_TOKEN" if response.status == 401 else ""
-            raise _HttpError(f"{detail}{hint}", response.body.get("reason"))
+            raise _HttpError(f"{detail}{hint}", response.status, response.body.get("reason"))
         return response.body
 
 
