@@ -152,10 +152,11 @@ class Redistributions(Planning):
         log_entry = action_log.entry(
             actor, "redistribution-rollback", {"id": row.key, "moves": len(reversed_moves)}, "begun"
         )
-        insertion = records.add(rollback_row, log_entry)
-        await carry_out_decision(
-            self._begin(rollback_row, lambda: records.confirm_stored(insertion, rollback_row, RUNNING))
-        )
+
+        async def store_as_running() -> None:
+            await records.confirm_stored(records.add(rollback_row, log_entry), rollback_row, RUNNING)
+
+        await carry_out_decision(self._begin(rollback_row, store_as_running))
         return rollback_row
 
     async def run_command(self, row: Redistribution, command: str, actor: str) -> None:

@@ -7,6 +7,7 @@ import datetime
 import re
 from collections.abc import AsyncIterator
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -622,3 +623,20 @@ async def entries() -> list[str]:
     from bankweb.identity.models import Action
 
     return await store.read(lambda: list(Action.objects.order_by("id").values_list("command", flat=True)))
+
+
+async def test_a_refused_rollback_does_not_begin_to_store_itself(
+    site: Site, leader: Leader, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    from bankweb.redistribution import records
+
+    await planned(range(1, 3))
+    await records.change(await records.find(KEY), status="done", moved=2, ended=records.now())
+    add = Mock()
+    monkeypatch.setattr(records, "add", add)
+    experiments().reserve_or_refuse(STORY)
+    try:
+        assert (await site.post(f"/api/redistributions/{KEY}/rollback/")).status == 409
+    finally:
+        experiments().release_bank(STORY)
+    add.assert_not_called()
