@@ -81,6 +81,12 @@ def main(options: dict[str, Any]) -> int:
 def _partition(graph: Hypergraph, options: dict[str, Any], initial_blocks: Ids | None) -> Ids:
     k, epsilon, seed = options["k"], options["epsilon"], options["seed"]
     if options["engine"] == "mtkahypar":
+        for flag, is_given in (
+            ("--from", initial_blocks is not None),
+            ("--progress", options.get("progress")),
+        ):
+            if is_given:
+                sys.stderr.write(f"partition: {flag} has no effect with --engine mtkahypar\n")
         return mtkahypar_engine.partition(graph, k, epsilon, seed)
     # Balance only the load, which is the vertex weight from the file. The vertex count has no limit.
     limit = limits(graph, k, epsilon=None, load_epsilon=epsilon)

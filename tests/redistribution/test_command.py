@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 from consensus.cli import partition_command
-from consensus.redistribution.partitioner import hmetis
+from consensus.redistribution.partitioner import hmetis, mtkahypar_engine
 from consensus.redistribution.partitioner.hypergraph import costs, limits
 from consensus.redistribution.partitioner.labels import assignment, renumber_blocks
 from consensus.redistribution.partitioner.portfolio import partition
@@ -120,3 +120,17 @@ def test_labels_keep_most_accounts_in_place() -> None:
     swaps = [(a, b) for a in range(6) for b in range(a)]
     for a, b in swaps:
         assert cost[a, chosen[a]] + cost[b, chosen[b]] <= cost[a, chosen[b]] + cost[b, chosen[a]]
+
+
+def test_options_that_mtkahypar_ignores_are_named(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    graph, start = tmp_path / "a.hgr", tmp_path / "a.part"
+    graph.write_text("1 2\n1 2\n")
+    start.write_text("0\n1\n")
+    monkeypatch.setattr(mtkahypar_engine, "partition", lambda *_: np.array([0, 1], dtype=np.int32))
+    monkeypatch.setattr(partition_command, "_print_result", lambda *_: 0)
+    assert run(str(graph), "--k", "2", "--engine", "mtkahypar", "--from", str(start), "--progress") == 0
+    warnings = capsys.readouterr().err
+    assert "--from has no effect" in warnings
+    assert "--progress has no effect" in warnings
