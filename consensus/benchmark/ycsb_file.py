@@ -182,7 +182,8 @@ def _numeric_property(properties: dict[str, str], name: str, default: float) -> 
         value = Numbers(mark=".").value(text)
     except RowError:
         value = None
-    must_be_integer = name in NUMERIC_OPTIONS
-    if value is None or value < 0 or (must_be_integer and value != int(value)):
+    if value is None or value < 0:
         raise LoadError(f"{name}={quote_cell(text)}: must be a number, 0 or more")
+    if name in NUMERIC_OPTIONS and value != int(value):
+        raise LoadError(f"{name}={quote_cell(text)}: must be a whole number")
     return float(value)

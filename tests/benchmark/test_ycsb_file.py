@@ -88,3 +88,8 @@ def test_what_a_bank_does_not_do_is_named(tmp_path: Path, change: tuple[str, str
 def test_accounts_that_equal_the_default_override_the_file(tmp_path: Path) -> None:
     options, _ = options_of(tmp_path, TEXT, "--accounts", "9000")
     assert options["accounts"] == 9_000
+
+
+def test_a_fraction_is_refused_as_not_whole(tmp_path: Path) -> None:
+    with pytest.raises(LoadError, match="must be a whole number"):
+        options_of(tmp_path, f"{TEXT}target=1.5\n")
