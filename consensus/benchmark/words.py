@@ -42,4 +42,6 @@ def format_value(name: str, value: Any) -> str:
         return ZERO_MEANINGS[name]
     if value in (None, ""):
         return "–"
-    return f"{value:,g}" if isinstance(value, int | float) else str(value)
+    if isinstance(value, float):
+        return f"{value:,.15g}"
+    return f"{value:,}" if isinstance(value, int) else str(value)

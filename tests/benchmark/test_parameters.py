@@ -8,6 +8,7 @@ import pytest
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.parameters import PARAMETERS, Parameter
+from consensus.benchmark.words import format_value
 from tests.benchmark.test_command import parsed
 
 NUMBERS = [one for one in PARAMETERS if one.is_number]
@@ -53,3 +54,16 @@ def test_the_longest_run_of_the_command_is_that_of_rest() -> None:
 
     assert parameters_of({"duration": 86_400}) == {"duration": 86_400.0}
     assert parsed("--duration", "86400")["duration"] == 86_400
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "text"),
+    [
+        ("accounts", 1_000_000, "1,000,000"),
+        ("seed", 123_456_789, "123,456,789"),
+        ("rate", 1e6, "1,000,000"),
+        ("skewness", 0.99, "0.99"),
+    ],
+)
+def test_a_value_is_shown_with_all_its_digits(name: str, value: float, text: str) -> None:
+    assert format_value(name, value) == text
