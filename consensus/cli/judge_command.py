@@ -125,15 +125,14 @@ async def _main(options: dict[str, Any], write_page: WritePage | None) -> int:
     judged_programs = []
     for submission in all_submissions:
         if submission.fault:  # says why the submission has nothing to run
-            judged_programs.append(Judged(submission.name, remarks=[submission.fault]))
-            continue
-        command = (
-            [str(submission.program.absolute())] if submission.program else resolve_command(submission.name)
-        )
-        if wants_isolation and not isolation_error:
-            command = isolated(command, *_isolation_paths(submission, folder))
-        program_name = str(submission.program or submission.name)
-        judged_program = await _judge_program(program_name, command, plan, print_lines=options["lines"])
+            judged_program = Judged(submission.name, remarks=[submission.fault])
+        else:
+            executable = submission.program
+            command = [str(executable.absolute())] if executable else resolve_command(submission.name)
+            if wants_isolation and not isolation_error:
+                command = isolated(command, *_isolation_paths(submission, folder))
+            program_name = str(executable or submission.name)
+            judged_program = await _judge_program(program_name, command, plan, print_lines=options["lines"])
         judged_programs.append(judged_program)
         if results_path is not None:
             path = results_path / f"{submission.name}.json" if is_folder else results_path

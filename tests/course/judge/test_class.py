@@ -95,3 +95,10 @@ def test_a_system_without_a_sandbox_says_so(judge, folder: Path, monkeypatch: py
     assert (status, errors) == (2, "judge: --isolate: bwrap was not found\n")
     status, _, errors = judge(folder, sets="1")
     assert errors.startswith("the programs run as you, with your network: bwrap was not found\n")
+
+
+def test_a_submission_with_nothing_to_run_gets_its_results(judge, tmp_path: Path) -> None:
+    (tmp_path / "class" / "bob").mkdir(parents=True)
+    judge(tmp_path / "class", results=tmp_path)
+    written = json.loads((tmp_path / "bob.json").read_text(encoding="utf-8"))
+    assert (written["output"], written["tests"]) == ("its folder has no executable file my-bank", [])
