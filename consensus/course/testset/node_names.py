@@ -50,10 +50,10 @@ def node_list(cell: Cell) -> tuple[NodeId, ...]:
                 invalid_item, f"not a node: {invalid_item.text!r:.40}; live nodes are written [n1, n2, …]"
             )
         first_node = last_node = int(match[1])
+        is_bare_number = match.start(1) == offset  # in a range, the first node's prefix counts for both
         if range_end := _RANGE_END.match(text, match.end(), end):
             match, last_node = range_end, int(range_end[1])
         item = slice_cell(cell, offset, match.end())
-        is_bare_number = match.start(1) == offset
         if is_bare_number and last_node > UNPREFIXED_MAX:
             raise cell_error(item, f"{item.text!r:.40} is not a node; nodes are written n1, n2, …")
         # A single node counts as a range of one.

@@ -39,3 +39,9 @@ def test_what_is_no_list(text: str, column: int, cause: str) -> None:
     with pytest.raises(FaultError, match=cause) as caught:
         node_list(Cell(text, 2, 5))
     assert (caught.value.line, caught.value.column) == (2, column)
+
+
+def test_a_range_of_large_numbers_needs_a_prefix() -> None:
+    assert node_list(Cell("n100-101", 2, 5)) == (100, 101)
+    with pytest.raises(FaultError, match="'100-200' is not a node"):
+        node_list(Cell("100-200", 2, 5))
