@@ -57,7 +57,7 @@ class Operation(msgspec.Struct, eq=False):
         self.reply = reply
         if reply.get("type") != "error":
             self.outcome, self.end_ns = "ok", now_ns
-        elif reply.get("code") in DEFINITE_ERROR_CODES:
+        elif isinstance(code := reply.get("code"), int | float) and code in DEFINITE_ERROR_CODES:
             self.outcome, self.end_ns = "fail", now_ns
 
     def describe(self) -> str:

@@ -275,3 +275,9 @@ def test_a_partition_separates_nodes(count: int) -> None:
         reached = {node: {other for group in groups if node in group for other in group} for node in nodes}
         assert set().union(*groups) == set(nodes)
         assert any(len(others) < count for others in reached.values())
+
+
+@pytest.mark.parametrize("code", [[11], {"code": 11}])
+def test_an_error_code_that_is_no_number_leaves_the_outcome_open(code: Any) -> None:
+    request = {"type": "read"}
+    assert did(0, 1, request, {"code": code}).outcome == did(0, None, request).outcome
