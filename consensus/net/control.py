@@ -88,7 +88,7 @@ class Control:
         self._place = place
         self._owner = owner
         self._connection = Reconnecting(
-            target, secret, self._on_up, self._on_frame, owner.operator_lost, BACK_OFF_S
+            target, secret, self._on_up, self._on_frame, owner.operator_lost, BACK_OFF_S, role=Role.OPERATOR
         )
 
     def start(self) -> None:

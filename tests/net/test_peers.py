@@ -7,6 +7,7 @@ import ssl
 from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from unittest.mock import Mock
 
 import pytest
 from websockets.asyncio.server import ServerConnection, serve
@@ -186,3 +187,8 @@ async def test_idle_messages_are_pongs_only_for_nodes_that_read_them(monkeypatch
         peers.wires[1].send_idle(NACK)
         assert await node.owner.heard("peer frame") == [("peer frame", 2, 3, [Nack(Ballot(1, 1))])]
         assert not node.server.peers[2][1]._idle_messages
+
+
+async def test_the_site_is_dialled_with_the_role_of_the_hello() -> None:
+    control = Control(Mock(), "secret", 1, Mock())
+    assert control._connection._role is Role.OPERATOR
