@@ -129,3 +129,9 @@ def test_a_guess_about_an_outcome_that_is_not_final_is_followed_by_one_about_the
             later = [one for one in scenario.steps[index:] if one.resolve and one.resolve.name == order.as_]
             assert later and later[0].ask is not None and later[0].ask.outcome, name
     assert found, "Lose a majority has such a question"
+
+
+@pytest.mark.parametrize("key", ["balance", "home", "together"])
+def test_a_misspelled_key_in_a_question_gets_the_right_hint(key: str) -> None:
+    with pytest.raises(ScenarioError, match="did you mean 'account'"):
+        parse(f"{HEAD}{STEP}      {key}: {{acount: 1}}".encode(), "my.yaml")
