@@ -49,7 +49,7 @@ LABELS: Final = {
     "committed": "it commits",
     "aborted": "it aborts",
     TOGETHER: "in one cluster with most of them",
-    APART: "apart from most of them",
+    APART: "apart from at least half of them",
 }
 """Default labels of choices. "It" is the transfer, and "them" are the account's partners."""
 
@@ -264,7 +264,7 @@ class Questions:
         if account not in homes or not partners:
             return "", "No leader has the account at the moment, or it has traded with no other."
         colocated = [partner for partner in partners if homes.get(partner) == homes[account]]
-        truth = TOGETHER if 2 * len(colocated) >= len(partners) else APART
+        truth = TOGETHER if 2 * len(colocated) > len(partners) else APART
         return truth, await self._describe_placement(account)
 
     async def _home(self, args: AccountArgument, since_us: int) -> tuple[str, str]:

@@ -121,3 +121,13 @@ async def test_a_balance_has_no_answer_while_no_node_of_its_cluster_runs(
     ask = spec.Question("What does account 7 hold?", balance=spec.BalanceArgument(7))
     answer = await questions.answer([0], spec.Step("All nodes die.", ask=ask), await questions.ask(ask), 0)
     assert (answer.truth, answer.reason) == ("", "No node that holds account 7 is running.")
+
+
+async def test_half_of_the_partners_are_not_most_of_them(
+    questions: Questions, actions: Actions, fleet: Fleet
+) -> None:
+    actions.partners[7] = {37, 67}
+    fleet.home[7] = 2
+    ask = spec.Question("Where is account 7 afterwards?", together=spec.AccountArgument(7))
+    answer = await questions.answer([0], spec.Step("Accounts move.", ask=ask), await questions.ask(ask), 0)
+    assert (answer.truth, answer.label) == ("apart", "apart from at least half of them")
