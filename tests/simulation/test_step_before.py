@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -10,7 +11,7 @@ from consensus.simulation.exhaustive import SCOPES, Found
 from consensus.simulation.run import run_seed
 from consensus.simulation.stepping.commit_search import NAME, CommitSearch
 from consensus.simulation.stepping.counterexample import create_search, step_before
-from consensus.simulation.stepping.failed_run import FailedRun, failed_run, play_run
+from consensus.simulation.stepping.failed_run import FailedRun, SteppedWorld, failed_run, play_run
 from consensus.simulation.stepping.play import play
 from consensus.simulation.stepping.rules import RULES, switched_off
 from consensus.simulation.stepping.view import View
@@ -140,3 +141,11 @@ def test_other_events_may_come_first(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_scopes_have_names_of_their_own() -> None:
     assert NAME not in SCOPES
+
+
+def test_a_defect_is_not_taken_for_an_impossible_move(monkeypatch: pytest.MonkeyPatch) -> None:
+    run = FailedRun(seed=1, steps=100, event=1, invariant="", schedule=[])
+    assert opened(run, "deliver 1-2 Nothing").end == "impossible"
+    monkeypatch.setattr(SteppedWorld, "run", Mock(side_effect=KeyError("a defect")))
+    with pytest.raises(KeyError, match="a defect"):
+        opened(run)

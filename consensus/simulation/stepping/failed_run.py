@@ -74,6 +74,10 @@ class PausedError(Exception):
     """Raised to stop the run once all of the visitor's moves are made."""
 
 
+class _ImpossibleMoveError(LookupError):
+    """Raised for a move that no pending event matches. The argument is the move."""
+
+
 class _EffectCollector:
     """Takes the place of a tracer, and collects sentences that describe the effects of a move."""
 
@@ -175,12 +179,15 @@ class SteppedWorld(World):
         return "heal"  # all remaining callbacks end a fault
 
     def _make_move(self, move: str) -> None:
-        """Make a move. An unknown move raises LookupError."""
+        """Make a move. An unknown move raises :class:`_ImpossibleMoveError`."""
         verb, _, operands = move.partition(" ")
         if verb == "restart" and operands.isdigit() and int(operands) in self.nodes:
             self._restart(self.nodes[int(operands)])
             return
-        queued_event = self.next_events()[move.removesuffix(CRASH_SUFFIX)]
+        event_name = move.removesuffix(CRASH_SUFFIX)
+        queued_event = self.next_events().get(event_name)
+        if queued_event is None:
+            raise _ImpossibleMoveError(event_name)
         self._queue.remove(queued_event)
         heapify(self._queue)
         self.events += 1
@@ -241,7 +248,7 @@ def play_run(run: FailedRun, get_moves: Callable[[], list[str]], tracer: Tracer 
                 turns[-1].effects = effects.sentences
         except PausedError:
             end, reason = "", ""  # the run can continue
-        except LookupError as error:
+        except _ImpossibleMoveError as error:
             move_excerpt = str(error.args[0])[:60]
             end, reason = "impossible", f"“{move_excerpt}” cannot happen now."
         if world is None:  # the run never paused
