@@ -152,8 +152,8 @@ def mermaid_problems(lines: list[str]) -> Iterator[str]:
     """Yield the errors that would stop a Mermaid diagram from rendering."""
     stripped_lines = (line.strip() for line in lines)
     content = [line for line in stripped_lines if line and not line.startswith("%%")]  # %% starts a comment
-    first_word = content[0].split()[0] if content else ""
-    if first_word.rstrip(";") not in MERMAID_KINDS:
+    first_word = content[0].split()[0].rstrip(";") if content else ""
+    if first_word not in MERMAID_KINDS:
         yield f"does not begin with one of {', '.join(MERMAID_KINDS)}"
         return
     text_outside_quotes = re.sub(r'"[^"]*"', "", "\n".join(content[1:]))

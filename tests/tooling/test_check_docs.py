@@ -88,3 +88,8 @@ def test_the_projects_own_documents_are_sound() -> None:
     assert [line for path in paths for line in check_docs.problems(path)] + list(
         check_docs.orphans(paths)
     ) == []
+
+
+@pytest.mark.parametrize("kind", ["graph;", "flowchart;"])
+def test_brackets_are_checked_after_a_kind_with_a_semicolon(kind: str) -> None:
+    assert list(check_docs.mermaid_problems([kind, "a[one --> b"])) == ["[ and ] are not balanced"]
