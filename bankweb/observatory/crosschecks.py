@@ -6,8 +6,9 @@ Coordinators and participants are clusters. There are two checks:
     Each participant has the outcome (committed or aborted) that the coordinator decided. The nodes are not
     queried at the same moment, so a difference counts only if two checks in a row find it.
 ``locks drained``
-    No prepared transaction holds its locks for longer than :data:`LOCK_TIME_MAX_S` while all its clusters
-    have leaders. If one of the clusters has no majority, holding the locks is correct.
+    No prepared transaction holds its locks in a cluster for longer than :data:`LOCK_TIME_MAX_S` while that
+    cluster and the coordinator have leaders. If either has no majority, holding the locks is correct. Other
+    participants do not matter, because the coordinator aborts if their votes do not arrive.
 """
 
 from __future__ import annotations

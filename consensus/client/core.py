@@ -55,7 +55,10 @@ from consensus.protocol.types import (
 
 TICK_S: Final = 0.05
 OUTSTANDING_MAX: Final = 16_384
-"""Maximum number of pending transactions in one client, over all its sessions."""
+"""A client with this many pending transactions, over all its sessions, starts no further session.
+
+The count is checked only then, so the sessions in use can still fill up (see ``session.SPAN_MAX``).
+"""
 SESSIONS_KEPT_MAX: Final = 16
 """Maximum number of earlier sessions kept so that their unknown outcomes can still be resolved."""
 

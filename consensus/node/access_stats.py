@@ -37,7 +37,10 @@ MARKS_MAX: Final = 2_048
 ROWS_MAX: Final = 8_192
 """Maximum number of entries of each kind (pairs, sets, reads) in one reply to the planner."""
 ACCOUNT_BITS: Final = 32
-"""A pair is packed into one integer as ``payer << ACCOUNT_BITS | payee``."""
+"""A pair is packed into one integer as ``first << ACCOUNT_BITS | second``, in the order of its legs.
+
+The first account is usually the payer, but the planner does not depend on that.
+"""
 
 Position = tuple[int, int, int]
 """The write positions of the three buffers: the numbers of (pairs, sets, read accounts) added so far."""
@@ -108,9 +111,9 @@ class AccessRecords:
         for item in items:
             legs = item.legs  # a flat sequence with two values per account: its id and its balance change
             if len(legs) == 4:  # two accounts
-                payer, _, payee, _ = legs
-                if not payee >> ACCOUNT_BITS:  # the payee's id fits into the lower 32 bits
-                    pairs.append(payer << ACCOUNT_BITS | payee)
+                first, _, second, _ = legs
+                if not second >> ACCOUNT_BITS:  # the second id fits into the lower 32 bits
+                    pairs.append(first << ACCOUNT_BITS | second)
             elif 4 < len(legs) <= 2 * LEGS_MAX:
                 self._sets.append(tuple(legs[::2]))
                 self._sets_position += 1
@@ -152,7 +155,7 @@ class AccessRecords:
         the reply has three positions: of the first returned entry (``first``), of the entry to request next
         (``next``), and of the buffer's end (``total``). The entries themselves are in these fields:
 
-        * ``pairs.data``: 64-bit integers with the payer's account in the upper half and the payee's in the
+        * ``pairs.data``: 64-bit integers with the first leg's account in the upper half and the other in the
           lower one;
         * ``sets.rows``: the accounts of each set;
         * ``reads.data``: accounts as 32-bit integers.

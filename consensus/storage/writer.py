@@ -93,7 +93,7 @@ class Writer:
         self._thread.start()
 
     def put(self, job: Job, at_once: bool = False) -> bool:
-        """Write a job after the earlier ones. After a failure, nothing is written.
+        """Write a job after the earlier ones. After a failure, the job is dropped.
 
         With ``at_once``, the calling thread writes the job itself. But it queues the job as usual if the
         writer's thread is busy, if the job starts a new segment, or if a recent write was slow.
@@ -190,7 +190,11 @@ class Writer:
         self._fd, self._segment_number, self._offset = fd, identity.number, HEADER_BYTES
 
     def fail(self, error: StorageError) -> None:
-        """Record the first failure; nothing is written after it. Thread-safe."""
+        """Record the first failure, after which no job is accepted. Thread-safe.
+
+        If another thread failed, jobs that are already queued may still be written. The journal never reports
+        them as durable.
+        """
         self.failure = self.failure or error
         self._notify()
 
