@@ -20,6 +20,14 @@ TOPOLOGY_FILES = SimpleNamespace(load=cache(topology_file.load), TopologyError=t
 
 
 @pytest.fixture(scope="session")
+def django_db_modify_db_settings(django_db_modify_db_settings: None) -> None:
+    """Commits do not wait for the disk: only a power cut could tell the difference."""
+    from django.conf import settings
+
+    settings.DATABASES["default"]["OPTIONS"]["init_command"] += "; PRAGMA synchronous=OFF"
+
+
+@pytest.fixture(scope="session")
 def django_db_setup(django_db_setup: None) -> None:
     """Tables are emptied after each test by what takes a tenth of the time of Django's flush."""
     from django.db import connection, transaction

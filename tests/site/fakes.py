@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Any
 
 from channels.testing import HttpCommunicator, WebsocketCommunicator
+from django.conf import settings
 
 from consensus.client.errors import ClientError
 from consensus.client.results import ReadValues, TxResult, from_outcome
@@ -94,9 +95,11 @@ class Site:
         return await self.request("POST", path, body, headers, **kwargs)
 
     async def form(self, path: str, headers: dict[str, str] | None = None, **fields: Any) -> Answer:
-        """POST a form as the signed-in browser, with its CSRF token."""
-        page = await self.get("/reset/", token=None)
-        secret = page.text.split('name="csrfmiddlewaretoken" value="')[1].split('"')[0]
+        """POST a form as the signed-in browser, with the CSRF token of its cookie: that needs no page."""
+        if settings.CSRF_COOKIE_NAME not in self.cookies:
+            await self.get("/reset/", token=None)
+        secret = self.cookies[settings.CSRF_COOKIE_NAME]
+        self.cookies.pop("messages", None)  # the page with the form has shown them
         body = "&".join(
             f"{name}={value}" for name, value in {**fields, "csrfmiddlewaretoken": secret}.items()
         )
