@@ -14,6 +14,7 @@ from consensus.protocol import topology_file
 from tests.site import database_faults
 from tests.site.fake_bench import FakeBench
 from tests.site.fakes import FakeBank, FakeWorker, Site
+from tests.site.restart import drain_store
 
 TOPOLOGY_FILES = SimpleNamespace(load=cache(topology_file.load), TopologyError=topology_file.TopologyError)
 """Hundreds of tests read the same file."""
@@ -87,7 +88,6 @@ async def site(
     monkeypatch: pytest.MonkeyPatch,
 ) -> AsyncIterator[Site]:
     """The whole ASGI application on an empty database, its bank a fake."""
-    from bankweb import store
     from bankweb.benchmarks.service import benchmarks
     from bankweb.lab.service import lab
     from bankweb.ledger import ambient, gateway, resolver, steps, unstored
@@ -118,7 +118,7 @@ async def site(
     await gateway.close()
     faults.forget_links()
     await unstored.close()
-    store.close()
+    await drain_store()
     (settings.BANK_DATA / unstored.FILE).unlink(missing_ok=True)
 
 

@@ -3,6 +3,24 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
+
+from bankweb import store
+
+_PUT = store.Writer.put
+"""A write that tests neither count nor break."""
+
+
+async def drain_store() -> None:
+    """Wait until the store has done all that it was given.
+
+    It holds nothing else, so it is then as good as a new one, which would need two threads and connections.
+    """
+    if store.writer.cache_info().currsize:
+        with suppress(store.StoreError):  # a fault of the database may still hit this commit
+            await _PUT(store.writer(), list, None)
+    if store._reader.cache_info().currsize:
+        await asyncio.wrap_future(store._reader().submit(list))
 
 
 async def kill_site() -> None:

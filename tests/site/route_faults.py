@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import datetime
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -24,7 +24,7 @@ from consensus.protocol.messages.control import CommandReply, Telemetry
 from consensus.protocol.types import TxId
 from consensus.supervisor import control_socket
 from tests.site.fakes import FakeBank
-from tests.site.restart import kill_site
+from tests.site.restart import drain_store, kill_site
 
 KILLED, CUT = "killed", "cut"
 
@@ -210,14 +210,37 @@ def watch_writes(patch: pytest.MonkeyPatch, outside: Outside) -> None:
 async def next_process(outside: Outside, machines: Machines) -> None:
     """End the site's process as ``kill -9`` does, and begin the next one on the same database and bank."""
     from bankweb.benchmarks.records import records as benchmark_records
-    from bankweb.benchmarks.service import benchmarks
     from bankweb.lab.records import records as lab_records
+    from bankweb.ledger import resolver
+    from bankweb.redistribution import service
+
+    await end_process(outside)
+    await begin_process(
+        machines, service.redistributions().resume_unfinished, resolver.resolve_inherited,
+        benchmark_records.fail_unfinished, lab_records.fail_unfinished,
+    )  # fmt: skip
+
+
+async def begin_process(machines: Machines, *recoveries: Callable[[], Awaitable[Any]]) -> None:
+    """``recoveries`` take up what earlier processes left in the database; an empty one needs none."""
+    from bankweb.ledger.ambient import ambient
+    from bankweb.redistribution.trigger import trigger
+    from bankweb.runs import records
+
+    records.PROCESS_STARTED = datetime.datetime.now(datetime.UTC)  # type: ignore[misc]
+    machines.connect()
+    for begin in (*recoveries, trigger().begin, ambient().begin):
+        await begin()
+
+
+async def end_process(outside: Outside) -> None:
+    """Cut off all that the site does, and forget all that it holds in memory."""
+    from bankweb.benchmarks.service import benchmarks
     from bankweb.lab.service import lab
-    from bankweb.ledger import ambient, resolver
+    from bankweb.ledger import ambient
     from bankweb.observatory import live
     from bankweb.orchestration import experiments, faults, node_connections, processes
     from bankweb.redistribution import latency, service, traffic, trigger
-    from bankweb.runs import records
     from bankweb.testsets import runs
 
     outside.plan()
@@ -227,7 +250,7 @@ async def next_process(outside: Outside, machines: Machines) -> None:
             task.cancel()
         await asyncio.wait(tasks, timeout=0.1)
     await kill_site()
-    store.close()
+    await drain_store()
     for claim in experiments.experiments()._claims.values():
         claim.release()  # the kernel does
     for module in (node_connections, processes, live):
@@ -240,10 +263,3 @@ async def next_process(outside: Outside, machines: Machines) -> None:
     ):  # fmt: skip
         held.cache_clear()
     outside.died = asyncio.Event()
-    records.PROCESS_STARTED = datetime.datetime.now(datetime.UTC)  # type: ignore[misc]
-    machines.connect()
-    for begin in (
-        service.redistributions().resume_unfinished, trigger.trigger().begin, resolver.resolve_inherited,
-        benchmark_records.fail_unfinished, lab_records.fail_unfinished, ambient.ambient().begin,
-    ):  # fmt: skip
-        await begin()

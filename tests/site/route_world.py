@@ -14,7 +14,7 @@ from django.urls import reverse
 from tests.site.database_faults import DatabaseFaults
 from tests.site.fake_bench import FakeBench
 from tests.site.fakes import Answer, Site, until
-from tests.site.route_faults import Bank, Machines, next_process
+from tests.site.route_faults import Bank, Machines, begin_process, end_process, next_process
 
 OUTAGE_S: Final = 0.3
 """The database works again after so long at the latest: some answers wait for that."""
@@ -47,11 +47,12 @@ class World:
         from bankweb import store
 
         self.number += 1
+        await end_process(self.outside)
         await store.writer().write(_emptied, None)
         self.bank.balances = dict.fromkeys(self.bank.balances, 10)
         self.machines.begin()
         FakeBench.opened, FakeBench.gate = [], None
-        await next_process(self.outside, self.machines)
+        await begin_process(self.machines)
 
     async def seen(self) -> dict[str, Any]:
         """What there is outside of the site's memory."""
@@ -172,10 +173,12 @@ def refusal(answer: Answer) -> str:
 def _emptied(calls: list[None]) -> list[None]:
     """Forget all that the site has stored, but for who is signed in."""
     from django.apps import apps
+    from django.db import connection
 
-    for model in apps.get_models():
-        if model.__module__.startswith("bankweb."):
-            model._default_manager.all().delete()
+    with connection.cursor() as cursor:
+        for model in apps.get_models():
+            if model.__module__.startswith("bankweb."):
+                cursor.execute(f"DELETE FROM {connection.ops.quote_name(model._meta.db_table)}")
     return [None] * len(calls)
 
 

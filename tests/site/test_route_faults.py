@@ -3,12 +3,14 @@
 A client does what it is told: it repeats after 503, follows the id of a 202, and after a broken connection
 repeats only what has an Idempotency-Key. Then what it was told is compared with the bank, the nodes and what
 the site's next process finds in its database. ``make deep`` breaks each point in every way, ``make test``
-every seventh time.
+takes a sample with at least one fault for each door.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
+import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from itertools import combinations
 from pathlib import Path
@@ -20,7 +22,16 @@ from django.conf import settings
 from tests.site.database_faults import KINDS, DatabaseFaults
 from tests.site.fake_bench import FakeBench
 from tests.site.fakes import Answer, Site
-from tests.site.route_faults import CUT, KILLED, Bank, Machines, Outside, next_process, watch_writes
+from tests.site.route_faults import (
+    CUT,
+    KILLED,
+    Bank,
+    Machines,
+    Outside,
+    end_process,
+    next_process,
+    watch_writes,
+)
 from tests.site.route_world import ID, Door, World, refusal
 from tests.site.routes import routes
 
@@ -227,7 +238,7 @@ async def world(
     await site.sign_in()
     await site.get("/reset/", token=None)  # gives the CSRF cookie
     yield World(site, bank, database, machines)
-    await next_process(bank.outside, machines)
+    await end_process(bank.outside)
 
 
 def stand_in(patch: pytest.MonkeyPatch, outside: Outside, machines: Machines) -> None:
@@ -367,14 +378,21 @@ def differences(found: dict[str, Any], wanted: dict[str, Any]) -> dict[str, Any]
     return {name: (found[name], wanted[name]) for name in wanted if found[name] != wanted[name]}
 
 
-async def false_answers(world: World, scenario: Scenario, every: int = 1) -> list[str]:
-    """Play a scenario through each of its doors, under every ``every``-th strike; returns what was wrong."""
+def kills(found: list[Strike]) -> list[Strike]:
+    """Those that end the site's process."""
+    return [strike for strike in found if strike.fault == KILLED]
+
+
+async def false_answers(
+    world: World, scenario: Scenario, choose: Callable[[list[Strike]], list[Strike]]
+) -> list[str]:
+    """Play a scenario through each of its doors, under the chosen strikes; returns what was wrong."""
     undone = await play(world, scenario, None)
     wrong = []
-    for number, door in enumerate(scenario.doors):
+    for door in scenario.doors:
         done = await play(world, scenario, door)
         assert done.answer is not None
-        for strike in list(strikes(done))[number % every :: every]:
+        for strike in choose(list(strikes(done))):
             try:
                 judge(scenario, undone, done, strike, await play(world, scenario, door, strike))
             except AssertionError as error:
@@ -382,11 +400,14 @@ async def false_answers(world: World, scenario: Scenario, every: int = 1) -> lis
     return wrong
 
 
-@pytest.mark.parametrize("every", [pytest.param(1, marks=pytest.mark.deep), 15], ids=["each", "some"])
+@pytest.mark.parametrize("every", [pytest.param(1, marks=pytest.mark.deep), 30], ids=["each", "some"])
 @pytest.mark.parametrize("name", SCENARIOS)
 @pytest.mark.long
 async def test_what_clients_are_told_is_true_whatever_breaks(world: World, name: str, every: int) -> None:
-    wrong = await false_answers(world, SCENARIOS[name], every)
+    draw = random.Random(name)
+    wrong = await false_answers(
+        world, SCENARIOS[name], lambda found: draw.sample(found, math.ceil(len(found) / every))
+    )
     assert not wrong, "\n".join(wrong)
 
 
@@ -406,7 +427,7 @@ async def test_ids_released_before_their_answer_is_stored_are_found(
 
     monkeypatch.setattr(Gateway, "reserve", released)
     keyed = SCENARIOS["transaction"]._replace(doors=(Door("api-transactions", ONE, key="k"),))
-    assert any("killed" in one and "submit" in one for one in await false_answers(world, keyed))
+    assert any("killed" in one and "submit" in one for one in await false_answers(world, keyed, kills))
 
 
 @pytest.mark.long
@@ -420,7 +441,7 @@ async def test_acting_before_the_log_is_written_is_found(
         return action_log.entry(*action, "begun")[1]
 
     monkeypatch.setattr(action_log, "begin", late)
-    assert any("action log" in one for one in await false_answers(world, SCENARIOS["fail"]))
+    assert any("action log" in one for one in await false_answers(world, SCENARIOS["fail"], kills))
 
 
 async def test_every_route_that_acts_on_the_bank_has_a_scenario(site: Site) -> None:

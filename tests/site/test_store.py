@@ -7,13 +7,12 @@ import threading
 
 import pytest
 
-from bankweb.store import GROUP_MAX, QUEUE_MAX
-
 
 @pytest.fixture
 def writer(transactional_db: None):
     from bankweb import store
 
+    store.close()  # that of an earlier test has counted its commits
     yield store.writer()
     store.close()
 
@@ -115,10 +114,12 @@ async def test_a_failed_transaction_leaves_nothing(writer) -> None:
     assert await Action.objects.acount() == 0
 
 
-@pytest.mark.long
-async def test_the_queue_is_bounded(writer) -> None:
+async def test_the_queue_is_bounded(writer, monkeypatch: pytest.MonkeyPatch) -> None:
     from bankweb.store import StoreOverloadedError
 
+    queue_max, group_max = 200, 20
+    monkeypatch.setattr("bankweb.store.QUEUE_MAX", queue_max)
+    monkeypatch.setattr("bankweb.store.GROUP_MAX", group_max)
     hold, entered = threading.Event(), threading.Event()
 
     def block(items: list[int]) -> list[int]:
@@ -128,13 +129,13 @@ async def test_the_queue_is_bounded(writer) -> None:
 
     tasks = [asyncio.create_task(writer.write(block, 0))]
     await asyncio.to_thread(entered.wait, 10)
-    tasks += [asyncio.create_task(writer.write(block, number)) for number in range(QUEUE_MAX)]
+    tasks += [asyncio.create_task(writer.write(block, number)) for number in range(queue_max)]
     await asyncio.sleep(0)
     with pytest.raises(StoreOverloadedError):
         await writer.write(block, -1)
     hold.set()
     await asyncio.gather(*tasks)
-    assert writer.commits == 1 + QUEUE_MAX // GROUP_MAX
+    assert writer.commits == 1 + queue_max // group_max
 
 
 async def test_closing_writes_what_waits(writer) -> None:
