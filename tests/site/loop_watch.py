@@ -40,7 +40,6 @@ class LoopWatch:
             if task is not own and took > self.longest_s:
                 self.longest_s, self.work = took, repr(task or handle)
 
-        gc.collect()
         gc.disable()
         asyncio.events.Handle._run = timed  # type: ignore[method-assign]
         try:

@@ -90,9 +90,8 @@ async def test_no_request_for_any_address_makes_the_site_fail(
     paths = [route.path for route in routes(examples)] + [f"/admin/{path}" for path in ADMIN]
     for number, path in enumerate(paths):
         asked += list(odd_requests(path))[number % every :: every]
-    for value in (10**30, "%00"):
-        odd = {route.path for route in routes(dict.fromkeys(examples, value))}
-        asked += [("GET", path, {}, "the-token") for path in odd]
+    odd = {route.path for value in (10**30, "%00") for route in routes(dict.fromkeys(examples, value))}
+    asked += [("GET", path, {}, "the-token") for path in sorted(odd)]
     answered = set()
     for number, (method, path, headers, token) in enumerate(asked):
         if number % 50 == 0:

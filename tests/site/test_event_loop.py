@@ -7,7 +7,9 @@ import gzip
 import json
 import sys
 import time
+from contextlib import nullcontext
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -30,13 +32,12 @@ async def loop_watch(site: Site) -> LoopWatch:
     return LoopWatch()
 
 
-async def answered(site: Site, loop_watch: LoopWatch, *paths: str) -> None:
-    """Each is asked for twice: what a template or a module costs once is no matter of size."""
+async def answered(site: Site, paths: list[str], loop_watch: LoopWatch | None = None) -> None:
+    """Ask for small results first, unwatched: what a template or a module costs once is no matter of size."""
     for path in paths:
         token = "the-token" if path.startswith("/api/") else None
-        assert (await site.get(path, token=token)).status == 200, path
-        with loop_watch.watching(path):
-            await site.get(path, token=token)
+        with loop_watch.watching(path) if loop_watch else nullcontext():
+            assert (await site.get(path, token=token)).status == 200, path
 
 
 async def test_the_watch_sees_what_holds_the_loop_up(loop_watch: LoopWatch) -> None:
@@ -112,31 +113,28 @@ async def test_large_results_of_benchmarks(site: Site, loop_watch: LoopWatch) ->
         "parameters": {"clients": 5},
         "aborted": {},
         "by_kind": {"intra": figures, "cross": figures, "read": figures},
-        "timeline": {"bin_ms": 100, "succeeded": [1234] * 100_000},
         "conserved": True,
         "replicas_agree": True,
     }
-    course = [[i / 2, 1000.5, 1.25, 3.75] for i in range(2_000)]
-    keys = []
-    for _ in range(8):
-        row = Benchmark(
-            created=now(), actor="a", name="x", bank="private", status=DONE, parameters={}, result=result,
-            course=course,
-        )  # fmt: skip
-        await records.add(row)
-        keys.append(row.pk)
+
+    async def addresses(runs: int, bins: int, points: int) -> list[str]:
+        timeline = {"bin_ms": 100, "succeeded": [1234] * bins}
+        course = [[i / 2, 1000.5, 1.25, 3.75] for i in range(points)]
+        keys = []
+        for _ in range(runs):
+            row = Benchmark(
+                created=now(), actor="a", name="x", bank="private", status=DONE, parameters={},
+                result={**result, "timeline": timeline}, course=course,
+            )  # fmt: skip
+            await records.add(row)
+            keys.append(row.pk)
+        compared = "&".join(f"run={key}" for key in keys)
+        rest = [f"/api/benchmarks/{keys[0]}/{name}" for name in ("", "results.csv", "results.json")]
+        return [*rest, f"/benchmarks/{keys[0]}/", "/benchmarks/", f"/benchmarks/compare/?{compared}"]
+
     await site.sign_in()
-    compared = "&".join(f"run={key}" for key in keys)
-    names = ("", "results.csv", "results.json")
-    paths = [f"/api/benchmarks/{keys[0]}/{name}" for name in names]
-    await answered(
-        site,
-        loop_watch,
-        *paths,
-        f"/benchmarks/{keys[0]}/",
-        "/benchmarks/",
-        f"/benchmarks/compare/?{compared}",
-    )
+    await answered(site, await addresses(runs=2, bins=10, points=10))
+    await answered(site, await addresses(runs=8, bins=100_000, points=2_000), loop_watch)
 
 
 async def test_a_large_file_to_replay(
@@ -166,19 +164,21 @@ async def test_a_simulation_of_many_seeds_that_fail(site: Site, loop_watch: Loop
     ]  # fmt: skip
     coverage = dict.fromkeys(("committed", "aborted", "cross", "migrated", "elections", "crashes"), 3)
     runs = [{"coverage": {**coverage, "messages_lost": 1}, "seen": {"faults": {"crash": 3}}}] * 2_000
-    rows = []
-    for _ in range(4):
-        row = Verdict(
-            created=now(), actor="a", kind="simulation", name="x", status=DONE, progress={},
-            parameters={"seed": 0, "last": 1999, "steps": 5000, "scenario": ""},
-            result={"failures": failures, "runs": runs},
-        )  # fmt: skip
-        await records.add(row)
-        rows.append(row.pk)
+
+    async def addresses(verdicts: int, result: dict[str, Any]) -> list[str]:
+        keys = []
+        for _ in range(verdicts):
+            row = Verdict(
+                created=now(), actor="a", kind="simulation", name="x", status=DONE, progress={},
+                parameters={"seed": 0, "last": 1999, "steps": 5000, "scenario": ""}, result=result,
+            )  # fmt: skip
+            await records.add(row)
+            keys.append(row.pk)
+        return [f"/lab/{keys[0]}/", "/lab/", "/api/verdicts/", f"/api/verdicts/{keys[0]}/"]
+
     await site.sign_in()
-    await answered(
-        site, loop_watch, f"/lab/{rows[0]}/", "/lab/", "/api/verdicts/", f"/api/verdicts/{rows[0]}/"
-    )
+    await answered(site, await addresses(1, {"failures": failures[:1], "runs": runs[:2]}))
+    await answered(site, await addresses(4, {"failures": failures, "runs": runs}), loop_watch)
 
 
 @pytest.mark.long
@@ -204,6 +204,7 @@ async def test_a_large_recording(site: Site, loop_watch: LoopWatch) -> None:
     assert len(answers[1].json["events"]) == 20_000
 
 
+@pytest.mark.long
 async def test_a_large_batch(site: Site, loop_watch: LoopWatch) -> None:
     """Sent twice: the second answer is the stored one."""
     items = [{"sender": n % 29 + 1, "receiver": n % 29 + 31, "amount": 1} for n in range(5_000)]

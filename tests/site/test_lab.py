@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import datetime
+import gzip
 import re
 import sys
 from pathlib import Path
@@ -17,6 +18,7 @@ from consensus.simulation.run import record
 from consensus.simulation.scenarios import SCENARIOS
 from tests.site.fakes import Site, until
 
+TRACES = Path(__file__).parents[1] / "data" / "traces"
 SCRIPT = """
 import json, os, sys
 from pathlib import Path
@@ -59,11 +61,11 @@ else:
 """
 
 
-@pytest.fixture(scope="module")
-def trace(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A recorded run."""
-    path = tmp_path_factory.mktemp("trace") / "run.ndjson.gz"
-    assert record(3, path, steps=300, scenario="calm") is None
+@pytest.fixture
+def trace(tmp_path: Path) -> Path:
+    """A short recording: the site reads and checks all of it after each run."""
+    path = tmp_path / "run.ndjson.gz"
+    path.write_bytes(gzip.compress((TRACES / "failover.ndjson").read_bytes()))
     return path
 
 
@@ -85,7 +87,8 @@ async def ended(site: Site, key: int) -> Any:
 
 
 @pytest.mark.long
-async def test_a_single_simulated_run_is_recorded(site: Site) -> None:
+async def test_a_single_simulated_run_is_recorded(site: Site, trace: Path) -> None:
+    assert record(3, trace, steps=300, scenario="calm") is None
     answer = await site.post("/api/verdicts/", {"kind": "simulation", "seed": 3, "scenario": "calm"})
     assert answer.status == 200, answer.text
     assert answer.json["name"] == "calm, seed 3"
@@ -196,7 +199,6 @@ async def test_a_scenario_that_is_none(site: Site, name: Any) -> None:
     assert (answer.status, answer.json["field"]) == (400, "name")
 
 
-@pytest.mark.long
 async def test_a_report_is_filled_in_and_comes_as_a_file(site: Site) -> None:
     answer = await site.post("/api/verdicts/", {"kind": "report"})
     body = await ended(site, answer.json["id"])

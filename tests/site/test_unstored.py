@@ -45,15 +45,18 @@ def judge(answer: Answer, bank: FakeBank) -> str:
     return outcome
 
 
+@pytest.mark.parametrize("every", [pytest.param(1, marks=pytest.mark.deep), 3], ids=["each", "some"])
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("headers", [{}, KEYED], ids=["plain", "keyed"])
-@pytest.mark.long
 async def test_an_answer_is_true_whatever_the_database_does(
-    site: Site, bank: FakeBank, database: DatabaseFaults, headers: Any, kind: str
+    site: Site, bank: FakeBank, database: DatabaseFaults, headers: Any, kind: str, every: int
 ) -> None:
-    """At each use of the database; then asked again by id and key, in the same process or in the next one."""
+    """At each use of the database; then asked again by id and key, in the same process or in the next one.
+
+    ``make deep`` plays each case with each kind of fault, ``make test`` with at least one kind.
+    """
     cases = itertools.product(["commit", "unknown", "lost", "refused:locked"], [False, True], [False, True])
-    for verdict, after, is_killed in cases:
+    for verdict, after, is_killed in list(cases)[KINDS.index(kind) % every :: every]:
         use, uses = 1, 1
         while use <= uses:
             case = f"{verdict}, use {use}, after: {after}, killed: {is_killed}"
