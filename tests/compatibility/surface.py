@@ -226,8 +226,10 @@ def programs() -> Iterator[str]:
 
 def _runnable() -> Iterator[str]:
     for path in sorted(Path("consensus").rglob("*.py")):
-        tree = ast.parse(path.read_text(encoding="utf-8"))
-        guarded = any(isinstance(node, ast.If) and "__main__" in ast.dump(node.test) for node in tree.body)
+        text = path.read_text(encoding="utf-8")
+        guarded = "__main__" in text and any(
+            isinstance(node, ast.If) and "__main__" in ast.dump(node.test) for node in ast.parse(text).body
+        )
         if path.name == "__main__.py" or guarded:
             yield ".".join(path.with_suffix("").parts).removesuffix(".__main__")
 

@@ -50,8 +50,9 @@ def test_a_renamed_argument_is_accepted_by_both_names():
 
 
 HELP = """
-import importlib, json, os, runpy, sys, tempfile, warnings
+import gc, importlib, json, os, runpy, sys, tempfile, warnings
 
+gc.disable()
 warnings.simplefilter("ignore")  # a module that was imported before it runs
 olds, news = json.loads(sys.argv[1])
 for name in news:
@@ -62,8 +63,15 @@ for name in olds + news:
         if not os.fork():
             os.dup2(out.fileno(), 1)
             sys.argv = [name, "--help"]
-            runpy.run_module(name, run_name="__main__", alter_sys=True)
-            sys.exit()
+            status = 1  # of an exception
+            try:
+                runpy.run_module(name, run_name="__main__", alter_sys=True)
+                status = 0
+            except SystemExit as end:
+                status = end.code or 0
+            finally:
+                sys.stdout.flush()
+                os._exit(status if isinstance(status, int) else 1)  # an orderly end takes longer than the run
         status = os.waitstatus_to_exitcode(os.wait()[1])
         out.seek(0)
         told[name] = status, out.read()

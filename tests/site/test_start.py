@@ -3,52 +3,50 @@
 from __future__ import annotations
 
 import os
+import runpy
 import subprocess
 import sys
 from pathlib import Path
+from typing import Any
+from unittest import mock
 
 import pytest
 
+from bankweb import program
+from bankweb.settings import base
+
 ROOT = Path(__file__).parents[2]
+COMMAND = ["manage.py", "spectacular", "--file", os.devnull]
 
 
-@pytest.mark.long
-@pytest.mark.parametrize(
-    ("variable", "value", "text"),
-    [
-        (
-            "PAXOS_BANK_DATA",
-            "{file}/bank",
-            "spectacular: data folder {file}/bank cannot be used: a part of the path is a file; ",
-        ),
-        ("PAXOS_BANK_TOPOLOGY", "{file}", "spectacular: topology {file}: "),
-    ],
-)
-def test_a_wrong_setting_is_one_line(tmp_path: Path, variable: str, value: str, text: str) -> None:
-    file = tmp_path / "file"
-    file.write_text("nonsense", encoding="utf-8")
-    environment = {
-        **os.environ,
-        "DJANGO_SETTINGS_MODULE": "bankweb.settings.local",
-        "PAXOS_BANK_DATA": str(tmp_path / "data"),
-        variable: value.format(file=file),
-    }
-    command = [sys.executable, "manage.py", "spectacular", "--file", os.devnull]
+@pytest.fixture
+def file(tmp_path: Path) -> Path:
+    """Neither a folder nor a topology."""
+    path = tmp_path / "file"
+    path.write_text("nonsense", encoding="utf-8")
+    return path
+
+
+def test_a_wrong_setting_is_one_line(file: Path) -> None:
+    environment = {**os.environ, "PAXOS_BANK_DATA": f"{file}/bank"}
+    command = [sys.executable, *COMMAND]
     done = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)
     assert done.returncode == 2
-    assert done.stderr.startswith(text.format(file=file))
+    assert done.stderr.startswith(
+        f"spectacular: data folder {file}/bank cannot be used: a part of the path is a file; "
+    )
     assert done.stderr.count("\n") == 1, done.stderr
 
 
-@pytest.mark.long
-def test_the_site_loads_nothing_that_only_benchmarks_and_plans_need() -> None:
-    """Their clients and compilers cost memory and seconds; they run in processes of their own."""
-    script = (
-        "import sys, django; django.setup(); import bankweb.urls, bankweb.asgi\n"
-        "print(sorted({'grpc', 'google.protobuf', 'asyncpg', 'numba'} & set(sys.modules)))"
-    )
-    environment = {**os.environ, "DJANGO_SETTINGS_MODULE": "bankweb.settings.local"}
-    done = subprocess.run(
-        [sys.executable, "-c", script], cwd=ROOT, env=environment, capture_output=True, text=True, check=False
-    )
-    assert (done.returncode, done.stdout) == (0, "[]\n"), done.stderr
+def test_a_wrong_topology_is_one_line(
+    file: Path, small_topology: None, settings: Any, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """It is read when a command needs it, so this needs no new process."""
+    with mock.patch.dict(os.environ, PAXOS_BANK_TOPOLOGY=str(file)):
+        settings.BANK_TOPOLOGY = runpy.run_path(base.__file__)["BANK_TOPOLOGY"]
+        with pytest.raises(SystemExit) as ended:
+            program.execute(COMMAND)
+    said = capsys.readouterr().err
+    assert ended.value.code == 2
+    assert said.startswith(f"spectacular: topology {file}: ")
+    assert said.count("\n") == 1, said

@@ -26,7 +26,9 @@ HEAVY = [
     "unittest",
     "urllib3",
 ]
-LIST = "import sys, bankweb.asgi; print(*sys.modules)"
+ONLY_IN_OTHER_PROCESSES = ["asyncpg", "google.protobuf", "grpc", "numba"]
+"""Clients and compilers of benchmarks and plans cost memory and seconds, so no view loads them either."""
+LIST = "import sys, bankweb.asgi; print(*sys.modules); import bankweb.urls; print(*sys.modules)"
 
 
 @pytest.mark.long
@@ -35,6 +37,7 @@ def test_heavy_modules_are_imported_where_they_are_used(tmp_path: Path) -> None:
     result = subprocess.run(
         [sys.executable, "-c", LIST], cwd=ROOT, env=environment, capture_output=True, text=True, check=True
     )
-    loaded = set(result.stdout.split())
+    loaded, with_views = (set(line.split()) for line in result.stdout.splitlines())
     assert "bankweb.asgi" in loaded
     assert loaded.isdisjoint(HEAVY)
+    assert with_views.isdisjoint(ONLY_IN_OTHER_PROCESSES)

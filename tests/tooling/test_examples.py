@@ -18,6 +18,8 @@ EXAMPLES = {
     title: re.findall(r"^```(\w+)\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
     for title, section in re.findall(r"^## (Add a .+?)\n(.*?)(?=^## |\Z)", TEXT, re.MULTILINE | re.DOTALL)
 }
+QUICK_START = "--no-migrations --assert=plain -p no:xdist -p no:anyio -p no:hypothesispytest"
+"""Options that spare pytest the work that the tests in the examples do not need."""
 
 
 def test_each_example_has_a_patch_and_a_command():
@@ -32,7 +34,7 @@ def copy_project(target):
     )
     for name in names.stdout.splitlines():
         source, place = ROOT / name, target / name
-        if not source.is_file() or name.startswith(("docs", "tests/data")):
+        if not source.is_file() or name.startswith(("docs", "tests/data")) or source.match("test_*.py"):
             continue
         place.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy2(source, place)
@@ -42,7 +44,10 @@ def copy_project(target):
 
 
 @pytest.mark.process
-def test_the_examples_work(tmp_path):
+def test_the_examples_work(tmp_path, monkeypatch):
+    # Importing the site sets this variable, with which pytest would load the settings too early.
+    monkeypatch.delenv("DJANGO_SETTINGS_MODULE", raising=False)
+    monkeypatch.setenv("PYTEST_ADDOPTS", QUICK_START)
     copy_project(tmp_path)
     for title, ((_, patch), (_, command)) in EXAMPLES.items():
         applied = subprocess.run(

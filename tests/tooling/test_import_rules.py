@@ -29,8 +29,9 @@ def copy(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_the_project_keeps_its_rules(copy: Path) -> None:
-    result = lint(copy)
+@pytest.mark.long
+def test_the_project_keeps_its_rules() -> None:
+    result = lint(ROOT)
     assert result.returncode == 0, result.stdout
 
 
@@ -59,6 +60,7 @@ BREAKS = (
 """Module, line and contract that the line breaks."""
 
 
+@pytest.mark.long
 def test_each_broken_rule_is_found(copy: Path) -> None:
     for module, line, _contract in BREAKS:
         with (copy / "consensus" / module).open("a", encoding="utf-8") as file:
@@ -75,6 +77,7 @@ def test_each_broken_rule_is_found(copy: Path) -> None:
         assert found and f"{importer} -> {imported} (" in found[1], (module, line, result.stdout)
 
 
+@pytest.mark.long
 def test_a_circle_is_found(copy: Path) -> None:
     """Alone: larger circles hide smaller ones."""
     with (copy / "consensus" / "core" / "replica" / "parts.py").open("a", encoding="utf-8") as file:

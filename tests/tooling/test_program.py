@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -30,13 +32,16 @@ def test_the_list_has_a_line_for_each_command(tmp_path):
 
 
 @pytest.mark.parametrize("word", ["migrate", "shell", "nonsense"])
-def test_other_commands_are_refused(tmp_path, word):
-    done = run(word, folder=tmp_path)
-    assert (done.returncode, done.stderr) == (
+def test_other_commands_are_refused(word, monkeypatch, capsys):
+    monkeypatch.setattr(sys, "argv", ["paxos-bank", word])
+    with mock.patch.dict(os.environ), pytest.raises(SystemExit) as ended:
+        program.main()
+    assert (ended.value.code, capsys.readouterr().err) == (
         2, f"paxos-bank: there is no command {word}; paxos-bank --help lists them\n"
     )  # fmt: skip
 
 
+@pytest.mark.long
 def test_data_are_kept_in_the_current_folder(tmp_path):
     done = run("topology", "--clusters", "1", folder=tmp_path)
     assert done.returncode == 0 and "clusters:" in done.stdout, done.stderr
