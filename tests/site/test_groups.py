@@ -40,6 +40,7 @@ def planned(sample: Sample, current: NDArray[np.int32]) -> str:
 
 
 @pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.long
 def test_uniform_traffic_has_no_groups(seed: int) -> None:
     sample, _ = drawn("uniform", 8_000, seed)
     assert likely_refusal(sample, RANGES, K) == NO_GROUPS
@@ -67,6 +68,7 @@ def test_communities_that_share_a_cluster_are_settled() -> None:
     assert planned(sample, together) == "refused"
 
 
+@pytest.mark.long
 def test_an_uneven_load_is_worth_a_plan_without_groups() -> None:
     sample, _ = drawn("uniform", 8_000, 1)
     crowded = np.where(np.arange(ACCOUNTS) < 2_000, 0, 1 + np.arange(ACCOUNTS) % 2).astype(np.int32)

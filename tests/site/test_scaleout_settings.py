@@ -80,6 +80,7 @@ def settings_of(folder: Path, **variables: str) -> subprocess.CompletedProcess[s
     )
 
 
+@pytest.mark.long
 def test_settings_from_the_environment(tmp_path: Path) -> None:
     url = "postgresql://bank@db.example/site?sslmode=require"
     done = settings_of(

@@ -64,6 +64,7 @@ async def test_a_counterexample_opens_a_step_before_it(site: Site, scope: str, r
     assert '<h2 id="goal-title">Broken</h2>' in (await site.get(following(page))).text
 
 
+@pytest.mark.long
 async def test_a_failed_run_opens_a_step_before_it(site: Site) -> None:
     found = json.loads(await simulate(seed=1, steps=500, without="accepted-on-disk", json=True))
     (failure,) = found["failures"]

@@ -18,6 +18,7 @@ def player():
         made._process.communicate()
 
 
+@pytest.mark.long
 def test_another_process_answers_when_one_has_ended(player):
     first = player.play(Request(["stand 2"]))
     player._process.kill()
