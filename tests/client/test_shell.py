@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -367,8 +368,10 @@ async def test_print_functions_show_the_bank_of_the_last_set(session: Session) -
 
 
 async def test_site_that_is_not_there() -> None:
-    with pytest.raises(BackendError, match="cannot be reached"):
-        await SiteBackend("http://127.0.0.1:1", "").flush()
+    with socket.socket() as away:
+        away.bind(("127.0.0.1", 0))  # it does not listen, so it refuses connections
+        with pytest.raises(BackendError, match="cannot be reached"):
+            await SiteBackend(f"http://127.0.0.1:{away.getsockname()[1]}", "").flush()
     for wrong in ("localhost:8000", "ftp://x", "http://"):
         with pytest.raises(BackendError, match="expects http"):
             SiteBackend(wrong, "")

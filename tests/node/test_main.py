@@ -151,9 +151,11 @@ def test_a_log_on_a_full_disk_does_not_change_the_status(config: Path) -> None:
 
 
 def test_a_site_that_is_away_does_not_matter(config: Path) -> None:
-    process = launch(config, "--control", "ws://127.0.0.1:1/ws/worker/")
-    wait_for(process, "serving on", "no connection to the site")
-    assert ends(process, signal.SIGTERM)[0] == 0
+    with socket.socket() as away:
+        away.bind(("127.0.0.1", 0))  # it does not listen, so it refuses connections
+        process = launch(config, "--control", f"ws://127.0.0.1:{away.getsockname()[1]}/ws/worker/")
+        wait_for(process, "serving on", "no connection to the site")
+        assert ends(process, signal.SIGTERM)[0] == 0
 
 
 def test_the_secret_may_be_in_the_file_beside_the_topology(
