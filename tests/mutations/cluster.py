@@ -334,12 +334,13 @@ RARE: tuple[Mutation, ...] = (damaged_checkpoint_is_no_hurry,)
 """One seed in thousands finds these; a scenario in ``tests/core/replica`` does."""
 FIRST_SEED: dict[Mutation, int] = {
     ages_count_from_arrival: 35,
-    learner_adopts_nothing: 5,
+    learner_adopts_nothing: 22,
     lost_disk_votes_on: 5,
     merged_values_are_chosen: 5,
-    promise_forgotten_at_restart: 4,
+    promise_forgotten_at_restart: 5,
     reads_without_a_round: 65,
     truncation_of_unchosen_slots: 4,
+    values_of_the_quorum_ignored: 2,
     versions_are_not_waited_for: 2,
 }
 """Where the search begins: seeds before it find nothing, and take a second to a minute for that."""

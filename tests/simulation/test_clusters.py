@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import Counter
-from typing import Any
 
 import msgspec
 import pytest
@@ -26,19 +25,23 @@ pytestmark = pytest.mark.long
 
 STEPS = 3_000
 PART = 5
+DEEP_PARTS = [
+    pytest.param(range(first, first + PART), id=f"from {first}", marks=pytest.mark.deep)
+    for first in range(1, 61, PART)
+]
+FIRST_SEED: dict[Mutation, int] = {
+    two_phase.acknowledged_before_it_is_chosen: 2,
+    two_phase.late_prepares_run_again: 2,
+    two_phase.participant_ends_it_by_the_clock: 5,
+    two_phase.cut_after_the_rest: 2,
+}
+"""Where the search for a mutation begins: the seeds before it find nothing."""
 
 
-def parts(last: int) -> list[Any]:
-    """First seeds of each part; those after the first are for ``make deep``."""
-    return [
-        pytest.param(first, marks=[pytest.mark.deep] if first > 1 else []) for first in range(1, last, PART)
-    ]
-
-
-@pytest.mark.parametrize("first", parts(61))
-def test_invariants_of_the_whole_bank_hold(first: int) -> None:
+@pytest.mark.parametrize("seeds", [pytest.param(range(1, 4), id="few"), *DEEP_PARTS])
+def test_invariants_of_the_whole_bank_hold(seeds: range) -> None:
     seen: Counter[str] = Counter()
-    for seed in range(first, first + PART):
+    for seed in seeds:
         world, violation = play(cross_config(seed), STEPS)
         assert violation is None, f"seed {seed}: {violation}"
         seen["committed"] += world.whole.committed
@@ -94,7 +97,7 @@ def test_crashes_find_it(mutation: Mutation, monkeypatch: pytest.MonkeyPatch) ->
 @pytest.mark.parametrize("mutation", FOUND_BY_SEEDS, ids=lambda mutation: mutation.__name__)
 def test_seeds_find_it(mutation: Mutation, monkeypatch: pytest.MonkeyPatch) -> None:
     mutation(monkeypatch)
-    for seed in range(1, FOUND_BY_SEEDS[mutation] + 1):
+    for seed in range(FIRST_SEED.get(mutation, 1), FOUND_BY_SEEDS[mutation] + 1):
         _, violation = play(cross_config(seed), STEPS)
         if violation is not None:
             return

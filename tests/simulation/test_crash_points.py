@@ -93,13 +93,13 @@ def test_the_list_of_points_is_complete(name: str) -> None:
         assert phases >= wanted
 
 
-@pytest.mark.parametrize("every", [pytest.param(1, marks=pytest.mark.deep), 7], ids=["each", "some"])
+@pytest.mark.parametrize("every", [pytest.param(1, marks=pytest.mark.deep), 17], ids=["each", "some"])
 @pytest.mark.parametrize("victims", range(3), ids=["coordinator", "participant", "all"])
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_a_crash_at_every_point_leaves_one_end(name: str, victims: int, every: int) -> None:
-    """``make deep`` crashes at each point, ``make test`` at every seventh, others for each victim."""
+    """``make deep`` crashes at each point, ``make test`` at every 17th, others for each victim."""
     scenario = SCENARIOS[name]
-    for point in points(name)[victims % every :: every]:
+    for point in points(name)[victims * every // 3 :: every]:
         for back in scenario.returns:
             crash = Crash(point, LEADERS[scenario.clusters][victims], back)
             play = scenario.play(crash)

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from consensus.simulation.exhaustive import SCOPES, Found, Scope, Search, State, name_of
+from consensus.simulation.exhaustive import SCOPES, Scope, Search, State, name_of
 from tests.mutations import cluster as mutations
 from tests.mutations.cluster import Mutation
+from tests.simulation.counterexamples import check_counterexample
 
-STATES_MAX = 60_000
 FOUND_IN: list[tuple[Mutation, str]] = [
     (mutations.minority_decides, "quick"),
     (mutations.merged_values_are_chosen, "quick"),
@@ -38,17 +38,14 @@ def test_nothing_that_can_happen_breaks_an_invariant() -> None:
     assert found.chosen > 0, "in no state had two ballots chosen a value for one slot"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("mutation", "scope"), FOUND_IN, ids=[f"{scope}-{mutation.__name__}" for mutation, scope in FOUND_IN]
 )
 def test_a_rule_taken_away_is_found(mutation: Mutation, scope: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    def told(found: Found) -> None:
-        assert found.states < STATES_MAX, f"{STATES_MAX} states did not show: {mutation.__doc__}"
-
+    """The way to it can also be opened one step before its end."""
     mutation(monkeypatch)
-    found = Search(SCOPES[scope], told).run()
-    assert found.violation
-    assert found.way
+    check_counterexample(scope)
 
 
 class Seeing(Search):

@@ -314,13 +314,13 @@ MAJORITY = (DESTINATION, 5)
 VICTIMS = ((SOURCE,), (DESTINATION,), (SOURCE, DESTINATION), MAJORITY)
 
 
-@pytest.mark.parametrize("every", [pytest.param(1, marks=pytest.mark.deep), 4], ids=["each", "some"])
+@pytest.mark.parametrize("every", [pytest.param(1, marks=pytest.mark.deep), 7], ids=["each", "some"])
 @pytest.mark.parametrize("victims", VICTIMS, ids=str)
 @pytest.mark.parametrize("back_after_ms", [0, 1_500])
 def test_a_crash_at_any_point_leaves_each_account_with_one_owner(
     victims: tuple[NodeId, ...], back_after_ms: int, every: int
 ) -> None:
-    """``make deep`` crashes at each point, ``make test`` at every fourth, others for each victim."""
+    """``make deep`` crashes at each point, ``make test`` at every seventh, others for each victim."""
     ends = set()
     for point in range(1 + VICTIMS.index(victims) % every, len(NAMES) + 1, every):
         clusters = stage_of()

@@ -245,7 +245,7 @@ def many_reads(seed: int) -> Config:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(1, 7))
+@pytest.mark.parametrize("seed", [1, 2, 3, *(pytest.param(n, marks=pytest.mark.deep) for n in (4, 5, 6))])
 def test_every_level_keeps_its_promise_across_clusters(seed: int) -> None:
     _, violation = play(many_reads(seed), 4_000)
     assert violation is None

@@ -84,8 +84,9 @@ def restarts(seeds: range) -> Counter[str]:
     return seen
 
 
-def test_clients_that_start_anew_are_told_what_happened(monkeypatch: pytest.MonkeyPatch) -> None:
-    seen = restarts(range(1, 5))
+@pytest.mark.parametrize("seeds", [2, pytest.param(4, marks=pytest.mark.deep)])
+def test_clients_that_start_anew_are_told_what_happened(seeds: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    seen = restarts(range(1, 1 + seeds))
     assert len(seen) == 4 and all(seen.values()), seen
     former_owners_end_it(monkeypatch)
     with pytest.raises(AssertionError, match="a client received"):

@@ -6,16 +6,15 @@ from typing import Any
 
 import pytest
 
-from consensus.simulation.exhaustive import SCOPES, Found
+from consensus.simulation import liveness
+from consensus.simulation.exhaustive import SCOPES
 from consensus.simulation.run import run_seed
 from consensus.simulation.stepping.commit_search import NAME, CommitSearch
-from consensus.simulation.stepping.counterexample import search_of, step_before
 from consensus.simulation.stepping.failed_run import FailedRun, failed_run, play_run
-from consensus.simulation.stepping.play import play
-from consensus.simulation.stepping.rules import RULES, switched_off
+from consensus.simulation.stepping.rules import RULES
 from consensus.simulation.stepping.view import View
 from tests.mutations import cluster as mutations
-from tests.simulation.test_exhaustive import FOUND_IN, STATES_MAX
+from tests.simulation.counterexamples import check_counterexample
 
 pytestmark = pytest.mark.long
 
@@ -29,39 +28,9 @@ SEARCHED = [rule for rule in RULES if rule != "once"]
 """The exhaustive search has no client that asks twice."""
 
 
-def bounded(found: Found) -> None:
-    assert found.states < STATES_MAX, f"{STATES_MAX} states show nothing"
-
-
-def check(scope: str, rule: str = "") -> None:
-    """Search, open the step before the violation as the site does, and make the last move."""
-    search = search_of(scope, bounded)
-    with switched_off(rule):
-        found = search.run()
-    assert found.violation
-    step = step_before(search, rule)
-    assert len(step.moves) == len(found.way) - 1
-    before = play(step.moves, rule, commit=step.commit, searched=step.searched)
-    assert (before.end, before.hash) == ("", step.hash), before.reason
-    offered = [f"deliver {message.name}{crash}" for message in before.messages for crash in ("", " crash")]
-    assert step.last in [*offered, *(move for node in before.nodes for move in node.moves)]
-    after = play([*step.moves, step.last], rule, commit=step.commit, searched=step.searched)
-    assert after.end == "broken", found.violation
-
-
 @pytest.mark.parametrize("rule", SEARCHED)
 def test_a_search_without_a_rule_opens_a_step_before_it_breaks(rule: str) -> None:
-    check(SCOPE.get(rule, "quick"), rule)
-
-
-@pytest.mark.parametrize(
-    ("mutation", "scope"), FOUND_IN, ids=[f"{scope}-{mutation.__name__}" for mutation, scope in FOUND_IN]
-)
-def test_so_does_one_of_a_core_with_a_defect(
-    mutation: mutations.Mutation, scope: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    mutation(monkeypatch)
-    check(scope)
+    check_counterexample(SCOPE.get(rule, "quick"), rule)
 
 
 def test_no_order_of_events_breaks_a_payment_between_two_clusters() -> None:
@@ -110,6 +79,9 @@ def test_a_run_opens_one_event_before_it_fails(monkeypatch: pytest.MonkeyPatch) 
 def test_so_does_a_run_that_does_not_come_to_rest(monkeypatch: pytest.MonkeyPatch) -> None:
     """No event breaks the invariant there: the time is up."""
     mutations.lost_accepts_stay_lost(monkeypatch)
+    # The run is played four times to its deadline; a few virtual seconds are as good a deadline as minutes.
+    monkeypatch.setattr(liveness, "RECOVER_US", 3_000_000)
+    monkeypatch.setattr(liveness, "SETTLE_US", 3_000_000)
     run = fails(1, 500, small=False)
     assert run.invariant == "liveness"
     check_run(run)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import cache
 from io import BytesIO
 
 import msgspec
@@ -50,14 +51,18 @@ def bounded(found):
 
 def shortest(rule: str) -> list[str]:
     """The fewest moves that break the bank without ``rule``."""
-    if rule in BY_HAND:
-        return BY_HAND[rule].split(", ")
+    return BY_HAND[rule].split(", ") if rule in BY_HAND else list(_searched(rule))
+
+
+@cache
+def _searched(rule: str) -> tuple[str, ...]:
     with switched_off(rule):
         search = ForTwoValues(SCOPES[SCOPE.get(rule, "quick")], bounded, forgetful=False)
         search.run()
-        return moves_of(search.way)
+        return tuple(moves_of(search.way))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("rule", RULES)
 def test_each_rule_is_broken_at_par_and_holds_when_it_is_on(rule):
     moves = shortest(rule)

@@ -105,7 +105,7 @@ def test_a_failing_run_ends_with_what_was_broken(tmp_path: Path, monkeypatch: ob
     from tests.mutations import cluster as mutations
 
     mutations.retries_run_again(monkeypatch)  # type: ignore[arg-type]
-    for seed in range(1, 60):
+    for seed in range(3, 60):  # seed 3 fails within a hundred steps
         path = tmp_path / f"{seed}.gz"
         violation = record(seed, path, STEPS)
         if violation is not None:

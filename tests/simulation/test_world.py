@@ -27,9 +27,13 @@ from consensus.simulation.world import World
 from tests.mutations import cluster as mutations
 
 ROOT = Path(__file__).parents[2]
+SHRUNK_STEPS = 1_100
 
 
-@pytest.mark.parametrize("seed", range(201, 206))
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "seed", [201, 203, *(pytest.param(seed, marks=pytest.mark.deep) for seed in (202, 204, 205))]
+)
 def test_few_seeds(seed: int) -> None:
     run = run_seed(seed, steps=1_500)
     assert run.failure is None, run.failure
@@ -37,11 +41,14 @@ def test_few_seeds(seed: int) -> None:
 
 
 @pytest.mark.long
-def test_same_seed_same_run_whatever_the_hash_seed() -> None:
-    """Iteration over an unordered set would show here."""
-    found = [_simulate("--seeds", "1..3", "--steps", "600", "--jobs", "1", hash_seed=h) for h in ("1", "77")]
-    assert found[0]["runs"] == found[1]["runs"]
-    assert len({run["trace_hash"] for run in found[0]["runs"]}) == 3
+def test_same_seed_same_run_whatever_the_hash_seed(capsys: pytest.CaptureFixture[str]) -> None:
+    """Iteration over an unordered set would show here. This process has a hash seed of its own."""
+    options = ("--seeds", "1..3", "--steps", "600", "--jobs", "1")
+    _type(*options)
+    runs = json.loads(capsys.readouterr().out)["runs"]
+    other_seed = "1" if os.environ.get("PYTHONHASHSEED") == "77" else "77"
+    assert _simulate(*options, hash_seed=other_seed)["runs"] == runs
+    assert len({run["trace_hash"] for run in runs}) == 3
 
 
 def _simulate(*options: str, hash_seed: str) -> dict[str, list[dict[str, object]]]:
@@ -139,20 +146,25 @@ def test_wire_and_objects_give_the_same_run() -> None:
 
 @pytest.mark.long
 def test_jobs_do_not_change_results() -> None:
-    alone = [run.trace_hash for run in run_seeds(range(1, 4), 300, jobs=1)]
-    assert [run.trace_hash for run in run_seeds(range(1, 4), 300, jobs=2)] == alone
+    seeds = range(2, 5)  # small banks; one of the two processes runs several
+    alone = [run.trace_hash for run in run_seeds(seeds, 300, jobs=1)]
+    assert [run.trace_hash for run in run_seeds(seeds, 300, jobs=2)] == alone
 
 
 @pytest.mark.long
 def test_failing_schedule_gets_smaller_and_still_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     mutations.promise_forgotten_at_restart(monkeypatch)
-    run = next(run for run in map(run_seed, range(4, 40)) if run.failure is not None)
+    # The defect shows while faults go on, so a schedule that passes need not run on for more commits.
+    monkeypatch.setattr("consensus.simulation.run.COMMITS", 0)
+    # Seed 35 fails early and is quick to shrink.
+    runs = (run_seed(seed, SHRUNK_STEPS) for seed in range(35, 100))
+    run = next(run for run in runs if run.failure is not None)
     failure = run.failure
     assert failure is not None
     assert failure.invariant == "promise never goes back"
     drawn = [fault for fault in draw_config(run.seed).schedule if fault.at_us < 10_000_000]
     assert 0 < len(failure.schedule) < len(drawn)
-    again = run_seed(run.seed, schedule=msgspec.convert(failure.schedule, list[Fault]), small=False)
+    again = run_seed(run.seed, SHRUNK_STEPS, msgspec.convert(failure.schedule, list[Fault]), small=False)
     assert again.failure is not None and again.failure.invariant == failure.invariant
 
 
