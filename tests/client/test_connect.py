@@ -8,7 +8,7 @@ import socket
 import threading
 import time
 from collections.abc import AsyncIterator
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
@@ -128,12 +128,15 @@ async def test_a_bank_that_will_be_made_later_on_other_ports(two: FakeBank, tmp_
     folder = tmp_path / "new"
     connecting = asyncio.create_task(connect(folder, timeout_s=20).__aenter__())
     await asyncio.sleep(0.2)
-    nodes = len(two.topology.nodes)
-    write_folder(folder, topology_file.with_ports(two.topology, range(1, nodes + 1)))
-    await asyncio.sleep(0.3)
-    assert not connecting.done()
-    write_folder(folder, two.topology)
-    bank = await connecting
+    with ExitStack() as stack:
+        away = [stack.enter_context(socket.socket()) for _ in two.topology.nodes]
+        for one in away:
+            one.bind(("127.0.0.1", 0))  # it does not listen, so it refuses connections
+        write_folder(folder, topology_file.with_ports(two.topology, [one.getsockname()[1] for one in away]))
+        await asyncio.sleep(0.3)
+        assert not connecting.done()
+        write_folder(folder, two.topology)
+        bank = await connecting
     assert await bank.balance(1) == 10
     await bank.close()
 

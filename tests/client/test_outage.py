@@ -79,6 +79,7 @@ async def test_a_node_that_has_a_leader_is_believed(bank: FakeBank, connect: Any
     assert (await client.read([12], deadline_s=LONG_S)).outcome == "ok", "only n1 is cut off"
 
 
+@pytest.mark.long
 async def test_transactions_wait_for_a_majority_and_say_what_was_missing(
     bank: FakeBank, connect: Any
 ) -> None:

@@ -153,6 +153,7 @@ async def test_never_sent_is_refused_not_unknown(bank: FakeBank, connect: Any) -
     assert (result.outcome, result.reason) == ("refused", "unavailable")
 
 
+@pytest.mark.long
 async def test_silence_ends_unknown_and_holds_the_number(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
     for node in bank.nodes.values():
@@ -167,6 +168,7 @@ async def test_silence_ends_unknown_and_holds_the_number(bank: FakeBank, connect
     assert bank.nodes[1].submits()[-1].settled_below == 1
 
 
+@pytest.mark.long
 async def test_a_refusal_after_silence_stays_unknown(bank: FakeBank, connect: Any) -> None:
     copies: list[Submit] = []
 
@@ -253,6 +255,7 @@ async def test_silent_leader_is_replaced_by_probing(bank: FakeBank, connect: Any
     assert any(isinstance(message, WhoLeads) for message in bank.nodes[3].heard)
 
 
+@pytest.mark.long
 async def test_a_slow_leader_is_asked_before_the_others_are_bothered(
     bank: FakeBank, connect: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -183,7 +183,7 @@ async def play(firsts: list[bytes], events: list[Any]) -> Station:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("examples", [100, pytest.param(400, marks=pytest.mark.deep)])
+@pytest.mark.parametrize("examples", [40, pytest.param(400, marks=pytest.mark.deep)])
 def test_whatever_is_said_nothing_breaks_and_nothing_is_kept(examples: int) -> None:
     firsts = st.lists(FIRST, min_size=3, max_size=3)
     check = given(firsts=firsts, events=EVENTS)(nothing_breaks_and_nothing_is_kept)

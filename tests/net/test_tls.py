@@ -46,12 +46,16 @@ def operator(bank: Bank, folder: Path | str, node: int = 1) -> Operator:
     return Operator(address.host, address.port, SECRET, tls=str(folder))
 
 
-async def failure(bank: Bank, folder: Path | str) -> str:
-    """Why an operator with the certificates in ``folder`` gets no answer."""
+async def refused_with(advice: str, bank: Bank, folder: Path | str) -> None:
+    """An operator with the certificates in ``folder`` gets no answer, and ``advice`` once it knows why."""
     async with operator(bank, folder) as caller:
-        with pytest.raises(TimeoutError) as refused:
-            await caller.call("status", timeout_s=2)
-    return str(refused.value)
+        deadline_s = time.monotonic() + 20
+        while True:
+            with pytest.raises(TimeoutError) as refused:
+                await caller.call("status", timeout_s=0.2)
+            if advice in str(refused.value):
+                return
+            assert time.monotonic() < deadline_s, refused.value
 
 
 async def test_nodes_clients_and_operators_meet_inside_tls(bank: Bank) -> None:
@@ -66,11 +70,10 @@ async def test_nodes_clients_and_operators_meet_inside_tls(bank: Bank) -> None:
             assert wire._transport.get_extra_info("cipher")[1] == "TLSv1.3"
 
 
-@pytest.mark.long
 async def test_foreign_and_expired_certificates_are_refused_with_advice(bank: Bank, tmp_path: Path) -> None:
     bank.start(1)
     own = Path(bank.topology.tls)
-    assert "is not from this bank's authority; copy the files" in await failure(bank, make(tmp_path / "b"))
+    await refused_with("is not from this bank's authority; copy the files", bank, make(tmp_path / "b"))
 
     def renew(days: int) -> None:
         """Replace the certificate that node 1 shows, whose files it checks now and then."""
@@ -79,7 +82,7 @@ async def test_foreign_and_expired_certificates_are_refused_with_advice(bank: Ba
         bank.nodes[1].node._server.check_alive()
 
     renew(0)
-    assert f"the certificate of {HOST} has expired; run `" in await failure(bank, own)
+    await refused_with(f"the certificate of {HOST} has expired; run `", bank, own)
     renew(30)
     async with operator(bank, own) as caller:
         await caller.call("status")
@@ -105,15 +108,14 @@ async def _dial_as(name: str, port: int, context: Any, ignore: Any) -> Wire:
         return await dial(name, port, SECRET, ignore, ignore, tls=context)
 
 
-@pytest.mark.long
 async def test_plain_and_tls_do_not_mix(bank: Bank, tmp_path: Path) -> None:
     bank.start(1)
-    assert "if it uses TLS, this host needs the same topology file" in await failure(bank, "")
+    await refused_with("if it uses TLS, this host needs the same topology file", bank, "")
     plain = Bank(topology(), tmp_path / "plain")
     plain.start(1)
     try:
-        assert "127.0.0.1 uses plain sockets; give every host the same topology" in await failure(
-            plain, bank.topology.tls
+        await refused_with(
+            "127.0.0.1 uses plain sockets; give every host the same topology", plain, bank.topology.tls
         )
     finally:
         await plain.close()

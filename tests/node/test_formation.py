@@ -5,10 +5,12 @@ from __future__ import annotations
 import shutil
 from collections.abc import AsyncIterator
 from pathlib import Path
+from typing import Any
 
 import msgspec
 import pytest
 
+from consensus.client.admin_client import AdminClient
 from consensus.client.formation import FormationError, form
 from tests.node.cluster import SECRET, Bank, topology
 from tests.waiting import until
@@ -17,8 +19,16 @@ from tests.waiting import until
 @pytest.fixture
 async def bank(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Bank]:
     """Three nodes whose topology has ``init: true``, not started."""
-    monkeypatch.setattr("consensus.client.formation.REPLY_TIMEOUT_S", 3.0)
     bank = Bank(msgspec.structs.replace(topology(), init=True), tmp_path)
+    call = AdminClient.call
+
+    async def call_briefly_if_down(admin: AdminClient, node: int, name: str, **args: Any) -> Any:
+        """A node that is not running cannot answer, however long it is waited for."""
+        if node not in bank.nodes:
+            args["timeout_s"] = 0.1
+        return await call(admin, node, name, **args)
+
+    monkeypatch.setattr(AdminClient, "call", call_briefly_if_down)
     yield bank
     await bank.close()
 
@@ -41,7 +51,6 @@ async def test_nodes_wait_until_the_bank_is_formed_once(bank: Bank) -> None:
     assert incarnations(bank) == [1, 1, 1]
 
 
-@pytest.mark.long
 async def test_nothing_begins_while_a_node_is_missing(bank: Bank) -> None:
     bank.start(1, 2)
     with pytest.raises(FormationError, match="node 3 cannot take part, so nothing was formed"):
@@ -52,7 +61,6 @@ async def test_nothing_begins_while_a_node_is_missing(bank: Bank) -> None:
     await bank.leader()
 
 
-@pytest.mark.long
 async def test_a_lost_disk_comes_back_as_a_learner(bank: Bank) -> None:
     bank.start()
     await form(bank.topology, SECRET)

@@ -10,10 +10,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from consensus.node.__main__ import main
 from consensus.protocol import topology_file
+from consensus.protocol.topology import Limits
 from consensus.protocol.types import Ballot
 from consensus.storage.folder import NodeFolder
 from consensus.supervisor import ports
@@ -23,6 +25,7 @@ from consensus.supervisor import ports
 def config(tmp_path: Path) -> Path:
     """A topology of one cluster of one node on a free port."""
     topology = topology_file.with_ports(topology_file.generate(1, 1, 30, 100), ports.free_ports(1))
+    topology = msgspec.structs.replace(topology, limits=Limits(segment_bytes=1 << 20))  # zeroed at each start
     path = tmp_path / "nodes.yaml"
     path.write_text(topology_file.dump(topology))
     return path

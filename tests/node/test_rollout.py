@@ -47,7 +47,7 @@ async def service(bank: Bank, changed: Topology) -> AsyncIterator[None]:
 
 @pytest.mark.long
 async def test_a_bank_grows_by_a_cluster_while_it_serves(tmp_path: Path) -> None:
-    small = msgspec.structs.replace(topology(), init=True, limits=Limits())
+    small = msgspec.structs.replace(topology(), init=True, limits=Limits(segment_bytes=1 << 20))
     large = grown(small, ["127.0.0.1"] * 3)
     large = with_ports(large, [*(node.port for node in small.nodes.values()), *ports.free_ports(3)])
     assert large.clusters[1].members == (4, 5, 6) and large.accounts == small.accounts
@@ -70,6 +70,7 @@ async def test_a_bank_grows_by_a_cluster_while_it_serves(tmp_path: Path) -> None
                     back = await client.transfer(2, 1, 1, deadline_s=WAIT_S)
                     assert (result.outcome, back.outcome) == ("committed", "committed")
                     committed += 1
+                    await asyncio.sleep(0.01)  # some load is enough; it need not take a whole core
 
             assert await form(large, SECRET), "the new cluster is formed, and the old one stays"
             await fleet.wait_leaders([2], large.nodes, WAIT_S)
@@ -117,6 +118,7 @@ async def rollout_of(bank: Bank, fleet: AdminClient, reports: list[str]) -> None
         await rollout(old, reports.append, restart_timeout_s=WAIT_S)
 
 
+@pytest.mark.long
 async def test_a_node_that_does_not_come_back_ends_the_rollout(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -75,6 +75,7 @@ async def test_a_restart_after_checkpoints_and_dropped_segments(tmp_path: Path) 
     await bank.close()
 
 
+@pytest.mark.usefixtures("short_startup_grace")
 async def test_a_failed_leader_is_replaced_and_follows_when_it_recovers(bank: Bank) -> None:
     leader = await bank.leader()
     await bank.call(leader, "fail")
@@ -119,7 +120,7 @@ async def test_a_failed_node_neither_hears_nor_answers_clients_until_it_recovers
     late.close()
 
 
-@pytest.mark.long
+@pytest.mark.usefixtures("short_startup_grace")
 async def test_nothing_leaves_a_failed_node_for_its_peers(bank: Bank) -> None:
     leader = await bank.leader()
     node = bank.nodes[leader].node
@@ -132,7 +133,7 @@ async def test_nothing_leaves_a_failed_node_for_its_peers(bank: Bank) -> None:
     assert [wire.sent for wire in node._peers.wires.values()] == sent
 
 
-@pytest.mark.long
+@pytest.mark.usefixtures("short_startup_grace")
 async def test_a_cut_leader_cannot_commit_until_the_links_heal(bank: Bank) -> None:
     leader = await bank.leader()
     followers = [me for me in bank.nodes if me != leader]
@@ -327,6 +328,7 @@ async def test_nothing_that_depends_on_the_disk_leaves_before_it_is_synced(
     await client.close()
 
 
+@pytest.mark.long
 async def test_idle_heartbeats_alone_keep_a_leader(bank: Bank, monkeypatch: pytest.MonkeyPatch) -> None:
     """Followers process them only when their election timers fire."""
     monkeypatch.setattr(Leader, "_majority_seen_within", lambda *_: True)

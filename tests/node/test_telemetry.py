@@ -74,7 +74,7 @@ async def test_level_0_is_told_status_windows_and_elections_only(bank: Bank) -> 
     await watcher.operator.close()
 
 
-@pytest.mark.long
+@pytest.mark.usefixtures("short_startup_grace")
 async def test_level_0_is_told_of_elections(bank: Bank) -> None:
     leader = await bank.leader()
     watcher = Watcher(bank, next(node for node in bank.nodes if node != leader))
