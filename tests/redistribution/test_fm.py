@@ -6,7 +6,6 @@ from typing import Any
 
 import numpy as np
 import pytest
-from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from consensus.redistribution.partitioner.buckets import BUCKETS, bucket_of
@@ -15,6 +14,7 @@ from consensus.redistribution.partitioner.fm import fm_pass, rebalance
 from consensus.redistribution.partitioner.gains import fresh, gain_of, overload, rows, terms
 from consensus.redistribution.partitioner.hypergraph import block_weights, costs, limits
 from consensus.redistribution.partitioner.refine import Stall, refine
+from tests.hypothesis_samples import sampled
 from tests.redistribution.graphs import Net, communities, graph_of, small
 
 pytestmark = pytest.mark.long
@@ -31,7 +31,7 @@ def started(draw: st.DrawFn) -> tuple[Case, list[int], int]:
     return case, start, draw(st.integers(0, 9))
 
 
-@given(started(), st.integers(0, 3))
+@sampled(started(), st.integers(0, 3))
 def test_the_kept_prefix_gains_what_it_says_and_leaves_exact_gains(
     drawn: tuple[Case, list[int], int], price: int
 ) -> None:
@@ -60,7 +60,7 @@ def test_the_kept_prefix_gains_what_it_says_and_leaves_exact_gains(
     assert np.array_equal(replayed, state.part)
 
 
-@given(started())
+@sampled(started())
 def test_a_gain_is_the_difference_of_costs(drawn: tuple[Case, list[int], int]) -> None:
     (vertices, nets, loads, k), start, _seed = drawn
     graph = graph_of(vertices, nets, loads)
@@ -76,7 +76,7 @@ def test_a_gain_is_the_difference_of_costs(drawn: tuple[Case, list[int], int]) -
                 assert gain_of(state, term, vertex, target) == saved
 
 
-@given(started(), st.integers(0, 6), st.data())
+@sampled(started(), st.integers(0, 6), st.data())
 def test_budget_locks_and_limits_hold(
     drawn: tuple[Case, list[int], int], budget: int, data: st.DataObject
 ) -> None:
@@ -170,8 +170,7 @@ def test_the_observer_sees_every_move_and_changes_nothing() -> None:
     assert total == gain
 
 
-@settings(max_examples=300)
-@given(st.integers(-(2**62), 2**62), st.integers(-(2**62), 2**62))
+@sampled(st.integers(-(2**62), 2**62), st.integers(-(2**62), 2**62), few=100, many=300)
 def test_buckets_keep_the_order_of_gains(a: int, b: int) -> None:
     low, high = sorted((a, b))
     assert 0 <= bucket_of(low) <= bucket_of(high) < BUCKETS

@@ -8,11 +8,11 @@ from unittest import mock
 
 import numpy as np
 import pytest
-from hypothesis import given
 from hypothesis import strategies as st
 
 from consensus.redistribution.partitioner import hgr
 from consensus.redistribution.partitioner.hgr import HmetisError, parse
+from tests.hypothesis_samples import sampled
 
 FORMS = {
     "": "4 5\n1 2\n1 3 4\n2 5\n4 5\n",
@@ -73,7 +73,7 @@ def test_a_small_file_does_not_unpack_to_a_large_one() -> None:
     assert parse(packed, "a.hgr").vertices == 2
 
 
-@given(st.data())
+@sampled(st.data())
 def test_where_a_piece_of_the_text_ends_makes_no_difference(data: st.DataObject) -> None:
     nets = data.draw(st.lists(st.lists(st.integers(1, 20), min_size=1, max_size=5), min_size=1, max_size=30))
     text = "\n".join([f"{len(nets)} 20", *(" ".join(map(str, net)) for net in nets)]).encode()

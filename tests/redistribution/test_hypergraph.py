@@ -6,16 +6,16 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from hypothesis import given
 from hypothesis import strategies as st
 
 from consensus.cli import partition_bench
 from consensus.redistribution.partitioner import hmetis
 from consensus.redistribution.partitioner.hypergraph import costs, imbalances, limits
+from tests.hypothesis_samples import sampled
 from tests.redistribution.graphs import Net, graph_of, plain_costs, small
 
 
-@given(small(), st.randoms(use_true_random=False))
+@sampled(small(), st.randoms(use_true_random=False))
 def test_costs_are_those_of_the_definition(
     case: tuple[int, list[Net], list[int], int], random: object
 ) -> None:
@@ -24,7 +24,7 @@ def test_costs_are_those_of_the_definition(
     assert costs(graph_of(vertices, nets, loads), part, k) == plain_costs(nets, part)
 
 
-@given(small())
+@sampled(small())
 def test_equal_nets_are_one_and_pins_are_sorted_and_unique(
     case: tuple[int, list[Net], list[int], int],
 ) -> None:
@@ -83,8 +83,7 @@ def test_a_file_is_measured_by_path(tmp_path: Path, capsys: pytest.CaptureFixtur
     assert "name a file in hMETIS format" in capsys.readouterr().err
 
 
-@pytest.mark.long
-@given(small())
+@sampled(small())
 def test_hmetis_round_trip(
     tmp_path_factory: pytest.TempPathFactory, case: tuple[int, list[Net], list[int], int]
 ) -> None:

@@ -4,9 +4,11 @@ bounded.
 
 from __future__ import annotations
 
+import io
 import subprocess
 import sys
 from dataclasses import replace
+from functools import cache
 from typing import Any
 
 import msgspec
@@ -24,6 +26,7 @@ pytestmark = pytest.mark.long
 ACCOUNTS = 120
 
 
+@cache
 def scattered() -> tuple[Sample, Any]:
     """Groups of four that trade among themselves, each scattered over three blocks."""
     rng = np.random.default_rng(5)
@@ -83,17 +86,16 @@ def test_the_course_begins_with_what_is_and_ends_with_what_is_promised() -> None
     assert len(compared) > 2 and all(by_moves[line["moves"]] == line["km1"] for line in compared)
 
 
-def test_a_request_that_makes_no_sense_is_told() -> None:
+def test_a_request_that_makes_no_sense_is_told(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
     sample, current = scattered()
-    request = request_of(sample, current, 3, max_moves=-1)
-    done = subprocess.run(
-        [sys.executable, "-m", "consensus.redistribution.partitioner.planning"],
-        input=msgspec.msgpack.encode(request),
-        capture_output=True,
-        check=False,
-    )
-    assert done.returncode == 1
-    assert "max_moves" in msgspec.json.decode(done.stdout.splitlines()[-1])["error"]
+    request = msgspec.msgpack.encode(request_of(sample, current, 3, max_moves=-1))
+    monkeypatch.setattr(sys, "argv", ["planning"])
+    monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(request)))
+    monkeypatch.setattr("os.nice", lambda by: 0)  # the tests' process keeps its priority
+    assert planning.main() == 1
+    assert "max_moves" in msgspec.json.decode(capsys.readouterr().out.splitlines()[-1])["error"]
 
 
 def test_movers_have_their_partners_where_they_are_at_their_turn() -> None:

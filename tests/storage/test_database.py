@@ -46,6 +46,7 @@ def total(reader: sqlite3.Connection) -> int:
     return found
 
 
+@pytest.mark.long
 async def test_the_wal_stays_small_beside_a_reader_that_stays(desk: Desk) -> None:
     reader = reading(desk.path)
     for slot in range(2, 30):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from crc32c import crc32c
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from consensus.protocol.messages.records import (
@@ -30,6 +30,7 @@ from consensus.storage.format import (
     seed_of,
     slot_of,
 )
+from tests.hypothesis_samples import sampled
 
 IDENTITY = SegmentId(3, 2, 7, 99)
 HEADER = encode_header(IDENTITY)
@@ -56,8 +57,7 @@ def value(slot: int, size: int = 300) -> AcceptedValue:
     return AcceptedValue(Ballot(2, 3), slot, b"\xab" * size, slot - 1)
 
 
-@pytest.mark.long
-@given(st.lists(records, max_size=20), st.integers(0, 4_000))
+@sampled(st.lists(records, max_size=20), st.integers(0, 4_000))
 def test_records_come_back_in_order(content: list[Record], spare: int) -> None:
     data = HEADER + body_of(*content) + bytes(spare)
     scan = scan_segment(data)
@@ -70,9 +70,7 @@ def test_any_bytes_are_scanned(data: bytes) -> None:
     scan_segment(HEADER + data)
 
 
-@pytest.mark.long
-@settings(max_examples=300)
-@given(st.lists(records, min_size=1, max_size=8), st.integers(0, 2_000), st.data())
+@sampled(st.lists(records, min_size=1, max_size=8), st.integers(0, 2_000), st.data(), few=80, many=300)
 def test_one_flipped_bit_is_never_taken_for_a_torn_tail(
     content: list[Record], spare: int, data: st.DataObject
 ) -> None:
@@ -97,11 +95,12 @@ def test_a_file_that_ends_inside_a_record_is_torn_there(content: list[Record], d
     assert scan.verdict is (Verdict.CLEAN if not any(sound[scan.end : keep]) else Verdict.TORN)
 
 
-@settings(max_examples=300)
-@given(
+@sampled(
     st.lists(st.integers(1, 1_500), min_size=1, max_size=4),
     st.lists(st.integers(1, 1_500), min_size=1, max_size=4),
     st.data(),
+    few=80,
+    many=300,
 )
 def test_sectors_that_were_not_written_make_a_torn_tail(
     before: list[int], batch: list[int], data: st.DataObject

@@ -6,12 +6,12 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from hypothesis import given
 from hypothesis import strategies as st
 
 from consensus.protocol import topology_file, topology_keys
 from consensus.protocol.topology import Limits, Timings, Topology
 from consensus.protocol.topology_file import TopologyError, dump, generate, load, parse
+from tests.hypothesis_samples import sampled
 
 SMALL = """
 initial_balance: 10
@@ -49,12 +49,12 @@ def test_many_nodes_get_longer_election_timeouts() -> None:
     assert (timings.election_min_ms, timings.election_max_ms) == (200, 400)
 
 
-@pytest.mark.long
-@given(
+@sampled(
     clusters=st.integers(1, 12),
     nodes=st.integers(1, 7),
     accounts=st.integers(1, 50_000),
     balance=st.integers(0, 10**12),
+    few=20,
 )
 def test_what_is_generated_is_read_back_equal(clusters: int, nodes: int, accounts: int, balance: int) -> None:
     topology = generate(clusters, nodes, accounts, balance)

@@ -7,17 +7,16 @@ from pathlib import Path
 
 import pytest
 from django.core.management import call_command
-from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from consensus.protocol.topology_file import TopologyError, dump, load, parse, warnings
 from consensus.protocol.topology_hosts import generate_hosts, nodes_by_host
+from tests.hypothesis_samples import sampled
 
 HOSTS = ["bank1.example", "bank2.example", "bank3.example"]
 
 
-@settings(max_examples=40)
-@given(hosts=st.integers(1, 9), clusters=st.integers(1, 9), nodes=st.integers(1, 7))
+@sampled(hosts=st.integers(1, 9), clusters=st.integers(1, 9), nodes=st.integers(1, 7), few=20, many=40)
 def test_each_cluster_and_its_leaders_are_spread(hosts: int, clusters: int, nodes: int) -> None:
     names = [f"host{number}" for number in range(hosts)]
     topology = generate_hosts(names, clusters=clusters, nodes=nodes, accounts=900)

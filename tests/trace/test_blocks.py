@@ -9,6 +9,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 
 from consensus.trace import blocks
@@ -86,6 +87,16 @@ def line(value: dict[str, Any]) -> bytes:
 FORMS = [ring, dropping_ring, saved, plain, members, packed]
 
 
+@pytest.fixture(scope="module")
+def states() -> dict[int, Any]:
+    """The state after each event, by the event's number."""
+    state = begin(HEAD)
+    states = {0: state}
+    for event in EVENTS:
+        states[event["q"]] = state = fold(state, event)
+    return states
+
+
 @pytest.fixture
 def skimmed(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     """Bytes of lines that were looked at."""
@@ -100,6 +111,7 @@ def skimmed(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     return sizes
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("make", FORMS)
 def test_a_page_of_events_is_what_a_reader_of_everything_finds(tmp_path: Path, make: Make) -> None:
     recording = Recording(make(tmp_path))
@@ -120,7 +132,7 @@ def test_a_page_of_events_is_what_a_reader_of_everything_finds(tmp_path: Path, m
                     {event["k"] for event in events},
                 ):
                     found = recording.raw_between(first, last, kinds, after)
-                    assert [json.loads(raw) for _, raw in found] == [
+                    assert msgspec.json.decode(b"[%b]" % b",".join(raw for _, raw in found)) == [
                         event
                         for at, event in timed
                         if first <= at <= last
@@ -130,13 +142,9 @@ def test_a_page_of_events_is_what_a_reader_of_everything_finds(tmp_path: Path, m
 
 
 @pytest.mark.parametrize("make", FORMS)
-def test_a_seek_gives_the_fold_wherever_it_goes(tmp_path: Path, make: Make) -> None:
+def test_a_seek_gives_the_fold_wherever_it_goes(tmp_path: Path, make: Make, states: dict[int, Any]) -> None:
     recording = Recording(make(tmp_path))
     first = next(recording.events())["q"]
-    state = begin(HEAD)
-    states = {0: state}
-    for event in EVENTS:
-        states[event["q"]] = state = fold(state, event)
     last = EVENTS[-1]["q"]
     for q in (last, (first + last) // 2, first + 3, last - 60, (first + last) // 2 + 1):
         assert recording.state_at(q) == json.loads(json.dumps(states[q]))

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import copy
 import json
+import pickle
 from pathlib import Path
 from typing import Any
 
@@ -53,6 +53,7 @@ def test_fold_from_any_keyframe_gives_the_same_end(name: str) -> None:
         assert fold_all(state, [event for event in events if event["q"] > q]) == end
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", NAMES)
 def test_fold_leaves_its_input_alone_and_batches_do_not_matter(name: str) -> None:
     head, events, states = load(name)
@@ -61,7 +62,7 @@ def test_fold_leaves_its_input_alone_and_batches_do_not_matter(name: str) -> Non
         if number % LOOK_EVERY:
             state = fold(state, event)
             continue
-        before, given = copy.deepcopy(state), copy.deepcopy(event)
+        before, given = pickle.loads(pickle.dumps((state, event)))  # a deep copy, and a quick one
         after = fold(state, event)
         assert state == before
         assert event == given

@@ -172,6 +172,7 @@ def test_what_is_refused_is_named_by_line_and_field() -> None:
             uploaded(begins, [event])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", sorted(path.stem for path in TRACES.glob("*.ndjson")))
 def test_every_state_that_the_fold_makes_is_taken_as_a_keyframe(name: str) -> None:
     head, events = fixture(name)

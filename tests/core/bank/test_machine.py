@@ -396,6 +396,7 @@ AMOUNTS = st.sampled_from(
 ACCOUNT = st.sampled_from((-1, 0, 1, 2, 3, 11, 31))
 
 
+@pytest.mark.long
 @settings(max_examples=200, deadline=None, derandomize=True, database=None)
 @given(
     pair=st.tuples(ACCOUNT, ACCOUNT),

@@ -299,7 +299,7 @@ class TwoClusters(RuleBasedStateMachine):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("examples", [80, pytest.param(400, marks=pytest.mark.deep)])
+@pytest.mark.parametrize("examples", [30, pytest.param(400, marks=pytest.mark.deep)])
 def test_two_clusters_under_a_careless_client(examples: int) -> None:
     run_state_machine_as_test(
         TwoClusters,

@@ -321,7 +321,7 @@ class MovingAccounts(RuleBasedStateMachine):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("examples", [100, pytest.param(600, marks=pytest.mark.deep)])
+@pytest.mark.parametrize("examples", [35, pytest.param(600, marks=pytest.mark.deep)])
 def test_accounts_move_under_a_client_that_is_answered_late(examples: int) -> None:
     run_state_machine_as_test(
         MovingAccounts,

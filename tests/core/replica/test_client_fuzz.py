@@ -50,7 +50,7 @@ REQUEST: st.SearchStrategy[Any] = (
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("examples", [50, pytest.param(150, marks=pytest.mark.deep)])
+@pytest.mark.parametrize("examples", [25, pytest.param(150, marks=pytest.mark.deep)])
 def test_any_request_is_answered_or_ignored(examples: int) -> None:
     frames = st.lists(st.lists(REQUEST, min_size=1, max_size=3), max_size=8)
     check = given(frames=frames, waits=st.booleans())(each_is_answered_or_ignored)

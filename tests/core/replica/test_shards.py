@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -22,6 +23,7 @@ def flips(draw: st.DrawFn) -> list[tuple[int, int, int]]:
     return made
 
 
+@pytest.mark.long
 @settings(max_examples=100, deadline=None, derandomize=True, database=None)
 @given(made=flips(), data=st.data())
 def test_the_order_in_which_flips_are_heard_of_makes_no_difference(

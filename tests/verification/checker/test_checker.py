@@ -172,8 +172,10 @@ def test_the_smallest_cycle_names_both_reasons() -> None:
 
 
 @pytest.mark.long
-def test_a_long_history_with_one_stale_read() -> None:
-    events = serial(Random(7), 10_000, 300, unknown=0.001)
+@pytest.mark.parametrize("operations", [3_000, pytest.param(10_000, marks=pytest.mark.deep)])
+def test_a_long_history_with_one_stale_read(operations: int) -> None:
+    """Even the shorter one is longer than Python lets a recursion be."""
+    events = serial(Random(7), operations, 300, unknown=0.001)
     assert kinds(events) == set()
     last = max(event.t_ns for event in events)
     account = next(event for event in events if event.op == "transfer" and event.type == "ok").accounts
