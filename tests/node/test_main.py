@@ -10,10 +10,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from consensus.node.__main__ import main
 from consensus.protocol import topology_file
+from consensus.protocol.topology import Limits
 from consensus.protocol.types import Ballot
 from consensus.storage.folder import NodeFolder
 from consensus.supervisor import ports
@@ -23,6 +25,7 @@ from consensus.supervisor import ports
 def config(tmp_path: Path) -> Path:
     """A topology of one cluster of one node on a free port."""
     topology = topology_file.with_ports(topology_file.generate(1, 1, 30, 100), ports.free_ports(1))
+    topology = msgspec.structs.replace(topology, limits=Limits(segment_bytes=1 << 20))  # zeroed at each start
     path = tmp_path / "nodes.yaml"
     path.write_text(topology_file.dump(topology))
     return path
@@ -151,9 +154,11 @@ def test_a_log_on_a_full_disk_does_not_change_the_status(config: Path) -> None:
 
 
 def test_a_site_that_is_away_does_not_matter(config: Path) -> None:
-    process = launch(config, "--control", "ws://127.0.0.1:1/ws/worker/")
-    wait_for(process, "serving on", "no connection to the site")
-    assert ends(process, signal.SIGTERM)[0] == 0
+    with socket.socket() as away:
+        away.bind(("127.0.0.1", 0))  # it does not listen, so it refuses connections
+        process = launch(config, "--control", f"ws://127.0.0.1:{away.getsockname()[1]}/ws/worker/")
+        wait_for(process, "serving on", "no connection to the site")
+        assert ends(process, signal.SIGTERM)[0] == 0
 
 
 def test_the_secret_may_be_in_the_file_beside_the_topology(

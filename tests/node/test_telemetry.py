@@ -74,7 +74,7 @@ async def test_level_0_is_told_status_windows_and_elections_only(bank: Bank) -> 
     await watcher.operator.close()
 
 
-@pytest.mark.long
+@pytest.mark.usefixtures("short_startup_grace")
 async def test_level_0_is_told_of_elections(bank: Bank) -> None:
     leader = await bank.leader()
     watcher = Watcher(bank, next(node for node in bank.nodes if node != leader))
@@ -301,7 +301,7 @@ async def test_two_watchers_get_what_each_asked_for(bank: Bank) -> None:
     await modest.operator.call("watch", hz=20.0, level=0)
     await curious.operator.call("watch", hz=20.0, level=2)
     await curious.until_kinds("msg.send")
-    assert modest.events == []
+    assert {event["k"] for event in modest.events} <= {"agg"}, "every watcher gets the counters"
     await curious.operator.close()
     await until(lambda: bank.nodes[1].node._telemetry.level == 0)
     await modest.operator.close()

@@ -19,8 +19,8 @@ def ended(workers: Workers, participant: dict[str, Any], coordinator: dict[str, 
 
 
 async def twice(check: Any) -> Any:
-    await check.look()
-    return await check.look()
+    await check.run_check()
+    return await check.run_check()
 
 
 async def test_ends_that_differ_are_told_once_they_last(site: Site, workers: Workers) -> None:

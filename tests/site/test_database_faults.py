@@ -14,7 +14,7 @@ KEY = {"Idempotency-Key": "k"}
 
 async def test_uses_are_told_by_name_in_order(site: Site, database: DatabaseFaults) -> None:
     answer = await site.post(URL, TRANSFER, headers=KEY)
-    assert database.uses == ["write claim", "write end"]
+    assert database.uses == ["write claim", "write store_transactions"]
     await site.get(f"{URL}{answer.json['id']}/")
     assert database.uses[2:] == ["read find"]
 

@@ -95,7 +95,7 @@ def test_a_file_that_another_upload_removes_is_no_fault(
 
     monkeypatch.setattr(partitions, "path", lambda file: tmp_path / file)
     (tmp_path / "removed.hgr").symlink_to(tmp_path / "gone")
-    partitions._remove_all_but(set())
+    partitions._remove_old_files_except(set())
 
 
 async def test_a_broken_file_is_refused_in_the_form_with_its_line(site: Site, there: None) -> None:

@@ -14,11 +14,11 @@ async def test_a_failed_write_does_not_overtake_a_later_change(tmp_path: Path) -
     spill = Spill(tmp_path / "spill.sqlite3")
 
     def fail_while_a_change_arrives() -> None:
-        del spill._open
+        del spill._connect
         spill._changes.put(("transfer", b"committed"))
         raise sqlite3.OperationalError("disk is full")
 
-    spill._open = fail_while_a_change_arrives
+    spill._connect = fail_while_a_change_arrives
     with pytest.raises(sqlite3.Error):
         await spill.change("transfer", b"unknown")
     await spill.change("other", None)

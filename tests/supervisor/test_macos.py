@@ -20,7 +20,7 @@ import subprocess, sys, time
 from consensus.supervisor import process_lifetime
 process_lifetime._LIBC = None
 for _ in range(2):
-    child = subprocess.Popen(["sleep", "60"], preexec_fn=process_lifetime.ending_with_this())
+    child = subprocess.Popen(["sleep", "60"], preexec_fn=process_lifetime.make_die_with_parent_hook())
     print(child.pid, flush=True)
 time.sleep(60)
 """

@@ -134,7 +134,7 @@ def test_whatever_is_taken_can_be_read_in_every_way() -> None:
             assert [narrate(event, level) for event in events]
         rows = transactions.Rows(transactions.clusters_of(found))
         rows.add_events(event for event in events if event["k"] in transactions.KINDS)
-        assert all(row.told() for row in rows.since(0))
+        assert all(row.to_json() for row in rows.since(0))
     assert taken > 300
 
 
@@ -172,6 +172,7 @@ def test_what_is_refused_is_named_by_line_and_field() -> None:
             uploaded(begins, [event])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", sorted(path.stem for path in TRACES.glob("*.ndjson")))
 def test_every_state_that_the_fold_makes_is_taken_as_a_keyframe(name: str) -> None:
     head, events = fixture(name)

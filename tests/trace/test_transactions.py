@@ -38,7 +38,7 @@ def test_a_row_tells_parties_outcome_and_who_coordinated() -> None:
     (row,), left_out = rows(events, NODES)
     assert left_out == 0
     assert row.accounts == {11, 22, 33}
-    assert row.told() == {
+    assert row.to_json() == {
         "id": KEPT, "ts": 1_001, "q": 1, "from": 11, "to": 22, "amt": 5, "outcome": "committed", "why": "",
         "ms": 2.5, "parties": 3, "clusters": [2, 1], "kept": True, "ambient": False,
     }  # fmt: skip
