@@ -21,8 +21,8 @@ def judge(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch):
 
     def run(program: object, **options: object):
         given = {
-            "program": str(program), "file": judge_command.DEFAULT_TEST_SETS_PATH, "sets": "", "clusters": 3, "nodes": 3,
-            "accounts": 9_000, "balance": 10, "lines": False, "seed": None,
+            "program": str(program), "file": judge_command.DEFAULT_TEST_SETS_PATH, "sets": "",
+            "clusters": 3, "nodes": 3, "accounts": 9_000, "balance": 10, "lines": False, "seed": None,
             "isolate": False, "memory": None, "minutes": 60.0, "results": None, "json": True,
         }  # fmt: skip
         status = judge_command.main(given | options)

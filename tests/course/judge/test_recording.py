@@ -23,7 +23,8 @@ from consensus.trace.reader import Recording
 from tests.course.judge.test_judging import PROGRAMS
 
 GIVEN = {
-    "file": judge_command.DEFAULT_TEST_SETS_PATH, "sets": "", "clusters": 3, "nodes": 3, "accounts": 9_000, "balance": 10,
+    "file": judge_command.DEFAULT_TEST_SETS_PATH, "sets": "", "clusters": 3, "nodes": 3,
+    "accounts": 9_000, "balance": 10,
     "lines": False, "seed": None, "isolate": False, "memory": None, "minutes": 60.0, "results": None,
     "json": False,
 }  # fmt: skip
