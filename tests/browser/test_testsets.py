@@ -1,4 +1,7 @@
-"""Test sets on their page: a shipped file and an upload, set by set, by mouse and keyboard."""
+"""The test sets page: bundled and uploaded CSV files are run one set at a time, by mouse and keyboard.
+
+A set is a numbered group of transactions and commands, with the nodes that are up while it runs.
+"""
 
 from __future__ import annotations
 
@@ -30,11 +33,11 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str) -> None:
     page.get_by_label("Clusters", exact=True).fill("2")
     page.get_by_label("Nodes in each").fill("1")
     page.get_by_label("Accounts", exact=True).fill("60")
-    with page.expect_response("**/testsets/") as refused:
+    with page.expect_response("**/testsets/") as upload_response:
         page.get_by_role("button", name="Upload").click()
-    assert refused.value.status == 422
+    assert upload_response.value.status == 422
     expect(page.get_by_role("alert")).to_contain_text("line 2, column 12")
-    # The browser itself reports an answer of 422 for a page as an error.
+    # The browser logs a 422 response as a console error, which would fail the test at teardown.
     visitor.faults[:] = [fault for fault in visitor.faults if "422" not in fault]
 
     page.get_by_label("File", exact=True).set_input_files(
@@ -50,12 +53,12 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str) -> None:
     assert serious_violations(page, axe) == []
     page.locator("#next-set").focus()
     page.keyboard.press("Enter")
-    first = page.locator("#set-1")
-    expect(first).to_contain_text("Your prediction: 2 of 4 right")
-    expect(first).to_contain_text("(31, 2, 20) did not commit: account 31 had 13, less than 20")
-    expect(first.get_by_role("row", name="1 n1 : 7 ")).to_be_visible()
+    first_set = page.locator("#set-1")
+    expect(first_set).to_contain_text("Your prediction: 2 of 4 right")
+    expect(first_set).to_contain_text("(31, 2, 20) did not commit: account 31 had 13, less than 20")
+    expect(first_set.get_by_role("row", name="1 n1 : 7 ")).to_be_visible()
     expect(page.locator("#next-set")).to_be_focused()
-    row = first.get_by_role("row", name="31 n2 : 13 ")
+    row = first_set.get_by_role("row", name="31 n2 : 13 ")
     row.get_by_text("Why?").click()
     expect(row).to_contain_text("n2 has 13: ")
 
@@ -70,20 +73,21 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str) -> None:
     page.set_viewport_size({"width": 1280, "height": 900})
 
     page.locator("#next-set").click()
-    # Its transfer is for a cluster without a node, so that it lasts until the client gives up.
+    # Set 2 fails n1, the only node of its cluster. The set's transfer then waits until the client gives up.
     expect(page.locator("#run")).to_contain_text("Set 2 is running")
     page.locator("#stop-set").click()
     expect(page.locator("#run")).to_contain_text("Next: set 2")
     page.get_by_role("button", name="Skip").click()
     expect(page.locator("#set-2")).to_contain_text("skipped")
     expect(page.get_by_role("button", name="Next")).to_be_disabled()
+    # The shortcut "g s" opens the test sets page.
     page.keyboard.press("g")
     page.keyboard.press("s")
     expect(page.get_by_role("link", name="Run 1")).to_be_visible()
 
 
 @pytest.mark.controls
-def test_a_run_fits_a_phone_in_the_dark(visit: Visit, axe: str) -> None:
+def test_run_page_fits_a_phone_screen_in_the_dark_theme(visit: Visit, axe: str) -> None:
     page = visit(width=390, theme="dark").live("/testsets/")
     page.get_by_role("button", name="Open one-node.csv").click()
     page.get_by_role("button", name="Next").click()
@@ -95,15 +99,15 @@ def test_a_run_fits_a_phone_in_the_dark(visit: Visit, axe: str) -> None:
 
 
 @pytest.mark.controls
-def test_a_file_runs_on_the_bank_on_show_and_gives_it_back(visit: Visit) -> None:
+def test_file_runs_on_the_live_bank_which_is_then_released(visit: Visit) -> None:
     page = visit().live("/testsets/")
     page.get_by_label("File", exact=True).set_input_files(
         {"name": "shown.csv", "mimeType": "text/csv", "buffer": CSV.encode()}
     )
-    balance = page.get_by_label("Initial balance")
-    balance.fill("0")
-    assert balance.evaluate("field => field.checkValidity()")
-    balance.fill("7")
+    balance_field = page.get_by_label("Initial balance")
+    balance_field.fill("0")
+    assert balance_field.evaluate("field => field.checkValidity()")
+    balance_field.fill("7")
     page.get_by_label("Bank", exact=True).select_option("shown")
     page.get_by_role("button", name="Upload").click()
     expect(page.locator(".page-head")).to_contain_text("on the live bank")
@@ -115,21 +119,21 @@ def test_a_file_runs_on_the_bank_on_show_and_gives_it_back(visit: Visit) -> None
     page.get_by_role("button", name=re.compile("^On this bank.*course-testcases")).click()
     page.get_by_role("button", name="Next").click()
     expect(page.locator("#set-1")).to_contain_text("committed", timeout=60_000)
-    taken = page.get_by_role("region", name="Experiment on this bank")
-    expect(taken).to_contain_text("course-testcases.csv")
-    printed = page.locator("#printed")
+    experiment_banner = page.get_by_role("region", name="Experiment on this bank")
+    expect(experiment_banner).to_contain_text("course-testcases.csv")
+    command_output = page.locator("#printed")
     page.get_by_label("Account, range or node").fill("n1")
     page.get_by_role("button", name="PrintLog").click()
-    expect(printed).to_contain_text("printlog n1")
+    expect(command_output).to_contain_text("printlog n1")
     page.get_by_role("button", name="PrintView").click()
-    expect(printed).to_contain_text("led by")
+    expect(command_output).to_contain_text("led by")
     page.get_by_role("button", name="Performance").click()
-    expect(printed).to_contain_text("ms")
+    expect(command_output).to_contain_text("ms")
     page.locator("#set-1 a.account").first.click()
     expect(page.get_by_role("heading", level=1)).to_contain_text("Account")
     page.go_back()
     page.get_by_role("button", name="Release the bank").click()
-    expect(taken).to_be_hidden()
+    expect(experiment_banner).to_be_hidden()
     page.goto("/testsets/")
     page.get_by_role("link", name="The course's report form").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("Report")

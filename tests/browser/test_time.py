@@ -1,4 +1,4 @@
-"""The time bar, on each page that has one: every button, slider, mark and its link move the view there."""
+"""The time bar, on every page that has one: its buttons, sliders, election marks and shareable link."""
 
 from __future__ import annotations
 
@@ -15,39 +15,41 @@ from tests.browser.test_recordings import opened
 
 pytestmark = pytest.mark.controls
 Visit = Callable[..., Visitor]
-MARK = """() => {
+MARK_CENTER_JS = """() => {
   const box = document.querySelector(".time-mark.mark-of-election").getBoundingClientRect();
   const [x, y] = [box.x + box.width / 2, box.y + box.height / 2];
   return [x, y];
 }"""
-POINTED = "([x, y]) => document.elementFromPoint(x, y).closest('[data-time=marks] [title]:hover')?.title"
-"""Words of the mark under the pointer. Marks slide until it is there."""
+HOVERED_MARK_TITLE_JS = (
+    "([x, y]) => document.elementFromPoint(x, y).closest('[data-time=marks] [title]:hover')?.title"
+)
+"""Returns the tooltip of the mark under the pointer, if there is one."""
 
 
-def walked(page: Page) -> None:
-    """Everything on the bar of a held view is used once, and the moment follows."""
+def check_time_bar_controls(page: Page) -> None:
+    """Use every control on the time bar of a paused view, and check that the view follows."""
     bar = page.get_by_role("region", name="Time", exact=True)
-    where = page.locator("[data-live=where]")
+    position_label = page.locator("[data-live=where]")
 
-    def moved(button: str) -> str:
-        before = where.inner_text()
+    def click_and_read_position(button: str) -> str:
+        previous_position = position_label.inner_text()
         bar.get_by_role("button", name=button).click()
-        expect(where).not_to_have_text(before)
-        # What is not at hand is looked up first.
-        expect(where).to_have_text(re.compile("^at event"))
-        return where.inner_text()
+        expect(position_label).not_to_have_text(previous_position)
+        # The page may have to fetch the event before it can show the new position.
+        expect(position_label).to_have_text(re.compile("^at event"))
+        return position_label.inner_text()
 
-    here = where.inner_text()
-    moved("One event back")
-    assert moved("One event forward") == here
-    first = moved("Previous election")
-    moved("Previous election")
-    assert moved("Next election") == first
+    start_position = position_label.inner_text()
+    click_and_read_position("One event back")
+    assert click_and_read_position("One event forward") == start_position
+    latest_election = click_and_read_position("Previous election")
+    click_and_read_position("Previous election")
+    assert click_and_read_position("Next election") == latest_election
     page.keyboard.press("[")
-    expect(where).not_to_have_text(first)
-    expect(where).to_have_text(re.compile("^at event"))
+    expect(position_label).not_to_have_text(latest_election)
+    expect(position_label).to_have_text(re.compile("^at event"))
     page.keyboard.press("]")
-    expect(where).to_have_text(first)
+    expect(position_label).to_have_text(latest_election)
 
     speed = bar.get_by_role("slider", name="Speed")
     speed.focus()
@@ -55,22 +57,24 @@ def walked(page: Page) -> None:
     expect(speed).to_have_attribute("aria-valuetext", "16×")
     expect(page).to_have_url(re.compile("speed=100"))
     play = bar.locator("[data-time=play]")
-    before = where.inner_text()
+    previous_position = position_label.inner_text()
     play.click()
-    expect(where).not_to_have_text(before)
+    expect(position_label).not_to_have_text(previous_position)
     play.click()
 
     bar.get_by_role("slider", name="Time").focus()
     page.keyboard.press("Home")
-    expect(where).to_have_text(re.compile("^at event"))
-    title = None
-    while title is None:
-        place = page.evaluate(MARK)
-        page.mouse.move(*place)
-        title = page.evaluate(POINTED, place)
-    page.mouse.click(*place)
-    told = re.sub(r" and \d+ more$", "", title.partition(" ")[2])
-    expect(where).to_contain_text(told)
+    expect(position_label).to_have_text(re.compile("^at event"))
+    # The marks keep sliding until the pointer is over them, so the pointer can miss.
+    mark_title = None
+    while mark_title is None:
+        mark_center = page.evaluate(MARK_CENTER_JS)
+        page.mouse.move(*mark_center)
+        mark_title = page.evaluate(HOVERED_MARK_TITLE_JS, mark_center)
+    page.mouse.click(*mark_center)
+    # Remove the tooltip's first word and any "and N more" at its end.
+    event_text = re.sub(r" and \d+ more$", "", mark_title.partition(" ")[2])
+    expect(position_label).to_contain_text(event_text)
     link = bar.get_by_role("link", name="Link to this moment")
     link.click()
     expect(page.locator(".toast").last).to_have_text(re.compile("is in the clipboard"))
@@ -79,24 +83,26 @@ def walked(page: Page) -> None:
     assert re.search(r"recording=.*&t=\d+", address)
 
 
-def test_the_bar_moves_the_view_on_each_page(visit: Visit) -> None:
+def test_time_bar_moves_the_view_on_live_pages_and_in_a_recording(visit: Visit) -> None:
     visitor = visit(permissions=COPIES)
+    # Cause two elections, so that the time bar has two marks.
     for _ in range(2):
-        another_leader(visitor, 3)
-    told = act(visitor, "/api/transactions/", sender=741, receiver=742, amount=1)
-    for path in ("/consensus/3/", "/shards/", f"/transactions/{told['id']}/", "/"):
+        another_leader(visitor, cluster=3)
+    transaction = act(visitor, "/api/transactions/", sender=741, receiver=742, amount=1)
+    for path in ("/consensus/3/", "/shards/", f"/transactions/{transaction['id']}/", "/"):
         page = visitor.live(path)
         bar = page.get_by_role("region", name="Time", exact=True)
         expect(bar.locator(".mark-of-election").nth(1)).to_be_attached()
         bar.get_by_role("button", name="Pause").click()
         expect(page.locator("#held")).to_be_visible()
-        walked(page)
+        check_time_bar_controls(page)
         page.get_by_role("button", name="jump to live").click()
         expect(page.locator("#held")).to_be_hidden()
 
     address = str(page.get_by_role("link", name="Link to this moment").get_attribute("href"))
-    recording = re.search(r"recording=([^&]+)", address)
-    assert recording is not None
-    page.goto(f"/recordings/{recording[1]}/{address[address.index('?') :]}")
+    recording_match = re.search(r"recording=([^&]+)", address)
+    assert recording_match is not None
+    query = address[address.index("?") :]
+    page.goto(f"/recordings/{recording_match[1]}/{query}")
     opened(page)
-    walked(page)
+    check_time_bar_controls(page)

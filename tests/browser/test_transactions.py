@@ -1,4 +1,4 @@
-"""The list of transactions, its filter and its pages; and what the page of one offers to take along."""
+"""The transaction list with its filter and pagination, and the pages of one transaction and one account."""
 
 from __future__ import annotations
 
@@ -16,19 +16,20 @@ from tests.browser.test_shell import send
 
 pytestmark = pytest.mark.controls
 Visit = Callable[..., Visitor]
-MORE_THAN_A_PAGE = 51
+PAGE_SIZE = 50
+MORE_THAN_A_PAGE = PAGE_SIZE + 1
 
 
-def test_the_list_goes_back_page_by_page_and_its_filter_is_taken_off(visit: Visit) -> None:
+def test_list_is_paginated_and_its_filter_can_be_cleared(visit: Visit) -> None:
     visitor = visit()
     for _ in range(MORE_THAN_A_PAGE):
         act(visitor, "/api/transactions/", sender=751, receiver=752, amount=1)
     page = visitor.live("/transactions/?account=751")
     rows = page.locator("table.transactions tbody tr")
-    newest = rows.first.inner_text()
+    newest_row_text = rows.first.inner_text()
     page.get_by_role("link", name="Older transactions").click()
-    expect(rows).to_have_count(MORE_THAN_A_PAGE - 50)
-    expect(rows.first).not_to_have_text(newest)
+    expect(rows).to_have_count(MORE_THAN_A_PAGE - PAGE_SIZE)
+    expect(rows.first).not_to_have_text(newest_row_text)
     page.get_by_label("Account", exact=True).fill("8999")
     page.get_by_role("button", name="Filter").click()
     page.get_by_role("link", name="Show all").click()
@@ -36,7 +37,7 @@ def test_the_list_goes_back_page_by_page_and_its_filter_is_taken_off(visit: Visi
     expect(rows.first).to_be_visible()
 
 
-def test_an_outcome_leads_to_its_slot(visit: Visit) -> None:
+def test_transfer_result_links_to_its_slot(visit: Visit) -> None:
     page = visit().live("/transactions/")
     send(page, "757", "758")
     link = page.locator("[data-result-slot] a")
@@ -45,18 +46,18 @@ def test_an_outcome_leads_to_its_slot(visit: Visit) -> None:
     expect(page.locator("[data-slot=title]")).to_have_text(f"Slot {slot:,}")
 
 
-def test_a_transaction_is_copied_as_a_command_and_leads_to_its_slot(visit: Visit) -> None:
+def test_transaction_page_has_copyable_commands_and_links_to_its_slot(visit: Visit) -> None:
     visitor = visit(permissions=COPIES)
-    told = act(visitor, "/api/transactions/", sender=753, receiver=754, amount=3)
-    page = visitor.live(f"/transactions/{told['id']}/")
-    for name, words in (("curl", "curl -X POST"), ("Python", "import "), ("Shell", "753")):
-        figure = page.locator("figure.snippet").filter(has=page.get_by_text(name, exact=True))
+    transaction = act(visitor, "/api/transactions/", sender=753, receiver=754, amount=3)
+    page = visitor.live(f"/transactions/{transaction['id']}/")
+    for caption, expected_text in (("curl", "curl -X POST"), ("Python", "import "), ("Shell", "753")):
+        figure = page.locator("figure.snippet").filter(has=page.get_by_text(caption, exact=True))
         button = figure.get_by_role("button")
         button.click()
         expect(button).to_have_text("Copied")
-        assert words in pasted(page)
+        assert expected_text in pasted(page)
         assert pasted(page) == figure.locator("pre").text_content()
-    slot = told["positions"][0]["slot"]
+    slot = transaction["positions"][0]["slot"]
     page.get_by_role("link", name=str(slot), exact=True).click()
     expect(page.locator("[data-slot=title]")).to_have_text(f"Slot {slot:,}")
     expect(page).to_have_url(re.compile(rf"/consensus/1/\?slot={slot}"))
@@ -66,7 +67,7 @@ def test_a_transaction_is_copied_as_a_command_and_leads_to_its_slot(visit: Visit
     expect(page.get_by_role("heading", level=1)).to_have_text("Transactions")
 
 
-def test_an_account_says_what_changed_it_and_follows_the_bank(visit: Visit, axe: str) -> None:
+def test_account_page_lists_its_transactions_and_updates_live(visit: Visit, axe: str) -> None:
     visitor = visit()
     act(visitor, "/api/transactions/", sender=2861, receiver=2862, amount=3)
     page = visitor.live("/transactions/")

@@ -1,4 +1,4 @@
-"""Transfers by form: previewed, decided, listed; refused when wrong; without script as well."""
+"""The transfer form: its preview, validation errors and outcomes, with and without JavaScript."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def fill(page: Page, sender: str, receiver: str, amount: str = "1") -> None:
     page.get_by_label("Amount").fill(amount)
 
 
-def test_a_form_is_refused_a_transfer_commits_and_another_aborts(visit: Visit) -> None:
+def test_form_shows_a_validation_error_a_commit_and_an_abort(visit: Visit) -> None:
     visitor = visit()
     page = visitor.live()
     fill(page, "401", "401")
@@ -27,7 +27,7 @@ def test_a_form_is_refused_a_transfer_commits_and_another_aborts(visit: Visit) -
     expect(page.locator(".errors").first).to_be_visible()
     expect(page.locator("[data-result]")).to_have_count(0)
     expect(page.get_by_label("From account")).to_have_value("401")
-    # The browser itself reports the answer 422 as an error.
+    # The browser logs a 422 response as a console error, which would fail the test at teardown.
     visitor.faults[:] = [fault for fault in visitor.faults if "422" not in fault]
 
     fill(page, "101", "102")
@@ -46,7 +46,7 @@ def test_a_form_is_refused_a_transfer_commits_and_another_aborts(visit: Visit) -
     expect(result.locator("[data-result-slot]")).to_be_visible()
 
 
-def test_enter_sends_and_the_list_grows_by_itself_and_can_be_filtered(visit: Visit) -> None:
+def test_enter_submits_and_the_list_updates_live_and_can_be_filtered(visit: Visit) -> None:
     page = visit().live("/transactions/")
     fill(page, "201", "202", "2")
     page.get_by_label("Amount").press("Enter")
@@ -65,7 +65,7 @@ def test_enter_sends_and_the_list_grows_by_itself_and_can_be_filtered(visit: Vis
     expect(page.get_by_text("Index in slot")).to_be_visible()
 
 
-def test_everything_works_without_script(visit: Visit) -> None:
+def test_shard_map_and_transfer_form_and_fault_buttons_work_without_javascript(visit: Visit) -> None:
     page = visit(java_script_enabled=False).page
     page.goto("/shards/")
     expect(page.locator("[data-map=picture] path").first).to_be_visible()

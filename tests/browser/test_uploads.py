@@ -1,4 +1,4 @@
-"""Files that are too large, and what Back shows after a page has fetched parts of itself."""
+"""Uploads that are too large, and the browser's Back button after a page has fetched an HTML fragment."""
 
 from __future__ import annotations
 
@@ -11,54 +11,57 @@ from playwright.sync_api import expect
 from tests.browser.conftest import Visitor
 
 Visit = Callable[..., Visitor]
-BYTES = 50 << 20
+OVERSIZED_BYTES = 50 * 1024 * 1024
 
 
 @pytest.fixture
-def large(tmp_path: Path) -> Path:
+def oversized_file(tmp_path: Path) -> Path:
     path = tmp_path / "large.csv"
     with path.open("wb") as file:
-        file.truncate(BYTES)
+        file.truncate(OVERSIZED_BYTES)
     return path
 
 
 @pytest.mark.parametrize("address", ["/testsets/", "/benchmarks/"])
-def test_a_file_that_is_too_large_stays_in_the_browser(visit: Visit, large: Path, address: str) -> None:
+def test_oversized_file_is_rejected_before_it_is_uploaded(
+    visit: Visit, oversized_file: Path, address: str
+) -> None:
     page = visit().live(address)
     field = page.locator("input[type=file]")
     if not field.is_visible():
         page.get_by_text("All parameters").click()
     expect(page.get_by_text("At most 4.0 MB")).to_be_visible()
-    sent = []
-    page.on("request", lambda request: sent.append(request) if request.method == "POST" else None)
-    field.set_input_files(large)
-    said = field.evaluate("field => field.validationMessage")
-    assert said == "large.csv is 50 MB; choose one of at most 4.0 MB."
+    post_requests = []
+    page.on("request", lambda request: post_requests.append(request) if request.method == "POST" else None)
+    field.set_input_files(oversized_file)
+    validation_message = field.evaluate("field => field.validationMessage")
+    assert validation_message == "large.csv is 50 MB; choose one of at most 4.0 MB."
     page.get_by_role("button", name="Upload" if address == "/testsets/" else "Run", exact=True).click()
-    assert sent == []
+    assert post_requests == []
     field.set_input_files([])
     assert "MB" not in field.evaluate("field => field.validationMessage")
 
 
-def test_without_scripts_the_form_answers_to_it(visit: Visit, large: Path) -> None:
+def test_server_rejects_an_oversized_file_without_javascript(visit: Visit, oversized_file: Path) -> None:
     visitor = visit(java_script_enabled=False)
     page = visitor.page
     page.goto("/testsets/")
-    page.locator("input[type=file]").set_input_files(large)
+    page.locator("input[type=file]").set_input_files(oversized_file)
     page.get_by_role("button", name="Upload").click()
     expect(page.get_by_role("heading", name="Upload a file")).to_be_visible()
     expect(page.get_by_role("alert")).to_contain_text("4.0 MB at most")
+    # The browser logs a 413 response as a console error, which would fail the test at teardown.
     visitor.faults[:] = [fault for fault in visitor.faults if "413" not in fault]
 
 
 @pytest.mark.parametrize("address", ["/shards/", "/redistributions/"])
-def test_back_shows_the_whole_page(visit: Visit, address: str) -> None:
+def test_back_shows_the_full_page_instead_of_a_fetched_fragment(visit: Visit, address: str) -> None:
     page = visit().live(address)
-    part = page.evaluate(
+    fragment = page.evaluate(
         "address => fetch(address, { headers: { 'HX-Request': 'true' } }).then((answer) => answer.text())",
         address,
     )
-    assert "<html" not in part
+    assert "<html" not in fragment
     page.goto("/help/")
     page.go_back()
     expect(page.get_by_role("banner")).to_be_visible()

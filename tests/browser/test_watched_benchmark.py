@@ -1,4 +1,7 @@
-"""A benchmark from its form to its figures, on a phone in the dark; and choosing while another one runs."""
+"""A benchmark from its form to its charts, on a phone screen in the dark theme.
+
+The test also checks that a selection in the list of runs survives while another benchmark is running.
+"""
 
 from __future__ import annotations
 
@@ -13,11 +16,11 @@ from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
 
 Visit = Callable[..., Visitor]
-WAIT_MS = 60_000
+RUN_TIMEOUT_MS = 60_000
 
 
 @pytest.mark.timeout(240)
-def test_benchmarks_are_run_watched_and_compared(visit: Visit, axe: str) -> None:
+def test_benchmark_is_started_watched_downloaded_and_cancelled(visit: Visit, axe: str) -> None:
     visitor = visit(width=390, theme="dark")
     page = visitor.page
     page.goto("/benchmarks/")
@@ -28,15 +31,15 @@ def test_benchmarks_are_run_watched_and_compared(visit: Visit, axe: str) -> None
     page.get_by_label("Nodes in each").fill("1")
     page.get_by_label("Warm-up, seconds").fill("0")
     page.get_by_label("Zipf exponent").fill("1")
-    with page.expect_response(lambda answer: answer.request.is_navigation_request()) as refused:
+    with page.expect_response(lambda response: response.request.is_navigation_request()) as form_response:
         page.get_by_role("button", name="Run", exact=True).click()
-    assert refused.value.status == 422
+    assert form_response.value.status == 422
     expect(page.get_by_role("alert")).to_contain_text("goes with distribution zipf")
     page.get_by_label("Accounts drawn").select_option("zipf")
     page.get_by_label("Name").fill("from the page")
     page.get_by_role("button", name="Run", exact=True).click()
     expect(page.get_by_role("heading", level=1)).to_have_text(re.compile(r"Benchmark \d+"))
-    expect(page.locator("#bench-state")).to_contain_text("money conserved", timeout=WAIT_MS)
+    expect(page.locator("#bench-state")).to_contain_text("money conserved", timeout=RUN_TIMEOUT_MS)
     expect(page.locator("#bench-state")).to_contain_text("replicas agree")
     expect(page.locator("#bench-state .finding")).to_be_visible()
     assert serious_violations(page, axe) == []
@@ -46,27 +49,28 @@ def test_benchmarks_are_run_watched_and_compared(visit: Visit, axe: str) -> None
     expect(chart).to_have_attribute("aria-label", re.compile(r"at [\d.]+ s: per second [\d,]+\."))
     page.get_by_text("The same as a table").click()
     expect(page.locator("[data-course-rows] tr").first).to_be_visible()
-    with page.expect_download() as picture:
+    with page.expect_download() as png_download:
         page.get_by_role("button", name="Latency as a PNG").click()
-    assert picture.value.suggested_filename.endswith("latency.png")
-    assert Path(picture.value.path()).read_bytes().startswith(b"\x89PNG")
-    with page.expect_download() as report:
+    assert png_download.value.suggested_filename.endswith("latency.png")
+    assert Path(png_download.value.path()).read_bytes().startswith(b"\x89PNG")
+    with page.expect_download() as report_download:
         page.get_by_role("link", name="Report (HTML)").click()
-    assert "from the page" in Path(report.value.path()).read_text()
+    assert "from the page" in Path(report_download.value.path()).read_text()
     page.get_by_role("link", name="Curves").click()
-    expect(page.locator("[data-plot=distribution] .main-svg").first).to_be_visible(timeout=WAIT_MS)
+    expect(page.locator("[data-plot=distribution] .main-svg").first).to_be_visible(timeout=RUN_TIMEOUT_MS)
     expect(page.locator("[data-plot-text]")).to_be_visible()
     assert serious_violations(page, axe) == []
     page.goto("/benchmarks/")
     expect(page.get_by_role("row", name="from the page")).to_contain_text("done")
     assert serious_violations(page, axe) == []
-    _choose_while_one_runs(page)
-    # The browser itself reports an answer of 422 as an error, also one to the plan of a form half filled in.
+    _check_selection_survives_polling(page)
+    # The browser logs a 422 response as a console error, which would fail the test at teardown.
+    # The preview of a half-filled form can get a 422 as well.
     visitor.faults[:] = [fault for fault in visitor.faults if "422" not in fault]
 
 
-def _choose_while_one_runs(page: Page) -> None:
-    """The list is fetched again and again while a run is on its way; what is ticked and focused stays."""
+def _check_selection_survives_polling(page: Page) -> None:
+    """While a benchmark runs, the page polls the list of runs. A checkbox must stay checked and focused."""
     page.get_by_label("Preset").select_option("high-throughput")
     page.get_by_text("All parameters").click()
     page.get_by_label("Seconds", exact=True).fill("60")
@@ -75,19 +79,20 @@ def _choose_while_one_runs(page: Page) -> None:
     page.get_by_label("Nodes in each").fill("1")
     page.get_by_label("Name").fill("a long one")
     page.get_by_role("button", name="Run", exact=True).click()
-    expect(page.locator("[data-course-rows] tr").first).to_be_attached(timeout=WAIT_MS)
-    watched = page.url
+    expect(page.locator("[data-course-rows] tr").first).to_be_attached(timeout=RUN_TIMEOUT_MS)
+    running_benchmark_url = page.url
     page.goto("/benchmarks/")
-    box = page.get_by_role("row", name="from the page").get_by_role("checkbox")
-    box.check()
-    box.focus()
+    checkbox = page.get_by_role("row", name="from the page").get_by_role("checkbox")
+    checkbox.check()
+    checkbox.focus()
+    # Wait for two refreshes of the list.
     for _ in range(2):
         with page.expect_response("**/benchmarks/"):
             pass
-    expect(box).to_be_checked()
-    expect(box).to_be_focused()
-    page.goto(watched)
+    expect(checkbox).to_be_checked()
+    expect(checkbox).to_be_focused()
+    page.goto(running_benchmark_url)
     page.get_by_role("button", name="Cancel").click()
-    expect(page.locator("#bench-state")).to_contain_text("cancelled", timeout=WAIT_MS)
+    expect(page.locator("#bench-state")).to_contain_text("cancelled", timeout=RUN_TIMEOUT_MS)
     page.goto("/benchmarks/")
     expect(page.locator("#runs[hx-get]")).to_have_count(0)

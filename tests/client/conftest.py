@@ -1,3 +1,5 @@
+"""Fixtures for the client tests: a fake bank, clients that connect to it, and a fake site."""
+
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
@@ -19,10 +21,10 @@ async def bank() -> AsyncIterator[FakeBank]:
 
 @pytest.fixture
 async def connect() -> AsyncIterator[Callable[[FakeBank], Awaitable[BankClient]]]:
-    """Start clients of a fake bank, wait until they are ready, and close them after the test."""
+    """A function that starts a client of a fake bank. The clients are closed after the test."""
     clients: list[BankClient] = []
 
-    async def start(bank: FakeBank, *, ready: bool = True) -> BankClient:
+    async def start_client(bank: FakeBank, *, ready: bool = True) -> BankClient:
         client = BankClient(bank.topology, SECRET, name="test")
         clients.append(client)
         await client.start()
@@ -30,7 +32,7 @@ async def connect() -> AsyncIterator[Callable[[FakeBank], Awaitable[BankClient]]
             assert await client.ready(5.0)
         return client
 
-    yield start
+    yield start_client
     for client in clients:
         await client.close()
 

@@ -1,4 +1,4 @@
-"""A scripted node: a real server with the real codec, whose replies a test defines."""
+"""Fake nodes: real WebSocket servers with the real codec, whose replies a test can script."""
 
 from __future__ import annotations
 
@@ -30,28 +30,30 @@ from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Welcome
 from consensus.protocol.topology import Cluster, Node, Timings, Topology
 from consensus.protocol.types import Ballot
 
-BALLOT_FIRST = Ballot(1, 1)
+FIRST_BALLOT = Ballot(1, 1)
 SECRET = "test-secret"
-ACCOUNTS = 100
-"""Accounts of a cluster."""
+ACCOUNTS_PER_CLUSTER = 100
 Script = Callable[["FakeNode", Any], list[Any] | None]
-"""(node, message) → messages to answer with; None for what a healthy node would answer."""
+"""Maps a node and a received message to the replies. If it returns None, the node answers normally."""
 
 
 @dataclass
 class FakeNode:
-    """One node of cluster ``cluster``. Commits whatever it is given, unless ``script`` says otherwise."""
+    """A node that answers as :meth:`answer` describes, unless ``script`` overrides the replies."""
 
     id: int
     cluster: int
     leader: int
     clusters: int = 1
-    """Of the bank."""
+    """The number of clusters in the bank."""
     incarnation: int = 1
-    ballot: Ballot = BALLOT_FIRST
+    """Increases with each reset of the bank."""
+    ballot: Ballot = FIRST_BALLOT
     silent: bool = False
+    """If true, the node completes handshakes but answers nothing else."""
     script: Script | None = None
     heard: list[Any] = field(default_factory=list)
+    """The messages that the node has received, except for Hello."""
     hellos: list[Hello] = field(default_factory=list)
     sockets: list[ServerConnection] = field(default_factory=list)
     port: int = 0
@@ -71,7 +73,7 @@ class FakeNode:
             self.server = None
 
     async def say(self, *messages: Any) -> None:
-        """Send to every connection, unasked."""
+        """Send unsolicited messages to every connected client."""
         for socket in list(self.sockets):
             await self._send(socket, list(messages))
 
@@ -86,12 +88,13 @@ class FakeNode:
         try:
             async for data in socket:
                 assert isinstance(data, bytes)
-                for message in codec.decode_frame(data)[1]:
-                    await self._take(socket, message)
+                messages = codec.decode_frame(data)[1]
+                for message in messages:
+                    await self._handle_message(socket, message)
         finally:
             self.sockets.remove(socket)
 
-    async def _take(self, socket: ServerConnection, message: Any) -> None:
+    async def _handle_message(self, socket: ServerConnection, message: Any) -> None:
         if isinstance(message, Hello):
             self.hellos.append(message)
             await self._send(socket, [Welcome(PROTOCOL_VERSION, self.id, self.cluster, self.incarnation)])
@@ -99,11 +102,11 @@ class FakeNode:
         self.heard.append(message)
         if self.silent:
             return
-        answers = self.script(self, message) if self.script is not None else None
-        await self._send(socket, self.answer(message) if answers is None else answers)
+        scripted_replies = self.script(self, message) if self.script is not None else None
+        await self._send(socket, self.answer(message) if scripted_replies is None else scripted_replies)
 
     def answer(self, message: Any) -> list[Any]:
-        """What a healthy node answers: a follower redirects, a leader commits."""
+        """Return a healthy node's replies: a follower redirects, and a leader serves every request."""
         if isinstance(message, WhoLeads):
             return [Leads(self.cluster, self.ballot, self.leader)]
         if self.leader != self.id and isinstance(message, Read):
@@ -120,30 +123,48 @@ class FakeNode:
         raise AssertionError(f"no answer scripted for {message}")
 
     def commit(self, message: Any, numbers: list[int], status: int = 0) -> Replies:
+        """Build a reply that decides these transaction numbers in the next slot.
+
+        A ``status`` other than 0 makes them aborts with that reason.
+        """
         self.slot += 1
-        others = dict.fromkeys(numbers, ())
+        positions_by_number = dict.fromkeys(numbers, ())
         if isinstance(message, Submit) and not status:
-            others |= {item.number: self._parts(item.legs) for item in message.items}
+            positions_by_number |= {
+                item.number: self._participant_positions(item.legs) for item in message.items
+            }
+        versions_and_balances = (1, 9, 1, 11)  # of the sender, then of the receiver
         outcomes = [
-            Outcome(status, self.slot, i, self.ballot, (1, 9, 1, 11), others[number])
-            for i, number in enumerate(numbers)
+            Outcome(status, self.slot, index, self.ballot, versions_and_balances, positions_by_number[number])
+            for index, number in enumerate(numbers)
         ]
         return Replies(message.session, numbers, outcomes)
 
-    def _parts(self, legs: tuple[int, ...]) -> tuple[int, ...]:
-        """What a coordinator says of the other clusters whose accounts these are."""
-        there = dict.fromkeys(1 + (account - 1) // ACCOUNTS for account in legs[::2])
-        others = (c for c in there if c != self.cluster and 1 <= c <= self.clusters)
-        return tuple(number for c in others for number in (c, 5, 0, 1, 3 * c - 2))
+    def _participant_positions(self, legs: tuple[int, ...]) -> tuple[int, ...]:
+        """Make up ``Outcome.parts``: a log position in each other cluster that the transaction touches.
+
+        ``legs`` alternates accounts and amounts. A position is cluster, slot, index, ballot round and ballot
+        node.
+        """
+        owners = dict.fromkeys(1 + (account - 1) // ACCOUNTS_PER_CLUSTER for account in legs[::2])
+        participants = (c for c in owners if c != self.cluster and 1 <= c <= self.clusters)
+        return tuple(number for c in participants for number in (c, 5, 0, 1, _first_node_id(c)))
 
     def values(self, message: Read, balance: int = 10) -> ReadReplies:
-        results = [ReadResult(i.request, self.slot, (0, balance) * len(i.accounts)) for i in message.items]
+        """Build a reply in which every requested account has version 0 and this balance."""
+        results = [
+            ReadResult(item.request, self.slot, (0, balance) * len(item.accounts)) for item in message.items
+        ]
         return ReadReplies(results)
 
     async def _send(self, socket: ServerConnection, messages: list[Any]) -> None:
         if messages:
             encoded = [codec.encode(message) for message in messages]
             await socket.send(codec.frame(self.incarnation, encoded, len(encoded)))
+
+
+def _first_node_id(cluster: int) -> int:
+    return 3 * cluster - 2
 
 
 def _authorize(connection: ServerConnection, request: Request) -> Response | None:
@@ -155,7 +176,7 @@ def _authorize(connection: ServerConnection, request: Request) -> Response | Non
 
 @dataclass
 class FakeBank:
-    """Clusters of three fake nodes; account ranges of :data:`ACCOUNTS`."""
+    """Clusters of three fake nodes each. Every cluster owns a range of consecutive accounts."""
 
     nodes: dict[int, FakeNode]
     topology: Topology
@@ -165,14 +186,14 @@ class FakeBank:
             await node.stop()
 
     def elect(self, leader: int, in_round: int = 2, *, among: tuple[int, ...] = ()) -> None:
-        """Make the nodes of the leader's cluster (or ``among`` them) follow ``leader``."""
+        """Make the nodes of ``leader``'s cluster follow it. If ``among`` is given, only those nodes do."""
         cluster = self.nodes[leader].cluster
         for node in self.nodes.values():
             if node.cluster == cluster and (not among or node.id in among):
                 node.leader, node.ballot = leader, Ballot(in_round, leader)
 
     def reset(self) -> None:
-        """A new incarnation, as every node sees it."""
+        """Imitate a reset of the bank: every node starts a new incarnation and forgets its messages."""
         for node in self.nodes.values():
             node.incarnation += 1
             node.heard.clear()
@@ -180,15 +201,20 @@ class FakeBank:
 
 async def start_fake_bank(clusters: int = 1, *, client_deadline_ms: float = 3000) -> FakeBank:
     nodes: dict[int, FakeNode] = {}
-    groups = []
-    for c in range(1, clusters + 1):
-        first = 3 * c - 2
+    cluster_configs = []
+    for cluster_id in range(1, clusters + 1):
+        first_id = _first_node_id(cluster_id)
         members = []
-        for node_id in range(first, first + 3):
-            node = FakeNode(node_id, c, leader=first, clusters=clusters, ballot=Ballot(1, first))
+        for node_id in range(first_id, first_id + 3):
+            node = FakeNode(
+                node_id, cluster_id, leader=first_id, clusters=clusters, ballot=Ballot(1, first_id)
+            )
             await node.start()
             nodes[node_id] = node
             members.append(Node(node_id, "127.0.0.1", node.port))
-        groups.append(Cluster(c, tuple(members), ACCOUNTS * (c - 1) + 1, ACCOUNTS * c))
+        first_account = ACCOUNTS_PER_CLUSTER * (cluster_id - 1) + 1
+        last_account = ACCOUNTS_PER_CLUSTER * cluster_id
+        cluster_configs.append(Cluster(cluster_id, tuple(members), first_account, last_account))
     timings = Timings(client_deadline_ms=client_deadline_ms)
-    return FakeBank(nodes, Topology(tuple(groups), 10, timings))
+    initial_balance = 10
+    return FakeBank(nodes, Topology(tuple(cluster_configs), initial_balance, timings))

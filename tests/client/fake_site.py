@@ -1,4 +1,4 @@
-"""A scripted site: a real HTTP server with canned answers."""
+"""A stand-in for the Django site in client tests."""
 
 from __future__ import annotations
 
@@ -9,11 +9,13 @@ from typing import Any
 
 
 class FakeSite:
-    """A REST server of canned answers."""
+    """A real HTTP server that records requests and returns canned responses."""
 
     def __init__(self) -> None:
         self.asked: list[tuple[str, str, Any, dict[str, str]]] = []
+        """The method, path, JSON body and headers of each request."""
         self.answers: dict[str, tuple[int, Any]] = {}
+        """The status and body to return for each path. A body that is not bytes is sent as JSON."""
         site = self
 
         class Handler(BaseHTTPRequestHandler):
@@ -34,4 +36,5 @@ class FakeSite:
 
         self.server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self.server.server_port}"
-        threading.Thread(target=self.server.serve_forever, args=(0.01,), daemon=True).start()
+        poll_interval_s = 0.01
+        threading.Thread(target=self.server.serve_forever, args=(poll_interval_s,), daemon=True).start()

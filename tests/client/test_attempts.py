@@ -1,4 +1,7 @@
-"""Which aborts are tried again, with which age, and until when."""
+"""Retries of aborted transactions: which aborts are retried, and until when.
+
+Every retry keeps the first attempt's ``age_us``, the timestamp that sets its priority in lock conflicts.
+"""
 
 from __future__ import annotations
 
@@ -12,49 +15,53 @@ from consensus.protocol.messages.client import Outcome, Status
 from consensus.protocol.types import Ballot, TxId
 
 LEGS = (1, -1, 3001, 1)
+"""Pairs of account and amount: account 1 pays 1 to account 3001."""
 
 
-class Scripted:
-    """A client whose attempts end as the script says; its last line holds for all further ones."""
+class ScriptedClient:
+    """A client that gives each attempt the next result in ``script``. The last result repeats."""
 
     def __init__(self, *script: str) -> None:
         self.script = list(script)
-        self.asked: list[dict[str, Any]] = []
+        self.options_per_attempt: list[dict[str, Any]] = []
 
     async def submit(self, legs: tuple[int, ...], **options: Any) -> TxResult:
         assert legs == LEGS
-        self.asked.append(options)
+        self.options_per_attempt.append(options)
         reason = self.script.pop(0) if len(self.script) > 1 else self.script[0]
-        stored = Outcome(0 if reason == "committed" else int(Status[reason.upper()]), 1, 0, Ballot(1, 1), ())
+        status = 0 if reason == "committed" else int(Status[reason.upper()])
+        stored_outcome = Outcome(status, slot=1, index=0, ballot=Ballot(1, 1), legs=())
         outcome = "committed" if reason == "committed" else "aborted"
-        return TxResult(TxId(bytes(16), len(self.asked)), outcome, reason, (1, 2), legs, stored, 0, 0.5)
+        tx_id = TxId(bytes(16), len(self.options_per_attempt))
+        clusters, epoch, latency_ms = (1, 2), 0, 0.5
+        return TxResult(tx_id, outcome, reason, clusters, legs, stored_outcome, epoch, latency_ms)
 
 
-async def run(client: Scripted, deadline_s: float = 5.0) -> TxResult:
+async def submit_with_retries(client: ScriptedClient, deadline_s: float = 5.0) -> TxResult:
     return await submit_until(client, LEGS, deadline_s)  # type: ignore[arg-type]
 
 
-async def test_what_was_in_the_way_is_tried_again_with_the_age_of_the_first() -> None:
-    client = Scripted("lock_conflict", "lock_timeout", "participant_unavailable", "committed")
-    result = await run(client)
+async def test_transient_aborts_are_retried_with_the_age_of_the_first_attempt() -> None:
+    client = ScriptedClient("lock_conflict", "lock_timeout", "participant_unavailable", "committed")
+    result = await submit_with_retries(client)
     assert (result.outcome, result.id.number) == ("committed", 4)
-    assert len({options["age_us"] for options in client.asked}) == 1
-    assert client.asked[0]["age_us"] > 0
-    left = [options["deadline_s"] for options in client.asked]
-    assert left == sorted(left, reverse=True)
-    assert len(set(left)) == 4
-    assert result.latency_ms > 0.5, "of all attempts, pauses included"
+    assert len({options["age_us"] for options in client.options_per_attempt}) == 1
+    assert client.options_per_attempt[0]["age_us"] > 0
+    remaining_seconds = [options["deadline_s"] for options in client.options_per_attempt]
+    assert remaining_seconds == sorted(remaining_seconds, reverse=True)
+    assert len(set(remaining_seconds)) == 4
+    assert result.latency_ms > 0.5, "the latency covers all attempts and the pauses between them"
 
 
 @pytest.mark.parametrize("reason", ["insufficient_funds", "unknown_account", "invalid", "committed"])
-async def test_what_lies_in_the_transaction_is_not(reason: str) -> None:
-    client = Scripted(reason)
-    assert (await run(client)).reason == reason
-    assert len(client.asked) == 1
+async def test_commits_and_permanent_aborts_are_not_retried(reason: str) -> None:
+    client = ScriptedClient(reason)
+    assert (await submit_with_retries(client)).reason == reason
+    assert len(client.options_per_attempt) == 1
 
 
-async def test_the_deadline_ends_it_with_the_last_abort() -> None:
-    client = Scripted("lock_conflict")
-    result = await run(client, deadline_s=0.05)
+async def test_last_abort_is_returned_at_the_deadline() -> None:
+    client = ScriptedClient("lock_conflict")
+    result = await submit_with_retries(client, deadline_s=0.05)
     assert (result.outcome, result.reason) == ("aborted", "lock_conflict")
-    assert 2 <= len(client.asked) <= 5
+    assert 2 <= len(client.options_per_attempt) <= 5

@@ -1,4 +1,4 @@
-"""What the client says when a cluster cannot answer: no majority, or a secret that the bank refuses."""
+"""What the client reports when a cluster has no majority, or when the bank refuses the secret."""
 
 from __future__ import annotations
 
@@ -25,12 +25,15 @@ from consensus.protocol.topology import Cluster, Node
 from consensus.protocol.types import BALLOT_NONE, TxId
 from tests.client.fake_node import FakeBank, FakeNode, start_fake_bank
 
-LONG_S = 60.0
-"""A deadline that a test does not live to see: what ends before it ended at once."""
+LONG_DEADLINE_S = 60.0
+"""A deadline too long for a test to wait out. Calls that use it are expected to return early."""
 
 
-def without_majority(minority: tuple[int, ...] = (1,)) -> Any:
-    """The script of a node that has no leader, and reaches ``minority`` only."""
+def leaderless_script(minority: tuple[int, ...] = (1,)) -> Any:
+    """Return the script of a node that knows no leader and can reach only the nodes in ``minority``.
+
+    With an empty ``minority``, the node does not report a lost majority, as during a normal election.
+    """
 
     def answer(node: FakeNode, message: Any) -> list[Any]:
         if isinstance(message, WhoLeads):
@@ -45,89 +48,94 @@ def without_majority(minority: tuple[int, ...] = (1,)) -> Any:
     return answer
 
 
-def lose_the_others(bank: FakeBank) -> None:
-    """Node 1 is alone: nodes 2 and 3 take connections and say nothing, as failed nodes do."""
-    bank.nodes[1].script = without_majority()
+def fail_nodes_2_and_3(bank: FakeBank) -> None:
+    """Put node 1 in a minority. Nodes 2 and 3 accept connections but never answer, as failed nodes do."""
+    bank.nodes[1].script = leaderless_script()
     bank.nodes[2].silent = bank.nodes[3].silent = True
 
 
 @pytest.mark.parametrize("level", [Level.LINEARIZABLE, Level.LEASE, Level.RYW, Level.BOUNDED])
-async def test_reads_without_a_majority_say_so(bank: FakeBank, connect: Any, level: Level) -> None:
+async def test_reads_without_a_majority_are_refused_with_that_reason(
+    bank: FakeBank, connect: Any, level: Level
+) -> None:
     client = await connect(bank)
-    lose_the_others(bank)
-    values = await client.read([12], level, versions=[1], deadline_s=LONG_S)
-    assert (values.outcome, values.reason) == ("refused", "no_majority")
-    assert values.detail == "cluster 1 has no majority (n1 of n1–n3)"
+    fail_nodes_2_and_3(bank)
+    result = await client.read([12], level, versions=[1], deadline_s=LONG_DEADLINE_S)
+    assert (result.outcome, result.reason) == ("refused", "no_majority")
+    assert result.detail == "cluster 1 has no majority (n1 of n1–n3)"
     assert (await client.read([12], Level.EVENTUAL)).outcome == "ok"
 
 
-async def test_an_election_is_waited_for(bank: FakeBank, connect: Any) -> None:
+async def test_read_waits_for_an_election(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
-    lose_the_others(bank)
-    bank.nodes[1].script = without_majority(())
-    read = asyncio.create_task(client.read([12], deadline_s=LONG_S))
+    fail_nodes_2_and_3(bank)
+    bank.nodes[1].script = leaderless_script(minority=())
+    read_task = asyncio.create_task(client.read([12], deadline_s=LONG_DEADLINE_S))
     await asyncio.sleep(0.5)
-    assert not read.done(), "the node has no leader, but does not say that there can be none"
+    assert not read_task.done(), "the node knows no leader, but has not reported a lost majority"
     bank.nodes[1].script = None
-    assert (await read).outcome == "ok"
+    assert (await read_task).outcome == "ok"
 
 
-async def test_a_node_that_has_a_leader_is_believed(bank: FakeBank, connect: Any) -> None:
+async def test_read_succeeds_when_only_one_node_is_cut_off(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
-    bank.nodes[1].script = without_majority()
+    bank.nodes[1].script = leaderless_script()
     bank.elect(2, among=(2, 3))
-    assert (await client.read([12], deadline_s=LONG_S)).outcome == "ok", "only n1 is cut off"
+    assert (await client.read([12], deadline_s=LONG_DEADLINE_S)).outcome == "ok", "only n1 is cut off"
 
 
 @pytest.mark.long
-async def test_transactions_wait_for_a_majority_and_say_what_was_missing(
-    bank: FakeBank, connect: Any
-) -> None:
+async def test_transfer_and_resolve_report_the_missing_majority(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
-    lose_the_others(bank)
+    fail_nodes_2_and_3(bank)
     result = await client.transfer(1, 2, 3, deadline_s=0.8)
     assert (result.outcome, result.reason) == ("refused", "no_majority")
     assert result.detail == "cluster 1 has no majority (n1 of n1–n3)"
-    asked = await client.resolve(TxId(bytes(16), 7), payer=1, deadline_s=0.8)
-    assert (asked.outcome, asked.reason, asked.detail) == ("unknown", "no_majority", result.detail)
+    resolution = await client.resolve(TxId(bytes(16), 7), payer=1, deadline_s=0.8)
+    assert (resolution.outcome, resolution.reason, resolution.detail) == (
+        "unknown",
+        "no_majority",
+        result.detail,
+    )
 
 
-def test_every_node_is_asked_before_a_majority_counts_as_missing() -> None:
+def test_lost_majority_is_reported_only_after_every_node_had_time_to_answer() -> None:
     members = tuple(Node(number, "nowhere", number) for number in range(4, 9))
     outage = Outage(Cluster(2, members, 1, 10))
-    outage.record_probe(10.0)
-    outage.record_answer(4, (4, 5), 10.0)
+    outage.record_probe(now=10.0)
+    outage.record_answer(node=4, minority=(4, 5), now=10.0)
     assert outage.no_majority_message(10.1) == "", "the others may be about to answer"
     assert outage.no_majority_message(10.3) == "cluster 2 has no majority (n4, n5 of n4–n8)"
-    outage.record_answer(8, (6, 7, 8), 10.3)
+    outage.record_answer(node=8, minority=(6, 7, 8), now=10.3)
     assert outage.no_majority_message(10.3) == "cluster 2 has no majority (n4–n8 do not reach each other)"
-    outage.record_answer(8, (), 10.4)
+    outage.record_answer(node=8, minority=(), now=10.4)
     assert outage.no_majority_message(10.4) == "", "n8 sees an election, or a leader"
-    outage.record_answer(8, (8,), 10.4)
-    assert outage.no_majority_message(11.5) == "", "what was said long ago does not count"
+    outage.record_answer(node=8, minority=(8,), now=10.4)
+    assert outage.no_majority_message(11.5) == "", "old answers have expired"
     assert format_node_names([3, 1]) == "n1, n3"
 
 
 # --- the secret ----------------------------------------------------------------------------------
 
 
-async def test_a_wrong_secret_is_named_at_once() -> None:
+async def test_wrong_secret_is_reported_without_waiting_for_the_deadline() -> None:
     bank = await start_fake_bank()
     async with BankClient(bank.topology, "wrong") as client:
-        assert not await client.ready(LONG_S) and client.secret_refused
-        paid = await client.transfer(1, 2, 3, deadline_s=LONG_S)
-        read = await client.read([1], deadline_s=LONG_S)
-        asked = await client.resolve(TxId(bytes(16), 7), cluster=1, deadline_s=LONG_S)
-    assert [result.outcome for result in (paid, read, asked)] == ["refused", "refused", "unknown"]
-    assert {result.reason for result in (paid, read, asked)} == {"wrong_secret"}
-    assert all("right one is in the file 'secret'" in result.detail for result in (paid, read, asked))
-    async with AdminClient(bank.topology, "wrong") as fleet:
+        assert not await client.ready(LONG_DEADLINE_S) and client.secret_refused
+        transfer_result = await client.transfer(1, 2, 3, deadline_s=LONG_DEADLINE_S)
+        read_result = await client.read([1], deadline_s=LONG_DEADLINE_S)
+        resolution = await client.resolve(TxId(bytes(16), 7), cluster=1, deadline_s=LONG_DEADLINE_S)
+    results = (transfer_result, read_result, resolution)
+    assert [result.outcome for result in results] == ["refused", "refused", "unknown"]
+    assert {result.reason for result in results} == {"wrong_secret"}
+    assert all("right one is in the file 'secret'" in result.detail for result in results)
+    async with AdminClient(bank.topology, "wrong") as admin:
         with pytest.raises(SecretError, match="refuses this secret"):
-            await fleet.statuses(timeout_s=LONG_S)
+            await admin.statuses(timeout_s=LONG_DEADLINE_S)
     await bank.stop()
 
 
-async def test_one_node_with_another_secret_stops_nobody(bank: FakeBank, connect: Any) -> None:
+async def test_one_node_refusing_the_secret_does_not_block_the_client(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
     client.link(3).unauthorized = True
     assert not client.secret_refused

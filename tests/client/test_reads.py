@@ -1,4 +1,7 @@
-"""Reads: answers, refusals, levels, a leader that goes away."""
+"""Reads by the client: results, refusals, consistency levels and leader failures.
+
+A result maps each account to (version, balance). By default, a fake node answers (0, 10).
+"""
 
 from __future__ import annotations
 
@@ -15,55 +18,59 @@ from tests.client.fake_node import FakeBank, FakeNode, start_fake_bank
 from tests.waiting import until
 
 
-def reads(node: FakeNode) -> list[Read]:
+def received_reads(node: FakeNode) -> list[Read]:
     return [message for message in node.heard if isinstance(message, Read)]
 
 
-def refusing_reads(reason: int, times: int, **fields: Any) -> Any:
-    left = [times]
+def script_refusing_reads(reason: int, times: int, **fields: Any) -> Any:
+    """Return a node script that refuses the first ``times`` Read messages."""
+    refusals_left = [times]
 
     def script(node: FakeNode, message: Any) -> list[Any] | None:
-        if isinstance(message, Read) and left[0] > 0:
-            left[0] -= 1
+        if isinstance(message, Read) and refusals_left[0] > 0:
+            refusals_left[0] -= 1
             return [ReadRefused([item.request for item in message.items], reason, **fields)]
         return None
 
     return script
 
 
-async def test_values(bank: FakeBank, connect: Any) -> None:
+async def test_read_returns_versions_and_balances(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
-    values = await client.read([1, 2])
-    assert (values.outcome, values.values) == ("ok", {1: (0, 10), 2: (0, 10)})
+    result = await client.read([1, 2])
+    assert (result.outcome, result.values) == ("ok", {1: (0, 10), 2: (0, 10)})
 
 
-async def test_reads_of_one_turn_are_one_message(bank: FakeBank, connect: Any) -> None:
+async def test_reads_in_one_event_loop_iteration_share_a_message(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
-    answers = await asyncio.gather(*(client.read([account]) for account in range(1, 21)))
-    assert len(reads(bank.nodes[1])) == 1
-    assert [list(answer.values) for answer in answers] == [[account] for account in range(1, 21)]
+    results = await asyncio.gather(*(client.read([account]) for account in range(1, 21)))
+    assert len(received_reads(bank.nodes[1])) == 1
+    assert [list(result.values) for result in results] == [[account] for account in range(1, 21)]
 
 
-async def test_level_is_passed_on(bank: FakeBank, connect: Any) -> None:
+async def test_level_and_its_options_are_sent_to_the_node(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
     await client.read([1], Level.LEASE, deadline_s=2.0)
     await client.read([1], Level.RYW, versions=[3])
     await client.read([1], Level.BOUNDED, bound_ms=200)
-    items = [item for node in bank.nodes.values() for message in reads(node) for item in message.items]
+    items = [
+        item for node in bank.nodes.values() for message in received_reads(node) for item in message.items
+    ]
     items.sort(key=lambda item: item.request)
     assert [(i.level, i.versions, i.bound) for i in items] == [(1, (), 0), (2, (3,), 0), (3, (), 200)]
+    # A node may wait for 90 % of the deadline, which is 2 s for the first read and 3 s for the others.
     assert [item.wait_ms for item in items] == [1_800, 2_700, 2_700]
 
 
-def answering(node: FakeNode, message: Any) -> list[Any] | None:
-    """A follower that answers what followers may."""
-    return [node.values(message, 7)] if isinstance(message, Read) else None
+def serve_reads(node: FakeNode, message: Any) -> list[Any] | None:
+    """A script for followers: serve every read. The balance of 7 shows that a follower answered."""
+    return [node.values(message, balance=7)] if isinstance(message, Read) else None
 
 
-async def connected(bank: FakeBank, connect: Any) -> BankClient:
-    """A client that has a connection to each node."""
+async def connect_to_all_nodes(bank: FakeBank, connect: Any) -> BankClient:
+    """Return a client that is connected to every node, and clear the nodes' received messages."""
     client: BankClient = await connect(bank)
-    await client.read([1], Level.EVENTUAL)  # the first dials, and is the leader's
+    await client.read([1], Level.EVENTUAL)  # goes to the leader, and starts connecting to the others
     await until(lambda: all(client.link(node).up for node in bank.nodes))
     for node in bank.nodes.values():
         node.heard.clear()
@@ -71,89 +78,96 @@ async def connected(bank: FakeBank, connect: Any) -> BankClient:
 
 
 @pytest.mark.parametrize("level", [Level.RYW, Level.BOUNDED, Level.EVENTUAL])
-async def test_weak_reads_are_spread_over_the_followers(bank: FakeBank, connect: Any, level: Level) -> None:
+async def test_weakly_consistent_reads_are_spread_over_the_followers(
+    bank: FakeBank, connect: Any, level: Level
+) -> None:
     for node in (bank.nodes[2], bank.nodes[3]):
-        node.script = answering
-    client = await connected(bank, connect)
-    answers = await asyncio.gather(*(client.read([account], level) for account in range(1, 21)))
-    assert {answer.values[account] for account, answer in enumerate(answers, 1)} == {(0, 7)}
-    counts = {node.id: [len(message.items) for message in reads(node)] for node in bank.nodes.values()}
-    assert counts == {1: [], 2: [10], 3: [10]}
+        node.script = serve_reads
+    client = await connect_to_all_nodes(bank, connect)
+    results = await asyncio.gather(*(client.read([account], level) for account in range(1, 21)))
+    assert {result.values[account] for account, result in enumerate(results, 1)} == {(0, 7)}
+    batch_sizes_by_node = {
+        node.id: [len(message.items) for message in received_reads(node)] for node in bank.nodes.values()
+    }
+    assert batch_sizes_by_node == {1: [], 2: [10], 3: [10]}
 
 
 @pytest.mark.parametrize("level", [Level.RYW, Level.BOUNDED])
-async def test_what_a_follower_cannot_answer_goes_to_the_leader_at_once(
+async def test_read_refused_by_a_follower_goes_to_the_leader_immediately(
     bank: FakeBank, connect: Any, level: Level, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(reads_module, "REFUSED_WAIT_S", 60.0)
     monkeypatch.setattr(reads_module, "RESEND_S", 60.0)
     for node in (bank.nodes[2], bank.nodes[3]):
-        node.script = refusing_reads(Refusal.NOT_LEADER, 100, leader=1)
-    client = await connected(bank, connect)
+        node.script = script_refusing_reads(Refusal.NOT_LEADER, times=100, leader=1)
+    client = await connect_to_all_nodes(bank, connect)
     assert (await client.read([1], level)).values == {1: (0, 10)}
-    assert len(reads(bank.nodes[1])) == 1 and client.leaders == {1: 1}
+    assert len(received_reads(bank.nodes[1])) == 1 and client.leaders == {1: 1}
 
 
 @pytest.mark.parametrize("level", [Level.RYW, Level.BOUNDED, Level.EVENTUAL])
-async def test_a_silent_follower_is_passed_over(bank: FakeBank, connect: Any, level: Level) -> None:
-    client = await connected(bank, connect)
+async def test_silent_followers_are_skipped(bank: FakeBank, connect: Any, level: Level) -> None:
+    client = await connect_to_all_nodes(bank, connect)
     bank.nodes[2].silent = bank.nodes[3].silent = True
-    answers = await asyncio.gather(*(client.read([account], level) for account in (1, 2, 3)))
-    assert {answer.outcome for answer in answers} == {"ok"}
+    results = await asyncio.gather(*(client.read([account], level) for account in (1, 2, 3)))
+    assert {result.outcome for result in results} == {"ok"}
 
 
-async def test_a_follower_stands_in_for_a_leader_out_of_reach(bank: FakeBank, connect: Any) -> None:
-    client = await connected(bank, connect)
+async def test_read_goes_to_a_follower_when_the_leader_is_unreachable(bank: FakeBank, connect: Any) -> None:
+    client = await connect_to_all_nodes(bank, connect)
     for node in (bank.nodes[2], bank.nodes[3]):
-        node.script = answering
+        node.script = serve_reads
     await bank.nodes[1].stop()
     await until(lambda: not client.link(1).up)
     assert (await client.read([1])).values == {1: (0, 7)}
 
 
-async def test_a_read_in_doubt_says_so_at_its_deadline(bank: FakeBank, connect: Any) -> None:
+async def test_read_blocked_by_an_undecided_commit_reports_in_doubt_at_the_deadline(
+    bank: FakeBank, connect: Any
+) -> None:
     client = await connect(bank)
-    bank.nodes[1].script = refusing_reads(Refusal.IN_DOUBT, 1_000)
-    values = await client.read([1], deadline_s=0.2)
-    assert (values.outcome, values.reason) == ("refused", "in_doubt")
+    bank.nodes[1].script = script_refusing_reads(Refusal.IN_DOUBT, times=1_000)
+    result = await client.read([1], deadline_s=0.2)
+    assert (result.outcome, result.reason) == ("refused", "in_doubt")
 
 
-async def test_unknown_account_is_final(bank: FakeBank, connect: Any) -> None:
-    bank.nodes[1].script = refusing_reads(-Status.UNKNOWN_ACCOUNT, 100)
+async def test_unknown_account_is_not_retried(bank: FakeBank, connect: Any) -> None:
+    # A negated Status as the reason makes a refusal final.
+    bank.nodes[1].script = script_refusing_reads(-Status.UNKNOWN_ACCOUNT, times=100)
     client = await connect(bank)
-    values = await client.read([999])
-    assert (values.outcome, values.reason) == ("refused", "unknown_account")
-    assert len(reads(bank.nodes[1])) == 1
+    result = await client.read([999])
+    assert (result.outcome, result.reason) == ("refused", "unknown_account")
+    assert len(received_reads(bank.nodes[1])) == 1
 
 
-async def test_refused_is_asked_again(bank: FakeBank, connect: Any) -> None:
-    bank.nodes[1].script = refusing_reads(Refusal.UNAVAILABLE, 2)
+async def test_temporary_refusal_is_retried(bank: FakeBank, connect: Any) -> None:
+    bank.nodes[1].script = script_refusing_reads(Refusal.UNAVAILABLE, times=2)
     client = await connect(bank)
     assert (await client.read([1])).outcome == "ok"
-    assert len(reads(bank.nodes[1])) == 3
+    assert len(received_reads(bank.nodes[1])) == 3
 
 
-async def test_redirect_is_followed(bank: FakeBank, connect: Any) -> None:
+async def test_read_follows_a_redirect(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
     bank.elect(3)
-    bank.nodes[1].script = refusing_reads(Refusal.NOT_LEADER, 1, leader=3)
+    bank.nodes[1].script = script_refusing_reads(Refusal.NOT_LEADER, times=1, leader=3)
     assert (await client.read([1])).outcome == "ok"
     assert client.leaders == {1: 3}
 
 
-async def test_silent_leader_is_replaced(bank: FakeBank, connect: Any) -> None:
+async def test_read_finds_the_new_leader_when_the_old_one_is_silent(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
     bank.nodes[1].silent = True
     bank.elect(2, among=(2, 3))
     assert (await client.read([1])).outcome == "ok"
 
 
-async def test_no_answer_ends_refused(bank: FakeBank, connect: Any) -> None:
+async def test_unanswered_read_is_refused_as_unavailable(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
     for node in bank.nodes.values():
         node.silent = True
-    values = await client.read([1], deadline_s=0.2)
-    assert (values.outcome, values.reason, values.values) == ("refused", "unavailable", {})
+    result = await client.read([1], deadline_s=0.2)
+    assert (result.outcome, result.reason, result.values) == ("refused", "unavailable", {})
 
 
 async def test_eventual_reads_need_no_leader(bank: FakeBank, connect: Any) -> None:
@@ -161,12 +175,14 @@ async def test_eventual_reads_need_no_leader(bank: FakeBank, connect: Any) -> No
     bank.nodes[1].silent = True
     bank.elect(1)
     for node in (bank.nodes[2], bank.nodes[3]):
-        node.script = lambda node, m: [node.values(m, 7)] if isinstance(m, Read) else None
-    values = await client.read([1], Level.EVENTUAL)
-    assert values.values == {1: (0, 7)}
+        node.script = lambda node, message: (
+            [node.values(message, balance=7)] if isinstance(message, Read) else None
+        )
+    result = await client.read([1], Level.EVENTUAL)
+    assert result.values == {1: (0, 7)}
 
 
-async def test_accounts_of_two_clusters(connect: Any) -> None:
+async def test_read_across_two_clusters_raises(connect: Any) -> None:
     bank = await start_fake_bank(2)
     try:
         client = await connect(bank)
@@ -178,16 +194,16 @@ async def test_accounts_of_two_clusters(connect: Any) -> None:
 
 
 @pytest.mark.parametrize("accounts", [[], ["1"], [1.5], list(range(1001)), [2**63]])
-async def test_what_cannot_be_asked_is_said_at_once(bank: FakeBank, connect: Any, accounts: Any) -> None:
+async def test_invalid_account_list_raises_value_error(bank: FakeBank, connect: Any, accounts: Any) -> None:
     client = await connect(bank)
     with pytest.raises(ValueError, match=r"^accounts: "):
         await client.read(accounts)
 
 
-async def test_close_ends_reads(bank: FakeBank, connect: Any) -> None:
+async def test_closing_the_client_refuses_pending_reads(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
     bank.nodes[1].silent = True
-    pending = asyncio.create_task(client.read([1]))
-    await until(lambda: reads(bank.nodes[1]))
+    read_task = asyncio.create_task(client.read([1]))
+    await until(lambda: received_reads(bank.nodes[1]))
     await client.close()
-    assert (await pending).outcome == "refused"
+    assert (await read_task).outcome == "refused"

@@ -1,4 +1,8 @@
-"""Making unknown transactions final; sessions that cannot go on."""
+"""``resolve()``, which finds the final outcome of a transaction whose reply never arrived.
+
+A transaction id is a session and a number. The client settles a number once it has the outcome. An unsettled
+number limits how far its session can advance, so these tests also cover sessions that fill up.
+"""
 
 from __future__ import annotations
 
@@ -17,8 +21,8 @@ from tests.client.fake_node import FakeBank, FakeNode, start_fake_bank
 from tests.waiting import until
 
 
-async def unknown_transfer(bank: FakeBank, client: BankClient) -> TxResult:
-    """A transfer that the node took and never answered."""
+async def send_unanswered_transfer(bank: FakeBank, client: BankClient) -> TxResult:
+    """Send a transfer that the leader receives but never answers, and return its "unknown" result."""
     bank.nodes[1].script = lambda node, message: [] if isinstance(message, Submit) else None
     result = await client.transfer(1, 2, 1, deadline_s=0.1)
     assert result.outcome == "unknown"
@@ -28,75 +32,77 @@ async def unknown_transfer(bank: FakeBank, client: BankClient) -> TxResult:
 
 async def test_resolve_settles_the_number(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
-    lost = await unknown_transfer(bank, client)
+    lost_transfer = await send_unanswered_transfer(bank, client)
 
-    def resolving(node: FakeNode, message: Any) -> list[Any] | None:
+    def abort_on_resolve(node: FakeNode, message: Any) -> list[Any] | None:
         if isinstance(message, ResolveRequest):
             return [node.commit(message, message.numbers, Status.COORDINATOR_TIMEOUT)]
         return None
 
-    bank.nodes[1].script = resolving
-    result = await client.resolve(lost.id)
+    bank.nodes[1].script = abort_on_resolve
+    result = await client.resolve(lost_transfer.id)
     assert (result.outcome, result.reason, result.final) == ("aborted", "coordinator_timeout", True)
     assert result.accounts == {1: {"version": 1, "balance": 9}, 2: {"version": 1, "balance": 11}}
     await client.transfer(1, 2, 1)
     assert bank.nodes[1].submits()[-1].settled_below == 2
 
 
-async def test_resolve_asks_until_no_longer_in_doubt(bank: FakeBank, connect: Any) -> None:
+async def test_resolve_retries_while_the_transaction_is_in_doubt(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
-    lost = await unknown_transfer(bank, client)
-    asked: list[ResolveRequest] = []
+    lost_transfer = await send_unanswered_transfer(bank, client)
+    resolve_requests: list[ResolveRequest] = []
 
     def in_doubt_twice(node: FakeNode, message: Any) -> list[Any] | None:
         if not isinstance(message, ResolveRequest):
             return None
-        asked.append(message)
-        if len(asked) < 3:
+        resolve_requests.append(message)
+        if len(resolve_requests) < 3:
             return [Refused(message.session, message.numbers, Refusal.IN_DOUBT)]
         return [node.commit(message, message.numbers)]
 
     bank.nodes[1].script = in_doubt_twice
-    assert (await client.resolve(lost.id)).outcome == "committed"
-    assert len(asked) == 3
+    assert (await client.resolve(lost_transfer.id)).outcome == "committed"
+    assert len(resolve_requests) == 3
 
 
-async def test_resolve_of_two_callers_is_one_question(bank: FakeBank, connect: Any) -> None:
+async def test_concurrent_resolves_send_one_request(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
-    lost = await unknown_transfer(bank, client)
-    bank.nodes[1].script = lambda node, m: (
-        [node.commit(m, m.numbers)] if isinstance(m, ResolveRequest) else None
+    lost_transfer = await send_unanswered_transfer(bank, client)
+    bank.nodes[1].script = lambda node, message: (
+        [node.commit(message, message.numbers)] if isinstance(message, ResolveRequest) else None
     )
-    both = await asyncio.gather(client.resolve(lost.id), client.resolve(lost.id))
-    assert [result.outcome for result in both] == ["committed", "committed"]
+    results = await asyncio.gather(client.resolve(lost_transfer.id), client.resolve(lost_transfer.id))
+    assert [result.outcome for result in results] == ["committed", "committed"]
     assert sum(isinstance(message, ResolveRequest) for message in bank.nodes[1].heard) == 1
 
 
-async def test_an_outcome_that_came_late_is_the_answer(bank: FakeBank, connect: Any) -> None:
+async def test_late_reply_answers_resolve_without_a_request(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
-    lost = await unknown_transfer(bank, client)
-    await bank.nodes[1].say(bank.nodes[1].commit(bank.nodes[1].submits()[0], [lost.id.number]))
+    lost_transfer = await send_unanswered_transfer(bank, client)
+    await bank.nodes[1].say(bank.nodes[1].commit(bank.nodes[1].submits()[0], [lost_transfer.id.number]))
     await client.transfer(3, 4, 1)
-    assert (await client.resolve(lost.id)).outcome == "committed"
+    assert (await client.resolve(lost_transfer.id)).outcome == "committed"
     assert not any(isinstance(message, ResolveRequest) for message in bank.nodes[1].heard)
 
 
 async def test_resolve_without_an_answer_stays_unknown(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
-    lost = await unknown_transfer(bank, client)
+    lost_transfer = await send_unanswered_transfer(bank, client)
     for node in bank.nodes.values():
         node.silent = True
-    result = await client.resolve(lost.id, deadline_s=0.2)
+    result = await client.resolve(lost_transfer.id, deadline_s=0.2)
     assert (result.outcome, result.final) == ("unknown", False)
 
 
-async def test_resolve_in_a_forgotten_session_stays_unknown(bank: FakeBank, connect: Any) -> None:
+async def test_resolve_in_an_expired_session_stays_unknown(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
-    stranger = TxId(bytes(16), 7)
-    bank.nodes[1].script = lambda node, m: (
-        [Refused(m.session, m.numbers, Refusal.SESSION_EXPIRED)] if isinstance(m, ResolveRequest) else None
+    foreign_tx_id = TxId(bytes(16), 7)
+    bank.nodes[1].script = lambda node, message: (
+        [Refused(message.session, message.numbers, Refusal.SESSION_EXPIRED)]
+        if isinstance(message, ResolveRequest)
+        else None
     )
-    result = await client.resolve(stranger, cluster=1)
+    result = await client.resolve(foreign_tx_id, cluster=1)
     assert (result.outcome, result.reason) == ("unknown", "session_expired")
     assert sum(isinstance(message, ResolveRequest) for message in bank.nodes[1].heard) == 1
 
@@ -104,16 +110,18 @@ async def test_resolve_in_a_forgotten_session_stays_unknown(bank: FakeBank, conn
 async def test_resolve_follows_a_redirect(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
     bank.elect(2)
-    bank.nodes[1].script = lambda node, m: (
-        [Refused(m.session, m.numbers, Refusal.NOT_LEADER, 2)] if isinstance(m, ResolveRequest) else None
+    bank.nodes[1].script = lambda node, message: (
+        [Refused(message.session, message.numbers, Refusal.NOT_LEADER, leader=2)]
+        if isinstance(message, ResolveRequest)
+        else None
     )
-    bank.nodes[2].script = lambda node, m: (
-        [node.commit(m, m.numbers)] if isinstance(m, ResolveRequest) else None
+    bank.nodes[2].script = lambda node, message: (
+        [node.commit(message, message.numbers)] if isinstance(message, ResolveRequest) else None
     )
     assert (await client.resolve(TxId(bytes(16), 7), cluster=1)).outcome == "committed"
 
 
-async def test_resolve_of_a_stranger_needs_its_cluster(bank: FakeBank, connect: Any) -> None:
+async def test_resolve_of_another_clients_id_needs_a_valid_cluster(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
     for cluster in (None, 9):
         with pytest.raises(UnknownTransactionError):
@@ -125,19 +133,21 @@ async def test_an_unresolved_number_does_not_stop_the_client(
 ) -> None:
     monkeypatch.setattr(session, "SPAN_MAX", 8)
     client = await connect(bank)
-    lost = await unknown_transfer(bank, client)
+    lost_transfer = await send_unanswered_transfer(bank, client)
     for _ in range(30):
         assert (await client.transfer(1, 2, 1)).outcome == "committed"
-    spans = [s.items[-1].number - s.settled_below for s in bank.nodes[1].submits()]
+    spans = [submit.items[-1].number - submit.settled_below for submit in bank.nodes[1].submits()]
     assert max(spans) <= 8
-    assert len({s.session for s in bank.nodes[1].submits()}) == 2, "one new session, then its numbers settle"
-    bank.nodes[1].script = lambda node, m: (
-        [node.commit(m, m.numbers)] if isinstance(m, ResolveRequest) else None
+    assert len({submit.session for submit in bank.nodes[1].submits()}) == 2, (
+        "one additional session is enough"
     )
-    assert (await client.resolve(lost.id)).outcome == "committed", "the old session is not forgotten"
+    bank.nodes[1].script = lambda node, message: (
+        [node.commit(message, message.numbers)] if isinstance(message, ResolveRequest) else None
+    )
+    assert (await client.resolve(lost_transfer.id)).outcome == "committed", "the old session is not forgotten"
 
 
-async def test_too_many_outstanding_are_refused_by_the_client(
+async def test_client_refuses_too_many_outstanding_transactions(
     bank: FakeBank, connect: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(session, "SPAN_MAX", 4)
@@ -145,25 +155,39 @@ async def test_too_many_outstanding_are_refused_by_the_client(
     client = await connect(bank)
     bank.nodes[1].silent = True
     results: list[TxResult] = []
+    # The limit of 10 is checked only when a new session is needed, so three sessions of 4 fill up.
     for _ in range(12):
-        client.submit_nowait((1, -1, 2, 1), results.append, (), 0.3)
+        client.submit_nowait((1, -1, 2, 1), results.append, conditions=(), deadline_s=0.3)
     with pytest.raises(ClientSaturatedError):
-        client.submit_nowait((1, -1, 2, 1), results.append, (), 0.3)
+        client.submit_nowait((1, -1, 2, 1), results.append, conditions=(), deadline_s=0.3)
     await until(lambda: len(results) == 12)
     bank.nodes[1].silent = False
     assert (await client.transfer(1, 2, 1)).outcome == "committed"
 
 
-def owned_by(cluster: int, epoch: int = 1) -> Any:
-    """The script of a node that leads: cluster ``cluster`` owns account 1 and made its transactions final."""
+def script_with_owner(cluster: int, epoch: int = 1) -> Any:
+    """Return a node script for a bank in which ``cluster`` owns the paying account, account 1.
+
+    Nodes of that cluster resolve every transaction as committed. Other nodes refuse with WRONG_OWNER, and
+    name the owner unless ``epoch`` is 0.
+    """
 
     def answer(node: FakeNode, message: Any) -> list[Any] | None:
         if not isinstance(message, ResolveRequest):
             return None
         if node.cluster == cluster:
             return [node.commit(message, message.numbers)]
-        hints = (1, cluster, epoch) if epoch else ()
-        return [Refused(message.session, message.numbers, Refusal.WRONG_OWNER, 0, 5, hints)]
+        owner_hint = (1, cluster, epoch) if epoch else ()
+        return [
+            Refused(
+                message.session,
+                message.numbers,
+                Refusal.WRONG_OWNER,
+                leader=0,
+                retry_after_ms=5,
+                owners=owner_hint,
+            )
+        ]
 
     return answer
 
@@ -173,22 +197,22 @@ async def test_resolve_follows_a_payer_that_has_moved(connect: Any, epoch: int) 
     bank = await start_fake_bank(3)
     client = await connect(bank)
     for node in bank.nodes.values():
-        node.script = owned_by(3, epoch)
+        node.script = script_with_owner(3, epoch)
     result = await client.resolve(TxId(bytes(16), 7), cluster=1, payer=1)
     assert (result.outcome, result.clusters) == ("committed", (3,))
-    asked = [
+    resolve_requests = [
         message
         for node in bank.nodes.values()
         for message in node.heard
         if isinstance(message, ResolveRequest)
     ]
-    assert {message.payers for message in asked} == {(1,)}
+    assert {message.payers for message in resolve_requests} == {(1,)}
     await bank.stop()
 
 
 async def test_resolve_needs_a_payer_or_a_cluster(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
-    bank.nodes[1].script = owned_by(1)
+    bank.nodes[1].script = script_with_owner(1)
     assert (await client.resolve(TxId(bytes(16), 7), payer=100)).outcome == "committed"
     with pytest.raises(UnknownTransactionError):
         await client.resolve(TxId(bytes(16), 7), payer=101)
@@ -197,7 +221,7 @@ async def test_resolve_needs_a_payer_or_a_cluster(bank: FakeBank, connect: Any) 
         await client.resolve(TxId(bytes(16), 7), payer="1")
 
 
-async def test_an_id_may_be_stored_once_the_owner_of_the_payer_has_opened_its_session(bank, connect):
+async def test_wait_open_succeeds_only_once_the_payers_cluster_has_opened_the_session(bank, connect):
     client = await connect(bank)
     bank.nodes[1].script = lambda node, message: [] if isinstance(message, Open) else None
     tx_id = client.new_tx_id(keep=True)
