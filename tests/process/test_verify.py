@@ -59,8 +59,8 @@ def test_the_bank_survives_faults_and_the_history_says_so(
     """Short faults in quick succession, so that three seconds have room for every kind."""
     monkeypatch.setattr(schedule, "NODE_FAULT_RANGE_S", (0.3, 0.5))  # still longer than an election timeout
     monkeypatch.setattr(schedule, "NODE_PAUSE_RANGE_S", (0.05, 0.15))
-    monkeypatch.setattr(schedule, "SITE_SPAN_S", (0.5, 1.0))
-    monkeypatch.setattr(schedule, "SITE_CALM_S", (1.2, 1.4))
+    monkeypatch.setattr(schedule, "SITE_FAULT_RANGE_S", (0.5, 1.0))
+    monkeypatch.setattr(schedule, "SITE_PAUSE_RANGE_S", (1.2, 1.4))
     monkeypatch.setattr(run, "AUDIT_INTERVAL_S", 1.0)
     monkeypatch.setattr(payers, "PAUSE_S", 0.15)
     monkeypatch.setattr(verify_command, "topology_of", small_topology)

@@ -113,7 +113,7 @@ async def test_folders_are_noted_once_the_disk_has_room(
             raise FolderError("the disk is full")
         return note()
 
-    monkeypatch.setattr(bank, "note_created", note_created)
+    monkeypatch.setattr(bank, "record_created_nodes", note_created)
     await until(lambda: "the disk is full" in told, "it is said")
     full = False
     await until(lambda: bank.folder.created_nodes() == {1, 2, 3}, "all folders are noted")
