@@ -1,4 +1,4 @@
-"""What the tests of the course's tools share."""
+"""Fixtures for testing the university course's tools, such as the judge that grades students' banks."""
 
 from __future__ import annotations
 
@@ -15,5 +15,8 @@ __all__ = ["small_journals"]
 
 @pytest.fixture(autouse=True)
 def python3_is_this_python(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Judged programs ask for ``python3``. A version manager's shim of that name starts ten times slower."""
+    """Make ``python3`` in the shebang lines of judged programs resolve to this interpreter.
+
+    Otherwise it may resolve to a version manager's shim, which takes ten times as long to start.
+    """
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)

@@ -1,4 +1,12 @@
-"""The participant's leader: answers from the state, wait-die, asks when in doubt, acknowledges."""
+"""The leader of a participant in two-phase commit: its votes, lock conflicts and acknowledgments.
+
+The participant is cluster 2, and its accounts start with a balance of 100. The coordinator is cluster 1,
+with nodes 1 to 3. In these tests, the participant's leader proposes and applies its queued entries only on
+request, one slot at a time.
+
+Messages from the coordinator carry a low-water mark, ``finished_below``. Every attempt that the coordinator
+logged below that slot has been decided, and the decision has been acknowledged.
+"""
 
 from __future__ import annotations
 
@@ -21,309 +29,327 @@ from consensus.protocol.types import TxId
 from tests.core.bank.batches import ALICE, apply, balances, copy_of, cross, pay
 from tests.core.twophase.parties import TakingPart
 
-
-def row(number: int, *legs: int, at: int = 5, age: int = 100) -> PrepareRow:
-    return PrepareRow(ALICE, number, at, age, legs)
-
-
-def ask(*rows: PrepareRow, below: int = 0, coordinator: int = 1) -> TxPrepare:
-    return TxPrepare(coordinator, below, list(rows))
+YES = 0
+"""The status of a yes vote."""
 
 
-def say(commit: bool, *numbers: int, at: int = 5, below: int = 0) -> TxDecision:
-    return TxDecision(1, below, [DecisionRow(ALICE, number, at, commit) for number in numbers])
+def prepare_row(number: int, *legs: int, attempt_slot: int = 5, age: int = 100) -> PrepareRow:
+    """A row for transaction ``number``. ``legs`` are flattened (account, delta) pairs."""
+    return PrepareRow(ALICE, number, attempt_slot, age, legs)
 
 
-def votes(party: TakingPart) -> list[tuple[int, int]]:
-    """(number, status) of the votes sent since the last look."""
-    return [(v.number, v.status) for _, message in party.told(TxVote) for v in message.rows]
+def prepare_message(*rows: PrepareRow, finished_below: int = 0, coordinator: int = 1) -> TxPrepare:
+    return TxPrepare(coordinator, finished_below, list(rows))
 
 
-def prepared(*legs: int, number: int = 0, age: int = 100) -> TakingPart:
-    party = TakingPart()
-    party.ask(ask(row(number, *legs, age=age)))
-    party.slot()
-    party.take_sends()
-    return party
+def decision(*numbers: int, commit: bool, attempt_slot: int = 5, finished_below: int = 0) -> TxDecision:
+    return TxDecision(
+        1, finished_below, [DecisionRow(ALICE, number, attempt_slot, commit) for number in numbers]
+    )
+
+
+def take_votes(leader: TakingPart) -> list[tuple[int, int]]:
+    """(transaction number, status) of each vote sent since the sent messages were last collected."""
+    return [(vote.number, vote.status) for _, message in leader.told(TxVote) for vote in message.rows]
+
+
+def prepared_leader(*legs: int, number: int = 0, age: int = 100) -> TakingPart:
+    """A leader that has prepared one transaction and voted on it."""
+    leader = TakingPart()
+    leader.ask(prepare_message(prepare_row(number, *legs, age=age)))
+    leader.slot()
+    leader.take_sends()
+    return leader
 
 
 # --- prepares ----------------------------------------------------------------------------
 
 
 def test_a_yes_leaves_only_once_the_entry_is_applied() -> None:
-    party = TakingPart()
-    party.ask(ask(row(0, 11, 20), below=4))
-    assert party.take_sends() == [] and party.queue.queued == 1
-    assert party.slot() == [PartPrepare(1, 4, [row(0, 11, 20)])]
-    ((to, message),) = party.told(TxVote)
-    assert to == (1,) and message.participant == 2 and message.rows[0].legs == (1, 120)
-    assert balances(party.machine)[0] == 120
+    leader = TakingPart()
+    leader.ask(prepare_message(prepare_row(0, 11, 20), finished_below=4))
+    assert leader.take_sends() == [] and leader.queue.queued == 1
+    assert leader.slot() == [PartPrepare(1, 4, [prepare_row(0, 11, 20)])]
+    ((receivers, message),) = leader.told(TxVote)
+    # In a yes vote, ``legs`` holds the account's version and balance after a commit.
+    assert receivers == (1,) and message.participant == 2 and message.rows[0].legs == (1, 120)
+    assert balances(leader.machine)[0] == 120
 
 
-def test_a_repeated_prepare_gets_the_same_vote_without_another_entry() -> None:
-    party = TakingPart()
-    party.ask(ask(row(0, 11, 20)))
-    party.ask(ask(row(0, 11, 20)))
-    assert party.queue.queued == 1, "one that is on its way is not proposed beside itself"
-    party.slot()
-    first = party.told(TxVote)
-    party.ask(ask(row(0, 11, 20)))
-    assert party.told(TxVote) == first and not party.queue.pending
+def test_repeated_prepare_gets_the_same_vote_without_another_entry() -> None:
+    leader = TakingPart()
+    leader.ask(prepare_message(prepare_row(0, 11, 20)))
+    leader.ask(prepare_message(prepare_row(0, 11, 20)))
+    assert leader.queue.queued == 1, "a prepare that is already queued is not queued again"
+    leader.slot()
+    first_votes = leader.told(TxVote)
+    leader.ask(prepare_message(prepare_row(0, 11, 20)))
+    assert leader.told(TxVote) == first_votes and not leader.queue.pending
 
 
-def test_a_new_leader_gives_the_same_vote() -> None:
-    party = TakingPart()
-    party.ask(ask(row(0, 11, 20)))
-    party.slot()
-    first = party.told(TxVote)
-    new = TakingPart(copy_of(party.machine))
-    new.ask(ask(row(0, 11, 20)))
-    assert new.told(TxVote) == first
+def test_new_leader_repeats_the_same_vote() -> None:
+    leader = TakingPart()
+    leader.ask(prepare_message(prepare_row(0, 11, 20)))
+    leader.slot()
+    first_votes = leader.told(TxVote)
+    new_leader = TakingPart(copy_of(leader.machine))
+    new_leader.ask(prepare_message(prepare_row(0, 11, 20)))
+    assert new_leader.told(TxVote) == first_votes
 
 
-def test_a_prepare_asked_under_a_higher_number_goes_through_the_log() -> None:
-    party = prepared(11, 20)
-    party.ask(ask(row(0, 11, 20, at=4)))
-    assert not party.queue.pending and party.take_sends() == [], "an old copy"
+def test_prepare_of_a_later_attempt_goes_through_the_log() -> None:
+    leader = prepared_leader(11, 20)
+    leader.ask(prepare_message(prepare_row(0, 11, 20, attempt_slot=4)))
+    assert not leader.queue.pending and leader.take_sends() == [], (
+        "the prepare of an earlier attempt is ignored"
+    )
     for _ in range(2):
-        party.ask(ask(row(0, 11, 20, at=9)))
-    assert party.queue.queued == 1
-    party.slot()
-    ((_, message),) = party.told(TxVote)
-    assert message.rows[0].attempt_slot == 9 and balances(party.machine)[0] == 120
+        leader.ask(prepare_message(prepare_row(0, 11, 20, attempt_slot=9)))
+    assert leader.queue.queued == 1
+    leader.slot()
+    ((_, message),) = leader.told(TxVote)
+    assert message.rows[0].attempt_slot == 9 and balances(leader.machine)[0] == 120
 
 
-def test_no_money_is_a_no() -> None:
-    party = TakingPart()
-    party.ask(ask(row(0, 11, -101), row(1, 12, -100)))
-    party.slot()
-    assert votes(party) == [(0, Status.INSUFFICIENT_FUNDS), (1, 0)]
-    party.wait(600)
-    assert [r.number for _, m in party.told(TxResolve) for r in m.rows] == [1], (
-        "only what is prepared is in doubt"
+def test_insufficient_funds_get_a_no_vote() -> None:
+    leader = TakingPart()
+    leader.ask(prepare_message(prepare_row(0, 11, -101), prepare_row(1, 12, -100)))
+    leader.slot()
+    assert take_votes(leader) == [(0, Status.INSUFFICIENT_FUNDS), (1, YES)]
+    leader.wait(600)
+    assert [row.number for _, message in leader.told(TxResolve) for row in message.rows] == [1], (
+        "only the prepared transaction is in doubt"
     )
 
 
 def test_prepares_below_the_mark_or_finished_are_ignored() -> None:
-    party = prepared(11, 20)
-    party.participant.on_decision(say(True, 0))
-    party.slot()
-    party.take_sends()
-    party.ask(ask(row(0, 11, 20), row(1, 12, 20, at=3), below=4))
-    assert not party.queue.pending and party.take_sends() == []
+    leader = prepared_leader(11, 20)
+    leader.participant.on_decision(decision(0, commit=True))
+    leader.slot()
+    leader.take_sends()
+    leader.ask(
+        prepare_message(prepare_row(0, 11, 20), prepare_row(1, 12, 20, attempt_slot=3), finished_below=4)
+    )
+    assert not leader.queue.pending and leader.take_sends() == []
 
 
-def test_a_tx_id_that_another_coordinator_prepared_is_taken_back_meanwhile() -> None:
-    party = prepared(11, 20)
-    for at in (5, 9):
-        party.ask(ask(row(0, 12, 50, at=at), coordinator=3))
-        assert votes(party) == [(0, MOVED)] and not party.queue.pending
+def test_transaction_prepared_for_another_coordinator_gets_a_moved_vote() -> None:
+    """A MOVED vote makes the coordinator cancel the attempt, so that the client retries."""
+    leader = prepared_leader(11, 20)
+    for attempt_slot in (5, 9):
+        leader.ask(prepare_message(prepare_row(0, 12, 50, attempt_slot=attempt_slot), coordinator=3))
+        assert take_votes(leader) == [(0, MOVED)] and not leader.queue.pending
 
 
-def test_an_attempt_with_other_legs_than_those_prepared_is_taken_back_meanwhile() -> None:
-    party = prepared(11, 20)
-    for at in (5, 9):
-        party.ask(ask(row(0, 11, 20, 12, -5, at=at)))
-        assert votes(party) == [(0, MOVED)] and not party.queue.pending
+def test_attempt_with_different_legs_than_the_prepared_one_gets_a_moved_vote() -> None:
+    leader = prepared_leader(11, 20)
+    for attempt_slot in (5, 9):
+        leader.ask(prepare_message(prepare_row(0, 11, 20, 12, -5, attempt_slot=attempt_slot)))
+        assert take_votes(leader) == [(0, MOVED)] and not leader.queue.pending
 
 
-# --- wait-die ------------------------------------------------------------------------------
+# --- wait-die (``age`` is a time of arrival, so a smaller value is older) ------------------
 
 
-def test_an_older_transaction_waits_for_a_younger_holder() -> None:
-    party = prepared(11, 20, age=100)
-    party.ask(ask(row(1, 11, 5, age=99)))
-    assert party.take_sends() == [] and not party.queue.pending
-    party.participant.on_decision(say(False, 0))
-    party.slot()
-    party.take_sends()
-    assert party.queue.queued == 1, "its turn"
-    party.slot()
-    assert votes(party) == [(1, 0)] and balances(party.machine)[0] == 105
+def test_older_transaction_waits_for_a_younger_lock_holder() -> None:
+    leader = prepared_leader(11, 20, age=100)
+    leader.ask(prepare_message(prepare_row(1, 11, 5, age=99)))
+    assert leader.take_sends() == [] and not leader.queue.pending
+    leader.participant.on_decision(decision(0, commit=False))
+    leader.slot()
+    leader.take_sends()
+    assert leader.queue.queued == 1, "the lock is free, so the waiting prepare is queued"
+    leader.slot()
+    assert take_votes(leader) == [(1, YES)] and balances(leader.machine)[0] == 105
 
 
 @pytest.mark.parametrize(("age", "number"), [(101, 1), (100, 1)])
-def test_a_younger_transaction_is_refused(age: int, number: int) -> None:
-    party = prepared(11, 20, age=100)
-    party.ask(ask(row(number, 11, 5, age=age)))
-    assert votes(party) == [(number, Status.LOCK_CONFLICT)] and not party.waiting.waiters
+def test_younger_transaction_is_refused(age: int, number: int) -> None:
+    leader = prepared_leader(11, 20, age=100)
+    leader.ask(prepare_message(prepare_row(number, 11, 5, age=age)))
+    assert take_votes(leader) == [(number, Status.LOCK_CONFLICT)] and not leader.waiting.waiters
 
 
-def test_at_equal_age_the_tx_id_decides() -> None:
-    party = prepared(11, 20, number=7, age=100)
-    party.ask(ask(row(6, 11, 5, age=100)))
-    assert party.take_sends() == [] and TxId(ALICE, 6) in party.waiting.waiters
-    party.ask(ask(row(8, 11, 5, age=100)))
-    assert votes(party) == [(8, Status.LOCK_CONFLICT)]
+def test_transaction_id_breaks_ties_in_age() -> None:
+    leader = prepared_leader(11, 20, number=7, age=100)
+    leader.ask(prepare_message(prepare_row(6, 11, 5, age=100)))
+    assert leader.take_sends() == [] and TxId(ALICE, 6) in leader.waiting.waiters
+    leader.ask(prepare_message(prepare_row(8, 11, 5, age=100)))
+    assert take_votes(leader) == [(8, Status.LOCK_CONFLICT)]
 
 
-def test_a_claim_and_those_ahead_count_as_holders() -> None:
-    party = TakingPart()
-    party.ask(ask(row(0, 11, 20, age=100)))
-    party.ask(ask(row(1, 11, 5, age=150)))
-    assert votes(party) == [(1, Status.LOCK_CONFLICT)], "claimed by an entry that is queued"
-    party.ask(ask(row(2, 11, 5, 12, 5, age=50)))
-    party.ask(ask(row(3, 12, 5, age=70)))
-    assert votes(party) == [(3, Status.LOCK_CONFLICT)], "account 12 is free, but an older one waits for it"
-    party.ask(ask(row(4, 12, 5, age=20)))
-    assert party.take_sends() == [] and TxId(ALICE, 4) in party.waiting.waiters
+def test_queued_prepares_and_waiters_count_as_lock_holders() -> None:
+    leader = TakingPart()
+    leader.ask(prepare_message(prepare_row(0, 11, 20, age=100)))
+    leader.ask(prepare_message(prepare_row(1, 11, 5, age=150)))
+    assert take_votes(leader) == [(1, Status.LOCK_CONFLICT)], "a queued prepare has claimed account 11"
+    leader.ask(prepare_message(prepare_row(2, 11, 5, 12, 5, age=50)))
+    leader.ask(prepare_message(prepare_row(3, 12, 5, age=70)))
+    assert take_votes(leader) == [(3, Status.LOCK_CONFLICT)], (
+        "account 12 is free, but an older transaction waits for it"
+    )
+    leader.ask(prepare_message(prepare_row(4, 12, 5, age=20)))
+    assert leader.take_sends() == [] and TxId(ALICE, 4) in leader.waiting.waiters
 
 
-def test_the_lock_wait_ends_with_a_no() -> None:
-    party = prepared(11, 20, age=100)
-    party.ask(ask(row(1, 11, 5, age=99)))
-    party.ask(ask(row(1, 11, 5, age=99)))
-    assert len(party.waiting.waiters) == 1
-    party.wait(99)
-    assert party.take_sends() == []
-    party.wait(1)
-    assert votes(party) == [(1, Status.LOCK_TIMEOUT)]
+def test_lock_timeout_gets_a_no_vote() -> None:
+    leader = prepared_leader(11, 20, age=100)
+    leader.ask(prepare_message(prepare_row(1, 11, 5, age=99)))
+    leader.ask(prepare_message(prepare_row(1, 11, 5, age=99)))
+    assert len(leader.waiting.waiters) == 1
+    leader.wait(99)
+    assert leader.take_sends() == []
+    leader.wait(1)
+    assert take_votes(leader) == [(1, Status.LOCK_TIMEOUT)]
 
 
-def test_an_entry_that_met_a_lock_starts_over() -> None:
-    """The lock came from an entry of the leader before, of which this one knew nothing when it proposed."""
-    party = TakingPart()
-    party.ask(ask(row(1, 11, 5, age=50), row(2, 12, 5, age=500)))
-    apply(party.machine, PartPrepare(1, 0, [row(0, 11, 20, 12, 20, age=100)]))
-    party.slot()
-    assert votes(party) == [(2, Status.LOCK_CONFLICT)], "the younger one is refused"
-    assert list(party.waiting.waiters) == [TxId(ALICE, 1)], "the older one waits"
-    assert party.waiting.claims == {}
+def test_prepare_that_hits_a_lock_when_applied_goes_through_wait_die_again() -> None:
+    """The previous leader's entry takes the locks after this leader has queued its own prepares."""
+    leader = TakingPart()
+    leader.ask(prepare_message(prepare_row(1, 11, 5, age=50), prepare_row(2, 12, 5, age=500)))
+    apply(leader.machine, PartPrepare(1, 0, [prepare_row(0, 11, 20, 12, 20, age=100)]))
+    leader.slot()
+    assert take_votes(leader) == [(2, Status.LOCK_CONFLICT)], "the younger transaction is refused"
+    assert list(leader.waiting.waiters) == [TxId(ALICE, 1)], "the older transaction waits"
+    assert leader.waiting.claims == {}
 
 
 # --- decisions ---------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(("commit", "balance"), [(True, 120), (False, 100)])
-def test_a_decision_goes_through_the_log_and_is_acknowledged_then(commit: bool, balance: int) -> None:
-    party = prepared(11, 20)
+def test_decision_is_acknowledged_only_after_it_is_applied(commit: bool, balance: int) -> None:
+    leader = prepared_leader(11, 20)
     for _ in range(2):
-        party.participant.on_decision(say(commit, 0, below=3))
-    party.participant.flush()
-    assert party.take_sends() == [] and party.queue.queued == 1
-    assert party.slot() == [PartDecide(1, 3, [DecisionRow(ALICE, 0, 5, commit)])]
-    assert party.told(TxAck) == [((1,), TxAck(2, [TxRow(ALICE, 0, 5)]))]
-    assert balances(party.machine)[0] == balance
+        leader.participant.on_decision(decision(0, commit=commit, finished_below=3))
+    leader.participant.flush()
+    assert leader.take_sends() == [] and leader.queue.queued == 1
+    assert leader.slot() == [PartDecide(1, 3, [DecisionRow(ALICE, 0, 5, commit)])]
+    assert leader.told(TxAck) == [((1,), TxAck(2, [TxRow(ALICE, 0, 5)]))]
+    assert balances(leader.machine)[0] == balance
 
 
-def test_a_decision_again_is_acknowledged_again_without_an_entry() -> None:
-    party = prepared(11, 20)
-    party.participant.on_decision(say(True, 0))
-    party.slot()
-    party.take_sends()
+def test_repeated_decision_is_acknowledged_without_another_entry() -> None:
+    leader = prepared_leader(11, 20)
+    leader.participant.on_decision(decision(0, commit=True))
+    leader.slot()
+    leader.take_sends()
     for _ in range(2):
-        party.participant.on_decision(say(True, 0))
-        party.participant.flush()
-        assert party.told(TxAck) == [((1,), TxAck(2, [TxRow(ALICE, 0, 5)]))]
-    party.participant.on_decision(say(True, 8, at=2, below=6))
-    assert party.queue.queued == 1, "the mark is not applied yet: that number may still be open here"
-    party.slot()
-    party.take_sends()
-    party.participant.on_decision(say(True, 8, at=2))
-    party.participant.flush()
-    assert len(party.told(TxAck)) == 1 and not party.queue.pending
+        leader.participant.on_decision(decision(0, commit=True))
+        leader.participant.flush()
+        assert leader.told(TxAck) == [((1,), TxAck(2, [TxRow(ALICE, 0, 5)]))]
+    leader.participant.on_decision(decision(8, commit=True, attempt_slot=2, finished_below=6))
+    assert leader.queue.queued == 1, "finished_below=6 is not applied yet, so the decision must be logged"
+    leader.slot()
+    leader.take_sends()
+    leader.participant.on_decision(decision(8, commit=True, attempt_slot=2))
+    leader.participant.flush()
+    assert len(leader.told(TxAck)) == 1 and not leader.queue.pending
 
 
-def test_a_decision_before_its_prepare_keeps_the_prepare_from_running() -> None:
-    party = TakingPart()
-    party.participant.on_decision(say(False, 0))
-    party.ask(ask(row(0, 11, 20)))
-    assert [type(entry) for entry in party.slot()] == [PartDecide, PartPrepare], "decisions come first"
-    assert [type(send.message) for send in party.take_sends()] == [TxAck]
-    party.ask(ask(row(0, 11, 20)))
-    assert not party.queue.pending and balances(party.machine)[0] == 100
-    assert party.waiting.idle()
+def test_decision_that_arrives_before_its_prepare_cancels_the_prepare() -> None:
+    leader = TakingPart()
+    leader.participant.on_decision(decision(0, commit=False))
+    leader.ask(prepare_message(prepare_row(0, 11, 20)))
+    assert [type(entry) for entry in leader.slot()] == [PartDecide, PartPrepare], "decisions come first"
+    assert [type(send.message) for send in leader.take_sends()] == [TxAck]
+    leader.ask(prepare_message(prepare_row(0, 11, 20)))
+    assert not leader.queue.pending and balances(leader.machine)[0] == 100
+    assert leader.waiting.idle()
 
 
-def test_a_decided_prepare_leaves_nothing_behind() -> None:
-    """Its entry had no effect, because the decision was applied first."""
-    party = TakingPart()
-    party.ask(ask(row(0, 11, 20)))
-    party.participant.on_decision(say(False, 0))
-    party.slot()
-    party.take_sends()
-    party.participant.on_decision(say(False, 0))
-    party.participant.flush()
-    assert len(party.told(TxAck)) == 1 and not party.queue.pending, "known as finished: no further entry"
+def test_prepare_overtaken_by_its_decision_leaves_no_state_behind() -> None:
+    """The prepare entry has no effect, because the decision is applied first."""
+    leader = TakingPart()
+    leader.ask(prepare_message(prepare_row(0, 11, 20)))
+    leader.participant.on_decision(decision(0, commit=False))
+    leader.slot()
+    leader.take_sends()
+    leader.participant.on_decision(decision(0, commit=False))
+    leader.participant.flush()
+    assert len(leader.told(TxAck)) == 1 and not leader.queue.pending, (
+        "a finished transaction needs no new entry"
+    )
 
 
-def test_a_decision_takes_a_waiter_out_and_lets_those_behind_go_on() -> None:
-    party = prepared(11, 20, age=100)
-    party.ask(ask(row(1, 11, 5, 12, 5, age=50)))
-    party.ask(ask(row(2, 12, 5, age=20)))
-    assert len(party.waiting.waiters) == 2
-    party.go_on(party.participant.on_decision(say(False, 1)))
-    party.slot()
-    assert TxId(ALICE, 2) in party.machine.state.cross.prepared, "account 12 was free all the time"
-    assert not party.waiting.waiters
+def test_decision_removes_a_waiter_and_unblocks_the_waiters_behind_it() -> None:
+    leader = prepared_leader(11, 20, age=100)
+    leader.ask(prepare_message(prepare_row(1, 11, 5, 12, 5, age=50)))
+    leader.ask(prepare_message(prepare_row(2, 12, 5, age=20)))
+    assert len(leader.waiting.waiters) == 2
+    leader.go_on(leader.participant.on_decision(decision(1, commit=False)))
+    leader.slot()
+    assert TxId(ALICE, 2) in leader.machine.state.cross.prepared, "account 12 was never locked"
+    assert not leader.waiting.waiters
 
 
-# --- in doubt ------------------------------------------------------------------------------
+# --- in doubt: prepared, but without a decision --------------------------------------------
 
 
 def test_in_doubt_it_asks_every_member_every_50_ms_after_500() -> None:
-    party = prepared(11, 20)
-    party.wait(499)
-    assert party.take_sends() == []
-    party.wait(1)
-    expected = [((1, 2, 3), TxResolve(2, [TxRow(ALICE, 0, 5)]))]
-    assert party.told(TxResolve) == expected
-    party.wait(49)
-    assert party.take_sends() == []
-    for ms in (1, 50, 50):
-        party.wait(ms)
-        assert party.told(TxResolve) == expected
-    assert party.machine.state.cross.locks, "the clock decides nothing"
-    party.participant.on_decision(say(True, 0))
-    party.slot()
-    party.take_sends()
-    party.wait(600)
-    assert party.take_sends() == [] and not party.participant.busy
+    """After 500 ms without a decision, the leader starts to ask all of the coordinator's nodes for it."""
+    leader = prepared_leader(11, 20)
+    leader.wait(499)
+    assert leader.take_sends() == []
+    leader.wait(1)
+    expected_queries = [((1, 2, 3), TxResolve(2, [TxRow(ALICE, 0, 5)]))]
+    assert leader.told(TxResolve) == expected_queries
+    leader.wait(49)
+    assert leader.take_sends() == []
+    for delay_ms in (1, 50, 50):
+        leader.wait(delay_ms)
+        assert leader.told(TxResolve) == expected_queries
+    assert leader.machine.state.cross.locks, "a timeout never releases the locks"
+    leader.participant.on_decision(decision(0, commit=True))
+    leader.slot()
+    leader.take_sends()
+    leader.wait(600)
+    assert leader.take_sends() == [] and not leader.participant.busy
 
 
-def test_a_decision_of_another_coordinator_leaves_the_doubt_about_the_first() -> None:
-    """The payer moved away from cluster 1, and the attempt of its new owner, cluster 3, ended here first."""
-    party = prepared(11, 20)
-    party.participant.on_decision(TxDecision(3, 0, [DecisionRow(ALICE, 0, 9, commit=False)]))
-    party.slot()
-    party.take_sends()
-    party.wait(500)
-    assert party.told(TxResolve) == [((1, 2, 3), TxResolve(2, [TxRow(ALICE, 0, 5)]))]
-    party.participant.on_decision(say(False, 0))
-    party.slot()
-    assert not party.machine.state.cross.locks and not party.participant.busy
+def test_decision_from_another_coordinator_leaves_the_transaction_in_doubt() -> None:
+    """The payer's account moved from cluster 1 to cluster 3, and cluster 3's decision arrives first."""
+    leader = prepared_leader(11, 20)
+    leader.participant.on_decision(TxDecision(3, 0, [DecisionRow(ALICE, 0, 9, commit=False)]))
+    leader.slot()
+    leader.take_sends()
+    leader.wait(500)
+    assert leader.told(TxResolve) == [((1, 2, 3), TxResolve(2, [TxRow(ALICE, 0, 5)]))]
+    leader.participant.on_decision(decision(0, commit=False))
+    leader.slot()
+    assert not leader.machine.state.cross.locks and not leader.participant.busy
 
 
-def test_a_new_leader_asks_soon() -> None:
-    new = TakingPart(copy_of(prepared(11, 20).machine))
-    new.participant.adopt()
-    new.wait(49)
-    assert new.take_sends() == []
-    new.wait(1)
-    assert [to for to, _ in new.told(TxResolve)] == [(1, 2, 3)]
+def test_new_leader_asks_for_missing_decisions_after_50_ms() -> None:
+    new_leader = TakingPart(copy_of(prepared_leader(11, 20).machine))
+    new_leader.participant.adopt()
+    new_leader.wait(49)
+    assert new_leader.take_sends() == []
+    new_leader.wait(1)
+    assert [receivers for receivers, _ in new_leader.told(TxResolve)] == [(1, 2, 3)]
 
 
-def test_what_it_coordinates_itself_is_not_in_doubt() -> None:
-    party = TakingPart()
-    apply(party.machine, cross(0, pay(11, 1, 5)))
-    party.participant.adopt()
-    party.wait(600)
-    assert party.take_sends() == [] and not party.participant.busy
+def test_transaction_that_this_cluster_coordinates_is_never_in_doubt() -> None:
+    leader = TakingPart()
+    apply(leader.machine, cross(0, pay(11, 1, 5)))
+    leader.participant.adopt()
+    leader.wait(600)
+    assert leader.take_sends() == [] and not leader.participant.busy
 
 
-def test_the_end_of_a_leadership_forgets_everything() -> None:
-    party = prepared(11, 20)
-    party.ask(ask(row(1, 12, 5)))
-    party.participant.on_decision(say(True, 0))
-    party.participant.clear()
-    party.queue.clear()
-    party.wait(600)
-    assert party.take_sends() == [] and not party.participant.busy
+def test_losing_leadership_drops_all_pending_work() -> None:
+    leader = prepared_leader(11, 20)
+    leader.ask(prepare_message(prepare_row(1, 12, 5)))
+    leader.participant.on_decision(decision(0, commit=True))
+    leader.participant.clear()
+    leader.queue.clear()
+    leader.wait(600)
+    assert leader.take_sends() == [] and not leader.participant.busy
 
 
-def test_messages_carry_the_last_cut() -> None:
-    party = TakingPart()
-    party.machine.state.audit = 6
-    party.ask(ask(row(0, 11, 20)))
-    party.slot()
-    assert [message.audit for _, message in party.told(TxVote)] == [6]
+def test_votes_carry_the_number_of_the_latest_audit() -> None:
+    leader = TakingPart()
+    leader.machine.state.audit = 6
+    leader.ask(prepare_message(prepare_row(0, 11, 20)))
+    leader.slot()
+    assert [message.audit for _, message in leader.told(TxVote)] == [6]

@@ -1,4 +1,9 @@
-"""What a leader proposes next: order, limits, and what is handed back when the leadership ends."""
+"""The leader's proposal queue: the order of entries in a batch, the limits of a batch, and clearing.
+
+In names, ``cross`` refers to the coordinator's side of a cross-cluster transaction, and ``part`` to a
+participant's side. A *finish* lets the coordinator delete a decision that all participants have acknowledged.
+*Control* entries are administrative ones, such as OpenSession and Resolve.
+"""
 
 from __future__ import annotations
 
@@ -24,37 +29,53 @@ from consensus.protocol.topology import Limits
 
 ALICE, BOB = b"a" * 16, b"b" * 16
 LEGS = (1, -5, 2, 5)
-SIZE = 32 + 9 * (1 + len(LEGS))
-"""Bytes a payment counts for."""
+"""A payment of 5 from account 1 to account 2, as flattened (account, delta) pairs."""
+PAYMENT_BYTES = 32 + 9 * (1 + len(LEGS))
+"""The size of that payment in a batch: 32 bytes for the row, and 9 for each integer in it."""
+QUEUED_AT_US = 10
 
 
 def items(*numbers: int) -> list[Item]:
     return [Item(number, LEGS) for number in numbers]
 
 
-def group(session: bytes, *numbers: int, below: int = 0, at: int = 10) -> Group:
-    return Group(session, below, items(*numbers), at)
+def group(session: bytes, *numbers: int, settled_below: int = 0, arrived_us: int = QUEUED_AT_US) -> Group:
+    return Group(session, settled_below, items(*numbers), arrived_us)
 
 
-def entries_of(queue: ProposalQueue, now: int = 100) -> list[Entry]:
-    return queue.next_batch(now)[0]
+def cross_item(number: int) -> CrossItem:
+    return CrossItem(number, age_us=1, legs=LEGS, homes=(1, 2))
 
 
-def numbers_of(entries: list[Entry]) -> list[tuple[bytes, list[int]]]:
-    return [(e.session, [item.number for item in e.items]) for e in entries if isinstance(e, Transact)]
+def prepare_row(number: int) -> PrepareRow:
+    return PrepareRow(BOB, number, attempt_slot=4, age_us=9, legs=(3, 5))
 
 
-def test_entries_stand_in_the_order_of_what_frees_first() -> None:
+def take_batch(queue: ProposalQueue, now_us: int = 100) -> list[Entry]:
+    entries, _ = queue.next_batch(now_us)
+    return entries
+
+
+def transaction_numbers(entries: list[Entry]) -> list[tuple[bytes, list[int]]]:
+    """(session, transaction numbers) of each Transact entry."""
+    return [
+        (entry.session, [item.number for item in entry.items])
+        for entry in entries
+        if isinstance(entry, Transact)
+    ]
+
+
+def test_batch_orders_entries_by_kind_with_decisions_before_transactions() -> None:
     queue = ProposalQueue(Limits())
     queue.add_control(OpenSession(BOB))
     queue.add_finish(TxRow(ALICE, 1, 1))
-    queue.add_part(2, PrepareRow(BOB, 1, 4, 9, (3, 5)), 10)
-    queue.add_cross(ALICE, 3, CrossItem(7, 1, LEGS, (1, 2)), 10)
+    queue.add_part(2, prepare_row(1), QUEUED_AT_US)
+    queue.add_cross(ALICE, 3, cross_item(7), QUEUED_AT_US)
     queue.add_transactions(group(ALICE, 0))
-    queue.add_part_decide(2, DecisionRow(BOB, 0, 3, True), 10)
-    queue.add_decide(DecideRow(ALICE, 2, 0), 10)
+    queue.add_part_decide(2, DecisionRow(BOB, 0, attempt_slot=3, commit=True), QUEUED_AT_US)
+    queue.add_decide(DecideRow(ALICE, 2, 0), QUEUED_AT_US)
     queue.request_audit(4)
-    assert [type(entry) for entry in entries_of(queue)] == [
+    assert [type(entry) for entry in take_batch(queue)] == [
         Audit,
         Decide,
         PartDecide,
@@ -65,69 +86,79 @@ def test_entries_stand_in_the_order_of_what_frees_first() -> None:
         Finish,
     ]
     assert not queue.pending and not queue.queued and queue.oldest_us == 0
-    assert entries_of(queue) == []
+    assert take_batch(queue) == []
 
 
-def test_groups_of_a_session_that_follow_each_other_become_one() -> None:
+def test_consecutive_groups_of_a_session_are_merged() -> None:
     queue = ProposalQueue(Limits())
-    queue.add_transactions(group(ALICE, 0, below=0))
-    queue.add_transactions(group(ALICE, 1, below=1))
+    queue.add_transactions(group(ALICE, 0, settled_below=0))
+    queue.add_transactions(group(ALICE, 1, settled_below=1))
     queue.add_transactions(group(BOB, 0))
     queue.add_transactions(group(ALICE, 2))
     entries, groups = queue.next_batch(100)
-    assert numbers_of(entries) == [(ALICE, [0, 1]), (BOB, [0]), (ALICE, [2])]
-    assert [g.settled_below for g in groups] == [1, 0, 0]
-    assert [g.arrived_us for g in groups] == [10, 10, 10]
+    assert transaction_numbers(entries) == [(ALICE, [0, 1]), (BOB, [0]), (ALICE, [2])]
+    assert [batched_group.settled_below for batched_group in groups] == [1, 0, 0]
+    assert [batched_group.arrived_us for batched_group in groups] == [QUEUED_AT_US] * 3
 
 
-def test_a_batch_holds_a_bounded_number_of_transactions_and_splits_groups() -> None:
+def test_batch_limits_its_transactions_and_splits_groups() -> None:
     queue = ProposalQueue(Limits(batch_transactions=3))
-    queue.add_transactions(group(ALICE, 0, 1, below=4))
+    queue.add_transactions(group(ALICE, 0, 1, settled_below=4))
     queue.add_transactions(group(BOB, *range(5)))
     assert queue.full and queue.queued == 7
-    first, groups = queue.next_batch(50)
-    assert numbers_of(first) == [(ALICE, [0, 1]), (BOB, [0])]
-    assert [[item.number for item in g.items] for g in groups] == [[0, 1], [0]]
+    first_batch, groups = queue.next_batch(50)
+    assert transaction_numbers(first_batch) == [(ALICE, [0, 1]), (BOB, [0])]
+    assert [[item.number for item in batched_group.items] for batched_group in groups] == [[0, 1], [0]]
     assert queue.queued == 4 and queue.full and queue.oldest_us == 50
-    assert numbers_of(entries_of(queue)) == [(BOB, [1, 2, 3])]
+    assert transaction_numbers(take_batch(queue)) == [(BOB, [1, 2, 3])]
     assert not queue.full
-    assert numbers_of(entries_of(queue)) == [(BOB, [4])]
+    assert transaction_numbers(take_batch(queue)) == [(BOB, [4])]
 
 
-def test_a_batch_holds_a_bounded_number_of_bytes() -> None:
-    queue = ProposalQueue(Limits(batch_bytes=2 * SIZE + 1))
+def test_batch_limits_its_bytes() -> None:
+    queue = ProposalQueue(Limits(batch_bytes=2 * PAYMENT_BYTES + 1))
     queue.add_transactions(group(ALICE, 0, 1, 2))
-    assert numbers_of(entries_of(queue)) == [(ALICE, [0, 1])]
-    assert numbers_of(entries_of(queue)) == [(ALICE, [2])]
+    assert transaction_numbers(take_batch(queue)) == [(ALICE, [0, 1])]
+    assert transaction_numbers(take_batch(queue)) == [(ALICE, [2])]
 
 
-def test_decisions_count_for_the_limit_and_come_first() -> None:
+def test_decisions_count_toward_the_limit_and_come_first() -> None:
     queue = ProposalQueue(Limits(batch_transactions=4))
     queue.add_transactions(group(ALICE, 0, 1))
     for number in range(3):
-        queue.add_decide(DecideRow(BOB, number, 0), 10)
-    queue.add_part(2, PrepareRow(BOB, 9, 4, 9, (3, 5)), 10)
-    decide, transact = entries_of(queue)
+        queue.add_decide(DecideRow(BOB, number, 0), QUEUED_AT_US)
+    queue.add_part(2, prepare_row(9), QUEUED_AT_US)
+    decide, transact = take_batch(queue)
     assert isinstance(decide, Decide) and [row.number for row in decide.rows] == [0, 1, 2]
-    assert numbers_of([transact]) == [(ALICE, [0])]
-    assert [type(entry) for entry in entries_of(queue)] == [Transact, PartPrepare]
+    assert transaction_numbers([transact]) == [(ALICE, [0])]
+    assert [type(entry) for entry in take_batch(queue)] == [Transact, PartPrepare]
 
 
-def test_prepares_are_gathered_by_session_and_by_coordinator() -> None:
+def test_prepares_are_grouped_by_session_and_by_coordinator() -> None:
     queue = ProposalQueue(Limits())
-    for session, number, below in ((ALICE, 1, 0), (BOB, 1, 2), (ALICE, 2, 1)):
-        queue.add_cross(session, below, CrossItem(number, 1, LEGS, (1, 2)), 10)
+    for session, number, settled_below in ((ALICE, 1, 0), (BOB, 1, 2), (ALICE, 2, 1)):
+        queue.add_cross(session, settled_below, cross_item(number), QUEUED_AT_US)
     for coordinator, number in ((2, 1), (3, 1), (2, 2)):
-        queue.add_part(coordinator, PrepareRow(BOB, number, 4, 9, (3, 5)), 10)
-        queue.add_part_decide(coordinator, DecisionRow(BOB, number, 4, True), 10)
+        queue.add_part(coordinator, prepare_row(number), QUEUED_AT_US)
+        queue.add_part_decide(
+            coordinator, DecisionRow(BOB, number, attempt_slot=4, commit=True), QUEUED_AT_US
+        )
     queue.note_finished_below(2, 7)
     queue.note_finished_below(2, 5)
-    entries = entries_of(queue)
-    crosses = [(e.session, e.settled_below, len(e.items)) for e in entries if isinstance(e, CrossPrepare)]
-    assert crosses == [(ALICE, 1, 2), (BOB, 2, 1)]
-    for kind in (PartPrepare, PartDecide):
-        parts = [(e.coordinator, e.finished_below, len(e.rows)) for e in entries if isinstance(e, kind)]
-        assert parts == [(2, 7, 2), (3, 0, 1)], "the mark goes with it, and never back"
+    entries = take_batch(queue)
+    cross_prepares = [
+        (entry.session, entry.settled_below, len(entry.items))
+        for entry in entries
+        if isinstance(entry, CrossPrepare)
+    ]
+    assert cross_prepares == [(ALICE, 1, 2), (BOB, 2, 1)]
+    for entry_type in (PartPrepare, PartDecide):
+        part_entries = [
+            (entry.coordinator, entry.finished_below, len(entry.rows))
+            for entry in entries
+            if isinstance(entry, entry_type)
+        ]
+        assert part_entries == [(2, 7, 2), (3, 0, 1)], "entries carry the highest finished_below"
 
 
 def test_finishes_wait_for_other_work() -> None:
@@ -135,16 +166,16 @@ def test_finishes_wait_for_other_work() -> None:
     queue.add_finish(TxRow(ALICE, 1, 1))
     assert not queue.pending and queue.finish_count == 1
     queue.add_transactions(group(ALICE, 0))
-    assert [type(entry) for entry in entries_of(queue)] == [Transact, Finish]
+    assert [type(entry) for entry in take_batch(queue)] == [Transact, Finish]
     assert queue.finish_count == 0
 
 
-def test_a_cut_deserves_a_slot_and_is_made_once() -> None:
+def test_audit_gets_a_slot_and_only_the_highest_number_is_proposed() -> None:
     queue = ProposalQueue(Limits())
     queue.request_audit(3)
     queue.request_audit(2)
     assert queue.pending
-    assert entries_of(queue) == [Audit(3)]
+    assert take_batch(queue) == [Audit(3)]
     assert not queue.pending
 
 
@@ -155,69 +186,77 @@ def test_control_entries_are_bounded_in_number_and_size() -> None:
     assert not queue.add_control(OpenSession(ALICE))
     assert queue.control_count == queue_module.CONTROL_MAX
     queue.clear()
-    room_for = (Limits().batch_bytes - 32) // 9 // 3 - 1
-    assert queue.add_control(Resolve(ALICE, list(range(room_for))))
+    # A Resolve entry counts as 3 integers, plus 3 for each transaction. This one fills a batch.
+    resolve_count_max = (Limits().batch_bytes - 32) // 9 // 3 - 1
+    assert queue.add_control(Resolve(ALICE, list(range(resolve_count_max))))
     assert queue.add_control(OpenSession(ALICE))
-    assert [type(entry) for entry in entries_of(queue)] == [Resolve]
-    assert [type(entry) for entry in entries_of(queue)] == [OpenSession]
+    assert [type(entry) for entry in take_batch(queue)] == [Resolve]
+    assert [type(entry) for entry in take_batch(queue)] == [OpenSession]
 
 
-def test_a_control_entry_that_is_asked_for_again_waits_once() -> None:
-    """Clients ask again every 40 ms: were each to add an entry, a slow log would never catch up."""
+def test_repeated_control_entry_is_queued_once() -> None:
+    """Clients retry every 40 ms. If each retry added an entry, a slow log would never catch up."""
     queue = ProposalQueue(Limits())
     for _ in range(100):
         assert queue.add_control(OpenSession(ALICE)) and queue.add_control(Resolve(ALICE, [3], (7,)))
     assert queue.has_control(OpenSession(ALICE)) and not queue.has_control(OpenSession(BOB))
-    assert entries_of(queue) == [OpenSession(ALICE), Resolve(ALICE, [3], (7,))]
+    assert take_batch(queue) == [OpenSession(ALICE), Resolve(ALICE, [3], (7,))]
     assert not queue.pending and not queue.has_control(OpenSession(ALICE))
     assert queue.add_control(OpenSession(ALICE)) and queue.control_count == 1, (
-        "the first may have come to nothing"
+        "the entry can be queued again, because its first proposal may have been lost"
     )
 
 
-def test_the_oldest_is_what_came_into_an_empty_queue() -> None:
+def test_oldest_us_is_the_first_arrival_or_the_time_of_the_last_batch() -> None:
     queue = ProposalQueue(Limits(batch_transactions=1))
-    queue.add_transactions(group(ALICE, 0, at=20))
-    queue.add_transactions(group(BOB, 0, at=30))
+    queue.add_transactions(group(ALICE, 0, arrived_us=20))
+    queue.add_transactions(group(BOB, 0, arrived_us=30))
     assert queue.oldest_us == 20
-    entries_of(queue, now=40)
+    take_batch(queue, now_us=40)
     assert queue.oldest_us == 40
 
 
-def test_clearing_gives_back_the_clients_transactions_only() -> None:
+def test_clear_returns_only_client_transactions() -> None:
     queue = ProposalQueue(Limits(batch_transactions=2))
     queue.add_transactions(group(ALICE, 0, 1, 2))
-    queue.add_cross(BOB, 0, CrossItem(7, 1, LEGS, (1, 2)), 10)
-    queue.add_part(2, PrepareRow(BOB, 1, 4, 9, (3, 5)), 10)
-    queue.add_decide(DecideRow(ALICE, 9, 0), 10)
-    queue.add_part_decide(2, DecisionRow(BOB, 2, 4, True), 10)
+    queue.add_cross(BOB, 0, cross_item(7), QUEUED_AT_US)
+    queue.add_part(2, prepare_row(1), QUEUED_AT_US)
+    queue.add_decide(DecideRow(ALICE, 9, 0), QUEUED_AT_US)
+    queue.add_part_decide(2, DecisionRow(BOB, 2, attempt_slot=4, commit=True), QUEUED_AT_US)
     queue.add_control(OpenSession(BOB))
     queue.add_finish(TxRow(ALICE, 1, 1))
     queue.note_finished_below(2, 9)
     queue.request_audit(4)
-    entries_of(queue)  # the decisions
+    take_batch(queue)  # the two decisions fill this batch
     assert queue.clear() == [(ALICE, [0, 1, 2]), (BOB, [7])]
     assert not queue.pending and queue.queued == queue.finish_count == queue.oldest_us == 0
-    assert entries_of(queue) == []
-    queue.add_part(2, PrepareRow(BOB, 1, 4, 9, (3, 5)), 10)
-    (entry,) = entries_of(queue)
-    assert isinstance(entry, PartPrepare) and entry.finished_below == 0, "said to another leadership"
+    assert take_batch(queue) == []
+    queue.add_part(2, prepare_row(1), QUEUED_AT_US)
+    (entry,) = take_batch(queue)
+    assert isinstance(entry, PartPrepare) and entry.finished_below == 0, "clearing also drops finished_below"
 
 
-def test_prepares_and_the_rest_get_into_a_batch_however_many_transactions_wait() -> None:
+def test_transactions_cannot_starve_prepares_and_control_entries() -> None:
     queue = ProposalQueue(Limits())
     queue.add_transactions(group(ALICE, *range(5_000)))
-    queue.add_cross(BOB, 0, CrossItem(7, 1, LEGS, (1, 2)), 10)
-    queue.add_part(2, PrepareRow(BOB, 1, 4, 9, (3, 5)), 10)
+    queue.add_cross(BOB, 0, cross_item(7), QUEUED_AT_US)
+    queue.add_part(2, prepare_row(1), QUEUED_AT_US)
     queue.add_control(OpenSession(BOB))
-    kinds = [type(entry) for entry in entries_of(queue)]
-    assert kinds == [Transact, CrossPrepare, PartPrepare, OpenSession]
-    assert [len(numbers) for _, numbers in numbers_of(entries_of(queue))] == [512], "nothing is kept in vain"
+    entry_types = [type(entry) for entry in take_batch(queue)]
+    assert entry_types == [Transact, CrossPrepare, PartPrepare, OpenSession]
+    assert [len(numbers) for _, numbers in transaction_numbers(take_batch(queue))] == [512], (
+        "no room is reserved when only transactions are queued"
+    )
 
 
-def test_the_longest_prepare_fits_the_smallest_batch_beside_transactions() -> None:
+def test_longest_prepare_fits_into_the_smallest_batch_along_with_transactions() -> None:
     queue = ProposalQueue(Limits(batch_transactions=2, batch_bytes=2_048))
     queue.add_transactions(group(ALICE, *range(100)))
     legs = tuple(range(32))
-    queue.add_cross(BOB, 0, CrossItem(7, 1, legs, tuple(range(16)), tuple(range(48))), 10)
-    assert [type(entry) for entry in entries_of(queue)] == [Transact, CrossPrepare]
+    queue.add_cross(
+        BOB,
+        0,
+        CrossItem(7, age_us=1, legs=legs, homes=tuple(range(16)), conditions=tuple(range(48))),
+        QUEUED_AT_US,
+    )
+    assert [type(entry) for entry in take_batch(queue)] == [Transact, CrossPrepare]

@@ -1,4 +1,9 @@
-"""Lock queues of a leader: the oldest first, all accounts at once or none, a bounded wait."""
+"""The leader's queues of transactions that wait for locks.
+
+The oldest waiter goes first. It gets all of its accounts or none, and stops waiting at its deadline. An
+``Age`` is a time of arrival, so a smaller value is older. An account is *claimed* while the prepare entry
+that will lock it is queued or proposed.
+"""
 
 from __future__ import annotations
 
@@ -14,80 +19,86 @@ def tx(number: int) -> TxId:
 
 
 class Locks:
-    """Locks of the applied state, and the waiting that looks at them."""
+    """A stand-in for the locks of the replicated state, and the queues (``waiting``) that read them."""
 
-    def __init__(self, *held: int) -> None:
-        self.held = dict.fromkeys(held, tx(99))
-        self.waiting = Waiting(lambda: self.held)
+    def __init__(self, *locked_accounts: int) -> None:
+        self.holder_by_account = dict.fromkeys(locked_accounts, tx(99))
+        self.waiting = Waiting(lambda: self.holder_by_account)
 
-    def enter(self, number: int, *accounts: int, age: int | None = None, deadline: int = 100) -> Waiter:
-        made = Waiter(tx(number), accounts, None if age is None else Age(age, tx(number)), deadline, None)
-        assert self.waiting.enter(made)
-        return made
+    def add_waiter(
+        self, number: int, accounts: tuple[int, ...], *, age: int | None = None, deadline_us: int = 100
+    ) -> Waiter:
+        """Make transaction ``number`` wait for ``accounts``. Only cross-cluster transactions have an age."""
+        full_age = None if age is None else Age(age, tx(number))
+        waiter = Waiter(tx(number), accounts, full_age, deadline_us, payload=None)
+        assert self.waiting.enter(waiter)
+        return waiter
 
-    def free(self, *accounts: int) -> list[int]:
-        """Those that go on when ``accounts`` become free, one after the other."""
+    def unlock(self, *accounts: int) -> list[int]:
+        """Unlock ``accounts``, and return the numbers of the transactions that can then run, in order."""
         for account in accounts:
-            self.held.pop(account, None)
-        turns: list[int] = []
-        freed = list(accounts)
-        while (waiter := self.waiting.next_runnable(freed)) is not None:
-            turns.append(waiter.tx.number)
-            freed += waiter.accounts
-        return turns
+            self.holder_by_account.pop(account, None)
+        admitted_numbers: list[int] = []
+        freed_accounts = list(accounts)
+        while (waiter := self.waiting.next_runnable(freed_accounts)) is not None:
+            admitted_numbers.append(waiter.tx.number)
+            freed_accounts += waiter.accounts
+        return admitted_numbers
 
 
-def test_an_account_is_free_when_nobody_holds_claims_or_awaits_it() -> None:
+def test_account_is_free_unless_locked_claimed_or_waited_for() -> None:
     locks = Locks(1)
     waiting = locks.waiting
     waiting.claim((2, 3), Age(5, tx(0)))
-    locks.enter(1, 1, 4)
+    locks.add_waiter(1, (1, 4))
     assert [account for account in range(1, 7) if waiting.free((account,))] == [5, 6]
     assert not waiting.free((5, 4)) and waiting.free((5, 6)) and not waiting.idle()
 
 
-def test_the_oldest_goes_first_whenever_it_came() -> None:
-    """A wish that lost a conflict comes back with the age of its first attempt."""
+def test_oldest_waiter_goes_first_even_if_it_entered_later() -> None:
+    """A transaction that lost a conflict is retried with the age of its first attempt."""
     locks = Locks(1)
     for number, age in enumerate((30, 10, 20)):
-        locks.enter(number, 1, age=age)
-    assert locks.free(1) == [1, 2, 0]
+        locks.add_waiter(number, (1,), age=age)
+    assert locks.unlock(1) == [1, 2, 0]
 
 
-def test_the_younger_gives_way_when_an_older_one_gets_what_it_waits_for() -> None:
+def test_younger_waiter_with_remote_locks_aborts_when_an_older_one_claims_its_account() -> None:
     locks = Locks(1)
-    gone: list[int] = []
-    locks.waiting.on_give_way = lambda waiter: gone.append(waiter.tx.number)
-    for number, age, holds in ((0, 10, False), (1, 20, False), (2, 30, True), (3, 5, True)):
-        made = Waiter(tx(number), (1, 2), Age(age, tx(number)), 100, None, holds=holds)
-        assert locks.waiting.enter(made)
-    locks.held.clear()
+    aborted_numbers: list[int] = []
+    locks.waiting.on_give_way = lambda waiter: aborted_numbers.append(waiter.tx.number)
+    for number, age, holds_remote_locks in ((0, 10, False), (1, 20, False), (2, 30, True), (3, 5, True)):
+        waiter = Waiter(
+            tx(number), (1, 2), Age(age, tx(number)), deadline_us=100, payload=None, holds=holds_remote_locks
+        )
+        assert locks.waiting.enter(waiter)
+    locks.holder_by_account.clear()
     for number in (3, 0):
-        turn = locks.waiting.next_runnable((1,))
-        assert turn is not None and turn.tx.number == number
-        locks.waiting.claim(turn.accounts, Age(turn.place.arrived_us, turn.tx))
-        locks.waiting.unclaim(turn.accounts, turn.tx)
-        assert gone == [2], "it holds locks elsewhere; the one that holds nothing stays"
+        next_waiter = locks.waiting.next_runnable((1,))
+        assert next_waiter is not None and next_waiter.tx.number == number
+        locks.waiting.claim(next_waiter.accounts, Age(next_waiter.place.arrived_us, next_waiter.tx))
+        locks.waiting.unclaim(next_waiter.accounts, next_waiter.tx)
+        assert aborted_numbers == [2], "2 holds locks in another cluster and aborts; 1 holds none and stays"
     assert list(locks.waiting.waiters) == [tx(1)]
 
 
-def test_idle_means_that_no_account_can_be_busy() -> None:
+def test_idle_only_without_locks_claims_and_waiters() -> None:
     locks = Locks()
     waiting = locks.waiting
     assert waiting.idle()
-    locks.held[1] = tx(9)
+    locks.holder_by_account[1] = tx(9)
     assert not waiting.idle()
-    locks.held.clear()
+    locks.holder_by_account.clear()
     waiting.claim((1,), Age(5, tx(0)))
     assert not waiting.idle()
     waiting.unclaim((1,), tx(0))
-    waiter = locks.enter(1, 1)
+    waiter = locks.add_waiter(1, (1,))
     assert not waiting.idle()
     waiting.leave(waiter)
     assert waiting.idle()
 
 
-def test_an_account_is_claimed_once_and_given_back_by_its_claimer() -> None:
+def test_account_has_one_claim_that_only_its_claimer_can_drop() -> None:
     waiting = Locks().waiting
     waiting.claim((1, 2), Age(5, tx(0)))
     with pytest.raises(AssertionError):
@@ -98,93 +109,93 @@ def test_an_account_is_claimed_once_and_given_back_by_its_claimer() -> None:
     assert waiting.claims == {}
 
 
-def test_waiters_of_an_account_go_on_in_arrival_order() -> None:
+def test_waiters_for_an_account_run_in_arrival_order() -> None:
     locks = Locks(1)
     for number in range(4):
-        locks.enter(number, 1)
-    assert locks.free() == []
-    assert locks.free(1) == [0, 1, 2, 3]
+        locks.add_waiter(number, (1,))
+    assert locks.unlock() == []
+    assert locks.unlock(1) == [0, 1, 2, 3]
     assert not locks.waiting.waiters and locks.waiting.idle()
 
 
-def test_one_turn_at_a_time_so_that_its_claims_are_seen() -> None:
+def test_claim_of_an_admitted_waiter_blocks_the_next_waiter() -> None:
     locks = Locks(1)
-    locks.enter(0, 1)
-    locks.enter(1, 1)
-    locks.held.clear()
-    first = locks.waiting.next_runnable((1,))
-    assert first is not None and first.tx == tx(0)
-    locks.waiting.claim((1,), Age(1, first.tx))
+    locks.add_waiter(0, (1,))
+    locks.add_waiter(1, (1,))
+    locks.holder_by_account.clear()
+    first_waiter = locks.waiting.next_runnable((1,))
+    assert first_waiter is not None and first_waiter.tx == tx(0)
+    locks.waiting.claim((1,), Age(1, first_waiter.tx))
     assert locks.waiting.next_runnable((1,)) is None
-    locks.waiting.unclaim((1,), first.tx)
-    assert locks.free(1) == [1]
+    locks.waiting.unclaim((1,), first_waiter.tx)
+    assert locks.unlock(1) == [1]
 
 
-def test_all_accounts_or_none() -> None:
+def test_waiter_gets_all_of_its_accounts_or_none() -> None:
     locks = Locks(1, 2)
-    locks.enter(0, 1, 2)
-    assert locks.free(1) == [], "one of two is not enough, and the free one is not taken"
+    locks.add_waiter(0, (1, 2))
+    assert locks.unlock(1) == [], "the waiter also needs account 2"
     assert 1 not in locks.waiting.claims
-    assert locks.free(2) == [0]
+    assert locks.unlock(2) == [0]
 
 
-def test_nobody_overtakes_on_an_account_that_somebody_waits_for() -> None:
+def test_later_waiter_does_not_overtake_on_a_free_account() -> None:
     locks = Locks(1)
-    locks.enter(0, 1, 2)
-    locks.enter(1, 2)
-    assert locks.free(2) == [], "account 2 is free, but the first one in its queue needs 1, too"
-    assert locks.free(1) == [0, 1]
+    locks.add_waiter(0, (1, 2))
+    locks.add_waiter(1, (2,))
+    assert locks.unlock(2) == [], "account 2 is free, but its first waiter also needs account 1"
+    assert locks.unlock(1) == [0, 1]
 
 
-def test_a_waiter_that_leaves_makes_room_for_those_behind() -> None:
+def test_waiter_that_leaves_unblocks_the_waiters_behind_it() -> None:
     locks = Locks(1)
-    first = locks.enter(0, 1, 2)
-    locks.enter(1, 2, 3)
-    locks.enter(2, 3)
-    locks.waiting.leave(first)
-    assert locks.free(1, 2) == [1, 2]
+    first_waiter = locks.add_waiter(0, (1, 2))
+    locks.add_waiter(1, (2, 3))
+    locks.add_waiter(2, (3,))
+    locks.waiting.leave(first_waiter)
+    assert locks.unlock(1, 2) == [1, 2]
 
 
-def test_the_wait_ends_at_its_deadline() -> None:
+def test_waiter_expires_at_its_deadline() -> None:
     locks = Locks(1)
     assert locks.waiting.wake_us() == 0
-    for number, deadline in enumerate((100, 100, 150)):
-        locks.enter(number, 1, deadline=deadline)
+    for number, deadline_us in enumerate((100, 100, 150)):
+        locks.add_waiter(number, (1,), deadline_us=deadline_us)
     assert locks.waiting.wake_us() == 100
     assert locks.waiting.pop_expired(99) == []
-    assert [w.tx.number for w in locks.waiting.pop_expired(100)] == [0, 1]
+    assert [waiter.tx.number for waiter in locks.waiting.pop_expired(100)] == [0, 1]
     assert locks.waiting.wake_us() == 150
-    assert locks.free(1) == [2]
+    assert locks.unlock(1) == [2]
 
 
-def test_ages_of_those_ahead_that_hold_locks_elsewhere() -> None:
+def test_waiting_ages_lists_only_cross_cluster_transactions() -> None:
     locks = Locks(1)
-    locks.enter(0, 1, 2, age=7)
-    locks.enter(1, 1)
-    assert locks.waiting.waiting_ages((1,)) == [Age(7, tx(0))], "a transaction of one cluster holds nothing"
+    locks.add_waiter(0, (1, 2), age=7)
+    locks.add_waiter(1, (1,))
+    assert locks.waiting.waiting_ages((1,)) == [Age(7, tx(0))], "a single-cluster transaction has no age"
     assert locks.waiting.waiting_ages((3,)) == []
-    assert Age(7, tx(0)) < Age(7, tx(1)) < Age(8, tx(0)), "earlier is older, then the TxId decides"
+    assert Age(7, tx(0)) < Age(7, tx(1)) < Age(8, tx(0)), "the TxId breaks ties in arrival time"
 
 
-def test_waiters_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_number_of_waiters_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(waiting_module, "WAITERS_MAX", 2)
     locks = Locks(1)
-    locks.enter(0, 1)
-    locks.enter(1, 1)
-    assert not locks.waiting.enter(Waiter(tx(2), (1, 5), None, 100, None))
-    assert locks.waiting.free((5,)), "the one that was not let in left nothing behind"
+    locks.add_waiter(0, (1,))
+    locks.add_waiter(1, (1,))
+    assert not locks.waiting.enter(Waiter(tx(2), (1, 5), age=None, deadline_us=100, payload=None))
+    assert locks.waiting.free((5,)), "the rejected waiter is in no queue"
 
 
-def test_a_tx_id_waits_once() -> None:
+def test_transaction_cannot_wait_twice() -> None:
     locks = Locks(1)
-    locks.enter(0, 1)
-    assert not locks.waiting.enter(Waiter(tx(0), (1, 2), None, 100, None))
-    assert locks.free(1) == [0] and locks.waiting.idle()
+    locks.add_waiter(0, (1,))
+    assert not locks.waiting.enter(Waiter(tx(0), (1, 2), age=None, deadline_us=100, payload=None))
+    assert locks.unlock(1) == [0] and locks.waiting.idle()
 
 
-def test_clearing_gives_back_who_waited() -> None:
+def test_clear_returns_the_waiters() -> None:
     locks = Locks(1)
-    first, second = locks.enter(0, 1), locks.enter(1, 1, 2)
+    first_waiter, second_waiter = locks.add_waiter(0, (1,)), locks.add_waiter(1, (1, 2))
     locks.waiting.claim((7,), Age(1, tx(5)))
-    assert locks.waiting.clear() == [first, second]
+    assert locks.waiting.clear() == [first_waiter, second_waiter]
     assert locks.waiting.free((2, 7)) and locks.waiting.wake_us() == 0

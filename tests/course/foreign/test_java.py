@@ -1,4 +1,7 @@
-"""A bank of nine Java processes, written from the assignment and the protocol alone, has full marks."""
+"""The judge gives full marks to an independent bank that runs as nine Java processes.
+
+That bank was written using only the course's assignment and the judge's protocol.
+"""
 
 from __future__ import annotations
 
@@ -12,56 +15,66 @@ import pytest
 
 ROOT = Path(__file__).parents[3]
 SOURCES = Path(__file__).parent / "java"
-BANKS = {
+SIZE_OPTIONS_BY_FILE = {
     "course-testcases": [],
     "five-clusters-of-five": ["--clusters", "5", "--nodes", "5"],
     "four-clusters-120-accounts": ["--clusters", "4", "--accounts", "120"],
     "one-node": ["--clusters", "1", "--nodes", "1"],
 }
-"""The shipped test sets, and the sizes of the banks that they are for."""
+"""For each file of test sets in testcases/, the judge's options for the size of bank that it needs."""
 
 pytestmark = [pytest.mark.process, pytest.mark.deep, pytest.mark.timeout(3600)]
 
 
 @pytest.fixture(scope="module")
-def program(tmp_path_factory: pytest.TempPathFactory) -> str:
-    """The command that starts the bank, compiled."""
+def bank_command(tmp_path_factory: pytest.TempPathFactory) -> str:
+    """Compile the Java bank, and return the command that starts it."""
     javac = shutil.which("javac")
     if javac is None:
         pytest.fail(
             "javac is missing: this test compiles a bank; on Debian: apt-get install default-jdk-headless"
         )
-    classes = tmp_path_factory.mktemp("classes")
+    classes_folder = tmp_path_factory.mktemp("classes")
     sources = [str(path) for path in sorted(SOURCES.glob("*.java"))]
-    compiled = subprocess.run(
-        [javac, "-Xlint:all", "-Werror", "-d", str(classes), *sources],
+    compilation = subprocess.run(
+        [javac, "-Xlint:all", "-Werror", "-d", str(classes_folder), *sources],
         capture_output=True,
         text=True,
         check=False,
     )
-    assert compiled.returncode == 0, compiled.stderr
-    return f"java -cp {classes} Main"
+    assert compilation.returncode == 0, compilation.stderr
+    return f"java -cp {classes_folder} Main"
 
 
-def lost_marks(program: str, *options: str) -> list[str]:
-    command = [sys.executable, "manage.py", "judge", program, "--json", *options]
-    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
-    assert done.stdout, done.stderr
-    document = json.loads(done.stdout)
-    lost = [f"set {marks['number']}: {each}" for marks in document["sets"] for each in marks["lost"]]
-    lost += [f"set {marks['number']}: {marks['ended']}" for marks in document["sets"] if marks["ended"]]
-    # Other remarks are on answers that came late, which a busy machine causes.
-    lost += [remark for remark in document["remarks"] if "pids" in remark or "standard output" in remark]
-    assert lost or (done.returncode, document["marks"]) == (0, document["of"])
-    return lost
+def judge_and_list_problems(bank_command: str, *options: str) -> list[str]:
+    """Run the judge. Return the lost marks, the sets that ended early, and remarks on pids or stdout."""
+    command = [sys.executable, "manage.py", "judge", bank_command, "--json", *options]
+    judge_run = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert judge_run.stdout, judge_run.stderr
+    report = json.loads(judge_run.stdout)
+    problems = [
+        f"set {set_result['number']}: {lost_mark}"
+        for set_result in report["sets"]
+        for lost_mark in set_result["lost"]
+    ]
+    problems += [
+        f"set {set_result['number']}: {set_result['ended']}"
+        for set_result in report["sets"]
+        if set_result["ended"]
+    ]
+    # The other remarks are about late answers. They are ignored, because a busy machine causes them.
+    problems += [remark for remark in report["remarks"] if "pids" in remark or "standard output" in remark]
+    assert problems or (judge_run.returncode, report["marks"]) == (0, report["of"])
+    return problems
 
 
-@pytest.mark.parametrize("name", BANKS)
-def test_the_shipped_sets(program: str, name: str) -> None:
-    assert lost_marks(program, "--file", f"testcases/{name}.csv", *BANKS[name]) == []
+@pytest.mark.parametrize("file_stem", SIZE_OPTIONS_BY_FILE)
+def test_full_marks_on_the_shipped_test_sets(bank_command: str, file_stem: str) -> None:
+    options = ["--file", f"testcases/{file_stem}.csv", *SIZE_OPTIONS_BY_FILE[file_stem]]
+    assert judge_and_list_problems(bank_command, *options) == []
 
 
 @pytest.mark.parametrize("seed", [1, 2])
-def test_sets_from_a_seed(program: str, seed: int) -> None:
-    sets = ",".join(str(number) for number in range(101, 109))
-    assert lost_marks(program, "--seed", str(seed), "--sets", sets) == []
+def test_full_marks_on_test_sets_generated_from_a_seed(bank_command: str, seed: int) -> None:
+    set_numbers = ",".join(str(number) for number in range(101, 109))
+    assert judge_and_list_problems(bank_command, "--seed", str(seed), "--sets", set_numbers) == []

@@ -1,4 +1,8 @@
-"""A correct bank that uses every freedom of a real one: it loses answers, lags and leaves locks."""
+"""A model of a correct bank, for testing the judge.
+
+At random, it does everything that a real bank is allowed to do: it loses answers, lets followers lag, and
+keeps accounts locked while a cluster has no majority.
+"""
 
 from __future__ import annotations
 
@@ -17,126 +21,155 @@ from consensus.course.judge.protocol import (
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import majority
 
-BUSY = Reply(error=UNAVAILABLE)
-UNANSWERED = (Reply(error=LATE), Reply(TransferAnswer("unknown")))
+UNAVAILABLE_REPLY = Reply(error=UNAVAILABLE)
+UNKNOWN_OUTCOME_REPLIES = (Reply(error=LATE), Reply(TransferAnswer("unknown")))
 
 
 class RandomBank:
-    """``calm``: it decides now whatever can be decided, as a bank does after a while without faults."""
+    """The bank. ``live`` holds the ids of the nodes that are up.
+
+    While ``is_calm`` is set, the bank immediately decides everything that can be decided. A real bank behaves
+    like that after some time without faults.
+    """
 
     def __init__(self, random: Random, topology: Topology, live: set[int]) -> None:
         self.random = random
         self.topology = topology
         self.live = set(live)
-        self.calm = False
-        self.held: Counter[int] = Counter()  # changes that are decided
-        self.log: dict[int, list[tuple[int, int]]] = {c.id: [] for c in topology.clusters}
-        self.applied = dict.fromkeys(topology.nodes, 0)
-        self.pending: list[Transfer] = []  # without an answer; a client may retry them at any time
-        self.locks: dict[
-            int, tuple[int, int]
-        ] = {}  # account → cluster that must decide, change to apply then
+        self.is_calm = False
+        self.net_change: Counter[int] = Counter()  # the sum of each account's committed changes
+        # The log of each cluster, as (account, change) pairs.
+        self.log: dict[int, list[tuple[int, int]]] = {cluster.id: [] for cluster in topology.clusters}
+        self.applied_count_by_node = dict.fromkeys(topology.nodes, 0)
+        self.unanswered_transfers: list[Transfer] = []  # a client may retry these at any time
+        # For each locked account: (the cluster that must decide, the change to log on unlocking).
+        self.locks: dict[int, tuple[int, int]] = {}
 
-    def able(self, cluster: int) -> bool:
+    def has_majority(self, cluster: int) -> bool:
         members = self.topology.cluster_by_id[cluster].members
         return sum(node in self.live for node in members) >= majority(len(members))
 
-    def home(self, account: int) -> int:
-        found = self.topology.initial_owner(account)
-        assert found is not None
-        return found.id
+    def cluster_of(self, account: int) -> int:
+        cluster = self.topology.initial_owner(account)
+        assert cluster is not None
+        return cluster.id
 
     def balance(self, account: int) -> int:
-        return self.topology.initial_balance + self.held[account]
+        return self.topology.initial_balance + self.net_change[account]
 
     # --- what happens without a request -------------------------------------
 
-    def go_on(self) -> None:
-        """Locks end where both clusters can decide, unanswered transfers run, followers apply."""
-        for account, (decider, change) in list(self.locks.items()):
-            if self.able(decider) and self.able(self.home(account)):
+    def do_background_work(self) -> None:
+        """Release locks if both clusters have a majority, retry transfers, and let nodes apply their logs."""
+        for account, (deciding_cluster, change) in list(self.locks.items()):
+            if self.has_majority(deciding_cluster) and self.has_majority(self.cluster_of(account)):
                 del self.locks[account]
                 if change:
-                    self.log[self.home(account)].append((account, change))
-        for transfer in list(self.pending):
-            if self.random.random() < 0.3 and self.decides(transfer):
-                self.pending.remove(transfer)
+                    self.log[self.cluster_of(account)].append((account, change))
+        for transfer in list(self.unanswered_transfers):
+            if self.random.random() < 0.3 and self.can_decide(transfer):
+                self.unanswered_transfers.remove(transfer)
                 if self.balance(transfer.sender) >= transfer.amount:
-                    self.run(transfer)
+                    self.commit(transfer)
             elif self.random.random() < 0.1:
-                self.prepare_in_vain(transfer)
+                self.maybe_prepare_one_side(transfer)
         for node, cluster in self.topology.cluster_by_node.items():
-            if node in self.live and self.able(cluster.id):
-                end = len(self.log[cluster.id])
-                self.applied[node] = end if self.calm else self.random.randint(self.applied[node], end)
+            if node in self.live and self.has_majority(cluster.id):
+                log_length = len(self.log[cluster.id])
+                self.applied_count_by_node[node] = (
+                    log_length
+                    if self.is_calm
+                    else self.random.randint(self.applied_count_by_node[node], log_length)
+                )
 
-    def decides(self, transfer: Transfer) -> bool:
-        return all(self.able(self.home(a)) and a not in self.locks for a in transfer[:2])
+    def can_decide(self, transfer: Transfer) -> bool:
+        return all(
+            self.has_majority(self.cluster_of(account)) and account not in self.locks
+            for account in (transfer.sender, transfer.receiver)
+        )
 
-    def run(self, transfer: Transfer) -> None:
+    def commit(self, transfer: Transfer) -> None:
         sender, receiver, amount = transfer
-        self.held[sender] -= amount
-        self.held[receiver] += amount
-        self.log[self.home(sender)].append((sender, -amount))
-        if self.home(sender) == self.home(receiver):
-            self.log[self.home(receiver)].append((receiver, amount))
+        self.net_change[sender] -= amount
+        self.net_change[receiver] += amount
+        self.log[self.cluster_of(sender)].append((sender, -amount))
+        if self.cluster_of(sender) == self.cluster_of(receiver):
+            self.log[self.cluster_of(receiver)].append((receiver, amount))
         else:  # the other cluster is prepared, and learns the decision later
-            self.locks[receiver] = self.home(sender), amount
+            self.locks[receiver] = self.cluster_of(sender), amount
 
     # --- requests ---------------------------------------------------------
 
     def transfer(self, transfer: Transfer) -> Reply:
-        self.go_on()
-        if self.calm:
-            self.go_on()
-        if not self.decides(transfer):
-            self.prepare_in_vain(transfer)
-            answers = (BUSY, Reply(TransferAnswer("aborted", "locked")), *UNANSWERED)
-            return self.answer(transfer, self.random.choice(answers))
+        self.do_background_work()
+        if self.is_calm:
+            self.do_background_work()
+        if not self.can_decide(transfer):
+            self.maybe_prepare_one_side(transfer)
+            replies = (
+                UNAVAILABLE_REPLY,
+                Reply(TransferAnswer("aborted", "locked")),
+                *UNKNOWN_OUTCOME_REPLIES,
+            )
+            return self.remember_if_unanswered(transfer, self.random.choice(replies))
         if self.balance(transfer.sender) < transfer.amount:
             return Reply(TransferAnswer("aborted", "funds"))
-        if self.calm or self.random.random() < 0.7:
-            self.run(transfer)
-            lost = not self.calm and self.random.random() < 0.2
-            return self.random.choice(UNANSWERED) if lost else Reply(TransferAnswer("committed"))
-        return self.answer(transfer, self.random.choice((BUSY, *UNANSWERED)))
+        if self.is_calm or self.random.random() < 0.7:
+            self.commit(transfer)
+            is_reply_lost = not self.is_calm and self.random.random() < 0.2
+            return (
+                self.random.choice(UNKNOWN_OUTCOME_REPLIES)
+                if is_reply_lost
+                else Reply(TransferAnswer("committed"))
+            )
+        return self.remember_if_unanswered(
+            transfer, self.random.choice((UNAVAILABLE_REPLY, *UNKNOWN_OUTCOME_REPLIES))
+        )
 
-    def answer(self, transfer: Transfer, reply: Reply) -> Reply:
-        if reply in UNANSWERED:
-            self.pending.append(transfer)
+    def remember_if_unanswered(self, transfer: Transfer, reply: Reply) -> Reply:
+        if reply in UNKNOWN_OUTCOME_REPLIES:
+            self.unanswered_transfers.append(transfer)
         return reply
 
-    def prepare_in_vain(self, transfer: Transfer) -> None:
-        """The cluster that can decide prepares its part, and holds it until the other can decide, too."""
-        for account, other in ((transfer.sender, transfer.receiver), (transfer.receiver, transfer.sender)):
-            here, there = self.home(account), self.home(other)
-            if self.able(here) and not self.able(there) and account not in self.locks:
+    def maybe_prepare_one_side(self, transfer: Transfer) -> None:
+        """If only one of the transfer's two clusters has a majority, that cluster may prepare its part.
+
+        Its account then stays locked until both clusters have a majority, and then the change is undone.
+        """
+        for account, other_account in (
+            (transfer.sender, transfer.receiver),
+            (transfer.receiver, transfer.sender),
+        ):
+            cluster_id, other_cluster_id = self.cluster_of(account), self.cluster_of(other_account)
+            if (
+                self.has_majority(cluster_id)
+                and not self.has_majority(other_cluster_id)
+                and account not in self.locks
+            ):
                 change = transfer.delta(account)
                 if self.balance(account) + change >= 0 and self.random.random() < 0.5:
-                    self.log[here].append((account, change))
-                    self.locks[account] = there, -change
+                    self.log[cluster_id].append((account, change))
+                    self.locks[account] = other_cluster_id, -change
 
     def read(self, account: int) -> Reply:
-        self.go_on()
-        if not self.able(self.home(account)):
-            return self.random.choice((BUSY, Reply(BalanceAnswer(self.random.randint(0, 20)))))
-        if account in self.locks or (not self.calm and self.random.random() < 0.1):
-            return BUSY
+        self.do_background_work()
+        if not self.has_majority(self.cluster_of(account)):
+            # The judge must accept any answer from a cluster without a majority.
+            return self.random.choice((UNAVAILABLE_REPLY, Reply(BalanceAnswer(self.random.randint(0, 20)))))
+        if account in self.locks or (not self.is_calm and self.random.random() < 0.1):
+            return UNAVAILABLE_REPLY
         return Reply(BalanceAnswer(self.balance(account)))
 
     def print_balance(self, account: int) -> Reply:
-        self.go_on()
-        cluster = self.topology.cluster_by_id[self.home(account)]
-        first = self.topology.initial_balance
-        return Reply(
-            PrintBalanceAnswer(
-                {
-                    node: first
-                    + sum(d for a, d in self.log[cluster.id][: self.applied[node]] if a == account)
-                    for node in cluster.members
-                }
-            )
-        )
+        self.do_background_work()
+        cluster = self.topology.cluster_by_id[self.cluster_of(account)]
+        initial_balance = self.topology.initial_balance
+        balance_by_node = {}
+        for node in cluster.members:
+            applied_entries = self.log[cluster.id][: self.applied_count_by_node[node]]
+            changes = (change for changed_account, change in applied_entries if changed_account == account)
+            balance_by_node[node] = initial_balance + sum(changes)
+        return Reply(PrintBalanceAnswer(balance_by_node))
 
     def fail(self, node: int) -> None:
         self.live.discard(node)

@@ -1,4 +1,8 @@
-"""A correct bank never loses a mark, whatever it leaves open; an impossible answer does."""
+"""The judge's model of which answers a correct bank may give.
+
+A correct bank never loses a mark, even if it leaves the outcomes of transfers unknown. An impossible answer
+loses a mark.
+"""
 
 from __future__ import annotations
 
@@ -19,121 +23,133 @@ from consensus.course.judge.protocol import BalanceAnswer, PrintBalanceAnswer, R
 from consensus.protocol.topology_file import generate
 from tests.course.judge.random_bank import RandomBank
 
-ACCOUNTS = (1, 2, 31, 32, 61, 62)
+ACCOUNTS = (1, 2, 31, 32, 61, 62)  # two in each cluster
 COMMITTED = Reply(TransferAnswer("committed"))
 
 
-def run(seed: int, nodes: int, kind: type[RandomBank] = RandomBank) -> int:
-    """A random set on a random bank; returns how many answers a correct bank would have had to repeat."""
+def judge_random_set(seed: int, nodes: int, bank_class: type[RandomBank] = RandomBank) -> int:
+    """Judge a random bank's answers to random commands, and return how many requests had to be retried.
+
+    Raises AssertionError if the bank would lose a mark.
+    """
     random = Random(seed)
     topology = generate(clusters=3, nodes=nodes, accounts=90, balance=10)
     live = {node for node in topology.nodes if random.random() < 0.9}
-    bank, expected, again = kind(random, topology, live), Expectations(topology, live), 0
+    bank = bank_class(random, topology, live)
+    expectations = Expectations(topology, live)
+    retry_count = 0
 
-    def check(ask):
-        nonlocal again
-        bank.calm = False
+    def retry_until_accepted(send_and_judge):
+        nonlocal retry_count
+        bank.is_calm = False
         for _ in range(20):
-            wrong = ask()
-            if wrong is None:
+            mistake = send_and_judge()
+            if mistake is None:
                 return
-            assert wrong.again, f"seed {seed}: {wrong}"
-            bank.calm, again = True, again + 1
-        raise AssertionError(f"seed {seed}: {wrong}")
+            # ``again`` means that a correct bank may give this answer temporarily.
+            assert mistake.again, f"seed {seed}: {mistake}"
+            bank.is_calm = True
+            retry_count += 1
+        raise AssertionError(f"seed {seed}: {mistake}")
 
-    def transfer() -> None:
-        sent = Transfer(*random.sample(ACCOUNTS, 2), random.randint(1, 6))
+    def send_random_transfer() -> None:
+        transfer_to_send = Transfer(*random.sample(ACCOUNTS, 2), random.randint(1, 6))
 
-        def ask() -> Wrong | None:
-            nonlocal sent
-            reply = bank.transfer(sent)
-            wrong = judge_transfer(expected, sent, reply)
-            if wrong and outcome_of(reply) == "unknown":
-                sent = sent._replace(amount=1)
-            return wrong
+        def send_and_judge() -> Wrong | None:
+            nonlocal transfer_to_send
+            reply = bank.transfer(transfer_to_send)
+            mistake = judge_transfer(expectations, transfer_to_send, reply)
+            if mistake and outcome_of(reply) == "unknown":
+                transfer_to_send = transfer_to_send._replace(amount=1)
+            return mistake
 
-        check(ask)
+        retry_until_accepted(send_and_judge)
 
     for _ in range(25):
         draw = random.random()
         if draw < 0.6:
-            transfer()
+            send_random_transfer()
         elif draw < 0.8:
             account = random.choice(ACCOUNTS)
-            check(lambda account=account: judge_balance(expected, account, bank.read(account)))
+            retry_until_accepted(
+                lambda account=account: judge_balance(expectations, account, bank.read(account))
+            )
         else:
             node = random.choice(list(topology.nodes))
-            fails = node in bank.live and draw < 0.93
-            for each in (bank, expected):
-                (each.fail if fails else each.recover)(node)
+            should_fail = node in bank.live and draw < 0.93
+            for bank_or_model in (bank, expectations):
+                (bank_or_model.fail if should_fail else bank_or_model.recover)(node)
     for account in ACCOUNTS:
-        check(lambda account=account: judge_balance(expected, account, bank.read(account)))
-        check(lambda account=account: judge_print(expected, account, bank.print_balance(account)))
-    return again
+        retry_until_accepted(lambda account=account: judge_balance(expectations, account, bank.read(account)))
+        retry_until_accepted(
+            lambda account=account: judge_print(expectations, account, bank.print_balance(account))
+        )
+    return retry_count
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seeds", [pytest.param(400, marks=pytest.mark.deep), 80], ids=["many", "some"])
-def test_a_correct_bank_loses_no_mark(seeds: int) -> None:
-    assert sum(run(seed, 3) for seed in range(seeds)) > seeds
-    assert sum(run(seed, 5) for seed in range(seeds // 4)) > seeds // 4
+@pytest.mark.parametrize("seed_count", [pytest.param(400, marks=pytest.mark.deep), 80], ids=["many", "some"])
+def test_correct_bank_loses_no_mark(seed_count: int) -> None:
+    assert sum(judge_random_set(seed, nodes=3) for seed in range(seed_count)) > seed_count
+    assert sum(judge_random_set(seed, nodes=5) for seed in range(seed_count // 4)) > seed_count // 4
 
 
 class MakesMoney(RandomBank):
-    def run(self, transfer: Transfer) -> None:
-        super().run(transfer)
-        self.held[transfer.receiver] += self.random.random() < 0.1
+    def commit(self, transfer: Transfer) -> None:
+        super().commit(transfer)
+        self.net_change[transfer.receiver] += self.random.random() < 0.1
 
 
 class RunsTwice(RandomBank):
-    def run(self, transfer: Transfer) -> None:
-        super().run(transfer)
+    def commit(self, transfer: Transfer) -> None:
+        super().commit(transfer)
         if self.random.random() < 0.1 and self.balance(transfer.sender) >= transfer.amount:
-            super().run(transfer)
+            super().commit(transfer)
 
 
 class MinorityDecides(RandomBank):
-    def able(self, cluster: int) -> bool:
+    def has_majority(self, cluster: int) -> bool:
         return bool(self.live.intersection(self.topology.cluster_by_id[cluster].members))
 
 
-@pytest.mark.parametrize("kind", [MakesMoney, RunsTwice, MinorityDecides])
-def test_a_wrong_bank_is_found(kind: type[RandomBank]) -> None:
-    found = 0
+@pytest.mark.parametrize("bank_class", [MakesMoney, RunsTwice, MinorityDecides])
+def test_faulty_bank_is_detected(bank_class: type[RandomBank]) -> None:
+    detection_count = 0
     for seed in range(50):
         try:
-            run(seed, 3, kind)
+            judge_random_set(seed, nodes=3, bank_class=bank_class)
         except AssertionError:
-            found += 1
-        if found > 15:
+            detection_count += 1
+        if detection_count > 15:
             return
-    pytest.fail(f"only {found} of 50 runs found it")
+    pytest.fail(f"only {detection_count} of 50 runs detected the faulty bank")
 
 
-def test_a_transfer_without_an_outcome_may_run_at_any_time() -> None:
-    states = PossibleStates(10)
+def test_transfer_with_unknown_outcome_may_run_at_any_time() -> None:
+    states = PossibleStates(initial=10)
     states.record_unknown(Transfer(1, 2, 7))
+    # Below, the ``record_`` methods return whether a correct bank could have given that answer.
     assert states.balances(1) == {3, 10}
     assert states.record_read(2, 10)
-    assert states.record_read(2, 17)  # it has run since
+    assert states.record_read(2, 17)  # the transfer has run since the previous read
     assert not states.record_read(1, 10)
     assert not states.record_committed(Transfer(1, 3, 4))
     assert states.record_aborted_for_funds(Transfer(1, 3, 4))
 
 
-def test_states_of_connected_accounts_stay_together() -> None:
-    states = PossibleStates(10)
+def test_read_narrows_the_possible_balances_of_connected_accounts() -> None:
+    states = PossibleStates(initial=10)
     states.record_unknown(Transfer(1, 2, 10))
     states.record_unknown(Transfer(2, 3, 15))
     assert states.balances(3) == {10, 25}
-    assert states.record_read(3, 25)  # so both have run
+    assert states.record_read(3, 25)  # this balance proves that both transfers have run
     assert states.balances(1) == {0}
     assert states.balances(2) == {5}
 
 
-def test_too_many_open_transfers_are_not_judged() -> None:
-    states = PossibleStates(10)
-    for _ in range(9):
+def test_account_with_too_many_unknown_outcomes_is_not_judged() -> None:
+    states = PossibleStates(initial=10)
+    for _ in range(9):  # the judge tracks at most 8 unknown outcomes
         states.record_unknown(Transfer(1, 2, 1))
     assert states.balances(2) is None
     assert states.record_read(2, 77)
@@ -141,49 +157,52 @@ def test_too_many_open_transfers_are_not_judged() -> None:
 
 
 @pytest.fixture
-def expected() -> Expectations:
+def expectations() -> Expectations:
+    """The judge's model of a new bank with nine live nodes. Every account holds 10."""
     return Expectations(generate(clusters=3, nodes=3, accounts=9_000, balance=10), range(1, 10))
 
 
-def test_a_minority_commits_nothing(expected: Expectations) -> None:
-    expected.fail(4)
-    expected.fail(5)
-    wrong = judge_transfer(expected, Transfer(1, 3001, 2), COMMITTED)
-    assert wrong == Wrong("not committed: cluster 2 has no majority (n6 of n4-n6)")
+def test_cluster_without_a_majority_must_not_commit(expectations: Expectations) -> None:
+    expectations.fail(4)
+    expectations.fail(5)
+    mistake = judge_transfer(expectations, Transfer(1, 3001, 2), COMMITTED)
+    assert mistake == Wrong("not committed: cluster 2 has no majority (n6 of n4-n6)")
 
 
-def test_a_transfer_of_nothing_may_be_refused_or_have_no_effect(expected: Expectations) -> None:
+def test_self_transfer_or_zero_amount_may_be_refused_or_commit_without_effect(
+    expectations: Expectations,
+) -> None:
     for transfer in (Transfer(1, 1, 1), Transfer(1, 2, 0)):
-        assert judge_transfer(expected, transfer, COMMITTED) is None
-        assert judge_transfer(expected, transfer, Reply(error="invalid")) is None
-        assert expected.states.balances(1) == {10}
+        assert judge_transfer(expectations, transfer, COMMITTED) is None
+        assert judge_transfer(expectations, transfer, Reply(error="invalid")) is None
+        assert expectations.states.balances(1) == {10}
 
 
-def test_an_impossible_transfer_is_refused(expected: Expectations) -> None:
+def test_negative_amount_or_unknown_account_must_be_refused(expectations: Expectations) -> None:
     for transfer in (Transfer(1, 2, -1), Transfer(1, 9_001, 1), Transfer(9_001, 9_001, 1)):
-        assert judge_transfer(expected, transfer, COMMITTED) is not None
-        assert judge_transfer(expected, transfer, Reply(error="invalid")) is None
+        assert judge_transfer(expectations, transfer, COMMITTED) is not None
+        assert judge_transfer(expectations, transfer, Reply(error="invalid")) is None
 
 
-def test_a_failed_node_keeps_what_it_had(expected: Expectations) -> None:
-    expected.fail(3)
-    assert judge_transfer(expected, Transfer(1, 2, 2), COMMITTED) is None
-    assert judge_print(expected, 1, Reply(PrintBalanceAnswer({1: 8, 2: 8, 3: 10}))) is None
-    wrong = judge_print(expected, 1, Reply(PrintBalanceAnswer({1: 8, 2: 8, 3: 8})))
-    assert wrong == Wrong("n1 : 8, n2 : 8, n3 : 10", again=True)
-    assert judge_print(expected, 1, Reply(PrintBalanceAnswer({1: 8, 2: 8}))) is not None
+def test_failed_node_must_show_its_old_balance(expectations: Expectations) -> None:
+    expectations.fail(3)
+    assert judge_transfer(expectations, Transfer(1, 2, 2), COMMITTED) is None
+    assert judge_print(expectations, 1, Reply(PrintBalanceAnswer({1: 8, 2: 8, 3: 10}))) is None
+    mistake = judge_print(expectations, 1, Reply(PrintBalanceAnswer({1: 8, 2: 8, 3: 8})))
+    assert mistake == Wrong("n1 : 8, n2 : 8, n3 : 10", again=True)
+    assert judge_print(expectations, 1, Reply(PrintBalanceAnswer({1: 8, 2: 8}))) is not None
 
 
-def test_a_recovered_node_may_catch_up_with_the_next_transfer(expected: Expectations) -> None:
-    expected.fail(3)
-    assert judge_transfer(expected, Transfer(1, 2, 2), COMMITTED) is None
-    expected.recover(3)
-    assert judge_print(expected, 1, Reply(PrintBalanceAnswer({1: 8, 2: 8, 3: 10}))) is None
-    assert judge_transfer(expected, Transfer(3, 4, 1), COMMITTED) is None
-    assert judge_print(expected, 1, Reply(PrintBalanceAnswer({1: 8, 2: 8, 3: 10}))) is not None
+def test_recovered_node_may_lag_until_the_next_transfer(expectations: Expectations) -> None:
+    expectations.fail(3)
+    assert judge_transfer(expectations, Transfer(1, 2, 2), COMMITTED) is None
+    expectations.recover(3)
+    assert judge_print(expectations, 1, Reply(PrintBalanceAnswer({1: 8, 2: 8, 3: 10}))) is None
+    assert judge_transfer(expectations, Transfer(3, 4, 1), COMMITTED) is None
+    assert judge_print(expectations, 1, Reply(PrintBalanceAnswer({1: 8, 2: 8, 3: 10}))) is not None
 
 
-def test_money_comes_from_somewhere(expected: Expectations) -> None:
-    assert judge_transfer(expected, Transfer(1, 2, 10), COMMITTED) is None
-    assert judge_transfer(expected, Transfer(1, 2, 1), COMMITTED) == Wrong("aborted: account 1 holds 0")
-    assert judge_balance(expected, 2, Reply(BalanceAnswer(21))) == Wrong("20")
+def test_overdraft_and_wrong_balance_are_mistakes(expectations: Expectations) -> None:
+    assert judge_transfer(expectations, Transfer(1, 2, 10), COMMITTED) is None
+    assert judge_transfer(expectations, Transfer(1, 2, 1), COMMITTED) == Wrong("aborted: account 1 holds 0")
+    assert judge_balance(expectations, 2, Reply(BalanceAnswer(21))) == Wrong("20")

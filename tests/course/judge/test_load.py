@@ -1,4 +1,7 @@
-"""``bench --engine command:…``: a program takes the load, or the command says why it cannot."""
+"""``bench --engine command:PROGRAM``: benchmarking another bank that speaks the judge's protocol.
+
+The command either measures the program and checks its balances, or explains why it cannot.
+"""
 
 from __future__ import annotations
 
@@ -20,14 +23,17 @@ from consensus.course.judge.load_ledger import LoadLedger
 from tests.benchmark.test_command import parsed
 
 PROGRAMS = Path(__file__).parent / "programs"
-SMALL = ("--accounts", "60", "--clients", "8", "--transactions", "300", "--warmup", "0")
+SMALL_RUN_OPTIONS = ("--accounts", "60", "--clients", "8", "--transactions", "300", "--warmup", "0")
 
 Bench = Callable[..., tuple[int, dict[str, Any] | None, str]]
 
 
 @pytest.fixture
 def bench(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Bench:
-    """Runs ``bench`` on a program; returns its exit status, its document and what it wrote to stderr."""
+    """A function that runs ``bench`` on a program and returns the exit status, JSON result and stderr.
+
+    The program is given as a path, or as source code that builds on programs/bank.py.
+    """
     monkeypatch.setattr(load_check, "SETTLE_S", 0.3)
     monkeypatch.setattr(program, "ANSWER_S", 1.5)
 
@@ -38,25 +44,25 @@ def bench(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, t
             source = tmp_path / "my-bank"
             source.write_text(text, encoding="utf-8")
             source.chmod(0o755)
-        before = {child.pid for child in psutil.Process().children(recursive=True)}
-        status = bench_command.main(vars_of(f"command:{source}", *arguments))
-        left = {child.pid for child in psutil.Process().children(recursive=True)} - before
-        assert not left, "processes outlived the command"
-        written = capsys.readouterr()
-        return status, json.loads(written.out) if written.out else None, written.err
+        pids_before = {child.pid for child in psutil.Process().children(recursive=True)}
+        status = bench_command.main(parse_small_run(f"command:{source}", *arguments))
+        leftover_pids = {child.pid for child in psutil.Process().children(recursive=True)} - pids_before
+        assert not leftover_pids, "processes outlived the command"
+        output = capsys.readouterr()
+        return status, json.loads(output.out) if output.out else None, output.err
 
     return run
 
 
-def vars_of(engine: str, *arguments: str) -> dict[str, Any]:
-    return parsed("--engine", engine, "--json", *SMALL, *arguments)
+def parse_small_run(engine: str, *arguments: str) -> dict[str, Any]:
+    return parsed("--engine", engine, "--json", *SMALL_RUN_OPTIONS, *arguments)
 
 
-def test_a_program_takes_the_load(bench: Bench) -> None:
+def test_correct_program_is_measured_and_passes_the_checks(bench: Bench) -> None:
     status, result, _ = bench(PROGRAMS / "bank.py", "--cross-shard", "30", "--read-only", "20")
     assert result is not None
-    ended = result["committed"] + result["reads"] + sum(result["aborted"].values())
-    assert (status, ended, result["unknown"]) == (0, 300, 0)
+    finished_count = result["committed"] + result["reads"] + sum(result["aborted"].values())
+    assert (status, finished_count, result["unknown"]) == (0, 300, 0)
     assert result["by_kind"]["cross"]["throughput_tps"] > 0
     assert result["latency_ms"]["p99"] >= result["latency_ms"]["p50"] > 0
     assert (result["conserved"], result["replicas_agree"], result["balances_right"]) == (True, True, True)
@@ -65,7 +71,7 @@ def test_a_program_takes_the_load(bench: Bench) -> None:
 
 
 @pytest.mark.parametrize(
-    ("method", "wrong", "words"),
+    ("method", "failed_checks", "expected_text"),
     [
         (
             "def change(self, account, delta): super().change(account, min(delta, 0))",
@@ -85,14 +91,18 @@ def test_a_program_takes_the_load(bench: Bench) -> None:
     ],
     ids=["loses money", "does nothing", "does not replicate"],
 )
-def test_a_wrong_balance_is_named(bench: Bench, method: str, wrong: set[str], words: str) -> None:
+def test_wrong_balances_fail_the_matching_checks(
+    bench: Bench, method: str, failed_checks: set[str], expected_text: str
+) -> None:
     status, result, _ = bench(f"class Wrong(Bank):\n    {method}\nserve(Wrong())")
     assert result is not None and status == 1
-    assert {name for name in ("conserved", "replicas_agree", "balances_right") if not result[name]} == wrong
-    assert words in " ".join(result["explanation"])
+    assert {
+        name for name in ("conserved", "replicas_agree", "balances_right") if not result[name]
+    } == failed_checks
+    assert expected_text in " ".join(result["explanation"])
 
 
-def test_what_a_program_does_not_show_is_not_called_right(bench: Bench) -> None:
+def test_replicas_are_not_compared_if_the_program_lacks_print_db(bench: Bench) -> None:
     source = """
         class Short(Bank):
             def print_db(self): raise Refusal("unsupported")
@@ -106,7 +116,7 @@ def test_what_a_program_does_not_show_is_not_called_right(bench: Bench) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("method", "words"),
+    ("faulty_statement", "expected_text"),
     [
         ("sys.exit('no memory')", "it ended with exit status 1"),
         ("import time; print('waits', file=sys.stderr); time.sleep(1e6)", "it fell silent: no answer to"),
@@ -116,8 +126,8 @@ def test_what_a_program_does_not_show_is_not_called_right(bench: Bench) -> None:
     ],
     ids=["ends", "is silent", "answers nonsense", "refuses", "raises"],
 )
-def test_a_program_that_cannot_go_on_ends_the_run_with_a_sentence(
-    bench: Bench, method: str, words: str
+def test_program_that_fails_midway_aborts_the_run_with_a_plain_message(
+    bench: Bench, faulty_statement: str, expected_text: str
 ) -> None:
     source = f"""
         class Faulty(Bank):
@@ -125,27 +135,31 @@ def test_a_program_that_cannot_go_on_ends_the_run_with_a_sentence(
             def transfer(self, sender, receiver, amount):
                 self.calls += 1
                 if self.calls > 20:
-                    {method}
+                    {faulty_statement}
                 return super().transfer(sender, receiver, amount)
         serve(Faulty())
     """
-    status, result, errors = bench(source)
+    status, result, stderr = bench(source)
     assert (status, result) == (1, None)
-    said = errors[errors.index("bench: ") :]
-    assert said.startswith("bench: my-bank: it ") and words in said and "bench_command.py" not in said
+    message = stderr[stderr.index("bench: ") :]
+    assert (
+        message.startswith("bench: my-bank: it ")
+        and expected_text in message
+        and "bench_command.py" not in message
+    )
 
 
-def test_a_program_that_does_not_start(bench: Bench) -> None:
-    status, _, errors = bench("import os; os.system('sleep 1000 &'); sys.exit('no java here')")
-    assert status == 1 and "bench: my-bank: it ended" in errors and "standard error: no java here" in errors
-    status, _, errors = bench(
+def test_program_that_fails_to_start_is_reported_with_its_stderr(bench: Bench) -> None:
+    status, _, stderr = bench("import os; os.system('sleep 1000 &'); sys.exit('no java here')")
+    assert status == 1 and "bench: my-bank: it ended" in stderr and "standard error: no java here" in stderr
+    status, _, stderr = bench(
         "serve(Bank.__new__(type('No', (Bank,), {'reset': lambda self, **sizes: 1 / 0})))"
     )
-    assert status == 1 and "ZeroDivisionError" in errors
+    assert status == 1 and "ZeroDivisionError" in stderr
 
 
 @pytest.mark.parametrize(
-    ("arguments", "words"),
+    ("arguments", "expected_text"),
     [
         (("--site", "http://x"), "--site: goes with"),
         (("--bank", "var"), "--bank: goes with"),
@@ -159,14 +173,17 @@ def test_a_program_that_does_not_start(bench: Bench) -> None:
         (("--engine", "command:"), "--engine: the program is missing"),
     ],
 )
-def test_what_a_program_cannot_be_asked_is_refused(arguments: tuple[str, ...], words: str) -> None:
+def test_options_that_a_program_cannot_support_are_refused(
+    arguments: tuple[str, ...], expected_text: str
+) -> None:
     options = parsed("--engine", f"command:{PROGRAMS / 'bank.py'}", *arguments)
-    with pytest.raises(UsageError, match=f"^{words}"):
+    with pytest.raises(UsageError, match=f"^{expected_text}"):
         check(options, bench_options(options))
 
 
-def test_a_transfer_without_an_outcome_allows_both() -> None:
-    ledger = LoadLedger(10)
+def test_ledger_allows_both_outcomes_of_an_unanswered_transfer() -> None:
+    ledger = LoadLedger(initial=10)
+    # A transfer is given as flattened (account, delta) pairs.
     ledger.record_committed((1, -3, 2, 3))
     ledger.record_unknown((2, -4, 3, 4))
     assert [ledger.bounds(account) for account in (1, 2, 3, 4)] == [(7, 7), (9, 13), (10, 14), (10, 10)]
@@ -176,13 +193,15 @@ def test_a_transfer_without_an_outcome_allows_both() -> None:
 
 
 @pytest.mark.parametrize(
-    ("error", "status", "words"),
+    ("error", "expected_status", "expected_text"),
     [
         ("invalid", 1, "it answered a request for the balance of 60 with invalid"),
         ("unavailable", 0, "1 of 60 accounts could not be read in time."),
     ],
 )
-def test_an_account_that_cannot_be_read(bench: Bench, error: str, status: int, words: str) -> None:
+def test_unreadable_account_is_an_error_if_invalid_and_a_note_if_unavailable(
+    bench: Bench, error: str, expected_status: int, expected_text: str
+) -> None:
     source = f"""
         class Hides(Bank):
             def transfer(self, sender, receiver, amount):
@@ -193,6 +212,6 @@ def test_an_account_that_cannot_be_read(bench: Bench, error: str, status: int, w
                 return super().balance(account)
         serve(Hides())
     """
-    ended, result, errors = bench(source)
-    assert ended == status
-    assert words in (errors if result is None else " ".join(result["notes"]))
+    actual_status, result, stderr = bench(source)
+    assert actual_status == expected_status
+    assert expected_text in (stderr if result is None else " ".join(result["notes"]))

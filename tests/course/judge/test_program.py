@@ -1,4 +1,7 @@
-"""Programs that misbehave: each ends with a plain sentence, and leaves no process behind."""
+"""How the judge runs a program and copes with its misbehavior.
+
+Each problem is reported in a plain sentence, as an error or as a remark. No process is left behind.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ from consensus.course.judge.program import Program, ProgramError, running
 from consensus.course.judge.protocol import LATE, Reply
 from consensus.course.judge.remarks import Remarks
 
-ANSWERS = """
+ANSWER_LOOP_TEMPLATE = """
     import json, sys
     for line in sys.stdin:
         number = json.loads(line)["id"]
@@ -23,78 +26,81 @@ ANSWERS = """
 """
 
 
-class Judged:
+class ScriptRunner:
     """Starts a Python script as the judged program."""
 
     def __init__(self, folder: Path) -> None:
         self.path = folder / "program.py"
         self.remarks = Remarks()
 
-    def running(self, script: str):
+    def start(self, script: str):
         self.path.write_text(textwrap.dedent(script), encoding="utf-8")
         return running([sys.executable, str(self.path)], self.remarks)
 
-    def answering(self, answer: str):
-        return self.running(ANSWERS.replace("{answer}", answer))
+    def start_answering(self, answer_statement: str):
+        """Start a script that runs ``answer_statement`` for each request, whose id is in ``number``."""
+        return self.start(ANSWER_LOOP_TEMPLATE.replace("{answer}", answer_statement))
 
 
 @pytest.fixture
-def judged(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Judged:
+def runner(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ScriptRunner:
     monkeypatch.setattr(program, "ANSWER_S", 1.5)
-    return Judged(tmp_path)
+    return ScriptRunner(tmp_path)
 
 
-async def ask(running_program: Program) -> Reply:
+async def request_balance(running_program: Program) -> Reply:
     return await running_program.ask("balance", account=1)
 
 
-async def test_a_program_that_answers(judged: Judged) -> None:
-    async with judged.answering(
+async def test_concurrent_requests_are_answered_and_extra_fields_are_ignored(runner: ScriptRunner) -> None:
+    async with runner.start_answering(
         "print(json.dumps({'id': number, 'ok': True, 'balance': 7, 'x': 1}), flush=True)"
-    ) as one:
-        replies = await asyncio.gather(*(ask(one) for _ in range(20)))
+    ) as bank:
+        replies = await asyncio.gather(*(request_balance(bank) for _ in range(20)))
     assert {str(reply) for reply in replies} == {"7"}
-    assert judged.remarks.take() == []
+    assert runner.remarks.take() == []
 
 
-async def test_a_program_that_ends(judged: Judged) -> None:
-    async with judged.running("import sys; input(); sys.exit('no memory')") as one:
+async def test_program_that_exits_is_reported_with_its_status_and_stderr(runner: ScriptRunner) -> None:
+    async with runner.start("import sys; input(); sys.exit('no memory')") as bank:
         with pytest.raises(
             ProgramError, match="ended with exit status 1; keep it running until standard input ends"
         ):
-            await ask(one)
+            await request_balance(bank)
         with pytest.raises(ProgramError):
-            await ask(one)
-        assert one.stderr_tail() == ["no memory"]
+            await request_balance(bank)
+        assert bank.stderr_tail() == ["no memory"]
 
 
 @pytest.mark.long
-async def test_a_program_that_floods(judged: Judged, monkeypatch: pytest.MonkeyPatch) -> None:
-    async with judged.running("while True: print('log: tick')") as one:
+async def test_program_that_floods_stdout_is_reported(
+    runner: ScriptRunner, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with runner.start("while True: print('log: tick')") as bank:
         with pytest.raises(
             ProgramError, match="standard output carries answers only, logs belong on standard error"
         ):
-            await ask(one)
-    assert "log: tick" in judged.remarks.take()[0]
+            await request_balance(bank)
+    assert "log: tick" in runner.remarks.take()[0]
     monkeypatch.setattr(program, "LINE_MAX", 1 << 16)
-    async with judged.running("while True: print('x' * 1000, end='')") as one:
+    async with runner.start("while True: print('x' * 1000, end='')") as bank:
         with pytest.raises(ProgramError, match="each answer is one short line"):
-            await ask(one)
+            await request_balance(bank)
 
 
 @pytest.mark.long
-async def test_errors_are_kept_in_part(judged: Judged) -> None:
+async def test_only_the_tail_of_stderr_is_kept(runner: ScriptRunner) -> None:
     script = (
         "import sys; input(); print('x' * 2_000_000 + '\\nthe end', file=sys.stderr, flush=True); input()"
     )
-    async with judged.running(script) as one:
-        assert (await ask(one)).error == LATE
-        assert one.stderr_tail(1) == ["the end"]
-        assert len(one.stderr_tail(2)[0]) <= program.STDERR_TAIL_BYTES
+    async with runner.start(script) as bank:
+        assert (await request_balance(bank)).error == LATE
+        assert bank.stderr_tail(1) == ["the end"]
+        assert len(bank.stderr_tail(2)[0]) <= program.STDERR_TAIL_BYTES
 
 
 @pytest.mark.long
-async def test_wrong_answers(judged: Judged) -> None:
+async def test_invalid_answers_become_errors_and_remarks(runner: ScriptRunner) -> None:
     script = """
         import json, sys
         answer = {"id": 7, "ok": True, "balance": 7}
@@ -107,37 +113,41 @@ async def test_wrong_answers(judged: Judged) -> None:
             print(line, end="\\n" * bool(line), flush=True)
         sys.stdin.read()
     """
-    async with judged.running(script) as one:
-        replies = await asyncio.gather(*(ask(one) for _ in range(7)))
+    async with runner.start(script) as bank:
+        replies = await asyncio.gather(*(request_balance(bank) for _ in range(7)))
     assert [reply.error for reply in replies] == [LATE, LATE, LATE, "malformed", "invalid", LATE, ""]
-    garbage, list_, stranger, twice = judged.remarks.take()
-    assert garbage.startswith("a line was not an answer") and garbage.endswith("(first: hello)")
-    assert list_.startswith("an answer has no valid id and ok: Expected `object`, got `array`")
-    assert stranger.startswith("an answer has an id that no request had")
-    assert twice.startswith("a request was answered twice")
+    not_json_remark, array_remark, unknown_id_remark, duplicate_remark = runner.remarks.take()
+    assert not_json_remark.startswith("a line was not an answer") and not_json_remark.endswith(
+        "(first: hello)"
+    )
+    assert array_remark.startswith("an answer has no valid id and ok: Expected `object`, got `array`")
+    assert unknown_id_remark.startswith("an answer has an id that no request had")
+    assert duplicate_remark.startswith("a request was answered twice")
 
 
-async def test_each_node_has_time_to_start(judged: Judged, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_timeout_of_the_first_reset_allows_time_for_each_node(
+    runner: ScriptRunner, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(program, "FIRST_RESET_S", 0.1)
     monkeypatch.setattr(program, "NODE_START_S", 5.0)
-    answer = "import time; time.sleep(1); print(json.dumps({'id': number, 'ok': True}), flush=True)"
-    async with judged.answering(answer) as one:
-        assert (await one.ask("reset", clusters=2, nodes=3)).error == ""
+    answer_statement = "import time; time.sleep(1); print(json.dumps({'id': number, 'ok': True}), flush=True)"
+    async with runner.start_answering(answer_statement) as bank:
+        assert (await bank.ask("reset", clusters=2, nodes=3)).error == ""
 
 
 @pytest.mark.long
-async def test_an_answer_after_its_limit(judged: Judged) -> None:
-    answer = (
+async def test_answer_after_the_timeout_gets_a_remark(runner: ScriptRunner) -> None:
+    answer_statement = (
         "import time; time.sleep(2); print(json.dumps({'id': number, 'ok': True, 'balance': 7}), flush=True)"
     )
-    async with judged.answering(answer) as one:
-        assert (await ask(one)).error == LATE
+    async with runner.start_answering(answer_statement) as bank:
+        assert (await request_balance(bank)).error == LATE
         await asyncio.sleep(1)
-    assert "arrived after the timeout" in judged.remarks.take()[0]
+    assert "arrived after the timeout" in runner.remarks.take()[0]
 
 
 @pytest.mark.long
-async def test_processes_that_are_left_behind(judged: Judged) -> None:
+async def test_leftover_processes_are_killed_and_reported(runner: ScriptRunner) -> None:
     script = """
         import subprocess, sys
         sleeper = [sys.executable, "-c", "import time; time.sleep(600)"]
@@ -147,15 +157,15 @@ async def test_processes_that_are_left_behind(judged: Judged) -> None:
         print('{"id": 1, "ok": true, "balance": 7}', flush=True)
         sys.stdin.read()
     """
-    async with judged.running(script) as one:
-        assert (await ask(one)).error == ""
-        left = one.descendants.alive()
-        assert len(left) == 3
-    assert not any(process.is_running() and process.status() != psutil.STATUS_ZOMBIE for process in left)
-    assert "processes were still running 1.5 s after standard input closed" in judged.remarks.take()[0]
+    async with runner.start(script) as bank:
+        assert (await request_balance(bank)).error == ""
+        processes = bank.descendants.alive()
+        assert len(processes) == 3
+    assert not any(process.is_running() and process.status() != psutil.STATUS_ZOMBIE for process in processes)
+    assert "processes were still running 1.5 s after standard input closed" in runner.remarks.take()[0]
 
 
-async def test_a_program_that_cannot_start(tmp_path: Path) -> None:
+async def test_script_without_a_shebang_cannot_be_started(tmp_path: Path) -> None:
     script = tmp_path / "script"
     script.write_text("print(1)", encoding="utf-8")
     script.chmod(0o755)

@@ -1,4 +1,7 @@
-"""Answers as the JSON libraries of several languages write them."""
+"""The judge accepts answers as the JSON libraries of various languages write them.
+
+Some libraries write a whole number as ``8.0``, or an empty field as ``null``.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,7 @@ from consensus.course.judge.protocol import MALFORMED, Head, decode, read_reply
 
 
 @pytest.mark.parametrize(
-    ("op", "line", "value"),
+    ("op", "line", "expected_fields"),
     [
         ("balance", '{"id":2.0,"ok":true,"balance":8.0}', {"balance": 8}),
         ("balance", '{"id":2,"ok":true,"error":null,"text":null,"balance":8}', {"balance": 8}),
@@ -20,15 +23,17 @@ from consensus.course.judge.protocol import MALFORMED, Head, decode, read_reply
         ("print_view", '{"id":2,"ok":true,"views":null}', {"views": []}),
     ],
 )
-def test_whole_numbers_and_nulls_are_understood(op: str, line: str, value: dict[str, object]) -> None:
+def test_whole_floats_and_null_optional_fields_are_accepted(
+    op: str, line: str, expected_fields: dict[str, object]
+) -> None:
     head = decode(line.encode(), Head)
     reply = read_reply(op, line.encode(), head)
     assert (head.id, head.ok, reply.error) == (2, True, "")
-    assert {name: getattr(reply.value, name) for name in value} == value
+    assert {name: getattr(reply.value, name) for name in expected_fields} == expected_fields
 
 
 @pytest.mark.parametrize(
-    ("line", "said"),
+    ("line", "expected_message"),
     [
         ('{"id":2,"ok":true}', "missing required field `balance`"),
         ('{"id":2,"ok":true,"balance":null}', "missing required field `balance`"),
@@ -36,6 +41,6 @@ def test_whole_numbers_and_nulls_are_understood(op: str, line: str, value: dict[
         ('{"id":2,"ok":true,"balance":"8"}', "Expected `int`, got `str`"),
     ],
 )
-def test_other_values_are_not(line: str, said: str) -> None:
+def test_missing_or_non_integer_balance_is_malformed(line: str, expected_message: str) -> None:
     reply = read_reply("balance", line.encode(), decode(line.encode(), Head))
-    assert reply.error == MALFORMED and said in reply.text
+    assert reply.error == MALFORMED and expected_message in reply.text

@@ -1,4 +1,4 @@
-"""``judge --save``: a set that loses a mark becomes a recording that the site's pages open."""
+"""``judge --save``: if a program loses a mark in a test set, the set is saved as a recording for the site."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from consensus.trace.narrate import narrate
 from consensus.trace.reader import Recording
 from tests.course.judge.test_judging import PROGRAMS
 
-GIVEN = {
+DEFAULT_OPTIONS = {
     "file": judge_command.DEFAULT_TEST_SETS_PATH, "sets": "", "clusters": 3, "nodes": 3,
     "accounts": 9_000, "balance": 10,
     "lines": False, "seed": None, "isolate": False, "memory": None, "minutes": 60.0, "results": None,
@@ -31,34 +31,39 @@ GIVEN = {
 
 
 @pytest.fixture
-def saved(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Any:
-    """Judges a program; returns the folder of its recordings and what the command printed."""
+def judge_and_save(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> Any:
+    """A function that judges a program and returns the folder of recordings and the command's stdout."""
     monkeypatch.setattr(set_run, "RETRY_TIMEOUT_S", 0.3)
     monkeypatch.setattr(set_run, "SHORT_RETRY_TIMEOUT_S", 0.1)
 
     def run(program: Path, write_page: Any = None, **options: object) -> tuple[Path, str]:
         folder = tmp_path / "saved"
-        judge_command.main({**GIVEN, "program": str(program), "save": folder, **options}, write_page)
+        judge_command.main(
+            {**DEFAULT_OPTIONS, "program": str(program), "save": folder, **options}, write_page
+        )
         return folder, capsys.readouterr().out
 
     return run
 
 
-def sentences(path: Path) -> list[str]:
-    """The events that pages show, in words. Fails if the file is no valid recording."""
+def narrate_recording(path: Path) -> list[str]:
+    """The sentences in which the site describes the recorded events. Fails if the recording is invalid."""
     with path.open("rb") as file:
         lines = list(validate_recording(file))
-    return [said for event in lines[1:] if "k" in event and (said := narrate(event, "plain"))]
+    # The first line is the header. Only events have a kind ("k").
+    return [sentence for event in lines[1:] if "k" in event and (sentence := narrate(event, "plain"))]
 
 
-def test_a_failing_set_is_recorded_with_what_was_possible_and_what_came(saved: Any) -> None:
-    folder, printed = saved(PROGRAMS / "loses_on_crash.py", sets="2,3")
+def test_failing_set_is_recorded_with_the_expected_and_actual_answers(judge_and_save: Any) -> None:
+    folder, stdout = judge_and_save(PROGRAMS / "loses_on_crash.py", sets="2,3")
     path = folder / "set-3.ndjson.gz"
-    assert list(folder.iterdir()) == [path], "the second set has full marks"
-    lost = next(line for line in printed.splitlines() if "balance of 7418" in line)
-    assert lost.endswith(f"; step by step in {path}")
-    said = sentences(path)
-    wanted = [
+    assert list(folder.iterdir()) == [path], "set 2 has full marks, so it is not recorded"
+    lost_mark_line = next(line for line in stdout.splitlines() if "balance of 7418" in line)
+    assert lost_mark_line.endswith(f"; step by step in {path}")
+    sentences = narrate_recording(path)
+    expected_prefixes = [
         "3 from 7414 to 7415 committed",
         "n7 failed",
         "The judge asked for PrintBalance(7417): n7 : 11, n8 : 11, n9 : 11",
@@ -66,20 +71,25 @@ def test_a_failing_set_is_recorded_with_what_was_possible_and_what_came(saved: A
         "Lost mark: after the set, balance of 7418: expected 8; the program answered 10",
         "8 of 10 marks",
     ]
-    places = [next(at for at, words in enumerate(said) if words.startswith(begin)) for begin in wanted]
-    assert places == sorted(places)
+    positions = [
+        next(position for position, sentence in enumerate(sentences) if sentence.startswith(prefix))
+        for prefix in expected_prefixes
+    ]
+    assert positions == sorted(positions)
 
 
-def test_a_recording_opens_at_the_first_lost_mark(saved: Any) -> None:
-    folder, _ = saved(PROGRAMS / "makes_money.py", sets="4")
+def test_recording_opens_at_the_first_lost_mark(judge_and_save: Any) -> None:
+    folder, _ = judge_and_save(PROGRAMS / "makes_money.py", sets="4")
     recording = Recording(folder / "set-4.ndjson.gz")
     contents = contents_of(recording)
     assert contents.name == "Set 4 of makes_money.py"
-    opens = [event for event in recording.events() if event["ts"] == contents.opens]
-    assert any(event.get("text", "").startswith("Lost mark: command 7, (4315)") for event in opens)
+    opening_events = [event for event in recording.events() if event["ts"] == contents.opens]
+    assert any(event.get("text", "").startswith("Lost mark: command 7, (4315)") for event in opening_events)
 
 
-def test_a_set_that_ends_early_is_recorded_with_its_standard_error(saved: Any, tmp_path: Path) -> None:
+def test_set_that_ends_early_is_recorded_with_the_programs_stderr(
+    judge_and_save: Any, tmp_path: Path
+) -> None:
     program = tmp_path / "ends"
     program.write_text(
         f"#!/usr/bin/env python3\nimport sys\nsys.path.insert(0, {str(PROGRAMS)!r})\n"
@@ -89,40 +99,47 @@ def test_a_set_that_ends_early_is_recorded_with_its_standard_error(saved: Any, t
         encoding="utf-8",
     )
     program.chmod(0o755)
-    folder, printed = saved(program, sets="1")
-    assert "set 1 ended early: it ended with exit status 1" in printed and "set-1.ndjson.gz" in printed
-    said = sentences(folder / "set-1.ndjson.gz")
-    assert any(words.startswith("The set ended early: it ended with exit status 1") for words in said)
-    assert "Standard error: no route" in said and said[-1].startswith("0 of ")
+    folder, stdout = judge_and_save(program, sets="1")
+    assert "set 1 ended early: it ended with exit status 1" in stdout and "set-1.ndjson.gz" in stdout
+    sentences = narrate_recording(folder / "set-1.ndjson.gz")
+    assert any(
+        sentence.startswith("The set ended early: it ended with exit status 1") for sentence in sentences
+    )
+    assert "Standard error: no route" in sentences and sentences[-1].startswith("0 of ")
 
 
-def test_a_burst_is_recorded_with_the_moment_of_the_wrong_answer(saved: Any) -> None:
-    folder, _ = saved(PROGRAMS / "reads_stale.py", seed=7, sets="105,107")
+def test_concurrent_set_records_the_lost_mark_at_the_time_of_the_wrong_answer(judge_and_save: Any) -> None:
+    folder, _ = judge_and_save(PROGRAMS / "reads_stale.py", seed=7, sets="105,107")
     paths = list(folder.iterdir())
     assert paths
     for path in paths:
         with gzip.open(path) as file:
-            events = [json.loads(line) for line in file][1:]
-        lost = next(event for event in events if event.get("text", "").startswith("Lost mark: answer "))
-        assert lost["ts"] < events[-1]["ts"] and any(event["q"] > lost["q"] for event in events)
-        assert sentences(path)
+            events = [json.loads(line) for line in file][1:]  # without the header
+        lost_mark_event = next(
+            event for event in events if event.get("text", "").startswith("Lost mark: answer ")
+        )
+        # The lost mark is not the last event, either by time ("ts") or by sequence number ("q").
+        assert lost_mark_event["ts"] < events[-1]["ts"] and any(
+            event["q"] > lost_mark_event["q"] for event in events
+        )
+        assert narrate_recording(path)
 
 
-def test_processes_and_missing_answers_are_recorded(tmp_path: Path) -> None:
-    marks = SetMarks(106, "", 1)
+def test_process_faults_and_missing_answers_are_recorded(tmp_path: Path) -> None:
+    marks = SetMarks(106, "", of=1)
     recording = SetRecording("./my\nbank", generate(3, 3), range(1, 10), marks)
     recording.on_answer("reset", {}, now_us(), Reply(ResetAnswer()))
     recording.on_process("node.down", 2)
     recording.on_process("node.pause", 5)
     recording.on_process("node.up", 5)
-    late = Reply(error=LATE, text="no answer to transfer within 5 s")
-    recording.on_answer("transfer", {"from": 1, "to": 2, "amount": 3}, now_us(), late)
-    for _ in range(3):  # asked again, with the same answer
+    late_reply = Reply(error=LATE, text="no answer to transfer within 5 s")
+    recording.on_answer("transfer", {"from": 1, "to": 2, "amount": 3}, now_us(), late_reply)
+    for _ in range(3):  # retries that get the same answer are recorded once
         recording.on_answer(
             "print_balance", {"account": 1}, now_us(), Reply(PrintBalanceAnswer({1: 7, 2: 10}))
         )
     recording.write(tmp_path / "set.ndjson.gz")
-    assert sentences(tmp_path / "set.ndjson.gz") == [
+    assert narrate_recording(tmp_path / "set.ndjson.gz") == [
         "Status of nodes at the end of 0 ms",
         "n2 is down: the judge killed its process",
         "n5 is paused: its process is suspended",
@@ -134,38 +151,37 @@ def test_processes_and_missing_answers_are_recorded(tmp_path: Path) -> None:
     ]
 
 
-def test_programs_of_a_class_have_files_of_their_own(saved: Any, tmp_path: Path) -> None:
-    handed_in = tmp_path / "class"
-    handed_in.mkdir()
+def test_each_program_of_a_class_gets_its_own_files(judge_and_save: Any, tmp_path: Path) -> None:
+    submissions = tmp_path / "class"
+    submissions.mkdir()
     for name in ("ada", "ben"):
-        (handed_in / name).write_text(f"#!/bin/sh\nexec {PROGRAMS / 'makes_money.py'}\n", encoding="utf-8")
-        (handed_in / name).chmod(0o755)
+        (submissions / name).write_text(f"#!/bin/sh\nexec {PROGRAMS / 'makes_money.py'}\n", encoding="utf-8")
+        (submissions / name).chmod(0o755)
     pages: list[Path] = []
 
     def write_page(recording: Path, page: Path) -> None:
         assert recording.is_file()
         pages.append(page)
 
-    folder, _ = saved(handed_in, write_page, sets="4")
+    folder, _ = judge_and_save(submissions, write_page, sets="4")
     assert [page.name for page in pages] == ["ada-set-4.html", "ben-set-4.html"]
     assert {path.name for path in folder.iterdir()} == {"ada-set-4.ndjson.gz", "ben-set-4.ndjson.gz"}
 
 
-def test_a_folder_that_cannot_be_written_is_named(saved: Any, tmp_path: Path, capsys: Any) -> None:
+def test_unwritable_save_folder_is_reported(judge_and_save: Any, tmp_path: Path, capsys: Any) -> None:
     (tmp_path / "saved").write_text("a file", encoding="utf-8")
-    assert (
-        judge_command.main({**GIVEN, "program": str(PROGRAMS / "bank.py"), "save": tmp_path / "saved"}) == 2
-    )
+    options = {**DEFAULT_OPTIONS, "program": str(PROGRAMS / "bank.py"), "save": tmp_path / "saved"}
+    assert judge_command.main(options) == 2
     assert "--save: " in capsys.readouterr().err
 
 
 @pytest.mark.long
-def test_the_command_writes_a_page_beside_the_recording(tmp_path: Path) -> None:
+def test_command_writes_an_html_page_next_to_the_recording(tmp_path: Path) -> None:
     from django.core.management import call_command
 
-    with pytest.raises(SystemExit) as ended:
+    with pytest.raises(SystemExit) as exit_info:
         call_command("judge", str(PROGRAMS / "makes_money.py"), sets="4", save=tmp_path)
-    assert ended.value.code == 1
+    assert exit_info.value.code == 1
     page = (tmp_path / "set-4.html").read_text(encoding="utf-8")
     assert "<h1>" in page and "Set 4 of makes_money.py" in page
     assert {path.name for path in tmp_path.iterdir()} == {"set-4.html", "set-4.ndjson.gz"}

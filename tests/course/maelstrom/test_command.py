@@ -1,4 +1,4 @@
-"""The command: options as Maelstrom's users know them, and wrong ones named."""
+"""``manage.py maelstrom`` accepts the options of Jepsen's Maelstrom, and reports invalid ones."""
 
 from __future__ import annotations
 
@@ -11,34 +11,36 @@ import pytest
 
 from consensus.cli import maelstrom_command
 
-NODE = Path(__file__).parent / "nodes" / "node.py"
+NODE_PROGRAM = Path(__file__).parent / "nodes" / "node.py"
 
 
-def ran(folder: Path, *words: str) -> int:
-    """The exit status; a page is a copy of its recording."""
+def run_command(folder: Path, *arguments: str) -> int:
+    """Run the command and return its exit status. The recording is copied in place of an HTML page."""
     parser = argparse.ArgumentParser()
     maelstrom_command.add_arguments(parser)
-    options = vars(parser.parse_args(words))
-    return maelstrom_command.main(options, folder, lambda source, page: page.write_bytes(source.read_bytes()))
+    options = vars(parser.parse_args(arguments))
+    return maelstrom_command.main(
+        options, folder, lambda recording, page: page.write_bytes(recording.read_bytes())
+    )
 
 
 @pytest.mark.process
-def test_a_run_is_saved_and_printed(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+def test_run_is_saved_and_printed_as_json(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     options = (
         "--node-count 2 --concurrency 2n --time-limit 1 --rate 40 --latency 1 --availability total --json"
     )
-    program = f"{sys.executable} {NODE} g-set"
-    status = ran(tmp_path, "g-set", program, *options.split(), "--save", str(tmp_path / "run.html"))
-    document = json.loads(capfd.readouterr().out)
-    assert status == 0, document
-    assert document["ok"] and document["nodes"] == 2
-    assert [Path(file).name for file in document["files"]] == ["run.ndjson.gz", "run.html"]
-    assert all(Path(file).stat().st_size for file in document["files"])
+    program = f"{sys.executable} {NODE_PROGRAM} g-set"
+    status = run_command(tmp_path, "g-set", program, *options.split(), "--save", str(tmp_path / "run.html"))
+    report = json.loads(capfd.readouterr().out)
+    assert status == 0, report
+    assert report["ok"] and report["nodes"] == 2
+    assert [Path(file).name for file in report["files"]] == ["run.ndjson.gz", "run.html"]
+    assert all(Path(file).stat().st_size for file in report["files"])
     assert sorted(path.name for path in (tmp_path / "logs" / "maelstrom").iterdir()) == ["n0.log", "n1.log"]
 
 
 @pytest.mark.parametrize(
-    ("words", "named"),
+    ("arguments", "invalid_option"),
     [
         ("--node-count 0", "--node-count"),
         ("--concurrency 3x", "--concurrency"),
@@ -50,8 +52,8 @@ def test_a_run_is_saved_and_printed(tmp_path: Path, capfd: pytest.CaptureFixture
         ("--save nowhere/run", "--save"),
     ],
 )
-def test_a_wrong_option_is_named(
-    words: str, named: str, tmp_path: Path, capfd: pytest.CaptureFixture[str]
+def test_invalid_option_is_named_in_the_error(
+    arguments: str, invalid_option: str, tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    assert ran(tmp_path, "echo", sys.executable, *words.split()) == 2
-    assert capfd.readouterr().err.startswith(f"maelstrom: {named}")
+    assert run_command(tmp_path, "echo", sys.executable, *arguments.split()) == 2
+    assert capfd.readouterr().err.startswith(f"maelstrom: {invalid_option}")

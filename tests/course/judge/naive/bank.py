@@ -1,4 +1,7 @@
-"""A bank in the memory of one process, as a first attempt may be: it takes no notice of failed nodes."""
+"""A naive bank, like a student's first attempt: it lives in one process and ignores node failures.
+
+The wrapper that ``judge --wrapper python`` prints calls these functions.
+"""
 
 import threading
 
@@ -11,22 +14,24 @@ lock = threading.Lock()
 
 
 def reset(clusters, nodes, accounts, balance, live):
-    Memory.sizes = clusters, nodes, accounts // clusters
-    Memory.initial = balance
-    Memory.changed = {}
-    print("a new bank")  # on standard error, thanks to the wrapper
+    Memory.cluster_count = clusters
+    Memory.nodes_per_cluster = nodes
+    Memory.accounts_per_cluster = accounts // clusters
+    Memory.initial_balance = balance
+    Memory.changed_balances = {}
+    print("a new bank")  # the wrapper redirects this to standard error
 
 
 def balance(account):
-    return Memory.changed.get(account, Memory.initial)
+    return Memory.changed_balances.get(account, Memory.initial_balance)
 
 
 def transfer(source, target, amount):
     with lock:
         if balance(source) < amount:
-            return "funds"
-        Memory.changed[source] = balance(source) - amount
-        Memory.changed[target] = balance(target) + amount
+            return "funds"  # aborted for insufficient funds
+        Memory.changed_balances[source] = balance(source) - amount
+        Memory.changed_balances[target] = balance(target) + amount
     return "committed"
 
 
@@ -39,21 +44,26 @@ def recover(node):
 
 
 def print_balance(account):
-    return dict.fromkeys(members((account - 1) // Memory.sizes[2]), balance(account))
+    return dict.fromkeys(members(cluster_of(account)), balance(account))
 
 
 def print_db():
     return {
         node: {
-            account: held
-            for account, held in Memory.changed.items()
-            if (account - 1) // Memory.sizes[2] == cluster
+            account: account_balance
+            for account, account_balance in Memory.changed_balances.items()
+            if cluster_of(account) == cluster
         }
-        for cluster in range(Memory.sizes[0])
+        for cluster in range(Memory.cluster_count)
         for node in members(cluster)
     }
 
 
+def cluster_of(account):
+    """The index of the account's cluster, counted from 0."""
+    return (account - 1) // Memory.accounts_per_cluster
+
+
 def members(cluster):
-    nodes = Memory.sizes[1]
+    nodes = Memory.nodes_per_cluster
     return range(cluster * nodes + 1, cluster * nodes + nodes + 1)

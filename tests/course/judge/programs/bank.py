@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
-"""A small correct bank for tests: every node has its own store, and a cluster decides with a majority only.
+"""A small correct bank for testing the judge.
 
-It answers as docs/howto/judge.md describes. The faulty programs beside it change a method or two.
+One process simulates all nodes. Every node has its own store, and a cluster decides only with a majority.
+The bank speaks the protocol in docs/howto/judge.md. Each faulty program in this folder overrides a few of its
+methods.
 """
 
 from __future__ import annotations
@@ -11,42 +13,48 @@ import sys
 
 
 class Refusal(Exception):
-    """Becomes an answer with ``ok`` false."""
+    """Raised to refuse a request. The exception's message becomes the ``error`` of the answer."""
 
 
 class Bank:
     def reset(self, clusters, nodes, accounts, balance, live):
-        self.size, self.range, self.initial = nodes, accounts // clusters, balance
-        self.clusters = range(clusters)
+        self.cluster_size = nodes
+        self.accounts_per_cluster = accounts // clusters
+        self.initial_balance = balance
+        self.clusters = range(clusters)  # counted from 0 here, but from 1 in the protocol
         self.live = set(live)
-        self.decided = [{} for _ in self.clusters]  # what a majority has agreed on
+        self.decided = [{} for _ in self.clusters]  # per cluster: the committed balances by account
         self.stores = {node: {} for node in range(1, clusters * nodes + 1)}
-        self.views = [{"cluster": c + 1, "ballot": 1, "leader": c * nodes + 1} for c in self.clusters]
+        self.views = [
+            {"cluster": cluster + 1, "ballot": 1, "leader": cluster * nodes + 1} for cluster in self.clusters
+        ]
         return {}
 
-    def home(self, account):
-        cluster = (account - 1) // self.range
+    def cluster_of(self, account):
+        cluster = (account - 1) // self.accounts_per_cluster
         if cluster not in self.clusters:
             raise Refusal("invalid")
         return cluster
 
     def members(self, cluster):
-        return range(cluster * self.size + 1, cluster * self.size + self.size + 1)
+        return range(cluster * self.cluster_size + 1, cluster * self.cluster_size + self.cluster_size + 1)
 
     def up(self, cluster):
+        """The cluster's live nodes."""
         return [node for node in self.members(cluster) if node in self.live]
 
     def has_majority(self, cluster):
-        return 2 * len(self.up(cluster)) > self.size
+        return 2 * len(self.up(cluster)) > self.cluster_size
 
     def leader(self, cluster):
         return self.up(cluster)[0]
 
     def held(self, account):
-        return self.decided[self.home(account)].get(account, self.initial)
+        """The account's committed balance."""
+        return self.decided[self.cluster_of(account)].get(account, self.initial_balance)
 
     def transfer(self, sender, receiver, amount):
-        if not all(self.has_majority(self.home(account)) for account in (sender, receiver)):
+        if not all(self.has_majority(self.cluster_of(account)) for account in (sender, receiver)):
             raise Refusal("unavailable")
         if self.held(sender) < amount:
             return {"result": "aborted", "reason": "funds"}
@@ -55,15 +63,16 @@ class Bank:
         return {"result": "committed"}
 
     def change(self, account, delta):
-        self.decided[self.home(account)][account] = self.held(account) + delta
-        self.replicate(self.home(account))
+        self.decided[self.cluster_of(account)][account] = self.held(account) + delta
+        self.replicate(self.cluster_of(account))
 
     def replicate(self, cluster):
-        for node in self.up(cluster) if self.has_majority(cluster) else ():
-            self.stores[node] = dict(self.decided[cluster])
+        if self.has_majority(cluster):
+            for node in self.up(cluster):
+                self.stores[node] = dict(self.decided[cluster])
 
     def balance(self, account):
-        if not self.has_majority(self.home(account)):
+        if not self.has_majority(self.cluster_of(account)):
             raise Refusal("unavailable")
         return {"balance": self.held(account)}
 
@@ -73,12 +82,12 @@ class Bank:
 
     def recover(self, node):
         self.live.add(node)
-        self.replicate((node - 1) // self.size)
+        self.replicate((node - 1) // self.cluster_size)
         return {}
 
     def print_balance(self, account):
-        nodes = self.members(self.home(account))
-        return {"nodes": {node: self.stores[node].get(account, self.initial) for node in nodes}}
+        nodes = self.members(self.cluster_of(account))
+        return {"nodes": {node: self.stores[node].get(account, self.initial_balance) for node in nodes}}
 
     def print_db(self):
         return {"nodes": self.stores}
@@ -88,16 +97,16 @@ class Bank:
 
 
 def serve(bank):
-    """Answer line by line until the end of the input."""
+    """Answer each JSON request on stdin by calling the method of ``bank`` that its ``op`` names."""
     for line in sys.stdin:
         request = json.loads(line)
-        number, op = request.pop("id"), request.pop("op")
+        request_id, op = request.pop("id"), request.pop("op")
         if op == "transfer":
             request["sender"], request["receiver"] = request.pop("from"), request.pop("to")
         try:
-            answer = {"id": number, "ok": True, **getattr(bank, op)(**request)}
+            answer = {"id": request_id, "ok": True, **getattr(bank, op)(**request)}
         except Refusal as refusal:
-            answer = {"id": number, "ok": False, "error": str(refusal)}
+            answer = {"id": request_id, "ok": False, "error": str(refusal)}
         print(json.dumps(answer), flush=True)
 
 

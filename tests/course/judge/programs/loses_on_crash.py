@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The leader answers before it has replicated a transfer; if it fails right then, the transfer is lost."""
+"""A faulty bank: the leader answers before it replicates, so a leader failure loses the last transfer."""
 
 from bank import Bank, serve
 
@@ -7,17 +7,17 @@ from bank import Bank, serve
 class LosesOnCrash(Bank):
     def reset(self, **sizes):
         super().reset(**sizes)
-        self.before = self.decided
+        self.decided_before_transfer = self.decided
         return {}
 
     def transfer(self, sender, receiver, amount):
-        self.before = [dict(decided) for decided in self.decided]
+        self.decided_before_transfer = [dict(balances) for balances in self.decided]
         return super().transfer(sender, receiver, amount)
 
     def fail(self, node):
-        cluster = (node - 1) // self.size
+        cluster = (node - 1) // self.cluster_size
         if node == self.leader(cluster):
-            self.decided[cluster] = self.before[cluster]
+            self.decided[cluster] = self.decided_before_transfer[cluster]
         return super().fail(node)
 
 

@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
-"""Credits the receiver before it looks whether the sender has the money."""
+"""A faulty bank that credits the receiver even if the sender has insufficient funds."""
 
 from bank import Bank, serve
 
 
 class MakesMoney(Bank):
     def transfer(self, sender, receiver, amount):
-        if self.has_majority(self.home(receiver)) and self.held(sender) < amount:
+        if self.has_majority(self.cluster_of(receiver)) and self.held(sender) < amount:
             self.change(receiver, amount)
         return super().transfer(sender, receiver, amount)
 

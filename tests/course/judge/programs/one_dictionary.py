@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
-"""One dictionary without replicas: it counts the live nodes, and prints the same balance for each."""
+"""A faulty bank without replicas: it checks for a majority, but prints the same balances for all nodes."""
 
 from bank import Bank, serve
 
 
 class OneDictionary(Bank):
     def print_balance(self, account):
-        return {"nodes": dict.fromkeys(self.members(self.home(account)), self.held(account))}
+        return {"nodes": dict.fromkeys(self.members(self.cluster_of(account)), self.held(account))}
 
     def print_db(self):
         return {

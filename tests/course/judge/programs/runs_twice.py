@@ -1,22 +1,24 @@
 #!/usr/bin/env python3
-"""A new leader runs the last transfer of the failed one again."""
+"""A faulty bank that runs the last transfer a second time when a leader fails."""
 
 from bank import Bank, serve
 
 
 class RunsTwice(Bank):
-    last = None
+    last_transfer = None
 
     def transfer(self, sender, receiver, amount):
         answer = super().transfer(sender, receiver, amount)
-        self.last = sender, receiver, amount
+        self.last_transfer = sender, receiver, amount
         return answer
 
     def fail(self, node):
-        led = node == self.leader((node - 1) // self.size)
+        was_leader = node == self.leader((node - 1) // self.cluster_size)
         super().fail(node)
-        if led and self.last and all(self.has_majority(self.home(account)) for account in self.last[:2]):
-            super().transfer(*self.last)
+        if was_leader and self.last_transfer:
+            sender, receiver, amount = self.last_transfer
+            if all(self.has_majority(self.cluster_of(account)) for account in (sender, receiver)):
+                super().transfer(sender, receiver, amount)
         return {}
 
 
