@@ -1,7 +1,7 @@
-"""What all tests share: a data folder of their own, and Django set up with it.
+"""Setup for all tests: a temporary data folder, and Django settings that use it.
 
-The site's settings read the data folder when they are loaded. It is named here, before that, so that no
-test ever touches the bank in ``var/``. Each worker of pytest-xdist has another one.
+The site's settings read ``PAXOS_BANK_DATA`` when they are loaded. This file sets that variable first, so that
+no test touches the bank in ``var/``. Each pytest-xdist worker gets a separate folder.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-# `make test` is deterministic: the same examples each time, and none judged by how long it took.
+# `make test` is deterministic: Hypothesis draws the same examples each time, and has no time limits.
 settings.register_profile(
     "repeatable", deadline=None, derandomize=True, database=None, suppress_health_check=[HealthCheck.too_slow]
 )
@@ -27,30 +27,30 @@ gc.set_threshold(50_000, 20, 50)
 
 for _name in [name for name in os.environ if name.startswith("PAXOS_BANK_")]:
     del os.environ[_name]
-_DATA = Path(tempfile.mkdtemp(prefix="paxos-bank-tests-"))
-os.environ["PAXOS_BANK_DATA"] = str(_DATA)
+_DATA_FOLDER = Path(tempfile.mkdtemp(prefix="paxos-bank-tests-"))
+os.environ["PAXOS_BANK_DATA"] = str(_DATA_FOLDER)
 os.environ["DJANGO_SETTINGS_MODULE"] = "bankweb.settings.local"
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Load the settings; pytest-django then sets Django up with them."""
-    from django.conf import settings as site  # not before the environment is ready
+    """Load the Django settings, which pytest-django then uses to set up Django."""
+    from django.conf import settings as django_settings  # needs the environment variables above
 
-    assert _DATA.resolve() == site.BANK_DATA
-    # Workers of pytest-xdist inherit the environment; with this in it they would load the settings too early.
+    assert _DATA_FOLDER.resolve() == django_settings.BANK_DATA
+    # A pytest-xdist worker would inherit this variable, and would then load the settings too early.
     del os.environ["DJANGO_SETTINGS_MODULE"]
 
 
 def pytest_collection_finish() -> None:
-    """Exclude everything that is loaded by now from garbage collection: it lives until the end."""
+    """Exclude all objects loaded so far from garbage collection, since they live until pytest exits."""
     gc.collect()
     gc.freeze()
 
 
 def pytest_runtest_logfinish() -> None:
-    """Let SIGTERM end the tests: a closed loop of uvloop leaves its handler behind, which ignores it."""
+    """Reset SIGTERM after each test, because a closed uvloop loop leaves a handler that ignores it."""
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
 
 
 def pytest_unconfigure(config: pytest.Config) -> None:
-    shutil.rmtree(_DATA, ignore_errors=True)
+    shutil.rmtree(_DATA_FOLDER, ignore_errors=True)

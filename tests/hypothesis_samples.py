@@ -1,4 +1,4 @@
-"""Tests of Hypothesis with a small sample in ``make test`` and a large one in ``make deep``."""
+"""A decorator that runs a Hypothesis test on few examples in ``make test``, and on many in ``make deep``."""
 
 from __future__ import annotations
 
@@ -14,19 +14,22 @@ Test = Callable[..., None]
 
 
 def sampled(
-    *strategies: SearchStrategy[Any], few: int = 30, many: int = 100, **named: SearchStrategy[Any]
+    *strategies: SearchStrategy[Any], few: int = 30, many: int = 100, **named_strategies: SearchStrategy[Any]
 ) -> Callable[[Test], Test]:
-    """As ``given``, but makes two cases: one of ``few`` examples, and one of ``many`` that is ``deep``."""
-    draw_arguments = given(*strategies, **named)
+    """Like Hypothesis's ``given``, but creates two pytest cases.
 
-    def decorate(check: Test) -> Test:
+    The first case runs ``few`` examples. The second runs ``many`` examples and has the mark ``deep``.
+    """
+    with_drawn_arguments = given(*strategies, **named_strategies)
+
+    def decorate(original_test: Test) -> Test:
         def test(examples: int, **fixtures: Any) -> None:
-            settings(max_examples=examples)(draw_arguments(check))(**fixtures)
+            settings(max_examples=examples)(with_drawn_arguments(original_test))(**fixtures)
 
-        # pytest reads from the signature which fixtures a test needs: the arguments that are not drawn.
-        names = ["examples", *inspect.signature(draw_arguments(check)).parameters]
+        # pytest finds a test's fixtures in its signature, so list the arguments that Hypothesis doesn't draw.
+        parameter_names = ["examples", *inspect.signature(with_drawn_arguments(original_test)).parameters]
         test.__signature__ = inspect.Signature(  # type: ignore[attr-defined]
-            [inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY) for name in names]
+            [inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY) for name in parameter_names]
         )
         return pytest.mark.parametrize("examples", [few, pytest.param(many, marks=pytest.mark.deep)])(test)
 

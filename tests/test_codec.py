@@ -1,4 +1,4 @@
-"""The codec is total: messages come back as they were; other bytes decode or raise CodecError."""
+"""The message codec: messages survive a round trip, and any other bytes either decode or raise CodecError."""
 
 from __future__ import annotations
 
@@ -41,20 +41,22 @@ from consensus.protocol.messages.txn import TRACE_NAMES as TXN_NAMES
 from consensus.protocol.messages.txn import TxnMessage
 from consensus.protocol.types import Ballot
 
-PROTOCOL = Path(__file__).parents[1] / "docs" / "protocol"
-FAMILIES = {
+PROTOCOL_DOCS = Path(__file__).parents[1] / "docs" / "protocol"
+MESSAGE_UNION_BY_MODULE = {
     "paxos.py": PaxosMessage,
     "txn.py": TxnMessage,
     "migration.py": MigrationMessage,
     "client.py": ClientRequest | ClientReply,
     "control.py": ControlMessage,
 }
-MESSAGES: list[type[Message]] = [kind for family in FAMILIES.values() for kind in typing.get_args(family)]
-FEW, SOME, MANY = [
+MESSAGE_TYPES: list[type[Message]] = [
+    kind for family in MESSAGE_UNION_BY_MODULE.values() for kind in typing.get_args(family)
+]
+FEW_EXAMPLES, SOME_EXAMPLES, MANY_EXAMPLES = [
     settings(max_examples=examples, deadline=None, derandomize=True, database=None)
     for examples in (6, 25, 80)
 ]
-PLAIN = st.recursive(
+JSON_LIKE_VALUES = st.recursive(
     st.none()
     | st.booleans()
     | st.integers(-(2**63), 2**63 - 1)
@@ -66,17 +68,17 @@ PLAIN = st.recursive(
 
 
 def values_of(annotation: Any) -> st.SearchStrategy[Any]:
-    """Values of an annotated type, as the messages use them."""
-    simple: dict[Any, st.SearchStrategy[Any]] = {
+    """A Hypothesis strategy for values of the type ``annotation``, which is a message or a field's type."""
+    simple_strategies: dict[Any, st.SearchStrategy[Any]] = {
         int: st.integers(-(2**63), 2**64 - 1),
         bool: st.booleans(),
         bytes: st.binary(max_size=40),
         str: st.text(max_size=12),
-        Any: PLAIN,
+        Any: JSON_LIKE_VALUES,
         types.NoneType: st.none(),
     }
-    if annotation in simple:
-        return simple[annotation]
+    if annotation in simple_strategies:
+        return simple_strategies[annotation]
     origin, args = typing.get_origin(annotation), typing.get_args(annotation)
     if origin is list:
         return st.lists(values_of(args[0]), max_size=4)
@@ -93,41 +95,42 @@ def values_of(annotation: Any) -> st.SearchStrategy[Any]:
     return st.builds(annotation, *[st.deferred(lambda hint=hints[name]: values_of(hint)) for name in fields])
 
 
-def number_of(kind: type[Message]) -> int:
+def tag_of(kind: type[Message]) -> int:
+    """The number that identifies this type of message on the wire."""
     tag = kind.__struct_config__.tag
     assert isinstance(tag, int)
     return tag
 
 
-def protocol_page(name: str) -> str:
+def read_protocol_page(name: str) -> str:
     """The text of a page in docs/protocol/."""
-    return (PROTOCOL / name).read_text(encoding="utf-8")
+    return (PROTOCOL_DOCS / name).read_text(encoding="utf-8")
 
 
 # --- round trips -------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("kind", MESSAGES, ids=lambda kind: kind.__name__)
-@FEW
+@pytest.mark.parametrize("kind", MESSAGE_TYPES, ids=lambda kind: kind.__name__)
+@FEW_EXAMPLES
 @given(data=st.data(), incarnation=st.integers(0, 2**63))
-def test_every_message_comes_back_as_it_was(
+def test_every_message_survives_a_round_trip(
     kind: type[Message], data: st.DataObject, incarnation: int
 ) -> None:
     message = data.draw(values_of(kind))
-    again = decode_frame(frame(incarnation, [encode(message)], 1))
-    assert again == (incarnation, [message])
-    assert type(again[1][0]) is kind
+    decoded_incarnation, decoded_messages = decode_frame(frame(incarnation, [encode(message)], 1))
+    assert (decoded_incarnation, decoded_messages) == (incarnation, [message])
+    assert type(decoded_messages[0]) is kind
 
 
-@SOME
-@given(messages=st.lists(st.one_of([values_of(kind) for kind in MESSAGES]), max_size=5))
+@SOME_EXAMPLES
+@given(messages=st.lists(st.one_of([values_of(kind) for kind in MESSAGE_TYPES]), max_size=5))
 def test_a_frame_keeps_the_order_of_its_messages(messages: list[Message]) -> None:
     assert decode_frame(frame(3, map(encode, messages), len(messages))) == (3, messages)
 
 
-@SOME
+@SOME_EXAMPLES
 @given(lamport=st.integers(0, LAMPORT_MAX + 5), messages=st.lists(values_of(Hello), max_size=2))
-def test_a_frame_carries_the_clock_of_its_sender(lamport: int, messages: list[Message]) -> None:
+def test_frame_carries_the_senders_lamport_clock(lamport: int, messages: list[Message]) -> None:
     data = frame(3, map(encode, messages), len(messages), lamport)
     if lamport < LAMPORT_MAX:
         assert decode_stamped(data) == (3, messages, lamport)
@@ -136,33 +139,34 @@ def test_a_frame_carries_the_clock_of_its_sender(lamport: int, messages: list[Me
             decode_stamped(data)
 
 
-@SOME
+@SOME_EXAMPLES
 @given(batch=values_of(Batch))
-def test_a_batch_comes_back_as_it_was(batch: Batch) -> None:
-    value = encode_batch(batch)
-    assert decode_batch(value) == batch
-    assert encode_batch(decode_batch(value)) == value
+def test_batch_survives_a_round_trip(batch: Batch) -> None:
+    encoded_batch = encode_batch(batch)
+    assert decode_batch(encoded_batch) == batch
+    assert encode_batch(decode_batch(encoded_batch)) == encoded_batch
 
 
-def test_fields_left_out_at_the_end_take_their_defaults() -> None:
+def test_omitted_trailing_fields_get_their_defaults() -> None:
     hello = Hello(1, Role.PEER, 2, 3, "spare")
-    short = msgspec.msgpack.encode([120, *msgspec.to_builtins(hello)[1:5]])
-    assert decode_frame(frame(0, [short], 1)) == (0, [Hello(1, Role.PEER, 2, 3)])
+    # 120 is the tag of Hello. Only the first four fields follow it, so the name is left out.
+    encoded_without_name = msgspec.msgpack.encode([120, *msgspec.to_builtins(hello)[1:5]])
+    assert decode_frame(frame(0, [encoded_without_name], 1)) == (0, [Hello(1, Role.PEER, 2, 3)])
 
 
-def test_plain_form_is_json_like() -> None:
-    assert codec.to_plain(OpenSession(b"\x01" * 16))[0] == 1
+def test_to_plain_returns_json_like_values() -> None:
+    assert codec.to_plain(OpenSession(b"\x01" * 16))[0] == 1  # the tag comes first
     assert codec.to_plain(Batch(Ballot(1, 2), 5, [])) == [(1, 2), 5, []]
 
 
-# --- bytes that are no messages ------------------------------------------------------
+# --- invalid bytes -------------------------------------------------------------------
 
 
-@MANY
+@MANY_EXAMPLES
 @given(data=st.binary(max_size=200))
 @example(data=b"")
-@example(data=b"\x92\x01\xdd\xff\xff\xff\xff")
-@example(data=b"\x91" * 100_000)
+@example(data=b"\x92\x01\xdd\xff\xff\xff\xff")  # claims to hold 2**32 - 1 messages
+@example(data=b"\x91" * 100_000)  # deeply nested arrays
 def test_arbitrary_bytes_decode_or_are_refused(data: bytes) -> None:
     for decode in (decode_frame, decode_batch):
         try:
@@ -172,37 +176,37 @@ def test_arbitrary_bytes_decode_or_are_refused(data: bytes) -> None:
 
 
 @pytest.mark.long
-@MANY
-@given(message=st.one_of([values_of(kind) for kind in MESSAGES]), data=st.data())
+@MANY_EXAMPLES
+@given(message=st.one_of([values_of(kind) for kind in MESSAGE_TYPES]), data=st.data())
 def test_damaged_frames_decode_or_are_refused(message: Message, data: st.DataObject) -> None:
-    whole = frame(1, [encode(message)], 1)
-    damaged = bytearray(whole)
+    intact_bytes = frame(1, [encode(message)], 1)
+    damaged_bytes = bytearray(intact_bytes)
     for _ in range(data.draw(st.integers(1, 3))):
-        damaged[data.draw(st.integers(0, len(whole) - 1))] ^= 1 << data.draw(st.integers(0, 7))
+        damaged_bytes[data.draw(st.integers(0, len(intact_bytes) - 1))] ^= 1 << data.draw(st.integers(0, 7))
     try:
-        incarnation, messages = decode_frame(bytes(damaged))
+        incarnation, messages = decode_frame(bytes(damaged_bytes))
     except CodecError:
         return
-    assert incarnation >= 0 and all(isinstance(m, Message) for m in messages)
+    assert incarnation >= 0 and all(isinstance(decoded, Message) for decoded in messages)
 
 
-@SOME
-@given(message=st.one_of([values_of(kind) for kind in MESSAGES]), data=st.data())
+@SOME_EXAMPLES
+@given(message=st.one_of([values_of(kind) for kind in MESSAGE_TYPES]), data=st.data())
 def test_truncated_and_lengthened_frames_are_refused(message: Message, data: st.DataObject) -> None:
-    whole = frame(1, [encode(message)], 1)
+    intact_bytes = frame(1, [encode(message)], 1)
     with pytest.raises(CodecError):
-        decode_frame(whole[: data.draw(st.integers(0, len(whole) - 1))])
+        decode_frame(intact_bytes[: data.draw(st.integers(0, len(intact_bytes) - 1))])
     with pytest.raises(CodecError):
-        decode_frame(whole + b"\x00")
+        decode_frame(intact_bytes + b"\x00")
 
 
-@SOME
+@SOME_EXAMPLES
 @given(batch=values_of(Batch), data=st.data())
 def test_damaged_batches_decode_or_are_refused(batch: Batch, data: st.DataObject) -> None:
-    whole = encode_batch(batch)
-    damaged = bytearray(whole)
-    damaged[data.draw(st.integers(0, len(whole) - 1))] ^= 1 << data.draw(st.integers(0, 7))
-    for value in (bytes(damaged), whole[: data.draw(st.integers(0, len(whole) - 1))]):
+    intact_bytes = encode_batch(batch)
+    damaged_bytes = bytearray(intact_bytes)
+    damaged_bytes[data.draw(st.integers(0, len(intact_bytes) - 1))] ^= 1 << data.draw(st.integers(0, 7))
+    for value in (bytes(damaged_bytes), intact_bytes[: data.draw(st.integers(0, len(intact_bytes) - 1))]):
         try:
             assert isinstance(decode_batch(value), Batch)
         except CodecError:
@@ -210,13 +214,14 @@ def test_damaged_batches_decode_or_are_refused(batch: Batch, data: st.DataObject
 
 
 def test_text_that_is_not_utf8_is_refused() -> None:
-    """The decoder below raises another error for it than for everything else."""
-    whole = frame(0, [encode(Hello(1, Role.PEER, 1, 1, "ab"))], 1)
+    """msgspec raises a different exception for invalid UTF-8 than for other invalid input."""
+    intact_bytes = frame(0, [encode(Hello(1, Role.PEER, 1, 1, "ab"))], 1)
     with pytest.raises(CodecError):
-        decode_frame(whole.replace(b"ab", b"\xff\xfe"))
+        decode_frame(intact_bytes.replace(b"ab", b"\xff\xfe"))
 
 
-def test_unknown_numbers_are_refused() -> None:
+def test_unknown_tags_are_refused() -> None:
+    """No message has the tag 79, and no log entry has the tag 99."""
     with pytest.raises(CodecError):
         decode_frame(frame(0, [msgspec.msgpack.encode([79, 1])], 1))
     with pytest.raises(CodecError):
@@ -226,11 +231,12 @@ def test_unknown_numbers_are_refused() -> None:
 # --- limits --------------------------------------------------------------------------
 
 
-def test_a_frame_over_the_limit_is_refused_unread() -> None:
-    chunk = encode(Hello(1, Role.CLIENT, 0, 0, "x" * (FRAME_BYTES_MAX // 2)))
-    assert len(decode_frame(frame(0, [chunk], 1))[1]) == 1
+def test_oversized_frame_is_refused_before_decoding() -> None:
+    large_message = encode(Hello(1, Role.CLIENT, 0, 0, "x" * (FRAME_BYTES_MAX // 2)))
+    # decode_frame() returns the sender's incarnation and the list of messages.
+    assert len(decode_frame(frame(0, [large_message], 1))[1]) == 1
     with pytest.raises(CodecError, match="over the limit"):
-        decode_frame(frame(0, [chunk, chunk], 2))
+        decode_frame(frame(0, [large_message, large_message], 2))
     with pytest.raises(CodecError, match="over the limit"):
         decode_frame(bytes(FRAME_BYTES_MAX + 1))
 
@@ -247,7 +253,7 @@ def test_a_negative_incarnation_is_refused() -> None:
         decode_frame(frame(-1, [], 0))
 
 
-def test_a_count_that_is_not_the_number_of_messages_is_refused() -> None:
+def test_frame_with_wrong_message_count_is_refused() -> None:
     message = encode(Welcome(1, 1, 1, 1))
     for count in (0, 1, 3):
         with pytest.raises(CodecError):
@@ -257,7 +263,7 @@ def test_a_count_that_is_not_the_number_of_messages_is_refused() -> None:
 # --- rows of a state transfer ----------------------------------------------------------
 
 
-@SOME
+@SOME_EXAMPLES
 @given(data=st.binary(max_size=60))
 @example(data=encode_rows([Row("meta", "ab", (1,))]).replace(b"ab", b"\xff\xfe"))
 @example(data=encode_rows([Row("meta", "slot", (1, 2))]))
@@ -269,28 +275,30 @@ def test_rows_decode_or_raise_a_value_error(data: bytes) -> None:
         return
 
 
-# --- numbers -------------------------------------------------------------------------
+# --- tags and trace names ------------------------------------------------------------
 
 
-def test_message_numbers_are_those_of_the_documentation() -> None:
-    documented: dict[int, str] = {}
-    for line in protocol_page("messages.md").splitlines():
-        if (family := re.search(r"`protocol/messages/(\w+\.py)`", line)) is None:
+def test_message_tags_match_the_docs() -> None:
+    documented_names: dict[int, str] = {}
+    for line in read_protocol_page("messages.md").splitlines():
+        if (module_match := re.search(r"`protocol/messages/(\w+\.py)`", line)) is None:
             continue
-        pairs = {int(number): name for number, name in re.findall(r"(\d+) ([A-Z]\w+)", line)}
-        built = {number_of(kind): kind.__name__ for kind in typing.get_args(FAMILIES[family[1]])}
-        assert pairs == built, f"messages/{family[1]}"
-        assert not documented.keys() & pairs.keys(), "a number belongs to one message"
-        documented |= pairs
-    assert documented == {number_of(kind): kind.__name__ for kind in MESSAGES}
-    assert len(documented) == len(MESSAGES)
+        names_in_line = {int(tag): name for tag, name in re.findall(r"(\d+) ([A-Z]\w+)", line)}
+        names_in_code = {
+            tag_of(kind): kind.__name__ for kind in typing.get_args(MESSAGE_UNION_BY_MODULE[module_match[1]])
+        }
+        assert names_in_line == names_in_code, f"messages/{module_match[1]}"
+        assert not documented_names.keys() & names_in_line.keys(), "two messages have the same tag"
+        documented_names |= names_in_line
+    assert documented_names == {tag_of(kind): kind.__name__ for kind in MESSAGE_TYPES}
+    assert len(documented_names) == len(MESSAGE_TYPES)
 
 
 @pytest.mark.parametrize(("page", "union"), [("log-entries.md", Entry), ("journal.md", Record)])
-def test_entry_and_record_numbers_are_those_of_the_documentation(page: str, union: Any) -> None:
-    rows = re.findall(r"^\| (\d+) \| (\w+)", protocol_page(page), re.MULTILINE)
-    documented = {int(number): name for number, name in rows}
-    assert documented == {number_of(kind): kind.__name__ for kind in typing.get_args(union)}
+def test_log_entry_and_journal_record_tags_match_the_docs(page: str, union: Any) -> None:
+    rows = re.findall(r"^\| (\d+) \| (\w+)", read_protocol_page(page), re.MULTILINE)
+    documented_names = {int(tag): name for tag, name in rows}
+    assert documented_names == {tag_of(kind): kind.__name__ for kind in typing.get_args(union)}
     assert len(rows) == len(typing.get_args(union))
 
 

@@ -1,6 +1,7 @@
-"""Nodes and clients of the first release and of today understand each other, and each other's journals.
+"""The first release and the current code can read each other's messages and journals.
 
-``data/wire.json`` has one message, log entry and journal record of each kind as that release writes them.
+``data/wire.json`` holds one sample of each kind of message, log entry and journal record. The samples are the
+bytes that the first release writes, in hexadecimal.
 """
 
 from __future__ import annotations
@@ -19,44 +20,46 @@ from consensus.protocol.messages.entries import Entry
 from consensus.protocol.messages.records import Record
 from consensus.protocol.types import Ballot, ClusterId, NodeId
 
-RELEASED: dict[str, dict[str, str]] = json.loads((Path(__file__).parent / "data" / "wire.json").read_bytes())
+RELEASED_SAMPLES: dict[str, dict[str, str]] = json.loads(
+    (Path(__file__).parent / "data" / "wire.json").read_bytes()
+)
 DECODERS: dict[str, Any] = {
     "message": msgspec.msgpack.Decoder(codec.AnyMessage),
     "entry": msgspec.msgpack.Decoder(Entry),
     "record": msgspec.msgpack.Decoder(Record),
 }
-ALL = [(family, kind) for family, kinds in RELEASED.items() for kind in kinds]
+CASES = [(family, kind) for family, kinds in RELEASED_SAMPLES.items() for kind in kinds]
 
 
-@pytest.mark.parametrize(("family", "kind"), ALL, ids=[f"{family} {kind}" for family, kind in ALL])
-def test_what_the_release_writes_reads_the_same_both_ways(family: str, kind: str) -> None:
-    written = bytes.fromhex(RELEASED[family][kind])
-    message = DECODERS[family].decode(written)
+@pytest.mark.parametrize(("family", "kind"), CASES, ids=[f"{family} {kind}" for family, kind in CASES])
+def test_released_sample_keeps_its_fields_when_decoded_and_reencoded(family: str, kind: str) -> None:
+    released_bytes = bytes.fromhex(RELEASED_SAMPLES[family][kind])
+    message = DECODERS[family].decode(released_bytes)
     assert type(message).__name__ == kind
-    before, now = msgspec.msgpack.decode(written), msgspec.msgpack.decode(codec.encode(message))
-    assert _begins_with(now, before), "fields are only ever appended"
+    released, current = msgspec.msgpack.decode(released_bytes), msgspec.msgpack.decode(codec.encode(message))
+    assert _begins_with(current, released), "fields are only ever appended"
 
 
 def test_the_first_release_can_apply_every_kind_of_log_entry() -> None:
     kinds = {kind.__name__ for kind in get_args(Entry)}
-    assert kinds == RELEASED["entry"].keys(), "a new kind needs the gate that ADR 83 describes"
+    assert kinds == RELEASED_SAMPLES["entry"].keys(), "a new kind needs the upgrade procedure of ADR 83"
 
 
-def _begins_with(now: Any, before: Any) -> bool:
-    """Whether a decoder that leaves out what it does not know finds the same values."""
-    if isinstance(before, list) and isinstance(now, list):
-        return len(now) >= len(before) and all(map(_begins_with, now, before))
-    return bool(now == before)
+def _begins_with(current: Any, released: Any) -> bool:
+    """Whether ``current`` equals ``released``, apart from items appended to lists at any depth."""
+    if isinstance(released, list) and isinstance(current, list):
+        return len(current) >= len(released) and all(map(_begins_with, current, released))
+    return bool(current == released)
 
 
 class ReleasedLeads(Message, tag=91):
-    """As the first release declares it."""
+    """The ``Leads`` message as the first release declares it, without the field ``minority``."""
 
     cluster: ClusterId
     ballot: Ballot
     leader: NodeId
 
 
-def test_what_is_written_today_reads_in_the_release() -> None:
-    today = codec.encode(Leads(1, Ballot(2, 3), 0, (1,)))
-    assert msgspec.msgpack.decode(today, type=ReleasedLeads) == ReleasedLeads(1, Ballot(2, 3), 0)
+def test_first_release_ignores_an_appended_field() -> None:
+    current_bytes = codec.encode(Leads(1, Ballot(2, 3), 0, minority=(1,)))
+    assert msgspec.msgpack.decode(current_bytes, type=ReleasedLeads) == ReleasedLeads(1, Ballot(2, 3), 0)

@@ -1,4 +1,4 @@
-"""Waiting for a condition, in every kind of test."""
+"""Helpers that poll until a condition is true, for async and for blocking tests."""
 
 from __future__ import annotations
 
@@ -9,26 +9,29 @@ from typing import TypeVar
 
 T = TypeVar("T")
 
-POLL_S = 0.005
+POLL_INTERVAL_S = 0.005
 
 
 async def until(condition: Callable[[], T], what: str = "", timeout_s: float = 20.0) -> T:
-    """Wait until ``condition()`` is true and return its value; fail the test after ``timeout_s``."""
+    """Wait until ``condition()`` is true and return its value.
+
+    After ``timeout_s``, fail the test with a message that includes ``what``, a description of the condition.
+    """
     deadline_s = time.monotonic() + timeout_s
     while not (value := condition()):
-        _check(deadline_s, what or repr(condition), timeout_s)
-        await asyncio.sleep(POLL_S)
+        _fail_if_overdue(deadline_s, what or repr(condition), timeout_s)
+        await asyncio.sleep(POLL_INTERVAL_S)
     return value
 
 
 def until_blocking(condition: Callable[[], T], what: str = "", timeout_s: float = 20.0) -> T:
-    """As :func:`until`, for tests without an event loop."""
+    """Like :func:`until`, but for tests without an event loop."""
     deadline_s = time.monotonic() + timeout_s
     while not (value := condition()):
-        _check(deadline_s, what or repr(condition), timeout_s)
-        time.sleep(POLL_S)
+        _fail_if_overdue(deadline_s, what or repr(condition), timeout_s)
+        time.sleep(POLL_INTERVAL_S)
     return value
 
 
-def _check(deadline_s: float, what: str, timeout_s: float) -> None:
-    assert time.monotonic() < deadline_s, f"not true within {timeout_s:g} s: {what}"
+def _fail_if_overdue(deadline_s: float, description: str, timeout_s: float) -> None:
+    assert time.monotonic() < deadline_s, f"not true within {timeout_s:g} s: {description}"

@@ -1,4 +1,8 @@
-"""``manage.py bench`` and the floor as people run them."""
+"""The command lines of ``manage.py bench`` and of the floor benchmark.
+
+The *floor* imitates the bank's messages and disk writes without any protocol logic. It is the baseline with
+which the bank's performance is compared.
+"""
 
 from __future__ import annotations
 
@@ -29,13 +33,14 @@ from tests.supervisor.small_journals import WITH_SMALL_JOURNALS
 PROJECT = Path(__file__).resolve().parents[2]
 
 
-def run(*command: str) -> subprocess.CompletedProcess[str]:
+def run_python(*command: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         [sys.executable, *command], cwd=PROJECT, capture_output=True, text=True, timeout=90, check=False
     )
 
 
 def parsed(*arguments: str) -> dict[str, Any]:
+    """Parse a ``manage.py bench`` command line into a dictionary of options."""
     import argparse
 
     parser = argparse.ArgumentParser()
@@ -44,58 +49,60 @@ def parsed(*arguments: str) -> dict[str, Any]:
 
 
 @pytest.mark.process
-def test_bench_measures_each_kind_conservation_and_agreement() -> None:
-    done = run(
+def test_bench_measures_each_kind_of_operation_and_audits_the_bank() -> None:
+    process = run_python(
         *WITH_SMALL_JOURNALS, "manage.py", "bench", "--clients", "20", "--accounts", "60",
         "--transactions", "120", "--warmup", "0.1", "--clusters", "2",
         "--cross-shard", "50", "--read-only", "20", "--distribution", "hotspot", "--json",
     )  # fmt: skip
-    assert done.returncode == 0, done.stderr
-    result = json.loads(done.stdout)
+    assert process.returncode == 0, process.stderr
+    result = json.loads(process.stdout)
     assert all(result["by_kind"][kind]["throughput_tps"] > 0 for kind in ("intra", "cross", "read"))
-    ended = result["committed"] + sum(result["aborted"].values())
-    assert result["transfers"] == ended
-    assert ended + result["reads"] == 120
+    finished_transfers = result["committed"] + sum(result["aborted"].values())
+    assert result["transfers"] == finished_transfers
+    assert finished_transfers + result["reads"] == 120
     assert (result["refused"], result["unknown"]) == ({}, 0)
     assert result["attempts"] >= result["transfers"]
     assert (result["conserved"], result["replicas_agree"]) == (True, True)
-    assert result["audit"]["total"] == 60 * 100_000
+    assert result["audit"]["total"] == 60 * 100_000  # accounts times the default balance
     assert result["latency_ms"]["p999"] >= result["latency_ms"]["p50"] > 0
     assert (result["parameters"]["clients"], result["parameters"]["connections"]) == (20, 2)
 
 
 @pytest.mark.process
 def test_floor_prints_one_json_line() -> None:
-    done = run(
+    process = run_python(
         "-m", "consensus.benchmark.floor",
         "--clients", "12", "--seconds", "0.3", "--warmup", "0.05",
         "--clusters", "2", "--cross", "50", "--read", "30",
     )  # fmt: skip
-    assert done.returncode == 0, done.stderr
-    result = json.loads(done.stdout)
+    assert process.returncode == 0, process.stderr
+    result = json.loads(process.stdout)
     assert result["tps"] > 0
     assert (result["shape"], result["connections"]) == ("2x3", 2)
 
 
 @pytest.mark.parametrize(
-    ("arguments", "words"),
+    ("arguments", "expected_error"),
     [
         (("--engine", "postgres", "--bank", "var"), "--bank: goes with --engine paxos only"),
         (("--engine", "postgres", "--site", "http://x"), "--site: goes with --engine paxos only"),
         (("--engine", "postgres", "--generators", "2"), "--generators: more than one goes with"),
     ],
 )
-def test_what_another_engine_cannot_do_is_said(arguments: tuple[str, ...], words: str) -> None:
+def test_paxos_only_options_are_refused_for_other_engines(
+    arguments: tuple[str, ...], expected_error: str
+) -> None:
     options = parsed(*arguments)
-    with pytest.raises(UsageError, match=words):
+    with pytest.raises(UsageError, match=expected_error):
         bench_engines.check(options, bench_options(options))
 
 
-async def test_a_package_that_is_missing_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
-    def missing() -> Path:
+async def test_missing_postgresql_error_says_how_to_install_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    def raise_missing() -> Path:
         raise MissingError("PostgreSQL is not installed here; on Debian: apt-get install postgresql")
 
-    monkeypatch.setattr(postgres, "postgres_bin_folder", missing)
+    monkeypatch.setattr(postgres, "postgres_bin_folder", raise_missing)
     with pytest.raises(UsageError, match=r"--engine postgres: .*apt-get install postgresql"):
         async with bench_engines.running("postgres", generate(3, 3), BenchOptions()):
             pass
@@ -105,29 +112,30 @@ async def test_a_package_that_is_missing_is_named(monkeypatch: pytest.MonkeyPatc
     ("engine", "module", "packages"),
     [("postgres", "asyncpg", "asyncpg"), ("etcd", "grpc", "grpcio"), ("etcd", "google.protobuf", "protobuf")],
 )
-def test_a_client_that_is_missing_is_named(
+def test_missing_client_library_error_says_how_to_install_it(
     monkeypatch: pytest.MonkeyPatch, engine: str, module: str, packages: str
 ) -> None:
-    real = importlib.util.find_spec
+    real_find_spec = importlib.util.find_spec
     monkeypatch.setattr(
-        "importlib.util.find_spec", lambda name, *more: None if name == module else real(name, *more)
+        "importlib.util.find_spec",
+        lambda name, *args: None if name == module else real_find_spec(name, *args),
     )
     options = parsed("--engine", engine)
     with pytest.raises(UsageError, match=f"^--engine {engine}: .* pip install {packages}$"):
         bench_engines.check(options, bench_options(options))
 
 
-def test_presets_are_overridden_by_what_is_given() -> None:
-    preset = bench_options(parsed("--preset", "high-throughput"))
-    assert (preset.transactions, preset.clients, preset.read_pct) == (50_000, 50, 0.0)
+def test_explicit_options_override_the_preset() -> None:
+    preset_options = bench_options(parsed("--preset", "high-throughput"))
+    assert (preset_options.transactions, preset_options.clients, preset_options.read_pct) == (50_000, 50, 0.0)
     assert bench_options(parsed("--preset", "read-only", "--clients", "7")).clients == 7
-    timed = bench_options(parsed("--preset", "read-only", "--duration", "2"))
-    assert (timed.transactions, timed.duration_s, timed.read_pct) == (0, 2.0, 100.0)
-    assert bench_options(parsed("--preset", "stress", "--rate", "0")).rate == 0, "a closed loop"
+    timed_options = bench_options(parsed("--preset", "read-only", "--duration", "2"))
+    assert (timed_options.transactions, timed_options.duration_s, timed_options.read_pct) == (0, 2.0, 100.0)
+    assert bench_options(parsed("--preset", "stress", "--rate", "0")).rate == 0, "0 means a closed loop"
 
 
 @pytest.mark.parametrize(
-    ("preset", "transactions", "rate", "clients", "cross", "read"),
+    ("preset", "transactions", "rate", "clients", "cross_pct", "read_pct"),
     [
         ("default", 10_000, 1_000, 10, 20, 10),
         ("high-throughput", 50_000, 0, 50, 0, 0),
@@ -135,12 +143,13 @@ def test_presets_are_overridden_by_what_is_given() -> None:
         ("stress", 100_000, 5_000, 100, 30, 20),
     ],
 )
-def test_presets_of_the_course(
-    preset: str, transactions: int, rate: float, clients: int, cross: float, read: float
+def test_course_presets_have_the_expected_values(
+    preset: str, transactions: int, rate: float, clients: int, cross_pct: float, read_pct: float
 ) -> None:
+    """These presets come from the university course whose project the bank implements."""
     options = bench_options(parsed("--preset", preset))
     assert (options.transactions, options.rate, options.clients) == (transactions, rate, clients)
-    assert (options.cross_pct, options.read_pct, options.distribution) == (cross, read, "uniform")
+    assert (options.cross_pct, options.read_pct, options.distribution) == (cross_pct, read_pct, "uniform")
     assert options.amount_max == 10
 
 
@@ -151,29 +160,31 @@ def test_presets_of_the_course(
         (("--replay", "x.csv", "--preset", "default"), "--replay: the file decides"),
     ],
 )
-def test_options_that_exclude_each_other(arguments: tuple[str, ...], match: str) -> None:
+def test_conflicting_options_are_refused(arguments: tuple[str, ...], match: str) -> None:
     with pytest.raises(UsageError, match=match):
         bench_options(parsed(*arguments))
 
 
-def test_the_whole_table_unless_a_shape_is_asked_for() -> None:
+def test_floor_comparison_runs_all_loads_unless_options_define_one() -> None:
+    """A load's ``share`` is its throughput target, as a fraction of the floor's throughput."""
     assert floor_loads(parsed("--quick")) == against_floor.LOADS
-    (mixed,) = floor_loads(parsed("--cross-shard", "20", "--clients", "100"))
-    assert (mixed.name, mixed.share, mixed.cross_pct) == ("20 % cross", 0.9, 20.0)
-    (wide,) = floor_loads(parsed("--clusters", "5", "--nodes", "5", "--clients", "100"))
-    assert (wide.share, wide.clusters, wide.nodes) == (0.5, 5, 5)
-    (sockets,) = floor_loads(parsed("--clients", "100", "--connections", "100"))
-    assert (sockets.share, sockets.connections) == (None, 100)
+    (mixed_load,) = floor_loads(parsed("--cross-shard", "20", "--clients", "100"))
+    assert (mixed_load.name, mixed_load.share, mixed_load.cross_pct) == ("20 % cross", 0.9, 20.0)
+    (five_by_five_load,) = floor_loads(parsed("--clusters", "5", "--nodes", "5", "--clients", "100"))
+    assert (five_by_five_load.share, five_by_five_load.clusters, five_by_five_load.nodes) == (0.5, 5, 5)
+    (many_connections_load,) = floor_loads(parsed("--clients", "100", "--connections", "100"))
+    assert (many_connections_load.share, many_connections_load.connections) == (None, 100)
     with pytest.raises(UsageError, match="the floor does not support --rate"):
         floor_loads(parsed("--rate", "5"))
 
 
 @pytest.mark.process
 @pytest.mark.usefixtures("small_journals")
-async def test_against_floor_takes_turns(
+async def test_floor_comparison_reports_met_and_missed_targets(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(against_floor, "WARMUP_S", 0.05)
+    # The first load has a throughput target that it cannot miss, and a p99 target that it cannot meet.
     loads = (
         against_floor.Load("small", 4, clusters=1, nodes=1, share=0.0001, p99_times=0.0),
         against_floor.Load("across", 4, cross_pct=100.0, clusters=2, nodes=1),
@@ -181,34 +192,40 @@ async def test_against_floor_takes_turns(
     report = await against_floor.against_floor(
         accounts=9_000, balance=1_000, duration_s=0.3, loads=loads, rounds=1, site=False
     )
-    share, p50, p99, *across = report.rows
-    rates = share.details
-    assert share.value == pytest.approx(rates["bank per second"] / rates["floor"])
-    assert (share.met, p50.met, p99.met) == (True, None, False)
-    assert across[0].group == "across, 4 clients" and across[0].details["bank per second"] > 0
+    throughput_row, p50_row, p99_row, *cross_shard_rows = report.rows
+    rates = throughput_row.details
+    assert throughput_row.value == pytest.approx(rates["bank per second"] / rates["floor"])
+    assert (throughput_row.met, p50_row.met, p99_row.met) == (True, None, False)
+    assert (
+        cross_shard_rows[0].group == "across, 4 clients"
+        and cross_shard_rows[0].details["bank per second"] > 0
+    )
     assert (report.conserved, report.replicas_agree, report.missed) == (True, True, 1)
     assert report.deliver(as_json=False) == 0
     assert "targets missed: 1" in capsys.readouterr().out
 
 
 @pytest.mark.long
-async def test_what_a_served_bank_said_when_it_did_not_start() -> None:
+async def test_start_error_of_served_bank_names_the_port_in_use() -> None:
     topology = topology_of(1, 1, 90, 10)
-    taken = socket.create_server(("127.0.0.1", topology.nodes[NodeId(1)].port))
-    with taken, pytest.raises(StartError, match=f"port {topology.nodes[NodeId(1)].port}"):
+    blocking_socket = socket.create_server(("127.0.0.1", topology.nodes[NodeId(1)].port))
+    with blocking_socket, pytest.raises(StartError, match=f"port {topology.nodes[NodeId(1)].port}"):
         async with served_bank(topology):
-            raise AssertionError("it runs")
+            raise AssertionError("the bank started although its port is in use")
 
 
 def test_the_newest_postgresql_is_chosen(monkeypatch: pytest.MonkeyPatch) -> None:
-    found = [Path(f"/usr/lib/postgresql/{version}/bin/initdb") for version in ("9.6", "16", "10", "old")]
+    initdb_paths = [
+        Path(f"/usr/lib/postgresql/{version}/bin/initdb") for version in ("9.6", "16", "10", "old")
+    ]
     with monkeypatch.context() as patch:
-        patch.setattr(Path, "glob", lambda *_: found)
+        patch.setattr(Path, "glob", lambda *_: initdb_paths)
         folder = postgres_bin_folder()
     assert folder == Path("/usr/lib/postgresql/16/bin")
 
 
-def test_a_replay_keeps_accounts_that_equal_the_default() -> None:
+def test_replay_keeps_an_explicit_account_count_that_equals_the_default() -> None:
+    """The default is 9,000 accounts. The replayed file needs only 40."""
     trace: Any = SimpleNamespace(numbered=True, highest=40, balance=1)
     assert bench_replay.sizes(parsed("--accounts", "9000"), trace)["accounts"] == 9_000
     assert bench_replay.sizes(parsed(), trace)["accounts"] == 40

@@ -1,4 +1,7 @@
-"""Traffic with structure: shapes, seeds, shares inside communities, drift."""
+"""Random traffic in which accounts form *communities*, groups whose members mostly pay each other.
+
+In ``planted`` traffic all communities have the same size. In ``lfr`` traffic their sizes follow a power law.
+"""
 
 from __future__ import annotations
 
@@ -10,41 +13,45 @@ from consensus.benchmark.generator import LoadError
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_transactions_are_well_formed_and_repeat_by_seed(kind: str) -> None:
-    first, again = Traffic(kind, 600, 3).transfers(2_000), Traffic(kind, 600, 3).transfers(2_000)
-    assert first.accounts.tolist() == again.accounts.tolist()
-    lengths = np.diff(first.start)
-    assert len(lengths) == 2_000
-    assert first.start[-1] == len(first.accounts)
-    assert (lengths.min(), lengths.max()) == (2, 8 if kind == "multi" else 2)
-    assert first.accounts.min() >= 0
-    assert first.accounts.max() < 600
-    payer = np.repeat(first.accounts[first.start[:-1]], lengths)
-    assert (payer == first.accounts).sum() == 2_000
+def test_transactions_are_well_formed_and_depend_only_on_the_seed(kind: str) -> None:
+    transactions = Traffic(kind, 600, 3).transfers(2_000)
+    repeated_transactions = Traffic(kind, 600, 3).transfers(2_000)
+    assert transactions.accounts.tolist() == repeated_transactions.accounts.tolist()
+    # `accounts` lists the accounts of all transactions, and `start` holds the offset of each transaction.
+    accounts_per_transaction = np.diff(transactions.start)
+    assert len(accounts_per_transaction) == 2_000
+    assert transactions.start[-1] == len(transactions.accounts)
+    expected_max = 8 if kind == "multi" else 2  # a "multi" transaction has up to seven payees
+    assert (accounts_per_transaction.min(), accounts_per_transaction.max()) == (2, expected_max)
+    assert transactions.accounts.min() >= 0
+    assert transactions.accounts.max() < 600
+    # The payer is the first account of a transaction, and must not occur in it again.
+    payers = np.repeat(transactions.accounts[transactions.start[:-1]], accounts_per_transaction)
+    assert (payers == transactions.accounts).sum() == 2_000
 
 
-@pytest.mark.parametrize(("kind", "inside"), [("planted", 0.9), ("lfr", 0.85), ("planted-zipf", 0.9)])
-def test_the_share_inside_is_as_said(kind: str, inside: float) -> None:
+@pytest.mark.parametrize(("kind", "expected_share"), [("planted", 0.9), ("lfr", 0.85), ("planted-zipf", 0.9)])
+def test_expected_share_of_transfers_stays_inside_a_community(kind: str, expected_share: float) -> None:
     traffic = Traffic(kind, 9_000, 1)
     pairs = traffic.transfers(20_000).accounts.reshape(-1, 2)
-    share = (traffic.community[pairs[:, 0]] == traffic.community[pairs[:, 1]]).mean()
-    assert inside - 0.01 < share < inside + 0.04
+    share_inside = (traffic.community[pairs[:, 0]] == traffic.community[pairs[:, 1]]).mean()
+    assert expected_share - 0.01 < share_inside < expected_share + 0.04
 
 
 def test_lfr_communities_differ_in_size_and_planted_ones_do_not() -> None:
-    lfr = np.bincount(Traffic("lfr", 9_000, 1).community)
-    assert lfr.max() > 5 * np.median(lfr)
+    lfr_sizes = np.bincount(Traffic("lfr", 9_000, 1).community)
+    assert lfr_sizes.max() > 5 * np.median(lfr_sizes)
     assert set(np.bincount(Traffic("planted", 9_000, 1).community).tolist()) == {30}
 
 
-def test_drift_moves_the_share_it_is_told() -> None:
+def test_drift_moves_the_given_share_of_accounts_to_other_communities() -> None:
     traffic = Traffic("planted", 9_000, 1)
-    before = traffic.community.copy()
+    communities_before = traffic.community.copy()
     traffic.drift(0.05)
-    assert 0.045 < (before != traffic.community).mean() <= 0.05
+    assert 0.045 < (communities_before != traffic.community).mean() <= 0.05
 
 
-def test_what_makes_no_sense_is_refused() -> None:
+def test_unknown_kind_and_single_account_are_refused() -> None:
     with pytest.raises(LoadError, match="none of"):
         Traffic("nobody", 10, 1)
     with pytest.raises(LoadError, match="needs two"):

@@ -1,4 +1,4 @@
-"""The in-process measurement of processor time: it runs a real bank, and the work it counts is repeatable."""
+"""The benchmark that measures CPU time on an in-process bank counts the same work in every run."""
 
 from __future__ import annotations
 
@@ -7,13 +7,15 @@ from consensus.protocol.topology_file import generate
 
 
 def test_transfers_commit_and_the_work_is_the_same_every_time() -> None:
-    def run() -> tuple[Bench, tuple[float, ...]]:
+    def run_and_count() -> tuple[Bench, tuple[float, ...]]:
         bench = Bench(generate(accounts=90, balance=1_000), clients=20, cross_pct=50.0)
         bench.run(20)
         cost = bench.cost(100)
         return bench, (cost.messages, cost.message_bytes, cost.journal_bytes, cost.slots, cost.committed)
 
-    bench, first = run()
-    assert first == run()[1]
-    assert first[-1] >= 100
-    assert bench.drain() == 90 * 1_000
+    bench, first_counts = run_and_count()
+    _, second_counts = run_and_count()
+    assert first_counts == second_counts
+    committed_count = first_counts[-1]
+    assert committed_count >= 100
+    assert bench.drain() == 90 * 1_000  # the total of all balances

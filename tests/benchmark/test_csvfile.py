@@ -1,4 +1,4 @@
-"""The figures of a benchmark in a spreadsheet."""
+"""The CSV export of a benchmark result is safe to open in a spreadsheet."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from consensus.benchmark import csvfile
 
 
 @pytest.mark.parametrize("text", ["=1+2", "+1", "-1", "@x", "\t=1"])
-def test_text_never_becomes_a_formula(text: str) -> None:
+def test_text_that_looks_like_a_formula_is_escaped(text: str) -> None:
     result: dict[str, Any] = {
         "parameters": {"mix": text, "seed": -1},
         "aborted": {text: 2},
@@ -23,4 +23,4 @@ def test_text_never_becomes_a_formula(text: str) -> None:
     rows = list(csv.reader(io.StringIO(csvfile.text(result))))
     assert ["parameter", "mix", f"'{text}"] in rows
     assert ["aborted", f"'{text}", "2"] in rows
-    assert ["parameter", "seed", "-1"] in rows, "a number stays one"
+    assert ["parameter", "seed", "-1"] in rows, "a negative number is not escaped"

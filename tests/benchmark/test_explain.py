@@ -1,4 +1,4 @@
-"""Each sentence about a benchmark follows from its figures, and none is said without its cause."""
+"""The sentences that explain a benchmark result. Each must appear only when the figures call for it."""
 
 from __future__ import annotations
 
@@ -19,9 +19,12 @@ from consensus.benchmark.runner import generator_usage, machine_busy
 LATENCY = {"mean": 3.0, "p50": 2.345, "p95": 9.0, "p99": 12.4, "p999": 20.0, "max": 30.0}
 
 
-def result(**given: Any) -> dict[str, Any]:
-    """Of an open loop that asked for 1,000 a second for ten seconds and got them; ``given`` differs."""
-    parameters = {"clients": 10, "rate": 1_000.0, "replay": "", **given.pop("parameters", {})}
+def make_result(**overrides: Any) -> dict[str, Any]:
+    """The result of a healthy open-loop run: 1,000 operations a second for ten seconds.
+
+    ``overrides`` replaces fields of the result. Its ``parameters`` are merged into the default parameters.
+    """
+    parameters = {"clients": 10, "rate": 1_000.0, "replay": "", **overrides.pop("parameters", {})}
     return {
         "parameters": parameters,
         "committed": 9_000,
@@ -36,37 +39,40 @@ def result(**given: Any) -> dict[str, Any]:
         "machine_busy": 0.5,
         "conserved": True,
         "replicas_agree": True,
-        **given,
+        **overrides,
     }
 
 
-QUICK = "half of them took 2.3 ms or less, 99 of 100 at most 12 ms."
-KEPT_UP = f"and the bank kept up: {QUICK}"
-QUEUE = "the queue grew, so most of the latency is time spent in the queue."
-UNSOUND = "The final check failed: money was not conserved, or replicas differ. This run is not valid."
-REPLAY = {"parameters": {"replay": "x.paxos", "rate": 0.0}, "committed": 2_000, "reads": 0}
-FIRSTS = [
+LATENCY_TEXT = "half of them took 2.3 ms or less, 99 of 100 at most 12 ms."
+KEPT_UP_TEXT = f"and the bank kept up: {LATENCY_TEXT}"
+QUEUE_GREW_TEXT = "the queue grew, so most of the latency is time spent in the queue."
+FAILED_CHECK_TEXT = (
+    "The final check failed: money was not conserved, or replicas differ. This run is not valid."
+)
+REPLAY_OVERRIDES = {"parameters": {"replay": "x.paxos", "rate": 0.0}, "committed": 2_000, "reads": 0}
+# Each case has the overrides for make_result(), and the expected opening sentence.
+OPENING_CASES = [
     (
         {"balances_right": False},
         "The final check failed: the balances do not match the answers. This run is not valid.",
     ),
-    ({}, f"1,000 transfers and reads a second were asked for, {KEPT_UP}"),
+    ({}, f"1,000 transfers and reads a second were asked for, {KEPT_UP_TEXT}"),
     (
         {"committed": 1_600, "reads": 180},
         (
-            f"1,000 transfers and reads a second were asked for, 178 were answered: {QUEUE} "
+            f"1,000 transfers and reads a second were asked for, 178 were answered: {QUEUE_GREW_TEXT} "
             "Without queueing, one took about 56 ms."
         ),
     ),
-    # By chance some fewer may come in a short time.
+    # In a short run, the count may fall a little below the requested rate by chance.
     (
         {"committed": 90, "reads": 0, "duration_s": 1.0, "parameters": {"rate": 100.0}},
-        f"100 transfers a second were asked for, {KEPT_UP}",
+        f"100 transfers a second were asked for, {KEPT_UP_TEXT}",
     ),
-    # What was aborted was answered, too: nothing queued up.
+    # Aborted transfers count as answered, so the bank kept up.
     (
         {"committed": 5_000, "reads": 0, "aborted": {"insufficient_funds": 5_000}},
-        f"1,000 transfers a second were asked for, {KEPT_UP}",
+        f"1,000 transfers a second were asked for, {KEPT_UP_TEXT}",
     ),
     (
         {"parameters": {"rate": 0.0, "clients": 50}, "reads": 0},
@@ -83,21 +89,23 @@ FIRSTS = [
         ),
     ),
     (
-        {**REPLAY, "replay": {"length_s": 1_000_000, "speed": 100_000.0, "transfers": 2_000}},
-        f"The 2,000 transfers of the file began on schedule: {QUICK}",
+        {**REPLAY_OVERRIDES, "replay": {"length_s": 1_000_000, "speed": 100_000.0, "transfers": 2_000}},
+        f"The 2,000 transfers of the file began on schedule: {LATENCY_TEXT}",
     ),
     (
-        {**REPLAY, "replay": {"length_s": 60, "speed": 20.0, "transfers": 2_000}},
-        f"The 2,000 transfers of the file were scheduled over 3 s, but took 10 s: {QUEUE}",
+        {**REPLAY_OVERRIDES, "replay": {"length_s": 60, "speed": 20.0, "transfers": 2_000}},
+        f"The 2,000 transfers of the file were scheduled over 3 s, but took 10 s: {QUEUE_GREW_TEXT}",
     ),
-    # Of a release that did not say how long the file is.
-    (REPLAY, f"The 2,000 transfers of the file began on schedule: {QUICK}"),
+    # A result from an earlier release, which did not record the duration of the replayed file.
+    (REPLAY_OVERRIDES, f"The 2,000 transfers of the file began on schedule: {LATENCY_TEXT}"),
     ({"committed": 0, "reads": 0, "refused": {"not_leader": 9}}, "No operation completed in 10 s."),
-    ({"conserved": False}, UNSOUND),
-    ({"replicas_agree": False}, UNSOUND),
+    ({"conserved": False}, FAILED_CHECK_TEXT),
+    ({"replicas_agree": False}, FAILED_CHECK_TEXT),
 ]  # fmt: skip
-GAP = [100] * 30 + [0] * 13 + [100] * 57
-FURTHERS = [
+# Successful operations per 100 ms, with an outage of 1.3 s that starts after 3 s.
+BINS_WITH_GAP = [100] * 30 + [0] * 13 + [100] * 57
+# Each case has the overrides for make_result(), and the sentences expected after the opening one.
+FURTHER_CASES = [
     ({}, []),
     (
         {"aborted": {"lock_timeout": 100, "insufficient_funds": 900}},
@@ -108,6 +116,7 @@ FURTHERS = [
             )
         ],
     ),
+    # So few aborts are not worth a sentence.
     ({"aborted": {"lock_timeout": 80}}, []),
     ({"refused": {"made_up": 3}}, ["3 were refused: made up (3)."]),
     (
@@ -120,7 +129,7 @@ FURTHERS = [
         ],
     ),
     (
-        {"timeline": {"bin_ms": 100, "succeeded": GAP}},
+        {"timeline": {"bin_ms": 100, "succeeded": BINS_WITH_GAP}},
         [
             (
                 "Nothing succeeded for 1.3 s, 3 s after the load began: the usual causes are a failed leader "
@@ -128,10 +137,10 @@ FURTHERS = [
             )
         ],
     ),
-    # Five transfers a second leave gaps by itself.
-    ({"timeline": {"bin_ms": 100, "succeeded": GAP}, "duration_s": 21.0, "committed": 55, "reads": 50,
-      "parameters": {"rate": 5.0}}, []),
-    ({"timeline": {"bin_ms": 100, "succeeded": GAP}, **REPLAY}, []),
+    # At five transfers a second, gaps are normal and are not reported.
+    ({"timeline": {"bin_ms": 100, "succeeded": BINS_WITH_GAP}, "duration_s": 21.0,
+      "committed": 55, "reads": 50, "parameters": {"rate": 5.0}}, []),
+    ({"timeline": {"bin_ms": 100, "succeeded": BINS_WITH_GAP}, **REPLAY_OVERRIDES}, []),
     (
         {"generators": {"processor_share": [0.2, 0.93], "bottleneck": True}},
         ["The load generator used 93 % of a core: the bank may be able to do more than it was sent."],
@@ -161,28 +170,35 @@ FURTHERS = [
 ]  # fmt: skip
 
 
-@pytest.mark.parametrize(("given", "sentence"), FIRSTS)
-def test_the_first_sentence_says_what_came_of_it(given: dict[str, Any], sentence: str) -> None:
-    assert explain_result(result(**given))[0] == sentence
+@pytest.mark.parametrize(("overrides", "sentence"), OPENING_CASES)
+def test_opening_sentence_summarizes_the_run(overrides: dict[str, Any], sentence: str) -> None:
+    assert explain_result(make_result(**overrides))[0] == sentence
 
 
-@pytest.mark.parametrize(("given", "sentences"), FURTHERS)
-def test_others_name_what_else_shaped_the_figures(given: dict[str, Any], sentences: list[str]) -> None:
-    assert explain_result(result(**given))[1:] == sentences
+@pytest.mark.parametrize(("overrides", "sentences"), FURTHER_CASES)
+def test_further_sentences_name_what_affected_the_figures(
+    overrides: dict[str, Any], sentences: list[str]
+) -> None:
+    assert explain_result(make_result(**overrides))[1:] == sentences
 
 
-def test_every_sentence_has_a_case() -> None:
-    said = {sentence for given, _ in (*FIRSTS, *FURTHERS) for sentence in explain_result(result(**given))}
-    for one in (*OPENING_SENTENCES, *FURTHER_SENTENCES):
-        fixed = max(one.text.replace("}", "{").split("{")[::2], key=len)
-        assert any(fixed in sentence for sentence in said), one.text
+def test_every_sentence_template_has_a_test_case() -> None:
+    produced_sentences = {
+        sentence
+        for overrides, _ in (*OPENING_CASES, *FURTHER_CASES)
+        for sentence in explain_result(make_result(**overrides))
+    }
+    for template in (*OPENING_SENTENCES, *FURTHER_SENTENCES):
+        # Splitting at the braces puts the template's literal text at the even indexes.
+        longest_literal = max(template.text.replace("}", "{").split("{")[::2], key=len)
+        assert any(longest_literal in sentence for sentence in produced_sentences), template.text
 
 
-def test_results_with_few_figures_are_explained() -> None:
-    """Those of earlier releases, and of a run in which nothing ended."""
+def test_results_with_missing_figures_are_explained() -> None:
+    """Such results come from earlier releases, and from runs in which no operation finished."""
     assert explain_result({"throughput_tps": 5.0}) == ["No operation completed in 0 s."]
-    empty = {**RunMetrics().report(1.0), "parameters": {}, "conserved": True, "replicas_agree": True}
-    assert explain_result(empty) == ["No operation completed in 1 s."]
+    empty_result = {**RunMetrics().report(1.0), "parameters": {}, "conserved": True, "replicas_agree": True}
+    assert explain_result(empty_result) == ["No operation completed in 1 s."]
 
 
 @pytest.mark.parametrize(
@@ -199,20 +215,20 @@ def test_results_with_few_figures_are_explained() -> None:
         ),
     ],
 )
-def test_a_run_that_was_cut_short(status: str, progress: dict[str, Any], sentence: str) -> None:
+def test_cancelled_or_failed_run_is_explained(status: str, progress: dict[str, Any], sentence: str) -> None:
     assert explain_unfinished_run(status, progress) == sentence
 
 
-def test_how_busy_machine_and_generators_were() -> None:
+def test_cpu_usage_of_machine_and_generators() -> None:
     import os
 
     cores = os.cpu_count() or 1
-    window = Window(10.0, 20.0, 4.0, 0.1, machine_s=9.5 * cores)
+    window = Window(began_s=10.0, ended_s=20.0, processor_s=4.0, stalled_s=0.1, machine_s=9.5 * cores)
     assert machine_busy([window]) == 0.95
     assert generator_usage([window])["bottleneck"] is False
 
 
-def test_the_announced_verb_agrees_with_the_number_of_clients() -> None:
+def test_load_description_uses_singular_or_plural_for_clients() -> None:
     from consensus.benchmark.announce import describe_load
     from consensus.benchmark.options import BenchOptions
 

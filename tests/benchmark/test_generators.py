@@ -1,4 +1,4 @@
-"""Several load generator processes, against scripted nodes: shares, sums, ends."""
+"""Benchmarks with several load generator processes, run against fake nodes with scripted replies."""
 
 from __future__ import annotations
 
@@ -28,10 +28,11 @@ from tests.waiting import until
 
 @pytest.fixture
 async def bank() -> AsyncIterator[FakeBank]:
+    """Two fake clusters, led by nodes 1 and 4, that also answer the benchmark's final audit."""
     bank = await start_fake_bank(2)
-    told = Auditable()
+    audit_replies = Auditable()
     for node in bank.nodes.values():
-        node.script = told.script
+        node.script = audit_replies.script
     yield bank
     await bank.stop()
 
@@ -45,19 +46,19 @@ async def test_two_processes_share_a_load(bank: FakeBank) -> None:
     assert sum(result["timeline"]["succeeded"]) == 501
     assert (result["conserved"], result["replicas_agree"]) == (True, True)
     for leader in (bank.nodes[1], bank.nodes[4]):
-        assert len(leader.hellos) == 3, "a socket of each process, and one for the audit"
-    amounts = [
+        assert len(leader.hellos) == 3, "one connection per process, and one for the audit"
+    submitted_legs = [
         item.legs
         for node in (bank.nodes[1], bank.nodes[4])
         for message in node.heard
         if isinstance(message, Submit)
         for item in message.items
     ]
-    assert len(set(amounts)) > 0.8 * len(amounts), "the processes do not draw the same"
+    assert len(set(submitted_legs)) > 0.8 * len(submitted_legs), "each process draws different transfers"
 
 
 @pytest.mark.long
-async def test_what_a_process_complains_of_is_said(bank: FakeBank, tmp_path: Path) -> None:
+async def test_error_of_a_generator_process_is_reported(bank: FakeBank, tmp_path: Path) -> None:
     file = tmp_path / "one.csv"
     file.write_text("time,from,to,amount\n0,1,2,5\n")
     options = BenchOptions(clients=2, replay=str(file), generators=2)
@@ -66,33 +67,36 @@ async def test_what_a_process_complains_of_is_said(bank: FakeBank, tmp_path: Pat
 
 
 @pytest.mark.long
-async def test_cancelled_it_leaves_no_process(bank: FakeBank) -> None:
-    crew = GeneratorPool(
+async def test_cancelling_the_run_stops_all_generator_processes(bank: FakeBank) -> None:
+    pool = GeneratorPool(
         bank.topology,
         SECRET,
         BenchOptions(clients=4, duration_s=600.0, warmup_s=0.0, generators=2, rate=100.0),
     )
 
     async def run() -> None:
-        async with crew:
-            await crew.ready()
-            await crew.measure()
+        async with pool:
+            await pool.ready()
+            await pool.measure()
 
-    running = asyncio.ensure_future(run())
-    await until(lambda: crew.tally.committed, "something was counted", timeout_s=30.0)
-    running.cancel()
+    run_task = asyncio.ensure_future(run())
+    await until(lambda: pool.tally.committed, "a commit is counted", timeout_s=30.0)
+    run_task.cancel()
     with pytest.raises(asyncio.CancelledError):
-        await running
-    assert len(crew._processes) == 2
-    assert all(process.returncode is not None for process in crew._processes)
+        await run_task
+    assert len(pool._processes) == 2
+    assert all(process.returncode is not None for process in pool._processes)
 
 
-def test_shares_add_up() -> None:
-    for of in range(1, 6):
-        for whole in range(of, 30):
-            sizes = [Share(number, of).size(whole) for number in range(of)]
-            assert sum(sizes) == whole
+def test_work_and_connections_are_divided_among_processes() -> None:
+    for process_count in range(1, 6):
+        for total in range(process_count, 30):
+            sizes = [
+                Share(process_index, process_count).size(total) for process_index in range(process_count)
+            ]
+            assert sum(sizes) == total
             assert max(sizes) - min(sizes) <= 1
+    # The argument of connection_count() is the number of clusters.
     assert BenchOptions(clients=50).connection_count(3) == 3
     assert BenchOptions(clients=50, generators=4).connection_count(3) == 12
     assert BenchOptions(clients=5, generators=4).connection_count(3) == 5
@@ -107,41 +111,47 @@ def test_shares_add_up() -> None:
         (BenchOptions(transactions=2, generators=3), "transactions: 2 cannot be shared by 3"),
     ],
 )
-def test_shares_that_cannot_be(options: BenchOptions, match: str) -> None:
+def test_load_too_small_for_its_generators_is_refused(options: BenchOptions, match: str) -> None:
     with pytest.raises(LoadError, match=match):
         options.check()
 
 
-def test_parts_add_up_to_the_whole() -> None:
-    whole, sum_of_parts = RunMetrics(), RunMetrics()
-    parts = [RunMetrics(), RunMetrics()]
-    for tally in (whole, *parts):
-        tally.start(50.0)
-    draw = random.Random(5)
-    words = [("committed", None), ("aborted", "lock_timeout"), ("unknown", None), ("refused", "overloaded")]
+def test_merged_metrics_equal_those_of_a_single_process() -> None:
+    single_metrics, merged_metrics = RunMetrics(), RunMetrics()
+    partial_metrics = [RunMetrics(), RunMetrics()]
+    for metrics in (single_metrics, *partial_metrics):
+        metrics.start(50.0)
+    rng = random.Random(5)
+    outcomes_and_reasons = [
+        ("committed", None),
+        ("aborted", "lock_timeout"),
+        ("unknown", None),
+        ("refused", "overloaded"),
+    ]
     for number in range(4_000):
-        latency_ms = draw.expovariate(0.2)
-        outcome, reason = draw.choice(words)
-        clusters = draw.choice([(1,), (1, 2)])
-        result = TxResult(TxId(bytes(16), 1), outcome, reason, clusters, (), None, 0, latency_ms)
-        values = ReadValues(draw.choice(["ok", "refused"]), "unavailable", 1, 1, {}, 0, latency_ms)
-        for tally in (whole, parts[number % 2]):
-            tally.record_transfer(result, latency_ms)
-            tally.record_read(values, latency_ms)
-            tally.record_operation(f"kind {number % 3}", outcome == "committed", latency_ms)
+        latency_ms = rng.expovariate(0.2)
+        outcome, reason = rng.choice(outcomes_and_reasons)
+        clusters = rng.choice([(1,), (1, 2)])
+        tx_result = TxResult(TxId(bytes(16), 1), outcome, reason, clusters, (), None, 0, latency_ms)
+        read_result = ReadValues(rng.choice(["ok", "refused"]), "unavailable", 1, 1, {}, 0, latency_ms)
+        for metrics in (single_metrics, partial_metrics[number % 2]):
+            metrics.record_transfer(tx_result, latency_ms)
+            metrics.record_read(read_result, latency_ms)
+            metrics.record_operation(f"kind {number % 3}", outcome == "committed", latency_ms)
             if reason:
-                tally.record_retry(result)
-    for part in parts:
-        sent = msgspec.json.encode(part.counts())
-        sum_of_parts.add(msgspec.json.decode(sent, type=Counts))
-    one, other = sum_of_parts.report(2.0), whole.report(2.0)
-    # When something is counted is the clock's: only the sum of the timeline is the same.
-    assert sum(sum_of_parts.bins.values()) == sum(whole.bins.values()) > 0
-    assert {**one, "timeline": None} == {**other, "timeline": None}
+                metrics.record_retry(tx_result)
+    for part in partial_metrics:
+        encoded_counts = msgspec.json.encode(part.counts())
+        merged_metrics.add(msgspec.json.decode(encoded_counts, type=Counts))
+    merged_report, single_report = merged_metrics.report(2.0), single_metrics.report(2.0)
+    # The clock decides which timeline bin counts an operation, so only the sums of the bins are compared.
+    assert sum(merged_metrics.bins.values()) == sum(single_metrics.bins.values()) > 0
+    assert {**merged_report, "timeline": None} == {**single_report, "timeline": None}
 
 
-def test_a_busy_generator_is_called_the_bottleneck() -> None:
-    idle, busy = Window(10.0, 20.0, 4.0, 0.1), Window(10.0, 20.0, 9.1, 0.1)
+def test_busy_generator_is_reported_as_the_bottleneck() -> None:
+    idle = Window(began_s=10.0, ended_s=20.0, processor_s=4.0, stalled_s=0.1)
+    busy = Window(began_s=10.0, ended_s=20.0, processor_s=9.1, stalled_s=0.1)
     assert generator_usage([idle, idle]) == {
         "processes": 2,
         "processor_share": [0.4, 0.4],
@@ -150,36 +160,43 @@ def test_a_busy_generator_is_called_the_bottleneck() -> None:
     assert generator_usage([idle, busy])["bottleneck"] is True
 
 
-def test_progress_tells_what_is_new(capfd: pytest.CaptureFixture[str]) -> None:
-    tally, documents = RunMetrics(), JsonProgressPrinter()
+def test_progress_reports_overall_and_recent_latency(capfd: pytest.CaptureFixture[str]) -> None:
+    metrics, print_progress = RunMetrics(), JsonProgressPrinter()
     for ms in (1.0, 2.0, 3.0, 4.0):
-        tally.record_read(ReadValues("ok", None, 1, 1, {}, 0, ms), ms)
-    documents(0.5, tally, 10)
+        metrics.record_read(ReadValues("ok", None, 1, 1, {}, 0, ms), ms)
+    # The arguments are the elapsed seconds, the metrics, and the total number of operations.
+    print_progress(0.5, metrics, 10)
     for ms in (50.0, 60.0):
-        tally.record_read(ReadValues("ok", None, 1, 1, {}, 0, ms), ms)
-    documents(1.0, tally, 10)
-    documents(1.5, tally, 10)
-    documents(0.5, RunMetrics(), 10)
-    first, second, quiet, other = (
+        metrics.record_read(ReadValues("ok", None, 1, 1, {}, 0, ms), ms)
+    print_progress(1.0, metrics, 10)
+    print_progress(1.5, metrics, 10)
+    print_progress(0.5, RunMetrics(), 10)
+    first, second, without_new_reads, next_run = (
         json.loads(line)["progress"] for line in capfd.readouterr().err.splitlines()
     )
     assert (first["p50_ms"], first["recent_p50_ms"], first["recent_p99_ms"]) == (2.0, 2.0, 4.0)
     assert (second["p50_ms"], second["recent_p50_ms"], second["recent_p99_ms"]) == (3.0, 50.0, 60.0)
-    assert (quiet["p99_ms"], quiet["recent_p99_ms"]) == (60.0, None)
-    assert (other["ended"], other["p50_ms"], other["recent_p50_ms"]) == (0, None, None)
+    assert (without_new_reads["p99_ms"], without_new_reads["recent_p99_ms"]) == (60.0, None)
+    assert (next_run["ended"], next_run["p50_ms"], next_run["recent_p50_ms"]) == (0, None, None)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("processes", [1, 2])
-async def test_progress_ends_with_the_window(bank: FakeBank, processes: int) -> None:
-    """Times only rise, the first is long enough for a rate, the last is the end of the window."""
-    told: list[tuple[float, int]] = []
+async def test_progress_reports_are_ordered_and_end_with_the_measurement(
+    bank: FakeBank, processes: int
+) -> None:
+    """Progress is first reported when a rate can be computed, and last when the measurement ends."""
+    progress_reports: list[tuple[float, int]] = []
     options = BenchOptions(clients=4, duration_s=1.2, warmup_s=0.4, generators=processes, rate=100.0)
     result = await run_bench(
-        bank.topology, SECRET, options, lambda seconds, tally, _: told.append((seconds, tally.finished_count))
+        bank.topology,
+        SECRET,
+        options,
+        lambda seconds, metrics, _: progress_reports.append((seconds, metrics.finished_count)),
     )
-    times = [seconds for seconds, _ in told]
-    assert times == sorted(times)
-    assert times[0] >= 0.25
-    assert times[-1] == pytest.approx(result["duration_s"], abs=0.001)
-    assert told[-1][1] == result["committed"]
+    report_times_s = [seconds for seconds, _ in progress_reports]
+    assert report_times_s == sorted(report_times_s)
+    assert report_times_s[0] >= 0.25
+    assert report_times_s[-1] == pytest.approx(result["duration_s"], abs=0.001)
+    _, last_finished_count = progress_reports[-1]
+    assert last_finished_count == result["committed"]

@@ -1,4 +1,4 @@
-"""Commands with ``--bank`` wait until no other experiment has that bank."""
+"""A command with ``--bank`` waits until no other experiment is using that bank."""
 
 from __future__ import annotations
 
@@ -14,41 +14,41 @@ from consensus.protocol import topology_file
 from consensus.supervisor.experiment_lock import LOCK_HELD_VARIABLE, ExperimentLock, claim
 
 
-class ReachedError(Exception):
-    """The command begins to act on the bank."""
+class CommandStartedError(Exception):
+    """Raised by a stub to show that the command has started to act on the bank."""
 
 
 @pytest.mark.parametrize(
-    ("command", "first", "arguments"),
+    ("command", "first_action", "arguments"),
     [(bench_command, "measure_load", []), (scenario_command, "site_target", ["kill-the-leader"])],
 )
-async def test_a_command_begins_when_the_bank_is_free(
+async def test_command_waits_until_the_bank_is_free(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
     command: Any,
-    first: str,
+    first_action: str,
     arguments: list[str],
 ) -> None:
-    def reached(*about: Any) -> None:
-        raise ReachedError
+    def raise_started(*args: Any) -> None:
+        raise CommandStartedError
 
     topology = topology_file.generate(clusters=3, nodes=3, accounts=9_000, balance=10)
     monkeypatch.delenv(LOCK_HELD_VARIABLE, raising=False)
     monkeypatch.setattr(command, "running_bank", lambda folder: (topology, "secret"))
-    monkeypatch.setattr(command, first, reached)
+    monkeypatch.setattr(command, first_action, raise_started)
     parser = argparse.ArgumentParser()
     command.add_arguments(parser)
     options = vars(parser.parse_args([*arguments, "--bank", str(tmp_path)]))
-    held = claim(tmp_path, {"what": "test set", "title": "Test set mine.csv", "path": "/testsets/1/"})
-    assert isinstance(held, ExperimentLock)
-    running = asyncio.create_task(command._main(options))
-    said = ""
+    lock = claim(tmp_path, {"what": "test set", "title": "Test set mine.csv", "path": "/testsets/1/"})
+    assert isinstance(lock, ExperimentLock)
+    command_task = asyncio.create_task(command._main(options))
+    stderr_text = ""
     async with asyncio.timeout(20):
-        while "Test set mine.csv is using the bank" not in said:
+        while "Test set mine.csv is using the bank" not in stderr_text:
             await asyncio.sleep(0.01)
-            said += capsys.readouterr().err
-    assert not running.done()
-    held.release()
-    with pytest.raises(ReachedError):
-        await asyncio.wait_for(running, 20)
+            stderr_text += capsys.readouterr().err
+    assert not command_task.done()
+    lock.release()
+    with pytest.raises(CommandStartedError):
+        await asyncio.wait_for(command_task, 20)

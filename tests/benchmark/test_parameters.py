@@ -1,4 +1,4 @@
-"""One table of parameters: command, form, REST and schema agree on names, types and bounds."""
+"""The benchmark command, the web form, the REST API and its schema all follow one table of parameters."""
 
 from __future__ import annotations
 
@@ -11,29 +11,34 @@ from consensus.benchmark.parameters import PARAMETERS, Parameter
 from consensus.benchmark.words import format_value
 from tests.benchmark.test_command import parsed
 
-NUMBERS = [one for one in PARAMETERS if one.is_number]
-SHARED = [one for one in NUMBERS if one.at_site]
+# A numeric parameter's `least` and `most` are its inclusive bounds.
+NUMERIC_PARAMETERS = [parameter for parameter in PARAMETERS if parameter.is_number]
+SITE_PARAMETERS = [parameter for parameter in NUMERIC_PARAMETERS if parameter.at_site]
+# The parameters that are fields of BenchOptions.
+LOAD_PARAMETERS = [parameter for parameter in NUMERIC_PARAMETERS if parameter.field]
 
 
-def within(parameter: Parameter, value: float) -> bool:
-    """Whether the load takes a value, whatever it depends on otherwise."""
-    clients = {"clients": 10_000} if parameter.name in ("connections", "generators") else {}
-    load = msgspec.structs.replace(BenchOptions(), **{**clients, parameter.field: value})
+def is_within_bounds(parameter: Parameter, value: float) -> bool:
+    """Whether ``value`` passes the parameter's range check. Errors from other checks are ignored."""
+    # These two parameters must not exceed the number of clients.
+    enough_clients = {"clients": 10_000} if parameter.name in ("connections", "generators") else {}
+    options = msgspec.structs.replace(BenchOptions(), **{**enough_clients, parameter.field: value})
     try:
-        load.check()
+        options.check()
     except LoadError as error:
         return not str(error).startswith(f"{parameter.flag[2:]}: must be ")
     return True
 
 
-@pytest.mark.parametrize("parameter", [one for one in NUMBERS if one.field], ids=lambda one: one.name)
-def test_a_load_keeps_to_the_bounds(parameter: Parameter) -> None:
+@pytest.mark.parametrize("parameter", LOAD_PARAMETERS, ids=lambda parameter: parameter.name)
+def test_bench_options_enforce_the_bounds(parameter: Parameter) -> None:
     step = 1 if parameter.kind is int else 0.01
-    assert within(parameter, parameter.least) and within(parameter, parameter.most)
-    assert not within(parameter, parameter.least - step) and not within(parameter, parameter.most * 1.01 + 1)
+    assert is_within_bounds(parameter, parameter.least) and is_within_bounds(parameter, parameter.most)
+    too_low, too_high = parameter.least - step, parameter.most * 1.01 + 1
+    assert not is_within_bounds(parameter, too_low) and not is_within_bounds(parameter, too_high)
 
 
-@pytest.mark.parametrize("parameter", SHARED, ids=lambda one: one.name)
+@pytest.mark.parametrize("parameter", SITE_PARAMETERS, ids=lambda parameter: parameter.name)
 def test_form_rest_and_schema_have_the_same_bounds(parameter: Parameter) -> None:
     from bankweb.benchmarks.api import parameters_of
     from bankweb.benchmarks.forms import BenchmarkForm
@@ -42,14 +47,14 @@ def test_form_rest_and_schema_have_the_same_bounds(parameter: Parameter) -> None
 
     field = BenchmarkForm().fields[parameter.name]
     assert (field.min_value, field.max_value) == (parameter.least, parameter.most)  # type: ignore[attr-defined]
-    body = msgspec.json.schema(BenchmarkRequest)["$defs"]["BenchmarkRequest"]
-    described = body["properties"][parameter.name]["anyOf"][0]
-    assert (described["minimum"], described["maximum"]) == (parameter.least, parameter.most)
+    request_schema = msgspec.json.schema(BenchmarkRequest)["$defs"]["BenchmarkRequest"]
+    field_schema = request_schema["properties"][parameter.name]["anyOf"][0]
+    assert (field_schema["minimum"], field_schema["maximum"]) == (parameter.least, parameter.most)
     with pytest.raises(Problem, match=parameter.name):
         parameters_of({parameter.name: parameter.kind(parameter.most * 1.01 + 1)})
 
 
-def test_the_longest_run_of_the_command_is_that_of_rest() -> None:
+def test_command_and_rest_both_accept_a_duration_of_one_day() -> None:
     from bankweb.benchmarks.api import parameters_of
 
     assert parameters_of({"duration": 86_400}) == {"duration": 86_400.0}

@@ -1,4 +1,7 @@
-"""Communities as a load: the same people for the same seed, and figures as CSV."""
+"""A load whose transfers mostly stay inside communities of accounts, and the CSV export of a result.
+
+The argument ``people`` is the seed that decides which accounts form a community.
+"""
 
 from __future__ import annotations
 
@@ -12,32 +15,41 @@ from consensus.benchmark.generator import Mix
 from consensus.benchmark.metrics import RunMetrics
 
 
-def test_transfers_stay_among_people_who_know_each_other() -> None:
+def test_most_transfers_stay_inside_a_community() -> None:
     generator = CommunityGenerator(TransferSampler(300, people=7, seed=1), Mix(amount_max=5), seed=1)
-    again = CommunityGenerator(TransferSampler(300, people=7, seed=1), Mix(amount_max=5), seed=1)
-    other = CommunityGenerator(TransferSampler(300, people=7, seed=2), Mix(amount_max=5), seed=2)
-    drawn = [generator.legs() for _ in range(5_000)]
-    assert drawn == [again.legs() for _ in range(5_000)] != [other.legs() for _ in range(5_000)]
+    same_seed_generator = CommunityGenerator(
+        TransferSampler(300, people=7, seed=1), Mix(amount_max=5), seed=1
+    )
+    other_seed_generator = CommunityGenerator(
+        TransferSampler(300, people=7, seed=2), Mix(amount_max=5), seed=2
+    )
+    transfers = [generator.legs() for _ in range(5_000)]
+    assert (
+        transfers
+        == [same_seed_generator.legs() for _ in range(5_000)]
+        != [other_seed_generator.legs() for _ in range(5_000)]
+    )
     community = Traffic("planted", 300, 7).community
-    inside = sum(community[payer - 1] == community[payee - 1] for payer, _, payee, _ in drawn)
-    assert 0.87 < inside / len(drawn) < 0.93
-    for payer, debit, payee, credit in drawn:
+    # Traffic numbers its accounts from 0, whereas the bank numbers them from 1.
+    inside_count = sum(community[payer - 1] == community[payee - 1] for payer, _, payee, _ in transfers)
+    assert 0.87 < inside_count / len(transfers) < 0.93
+    for payer, debit, payee, credit in transfers:
         assert payer != payee and 1 <= payer <= 300 and 1 <= payee <= 300
         assert debit + credit == 0 and 1 <= credit <= 5
 
 
-def test_reads_are_drawn_as_asked() -> None:
+def test_share_of_reads_follows_the_mix() -> None:
     generator = CommunityGenerator(TransferSampler(60, people=1, seed=1), Mix(read_pct=25), seed=1)
     assert 200 < sum(generator.is_read() for _ in range(1_000)) < 300
     assert 1 <= generator.account() <= 60
 
 
-def test_figures_as_csv() -> None:
-    tally = RunMetrics()
-    tally.start(0.0)
-    tally.intra.succeeded = 3
-    tally.intra.latency.add(1.5)
-    result = {**tally.report(1.0), "parameters": {"clients": 5}, "conserved": True, "replicas_agree": True}
+def test_csv_export_has_parameters_results_and_timeline() -> None:
+    metrics = RunMetrics()
+    metrics.start(0.0)
+    metrics.intra.succeeded = 3
+    metrics.intra.latency.add(1.5)
+    result = {**metrics.report(1.0), "parameters": {"clients": 5}, "conserved": True, "replicas_agree": True}
     rows = list(csv.reader(io.StringIO(csvfile.text(result))))
     assert rows[0] == ["section", "name", "value"]
     assert ["parameter", "clients", "5"] in rows and ["result", "committed", "3"] in rows
@@ -45,13 +57,20 @@ def test_figures_as_csv() -> None:
     assert sum(row[0] == "timeline" for row in rows) == 10
 
 
-def test_people_pay_where_their_account_lies() -> None:
-    crowd = TransferSampler(300, people=7, seed=1)
-    homes = {account: 1 + account // 101 for account in range(1, 301)}
-    first, second = (CommunityGenerator(crowd, Mix(), 1, cluster, homes.get) for cluster in (1, 2))
-    for generator, lies_in in ((first, 1), (second, 2)):
-        drawn = [generator.legs() for _ in range(500)]
-        assert all(homes[payer] == lies_in for payer, *_ in drawn)
-        assert len({homes[payee] for _, _, payee, _ in drawn}) == 3, "whomever they know"
-    homes.update(dict.fromkeys(homes, 2))
-    assert all(first.legs()[0] for _ in range(30_000)), "somebody pays although nobody lives there any more"
+def test_payers_belong_to_the_cluster_of_their_generator() -> None:
+    sampler = TransferSampler(300, people=7, seed=1)
+    cluster_by_account = {account: 1 + account // 101 for account in range(1, 301)}
+    cluster_1_generator, cluster_2_generator = (
+        CommunityGenerator(sampler, Mix(), 1, cluster, cluster_by_account.get) for cluster in (1, 2)
+    )
+    for generator, payer_cluster in ((cluster_1_generator, 1), (cluster_2_generator, 2)):
+        transfers = [generator.legs() for _ in range(500)]
+        assert all(cluster_by_account[payer] == payer_cluster for payer, *_ in transfers)
+        assert len({cluster_by_account[payee] for _, _, payee, _ in transfers}) == 3, (
+            "payees can be in any cluster"
+        )
+    # Move all accounts to cluster 2.
+    cluster_by_account.update(dict.fromkeys(cluster_by_account, 2))
+    assert all(cluster_1_generator.legs()[0] for _ in range(30_000)), (
+        "transfers are still generated for an empty cluster"
+    )
