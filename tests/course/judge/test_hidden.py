@@ -18,8 +18,8 @@ from consensus.course.testset.parser import Command
 from consensus.protocol.topology_file import generate
 
 COMMITTED = Reply(TransferAnswer("committed"))
-TRANSFER_4_FROM_1_TO_2 = Command("(1, 2, 4)", "transfer", 0, 0, (1, 2), 4)
-READ_ACCOUNT_2 = Command("(2)", "read", 0, 0, (2,))
+TRANSFER_4_FROM_1_TO_2 = Command("(1, 2, 4)", "transfer", line=0, column=0, accounts=(1, 2), amount=4)
+READ_ACCOUNT_2 = Command("(2)", "read", line=0, column=0, accounts=(2,))
 
 
 def test_same_seed_gives_the_same_sets() -> None:
@@ -96,16 +96,15 @@ def test_correct_bank_passes_in_any_interleaving(log: BurstLog, monkeypatch: pyt
         for _, sent_ms, answered_ms, _ in sorted(operations):
             sender, receiver = random.sample((1, 2, 3), 2)
             if random.random() < 0.4:
-                command = Command("", "read", 0, 0, (sender,))
+                command = Command("", "read", line=0, column=0, accounts=(sender,))
                 answers.append(
                     (answered_ms, sent_ms, command, Reply(BalanceAnswer(balance_by_account[sender])))
                 )
             elif balance_by_account[sender] >= 3:
                 balance_by_account[sender] -= 3
                 balance_by_account[receiver] += 3
-                answers.append(
-                    (answered_ms, sent_ms, Command("", "transfer", 0, 0, (sender, receiver), 3), COMMITTED)
-                )
+                command = Command("", "transfer", line=0, column=0, accounts=(sender, receiver), amount=3)
+                answers.append((answered_ms, sent_ms, command, COMMITTED))
         log = BurstLog([1, 2, 3], balance=10)
         for answered_ms, sent_ms, command, reply in sorted(answers, key=itemgetter(0)):
             monkeypatch.setattr(
