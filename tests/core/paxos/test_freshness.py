@@ -1,4 +1,9 @@
-"""How old a follower takes its state for."""
+"""How a follower computes an upper bound for the age of its state.
+
+The follower puts a sequence number, the *mark*, on each heartbeat acknowledgement, and the leader echoes the
+mark in later heartbeats. Heartbeats are numbered by *round*. Once a majority has confirmed the round of such
+a heartbeat, the age of the state counts from the time when the follower sent the mark.
+"""
 
 from __future__ import annotations
 
@@ -12,63 +17,64 @@ from consensus.simulation.config import topology_of
 B2, B3 = Ballot(2, 1), Ballot(3, 3)
 
 
-def follower(seed: int = 1) -> tuple[Context, Freshness]:
+def make_follower(seed: int = 1) -> tuple[Context, Freshness]:
     ctx = Context(2, topology_of(nodes=3, accounts=10, balance=1), seed)
     return ctx, Freshness(ctx)
 
 
-def beat(round: int, confirmed: int, watermark: int, mark: int, ballot: Ballot = B2) -> Heartbeat:
+def make_heartbeat(round: int, confirmed: int, watermark: int, mark: int, ballot: Ballot = B2) -> Heartbeat:
+    """A heartbeat that echoes ``mark`` for node 2. ``confirmed`` is the highest confirmed round."""
     return Heartbeat(ballot, round, confirmed, watermark, watermark, True, (0, mark, 0))
 
 
-def test_the_age_counts_from_the_acknowledgement_that_is_echoed() -> None:
-    ctx, fresh = follower()
+def test_age_counts_from_the_sending_of_the_echoed_mark() -> None:
+    ctx, tracker = make_follower()
     ctx.now_us = 1_000
-    mark = fresh.mark()
+    mark = tracker.mark()
     ctx.now_us = 2_000
-    fresh.mark()
+    tracker.mark()
     ctx.now_us = 5_000
-    fresh.on_heartbeat(beat(7, 0, 30, mark))
-    assert fresh.since_us is None, "a majority has not confirmed the heartbeat that echoes it"
-    fresh.on_heartbeat(beat(8, 6, 40, mark))
-    assert fresh.since_us is None
-    fresh.on_heartbeat(beat(9, 7, 50, mark))
-    assert (fresh.since_us, fresh.slot) == (1_000, 30)
-    assert fresh.within(4_001, applied=30) and not fresh.within(4_000, applied=30)
-    assert not fresh.within(9_000, applied=29)
+    tracker.on_heartbeat(make_heartbeat(round=7, confirmed=0, watermark=30, mark=mark))
+    assert tracker.since_us is None, "a majority has not confirmed the heartbeat that echoes the mark"
+    tracker.on_heartbeat(make_heartbeat(round=8, confirmed=6, watermark=40, mark=mark))
+    assert tracker.since_us is None
+    tracker.on_heartbeat(make_heartbeat(round=9, confirmed=7, watermark=50, mark=mark))
+    assert (tracker.since_us, tracker.slot) == (1_000, 30)
+    assert tracker.within(4_001, applied=30) and not tracker.within(4_000, applied=30)
+    assert not tracker.within(9_000, applied=29)
 
 
-def test_a_heartbeat_without_an_echo_of_this_process_says_nothing() -> None:
-    _, other_life = follower(seed=2)
-    mark = other_life.mark()
-    _, fresh = follower()
-    fresh.mark()
-    for at, echoes in enumerate([(), (0, 0, 0), (0, mark, 0), (mark, 0, 0)]):
-        fresh.on_heartbeat(Heartbeat(B2, 7 + at, 100, 1, 1, True, echoes))
-    assert fresh.since_us is None
+def test_heartbeat_that_echoes_no_mark_of_this_process_gives_no_bound() -> None:
+    _, other_process_tracker = make_follower(seed=2)
+    foreign_mark = other_process_tracker.mark()
+    _, tracker = make_follower()
+    tracker.mark()
+    for offset, echoes in enumerate([(), (0, 0, 0), (0, foreign_mark, 0), (foreign_mark, 0, 0)]):
+        tracker.on_heartbeat(Heartbeat(B2, 7 + offset, 100, 1, 1, True, echoes))
+    assert tracker.since_us is None
 
 
-def test_a_later_ballot_confirms_nothing_of_an_earlier_one() -> None:
-    _, fresh = follower()
-    fresh.on_heartbeat(beat(7, 0, 30, fresh.mark()))
-    fresh.on_heartbeat(beat(9, 8, 31, 0, ballot=B3))
-    assert fresh.since_us is None
+def test_later_ballot_does_not_confirm_heartbeats_of_an_earlier_ballot() -> None:
+    _, tracker = make_follower()
+    tracker.on_heartbeat(make_heartbeat(7, 0, 30, tracker.mark()))
+    tracker.on_heartbeat(make_heartbeat(9, 8, 31, 0, ballot=B3))
+    assert tracker.since_us is None
 
 
 def test_an_older_mark_never_replaces_a_newer_one() -> None:
-    ctx, fresh = follower()
-    old = fresh.mark()
+    ctx, tracker = make_follower()
+    old_mark = tracker.mark()
     ctx.now_us = 3_000
-    new = fresh.mark()
-    fresh.on_heartbeat(beat(8, 8, 40, new))
-    fresh.on_heartbeat(beat(7, 8, 30, old))
-    assert (fresh.since_us, fresh.slot) == (3_000, 40)
+    new_mark = tracker.mark()
+    tracker.on_heartbeat(make_heartbeat(8, 8, 40, new_mark))
+    tracker.on_heartbeat(make_heartbeat(7, 8, 30, old_mark))
+    assert (tracker.since_us, tracker.slot) == (3_000, 40)
 
 
-def test_what_is_remembered_is_bounded() -> None:
-    _, fresh = follower()
-    first = fresh.mark()
-    for number in range(freshness.HISTORY_MAX):
-        fresh.on_heartbeat(beat(number, 0, 1, fresh.mark()))
-    fresh.on_heartbeat(beat(9_999, 9_999, 1, first))
-    assert len(fresh._sent) == freshness.HISTORY_MAX and not fresh._beats
+def test_history_of_marks_and_heartbeats_is_bounded() -> None:
+    _, tracker = make_follower()
+    forgotten_mark = tracker.mark()
+    for round_number in range(freshness.HISTORY_MAX):
+        tracker.on_heartbeat(make_heartbeat(round_number, 0, 1, tracker.mark()))
+    tracker.on_heartbeat(make_heartbeat(9_999, 9_999, 1, forgotten_mark))
+    assert len(tracker._sent) == freshness.HISTORY_MAX and not tracker._beats

@@ -1,4 +1,9 @@
-"""A node that lost its disk: when it may vote again (PROTOCOL, Disk; defect 37)."""
+"""When a node that lost its disk may vote again (defect 37 in docs/testing.md).
+
+Such a node restarts as a *learner*: it follows the log, but does not vote until it has been rebuilt from the
+other members. A ``Flight`` is a message in transit. ``cluster.intercept`` sees each one, and drops it by
+returning False. Node 1 is the first leader.
+"""
 
 from __future__ import annotations
 
@@ -10,8 +15,8 @@ from consensus.simulation.manual_cluster import Flight, ManualCluster
 from tests.simulation.bank import ManualClient
 
 
-def names(cluster: ManualCluster, kind: type) -> list[Flight]:
-    return [f for f in cluster.in_flight if type(f.message) is kind]
+def messages_in_flight(cluster: ManualCluster, kind: type) -> list[Flight]:
+    return [flight for flight in cluster.in_flight if type(flight.message) is kind]
 
 
 def test_learner_takes_part_in_nothing_until_it_is_rebuilt() -> None:
@@ -21,10 +26,10 @@ def test_learner_takes_part_in_nothing_until_it_is_rebuilt() -> None:
     cluster.isolate(3)
     cluster.restart(3)
     cluster.cut(1, 2)
-    number = client.send(1)
+    tx_number = client.send(1)
     cluster.run(50)
     assert cluster.replica(3).acceptor.learner
-    assert number not in client.done
+    assert tx_number not in client.done
     cluster.heal()
     cluster.run_until(lambda: not cluster.replica(3).acceptor.learner)
     cluster.run(50)
@@ -43,65 +48,67 @@ def test_learner_adopts_the_highest_promise_of_the_others() -> None:
     assert cluster.replica(1).acceptor.promised >= ballot
 
 
-def test_heartbeats_from_before_the_loss_do_not_say_how_far_to_catch_up() -> None:
-    """Else the node votes again without a slot that it had helped to choose."""
+def test_heartbeats_from_before_the_disk_loss_do_not_set_the_catch_up_goal() -> None:
+    """Otherwise the node would vote again while it lacks a value that it had helped to choose."""
     cluster = ManualCluster()
     client = ManualClient(cluster).open(1)
-    old: list[Flight] = []
+    old_heartbeats: list[Flight] = []
 
-    def note(flight: Flight) -> bool:
+    def record_heartbeat(flight: Flight) -> bool:
         if type(flight.message) is Heartbeat and flight.target == 3:
-            old.append(flight)
+            old_heartbeats.append(flight)
         return True
 
-    cluster.intercept = note
+    cluster.intercept = record_heartbeat
     cluster.run(400)
     cluster.intercept = lambda flight: True
-    assert old[-1].message.confirmed >= old[0].message.round
+    assert old_heartbeats[-1].message.confirmed >= old_heartbeats[0].message.round
     cluster.cut(1, 2)
-    number = client.send(1)
+    tx_number = client.send(1)
     cluster.run_due_events()
-    assert client.done[number] == 0, "chosen by nodes 1 and 3"
+    assert client.done[tx_number] == 0, "status 0: committed, with the votes of nodes 1 and 3"
     cluster.lose_disk(3)
     cluster.heal()
     cluster.intercept = lambda flight: type(flight.message) in (LearnerQuery, LearnerReply)
     cluster.restart(3)
     cluster.run_due_events()
     cluster.intercept = lambda flight: 1 not in (flight.source, flight.target)
-    for flight in (old[0], old[-1]):
+    for flight in (old_heartbeats[0], old_heartbeats[-1]):
         cluster.arrive(flight)
         cluster.run_due_events()
     cluster.crash(1)
     cluster.run(2_000)
     assert cluster.replica(3).acceptor.learner
-    assert not cluster.leaders, "nobody who knows the slot is up besides the learner's lost memory"
+    assert not cluster.leaders, "only nodes 1 and 3 had the value: 1 is down, and 3 lost its disk"
     cluster.intercept = lambda flight: True
     cluster.restart(1)
     cluster.run_until(lambda: bool(cluster.leaders) and not cluster.replica(3).acceptor.learner)
     assert cluster.replica(cluster.leaders[0]).machine.state.accounts[2].balance == 101
 
 
-def test_candidate_that_still_counts_a_lost_promise_cannot_be_overlooked() -> None:
-    """Node 2 of five has the promise of 3 for a ballot that nobody else has heard of when 3 loses its disk.
+def test_learner_waits_for_a_candidate_that_holds_its_forgotten_promise() -> None:
+    """Node 3 of five promises the ballot of candidate 2, and then loses its disk.
 
-    Were 3 to ask the other three only, it could vote in the old ballot, and 2 still win with that promise.
+    No other node has promised that ballot. If node 3 queried only nodes 1, 4 and 5, it could vote in the old
+    ballot again, while node 2 could still win with the forgotten promise.
     """
     cluster = ManualCluster(nodes=5)
     ManualClient(cluster).open(1)
     cluster.run(100)
     cluster.isolate(1)
+    # Delay the elections of the other followers, so that node 2 becomes the candidate.
     for node in (4, 5):
         cluster.nodes[node].replica.election.deadline_us += 10_000_000  # type: ignore[union-attr]
     cluster.nodes[3].replica.election.deadline_us += 10_000_000  # type: ignore[union-attr]
     prepares: list[Flight] = []
 
-    def only_three(flight: Flight) -> bool:
+    def deliver_prepares_only_to_node_3(flight: Flight) -> bool:
         if type(flight.message) is Prepare:
             prepares.append(flight)
             return flight.target == 3
         return True
 
-    cluster.intercept = only_three
+    cluster.intercept = deliver_prepares_only_to_node_3
     cluster.run_until(lambda: bool(prepares), within_ms=390)
     cluster.run_due_events()
     assert cluster.replica(3).acceptor.promised == Ballot(2, 2)
@@ -113,14 +120,14 @@ def test_candidate_that_still_counts_a_lost_promise_cannot_be_overlooked() -> No
     cluster.run(1_000)
     assert cluster.leaders == [1]
     assert cluster.replica(3).acceptor.learner
-    cluster.arrive(next(f for f in prepares if f.target == 4))
+    cluster.arrive(next(flight for flight in prepares if flight.target == 4))
     cluster.heal()
     cluster.intercept = lambda flight: True
     cluster.run_until(lambda: not cluster.replica(3).acceptor.learner)
     assert cluster.replica(3).acceptor.promised >= Ballot(2, 2)
 
 
-def test_every_other_member_is_asked_however_damaged() -> None:
+def test_learner_needs_an_answer_from_every_other_member_even_another_learner() -> None:
     cluster = ManualCluster(nodes=5)
     cluster.crash(5)
     cluster.lose_disk(4)
@@ -130,10 +137,10 @@ def test_every_other_member_is_asked_however_damaged() -> None:
     assert "5" in cluster.replica(4).learner.reason
     cluster.lose_disk(5)
     cluster.restart(5)
-    cluster.run_until(lambda: not any(cluster.replica(n).acceptor.learner for n in (4, 5)))
+    cluster.run_until(lambda: not any(cluster.replica(node).acceptor.learner for node in (4, 5)))
 
 
-def test_too_many_losses_are_said_and_stop_the_cluster() -> None:
+def test_losing_a_majority_of_the_disks_stops_the_cluster_and_is_reported() -> None:
     cluster = ManualCluster()
     ManualClient(cluster).open(1)
     cluster.lose_disk(2)
@@ -142,21 +149,21 @@ def test_too_many_losses_are_said_and_stop_the_cluster() -> None:
     cluster.restart(3)
     cluster.run(2_000)
     assert not cluster.leaders
-    assert all(cluster.replica(n).acceptor.learner for n in (2, 3))
+    assert all(cluster.replica(node).acceptor.learner for node in (2, 3))
     assert "too many" in cluster.replica(2).learner.reason
 
 
-def test_answers_to_an_earlier_process_are_not_counted() -> None:
+def test_replies_to_a_query_from_before_a_restart_are_ignored() -> None:
     cluster = ManualCluster()
     replies: list[Flight] = []
 
-    def keep(flight: Flight) -> bool:
+    def hold_back_replies(flight: Flight) -> bool:
         if type(flight.message) is LearnerReply:
             replies.append(flight)
             return False
         return True
 
-    cluster.intercept = keep
+    cluster.intercept = hold_back_replies
     cluster.lose_disk(3)
     cluster.restart(3)
     cluster.run_due_events()
@@ -169,7 +176,7 @@ def test_answers_to_an_earlier_process_are_not_counted() -> None:
     assert cluster.replica(3).acceptor.promised == Ballot(0, 0)
 
 
-def test_only_member_that_loses_its_disk_says_so() -> None:
+def test_single_member_that_loses_its_disk_stays_a_learner_and_reports_why() -> None:
     cluster = ManualCluster(nodes=1)
     cluster.lose_disk(1)
     cluster.restart(1)
@@ -178,13 +185,13 @@ def test_only_member_that_loses_its_disk_says_so() -> None:
 
 
 @pytest.mark.parametrize("node", [1, 2, 3])
-def test_rebuilt_node_that_crashes_before_the_mark_is_synced_is_a_learner_again(node: int) -> None:
+def test_rebuilt_node_that_crashes_before_syncing_is_a_learner_again(node: int) -> None:
     cluster = ManualCluster()
     ManualClient(cluster).open(1)
     cluster.lose_disk(node)
     cluster.restart(node)
     cluster.run_until(lambda: bool(cluster.leaders), within_ms=5_000)
-    cluster.stuck.add(node)
+    cluster.stuck.add(node)  # its disk stops syncing
     cluster.run_until(lambda: not cluster.replica(node).acceptor.learner)
     cluster.crash(node)
     cluster.restart(node)
@@ -193,13 +200,12 @@ def test_rebuilt_node_that_crashes_before_the_mark_is_synced_is_a_learner_again(
     cluster.run_until(lambda: not cluster.replica(node).acceptor.learner)
 
 
-def test_promise_waits_for_the_learner() -> None:
-    """A candidate gets nothing from a learner, whatever it asks."""
+def test_learner_does_not_answer_a_prepare_with_a_promise() -> None:
     cluster = ManualCluster()
     cluster.lose_disk(3)
     cluster.isolate(3)
     cluster.restart(3)
     cluster.heal()
-    before = len(names(cluster, Promise))
+    promise_count = len(messages_in_flight(cluster, Promise))
     cluster.arrive(Flight(2, 3, Prepare(Ballot(9, 2), 0)))
-    assert len(names(cluster, Promise)) == before
+    assert len(messages_in_flight(cluster, Promise)) == promise_count

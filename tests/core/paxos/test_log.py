@@ -1,4 +1,8 @@
-"""The log of one node: its invariants under any order of what may happen to it."""
+"""The log of one node: single operations, and its invariants under random sequences of operations.
+
+The log is complete and chosen up to its *watermark*, and truncated up to its *floor*. ``jump(slot)`` moves
+the log forward to a snapshot of the state at that slot.
+"""
 
 from __future__ import annotations
 
@@ -13,16 +17,16 @@ from consensus.protocol.types import Ballot
 B1, B2, B3 = Ballot(1, 1), Ballot(2, 3), Ballot(3, 1)
 
 
-def chosen_log(last: int, value: bytes = b"four") -> Log:
-    """Slots 1 to ``last`` chosen."""
+def chosen_log(last_slot: int, value: bytes = b"four") -> Log:
+    """A log in which slots 1 to ``last_slot`` are chosen. The default value is four bytes long."""
     log = Log(0)
-    for slot in range(1, last + 1):
+    for slot in range(1, last_slot + 1):
         log.learn(slot, B1, value)
     log.advance()
     return log
 
 
-def test_the_watermark_moves_over_chosen_slots_only_and_stops_at_a_gap() -> None:
+def test_watermark_advances_over_chosen_slots_and_stops_at_a_gap() -> None:
     log = Log(0)
     log.learn(1, B1, b"a")
     log.accept(2, B1, b"b")
@@ -35,7 +39,7 @@ def test_the_watermark_moves_over_chosen_slots_only_and_stops_at_a_gap() -> None
     assert log.advance() and log.watermark == 4
 
 
-def test_an_accepted_value_is_replaced_by_that_of_a_higher_ballot() -> None:
+def test_higher_ballot_replaces_an_accepted_value() -> None:
     log = Log(0)
     log.accept(1, B1, b"old")
     log.accept(1, B2, b"newer")
@@ -47,12 +51,12 @@ def test_an_accepted_value_is_replaced_by_that_of_a_higher_ballot() -> None:
 def test_a_second_chosen_value_stops_the_node() -> None:
     log = Log(0)
     assert log.learn(1, B1, b"one")
-    assert not log.learn(1, B2, b"one"), "known already"
+    assert not log.learn(1, B2, b"one"), "the slot is already chosen"
     with pytest.raises(AssertionError, match="slot 1: two values chosen"):
         log.learn(1, B2, b"other")
 
 
-def test_another_value_accepted_over_the_chosen_one_stops_the_node() -> None:
+def test_accepting_a_different_value_for_a_chosen_slot_stops_the_node() -> None:
     log = Log(0)
     log.learn(1, B1, b"one")
     log.accept(1, B2, b"one")
@@ -64,7 +68,7 @@ def test_another_value_accepted_over_the_chosen_one_stops_the_node() -> None:
         log.accept(1, B3, b"other")
 
 
-def test_learning_replaces_what_was_merely_accepted() -> None:
+def test_learned_value_replaces_an_accepted_value() -> None:
     log = Log(0)
     log.accept(1, B3, b"accepted")
     assert log.learn(1, B2, b"chosen")
@@ -73,19 +77,19 @@ def test_learning_replaces_what_was_merely_accepted() -> None:
     assert log.size_bytes == len(b"chosen")
 
 
-def test_truncation_forgets_what_is_at_or_below_the_floor_and_never_lowers_it() -> None:
+def test_truncate_drops_slots_up_to_the_floor_and_never_lowers_the_floor() -> None:
     log = chosen_log(5)
     log.truncate(3)
     assert [log.get(slot) is None for slot in range(1, 6)] == [True, True, True, False, False]
     assert (log.floor, log.watermark, log.last, log.size_bytes) == (3, 5, 5, 8)
     log.truncate(1)
     assert log.floor == 3
-    assert not log.learn(3, B1, b"late"), "below the floor nothing is taken"
+    assert not log.learn(3, B1, b"late"), "a truncated slot is not learned"
     with pytest.raises(AssertionError, match="floor"):
         log.accept(3, B1, b"late")
 
 
-def test_a_jump_goes_on_from_the_state_and_over_what_is_chosen_after_it() -> None:
+def test_jump_truncates_to_the_snapshot_and_advances_over_later_chosen_slots() -> None:
     log = chosen_log(2)
     log.accept(8, B1, b"kept")
     log.learn(11, B1, b"next")
@@ -97,13 +101,13 @@ def test_a_jump_goes_on_from_the_state_and_over_what_is_chosen_after_it() -> Non
         log.jump(11)
 
 
-def test_a_jump_beyond_everything_held_moves_the_last_slot_too() -> None:
+def test_jump_beyond_all_entries_also_moves_the_last_slot() -> None:
     log = chosen_log(2)
     log.jump(10)
     assert (log.floor, log.watermark, log.last, log.size_bytes) == (10, 10, 10, 0)
 
 
-def test_the_missing_run_ends_before_the_next_chosen_slot() -> None:
+def test_gap_ends_before_the_next_chosen_slot() -> None:
     log = chosen_log(2)
     log.accept(4, B1, b"accepted")
     log.learn(6, B1, b"chosen")
@@ -113,23 +117,27 @@ def test_the_missing_run_ends_before_the_next_chosen_slot() -> None:
 
 
 @pytest.mark.parametrize(
-    ("slots", "size", "floor"),
+    ("slots_max", "bytes_max", "floor"),
     [(100, 10_000, 2), (3, 10_000, 7), (100, 12, 7), (100, 11, 8), (0, 10_000, 10), (100, 3, 10)],
 )
-def test_what_is_retained_stays_below_slots_and_bytes(slots: int, size: int, floor: int) -> None:
+def test_floor_after_a_checkpoint_respects_the_slot_and_byte_limits(
+    slots_max: int, bytes_max: int, floor: int
+) -> None:
     log = chosen_log(12)
     log.truncate(2)
-    assert log.floor_after_checkpoint(10, slots, size) == floor
+    assert log.floor_after_checkpoint(10, slots_max, bytes_max) == floor
 
 
+# A Hypothesis state machine that compares the log with a simple model. Each slot has a fixed value,
+# ``fate(slot)``, and no other value is ever chosen for it.
 class AnyHistory(RuleBasedStateMachine):
     """One value per slot is ever chosen; the log hears of it in any order, with truncations and jumps."""
 
     def __init__(self) -> None:
         super().__init__()
         self.log = Log(0)
-        self.held: dict[int, tuple[bytes, bool]] = {}
-        self.before = (0, 0, 0)
+        self.held: dict[int, tuple[bytes, bool]] = {}  # the model: (value, is chosen) by slot
+        self.before = (0, 0, 0)  # (floor, watermark, last slot) at the previous step
 
     @staticmethod
     def fate(slot: int) -> bytes:
@@ -141,12 +149,14 @@ class AnyHistory(RuleBasedStateMachine):
         if slot <= self.log.floor:
             return
         chosen = self.held.get(slot, (b"", False))[1]
+        # ``other`` selects a value that will never be chosen. A chosen slot may not accept such a value.
         value = b"another" if other and not chosen else self.fate(slot)
         self.log.accept(slot, Ballot(ballot, 1), value)
         self.held[slot] = (value, chosen)
 
     @rule(slot=st.integers(1, 30), ballot=st.integers(1, 3))
     def learn(self, slot: int, ballot: int) -> None:
+        # ``news``: whether the log has yet to learn this slot.
         news = slot > self.log.floor and not self.held.get(slot, (b"", False))[1]
         assert self.log.learn(slot, Ballot(ballot, 1), self.fate(slot)) == news
         if news:
@@ -156,6 +166,7 @@ class AnyHistory(RuleBasedStateMachine):
     def advance(self) -> None:
         before = self.log.watermark
         assert self.log.advance() == (self.log.watermark > before)
+        # The slot after the watermark is not chosen.
         assert not self.held.get(self.log.watermark + 1, (b"", False))[1]
 
     @precondition(lambda self: self.log.watermark > self.log.floor)

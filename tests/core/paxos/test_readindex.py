@@ -1,4 +1,9 @@
-"""Read-index: which heartbeat round vouches for a read, and when it may be evaluated."""
+"""Read-index: when a linearizable read may be answered.
+
+A read joins the next *round*, which is a numbered heartbeat. The read is ready once a majority has confirmed
+that round and the log is applied up to the read's *index*. ``add(index, read)`` queues a read, and
+``start(round)`` begins a round.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +11,7 @@ from consensus.core.paxos.readindex import ReadIndex
 
 
 def test_a_read_joins_only_a_round_started_after_it_arrived() -> None:
-    """Defect 33: acknowledgements of an earlier round say nothing about what was chosen before the read."""
+    """Defect 33 in docs/testing.md: an earlier round does not prove leadership at the time of the read."""
     reads = ReadIndex()
     reads.start(1)
     reads.add(0, "late for round 1")
@@ -23,7 +28,7 @@ def test_a_read_is_ready_when_its_round_is_confirmed_and_its_index_applied() -> 
     assert reads.ready(confirmed=2, applied=5) == []
     assert reads.ready(confirmed=3, applied=4) == []
     assert reads.ready(confirmed=3, applied=5) == ["read"]
-    assert reads.ready(confirmed=3, applied=5) == [], "answered once"
+    assert reads.ready(confirmed=3, applied=5) == [], "a read is returned only once"
 
 
 def test_a_later_round_confirms_the_earlier_ones() -> None:
@@ -44,7 +49,7 @@ def test_a_round_waits_for_the_highest_index_among_its_reads() -> None:
     assert reads.ready(confirmed=1, applied=4) == ["a", "b"]
 
 
-def test_reads_of_an_unconfirmed_round_do_not_leave_with_those_before() -> None:
+def test_reads_of_an_unconfirmed_round_stay_queued_when_earlier_reads_are_ready() -> None:
     reads = ReadIndex()
     reads.add(1, "first")
     reads.start(1)
@@ -54,23 +59,23 @@ def test_reads_of_an_unconfirmed_round_do_not_leave_with_those_before() -> None:
     assert len(reads) == 1
 
 
-def test_a_round_nobody_waits_for_is_not_remembered() -> None:
+def test_round_without_reads_is_not_stored() -> None:
     reads = ReadIndex()
     reads.start(1)
     assert not reads.round_open
     reads.add(0, "read")
-    assert not reads.round_open, "it waits for a round that has yet to start"
+    assert not reads.round_open, "the read waits for a round that has not started"
     reads.start(2)
     assert reads.round_open
     reads.ready(confirmed=2, applied=0)
     assert not reads.round_open
 
 
-def test_all_unanswered_reads_are_handed_back_in_order_when_the_leadership_ends() -> None:
+def test_drain_returns_all_unanswered_reads_in_order() -> None:
     reads = ReadIndex()
-    for number in (1, 2):
-        reads.add(0, f"round {number}")
-        reads.start(number)
+    for round_number in (1, 2):
+        reads.add(0, f"round {round_number}")
+        reads.start(round_number)
     reads.add(0, "waiting")
     assert len(reads) == 3
     assert reads.drain() == ["round 1", "round 2", "waiting"]
