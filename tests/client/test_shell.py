@@ -1,4 +1,4 @@
-"""The bank shell: its language, what it prints, its two ways to a bank."""
+"""The bank shell: its commands, its output, and its backends for a local bank and for a site's REST API."""
 
 from __future__ import annotations
 
@@ -37,17 +37,19 @@ from consensus.redistribution.reshard import Reshard
 from tests.client.fake_site import FakeSite
 
 PROJECT = Path(__file__).resolve().parents[2]
-SETS = PROJECT / "testcases" / "course-testcases.csv"
+TEST_SETS_CSV = PROJECT / "testcases" / "course-testcases.csv"
 
 
 class FakeBackend:
+    """Returns canned results, and records calls in ``calls``."""
+
     title = "fake"
 
     def __init__(self) -> None:
         self.calls: list[tuple[Any, ...]] = []
-        self.resharded = Reshard("refused", "", 0.0, 0.0, 0, [])
+        self.reshard_result = Reshard("refused", "", 0.0, 0.0, 0, [])
         self.outcome = "committed"
-        self.elsewhere: str | None = None
+        self.set_bank_name: str | None = None  # the separate bank on which a test set ran, if any
 
     async def transfer(self, sender: int, receiver: int, amount: int) -> Transfer:
         self.calls.append(("send", sender, receiver, amount))
@@ -67,7 +69,7 @@ class FakeBackend:
         return Summary(0, None, None, 0) if first > 60 else Summary(3, 9, 11, 30)
 
     async def printed(self, function: str, argument: str) -> str | None:
-        return self.elsewhere and f"{self.elsewhere}: {function} {argument}"
+        return self.set_bank_name and f"{self.set_bank_name}: {function} {argument}"
 
     async def replicas(self, account: int) -> list[Replica]:
         return [Replica(1, "up", 8, 1), Replica(2, "failed", 10, 0), Replica(3, "down", None, None)]
@@ -86,7 +88,7 @@ class FakeBackend:
 
     async def reshard(self, transactions: Any = None) -> Reshard:
         self.calls.append(("reshard", transactions))
-        return self.resharded
+        return self.reshard_result
 
     async def performance(self) -> list[dict[str, Any]]:
         return [{"cluster": 1, "leader": 3, "latency_ms": {"p50": None, "p99": 4.5}}]
@@ -102,29 +104,29 @@ class FakeBackend:
 
     async def run_set(self, test_set: Any) -> SetReport:
         self.calls.append(("set", test_set.number))
-        figures = {"throughput_tps": 0.0, "latency_ms": {"mean": None, "p50": None, "p99": None}}
-        ends = (("committed", None), ("aborted", None), ("unknown", "committed"), ("unknown", "aborted"))
+        performance = {"throughput_tps": 0.0, "latency_ms": {"mean": None, "p50": None, "p99": None}}
+        outcomes = (("committed", None), ("aborted", None), ("unknown", "committed"), ("unknown", "aborted"))
         rows = [
             CommandResult("", "linearizable", "transfer", outcome, resolved, accounts=(number, 4_001))
-            for number, (outcome, resolved) in enumerate(ends, 1)
+            for number, (outcome, resolved) in enumerate(outcomes, 1)
         ]
         rows.append(CommandResult("", "linearizable", "read", "ok", accounts=(9,)))
-        return SetReport(test_set.number, [1], rows, {"1": {"1": 9}}, [], figures, [])
+        return SetReport(test_set.number, [1], rows, {"1": {"1": 9}}, [], performance, [])
 
 
 class Session:
-    """A shell on a fake bank, and what it printed."""
+    """A shell on a fake backend. ``type`` runs a command line and returns its output."""
 
     def __init__(self) -> None:
         self.backend = FakeBackend()
-        self.out = io.StringIO()
-        self.shell = Shell(self.backend, Console(file=self.out, width=200, highlight=False))
+        self.output = io.StringIO()
+        self.shell = Shell(self.backend, Console(file=self.output, width=200, highlight=False))
 
     async def type(self, line: str, *, fails: bool = False) -> str:
-        self.out.truncate(0)
-        self.out.seek(0)
-        assert await self.shell.execute(line) is not fails, self.out.getvalue()
-        return self.out.getvalue()
+        self.output.truncate(0)
+        self.output.seek(0)
+        assert await self.shell.execute(line) is not fails, self.output.getvalue()
+        return self.output.getvalue()
 
 
 @pytest.fixture
@@ -132,29 +134,29 @@ def session() -> Session:
     return Session()
 
 
-async def test_send(session: Session) -> None:
-    said = await session.type("send 1 2 3")
+async def test_send_prints_outcome_log_position_and_balances(session: Session) -> None:
+    output = await session.type("send 1 2 3")
     assert session.backend.calls == [("send", 1, 2, 3)]
-    assert "committed · c1 slot 7 ballot (2,3) · 1: 9, 2: 11 · 2.5 ms" in said
+    assert "committed · c1 slot 7 ballot (2,3) · 1: 9, 2: 11 · 2.5 ms" in output
     session.backend.outcome = "unknown"
     assert "id id-1" in await session.type("SEND 1 2 3")
 
 
-async def test_reads(session: Session) -> None:
+async def test_balance_printbalance_and_printdb(session: Session) -> None:
     assert "5: 10 (version 0, slot 3, 1.0 ms)" in await session.type("balance 5")
-    for level, asked in (
+    for level, level_and_bound in (
         ("", (Level.LINEARIZABLE, 0)), ("EVENTUAL", (Level.EVENTUAL, 0)), ("ryw", (Level.RYW, 0)),
         ("bounded", (Level.BOUNDED, 1_000)), ("bounded:40", (Level.BOUNDED, 40)), ("lease", (Level.LEASE, 0)),
     ):  # fmt: skip
         await session.type(f"balance 5 {level}")
-        assert session.backend.calls[-1] == ("balance", 5, *asked)
-    for wrong in ("strong", "ryw:5", "bounded:0", "bounded:60001"):
-        await session.type(f"balance 5 {wrong}", fails=True)
+        assert session.backend.calls[-1] == ("balance", 5, *level_and_bound)
+    for invalid_level in ("strong", "ryw:5", "bounded:0", "bounded:60001"):
+        await session.type(f"balance 5 {invalid_level}", fails=True)
     session.backend.calls.clear()
-    said = await session.type("printbalance 5")
-    assert "PrintBalance(5) → n1 : 8, n2 : 10, n3 : –; n2 is failed, n3 is down" in said
-    said = await session.type("printbalance 1..60")
-    assert "PrintBalance(1..60) → min 9, max 11, total 30, count 3" in said
+    output = await session.type("printbalance 5")
+    assert "PrintBalance(5) → n1 : 8, n2 : 10, n3 : –; n2 is failed, n3 is down" in output
+    output = await session.type("printbalance 1..60")
+    assert "PrintBalance(1..60) → min 9, max 11, total 30, count 3" in output
     assert session.backend.calls == [("summary", 1, 60)]
     assert "there are no accounts 61..70" in await session.type("printbalance 61..70", fails=True)
     assert "A must be 1 or more" in await session.type("printbalance 9..1", fails=True)
@@ -162,32 +164,32 @@ async def test_reads(session: Session) -> None:
     assert "n1 at slot 4: 5=9 (v1), 6=11 (v1), …" in await session.type("printdb")
 
 
-async def test_views_and_logs(session: Session) -> None:
-    said = await session.type("printview")
-    assert "NEW-VIEW c1 ballot (2,3) leader n3 slot 8: 2 slots proposed again above 7" in said
-    assert "c2 without a leader" in said
+async def test_printview_and_printlog(session: Session) -> None:
+    output = await session.type("printview")
+    assert "NEW-VIEW c1 ballot (2,3) leader n3 slot 8: 2 slots proposed again above 7" in output
+    assert "c2 without a leader" in output
     assert "2 transactions [x]" in await session.type("printlog")
     assert "2 transactions" in await session.type("printlog n2 5")
     assert session.backend.calls == [("log", 3, 10), ("log", 2, 5)]
 
 
-async def test_faults(session: Session) -> None:
+async def test_fail_recover_and_flush_reach_the_backend(session: Session) -> None:
     for line in ("fail 3", "recover n3", "flush"):
         await session.type(line)
     assert session.backend.calls == [("fail", 3), ("recover", 3), ("flush",)]
 
 
-async def test_performance(session: Session) -> None:
+async def test_performance_shows_shell_and_cluster_latencies(session: Session) -> None:
     assert "no answers to transfers yet" in await session.type("performance")
     await session.type("send 1 2 3")
-    said = await session.type("performance")
-    assert "1 transfers, mean 2.50 ms" in said
-    assert "c1: leader 3, latency_ms (p50 –, p99 4.50)" in said
+    output = await session.type("performance")
+    assert "1 transfers, mean 2.50 ms" in output
+    assert "c1: leader 3, latency_ms (p50 –, p99 4.50)" in output
 
 
-async def test_sets(session: Session) -> None:
+async def test_load_next_and_skip_step_through_test_sets(session: Session) -> None:
     assert "load FILE first" in await session.type("next", fails=True)
-    assert "11 sets" in await session.type(f"load '{SETS}'")
+    assert "11 sets" in await session.type(f"load '{TEST_SETS_CSV}'")
     assert "PrintBalance(1) → n1 : 9" in await session.type("next")
     assert "set 2 skipped" in await session.type("skip")
     assert "8 sets left" in await session.type("next")
@@ -199,7 +201,7 @@ async def test_sets(session: Session) -> None:
 
 
 @pytest.mark.parametrize(
-    ("line", "said"),
+    ("line", "error_text"),
     [
         ("transfer 1 2 3", "no such command"),
         ("send 1 2", "usage: send S R AMT"),
@@ -214,51 +216,52 @@ async def test_sets(session: Session) -> None:
         ("send '1 2", "No closing quotation"),
     ],
 )
-async def test_errors_are_said_and_change_nothing(session: Session, line: str, said: str) -> None:
-    assert said in await session.type(line, fails=True)
+async def test_invalid_command_prints_an_error(session: Session, line: str, error_text: str) -> None:
+    assert error_text in await session.type(line, fails=True)
+    # "send 1 1 1" reaches the backend, which rejects it. So calls whose first argument is 1 are allowed.
     assert not [call for call in session.backend.calls if call[1:2] != (1,)]
 
 
-async def test_printreshard_tells_what_moved_or_why_nothing_did(session: Session) -> None:
-    session.backend.resharded = Reshard("done", "", 66.5, 7.0, 3, [(2007, 1, 2), (9, 3, 1)])
-    said = await session.type("printreshard")
-    assert "2 of 3 accounts moved" in said and "66.5 % before, 7.0 % predicted" in said
-    assert "(2007, c1, c2)\n(9, c3, c1)" in said
-    session.backend.resharded = Reshard("refused", "no structure: …", 66.0, 66.0, 0, [])
+async def test_printreshard_lists_moves_or_the_reason_for_none(session: Session) -> None:
+    session.backend.reshard_result = Reshard("done", "", 66.5, 7.0, 3, [(2007, 1, 2), (9, 3, 1)])
+    output = await session.type("printreshard")
+    assert "2 of 3 accounts moved" in output and "66.5 % before, 7.0 % predicted" in output
+    assert "(2007, c1, c2)\n(9, c3, c1)" in output
+    session.backend.reshard_result = Reshard("refused", "no structure: …", 66.0, 66.0, 0, [])
     assert "nothing moved: no structure" in await session.type("printreshard")
 
 
-async def test_printreshard_after_a_set_is_about_the_transfers_that_committed_in_it(session: Session) -> None:
-    await session.type(f"load {SETS}")
+async def test_printreshard_after_a_set_uses_its_committed_transfers(session: Session) -> None:
+    await session.type(f"load {TEST_SETS_CSV}")
     await session.type("next")
     assert "2 transfers of set 1" in await session.type("printreshard")
     await session.type("flush")
     await session.type("printreshard")
-    asked = [call[1] for call in session.backend.calls if call[0] == "reshard"]
-    assert asked == [[(1, 4_001), (3, 4_001)], None]
+    reshard_inputs = [call[1] for call in session.backend.calls if call[0] == "reshard"]
+    assert reshard_inputs == [[(1, 4_001), (3, 4_001)], None]
 
 
 async def test_help_names_every_command(session: Session) -> None:
-    said = await session.type("help")
-    assert all(name in said for name in COMMANDS)
+    output = await session.type("help")
+    assert all(name in output for name in COMMANDS)
     assert "send S R AMT" in await session.type("help send")
 
 
-async def test_comments_and_empty_lines(session: Session) -> None:
+async def test_comments_and_empty_lines_are_ignored(session: Session) -> None:
     assert await session.type("") == await session.type("# send 1 2 3") == ""
 
 
-async def test_pipe_goes_on_after_an_error_and_tells_it_in_its_status(session: Session) -> None:
+async def test_piped_input_continues_after_an_error_and_exits_with_1(session: Session) -> None:
     assert await run_piped_commands(session.shell, io.StringIO("send 1 2 3\nnonsense\nfail 2\n")) == 1
     assert session.backend.calls == [("send", 1, 2, 3), ("fail", 2)]
     assert await run_piped_commands(session.shell, io.StringIO("fail 1\nquit\nfail 2\n")) == 0
     assert session.backend.calls[-1] == ("fail", 1)
 
 
-def test_completion() -> None:
+def test_tab_completion_and_toolbar_hints() -> None:
     def complete(text: str) -> list[str]:
-        found = ShellCompleter().get_completions(Document(text, len(text)), CompleteEvent())
-        return [completion.text for completion in found]
+        completions = ShellCompleter().get_completions(Document(text, len(text)), CompleteEvent())
+        return [completion.text for completion in completions]
 
     assert complete("pri") == ["printbalance", "printdb", "printview", "printlog", "printreshard"]
     assert complete("help rec") == ["recover"]
@@ -268,17 +271,14 @@ def test_completion() -> None:
     assert "help" in toolbar("unheard-of")
 
 
-def test_log_entries_in_words() -> None:
+def test_log_entry_is_summarized_as_text() -> None:
     body = {"slot": 3, "ballot": [1, 1], "state": "chosen", "entries": []}
     assert log_entry(body).summary == "no-op"
     body["entries"] = [{"kind": "Transact", "session": "ab" * 16, "items": [{"legs": [1, -1, 2, 1]}]}]
     assert log_entry(body).summary == "1 transactions of session abababab…, first [1, -1, 2, 1]"
 
 
-# --- through a site -------------------------------------------------------
-
-
-async def test_site_transfer(site: FakeSite) -> None:
+async def test_site_backend_posts_transfer_with_token_and_idempotency_key(site: FakeSite) -> None:
     body = {
         "id": "x", "outcome": "aborted", "reason": "insufficient_funds", "positions": [], "accounts": {},
         "latency_ms": 1.5,
@@ -286,13 +286,13 @@ async def test_site_transfer(site: FakeSite) -> None:
     site.answers["/api/transactions/"] = (200, body)
     result = await SiteBackend(site.url, "tok").transfer(1, 2, 3)
     assert (result.outcome, result.reason) == ("aborted", "insufficient_funds")
-    method, _, sent, headers = site.asked[0]
-    assert (method, sent) == ("POST", {"sender": 1, "receiver": 2, "amount": 3})
+    method, _, request_body, headers = site.asked[0]
+    assert (method, request_body) == ("POST", {"sender": 1, "receiver": 2, "amount": 3})
     assert headers["Authorization"] == "Token tok"
     assert headers["Idempotency-Key"]
 
 
-async def test_site_balance_at_a_level(site: FakeSite) -> None:
+async def test_site_backend_sends_the_consistency_level(site: FakeSite) -> None:
     backend = SiteBackend(site.url, "")
     account = {"balance": 9, "version": 4, "position": {"slot": 7}, "latency_ms": 1.0}
     for query in ("", "?consistency=bounded&max_age_ms=40", "?consistency=ryw"):
@@ -300,10 +300,11 @@ async def test_site_balance_at_a_level(site: FakeSite) -> None:
     assert await backend.balance(5) == Balance(5, 9, 4, 7, 1.0)
     await backend.balance(5, Level.BOUNDED, 40)
     await backend.balance(5, Level.RYW)
-    assert site.asked[-1][3]["Session-Position"] == "5=4"
+    *_, headers = site.asked[-1]
+    assert headers["Session-Position"] == "5=4"  # account 5 was last seen at version 4
 
 
-async def test_site_lists(site: FakeSite) -> None:
+async def test_site_backend_lists_accounts_and_log_entries(site: FakeSite) -> None:
     site.answers["/api/nodes/"] = (200, {"results": [{"id": 1}, {"id": 2}], "next": None})
     accounts = [{"id": 5, "balance": 9, "version": 1, "epoch": 0}]
     site.answers["/api/nodes/1/db/?limit=1000"] = (200, {"applied": 4, "results": accounts, "next": None})
@@ -314,7 +315,7 @@ async def test_site_lists(site: FakeSite) -> None:
     assert await SiteBackend(site.url, "").log(1, 10) == [LogEntry(21, (1, 1), "applied", "no-op")]
 
 
-async def test_site_problems(site: FakeSite) -> None:
+async def test_site_backend_turns_http_errors_into_backend_errors(site: FakeSite) -> None:
     site.answers["/api/nodes/1/fail/"] = (409, {"detail": "an experiment is running", "status": 409})
     with pytest.raises(BackendError, match="an experiment is running"):
         await SiteBackend(site.url, "").fail(1)
@@ -326,8 +327,8 @@ async def test_site_problems(site: FakeSite) -> None:
         await SiteBackend(site.url, "").flush()
 
 
-async def test_site_runs_sets_and_prints_of_their_bank(site: FakeSite) -> None:
-    third = next(each for each in parse(SETS.read_bytes()) if each.number == 3)
+async def test_site_backend_runs_a_set_and_prints_from_the_bank_of_that_set(site: FakeSite) -> None:
+    third_set = next(test_set for test_set in parse(TEST_SETS_CSV.read_bytes()) if test_set.number == 3)
     clusters = [{"nodes": [{}, {}, {}], "last_account": last} for last in (3000, 6000, 9000)]
     site.answers["/api/clusters/"] = (200, {"results": clusters, "next": None})
     site.answers["/api/testsets/"] = (200, {"id": 4})
@@ -339,14 +340,15 @@ async def test_site_runs_sets_and_prints_of_their_bank(site: FakeSite) -> None:
     }  # fmt: skip
     site.answers["/api/testsets/4/"] = (200, {"state": "ready", "sets": [report]})
     backend = SiteBackend(site.url, "")
-    assert await backend.printed("printdb", "") is None, "no set was run: the live bank is meant"
-    told = await backend.run_set(third)
-    assert (told.set, told.commands[0].outcome, told.balances) == (3, "committed", {"1": {"1": 7}})
-    sent = next(body for method, path, body, _ in site.asked if (method, path) == ("POST", "/api/testsets/"))
-    assert (sent["clusters"], sent["nodes"], sent["accounts"]) == (3, 3, 9_000)
-    [again] = parse(sent["content"].encode())
-    assert (again.number, again.live) == (third.number, third.live)
-    assert [each.text for each in again.commands] == [each.text for each in third.commands]
+    assert await backend.printed("printdb", "") is None, "before any set, the shell prints the live bank"
+    set_report = await backend.run_set(third_set)
+    first_outcome = set_report.commands[0].outcome
+    assert (set_report.set, first_outcome, set_report.balances) == (3, "committed", {"1": {"1": 7}})
+    upload = next(body for verb, path, body, _ in site.asked if (verb, path) == ("POST", "/api/testsets/"))
+    assert (upload["clusters"], upload["nodes"], upload["accounts"]) == (3, 3, 9_000)
+    [uploaded_set] = parse(upload["content"].encode())
+    assert (uploaded_set.number, uploaded_set.live) == (third_set.number, third_set.live)
+    assert [cmd.text for cmd in uploaded_set.commands] == [cmd.text for cmd in third_set.commands]
     path = "/api/testsets/4/print/?function=printbalance&argument=1..9"
     site.answers[path] = (200, {"text": "PrintBalance(1..9)"})
     assert await backend.printed("printbalance", "1..9") == "PrintBalance(1..9)"
@@ -355,67 +357,60 @@ async def test_site_runs_sets_and_prints_of_their_bank(site: FakeSite) -> None:
     assert await backend.printed("printreshard", "") == "(4001, c2, c1)"
     site.answers["/api/testsets/4/"] = (200, {"state": "failed", "error": "no ports", "sets": []})
     with pytest.raises(BackendError, match="set 3 failed: no ports"):
-        await backend.run_set(third)
+        await backend.run_set(third_set)
     site.answers["/api/reset/"] = (200, {})
     await backend.flush()
     assert await backend.printed("printdb", "") is None
 
 
 async def test_print_functions_show_the_bank_of_the_last_set(session: Session) -> None:
-    session.backend.elsewhere = "private"
+    session.backend.set_bank_name = "private"
     assert "private: printbalance 1..9" in await session.type("printbalance 1..9")
     assert session.backend.calls == []
 
 
-async def test_site_that_is_not_there() -> None:
-    with socket.socket() as away:
-        away.bind(("127.0.0.1", 0))  # it does not listen, so it refuses connections
+async def test_site_backend_reports_unreachable_site_and_invalid_url() -> None:
+    with socket.socket() as bound_socket:
+        bound_socket.bind(("127.0.0.1", 0))  # it does not listen, so it refuses connections
         with pytest.raises(BackendError, match="cannot be reached"):
-            await SiteBackend(f"http://127.0.0.1:{away.getsockname()[1]}", "").flush()
-    for wrong in ("localhost:8000", "ftp://x", "http://"):
+            await SiteBackend(f"http://127.0.0.1:{bound_socket.getsockname()[1]}", "").flush()
+    for invalid_url in ("localhost:8000", "ftp://x", "http://"):
         with pytest.raises(BackendError, match="expects http"):
-            SiteBackend(wrong, "")
+            SiteBackend(invalid_url, "")
 
 
-async def test_token_of_a_printed_address(site: FakeSite) -> None:
+async def test_site_backend_takes_the_token_from_the_url(site: FakeSite) -> None:
     site.answers["/api/reset/"] = (200, {})
     await SiteBackend(f"{site.url}/?token=abc", "").flush()
-    assert site.asked[0][3]["Authorization"] == "Token abc"
-
-
-# --- a real bank ----------------------------------------------------------
+    *_, headers = site.asked[0]
+    assert headers["Authorization"] == "Token abc"
 
 
 @pytest.mark.process
-def test_private_bank_from_a_pipe() -> None:
+def test_bankshell_runs_piped_commands_on_a_real_bank() -> None:
     lines = [
         "send 1 2 3", "balance 2", "printbalance 2", "send 1 2 100", "fail 1", "send 1 2 1", "printview",
         "recover 1", "printbalance 1..10", "printdb", "printlog 2 3", "performance",
         "send 1 3001 1", "flush", "balance 2",
     ]  # fmt: skip
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, "manage.py", "bankshell", "--nodes", "3"],
-        cwd=PROJECT,
-        input="\n".join(lines) + "\n",
-        capture_output=True,
-        text=True,
-        timeout=90,
-        check=False,
-    )
-    said = done.stdout
-    assert done.returncode == 0, said + done.stderr
-    assert said.count("committed") == 3, said
-    assert "2: 13 (version 1" in said
-    assert "PrintBalance(2) → n1 : 13, n2 : 13, n3 : 13" in said
-    assert "PrintBalance(1..10) → min 6, max 14, total 100, count 10" in said
-    assert "aborted · insufficient_funds" in said
-    assert "NEW-VIEW c1 ballot (2," in said
-    assert "n2 at slot" in said
-    assert "2: 10 (version 0" in said
+        cwd=PROJECT, input="\n".join(lines) + "\n", capture_output=True, text=True, timeout=90, check=False,
+    )  # fmt: skip
+    output = process.stdout
+    assert process.returncode == 0, output + process.stderr
+    assert output.count("committed") == 3, output
+    assert "2: 13 (version 1" in output
+    assert "PrintBalance(2) → n1 : 13, n2 : 13, n3 : 13" in output
+    assert "PrintBalance(1..10) → min 6, max 14, total 100, count 10" in output
+    assert "aborted · insufficient_funds" in output
+    assert "NEW-VIEW c1 ballot (2," in output
+    assert "n2 at slot" in output
+    assert "2: 10 (version 0" in output
 
 
 @pytest.mark.parametrize(("reason", "position"), [("version_unknown", "5=0"), ("no_majority", "5=4")])
-async def test_site_forgets_only_a_version_that_the_bank_lacks(
+async def test_site_backend_forgets_a_seen_version_only_on_version_unknown(
     site: FakeSite, reason: str, position: str
 ) -> None:
     backend, path = SiteBackend(site.url, ""), "/api/accounts/5/?consistency=ryw"
@@ -425,16 +420,17 @@ async def test_site_forgets_only_a_version_that_the_bank_lacks(
     for _ in range(2):
         with pytest.raises(BackendError, match="not read"):
             await backend.balance(5, Level.RYW)
-    assert site.asked[-1][3]["Session-Position"] == position
+    *_, headers = site.asked[-1]
+    assert headers["Session-Position"] == position
 
 
-async def test_site_shows_the_newest_slots_of_a_long_log(site: FakeSite) -> None:
+async def test_site_backend_requests_the_newest_slots_of_a_long_log(site: FakeSite) -> None:
     site.answers["/api/nodes/1/"] = (200, {"slots": {"applied": 3_000}})
     site.answers["/api/nodes/1/log/?after=2500&limit=500"] = (200, {"results": [], "next": None})
     assert await SiteBackend(site.url, "").log(1, 2_000) == []
 
 
-async def test_a_private_bank_shows_the_newest_slots_of_a_long_log() -> None:
+async def test_local_backend_requests_the_newest_slots_of_a_long_log() -> None:
     admin = AsyncMock()
     admin.call.side_effect = [{"applied": 3_000}, {"entries": []}]
     topology = generate(clusters=1, nodes=3, accounts=10)
@@ -442,7 +438,7 @@ async def test_a_private_bank_shows_the_newest_slots_of_a_long_log() -> None:
     admin.call.assert_awaited_with(1, "log", after=2_500, limit=500)
 
 
-async def test_site_database_omits_only_nodes_that_do_not_answer(site: FakeSite) -> None:
+async def test_site_backend_database_skips_only_unreachable_nodes(site: FakeSite) -> None:
     site.answers["/api/nodes/"] = (200, {"results": [{"id": 1}], "next": None})
     site.answers["/api/nodes/1/db/?limit=1000"] = (503, {"detail": "node 1 is not connected"})
     assert await SiteBackend(site.url, "").database() == []

@@ -1,4 +1,4 @@
-"""``connect(URL)``: the client of a bank behind a site."""
+"""The client that ``connect(URL)`` returns, which reaches a bank through the REST API of its site."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ from consensus.protocol.messages.client import Outcome
 from consensus.protocol.types import Ballot, TxId
 from tests.client.fake_site import FakeSite
 
-ID = f"{'ab' * 16}-7"
-COMMITTED = {
-    "id": ID, "outcome": "committed", "reason": None, "kind": "intra", "clusters": [1], "epoch": 0,
+TX_ID = f"{'ab' * 16}-7"
+COMMITTED_RESPONSE = {
+    "id": TX_ID, "outcome": "committed", "reason": None, "kind": "intra", "clusters": [1], "epoch": 0,
     "positions": [{"cluster": 1, "ballot": [1, 1], "slot": 4, "index": 0}],
     "accounts": {"1": {"version": 2, "balance": 8}, "2": {"version": 3, "balance": 12}}, "latency_ms": 1.5,
 }  # fmt: skip
@@ -34,12 +34,12 @@ CLUSTER = {
 
 
 @pytest.fixture(autouse=True)
-def clusters(site: FakeSite) -> None:
+def serve_cluster_list(site: FakeSite) -> None:
     site.answers["/api/clusters/"] = (200, {"results": [CLUSTER]})
 
 
-async def test_a_transfer_and_a_balance(site: FakeSite) -> None:
-    site.answers["/api/transactions/"] = (200, COMMITTED)
+async def test_transfer_and_balances_use_the_rest_api(site: FakeSite) -> None:
+    site.answers["/api/transactions/"] = (200, COMMITTED_RESPONSE)
     account = {
         "version": 2,
         "balance": 8,
@@ -48,28 +48,30 @@ async def test_a_transfer_and_a_balance(site: FakeSite) -> None:
         "epoch": 0,
         "latency_ms": 1.0,
     }
-    for number in (1, 2):
-        site.answers[f"/api/accounts/{number}/?consistency=linearizable"] = (200, account)
+    for account_id in (1, 2):
+        site.answers[f"/api/accounts/{account_id}/?consistency=linearizable"] = (200, account)
     async with connect(f"{site.url}/?token=tok") as bank:
         result = await bank.transfer(1, 2, amount=2)
-        assert (str(result.id), result.final, result.accounts[1]["balance"]) == (ID, True, 8)
+        assert (str(result.id), result.final, result.accounts[1]["balance"]) == (TX_ID, True, 8)
         assert await bank.balances([1, 2]) == {1: 8, 2: 8}
-    method, _, body, headers = site.asked[1]
+    method, _, body, headers = site.asked[1]  # the first request fetched the list of clusters
     assert (method, body, headers["Authorization"]) == ("POST", {"legs": [[1, -2], [2, 2]]}, "Token tok")
 
 
-async def test_an_answer_that_is_lost_is_asked_for_under_the_same_key(site: FakeSite) -> None:
+async def test_lost_response_is_retried_with_the_same_idempotency_key(site: FakeSite) -> None:
     site.answers["/api/transactions/"] = (200, b"cut off")
     async with connect(site.url) as bank:
         with pytest.raises(OutcomeUnknownError, match="may have committed") as raised:
             await bank.transfer(1, 2, amount=2, deadline_s=0.4)
-        site.answers["/api/transactions/"] = (200, COMMITTED)
+        site.answers["/api/transactions/"] = (200, COMMITTED_RESPONSE)
         assert (await bank.resolve(raised.value.result.id)).outcome == "committed"
-    keys = {headers["Idempotency-Key"] for method, _, _, headers in site.asked if method == "POST"}
-    assert len(keys) == 1
+    idempotency_keys = {
+        headers["Idempotency-Key"] for method, _, _, headers in site.asked if method == "POST"
+    }
+    assert len(idempotency_keys) == 1
 
 
-async def test_a_refusal_does_not_settle_what_may_have_run_before(site: FakeSite) -> None:
+async def test_refused_resolve_leaves_the_outcome_unknown(site: FakeSite) -> None:
     site.answers["/api/transactions/"] = (500, {"code": "internal"})
     async with connect(site.url) as bank:
         with pytest.raises(OutcomeUnknownError) as raised:
@@ -79,8 +81,8 @@ async def test_a_refusal_does_not_settle_what_may_have_run_before(site: FakeSite
             await bank.resolve(raised.value.result.id)
 
 
-async def test_an_earlier_transaction_is_found_by_its_id(site: FakeSite) -> None:
-    site.answers[f"/api/transactions/{ID}/"] = (200, {**COMMITTED, "legs": [[1, -2], [2, 2]]})
+async def test_resolve_looks_up_an_earlier_transaction_by_id(site: FakeSite) -> None:
+    site.answers[f"/api/transactions/{TX_ID}/"] = (200, {**COMMITTED_RESPONSE, "legs": [[1, -2], [2, 2]]})
     async with connect(site.url) as bank:
         result = await bank.resolve(TxId(b"\xab" * 16, 7))
         assert (result.outcome, result.legs) == ("committed", (1, -2, 2, 2))
@@ -89,7 +91,7 @@ async def test_an_earlier_transaction_is_found_by_its_id(site: FakeSite) -> None
 
 
 @pytest.mark.parametrize(
-    ("status", "answer", "error", "text"),
+    ("status", "answer", "error", "error_pattern"),
     [
         (503, {"detail": "cluster 1 has no majority (n1 of n1–n3); nothing was done, send it again",
                "reason": "no_majority", "code": "refused"}, RefusedError,
@@ -103,17 +105,17 @@ async def test_an_earlier_transaction_is_found_by_its_id(site: FakeSite) -> None
         (504, {"message": "a proxy's"}, OutcomeUnknownError, "may have committed"),
     ],
 )  # fmt: skip
-async def test_a_transfer_that_the_site_refuses(
-    site: FakeSite, status: int, answer: dict[str, Any], error: type[Exception], text: str
+async def test_http_error_raises_the_matching_exception_without_retry(
+    site: FakeSite, status: int, answer: dict[str, Any], error: type[Exception], error_pattern: str
 ) -> None:
     site.answers["/api/transactions/"] = (status, answer)
     async with connect(site.url) as bank:
-        with pytest.raises(error, match=text):
+        with pytest.raises(error, match=error_pattern):
             await bank.transfer(1, 2, amount=2, deadline_s=5)
     assert len([method for method, _, _, _ in site.asked if method == "POST"]) == 1
 
 
-async def test_wrong_addresses_and_tokens(site: FakeSite) -> None:
+async def test_connect_reports_wrong_addresses_and_tokens(site: FakeSite) -> None:
     site.answers["/api/clusters/"] = (401, {"detail": "no"})
     with pytest.raises(SecretError, match="refuses the token"):
         await connect(site.url)
@@ -122,15 +124,15 @@ async def test_wrong_addresses_and_tokens(site: FakeSite) -> None:
         await connect(site.url)
     with pytest.raises(UnreachableError, match="expects http://host:port"):
         await connect("http://")
-    with socket.create_server(("127.0.0.1", 0)) as silent:
-        port = silent.getsockname()[1]
+    with socket.create_server(("127.0.0.1", 0)) as silent_server:
+        port = silent_server.getsockname()[1]
         with pytest.raises(UnreachableError, match="timed out"):
             await connect(f"http://127.0.0.1:{port}", timeout_s=0.2)
     with pytest.raises(UnreachableError, match=r"refused; start the bank with `make run`"):
         await connect(f"http://127.0.0.1:{port}")
 
 
-async def test_closing_ends_what_is_pending(site: FakeSite) -> None:
+async def test_close_makes_pending_transfers_unknown(site: FakeSite) -> None:
     site.answers["/api/transactions/"] = (503, {"detail": "busy", "reason": "overloaded"})
     async with connect(site.url) as bank:
         task = asyncio.create_task(bank.transfer(1, 2, 1))
@@ -142,16 +144,19 @@ async def test_closing_ends_what_is_pending(site: FakeSite) -> None:
 
 
 @pytest.mark.parametrize(
-    "stored",
+    "stored_outcome",
     [
-        Outcome(0, 4, 1, Ballot(2, 1), (3, 8, 4, 12), (2, 5, 0, 1, 4)),
-        Outcome(1, 4, 0, Ballot(1, 1), (3, 8, 4, 12)),
-        None,
+        Outcome(0, 4, 1, Ballot(2, 1), (3, 8, 4, 12), (2, 5, 0, 1, 4)),  # committed across clusters
+        Outcome(1, 4, 0, Ballot(1, 1), (3, 8, 4, 12)),  # aborted
+        None,  # unknown
     ],
 )
-def test_a_result_survives_json(stored: Outcome | None) -> None:
-    outcome = "unknown" if stored is None else "aborted" if stored.status else "committed"
+def test_result_round_trips_through_json(stored_outcome: Outcome | None) -> None:
+    if stored_outcome is None:
+        outcome = "unknown"
+    else:
+        outcome = "aborted" if stored_outcome.status else "committed"
     reason = {"unknown": "no_answer", "aborted": "insufficient_funds", "committed": None}[outcome]
-    clusters = (1, 2) if stored is not None and stored.parts else (1,)
-    result = TxResult(TxId(b"x" * 16, 3), outcome, reason, clusters, (1, -2, 70, 2), stored, 5, 1.25)
+    clusters = (1, 2) if stored_outcome is not None and stored_outcome.parts else (1,)
+    result = TxResult(TxId(b"x" * 16, 3), outcome, reason, clusters, (1, -2, 70, 2), stored_outcome, 5, 1.25)
     assert from_json(result.to_json(), result.legs) == result

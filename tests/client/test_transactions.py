@@ -1,4 +1,7 @@
-"""How a transaction ends: outcomes, refusals, silence, duplicates, resets."""
+"""How the client handles outcomes, refusals, silent nodes, duplicate replies, leader changes and resets.
+
+Node 1 leads at first. A fake node's ``script`` returns its replies: ``[]`` for none, None for the usual ones.
+"""
 
 from __future__ import annotations
 
@@ -17,20 +20,21 @@ from tests.client.fake_node import FakeBank, FakeNode, start_fake_bank
 from tests.waiting import until
 
 
-def refusing(reason: Refusal, times: int, **fields: Any) -> Any:
+def refusing_script(reason: Refusal, times: int, **fields: Any) -> Any:
     """A script that refuses the first ``times`` submits."""
-    left = [times]
+    refusals_left = times
 
     def script(node: FakeNode, message: Any) -> list[Any] | None:
-        if isinstance(message, Submit) and left[0] > 0:
-            left[0] -= 1
-            return [Refused(message.session, [i.number for i in message.items], reason, **fields)]
+        nonlocal refusals_left
+        if isinstance(message, Submit) and refusals_left > 0:
+            refusals_left -= 1
+            return [Refused(message.session, [item.number for item in message.items], reason, **fields)]
         return None
 
     return script
 
 
-async def test_committed(bank: FakeBank, connect: Any) -> None:
+async def test_committed_result_has_position_and_balances(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
     result = await client.transfer(1, 2, 1)
     assert (result.outcome, result.reason, result.kind) == ("committed", None, "intra")
@@ -40,7 +44,7 @@ async def test_committed(bank: FakeBank, connect: Any) -> None:
     assert bank.nodes[1].submits()[0].items[0].legs == (1, -1, 2, 1)
 
 
-async def test_aborted_keeps_the_reason_of_the_log(bank: FakeBank, connect: Any) -> None:
+async def test_aborted_result_has_the_reason_from_the_node(bank: FakeBank, connect: Any) -> None:
     def script(node: FakeNode, message: Any) -> list[Any] | None:
         if isinstance(message, Submit):
             return [node.commit(message, [message.items[0].number], Status.INSUFFICIENT_FUNDS)]
@@ -52,7 +56,7 @@ async def test_aborted_keeps_the_reason_of_the_log(bank: FakeBank, connect: Any)
     assert (result.outcome, result.reason, result.final) == ("aborted", "insufficient_funds", True)
 
 
-async def test_one_turn_of_the_loop_is_one_message(bank: FakeBank, connect: Any) -> None:
+async def test_submits_in_one_event_loop_turn_share_a_message(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
     results: list[TxResult] = []
     for i in range(50):
@@ -62,25 +66,25 @@ async def test_one_turn_of_the_loop_is_one_message(bank: FakeBank, connect: Any)
     assert bank.nodes[1].numbers() == list(range(1, 51))
 
 
-async def test_settled_below_passes_only_what_is_answered(bank: FakeBank, connect: Any) -> None:
+async def test_settled_below_stops_at_an_unanswered_transaction(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
-    held: list[Submit] = []
+    held_submits: list[Submit] = []
 
-    def hold_the_second(node: FakeNode, message: Any) -> list[Any] | None:
-        if isinstance(message, Submit) and message.items[0].number == 2 and not held:
-            held.append(message)
+    def hold_second_transaction(node: FakeNode, message: Any) -> list[Any] | None:
+        if isinstance(message, Submit) and message.items[0].number == 2 and not held_submits:
+            held_submits.append(message)
             return []
         return None
 
-    bank.nodes[1].script = hold_the_second
+    bank.nodes[1].script = hold_second_transaction
     await client.transfer(1, 2, 1)
-    stuck = asyncio.create_task(client.transfer(3, 4, 1))
-    await until(lambda: held)
+    held_transfer = asyncio.create_task(client.transfer(3, 4, 1))
+    await until(lambda: held_submits)
     await client.transfer(5, 6, 1)
     await client.transfer(5, 6, 1)
-    assert [s.settled_below for s in bank.nodes[1].submits()] == [1, 2, 2, 2]
-    await bank.nodes[1].say(bank.nodes[1].commit(held[0], [2]))
-    assert (await stuck).outcome == "committed"
+    assert [submit.settled_below for submit in bank.nodes[1].submits()] == [1, 2, 2, 2]
+    await bank.nodes[1].say(bank.nodes[1].commit(held_submits[0], [2]))
+    assert (await held_transfer).outcome == "committed"
     await client.transfer(5, 6, 1)
     assert bank.nodes[1].submits()[-1].settled_below == 5
 
@@ -88,33 +92,34 @@ async def test_settled_below_passes_only_what_is_answered(bank: FakeBank, connec
 @pytest.mark.parametrize(
     "reason", [Refusal.OVERLOADED, Refusal.UNAVAILABLE, Refusal.MIGRATING, Refusal.WRONG_OWNER]
 )
-async def test_refused_is_sent_again_under_the_same_id(bank: FakeBank, connect: Any, reason: Refusal) -> None:
-    bank.nodes[1].script = refusing(reason, 3, retry_after_ms=5)
+async def test_refusal_is_retried_with_the_same_id(bank: FakeBank, connect: Any, reason: Refusal) -> None:
+    bank.nodes[1].script = refusing_script(reason, 3, retry_after_ms=5)
     client = await connect(bank)
     result = await client.transfer(1, 2, 1)
     assert result.outcome == "committed"
     assert bank.nodes[1].numbers() == [1, 1, 1, 1]
 
 
-async def test_a_refusal_that_names_the_new_owner_is_followed_at_once(
+async def test_wrong_owner_hint_is_followed_without_waiting(
     connect: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     bank = await start_fake_bank(clusters=2)
-    # Who waits is still waiting at the deadline.
+    # Raise the limit on waits, so that a client that waited for retry_after_ms would miss its deadline.
     monkeypatch.setattr(cluster_channel, "RETRY_MAX_S", 60.0)
     try:
+        # `owners` holds (account, cluster, epoch) triples: accounts 1 and 2 have moved to cluster 2.
         hints = {"retry_after_ms": 60_000, "owners": (1, 2, 1, 2, 2, 1)}
-        bank.nodes[1].script = refusing(Refusal.WRONG_OWNER, 1, **hints)
+        bank.nodes[1].script = refusing_script(Refusal.WRONG_OWNER, 1, **hints)
         client = await connect(bank)
         assert (await client.transfer(1, 2, 1)).outcome == "committed"
         assert (len(bank.nodes[1].submits()), len(bank.nodes[4].submits())) == (1, 1)
         assert (await client.transfer(2, 1, 1)).outcome == "committed"
-        assert len(bank.nodes[1].submits()) == 1, "the other hint was taken in, too"
+        assert len(bank.nodes[1].submits()) == 1, "the client also learned the new owner of account 2"
     finally:
         await bank.stop()
 
 
-async def test_refused_to_the_end_reports_the_last_refusal(
+async def test_transfer_refused_until_the_deadline_reports_the_last_refusal(
     bank: FakeBank, connect: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(cluster_channel, "RETRY_MAX_S", 60.0)
@@ -123,7 +128,7 @@ async def test_refused_to_the_end_reports_the_last_refusal(
     def script(node: FakeNode, message: Any) -> list[Any] | None:
         if not isinstance(message, Submit):
             return None
-        # After the second refusal the client waits longer than it has: no attempt is under way at its end.
+        # The second refusal asks for a wait beyond the deadline, so no attempt is in flight at the deadline.
         wait_ms = next(waits_ms, 10_000)
         return [Refused(message.session, [1], Refusal.OVERLOADED, retry_after_ms=wait_ms)]
 
@@ -132,20 +137,20 @@ async def test_refused_to_the_end_reports_the_last_refusal(
     result = await client.transfer(1, 2, 1, deadline_s=0.5)
     assert (result.outcome, result.reason, result.final) == ("refused", "overloaded", False)
     assert bank.nodes[1].numbers() == [1, 1]
-    # Nothing of it can happen any more, so its number does not hold the others back.
+    # The refused transaction can no longer run, so settled_below moves past its number.
     bank.nodes[1].script = None
     await client.transfer(1, 2, 1)
     assert bank.nodes[1].submits()[-1].settled_below == 2
 
 
-async def test_unsupported_is_not_tried_again(bank: FakeBank, connect: Any) -> None:
-    bank.nodes[1].script = refusing(Refusal.UNSUPPORTED, 1)
+async def test_unsupported_refusal_is_not_retried(bank: FakeBank, connect: Any) -> None:
+    bank.nodes[1].script = refusing_script(Refusal.UNSUPPORTED, 1)
     client = await connect(bank)
     assert (await client.transfer(1, 2, 1)).reason == "unsupported"
     assert bank.nodes[1].numbers() == [1]
 
 
-async def test_never_sent_is_refused_not_unknown(bank: FakeBank, connect: Any) -> None:
+async def test_unsent_transfer_is_refused_rather_than_unknown(bank: FakeBank, connect: Any) -> None:
     for node in bank.nodes.values():
         await node.stop()
     client = await connect(bank, ready=False)
@@ -160,7 +165,7 @@ async def test_silence_ends_unknown_and_holds_the_number(bank: FakeBank, connect
         node.silent = True
     result = await client.transfer(1, 2, 1, deadline_s=1.5)
     assert (result.outcome, result.final) == ("unknown", False)
-    assert len(bank.nodes[1].numbers()) >= 2, "sent again while unanswered"
+    assert len(bank.nodes[1].numbers()) >= 2, "an unanswered transaction is resent"
     assert set(bank.nodes[1].numbers()) == {1}
     for node in bank.nodes.values():
         node.silent = False
@@ -169,32 +174,32 @@ async def test_silence_ends_unknown_and_holds_the_number(bank: FakeBank, connect
 
 
 @pytest.mark.long
-async def test_a_refusal_after_silence_stays_unknown(bank: FakeBank, connect: Any) -> None:
-    copies: list[Submit] = []
+async def test_refusal_after_an_unanswered_attempt_gives_unknown(bank: FakeBank, connect: Any) -> None:
+    submits: list[Submit] = []
 
-    def first_unheard_then_refused(node: FakeNode, message: Any) -> list[Any] | None:
+    def ignore_first_then_refuse(node: FakeNode, message: Any) -> list[Any] | None:
         if not isinstance(message, Submit):
             return None
-        copies.append(message)
-        if len(copies) == 1:
+        submits.append(message)
+        if len(submits) == 1:
             return []
         return [Refused(message.session, [1], Refusal.OVERLOADED, retry_after_ms=5)]
 
-    bank.nodes[1].script = first_unheard_then_refused
+    bank.nodes[1].script = ignore_first_then_refuse
     client = await connect(bank)
     result = await client.transfer(1, 2, 1, deadline_s=1.5)
-    assert len(copies) > 1
+    assert len(submits) > 1
     assert (result.outcome, result.reason) == ("unknown", "overloaded")
 
 
 async def test_duplicate_answers_count_once(bank: FakeBank, connect: Any) -> None:
-    def twice(node: FakeNode, message: Any) -> list[Any] | None:
+    def reply_twice(node: FakeNode, message: Any) -> list[Any] | None:
         if isinstance(message, Submit):
-            reply = node.commit(message, [i.number for i in message.items])
+            reply = node.commit(message, [item.number for item in message.items])
             return [reply, reply]
         return None
 
-    bank.nodes[1].script = twice
+    bank.nodes[1].script = reply_twice
     client = await connect(bank)
     results: list[TxResult] = []
     client.submit_nowait((1, -1, 2, 1), results.append)
@@ -213,7 +218,7 @@ async def test_redirect_is_followed(bank: FakeBank, connect: Any) -> None:
     assert client.leaders == {1: 2}
 
 
-async def test_two_stale_nodes_do_not_send_the_client_to_and_fro(bank: FakeBank, connect: Any) -> None:
+async def test_client_escapes_a_redirect_loop_of_two_stale_nodes(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
     bank.elect(3, among=(3,))
     bank.nodes[1].leader, bank.nodes[2].leader = 2, 1
@@ -222,21 +227,21 @@ async def test_two_stale_nodes_do_not_send_the_client_to_and_fro(bank: FakeBank,
     assert len(bank.nodes[1].numbers()) + len(bank.nodes[2].numbers()) < 10
 
 
-async def test_leads_push_moves_what_is_outstanding(
+async def test_pending_transfer_is_resent_to_an_announced_leader(
     bank: FakeBank, connect: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(cluster_channel, "RESEND_S", 60.0)
     client = await connect(bank)
     bank.nodes[1].script = lambda node, message: []
-    pending = asyncio.create_task(client.transfer(1, 2, 1))
+    pending_transfer = asyncio.create_task(client.transfer(1, 2, 1))
     await until(bank.nodes[1].submits)
     bank.elect(3)
     await bank.nodes[1].say(Leads(1, Ballot(2, 3), 3))
-    assert (await pending).outcome == "committed"
+    assert (await pending_transfer).outcome == "committed"
     assert bank.nodes[3].numbers() == [1]
 
 
-async def test_old_news_of_a_leader_is_ignored(bank: FakeBank, connect: Any) -> None:
+async def test_leader_announcement_with_a_lower_ballot_is_ignored(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
     bank.elect(2, in_round=5)
     await bank.nodes[1].say(Leads(1, Ballot(5, 2), 2))
@@ -246,7 +251,7 @@ async def test_old_news_of_a_leader_is_ignored(bank: FakeBank, connect: Any) -> 
     assert client.leaders == {1: 2}
 
 
-async def test_silent_leader_is_replaced_by_probing(bank: FakeBank, connect: Any) -> None:
+async def test_client_probes_for_a_new_leader_after_silence(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
     bank.nodes[1].silent = True
     bank.elect(2, among=(2, 3))
@@ -256,54 +261,54 @@ async def test_silent_leader_is_replaced_by_probing(bank: FakeBank, connect: Any
 
 
 @pytest.mark.long
-async def test_a_slow_leader_is_asked_before_the_others_are_bothered(
+async def test_slow_leader_is_probed_before_the_other_nodes(
     bank: FakeBank, connect: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(cluster_channel, "PROBE_AFTER_SILENCE_S", 60.0)
     client = await connect(bank)
     bank.nodes[1].script = lambda node, message: [] if isinstance(message, Submit) else None
-    before = sum(isinstance(message, WhoLeads) for message in bank.nodes[1].heard)
+    probes_before = sum(isinstance(message, WhoLeads) for message in bank.nodes[1].heard)
     await client.transfer(1, 2, 1, deadline_s=1.5)
-    assert sum(isinstance(message, WhoLeads) for message in bank.nodes[1].heard) > before
+    assert sum(isinstance(message, WhoLeads) for message in bank.nodes[1].heard) > probes_before
     assert not bank.nodes[2].hellos
     assert not bank.nodes[3].hellos
 
 
-async def test_a_leader_that_lost_and_won_gets_everything_again(
+async def test_pending_transfer_is_resent_to_a_reelected_leader(
     bank: FakeBank, connect: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(cluster_channel, "RESEND_S", 60.0)
     client = await connect(bank)
     bank.nodes[1].script = lambda node, message: []
-    pending = asyncio.create_task(client.transfer(1, 2, 1))
+    pending_transfer = asyncio.create_task(client.transfer(1, 2, 1))
     await until(bank.nodes[1].submits)
     bank.nodes[1].script = None
     bank.elect(1, in_round=3)
     await bank.nodes[1].say(Leads(1, Ballot(3, 1), 1))
-    assert (await pending).outcome == "committed"
+    assert (await pending_transfer).outcome == "committed"
 
 
 @pytest.mark.long
-async def test_a_leader_that_talks_gets_more_time(
+async def test_resend_is_delayed_while_the_leader_answers_other_transactions(
     bank: FakeBank, connect: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(cluster_channel, "EXTRA_RESEND_DELAY_S", 60.0)
     client = await connect(bank)
 
-    def holds_the_first(node: FakeNode, message: Any) -> list[Any] | None:
+    def hold_first_transaction(node: FakeNode, message: Any) -> list[Any] | None:
         if not isinstance(message, Submit):
             return None
         return [node.commit(message, [item.number for item in message.items if item.number != 1])]
 
-    bank.nodes[1].script = holds_the_first
-    stuck = asyncio.create_task(client.transfer(1, 2, 1, deadline_s=0.6))
+    bank.nodes[1].script = hold_first_transaction
+    held_transfer = asyncio.create_task(client.transfer(1, 2, 1, deadline_s=0.6))
     await until(bank.nodes[1].submits)
-    while not stuck.done():
+    while not held_transfer.done():
         await client.transfer(3, 4, 1)
     assert bank.nodes[1].numbers().count(1) == 1
 
 
-async def test_dead_leader_is_replaced(bank: FakeBank, connect: Any) -> None:
+async def test_client_finds_the_successor_of_a_dead_leader(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
     await bank.nodes[1].stop()
     bank.elect(3, among=(2, 3))
@@ -311,35 +316,35 @@ async def test_dead_leader_is_replaced(bank: FakeBank, connect: Any) -> None:
     assert client.leaders == {1: 3}
 
 
-async def test_leader_that_comes_back_gets_what_was_outstanding(
+async def test_pending_transfer_is_resent_to_a_restarted_leader(
     bank: FakeBank, connect: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(cluster_channel, "RESEND_S", 60.0)
     client = await connect(bank)
     bank.nodes[1].silent = True
-    pending = asyncio.create_task(client.transfer(1, 2, 1))
+    pending_transfer = asyncio.create_task(client.transfer(1, 2, 1))
     await until(bank.nodes[1].submits)
     await bank.nodes[1].stop()
     bank.nodes[1].silent = False
     await bank.nodes[1].start()
-    assert (await pending).outcome == "committed"
+    assert (await pending_transfer).outcome == "committed"
     assert set(bank.nodes[1].numbers()) == {1}
 
 
-async def test_new_incarnation_makes_everything_outstanding_unknown(bank: FakeBank, connect: Any) -> None:
+async def test_bank_reset_makes_pending_transfers_unknown(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
-    before = next(m for m in bank.nodes[1].heard if isinstance(m, Open)).session
+    old_session = next(message for message in bank.nodes[1].heard if isinstance(message, Open)).session
     bank.nodes[1].script = lambda node, message: [] if isinstance(message, Submit) else None
-    pending = asyncio.create_task(client.transfer(1, 2, 1))
+    pending_transfer = asyncio.create_task(client.transfer(1, 2, 1))
     await until(bank.nodes[1].submits)
     bank.nodes[1].script = None
     bank.reset()
     await bank.nodes[1].say(Leads(1, Ballot(1, 1), 1))
-    assert (await pending).outcome == "unknown"
+    assert (await pending_transfer).outcome == "unknown"
     assert (await client.transfer(1, 2, 1)).outcome == "committed"
-    last = bank.nodes[1].submits()[-1]
-    assert last.session != before, "numbers of the old life mean nothing in the new one"
-    assert (last.settled_below, last.items[0].number) == (1, 1)
+    last_submit = bank.nodes[1].submits()[-1]
+    assert last_submit.session != old_session, "a new incarnation needs a new session"
+    assert (last_submit.settled_below, last_submit.items[0].number) == (1, 1)
 
 
 async def test_frames_of_an_earlier_incarnation_are_ignored(bank: FakeBank, connect: Any) -> None:
@@ -347,53 +352,53 @@ async def test_frames_of_an_earlier_incarnation_are_ignored(bank: FakeBank, conn
     client = await connect(bank)
     assert client.incarnation == 2
     bank.nodes[1].script = lambda node, message: [] if isinstance(message, Submit) else None
-    pending = asyncio.create_task(client.transfer(1, 2, 1, deadline_s=0.3))
+    pending_transfer = asyncio.create_task(client.transfer(1, 2, 1, deadline_s=0.3))
     await until(bank.nodes[1].submits)
     bank.nodes[1].incarnation = 1
     await bank.nodes[1].say(bank.nodes[1].commit(bank.nodes[1].submits()[0], [1]))
-    assert (await pending).outcome == "unknown"
+    assert (await pending_transfer).outcome == "unknown"
 
 
-async def test_a_forgotten_session_is_never_opened_again(bank: FakeBank, connect: Any) -> None:
+async def test_session_unknown_to_the_cluster_is_not_reopened(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
-    bank.nodes[1].script = refusing(Refusal.SESSION_UNKNOWN, 1)
-    first = await client.transfer(1, 2, 1)
-    assert (first.outcome, first.reason) == ("refused", "session_unknown")
+    bank.nodes[1].script = refusing_script(Refusal.SESSION_UNKNOWN, 1)
+    first_result = await client.transfer(1, 2, 1)
+    assert (first_result.outcome, first_result.reason) == ("refused", "session_unknown")
     assert (await client.transfer(1, 2, 1)).outcome == "committed"
     sessions = [submit.session for submit in bank.nodes[1].submits()]
     assert sessions[0] != sessions[1]
-    opened = [message.session for message in bank.nodes[1].heard if isinstance(message, Open)]
-    assert opened.count(sessions[0]) == 1
+    opened_sessions = [message.session for message in bank.nodes[1].heard if isinstance(message, Open)]
+    assert opened_sessions.count(sessions[0]) == 1
 
 
-async def test_a_late_copy_of_what_is_answered_costs_no_session(bank: FakeBank, connect: Any) -> None:
-    """A resent copy reaches a leader for which its number is settled; the session is still valid."""
+async def test_refusal_of_a_late_duplicate_keeps_the_session(bank: FakeBank, connect: Any) -> None:
+    """A leader refuses a late copy of a settled transaction as SESSION_EXPIRED, but the session is valid."""
     client = await connect(bank)
-    first = await client.transfer(1, 2, 1)
-    await bank.nodes[1].say(Refused(first.id.session, [first.id.number], Refusal.SESSION_EXPIRED))
-    # Its answer comes on the same connection, behind the refusal.
+    first_id = (await client.transfer(1, 2, 1)).id
+    await bank.nodes[1].say(Refused(first_id.session, [first_id.number], Refusal.SESSION_EXPIRED))
+    # This transfer's reply arrives after the refusal, so waiting for it ensures that the refusal is handled.
     await client.transfer(1, 2, 1)
-    third = await client.transfer(1, 2, 1)
-    assert (third.outcome, third.id.session) == ("committed", first.id.session)
-    assert third.id.number == first.id.number + 2
+    third_result = await client.transfer(1, 2, 1)
+    assert (third_result.outcome, third_result.id.session) == ("committed", first_id.session)
+    assert third_result.id.number == first_id.number + 2
 
 
-async def test_accounts_of_two_clusters(connect: Any) -> None:
-    bank = await start_fake_bank(2)
+async def test_transaction_is_sent_to_the_cluster_of_the_payer(connect: Any) -> None:
+    bank = await start_fake_bank(clusters=2)
     try:
         client = await connect(bank)
         result = await client.submit([(1, 3), (150, -3)])
         assert result.clusters == (2, 1), "the cluster of the first debited leg coordinates"
         assert result.kind == "cross"
         assert (await client.transfer(150, 151, 1)).clusters == (2,)
-        assert bank.nodes[4].numbers() == [1, 2]
+        assert bank.nodes[4].numbers() == [1, 2]  # node 4 leads cluster 2, which owns accounts 101–200
         assert bank.nodes[1].numbers() == []
     finally:
         await bank.stop()
 
 
-async def test_an_account_that_nobody_owns_goes_where_the_other_one_lives(connect: Any) -> None:
-    bank = await start_fake_bank(2)
+async def test_unknown_payer_is_routed_by_the_receiver_or_else_to_cluster_1(connect: Any) -> None:
+    bank = await start_fake_bank(clusters=2)
     try:
         client = await connect(bank)
         assert (await client.transfer(9_999, 150, 1)).clusters == (2,)
@@ -405,17 +410,11 @@ async def test_an_account_that_nobody_owns_goes_where_the_other_one_lives(connec
 @pytest.mark.parametrize(
     "legs",
     [
-        [],
-        [(1, 2, 3)],
-        [(1, "2")],
-        [(1, 1.0), (2, -1)],
-        [(1, True), (2, -1)],
-        [(1, 2**63), (2, 1)],
-        [1, 2, 3],
-        [(1, 1)] * 17,
+        [], [(1, 2, 3)], [(1, "2")], [(1, 1.0), (2, -1)], [(1, True), (2, -1)], [(1, 2**63), (2, 1)],
+        [1, 2, 3], [(1, 1)] * 17,
     ],
-)
-async def test_what_cannot_be_sent_is_said_at_once(bank: FakeBank, connect: Any, legs: Any) -> None:
+)  # fmt: skip
+async def test_malformed_legs_raise_before_sending(bank: FakeBank, connect: Any, legs: Any) -> None:
     client = await connect(bank)
     with pytest.raises(ValueError, match=r"^legs: "):
         await client.submit(legs)
@@ -426,58 +425,58 @@ async def test_a_reserved_id_can_be_used_once(bank: FakeBank, connect: Any) -> N
     client: BankClient = await connect(bank)
     tx_id = client.new_tx_id()
     await client.transfer(1, 2, 1)
-    assert bank.nodes[1].submits()[-1].settled_below == tx_id.number, "a reserved number is open"
+    assert bank.nodes[1].submits()[-1].settled_below == tx_id.number, "a reserved number is not settled"
     result = await client.transfer(1, 2, 1, tx_id=tx_id)
     assert (result.outcome, result.id) == ("committed", tx_id)
     await client.transfer(1, 2, 1)
     assert bank.nodes[1].submits()[-1].settled_below == 3
-    for used in (tx_id, TxId(bytes(16), 1)):
+    for unusable_id in (tx_id, TxId(bytes(16), 1)):
         with pytest.raises(ClientError, match="not an unused id"):
-            await client.transfer(1, 2, 1, tx_id=used)
-    dropped = client.new_tx_id()
-    client.drop_tx_id(dropped)
+            await client.transfer(1, 2, 1, tx_id=unusable_id)
+    dropped_id = client.new_tx_id()
+    client.drop_tx_id(dropped_id)
     await client.transfer(1, 2, 1)
-    assert bank.nodes[1].submits()[-1].settled_below == dropped.number + 1
+    assert bank.nodes[1].submits()[-1].settled_below == dropped_id.number + 1
 
 
-async def test_a_failing_callback_does_not_stop_the_others(
+async def test_failing_callback_does_not_stop_other_callbacks(
     bank: FakeBank, connect: Any, caplog: pytest.LogCaptureFixture
 ) -> None:
     client = await connect(bank)
     results: list[TxResult] = []
 
-    def fails(result: TxResult) -> None:
+    def failing_callback(result: TxResult) -> None:
         raise RuntimeError("on purpose")
 
-    client.submit_nowait((1, -1, 2, 1), fails)
+    client.submit_nowait((1, -1, 2, 1), failing_callback)
     client.submit_nowait((1, -1, 2, 1), results.append)
     await until(lambda: results)
     assert "on purpose" in caplog.text
 
 
-async def test_close_ends_what_is_outstanding(bank: FakeBank, connect: Any) -> None:
+async def test_close_makes_pending_transfers_unknown(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
     bank.nodes[1].silent = True
-    sent = asyncio.create_task(client.transfer(1, 2, 1))
+    pending_transfer = asyncio.create_task(client.transfer(1, 2, 1))
     await until(bank.nodes[1].submits)
     await client.close()
-    assert (await sent).outcome == "unknown"
+    assert (await pending_transfer).outcome == "unknown"
     with pytest.raises(ClientError, match="closed"):
         await client.transfer(1, 2, 1)
 
 
-async def test_before_start(bank: FakeBank) -> None:
+async def test_transfer_before_start_raises(bank: FakeBank) -> None:
     client = BankClient(bank.topology, "")
     with pytest.raises(ClientError, match="not started"):
         await client.transfer(1, 2, 1)
 
 
 @pytest.mark.parametrize(("receiver", "amount"), [(22, -1), (22, 0), (21, 5), (22, 10**15 + 1)])
-async def test_what_is_no_transfer_is_not_sent(
+async def test_invalid_transfer_raises_before_sending(
     bank: FakeBank, connect: Any, receiver: int, amount: int
 ) -> None:
     client = await connect(bank)
     with pytest.raises(ValueError, match="must be"):
         await client.transfer(21, receiver, amount)
-    assert (await client.submit((21, 5, 22, -5))).outcome == "committed", "legs come in any order"
-    assert [list(s.items[0].legs) for s in bank.nodes[1].submits()] == [[21, 5, 22, -5]]
+    assert (await client.submit((21, 5, 22, -5))).outcome == "committed", "the credit may come first"
+    assert [list(submit.items[0].legs) for submit in bank.nodes[1].submits()] == [[21, 5, 22, -5]]

@@ -1,7 +1,10 @@
-"""Fill a data folder with everything that a bank keeps, by the checkout in which this is run.
+"""Record a bank's data folder, so that tests can check that later releases still read it.
 
-``python tests/compatibility/record_bank.py ARCHIVE`` writes the folder of a stopped bank, and what REST
-answered about it in ``answers.json``. ``tests/data/release-0.1.tar.xz`` was made so by the first release.
+``python tests/compatibility/record_bank.py ARCHIVE`` runs a bank with the code in the current directory, and
+makes it store every kind of data. It then stops the bank and packs the data folder into ARCHIVE. The archive
+also contains ``answers.json``, the responses of the REST API about that data.
+
+``tests/data/release-0.1.tar.xz`` was recorded in this way with the first release.
 """
 
 from __future__ import annotations
@@ -24,16 +27,18 @@ from tests.process.test_redistribution import trade
 
 ACCOUNTS = 240
 PASSWORD = "a-password-of-0.1"
-RUNS = (
+# The REST path and the request body of each experiment to run.
+EXPERIMENTS = (
     ("benchmarks", {"name": "kept", "bank": "shown", "duration": 1, "clients": 4}),
     ("verdicts", {"kind": "simulation", "scenario": "calm", "last": 2, "steps": 300}),
     ("scenarios", {"name": "first-transfer"}),
 )
+# The REST collections whose items the site stores.
 LISTS = ("benchmarks", "scenarios", "verdicts", "redistributions", "recordings")
 
 
-def pages(bank: Running, path: str) -> list[Any]:
-    """All rows of a list."""
+def fetch_all_rows(bank: Running, path: str) -> list[Any]:
+    """The rows of all pages of a REST collection."""
     rows: list[Any] = []
     query = "?"
     while query:
@@ -46,33 +51,40 @@ def pages(bank: Running, path: str) -> list[Any]:
     return rows
 
 
-def answers(bank: Running, tx_ids: list[str], recording: str = "") -> dict[str, Any]:
-    """What REST says about everything that is kept."""
-    found: dict[str, Any] = {name: pages(bank, name) for name in ("accounts", *LISTS)}
-    found["shard-map"] = bank.rest("GET", "shard-map/")[1]
-    found["transactions"] = {tx_id: bank.rest("GET", f"transactions/{tx_id}/")[1] for tx_id in tx_ids}
+def answers(bank: Running, tx_ids: list[str], recording_id: str = "") -> dict[str, Any]:
+    """The responses of the REST API about all stored data.
+
+    They include the transactions of one recording: ``recording_id``, or by default one of the live bank.
+    """
+    responses: dict[str, Any] = {name: fetch_all_rows(bank, name) for name in ("accounts", *LISTS)}
+    responses["shard-map"] = bank.rest("GET", "shard-map/")[1]
+    responses["transactions"] = {tx_id: bank.rest("GET", f"transactions/{tx_id}/")[1] for tx_id in tx_ids}
+    # Replace each row with the item's detail view, except for scenarios.
     for name in LISTS:
-        found[name] = [
-            bank.rest("GET", f"{name}/{row['id']}/")[1] if name != "scenarios" else row for row in found[name]
+        responses[name] = [
+            bank.rest("GET", f"{name}/{row['id']}/")[1] if name != "scenarios" else row
+            for row in responses[name]
         ]
-    # What is still being written grows until the site stops.
-    found["recordings"] = [row for row in found["recordings"] if row["saved"]]
-    recording = recording or next(row["id"] for row in found["recordings"] if row["id"].startswith("live"))
-    found["recording"] = recording
-    found["recorded"] = bank.rest("GET", f"recordings/{recording}/transactions?limit=100")[1]
-    return found
+    # Leave out unsaved recordings, because they keep growing until the site stops.
+    responses["recordings"] = [row for row in responses["recordings"] if row["saved"]]
+    recording_id = recording_id or next(
+        row["id"] for row in responses["recordings"] if row["id"].startswith("live")
+    )
+    responses["recording"] = recording_id
+    responses["recorded"] = bank.rest("GET", f"recordings/{recording_id}/transactions?limit=100")[1]
+    return responses
 
 
-def fill(bank: Running) -> list[str]:
-    """Do what leaves something to keep; returns ids of transactions."""
+def create_data(bank: Running) -> list[str]:
+    """Make the bank store every kind of data. Return the ids of the transfers sent through the REST API."""
     tx_ids = []
     for number, (sender, receiver, amount) in enumerate([(1, 2, 5), (3, 200, 7), (4, 5, 100_000)]):
-        wish = {"sender": sender, "receiver": receiver, "amount": amount}
-        status, body = bank.rest("POST", "transactions/", wish, **{"Idempotency-Key": f"key-{number}"})
+        request = {"sender": sender, "receiver": receiver, "amount": amount}
+        status, body = bank.rest("POST", "transactions/", request, **{"Idempotency-Key": f"key-{number}"})
         assert status == 200, body
         tx_ids.append(body["id"])
-    orders = [{"sender": account, "receiver": account + 100, "amount": 1} for account in range(10, 30)]
-    status, body = bank.rest("POST", "transactions/batch/", orders, **{"Idempotency-Key": "key-batch"})
+    transfers = [{"sender": account, "receiver": account + 100, "amount": 1} for account in range(10, 30)]
+    status, body = bank.rest("POST", "transactions/batch/", transfers, **{"Idempotency-Key": "key-batch"})
     assert status == 200, body
     tx_ids += [result["id"] for result in body["results"]]
 
@@ -86,35 +98,37 @@ def fill(bank: Running) -> list[str]:
         "accounts are moved",
     )
 
-    for path, wish in RUNS:
-        status, body = bank.rest("POST", f"{path}/", wish)
+    for path, request in EXPERIMENTS:
+        status, body = bank.rest("POST", f"{path}/", request)
         assert status in (200, 201, 202), (path, status, body)
-        until(lambda: _rest(bank), f"{path} {wish}")
+        until(lambda: _experiments_are_done(bank), f"{path} {request}")
     status, body = bank.rest("POST", "recordings/", {})
     assert status in (200, 201), body
     return tx_ids
 
 
-def _rest(bank: Running) -> bool:
-    """Whether no run is under way."""
-    return all(row["status"] == "done" for path in ("benchmarks", "verdicts") for row in pages(bank, path))
+def _experiments_are_done(bank: Running) -> bool:
+    """Whether all benchmarks and verification runs (``verdicts``) have finished."""
+    return all(
+        row["status"] == "done" for path in ("benchmarks", "verdicts") for row in fetch_all_rows(bank, path)
+    )
 
 
 def main(archive: Path) -> None:
-    with tempfile.TemporaryDirectory() as name:
-        data = Path(name) / "bank"
-        data.mkdir()
+    with tempfile.TemporaryDirectory() as temp_dir:
+        data_dir = Path(temp_dir) / "bank"
+        data_dir.mkdir()
         topology = topology_file.generate(clusters=3, nodes=3, accounts=ACCOUNTS, balance=1_000)
-        text = topology_file.dump(topology)
-        # Small files, and a checkpoint beside them.
-        text = text.replace("segment_bytes: 8388608", "segment_bytes: 262144")
-        text = text.replace("checkpoint_slots: 10000", "checkpoint_slots: 40")
-        config = Path(name) / "nodes.yaml"
-        config.write_text(text, encoding="utf-8")
-        with runbank(data, "--config", str(config)) as bank:
-            tx_ids = fill(bank)
-            found = answers(bank, tx_ids)
-        environment = os.environ | {"PAXOS_BANK_DATA": str(data), "DJANGO_SUPERUSER_PASSWORD": PASSWORD}
+        topology_yaml = topology_file.dump(topology)
+        # Keep the journal segments small, and checkpoint often enough that the archive has a checkpoint.
+        topology_yaml = topology_yaml.replace("segment_bytes: 8388608", "segment_bytes: 262144")
+        topology_yaml = topology_yaml.replace("checkpoint_slots: 10000", "checkpoint_slots: 40")
+        config_path = Path(temp_dir) / "nodes.yaml"
+        config_path.write_text(topology_yaml, encoding="utf-8")
+        with runbank(data_dir, "--config", str(config_path)) as bank:
+            tx_ids = create_data(bank)
+            responses = answers(bank, tx_ids)
+        environment = os.environ | {"PAXOS_BANK_DATA": str(data_dir), "DJANGO_SUPERUSER_PASSWORD": PASSWORD}
         command = [
             sys.executable,
             "manage.py",
@@ -126,11 +140,11 @@ def main(archive: Path) -> None:
             "",
         ]
         subprocess.run(command, cwd=ROOT, env=environment, check=True)
-        (data / "answers.json").write_text(json.dumps(found), encoding="utf-8")
-        with tarfile.open(archive, "w:xz", preset=9) as out:
-            for path in sorted(data.iterdir()):
+        (data_dir / "answers.json").write_text(json.dumps(responses), encoding="utf-8")
+        with tarfile.open(archive, "w:xz", preset=9) as tar:
+            for path in sorted(data_dir.iterdir()):
                 if path.name not in ("logs", "url", "supervisor.pid"):
-                    out.add(path, f"bank/{path.name}")
+                    tar.add(path, f"bank/{path.name}")
 
 
 if __name__ == "__main__":

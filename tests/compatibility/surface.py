@@ -1,8 +1,10 @@
-"""What programs can use of a checkout, as lines of text.
+"""Lists the public interface of a checkout as lines of text, and finds breaking changes in such lists.
 
-``python tests/compatibility/surface.py FOLDER``, run in the root of a checkout, writes a file for each part.
-The files in ``released/`` come from the first release; a later release may add lines. Commands and programs
-that ``python -m`` runs are described by their argparse parsers, which are caught before they parse.
+Run ``python tests/compatibility/surface.py FOLDER`` in the root of a checkout. It writes one file for each
+part of the interface: Python names, commands, REST routes and so on (see :data:`PARTS`).
+
+The files in ``released/`` were written for the first release. A later release may add lines to that
+interface, but must still support the released ones.
 """
 
 from __future__ import annotations
@@ -21,7 +23,8 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-METHODS = ("get", "post", "put", "patch", "delete")
+HTTP_METHODS = ("get", "post", "put", "patch", "delete")
+MAX_SCHEMA_DEPTH = 9
 LIBRARY = tuple(
     f"consensus.{name}"
     for name in (
@@ -29,68 +32,73 @@ LIBRARY = tuple(
         "testset", "topology", "topology_file", "topology_keys", "trace", "types", "workload",
     )
 )  # fmt: skip
-"""Packages that programs may build on. Of the others, the names of modules stay."""
+"""Packages and modules with a stable API. Elsewhere, only the names of the modules are stable."""
 
 
 # --- Python ----------------------------------------------------------------------------------------
 
 
-def arguments(thing: Any) -> list[str] | None:
-    """Parameters as words: ``name``, ``name=`` when optional, ``*name`` when by keyword only.
+def parameter_tokens(obj: Any) -> list[str] | None:
+    """One token for each parameter of ``obj``, or None if it has no signature.
 
-    None if the thing has no signature.
+    A token is the parameter's name, with a prefix for its kind (such as ``*`` for keyword-only), and with the
+    suffix ``=`` if it has a default.
     """
     try:
-        parameters = inspect.signature(thing).parameters.values()
+        parameters = inspect.signature(obj).parameters.values()
     except (TypeError, ValueError):
         return None
-    marks = {"KEYWORD_ONLY": "*", "VAR_POSITIONAL": "*args:", "VAR_KEYWORD": "**", "POSITIONAL_ONLY": "/"}
+    prefixes = {"KEYWORD_ONLY": "*", "VAR_POSITIONAL": "*args:", "VAR_KEYWORD": "**", "POSITIONAL_ONLY": "/"}
     return [
-        marks.get(each.kind.name, "") + each.name + ("" if each.default is each.empty else "=")
-        for each in parameters
-        if each.name not in ("self", "cls")
+        prefixes.get(param.kind.name, "") + param.name + ("" if param.default is param.empty else "=")
+        for param in parameters
+        if param.name not in ("self", "cls")
     ]
 
 
-def _line(path: str, thing: Any) -> str:
-    return " ".join([path, *(arguments(thing) or [])])
+def _signature_line(path: str, obj: Any) -> str:
+    return " ".join([path, *(parameter_tokens(obj) or [])])
 
 
-def _members(path: str, thing: type) -> Iterator[str]:
-    for name, value in vars(thing).items():
+def _member_lines(path: str, cls: type) -> Iterator[str]:
+    for name, value in vars(cls).items():
         if name.startswith("_") or isinstance(value, type):
             continue
-        plain = getattr(value, "__func__", value)
-        yield _line(f"{path}.{name}", getattr(thing, name)) if inspect.isfunction(plain) else f"{path}.{name}"
+        unwrapped = getattr(value, "__func__", value)
+        if inspect.isfunction(unwrapped):
+            yield _signature_line(f"{path}.{name}", getattr(cls, name))
+        else:
+            yield f"{path}.{name}"
 
 
-def python() -> Iterator[str]:
-    """Every module; of :data:`LIBRARY`, public functions and classes with their members, and constants."""
+def python_lines() -> Iterator[str]:
+    """Every module, and the public functions, classes, class members and constants in :data:`LIBRARY`."""
     import consensus
 
-    for info in pkgutil.walk_packages(consensus.__path__, "consensus."):
-        if info.name.endswith("__main__"):
+    for module_info in pkgutil.walk_packages(consensus.__path__, "consensus."):
+        if module_info.name.endswith("__main__"):
             continue
-        module = importlib.import_module(info.name)
-        yield info.name
-        if not f"{info.name}.".startswith(tuple(f"{name}." for name in LIBRARY)):
+        module = importlib.import_module(module_info.name)
+        yield module_info.name
+        is_in_library = f"{module_info.name}.".startswith(tuple(f"{name}." for name in LIBRARY))
+        if not is_in_library:
             continue
-        constants = _constants(module)
-        for name, thing in vars(module).items():
-            path = f"{info.name}.{name}"
-            if name.startswith("_") or inspect.ismodule(thing):
+        constants = _constant_names(module)
+        for name, obj in vars(module).items():
+            path = f"{module_info.name}.{name}"
+            if name.startswith("_") or inspect.ismodule(obj):
                 continue
-            if inspect.isfunction(thing) or inspect.isclass(thing):
-                if thing.__module__ == info.name:
-                    yield _line(path, thing)
-                    if inspect.isclass(thing):
-                        yield from _members(path, thing)
+            if inspect.isfunction(obj) or inspect.isclass(obj):
+                if obj.__module__ == module_info.name:
+                    yield _signature_line(path, obj)
+                    if inspect.isclass(obj):
+                        yield from _member_lines(path, obj)
             elif name in constants:
                 yield path
 
 
-def _constants(module: ModuleType) -> set[str]:
-    """Those that a module defines; names that it imports belong to others."""
+def _constant_names(module: ModuleType) -> set[str]:
+    """The constants that the module itself defines, without those that it imports."""
     targets: list[ast.expr] = []
     for node in ast.parse(inspect.getsource(module)).body:
         if isinstance(node, ast.Assign):
@@ -101,84 +109,90 @@ def _constants(module: ModuleType) -> set[str]:
 
 
 def find(path: str) -> Any:
-    """The thing that a program reaches by ``path``.
+    """The module or attribute with the dotted name ``path``.
 
     Raises:
-        LookupError: there is none.
+        LookupError: the name does not exist.
     """
     parts = path.split(".")
-    for cut in range(len(parts), 0, -1):
+    for module_depth in range(len(parts), 0, -1):
         try:
-            thing = importlib.import_module(".".join(parts[:cut]))
+            obj = importlib.import_module(".".join(parts[:module_depth]))
         except ModuleNotFoundError:
             continue
-        for part in parts[cut:]:
-            if not hasattr(thing, part):
-                # Fields of a struct without a default are no attributes of its class.
-                if part in getattr(thing, "__annotations__", {}):
+        for part in parts[module_depth:]:
+            if not hasattr(obj, part):
+                # A struct field that has no default is an annotation, but not a class attribute.
+                if part in getattr(obj, "__annotations__", {}):
                     return None
                 raise LookupError(f"{path}: gone")
-            thing = getattr(thing, part)
-        return thing
+            obj = getattr(obj, part)
+        return obj
     raise LookupError(f"{path}: gone")
 
 
 def python_breaks(released: Iterable[str]) -> Iterator[str]:
-    """What a program written for ``released`` lines of :func:`python` would miss."""
+    """The changes in this checkout that break the ``released`` lines of :func:`python_lines`."""
     for line in released:
-        path, *was = line.split(" ")
+        path, *old_tokens = line.split(" ")
         try:
-            now = arguments(find(path))
+            new_tokens = parameter_tokens(find(path))
         except LookupError as error:
             yield str(error)
             continue
-        if not was or now is None:
+        if not old_tokens or new_tokens is None:
             continue
-        yield from (f"{path}: {text}" for text in _call_breaks(was, now))
+        yield from (f"{path}: {problem}" for problem in _signature_breaks(old_tokens, new_tokens))
 
 
-def _call_breaks(was: list[str], now: list[str]) -> Iterator[str]:
-    def plain(word: str) -> str:
-        return word.lstrip("*/").rstrip("=")
+def _signature_breaks(old_tokens: list[str], new_tokens: list[str]) -> Iterator[str]:
+    """The breaking changes between two results of :func:`parameter_tokens`."""
 
-    has = {plain(word): word for word in now}
-    takes_any = any(word.startswith("**") for word in now)
-    had = {plain(word) for word in was}
-    for word in was:
-        if plain(word) not in has and not takes_any and not word.startswith(("**", "*args:")):
-            yield f"argument {plain(word)} is gone"
-        elif word.endswith("=") and not has.get(plain(word), "=").endswith("="):
-            yield f"argument {plain(word)} has no default any more"
-    for word in now:
-        if plain(word) not in had and not word.endswith("=") and not word.startswith(("**", "*args:")):
-            yield f"argument {plain(word)} is new and has no default"
-    in_order = [plain(word) for word in was if not word.startswith("*") and plain(word) in has]
-    if (
-        in_order != [plain(word) for word in now if not word.startswith("*")][: len(in_order)]
-        and not takes_any
-    ):
-        yield f"arguments by position were {in_order}"
+    def name_of(token: str) -> str:
+        return token.lstrip("*/").rstrip("=")
+
+    def is_variadic(token: str) -> bool:
+        return token.startswith(("**", "*args:"))
+
+    def positional_names(tokens: list[str]) -> list[str]:
+        return [name_of(token) for token in tokens if not token.startswith("*")]
+
+    new_token_by_name = {name_of(token): token for token in new_tokens}
+    accepts_any_keyword = any(token.startswith("**") for token in new_tokens)
+    old_names = {name_of(token) for token in old_tokens}
+    for token in old_tokens:
+        name = name_of(token)
+        if name not in new_token_by_name and not accepts_any_keyword and not is_variadic(token):
+            yield f"argument {name} is gone"
+        elif token.endswith("=") and name in new_token_by_name and not new_token_by_name[name].endswith("="):
+            yield f"argument {name} has no default any more"
+    for token in new_tokens:
+        if name_of(token) not in old_names and not token.endswith("=") and not is_variadic(token):
+            yield f"argument {name_of(token)} is new and has no default"
+    old_order = [name for name in positional_names(old_tokens) if name in new_token_by_name]
+    if old_order != positional_names(new_tokens)[: len(old_order)] and not accepts_any_keyword:
+        yield f"arguments by position were {old_order}"
 
 
 # --- commands --------------------------------------------------------------------------------------
 
 
-def _options(command: str, parser: argparse.ArgumentParser) -> Iterator[str]:
+def _option_lines(command: str, parser: argparse.ArgumentParser) -> Iterator[str]:
     yield command
     for action in parser._actions:
         if isinstance(action, argparse._HelpAction):
             continue
         if isinstance(action, argparse._SubParsersAction):
             for name, child in action.choices.items():
-                yield from _options(f"{command} {name}", child)
+                yield from _option_lines(f"{command} {name}", child)
             continue
         for option in action.option_strings or [f"<{action.dest}>"]:
             yield f"{command} {option}"
             yield from (f"{command} {option}={choice}" for choice in action.choices or ())
 
 
-def commands() -> Iterator[str]:
-    """The bank's own commands of ``manage.py``, their options and choices."""
+def command_lines() -> Iterator[str]:
+    """The ``manage.py`` commands that the bank defines, with their options and the options' choices."""
     import django
     from django.core.management import get_commands, load_command_class
 
@@ -187,19 +201,21 @@ def commands() -> Iterator[str]:
     for name, app in sorted(get_commands().items()):
         command = load_command_class(app, name)
         if type(command).__module__.startswith("bankweb."):
-            yield from _options(name, command.create_parser("manage.py", name))
+            yield from _option_lines(name, command.create_parser("manage.py", name))
 
 
-class _CaughtError(Exception):
+class _ParserInterceptedError(Exception):
+    """Stops a program when it is about to parse its arguments, and carries its parser."""
+
     def __init__(self, parser: argparse.ArgumentParser) -> None:
         self.parser = parser
 
 
-def _catch(parser: argparse.ArgumentParser, *_: Any, **__: Any) -> Any:
-    raise _CaughtError(parser)
+def _intercept_parser(parser: argparse.ArgumentParser, *_: Any, **__: Any) -> Any:
+    raise _ParserInterceptedError(parser)
 
 
-def _parses_options(module: str) -> bool:
+def _uses_argparse(module: str) -> bool:
     spec = importlib.util.find_spec(module)
     if spec is not None and spec.submodule_search_locations:
         spec = importlib.util.find_spec(f"{module}.__main__")
@@ -210,38 +226,41 @@ def _parses_options(module: str) -> bool:
     )
 
 
-def programs() -> Iterator[str]:
-    """Modules that ``python -m`` runs, and their options."""
-    argparse.ArgumentParser.parse_args = argparse.ArgumentParser.parse_known_args = _catch  # type: ignore[assignment,method-assign]
-    for name in _runnable():
+def program_lines() -> Iterator[str]:
+    """Modules that ``python -m`` runs, and their options.
+
+    To obtain a program's parser, this patches argparse for the rest of the process, and starts the program.
+    """
+    argparse.ArgumentParser.parse_args = argparse.ArgumentParser.parse_known_args = _intercept_parser  # type: ignore[assignment,method-assign]
+    for name in _runnable_modules():
         yield name
-        if not _parses_options(name):
+        if not _uses_argparse(name):
             continue
         sys.argv = [name]
         try:
             runpy.run_module(name, run_name="__main__")
-        except _CaughtError as caught:
-            yield from list(_options(name, caught.parser))[1:]
+        except _ParserInterceptedError as intercepted:
+            yield from list(_option_lines(name, intercepted.parser))[1:]  # the name was yielded above
 
 
-def _runnable() -> Iterator[str]:
+def _runnable_modules() -> Iterator[str]:
     for path in sorted(Path("consensus").rglob("*.py")):
         text = path.read_text(encoding="utf-8")
-        guarded = "__main__" in text and any(
+        has_main_guard = "__main__" in text and any(
             isinstance(node, ast.If) and "__main__" in ast.dump(node.test) for node in ast.parse(text).body
         )
-        if path.name == "__main__.py" or guarded:
+        if path.name == "__main__.py" or has_main_guard:
             yield ".".join(path.with_suffix("").parts).removesuffix(".__main__")
 
 
-def make() -> Iterator[str]:
-    """Targets of make, and the variables that people set."""
+def make_lines() -> Iterator[str]:
+    """The documented targets of the Makefile, and the variables that users can override."""
     text = Path("Makefile").read_text(encoding="utf-8")
     yield from re.findall(r"^([a-z-]+):.*## ", text, re.MULTILINE)
     yield from (f"{name}=" for name in re.findall(r"^([A-Z]+) \?=", text, re.MULTILINE))
 
 
-def environment() -> Iterator[str]:
+def environment_lines() -> Iterator[str]:
     """Environment variables that the project reads."""
     folders = [Path(name) for name in ("consensus", "bankweb", "scripts")]
     files = [path for folder in folders for path in folder.rglob("*") if path.suffix in (".py", ".sh")]
@@ -253,34 +272,42 @@ def environment() -> Iterator[str]:
 # --- REST and the live socket --------------------------------------------------------------------------
 
 
-def _resolve(document: dict[str, Any], schema: dict[str, Any]) -> dict[str, Any]:
+def _follow_refs(document: dict[str, Any], schema: dict[str, Any]) -> dict[str, Any]:
     while "$ref" in schema:
         schema = document["components"]["schemas"][schema["$ref"].rpartition("/")[2]]
     return schema
 
 
-def _shape(document: dict[str, Any], schema: dict[str, Any], path: str, depth: int = 0) -> Iterator[str]:
-    schema = _resolve(document, schema)
-    parts = [part for key in ("allOf", "oneOf", "anyOf") for part in schema.get(key, ())]
-    for part in parts:
-        yield from _shape(document, part, path, depth + 1)
-    kinds = schema.get("type", [])
-    for kind in [kinds] if isinstance(kinds, str) else kinds:
-        if "enum" in schema and kind == "string":
+def _schema_lines(
+    document: dict[str, Any], schema: dict[str, Any], path: str, depth: int = 0
+) -> Iterator[str]:
+    """A line ``PATH TYPE`` for each type that the schema allows, and likewise for its nested members."""
+    schema = _follow_refs(document, schema)
+    subschemas = [subschema for key in ("allOf", "oneOf", "anyOf") for subschema in schema.get(key, ())]
+    for subschema in subschemas:
+        yield from _schema_lines(document, subschema, path, depth + 1)
+    json_types = schema.get("type", [])
+    if isinstance(json_types, str):
+        json_types = [json_types]
+    for json_type in json_types:
+        if "enum" in schema and json_type == "string":
             yield from (f"{path} string={value}" for value in schema["enum"] if value is not None)
         else:
-            yield f"{path} {kind}"
-    if depth > 9:
+            yield f"{path} {json_type}"
+    if depth > MAX_SCHEMA_DEPTH:
         return
-    for name, part in schema.get("properties", {}).items():
-        mark = "!" if name in schema.get("required", ()) else ""
-        yield from _shape(document, part, f"{path}.{name}{mark}", depth + 1)
+    for name, subschema in schema.get("properties", {}).items():
+        required_mark = "!" if name in schema.get("required", ()) else ""
+        yield from _schema_lines(document, subschema, f"{path}.{name}{required_mark}", depth + 1)
     if isinstance(schema.get("items"), dict):
-        yield from _shape(document, schema["items"], f"{path}[]", depth + 1)
+        yield from _schema_lines(document, schema["items"], f"{path}[]", depth + 1)
 
 
-def rest() -> Iterator[str]:
-    """Routes, what they take (``>``, required members with ``!``) and what they answer (``<``)."""
+def rest_lines() -> Iterator[str]:
+    """The REST routes, with their inputs and their successful responses.
+
+    In a line, ``>`` introduces an input and ``<`` a response. ``!`` follows the name of a required member.
+    """
     import django
 
     os.environ.setdefault("DJANGO_SETTINGS_MODULE", "bankweb.settings.local")
@@ -289,87 +316,94 @@ def rest() -> Iterator[str]:
 
     document = SchemaGenerator().get_schema(public=True)
     for path, methods in document["paths"].items():
-        for method in METHODS:
+        for method in HTTP_METHODS:
             if method not in methods:
                 continue
-            operation, where = methods[method], f"{method.upper()} {path}"
-            yield where
-            for each in operation.get("parameters", ()):
-                mark = "!" if each.get("required") else ""
-                yield from _shape(document, each["schema"], f"{where} > ?{each['name']}{mark}")
-            for kind, body in operation.get("requestBody", {}).get("content", {}).items():
-                yield f"{where} > {kind}"
-                yield from _shape(document, body.get("schema", {}), f"{where} > body")
-            for status, answer in operation["responses"].items():
-                for kind, body in answer.get("content", {}).items() if str(status).startswith("2") else ():
-                    yield f"{where} < {status} {kind}"
-                    yield from _shape(document, body.get("schema", {}), f"{where} < {status}")
+            operation, route = methods[method], f"{method.upper()} {path}"
+            yield route
+            for parameter in operation.get("parameters", ()):
+                required_mark = "!" if parameter.get("required") else ""
+                yield from _schema_lines(
+                    document, parameter["schema"], f"{route} > ?{parameter['name']}{required_mark}"
+                )
+            for media_type, body in operation.get("requestBody", {}).get("content", {}).items():
+                yield f"{route} > {media_type}"
+                yield from _schema_lines(document, body.get("schema", {}), f"{route} > body")
+            for status, response in operation["responses"].items():
+                if not str(status).startswith("2"):
+                    continue
+                for media_type, body in response.get("content", {}).items():
+                    yield f"{route} < {status} {media_type}"
+                    yield from _schema_lines(document, body.get("schema", {}), f"{route} < {status}")
 
 
-def rest_breaks(released: Iterable[str], now: Iterable[str]) -> Iterator[str]:
-    """What a program written for ``released`` lines of :func:`rest` would miss."""
-    old, new = list(released), set(now)
-    plain = {line.replace("!", "") for line in new}
-    paths = {line.rpartition(" ")[0]: line for line in plain}
-    for line in old:
-        bare = line.replace("!", "")
-        if bare in plain:
+def rest_breaks(released: Iterable[str], current: Iterable[str]) -> Iterator[str]:
+    """The breaking changes between the ``released`` and the ``current`` lines of :func:`rest_lines`."""
+    old_lines, new_lines = list(released), set(current)
+    new_unmarked_lines = {line.replace("!", "") for line in new_lines}
+    new_paths = {line.rpartition(" ")[0] for line in new_unmarked_lines}
+    for line in old_lines:
+        unmarked_line = line.replace("!", "")
+        if unmarked_line in new_unmarked_lines:
             continue
-        path, _, kind = bare.rpartition(" ")
-        widened = kind == "integer" and f"{path} number" in plain and " > " in path
-        unbound = "=" in kind and f"{path} string" in plain
-        answered_less = " < " in path and path in paths and kind in ("null", *([kind] if "=" in kind else ()))
-        if not (widened or unbound or answered_less):
+        # The line is missing. That is a break, unless it is one of three compatible changes.
+        path, _, json_type = unmarked_line.rpartition(" ")
+        is_enum_value = "=" in json_type
+        is_input_widened = json_type == "integer" and f"{path} number" in new_unmarked_lines and " > " in path
+        is_enum_now_any_string = is_enum_value and f"{path} string" in new_unmarked_lines
+        is_response_narrowed = " < " in path and path in new_paths and (json_type == "null" or is_enum_value)
+        if not (is_input_widened or is_enum_now_any_string or is_response_narrowed):
             yield f"{line}: gone"
-    had = {line.replace("!", "").rpartition(" ")[0] for line in old}
-    required = {line.rpartition(" ")[0] for line in old if "!" in line}
-    for line in new:
+    old_paths = {line.replace("!", "").rpartition(" ")[0] for line in old_lines}
+    old_required_paths = {line.rpartition(" ")[0] for line in old_lines if "!" in line}
+    for line in new_lines:
         path = line.rpartition(" ")[0]
-        is_new_demand = " > " in path and path.endswith("!") and path not in required
-        inside_old = path.rpartition("." if "." in path else " ")[0].replace("!", "") in had
-        if is_new_demand and (path.replace("!", "") in had or inside_old):
-            yield f"{path.replace('!', '')}: newly required"
+        unmarked_path = path.replace("!", "")
+        parent_path = unmarked_path.rpartition("." if "." in path else " ")[0]
+        is_newly_required = " > " in path and path.endswith("!") and path not in old_required_paths
+        if is_newly_required and (unmarked_path in old_paths or parent_path in old_paths):
+            yield f"{unmarked_path}: newly required"
 
 
-def events() -> Iterator[str]:
+def event_lines() -> Iterator[str]:
     """Kinds of trace events and their fields, as ``/ws/live/`` sends them and recordings hold them."""
     from consensus.trace.events import AGG_FIELDS, KINDS, NODE_STATUS
 
     yield from (f"agg {name}" for name in AGG_FIELDS)
     yield from (f"agg nodes.{name}" for name in NODE_STATUS)
-    for kind, about in KINDS.items():
+    for kind, kind_spec in KINDS.items():
         yield kind
-        yield from (f"{kind} {name}" for name in (*about.required, *about.optional))
+        yield from (f"{kind} {name}" for name in (*kind_spec.required, *kind_spec.optional))
 
 
 def shape(value: Any, path: str = "") -> Iterator[str]:
-    """Members of a JSON document, with keys that are numbers as ``#``."""
+    """The path of every member of a JSON document. Numeric keys are written as ``#``."""
     if isinstance(value, dict):
-        for name, part in value.items():
-            step = "#" if name.isdigit() else name
-            yield f"{path}.{step}"
-            yield from shape(part, f"{path}.{step}")
+        for name, child in value.items():
+            key = "#" if name.isdigit() else name
+            yield f"{path}.{key}"
+            yield from shape(child, f"{path}.{key}")
     elif isinstance(value, list):
-        for part in value:
-            yield from shape(part, f"{path}[]")
+        for child in value:
+            yield from shape(child, f"{path}[]")
 
 
 PARTS: dict[str, Callable[[], Iterable[str]]] = {
-    "python": python,
-    "commands": commands,
-    "make": make,
-    "environment": environment,
-    "rest": rest,
-    "events": events,
-    "programs": programs,  # the last one: it changes argparse
+    "python": python_lines,
+    "commands": command_lines,
+    "make": make_lines,
+    "environment": environment_lines,
+    "rest": rest_lines,
+    "events": event_lines,
+    "programs": program_lines,  # must come last, because it patches argparse
 }
 
 
-def write(folder: Path) -> None:
-    for part, lines in PARTS.items():
-        (folder / f"{part}.txt").write_text("\n".join(sorted(set(lines()))) + "\n", encoding="utf-8")
+def write_parts(folder: Path) -> None:
+    for part, generate_lines in PARTS.items():
+        (folder / f"{part}.txt").write_text("\n".join(sorted(set(generate_lines()))) + "\n", encoding="utf-8")
 
 
 if __name__ == "__main__":
     sys.path.insert(0, str(Path.cwd()))
-    write(Path(sys.argv[1]))
+    write_parts(Path(sys.argv[1]))

@@ -1,4 +1,4 @@
-"""Modules are found by their old names: imported, run with ``python -m``, beside folders that were left."""
+"""Renamed modules and arguments still work under their old names, in imports and with ``python -m``."""
 
 from __future__ import annotations
 
@@ -17,14 +17,15 @@ from tests.compatibility import surface
 from tests.compatibility.test_surface import released
 
 ROOT = Path(__file__).parents[2]
+# The module names of the released programs. Lines with a space describe options, and are left out.
 PROGRAMS = [line for line in released("programs") if " " not in line]
 
 
-def test_every_module_of_the_first_release_is_there():
-    lines = [line for line in released("python") if renamed.new_name(line) != line and " " not in line]
-    names = [line for line in lines if inspect.ismodule(surface.find(line))]
-    assert len(names) > 150
-    for name in names:
+def test_old_module_name_imports_the_renamed_module():
+    moved_paths = [line for line in released("python") if renamed.new_name(line) != line and " " not in line]
+    old_module_names = [path for path in moved_paths if inspect.ismodule(surface.find(path))]
+    assert len(old_module_names) > 150
+    for name in old_module_names:
         module = importlib.import_module(name)
         assert module is importlib.import_module(renamed.new_name(name)), name
         assert module.__spec__.name == module.__name__ == renamed.new_name(name)
@@ -35,7 +36,7 @@ def test_every_new_name_exists():
         assert importlib.util.find_spec(name) is not None, name
 
 
-def test_a_module_that_never_was_is_missed_by_its_name():
+def test_missing_module_is_reported_under_the_new_package_name():
     with pytest.raises(ModuleNotFoundError, match=r"consensus\.benchmark\.never"):
         importlib.import_module("consensus.workload.never")
 
@@ -49,7 +50,7 @@ def test_a_renamed_argument_is_accepted_by_both_names():
     assert list(inspect.signature(show).parameters) == ["told", "width", "report"]
 
 
-HELP = """
+HELP_SCRIPT = """
 import gc, importlib, json, os, runpy, sys, tempfile, warnings
 
 gc.disable()
@@ -77,10 +78,13 @@ for name in olds + news:
         told[name] = status, out.read()
 print(json.dumps(told))
 """
-"""Runs programs as ``python -m`` does, and imports what they share only once."""
+"""Runs each program with ``--help`` as ``python -m`` would, and prints {name: [exit status, output]}.
+
+Each program runs in a fork of one process, so shared modules are imported only once.
+"""
 
 
-def run(*arguments, folder=ROOT):
+def run_python(*arguments, folder=ROOT):
     return subprocess.run(
         [sys.executable, *arguments],
         check=False, cwd=folder, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60,
@@ -89,25 +93,29 @@ def run(*arguments, folder=ROOT):
 
 @pytest.mark.long
 def test_programs_run_by_their_old_names():
-    new = {name: renamed.new_name(name) for name in PROGRAMS if renamed.new_name(name) != name}
-    done = run("-c", HELP, json.dumps([list(new), list(new.values())]))
-    assert done.returncode == 0, done.stderr
-    told = json.loads(done.stdout)
-    assert {name: told[name] for name in new} == {name: told[new[name]] for name in new}
-    # Three of them have --help: cost, floor and floor_node.
-    assert sum(status == 0 and "usage: " in text for status, text in told.values()) == 6
+    new_name_by_old = {name: renamed.new_name(name) for name in PROGRAMS if renamed.new_name(name) != name}
+    process = run_python(
+        "-c", HELP_SCRIPT, json.dumps([list(new_name_by_old), list(new_name_by_old.values())])
+    )
+    assert process.returncode == 0, process.stderr
+    results = json.loads(process.stdout)
+    results_by_old_name = {old: results[old] for old in new_name_by_old}
+    assert results_by_old_name == {old: results[new] for old, new in new_name_by_old.items()}
+    # Three programs have --help (cost, floor and floor_node), and each ran under two names.
+    assert sum(status == 0 and "usage: " in text for status, text in results.values()) == 6
 
 
-def test_folders_that_an_update_leaves_hide_nothing(tmp_path):
+def test_leftover_folders_do_not_shadow_renamed_packages(tmp_path):
+    """After an update, the folder of a renamed package may remain, with only its ``__pycache__`` in it."""
     shutil.copytree(ROOT / "consensus", tmp_path / "consensus", ignore=shutil.ignore_patterns("__pycache__"))
     for name in ("workload", "workload/engines", "cluster", "paxos"):
         (tmp_path / "consensus" / name / "__pycache__").mkdir(parents=True)
         (tmp_path / "consensus" / name / "__pycache__" / "people.cpython-311.pyc").write_bytes(b"old")
-    done = run("-m", "consensus.workload.floor", "--help", folder=tmp_path)
-    assert (done.returncode, "--clients" in done.stdout) == (0, True)
+    process = run_python("-m", "consensus.workload.floor", "--help", folder=tmp_path)
+    assert (process.returncode, "--clients" in process.stdout) == (0, True)
 
 
-def test_a_function_that_moved_to_another_module_is_found_where_it_was():
+def test_moved_function_is_still_available_in_its_old_module():
     from consensus.net import dial, wire
 
     assert wire.dial is dial.dial

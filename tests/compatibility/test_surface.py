@@ -1,4 +1,4 @@
-"""Programs written for the first release find what they use: see "Compatibility" in docs/architecture.md."""
+"""The public interface of the first release still works. See "Compatibility" in docs/architecture.md."""
 
 from __future__ import annotations
 
@@ -18,50 +18,52 @@ ROOT = Path(__file__).parents[2]
 
 
 def released(part: str) -> list[str]:
+    """The lines that describe one part of the first release's interface, such as ``rest``."""
     return (RELEASED / f"{part}.txt").read_text(encoding="utf-8").splitlines()
 
 
 def with_new_name(line: str) -> str:
-    """A program's line as the list of today has it, which knows modules by their new names only."""
+    """Replace an old module name at the start of the line, because current lists have only new names."""
     name, space, option = line.partition(" ")
     return renamed.new_name(name) + space + option
 
 
 @pytest.mark.long
-def test_names_and_routes_are_still_there(tmp_path):
-    """As a process of its own finds them: it imports everything."""
+def test_released_commands_events_and_routes_still_exist(tmp_path):
+    """``surface.py`` runs in a subprocess, because it imports every module."""
     command = [sys.executable, "tests/compatibility/surface.py", str(tmp_path)]
-    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr
+    process = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert process.returncode == 0, process.stderr
 
-    def today(part):
+    def current_lines(part):
         return set((tmp_path / f"{part}.txt").read_text(encoding="utf-8").splitlines())
 
     for part in ("commands", "programs", "make", "environment", "events"):
-        assert {with_new_name(line) for line in released(part)} - today(part) == set(), part
-    assert sorted(set(surface.rest_breaks(released("rest"), today("rest")))) == []
+        assert {with_new_name(line) for line in released(part)} - current_lines(part) == set(), part
+    assert sorted(set(surface.rest_breaks(released("rest"), current_lines("rest")))) == []
 
 
 def test_library_calls_still_work():
     assert list(surface.python_breaks(released("python"))) == []
 
 
-def test_a_topology_file_with_every_key_of_the_first_release_means_the_same():
+def test_every_released_topology_key_keeps_its_meaning():
     topology = topology_file.load(RELEASED / "nodes.yaml")
     assert topology.accounts == 70
     assert topology.initial_balance == 11
     assert [node.port for cluster in topology.clusters for node in cluster.nodes] == [9001, 9002, 9003, 9004]
     assert topology.lease is True
-    plain = yaml.safe_load((RELEASED / "nodes.yaml").read_text(encoding="utf-8"))
-    for part in ("timings", "limits"):
-        for name, value in plain[part].items():
-            assert getattr(getattr(topology, part), name) == value, name
+    raw_yaml = yaml.safe_load((RELEASED / "nodes.yaml").read_text(encoding="utf-8"))
+    for section in ("timings", "limits"):
+        for name, value in raw_yaml[section].items():
+            assert getattr(getattr(topology, section), name) == value, name
 
 
-# What makes these comparisons fail, on lines of their own.
+# The remaining tests use made-up lines to check that the comparisons detect breaking changes.
 
 
-def test_a_lost_argument_a_new_demand_and_a_lost_name_are_found():
+def test_python_breaks_detects_removals_and_new_required_arguments():
+    """Each line has a function's name and its released parameters. ``=`` marks a parameter with a default."""
     path = "consensus.protocol.types.parse_tx_id"
     assert list(surface.python_breaks([f"{path} text"])) == []
     assert list(surface.python_breaks([f"{path} text base="])) == [f"{path}: argument base is gone"]
@@ -74,14 +76,19 @@ def test_a_lost_argument_a_new_demand_and_a_lost_name_are_found():
     ]
 
 
-def test_a_lost_route_member_or_kind_and_a_new_demand_are_found():
-    old = ["GET /a/", "GET /a/ < 200.id! integer", "POST /a/ > body object", "POST /a/ > body.n integer"]
-    assert list(surface.rest_breaks(old, old)) == []
-    assert list(surface.rest_breaks(old, [*old[:3], "POST /a/ > body.n number"])) == []
-    assert list(surface.rest_breaks(old, old[1:])) == ["GET /a/: gone"]
-    assert list(surface.rest_breaks(old, [old[0], "GET /a/ < 200.id! string", *old[2:]])) == [
-        "GET /a/ < 200.id! integer: gone"
+def test_rest_breaks_detects_removals_type_changes_and_new_required_members():
+    """In these lines, ``>`` introduces an input, ``<`` a response, and ``!`` marks a required member."""
+    old_lines = [
+        "GET /a/",
+        "GET /a/ < 200.id! integer",
+        "POST /a/ > body object",
+        "POST /a/ > body.n integer",
     ]
-    assert list(surface.rest_breaks(old, [*old, "POST /a/ > body.m! string"])) == [
+    assert list(surface.rest_breaks(old_lines, old_lines)) == []
+    assert list(surface.rest_breaks(old_lines, [*old_lines[:3], "POST /a/ > body.n number"])) == []
+    assert list(surface.rest_breaks(old_lines, old_lines[1:])) == ["GET /a/: gone"]
+    with_string_id = [old_lines[0], "GET /a/ < 200.id! string", *old_lines[2:]]
+    assert list(surface.rest_breaks(old_lines, with_string_id)) == ["GET /a/ < 200.id! integer: gone"]
+    assert list(surface.rest_breaks(old_lines, [*old_lines, "POST /a/ > body.m! string"])) == [
         "POST /a/ > body.m: newly required"
     ]

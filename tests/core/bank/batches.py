@@ -1,4 +1,7 @@
-"""A cluster's state machine fed by hand: three clusters of ten accounts, 100 on each."""
+"""Helpers that build log entries and apply them directly to a cluster's state machine, without Paxos.
+
+The default bank has three clusters of ten accounts each, and every account starts with a balance of 100.
+"""
 
 from __future__ import annotations
 
@@ -23,18 +26,23 @@ ACCOUNTS = 10
 CLUSTERS = 3
 ALICE: SessionId = b"a" * 16
 BOB: SessionId = b"b" * 16
-NOBODY: SessionId = b"n" * 16
+NOBODY: SessionId = b"n" * 16  # a session that is not opened by default
 
 
 def machine_of(cluster: ClusterId = 1, sessions: tuple[SessionId, ...] = (ALICE, BOB)) -> Machine:
-    """Cluster 1 owns 1–10, cluster 2 owns 11–20, and so on. Slot 1 opens ``sessions``."""
-    last = cluster * ACCOUNTS
-    machine = Machine(BankState.genesis(CLUSTERS * ACCOUNTS, last - ACCOUNTS + 1, last, BALANCE), cluster)
+    """A new state machine for ``cluster``, which has opened ``sessions`` in slot 1.
+
+    Cluster 1 owns accounts 1–10, cluster 2 owns accounts 11–20, and so on.
+    """
+    last_account = cluster * ACCOUNTS
+    first_account = last_account - ACCOUNTS + 1
+    machine = Machine(BankState.genesis(CLUSTERS * ACCOUNTS, first_account, last_account, BALANCE), cluster)
     apply(machine, *map(OpenSession, sessions))
     return machine
 
 
 def home(account: int) -> ClusterId:
+    """The cluster that owns the account initially."""
     return (account - 1) // ACCOUNTS + 1
 
 
@@ -44,13 +52,14 @@ def apply(machine: Machine, *entries: Entry, ballot: Ballot = BALLOT) -> list[Re
 
 
 def applied(machine: Machine, entry: Entry) -> Applied:
-    """What an entry did for its session."""
+    """Apply one entry, and return the outcomes and refusals of its transactions."""
     result = apply(machine, entry)[0]
     assert isinstance(result, Applied)
     return result
 
 
 def pay(sender: int, receiver: int, amount: int) -> tuple[int, ...]:
+    """The legs of a transfer, as flattened (account, delta) pairs."""
     return (sender, -amount, receiver, amount)
 
 
@@ -61,14 +70,15 @@ def transact(
     session: SessionId = ALICE,
     below: int = 0,
 ) -> Transact:
+    """An entry with one transaction within a cluster. ``below`` is the entry's ``settled_below``."""
     return Transact(session, below, [Item(number, legs, conditions)])
 
 
 def run(machine: Machine, number: int, legs: tuple[int, ...], conditions: tuple[int, ...] = ()) -> Outcome:
-    """The outcome of one transaction of Alice's."""
-    done = applied(machine, transact(number, legs, conditions))
-    assert done.numbers == [number] and not done.refused, done
-    return done.outcomes[0]
+    """Apply one transaction in Alice's session, and return its outcome."""
+    result = applied(machine, transact(number, legs, conditions))
+    assert result.numbers == [number] and not result.refused, result
+    return result.outcomes[0]
 
 
 def cross(
@@ -78,9 +88,14 @@ def cross(
     session: SessionId = ALICE,
     homes: tuple[ClusterId, ...] | None = None,
 ) -> CrossPrepare:
-    """P at the coordinator."""
-    where = tuple(home(account) for account in legs[::2]) if homes is None else homes
-    return CrossPrepare(session, 0, [CrossItem(number, 5, legs, where, conditions)])
+    """The coordinator's prepare entry for one cross-cluster transaction.
+
+    ``homes`` gives the cluster of each leg's account. It defaults to the initial owners.
+    """
+    if homes is None:
+        homes = tuple(home(account) for account in legs[::2])
+    item = CrossItem(number, age_us=5, legs=legs, homes=homes, conditions=conditions)
+    return CrossPrepare(session, settled_below=0, items=[item])
 
 
 def balances(machine: Machine) -> list[int]:
@@ -92,28 +107,30 @@ def versions(machine: Machine) -> list[int]:
 
 
 def rows_of(state: BankState) -> list[Row]:
-    """Every row of the state as it is."""
+    """The whole state as rows, the form in which a checkpoint stores it."""
     return list(all_rows(state.capture(everything=True)))
 
 
 def copy_of(machine: Machine) -> Machine:
-    """A replica that took the state over."""
+    """A new state machine, restored from the rows of ``machine``."""
     return Machine(BankState.restore(rows_of(machine.state)), machine.own)
 
 
-def replicated(each: int, money: int) -> dict[ClusterId, list[Machine]]:
-    """Two clusters of two replicas; ``each`` accounts in a cluster, ``money`` in an account."""
-    return {
-        cluster: [
-            Machine(BankState.genesis(2 * each, (cluster - 1) * each + 1, cluster * each, money), cluster)
-            for _ in range(2)
-        ]
-        for cluster in (1, 2)
-    }
+def replicated(accounts_per_cluster: int, balance: int) -> dict[ClusterId, list[Machine]]:
+    """The state machines of two clusters with two replicas each."""
+
+    def new_replica(cluster: ClusterId) -> Machine:
+        last_account = cluster * accounts_per_cluster
+        first_account = last_account - accounts_per_cluster + 1
+        return Machine(
+            BankState.genesis(2 * accounts_per_cluster, first_account, last_account, balance), cluster
+        )
+
+    return {cluster: [new_replica(cluster), new_replica(cluster)] for cluster in (1, 2)}
 
 
 def apply_to_both(replicas: list[Machine], *entries: Entry) -> list[Result]:
-    """The same batch on both replicas of a cluster, which must do the same with it."""
+    """Apply the entries to both replicas of a cluster, and assert that the results are equal."""
     first, second = replicas
     slot = first.state.slot + 1
     batch = Batch(Ballot(1, first.own), slot, list(entries))

@@ -1,4 +1,4 @@
-"""Rows to look at again: a copy kept by them alone never differs from the table."""
+"""``Changes`` reports which keys of a table have changed. These keys suffice to keep a copy up to date."""
 
 from __future__ import annotations
 
@@ -10,35 +10,35 @@ from consensus.core.bank.changes import Changes
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_a_copy_stays_equal(seed: int) -> None:
-    draw = random.Random(seed)
+def test_copy_updated_from_changed_keys_equals_the_table(seed: int) -> None:
+    rng = random.Random(seed)
     table: dict[int, int] = {}
     copy: dict[int, int] = {}
     changes: Changes[int] = Changes()
     for step in range(600):
-        key = draw.randrange(12)
+        key = rng.randrange(12)
         if key not in table:
             table[key] = step
             changes.put(key)
-        elif draw.random() < 0.3:
+        elif rng.random() < 0.3:
             table[key] = step
             changes.update(key)
         else:
             del table[key]
             changes.drop(key)
         assert not changes.added & changes.changed
-        if draw.random() < 0.1:
-            for taken in changes.take():
-                assert taken in table or taken in copy, "a row that came and went is nobody's business"
-                if taken in table:
-                    copy[taken] = table[taken]
+        if rng.random() < 0.1:
+            for changed_key in changes.take():
+                assert changed_key in table or changed_key in copy, "a short-lived row is not reported"
+                if changed_key in table:
+                    copy[changed_key] = table[changed_key]
                 else:
-                    del copy[taken]
+                    del copy[changed_key]
             assert copy == table
             assert list(changes.take()) == []
 
 
-def test_what_came_and_went_is_not_looked_at() -> None:
+def test_row_added_and_deleted_between_takes_is_not_reported() -> None:
     changes: Changes[str] = Changes()
     changes.put("a")
     changes.drop("a")
@@ -47,4 +47,4 @@ def test_what_came_and_went_is_not_looked_at() -> None:
     assert list(changes.take()) == ["b"]
     changes.drop("b")
     changes.put("b")
-    assert list(changes.take()) == ["b"], "it may be another row now"
+    assert list(changes.take()) == ["b"], "a row that was deleted and added again may have a new value"
