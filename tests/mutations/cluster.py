@@ -1,4 +1,8 @@
-"""Rules of the core taken away, one at a time: each is what somebody might have forgotten."""
+"""Mutations of the protocol within one cluster.
+
+Each mutation patches the code to break one rule that an implementer might forget. The tests then check that
+the simulation notices. Defect numbers refer to the table of defects in ``docs/testing.md``.
+"""
 
 from __future__ import annotations
 
@@ -45,40 +49,49 @@ from consensus.simulation.stepping.unsafe_paxos import (
 Patch = pytest.MonkeyPatch
 Mutation = Callable[[Patch], None]
 
+HUGE_SLOT = 1 << 60
+FAR_FUTURE_US = 1 << 60
+ENDLESS_LEASE_US = 1 << 61
+
 
 def own_vote_only_in_memory(patch: Patch) -> None:
-    """1: the leader counts its own acceptance before it is on the disk."""
-    counted = Leader.on_persisted
+    """Defect 1: the leader counts its own acceptance before that acceptance is on disk."""
+    original_propose = Leader.propose
+    on_persisted = Leader.on_persisted
 
     def propose(self: Leader, value: bytes, work: Any = None, traced: bool = False) -> int:
-        slot = original(self, value, work, traced)
-        synced, self.ctx.synced = self.ctx.synced, self.ctx.position
-        counted(self)
-        self.ctx.synced = synced
+        slot = original_propose(self, value, work, traced)
+        # Pretend for a moment that everything written so far is on disk.
+        real_synced, self.ctx.synced = self.ctx.synced, self.ctx.position
+        on_persisted(self)
+        self.ctx.synced = real_synced
         return slot
 
-    original = Leader.propose
     patch.setattr(Leader, "propose", propose)
 
 
 def promise_forgotten_at_restart(patch: Patch) -> None:
-    """1, 2: a node that starts again has promised nothing but what it accepted."""
-    rebuild = recovery.rebuild
+    """Defects 1 and 2: after a restart, the promise falls back to the highest accepted ballot."""
+    original_rebuild = recovery.rebuild
 
-    def forgetful(recovered: Any, topology: Any, cluster: Any) -> Any:
-        found = rebuild(recovered, topology, cluster)
-        accepted = [r.ballot for r in recovered.records if hasattr(r, "ballot") and hasattr(r, "value")]
-        return found._replace(promised=max(accepted, default=BALLOT_NONE))
+    def rebuild(recovered: Any, topology: Any, cluster: Any) -> Any:
+        rebuilt = original_rebuild(recovered, topology, cluster)
+        accepted_ballots = [
+            record.ballot
+            for record in recovered.records
+            if hasattr(record, "ballot") and hasattr(record, "value")
+        ]
+        return rebuilt._replace(promised=max(accepted_ballots, default=BALLOT_NONE))
 
-    patch.setattr(replica_parts, "rebuild", forgetful)
+    patch.setattr(replica_parts, "rebuild", rebuild)
 
 
 def merged_values_are_chosen(patch: Patch) -> None:
-    """5: a new leader takes what it found for chosen."""
-    won = replica.Replica.on_elected
+    """Defect 5: a new leader treats the accepted values that its election collected as chosen."""
+    original_on_elected = replica.Replica.on_elected
 
-    def hasty(self: replica.Replica, result: Elected | None) -> None:
-        won(self, result)
+    def on_elected(self: replica.Replica, result: Elected | None) -> None:
+        original_on_elected(self, result)
         if result is not None and self.leader is not None:
             for slot in result.values:
                 entry = self.acceptor.log.get(slot)
@@ -86,18 +99,18 @@ def merged_values_are_chosen(patch: Patch) -> None:
                     entry.chosen = True
             self.acceptor.log.advance()
 
-    patch.setattr(replica.Replica, "on_elected", hasty)
+    patch.setattr(replica.Replica, "on_elected", on_elected)
 
 
 def gap_repair_tells_accepted_values(patch: Patch) -> None:
-    """7: a merely accepted value is copied."""
+    """Defect 7: a node fills a peer's gaps with values that are accepted but may not be chosen."""
 
     def on_fetch(self: Catchup, sender: int, message: Any) -> None:
         log = self.acceptor.log
         values = []
         for slot in range(message.first, message.last + 1):
             entry = log.get(slot)
-            if entry is not None and sum(len(v.value) for v in values) < CHUNK_BYTES:
+            if entry is not None and sum(len(slot_value.value) for slot_value in values) < CHUNK_BYTES:
                 values.append(SlotValue(slot, entry.ballot, True, entry.value))
         self.ctx.send((sender,), Chosen(log.watermark, log.floor, values))
 
@@ -105,190 +118,196 @@ def gap_repair_tells_accepted_values(patch: Patch) -> None:
 
 
 def gaps_stay(patch: Patch) -> None:
-    """8: nobody asks for what is missing."""
+    """Defect 8: a node never fetches the slots that are missing from its log."""
     patch.setattr(Catchup, "fetch_up_to", lambda self, target, source: None)
 
 
 def reads_without_a_round(patch: Patch) -> None:
-    """12: whoever takes itself for the leader answers from its state."""
-    waiting = Reads.on_read
+    """Defect 12: a leader answers linearizable reads without a heartbeat round to confirm that it leads."""
+    original_on_read = Reads.on_read
 
-    def at_once(
+    def on_read(
         self: Reads, state: BankState, connection: int, message: Any, leads: bool, leader: int, watermark: int
     ) -> None:
-        linear = [item for item in message.items if item.level == Level.LINEARIZABLE]
-        if leads and linear:
-            self._reply(connection, [evaluate(state, item) for item in linear], state)
+        linearizable_reads = [item for item in message.items if item.level == Level.LINEARIZABLE]
+        if leads and linearizable_reads:
+            self._reply(connection, [evaluate(state, item) for item in linearizable_reads], state)
         else:
-            waiting(self, state, connection, message, leads, leader, watermark)
+            original_on_read(self, state, connection, message, leads, leader, watermark)
 
-    patch.setattr(Reads, "on_read", at_once)
+    patch.setattr(Reads, "on_read", on_read)
 
 
 def reads_join_an_earlier_round(patch: Patch) -> None:
-    """33: acknowledgements that were sent before the read count for it."""
-    start = ReadIndex.start
-    patch.setattr(ReadIndex, "start", lambda self, round: start(self, 0))
+    """Defect 33: a read is confirmed by acknowledgements of heartbeats that preceded the read."""
+    original_start = ReadIndex.start
+    patch.setattr(ReadIndex, "start", lambda self, round: original_start(self, 0))
 
 
 def indexes_without_a_round(patch: Patch) -> None:
-    """12: whoever takes itself for the leader tells followers what it knows as chosen."""
+    """Defect 12: a leader gives followers a read index without confirming that it still leads."""
 
-    def known(self: Reads, sender: int, message: Any, watermark: int) -> None:
+    def on_query(self: Reads, sender: int, message: Any, watermark: int) -> None:
         self.ctx.send((sender,), IndexReply(message.nonce, watermark))
 
-    patch.setattr(Reads, "on_query", known)
+    patch.setattr(Reads, "on_query", on_query)
 
 
 def indexes_are_not_waited_for(patch: Patch) -> None:
-    """A follower that was told the index answers from what it has applied so far."""
-    ready = IndexQueries.ready
-    patch.setattr(IndexQueries, "ready", lambda self, applied: ready(self, 1 << 60))
+    """A follower answers a read without waiting until it has applied the log up to the read index."""
+    original_ready = IndexQueries.ready
+    patch.setattr(IndexQueries, "ready", lambda self, applied: original_ready(self, HUGE_SLOT))
 
 
 def ages_are_not_checked(patch: Patch) -> None:
-    """A follower that ever knew how old its state is answers bounded reads."""
+    """A follower that has any estimate of its staleness answers bounded reads, whatever their bound."""
     patch.setattr(Freshness, "within", lambda self, age_us, applied: self.since_us is not None)
 
 
 def ages_count_from_arrival(patch: Patch) -> None:
-    """The age counts from when a heartbeat came, as if it had not been under way."""
-    heard = Freshness.on_heartbeat
+    """A follower measures its staleness from a heartbeat's arrival, ignoring the time in transit."""
+    original_on_heartbeat = Freshness.on_heartbeat
 
-    def fresh(self: Freshness, beat: Any) -> None:
-        heard(self, beat)
+    def on_heartbeat(self: Freshness, beat: Any) -> None:
+        original_on_heartbeat(self, beat)
         self.since_us, self.slot = self._ctx.now_us, beat.watermark
 
-    patch.setattr(Freshness, "on_heartbeat", fresh)
+    patch.setattr(Freshness, "on_heartbeat", on_heartbeat)
 
 
 def versions_are_not_waited_for(patch: Patch) -> None:
-    """Any replica answers a read of the client's own writes."""
-    weak = Reads._satisfies_level
+    """A replica answers a read-your-writes read even if it has not applied the client's writes."""
+    original_satisfies_level = Reads._satisfies_level
 
-    def any_version(self: Reads, state: BankState, item: Any, leads: bool) -> bool:
-        return item.level == Level.RYW or weak(self, state, item, leads)
+    def satisfies_level(self: Reads, state: BankState, item: Any, leads: bool) -> bool:
+        return item.level == Level.RYW or original_satisfies_level(self, state, item, leads)
 
-    patch.setattr(Reads, "_satisfies_level", any_version)
+    patch.setattr(Reads, "_satisfies_level", satisfies_level)
 
 
 def decisions_are_not_waited_for(patch: Patch) -> None:
-    """A read of an account that is prepared here shows the balance before, whatever was decided."""
+    """A read ignores a prepared transaction on its account, even if the transaction has committed."""
     patch.setattr(Reads, "_in_doubt", lambda self, state, item: False)
 
 
 def leases_do_not_end(patch: Patch) -> None:
-    """12: who once had a lease keeps it."""
-    patch.setattr(Leader, "lease_until_us", property(lambda self: 1 << 61 if self.confirmed_us else 0))
+    """Defect 12: a leader's lease never expires."""
+    patch.setattr(
+        Leader, "lease_until_us", property(lambda self: ENDLESS_LEASE_US if self.confirmed_us else 0)
+    )
 
 
 def settled_numbers_run_again(patch: Patch) -> None:
-    """15: a late copy of a settled transaction is a new one."""
+    """Defect 15: a late duplicate of a finished transaction runs as a new transaction."""
     patch.setattr(Session, "accepts", lambda self, number: True)
 
 
 def checkpoint_of_a_moving_state(patch: Patch) -> None:
-    """10: rows are copied while the state goes on."""
+    """Defect 10: a checkpoint picks up changes that are made to accounts while it is being written."""
     patch.setattr(StateCapture, "copy_before_change", lambda self, account: None)
 
 
 def gaps_above_the_own_watermark(patch: Patch) -> None:
-    """34: a candidate that is behind starts its view at once."""
-    progress = Election.on_progress
+    """Defect 34: a candidate that is behind becomes leader without first fetching the chosen slots."""
+    original_on_progress = Election.on_progress
 
-    def hurried(self: Election) -> Elected | None:
-        self.target = 0
-        return progress(self)
+    def on_progress(self: Election) -> Elected | None:
+        self.target = 0  # the slot up to which the candidate must catch up
+        return original_on_progress(self)
 
-    patch.setattr(Election, "on_progress", hurried)
+    patch.setattr(Election, "on_progress", on_progress)
 
 
 def lost_disk_votes_on(patch: Patch) -> None:
-    """37: a node whose folder is gone takes part as if nothing had been in it."""
-    start = Learner.start
+    """Defect 37: a node that lost its disk votes immediately, without being rebuilt from its peers."""
+    original_start = Learner.start
 
-    def voter(self: Learner) -> None:
-        start(self)
+    def start(self: Learner) -> None:
+        original_start(self)
         self.acceptor.learner = False
 
-    patch.setattr(Learner, "start", voter)
+    patch.setattr(Learner, "start", start)
 
 
 def learner_adopts_nothing(patch: Patch) -> None:
-    """37: a rebuilt node has the state, and none of its promises."""
-    promise = Acceptor.promise
+    """Defect 37: a node that is rebuilt from its peers copies their state, but makes no promise."""
+    original_promise = Acceptor.promise
 
-    def forgetful(self: Acceptor, ballot: Ballot, **why: Any) -> int:
-        return self.ctx.position if self.learner else promise(self, ballot, **why)
+    def promise(self: Acceptor, ballot: Ballot, **details: Any) -> int:
+        return self.ctx.position if self.learner else original_promise(self, ballot, **details)
 
-    patch.setattr(Acceptor, "promise", forgetful)
+    patch.setattr(Acceptor, "promise", promise)
 
 
 def damaged_checkpoint_is_no_hurry(patch: Patch) -> None:
-    """43: a node votes again while its disk still holds the damaged checkpoint, or one that is too old."""
-    init = Learner.__init__
+    """Defect 43: a rebuilt node votes again while its checkpoint on disk is still damaged or too old."""
+    original_init = Learner.__init__
 
-    def careless(self: Learner, *parts: Any, checkpoint_damaged: bool) -> None:
-        init(self, *parts, checkpoint_damaged=False)
+    def init(self: Learner, *parts: Any, checkpoint_damaged: bool) -> None:
+        original_init(self, *parts, checkpoint_damaged=False)
 
-    patch.setattr(Learner, "__init__", careless)
+    patch.setattr(Learner, "__init__", init)
 
 
 def old_lives_count(patch: Patch) -> None:
-    """46: a member records a replacement, and still accepts messages of the replaced process."""
-    admits = Lives.admits
-    patch.setattr(Lives, "admits", lambda self, sender, life: admits(self, sender, life) or True)
+    """Defect 46: a member records that a node was replaced, but still accepts the old node's messages."""
+    # A "life" is one incarnation of a node. The original method still runs, to record the new life.
+    original_admits = Lives.admits
+    patch.setattr(Lives, "admits", lambda self, sender, life: original_admits(self, sender, life) or True)
 
 
 def lives_only_in_memory(patch: Patch) -> None:
-    """46: a member that restarts has forgotten which others were replaced."""
-    init = Lives.__init__
-    patch.setattr(Lives, "__init__", lambda self, ctx, known: init(self, ctx, {ctx.me: known.get(ctx.me, 0)}))
+    """Defect 46: after a restart, a member has forgotten which other nodes were replaced."""
+    original_init = Lives.__init__
+    patch.setattr(
+        Lives, "__init__", lambda self, ctx, known: original_init(self, ctx, {ctx.me: known.get(ctx.me, 0)})
+    )
 
 
 def truncation_of_unchosen_slots(patch: Patch) -> None:
-    """40: segments go as if the checkpoint covered the whole log."""
-    done = Applier.checkpoint_done
+    """Defect 40: the log is truncated as if the checkpoint covered all of its slots."""
+    original_checkpoint_done = Applier.checkpoint_done
 
-    def greedy(self: Applier, slot: int) -> None:
-        done(self, slot)
+    def checkpoint_done(self: Applier, slot: int) -> None:
+        original_checkpoint_done(self, slot)
         if self._replica.ctx.out.truncate_to:
             self._replica.ctx.out.truncate_to = self._replica.acceptor.log.last
 
-    patch.setattr(Applier, "checkpoint_done", greedy)
+    patch.setattr(Applier, "checkpoint_done", checkpoint_done)
 
 
 def lost_accepts_stay_lost(patch: Patch) -> None:
-    """8: an Accept is sent once."""
+    """Defect 8: the leader never resends an Accept."""
     patch.setattr(Leader, "_resend", lambda self: None)
 
 
 def leader_stays_without_a_majority(patch: Patch) -> None:
-    """4, 12: a leader that hears from nobody goes on leading."""
+    """Defects 4 and 12: a leader does not step down when it stops hearing from a majority."""
     patch.setattr(Leader, "_majority_seen_within", lambda self, span_us: True)
 
 
 def stuck_disk_goes_unnoticed(patch: Patch) -> None:
-    """31: a leader whose disk does not answer goes on sending heartbeats."""
-    propose = Leader.propose
+    """Defect 31: a leader whose disk has stalled keeps sending heartbeats."""
+    original_propose = Leader.propose
 
-    def unworried(self: Leader, value: bytes, work: Any = None, traced: bool = False) -> int:
-        slot = propose(self, value, work, traced)
-        position, own, _ = self._unsynced.pop()
-        self._unsynced.append((position, own, 1 << 60))
+    def propose(self: Leader, value: bytes, work: Any = None, traced: bool = False) -> int:
+        slot = original_propose(self, value, work, traced)
+        # Date the proposal in the future, so that its disk write never looks overdue.
+        position, unsynced_slot, _ = self._unsynced.pop()
+        self._unsynced.append((position, unsynced_slot, FAR_FUTURE_US))
         return slot
 
-    patch.setattr(Leader, "propose", unworried)
+    patch.setattr(Leader, "propose", propose)
 
 
 def no_prevote(patch: Patch) -> None:
-    """32: whoever hears no leader raises its promise and everybody else's."""
-    on_timer = Election.on_timer
+    """Defect 32: a node that hears from no leader sends Prepare without a pre-vote, raising all promises."""
+    original_on_timer = Election.on_timer
 
-    def eager(self: Election) -> Elected | None:
-        return on_timer(self) or self._prepare()
+    def on_timer(self: Election) -> Elected | None:
+        return original_on_timer(self) or self._prepare()
 
-    patch.setattr(Election, "on_timer", eager)
+    patch.setattr(Election, "on_timer", on_timer)
 
 
 FOUND_BY_SEEDS: dict[Mutation, int] = {
@@ -316,7 +335,7 @@ FOUND_BY_SEEDS: dict[Mutation, int] = {
     truncation_of_unchosen_slots: 40,
     lost_accepts_stay_lost: 20,
 }
-"""Mutations that runs of the simulation find, and within how many seeds."""
+"""The mutations that random simulation runs detect, each with the number of seeds to try."""
 SLOWLY_FOUND: frozenset[Mutation] = frozenset(
     {
         ages_are_not_checked,
@@ -329,9 +348,9 @@ SLOWLY_FOUND: frozenset[Mutation] = frozenset(
         settled_numbers_run_again,
     }
 )
-"""Mutations of which that takes four seconds and more: they are for ``make deep``."""
+"""Mutations that take four seconds or more to detect. Only ``make deep`` tests them."""
 RARE: tuple[Mutation, ...] = (damaged_checkpoint_is_no_hurry,)
-"""One seed in thousands finds these; a scenario in ``tests/core/replica`` does."""
+"""Mutations that only one seed in thousands detects. A scenario in ``tests/core/replica`` covers them."""
 FIRST_SEED: dict[Mutation, int] = {
     ages_count_from_arrival: 35,
     learner_adopts_nothing: 22,
@@ -343,4 +362,4 @@ FIRST_SEED: dict[Mutation, int] = {
     values_of_the_quorum_ignored: 2,
     versions_are_not_waited_for: 2,
 }
-"""Where the search begins: seeds before it find nothing, and take a second to a minute for that."""
+"""The first seed to try, if not 1. Earlier seeds detect nothing, and would waste a second to a minute."""

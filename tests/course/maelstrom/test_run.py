@@ -1,4 +1,7 @@
-"""Runs of real nodes: right ones pass, wrong ones are found, and broken ones end with a sentence."""
+"""Maelstrom runs with real node processes.
+
+Correct nodes pass, nodes with a mistake cause an anomaly, and broken nodes stop the run with an explanation.
+"""
 
 from __future__ import annotations
 
@@ -11,13 +14,13 @@ import psutil
 import pytest
 
 from consensus.course.maelstrom import clients, cluster
-from consensus.course.maelstrom import run as running
+from consensus.course.maelstrom import run as run_module
 from consensus.course.maelstrom.network import Conditions
 from consensus.course.maelstrom.recording import Recording
 from consensus.course.maelstrom.run import WORKLOADS, Plan, Result, run_plan
 from consensus.trace.checking import validate_recording
 
-NODE = Path(__file__).parent / "nodes" / "node.py"
+NODE_SCRIPT = Path(__file__).parent / "nodes" / "node.py"
 MISTAKES = {
     "echo": ("wrong", "wrong_echo"),
     "unique-ids": ("wrong", "duplicate_id"),
@@ -27,27 +30,32 @@ MISTAKES = {
     "pn-counter": ("silent", "wrong_sum"),
     "lin-kv": ("wrong", "not_linearizable"),
 }
+"""For each workload: the node's MISTAKE argument, and the kind of anomaly that it must cause."""
 
 
-async def played(
-    folder: Path, workload: str, command: list[str], **more: Any
+async def run_briefly(
+    folder: Path, workload: str, command: list[str], **plan_options: Any
 ) -> tuple[Result, Recording | None]:
-    """A short run; afterwards no process is left."""
-    python = [sys.executable, "-I", "-S"]  # it starts faster without the installed packages
-    plan = Plan(workload, [*python, *command], folder, **{"nodes": 3, "seconds": 1.0, "rate": 60.0, **more})
-    draw = random.Random(1)
-    before = set(psutil.Process().children(recursive=True))
-    found = await run_plan(plan, WORKLOADS[workload](draw, plan.clients), draw, lambda node, line: None)
-    assert set(psutil.Process().children(recursive=True)) <= before
-    return found
+    """Run a workload briefly, and check that no process is left. ``command`` holds arguments for Python."""
+    python = [sys.executable, "-I", "-S"]  # Python starts faster without the installed packages
+    plan = Plan(
+        workload, [*python, *command], folder, **{"nodes": 3, "seconds": 1.0, "rate": 60.0, **plan_options}
+    )
+    rng = random.Random(1)
+    children_before = set(psutil.Process().children(recursive=True))
+    result_and_recording = await run_plan(
+        plan, WORKLOADS[workload](rng, plan.clients), rng, lambda node, line: None
+    )
+    assert set(psutil.Process().children(recursive=True)) <= children_before
+    return result_and_recording
 
 
 @pytest.mark.process
 @pytest.mark.parametrize("workload", WORKLOADS)
-async def test_a_right_node_passes(workload: str, tmp_path: Path) -> None:
+async def test_correct_node_passes(workload: str, tmp_path: Path) -> None:
     conditions = Conditions(latency_ms=2, distribution="exponential", loss=0.2)
-    result, _ = await played(
-        tmp_path, workload, [str(NODE), workload], conditions=conditions, partition_s=0.2, clients=6
+    result, _ = await run_briefly(
+        tmp_path, workload, [str(NODE_SCRIPT), workload], conditions=conditions, partition_s=0.2, clients=6
     )
     assert (result.failure, result.anomalies) == ("", [])
     assert result.total("ok") > 0
@@ -55,20 +63,22 @@ async def test_a_right_node_passes(workload: str, tmp_path: Path) -> None:
 
 @pytest.mark.process
 @pytest.mark.parametrize("workload", MISTAKES)
-async def test_a_wrong_node_is_found(workload: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(running, "RECOVERY_S", 0.2)
-    mistake, kind = MISTAKES[workload]
+async def test_node_with_a_mistake_causes_an_anomaly(
+    workload: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(run_module, "RECOVERY_S", 0.2)
+    mistake, anomaly_kind = MISTAKES[workload]
     for seconds in (0.25, *[1.0] * 5):  # a busy machine may answer too few requests in one run
-        result, _ = await played(
-            tmp_path, workload, [str(NODE), workload, mistake], clients=6, rate=200.0, seconds=seconds
+        result, _ = await run_briefly(
+            tmp_path, workload, [str(NODE_SCRIPT), workload, mistake], clients=6, rate=200.0, seconds=seconds
         )
-        if kind in result.found:
+        if anomaly_kind in result.found:
             break
-    assert kind in result.found
+    assert anomaly_kind in result.found
     assert not result.ok
 
 
-BROKEN = {
+BROKEN_NODES = {
     "ends": ("raise SystemExit(3)", "ended with exit status 3"),
     "prints no JSON": ("print('ready', flush=True); input(); input()", "wrote a line that is not a message"),
     "answers nothing": ("import time; time.sleep(600)", "did not answer init within"),
@@ -90,32 +100,37 @@ BROKEN = {
         "ended with exit status 0",
     ),
 }
+"""For each case: the node's Python source, and text that the run's failure message must contain."""
 
 
 @pytest.mark.process
-@pytest.mark.parametrize("name", BROKEN)
-async def test_a_broken_node_ends_the_run(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(running, "START_S", 0.3 if name == "answers nothing" else 60.0)
+@pytest.mark.parametrize("name", BROKEN_NODES)
+async def test_broken_node_stops_the_run_with_an_explanation(
+    name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(run_module, "START_S", 0.3 if name == "answers nothing" else 60.0)
     monkeypatch.setattr(clients, "STRAY_MAX", 1_000)
     monkeypatch.setattr(cluster, "UNREAD_MAX", 1 << 20)
-    script, text = BROKEN[name]
-    result, _ = await played(tmp_path, "echo", ["-c", script], nodes=1)
-    assert text in result.failure
+    script, expected_failure = BROKEN_NODES[name]
+    result, _ = await run_briefly(tmp_path, "echo", ["-c", script], nodes=1)
+    assert expected_failure in result.failure
 
 
 @pytest.mark.process
-async def test_the_messages_are_a_recording_that_the_site_accepts(tmp_path: Path) -> None:
-    result, recording = await played(tmp_path, "lin-kv", [str(NODE), "lin-kv"], recorded=True)
+async def test_recording_of_a_run_is_valid_and_contains_its_messages(tmp_path: Path) -> None:
+    result, recording = await run_briefly(tmp_path, "lin-kv", [str(NODE_SCRIPT), "lin-kv"], recorded=True)
     assert result.ok
     assert recording is not None
     path = tmp_path / "run.ndjson.gz"
     recording.write(path)
     with path.open("rb") as file:
-        head, *events = validate_recording(file)
-    (only_cluster,) = head["topology"]["clusters"]
-    names = only_cluster["names"]
-    ways = {
-        (names[str(event["n"])], names[str(event["to"])]) for event in events if event.get("k") == "msg.recv"
+        header, *events = validate_recording(file)
+    (only_cluster,) = header["topology"]["clusters"]
+    name_by_id = only_cluster["names"]
+    sender_receiver_pairs = {
+        (name_by_id[str(event["n"])], name_by_id[str(event["to"])])
+        for event in events
+        if event.get("k") == "msg.recv"
     }
-    assert {("c1", "n0"), ("n0", "lin-kv"), ("lin-kv", "n0"), ("n0", "c1")} <= ways
+    assert {("c1", "n0"), ("n0", "lin-kv"), ("lin-kv", "n0"), ("n0", "c1")} <= sender_receiver_pairs
     assert (tmp_path / "n2.log").is_file()

@@ -1,4 +1,10 @@
-"""Histories without processes: what the workloads find, and what they accept."""
+"""The checkers of the Maelstrom workloads, on histories that are built without starting any node.
+
+A history is a list of operations, each with a begin time and an end time. An operation without an end time is
+*open*: it got no reply, so its outcome is unknown.
+
+The file also tests the key-value services, the topologies and the network partitions.
+"""
 
 from __future__ import annotations
 
@@ -16,15 +22,22 @@ from consensus.course.maelstrom.workloads.list_order import MODELS, judge
 from consensus.course.maelstrom.workloads.registers import linearizable, minimal_counterexample
 from consensus.course.maelstrom.workloads.sets import GrowOnlySet
 
+# Maelstrom's error codes.
+NOT_SUPPORTED = 10
+MALFORMED = 12
+ABORTED = 14
+KEY_MISSING = 20
+PRECONDITION_FAILED = 22
 
-def did(
+
+def make_operation(
     begin: int, end: int | None, request: dict[str, Any], reply: dict[str, Any] | None = None
 ) -> Operation:
-    """An operation; without an end it has no outcome, and a reply with a code is an error."""
+    """Build an operation. It is open if ``end`` is None. A ``reply`` that has a code is an error."""
     operation = Operation("c1", "n1", request, begin)
     if end is not None:
-        kind = "error" if reply and "code" in reply else f"{request['type']}_ok"
-        operation.record_answer({"type": kind, **(reply or {})}, end)
+        reply_type = "error" if reply and "code" in reply else f"{request['type']}_ok"
+        operation.record_answer({"type": reply_type, **(reply or {})}, end)
     return operation
 
 
@@ -32,20 +45,21 @@ def did(
 
 
 def write(begin: int, end: int | None, value: int) -> Operation:
-    return did(begin, end, {"type": "write", "key": 1, "value": value})
+    return make_operation(begin, end, {"type": "write", "key": 1, "value": value})
 
 
 def read(begin: int, end: int, value: int | None) -> Operation:
-    reply = {"code": 20} if value is None else {"value": value}
-    return did(begin, end, {"type": "read", "key": 1}, reply)
+    """A read that returns ``value``, or that finds no key if ``value`` is None."""
+    reply = {"code": KEY_MISSING} if value is None else {"value": value}
+    return make_operation(begin, end, {"type": "read", "key": 1}, reply)
 
 
-def swap(begin: int, end: int | None, old: int, new: int) -> Operation:
-    return did(begin, end, {"type": "cas", "key": 1, "from": old, "to": new})
+def cas(begin: int, end: int | None, old: int, new: int) -> Operation:
+    return make_operation(begin, end, {"type": "cas", "key": 1, "from": old, "to": new})
 
 
-REGISTERS = {
-    "in order": (True, [read(0, 1, None), write(2, 3, 1), swap(4, 5, 1, 2), read(6, 7, 2)]),
+REGISTER_HISTORIES = {
+    "in order": (True, [read(0, 1, None), write(2, 3, 1), cas(4, 5, 1, 2), read(6, 7, 2)]),
     "a read beside a write sees either": (True, [write(0, 9, 1), read(1, 2, None), read(3, 4, 1)]),
     "an open write may take effect late": (
         True,
@@ -58,38 +72,48 @@ REGISTERS = {
     ),
     "a stale read": (False, [write(0, 1, 1), write(2, 3, 2), read(4, 5, 1)]),
     "a key that is gone": (False, [write(0, 1, 1), read(2, 3, None)]),
-    "a swap of a value that was not there": (False, [write(0, 1, 1), swap(2, 3, 2, 3)]),
+    "a swap of a value that was not there": (False, [write(0, 1, 1), cas(2, 3, 2, 3)]),
     "two reads that go back": (False, [write(0, 1, 1), write(2, 9, 2), read(3, 4, 2), read(5, 6, 1)]),
 }
+"""For each case: whether the history is linearizable, and the history."""
 
 
-@pytest.mark.parametrize("name", REGISTERS)
+@pytest.mark.parametrize("name", REGISTER_HISTORIES)
 def test_linearizability_of_a_register(name: str) -> None:
-    expected, operations = REGISTERS[name]
-    assert linearizable(operations) is expected
+    is_linearizable, operations = REGISTER_HISTORIES[name]
+    assert linearizable(operations) is is_linearizable
 
 
-def test_a_counterexample_is_short() -> None:
-    wrong = [write(20, 21, 1), write(22, 23, 2), read(24, 25, 1)]
-    others = [one for at in range(0, 20, 4) for one in (write(at, at + 1, 3), read(at + 2, at + 3, 3))]
-    found = minimal_counterexample([*others, *wrong, write(30, 31, 4), read(32, 33, 4)])
-    assert [one.describe() for one in found[-3:]] == [one.describe() for one in wrong]
-    assert sum(one.kind == "read" for one in found) == 1
+def test_counterexample_keeps_only_the_read_that_shows_the_violation() -> None:
+    stale_read_history = [write(20, 21, 1), write(22, 23, 2), read(24, 25, 1)]
+    valid_prefix = [
+        operation
+        for begin in range(0, 20, 4)
+        for operation in (write(begin, begin + 1, 3), read(begin + 2, begin + 3, 3))
+    ]
+    counterexample = minimal_counterexample(
+        [*valid_prefix, *stale_read_history, write(30, 31, 4), read(32, 33, 4)]
+    )
+    assert [operation.describe() for operation in counterexample[-3:]] == [
+        operation.describe() for operation in stale_read_history
+    ]
+    assert sum(operation.kind == "read" for operation in counterexample) == 1
 
 
-def test_random_registers_are_linearizable() -> None:
-    """Operations that take effect at some time between their begin and their end are never a violation."""
-    draw = random.Random(5)
+def test_random_valid_register_histories_are_linearizable() -> None:
+    """A history is linearizable if each operation takes effect between its begin time and its end time."""
+    rng = random.Random(5)
     for _ in range(60):
-        moments = sorted((draw.random() * 60, place) for place in range(24))
+        effect_times = sorted((rng.random() * 60, index) for index in range(24))
         operations, value = [], None
-        for moment, _ in moments:
-            begin, end = int((moment - draw.random() * 6) * 100), int((moment + draw.random() * 6) * 100)
-            if draw.random() < 0.5:
+        for effect_time, _ in effect_times:
+            begin = int((effect_time - rng.random() * 6) * 100)
+            end = int((effect_time + rng.random() * 6) * 100)
+            if rng.random() < 0.5:
                 operations.append(read(begin, end, value))
             else:
-                value = draw.randrange(3)
-                operations.append(write(begin, None if draw.random() < 0.2 else end, value))
+                value = rng.randrange(3)
+                operations.append(write(begin, None if rng.random() < 0.2 else end, value))
         assert linearizable(operations)
 
 
@@ -97,86 +121,111 @@ def test_random_registers_are_linearizable() -> None:
 
 
 def txn(begin: int, end: int | None, *steps: tuple[str, int, Any], code: int | None = None) -> Operation:
-    """A transaction; reads have what they found."""
-    asked = [[function, key, None if function == "r" else value] for function, key, value in steps]
+    """A transaction, which fails if it has an error ``code``.
+
+    A step is ``(APPEND, key, value)`` or ``(READ, key, the list that was read)``.
+    """
+    requested_steps = [[function, key, None if function == "r" else value] for function, key, value in steps]
     reply = {"code": code} if code else {"txn": [list(step) for step in steps]}
-    return did(begin, end, {"type": "txn", "txn": asked}, reply)
+    return make_operation(begin, end, {"type": "txn", "txn": requested_steps}, reply)
 
 
-A, R = "append", "r"
-TRANSACTIONS: dict[str, tuple[str, str, list[Operation]]] = {
+APPEND, READ = "append", "r"
+TRANSACTION_HISTORIES: dict[str, tuple[str, str, list[Operation]]] = {
     "in order": (
         "strict-serializable",
         "",
-        [txn(0, 1, (A, 1, 1)), txn(2, 3, (R, 1, [1]), (A, 1, 2), (R, 1, [1, 2]))],
+        [txn(0, 1, (APPEND, 1, 1)), txn(2, 3, (READ, 1, [1]), (APPEND, 1, 2), (READ, 1, [1, 2]))],
     ),
     "an open transaction that took effect": (
         "strict-serializable",
         "",
-        [txn(0, None, (A, 1, 1)), txn(2, 3, (R, 1, None)), txn(4, 5, (R, 1, [1]))],
+        [txn(0, None, (APPEND, 1, 1)), txn(2, 3, (READ, 1, None)), txn(4, 5, (READ, 1, [1]))],
     ),
     "aborted read": (
         "read-committed",
         "aborted_read",
-        [txn(0, 1, (A, 1, 1), code=14), txn(2, 3, (R, 1, [1]))],
+        [txn(0, 1, (APPEND, 1, 1), code=ABORTED), txn(2, 3, (READ, 1, [1]))],
     ),
     "intermediate read": (
         "read-committed",
         "intermediate_read",
-        [txn(0, 9, (A, 1, 1), (A, 1, 2)), txn(2, 3, (R, 1, [1])), txn(10, 11, (R, 1, [1, 2]))],
+        [
+            txn(0, 9, (APPEND, 1, 1), (APPEND, 1, 2)),
+            txn(2, 3, (READ, 1, [1])),
+            txn(10, 11, (READ, 1, [1, 2])),
+        ],
     ),
     "lost update": (
         "serializable",
         "lost_update",
-        [txn(0, 9, (R, 1, None), (A, 1, 1)), txn(0, 9, (R, 1, None), (A, 1, 2)), txn(10, 11, (R, 1, [2]))],
+        [
+            txn(0, 9, (READ, 1, None), (APPEND, 1, 1)),
+            txn(0, 9, (READ, 1, None), (APPEND, 1, 2)),
+            txn(10, 11, (READ, 1, [2])),
+        ],
     ),
     "write skew": (
         "serializable",
         "cycle",
-        [txn(0, 9, (R, 1, None), (A, 2, 1)), txn(0, 9, (R, 2, None), (A, 1, 1))],
+        [txn(0, 9, (READ, 1, None), (APPEND, 2, 1)), txn(0, 9, (READ, 2, None), (APPEND, 1, 1))],
     ),
     "write skew is committed": (
         "read-committed",
         "",
-        [txn(0, 9, (R, 1, None), (A, 2, 1)), txn(0, 9, (R, 2, None), (A, 1, 1))],
+        [txn(0, 9, (READ, 1, None), (APPEND, 2, 1)), txn(0, 9, (READ, 2, None), (APPEND, 1, 1))],
     ),
-    "stale read": ("strict-serializable", "cycle", [txn(0, 1, (A, 1, 1)), txn(2, 3, (R, 1, None))]),
-    "a stale read is serializable": ("serializable", "", [txn(0, 1, (A, 1, 1)), txn(2, 3, (R, 1, None))]),
+    "stale read": ("strict-serializable", "cycle", [txn(0, 1, (APPEND, 1, 1)), txn(2, 3, (READ, 1, None))]),
+    "a stale read is serializable": (
+        "serializable",
+        "",
+        [txn(0, 1, (APPEND, 1, 1)), txn(2, 3, (READ, 1, None))],
+    ),
     "different orders": (
         "read-committed",
         "incompatible_order",
-        [txn(0, 9, (A, 1, 1)), txn(0, 9, (A, 1, 2)), txn(1, 2, (R, 1, [1, 2])), txn(3, 4, (R, 1, [2, 1]))],
+        [
+            txn(0, 9, (APPEND, 1, 1)),
+            txn(0, 9, (APPEND, 1, 2)),
+            txn(1, 2, (READ, 1, [1, 2])),
+            txn(3, 4, (READ, 1, [2, 1])),
+        ],
     ),
-    "invented": ("read-committed", "invented_value", [txn(0, 1, (A, 1, 1)), txn(2, 3, (R, 1, [7]))]),
-    "own append missing": ("serializable", "internal", [txn(0, 1, (A, 1, 1), (R, 1, None))]),
-    "two states": ("serializable", "internal", [txn(0, 1, (A, 1, 1)), txn(0, 1, (R, 1, None), (R, 1, [1]))]),
+    "invented": ("read-committed", "invented_value", [txn(0, 1, (APPEND, 1, 1)), txn(2, 3, (READ, 1, [7]))]),
+    "own append missing": ("serializable", "internal", [txn(0, 1, (APPEND, 1, 1), (READ, 1, None))]),
+    "two states": (
+        "serializable",
+        "internal",
+        [txn(0, 1, (APPEND, 1, 1)), txn(0, 1, (READ, 1, None), (READ, 1, [1]))],
+    ),
 }
+"""For each case: the consistency model, the first kind of anomaly ("" for none), and the history."""
 
 
-@pytest.mark.parametrize("name", TRANSACTIONS)
+@pytest.mark.parametrize("name", TRANSACTION_HISTORIES)
 def test_anomalies_of_transactions(name: str) -> None:
-    model, kind, operations = TRANSACTIONS[name]
+    model, expected_anomaly, operations = TRANSACTION_HISTORIES[name]
     findings = Findings()
     judge(operations, MODELS[model], findings)
-    assert next(iter(findings.counts), "") == kind
+    assert next(iter(findings.counts), "") == expected_anomaly
 
 
 def test_random_serial_transactions_have_no_anomaly() -> None:
-    draw = random.Random(6)
+    rng = random.Random(6)
     for _ in range(40):
-        state: dict[int, list[int]] = {1: [], 2: []}
+        list_by_key: dict[int, list[int]] = {1: [], 2: []}
         operations = []
-        for moment in range(0, 400, 10):
+        for effect_time in range(0, 400, 10):
             steps: list[tuple[str, int, Any]] = []
-            for _ in range(draw.randint(1, 3)):
-                key = draw.choice((1, 2))
-                if draw.random() < 0.5:
-                    steps.append((R, key, list(state[key])))
+            for _ in range(rng.randint(1, 3)):
+                key = rng.choice((1, 2))
+                if rng.random() < 0.5:
+                    steps.append((READ, key, list(list_by_key[key])))
                 else:
-                    state[key].append(moment + len(steps))
-                    steps.append((A, key, state[key][-1]))
-            end = None if draw.random() < 0.2 else moment + draw.randint(1, 40)
-            operations.append(txn(moment - draw.randint(0, 40), end, *steps))
+                    list_by_key[key].append(effect_time + len(steps))
+                    steps.append((APPEND, key, list_by_key[key][-1]))
+            end = None if rng.random() < 0.2 else effect_time + rng.randint(1, 40)
+            operations.append(txn(effect_time - rng.randint(0, 40), end, *steps))
         findings = Findings()
         judge(operations, MODELS["strict-serializable"], findings)
         assert findings.anomalies == []
@@ -185,99 +234,112 @@ def test_random_serial_transactions_have_no_anomaly() -> None:
 # --- sets and counters ------------------------------------------------------------------------------
 
 
-def test_a_counter_may_contain_what_has_no_outcome() -> None:
+def test_counter_may_include_or_omit_open_additions() -> None:
     counter = Counter(random.Random(1), 1)
     for delta, end in ((5, 1), (3, None), (-4, None)):
-        counter.record(did(0, end, {"type": "add", "delta": delta}))
-    right = [
+        counter.record(make_operation(0, end, {"type": "add", "delta": delta}))
+    accepted_values = [
         value
         for value in range(-9, 15)
-        if not counter.check_final_reads([did(2, 3, counter.final_request, {"value": value})]).anomalies
+        if not counter.check_final_reads(
+            [make_operation(2, 3, counter.final_request, {"value": value})]
+        ).anomalies
     ]
-    assert right == [1, 4, 5, 8]
+    assert accepted_values == [1, 4, 5, 8]  # 5, with or without each of the open additions 3 and -4
 
 
-def test_a_set_loses_nothing_that_was_acknowledged_or_read() -> None:
-    numbers = GrowOnlySet(random.Random(1), 1)
-    asked = [numbers.request() for _ in range(30)]
-    adds = [request for request in asked if request["type"] == "add"]
-    numbers.record(did(0, 1, adds[0]))
-    numbers.record(did(0, None, adds[1]))
-    numbers.record(did(0, None, adds[2]))
-    numbers.record(did(2, 3, numbers.final_request, {"value": [0, 1]}))
-    assert numbers.findings.anomalies == []
-    assert not numbers.check_final_reads([did(4, 5, numbers.final_request, {"value": [1, 0]})]).anomalies
-    assert list(numbers.check_final_reads([did(4, 5, numbers.final_request, {"value": [0, 2]})]).counts) == [
-        "lost_value"
-    ]
-    numbers.record(did(6, 7, numbers.final_request, {"value": [0, 0, 1, "x"]}))
-    assert set(numbers.findings.counts) == {"invented_value", "duplicate_value"}
+def test_set_checker_finds_lost_invented_and_duplicate_values() -> None:
+    """Three adds insert 0, 1 and 2. Only the first is acknowledged, but a read also sees the second."""
+    set_workload = GrowOnlySet(random.Random(1), 1)
+    requests = [set_workload.request() for _ in range(30)]
+    adds = [request for request in requests if request["type"] == "add"]
+    set_workload.record(make_operation(0, 1, adds[0]))
+    set_workload.record(make_operation(0, None, adds[1]))
+    set_workload.record(make_operation(0, None, adds[2]))
+    set_workload.record(make_operation(2, 3, set_workload.final_request, {"value": [0, 1]}))
+    assert set_workload.findings.anomalies == []
+    complete_read = make_operation(4, 5, set_workload.final_request, {"value": [1, 0]})
+    assert not set_workload.check_final_reads([complete_read]).anomalies
+    read_without_1 = make_operation(4, 5, set_workload.final_request, {"value": [0, 2]})
+    assert list(set_workload.check_final_reads([read_without_1]).counts) == ["lost_value"]
+    set_workload.record(make_operation(6, 7, set_workload.final_request, {"value": [0, 0, 1, "x"]}))
+    assert set(set_workload.findings.counts) == {"invented_value", "duplicate_value"}
 
 
 # --- services, topologies, partitions ---------------------------------------------------------------
 
 
-def test_stores_answer_as_a_key_value_store_does() -> None:
+def test_key_value_services_handle_reads_cas_and_bad_requests() -> None:
     for name in ("lin-kv", "seq-kv"):
-        answer = services(random.Random(1))[name]
-        assert answer("n1", {"type": "read", "key": "k"})["code"] == 20
-        assert answer("n1", {"type": "cas", "key": "k", "from": 0, "to": 1})["code"] == 20
-        create = {"type": "cas", "key": "k", "from": 0, "to": {"b": 1, "a": 2}, "create_if_not_exists": True}
-        assert answer("n1", create) == {"type": "cas_ok"}
-        assert answer("n1", {"type": "cas", "key": "k", "from": 9, "to": 1})["code"] == 22
-        assert answer("n1", {"type": "cas", "key": "k", "from": {"a": 2, "b": 1}, "to": 3}) == {
+        call_store = services(random.Random(1))[name]
+        assert call_store("n1", {"type": "read", "key": "k"})["code"] == KEY_MISSING
+        assert call_store("n1", {"type": "cas", "key": "k", "from": 0, "to": 1})["code"] == KEY_MISSING
+        create_request = {
+            "type": "cas",
+            "key": "k",
+            "from": 0,
+            "to": {"b": 1, "a": 2},
+            "create_if_not_exists": True,
+        }
+        assert call_store("n1", create_request) == {"type": "cas_ok"}
+        assert (
+            call_store("n1", {"type": "cas", "key": "k", "from": 9, "to": 1})["code"] == PRECONDITION_FAILED
+        )
+        assert call_store("n1", {"type": "cas", "key": "k", "from": {"a": 2, "b": 1}, "to": 3}) == {
             "type": "cas_ok"
         }
-        assert bytes(answer("n1", {"type": "read", "key": "k"})["value"]) == b"3"
-        assert answer("n1", {"type": "grow", "key": "k"})["code"] == 10
-        assert answer("n1", {"type": "cas", "create_if_not_exists": 7})["code"] == 12
+        assert bytes(call_store("n1", {"type": "read", "key": "k"})["value"]) == b"3"
+        assert call_store("n1", {"type": "grow", "key": "k"})["code"] == NOT_SUPPORTED
+        assert call_store("n1", {"type": "cas", "create_if_not_exists": 7})["code"] == MALFORMED
 
 
-def test_the_sequential_store_shows_old_states_but_never_goes_back() -> None:
-    store, newest = SequentialStore(random.Random(1)), LinearizableStore()
-    stale = 0
-    last = {"n1": -1, "n2": -1}
+def test_sequential_store_serves_stale_but_monotonic_reads() -> None:
+    store, linearizable_store = SequentialStore(random.Random(1)), LinearizableStore()
+    stale_read_count = 0
+    last_value_by_client = {"n1": -1, "n2": -1}  # -1 until the client has read a value
     for number in range(300):
-        write_it = {"type": "write", "key": "k", "value": number}
-        store.answer("n0", write_it)
-        newest.answer("n0", write_it)
-        for client in last:
+        write_request = {"type": "write", "key": "k", "value": number}
+        store.answer("n0", write_request)
+        linearizable_store.answer("n0", write_request)
+        for client in last_value_by_client:
             reply = store.answer(client, {"type": "read", "key": "k"})
             if reply["type"] == "error":
-                assert last[client] == -1
+                assert last_value_by_client[client] == -1
                 continue
             value = int(bytes(reply["value"]))
-            assert last[client] <= value <= number
-            stale += value < number
-            last[client] = value
-    assert stale > 0
+            assert last_value_by_client[client] <= value <= number
+            stale_read_count += value < number
+            last_value_by_client[client] = value
+    assert stale_read_count > 0
 
 
-@pytest.mark.parametrize("count", [1, 2, 5, 25])
-def test_topologies_connect_all_nodes(count: int) -> None:
-    nodes = [f"n{place}" for place in range(count)]
-    for name, make in TOPOLOGIES.items():
-        neighbours = make(nodes)
-        reached, waiting = set(), [nodes[0]]
-        while waiting:
-            node = waiting.pop()
-            reached.add(node)
+@pytest.mark.parametrize("node_count", [1, 2, 5, 25])
+def test_topologies_connect_all_nodes(node_count: int) -> None:
+    nodes = [f"n{index}" for index in range(node_count)]
+    for name, build_topology in TOPOLOGIES.items():
+        neighbours = build_topology(nodes)
+        reached_nodes, nodes_to_visit = set(), [nodes[0]]
+        while nodes_to_visit:
+            node = nodes_to_visit.pop()
+            reached_nodes.add(node)
             assert all(node in neighbours[other] for other in neighbours[node])
-            waiting += [other for other in neighbours[node] if other not in reached]
-        assert reached == set(nodes), name
+            nodes_to_visit += [other for other in neighbours[node] if other not in reached_nodes]
+        assert reached_nodes == set(nodes), name
 
 
-@pytest.mark.parametrize("count", [2, 3, 4, 5, 8])
-def test_a_partition_separates_nodes(count: int) -> None:
-    nodes = [f"n{place}" for place in range(count)]
+@pytest.mark.parametrize("node_count", [2, 3, 4, 5, 8])
+def test_a_partition_separates_nodes(node_count: int) -> None:
+    nodes = [f"n{index}" for index in range(node_count)]
     for seed in range(20):
         groups = random_partition(nodes, random.Random(seed))
-        reached = {node: {other for group in groups if node in group for other in group} for node in nodes}
+        reachable_by_node = {
+            node: {other for group in groups if node in group for other in group} for node in nodes
+        }
         assert set().union(*groups) == set(nodes)
-        assert any(len(others) < count for others in reached.values())
+        assert any(len(reachable) < node_count for reachable in reachable_by_node.values())
 
 
 @pytest.mark.parametrize("code", [[11], {"code": 11}])
-def test_an_error_code_that_is_no_number_leaves_the_outcome_open(code: Any) -> None:
+def test_non_numeric_error_code_leaves_the_outcome_unknown(code: Any) -> None:
     request = {"type": "read"}
-    assert did(0, 1, request, {"code": code}).outcome == did(0, None, request).outcome
+    assert make_operation(0, 1, request, {"code": code}).outcome == make_operation(0, None, request).outcome

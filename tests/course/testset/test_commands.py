@@ -1,4 +1,4 @@
-"""What a cell of commands may hold."""
+"""Parsing the commands in one cell of a test set's CSV file."""
 
 from __future__ import annotations
 
@@ -9,13 +9,17 @@ from consensus.course.testset.errors import Cell, FaultError
 from consensus.protocol.messages.client import Level
 
 
-def read(text: str) -> list[tuple[object, ...]]:
-    return [
-        (command.kind, *command.accounts, *([command.amount] if command.amount else []))
-        if command.accounts
-        else (command.kind, command.node)
-        for command in read_commands(Cell(text, 5, 3))
-    ]
+def parse_as_tuples(text: str) -> list[tuple[object, ...]]:
+    """Parse a cell into tuples: (kind, node), (kind, sender, receiver, amount) or (kind, account)."""
+    tuples: list[tuple[object, ...]] = []
+    for command in read_commands(Cell(text, line=5, column=3)):
+        if not command.accounts:
+            tuples.append((command.kind, command.node))
+        elif command.amount:
+            tuples.append((command.kind, *command.accounts, command.amount))
+        else:
+            tuples.append((command.kind, *command.accounts))
+    return tuples
 
 
 @pytest.mark.parametrize(
@@ -26,13 +30,13 @@ def read(text: str) -> list[tuple[object, ...]]:
         ("(21.0, 22, 3.0)", [("transfer", 21, 22, 3)]),
         ("(21, 22, 3), (23, 24, 5)", [("transfer", 21, 22, 3), ("transfer", 23, 24, 5)]),
         ("[(21, 22, 3); F(n4)\n(23)]", [("transfer", 21, 22, 3), ("fail", 4), ("read", 23)]),
-        ("-1502", [("read", 1502)]),
+        ("-1502", [("read", 1502)]),  # spreadsheets turn (1502) into -1502
         ("-1.502E+03", [("read", 1502)]),
         ("-1502, -1503", [("read", 1502), ("read", 1503)]),
         ("F(N_3)", [("fail", 3)]),
         ("r(s3)", [("recover", 3)]),
         ("fail(3) recover(node 3)", [("fail", 3), ("recover", 3)]),
-        ("LF", [("fail", 0)]),
+        ("LF", [("fail", 0)]),  # the leader fails; node 0 stands for the leader
         ("(B, J, 4)", [("transfer", 2, 10, 4)]),
         ("(S2, S5, 4)", [("transfer", 2, 5, 4)]),
         ("(C)", [("read", 3)]),
@@ -48,8 +52,8 @@ def read(text: str) -> list[tuple[object, ...]]:
         ("n/a", []),
     ],
 )
-def test_commands(text: str, commands: list[tuple[object, ...]]) -> None:
-    assert read(text) == commands
+def test_accepted_spellings_of_commands(text: str, commands: list[tuple[object, ...]]) -> None:
+    assert parse_as_tuples(text) == commands
 
 
 @pytest.mark.parametrize(
@@ -66,10 +70,9 @@ def test_commands(text: str, commands: list[tuple[object, ...]]) -> None:
         ("leader lease", Level.LEASE),
     ],
 )
-def test_levels_as_others_call_them(name: str, level: Level) -> None:
-    assert [command.level for command in read_commands(Cell(f"(7, {name}) (7, 8, 1, {name})", 1, 1))] == [
-        level
-    ] * 2
+def test_consistency_levels_accept_synonyms(name: str, level: Level) -> None:
+    read_and_transfer = read_commands(Cell(f"(7, {name}) (7, 8, 1, {name})", line=1, column=1))
+    assert [command.level for command in read_and_transfer] == [level] * 2
 
 
 @pytest.mark.parametrize(
@@ -88,8 +91,8 @@ def test_levels_as_others_call_them(name: str, level: Level) -> None:
         ("(21, \udce9, 3)", 5, 8, "not UTF-8 text"),
     ],
 )
-def test_what_is_no_command(text: str, line: int, column: int, cause: str) -> None:
-    with pytest.raises(FaultError) as caught:
-        read_commands(Cell(text, 5, 3))
-    assert cause in str(caught.value)
-    assert (caught.value.line, caught.value.column) == (line, column)
+def test_invalid_command_is_rejected_with_its_position(text: str, line: int, column: int, cause: str) -> None:
+    with pytest.raises(FaultError) as error_info:
+        read_commands(Cell(text, line=5, column=3))
+    assert cause in str(error_info.value)
+    assert (error_info.value.line, error_info.value.column) == (line, column)

@@ -1,4 +1,4 @@
-"""Lists of live nodes."""
+"""Parsing the CSV cell that lists the live nodes: those that are up when a test set starts."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ from consensus.course.testset.node_names import node_list
         ("[ ]", ()),
     ],
 )
-def test_spellings(text: str, nodes: tuple[int, ...]) -> None:
-    assert node_list(Cell(text, 2, 5)) == nodes
+def test_accepted_spellings_of_node_lists(text: str, nodes: tuple[int, ...]) -> None:
+    assert node_list(Cell(text, line=2, column=5)) == nodes
 
 
 @pytest.mark.parametrize(
@@ -35,13 +35,13 @@ def test_spellings(text: str, nodes: tuple[int, ...]) -> None:
         ("[n1-n99999]", 6, "not a range"),
     ],
 )
-def test_what_is_no_list(text: str, column: int, cause: str) -> None:
-    with pytest.raises(FaultError, match=cause) as caught:
-        node_list(Cell(text, 2, 5))
-    assert (caught.value.line, caught.value.column) == (2, column)
+def test_invalid_node_list_is_rejected_with_its_position(text: str, column: int, cause: str) -> None:
+    with pytest.raises(FaultError, match=cause) as error_info:
+        node_list(Cell(text, line=2, column=5))
+    assert (error_info.value.line, error_info.value.column) == (2, column)
 
 
-def test_a_range_of_large_numbers_needs_a_prefix() -> None:
-    assert node_list(Cell("n100-101", 2, 5)) == (100, 101)
+def test_range_of_large_node_numbers_needs_a_prefix() -> None:
+    assert node_list(Cell("n100-101", line=2, column=5)) == (100, 101)
     with pytest.raises(FaultError, match="'100-200' is not a node"):
-        node_list(Cell("100-200", 2, 5))
+        node_list(Cell("100-200", line=2, column=5))

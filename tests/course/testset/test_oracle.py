@@ -1,4 +1,9 @@
-"""The oracle itself, on cases that can be checked by hand."""
+"""Tests the oracle, which predicts the results of a test set, on cases that can be checked by hand.
+
+The default bank has three clusters of three nodes. Each cluster owns 3,000 accounts, which start at 10.
+A transfer is (sender, receiver, amount). The outcome "none" means that a command cannot succeed.
+Predicted balances are keyed by account and then by node.
+"""
 
 from __future__ import annotations
 
@@ -7,12 +12,12 @@ import pytest
 from consensus.course.testset.oracle import Oracle
 from consensus.protocol.topology_file import generate
 
-ALL = range(1, 10)
+ALL_NODES = range(1, 10)
 
 
-def test_money_and_majority() -> None:
-    told = Oracle().run(
-        ALL,
+def test_transfer_needs_enough_money_and_a_majority() -> None:
+    prediction = Oracle().run(
+        ALL_NODES,
         [
             ("transfer", (1, 2, 10)),
             ("transfer", (1, 2, 1)),
@@ -26,20 +31,20 @@ def test_money_and_majority() -> None:
             ("read", (2,)),
         ],
     )
-    assert told.outcomes == [
+    assert prediction.outcomes == [
         "committed", "aborted", "ok", "ok", "committed", "ok", "none", "none", "ok", "ok",
     ]  # fmt: skip
-    assert told.reads == [None, None, 20, None, None, None, None, None, None, 15]
-    assert told.balances == {1: {1: 5, 2: 5, 3: 5}, 2: {1: 15, 2: 15, 3: 15}}
+    assert prediction.reads == [None, None, 20, None, None, None, None, None, None, 15]
+    assert prediction.balances == {1: {1: 5, 2: 5, 3: 5}, 2: {1: 15, 2: 15, 3: 15}}
 
 
-def test_a_failed_node_keeps_what_it_had() -> None:
-    told = Oracle().run([1, 2, 4, 5, 6, 7, 8, 9], [("transfer", (1, 2, 1))])
-    assert told.balances == {1: {1: 9, 2: 9, 3: 10}, 2: {1: 11, 2: 11, 3: 10}}
+def test_failed_node_keeps_its_old_balances() -> None:
+    prediction = Oracle().run([1, 2, 4, 5, 6, 7, 8, 9], [("transfer", (1, 2, 1))])
+    assert prediction.balances == {1: {1: 9, 2: 9, 3: 10}, 2: {1: 11, 2: 11, 3: 10}}
 
 
-def test_across_clusters_both_majorities_count() -> None:
-    told = Oracle().run(
+def test_cross_cluster_transfer_needs_a_majority_in_both_clusters() -> None:
+    prediction = Oracle().run(
         [1, 2, 3, 4, 5, 7, 8],
         [
             ("transfer", (1, 3001, 4)),
@@ -50,27 +55,27 @@ def test_across_clusters_both_majorities_count() -> None:
             ("transfer", (1, 6001, 1)),
         ],
     )
-    assert told.outcomes == ["committed", "aborted", "ok", "none", "none", "committed"]
-    assert told.balances == {
+    assert prediction.outcomes == ["committed", "aborted", "ok", "none", "none", "committed"]
+    assert prediction.balances == {
         1: {1: 5, 2: 5, 3: 5},
         3001: {4: 14, 5: 14, 6: 10},
         6001: {7: 11, 8: 11, 9: 10},
     }
 
 
-def test_what_moves_no_money_is_no_transfer() -> None:
-    told = Oracle().run(
-        ALL, [("transfer", fields) for fields in ((1, 2, 0), (1, 2, -3), (1, 1, 1), (1, 2, 1))]
+def test_transfer_that_moves_no_money_cannot_succeed() -> None:
+    prediction = Oracle().run(
+        ALL_NODES, [("transfer", fields) for fields in ((1, 2, 0), (1, 2, -3), (1, 1, 1), (1, 2, 1))]
     )
-    assert told.outcomes == ["none", "none", "none", "committed"]
+    assert prediction.outcomes == ["none", "none", "none", "committed"]
 
 
-@pytest.mark.parametrize("accounts", [2, 9, 10, 11])
-def test_accounts_belong_to_the_clusters_of_a_generated_topology(accounts: int) -> None:
-    oracle, topology = Oracle(accounts=accounts), generate(accounts=accounts)
-    for account in range(-1, accounts + 3):
-        home = topology.initial_owner(account)
-        if home is None:
+@pytest.mark.parametrize("account_count", [2, 9, 10, 11])
+def test_oracle_and_generated_topology_agree_on_account_owners(account_count: int) -> None:
+    oracle, topology = Oracle(accounts=account_count), generate(accounts=account_count)
+    for account in range(-1, account_count + 3):
+        owner = topology.initial_owner(account)
+        if owner is None:
             assert oracle.cluster(account) not in oracle.members
         else:
-            assert tuple(oracle.members[oracle.cluster(account)]) == home.members
+            assert tuple(oracle.members[oracle.cluster(account)]) == owner.members

@@ -1,4 +1,4 @@
-"""The forms a course file may take, and where a malformed one is at fault."""
+"""Parsing CSV files of test sets: the accepted syntax, and the positions reported for errors."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from consensus.course.testset.csvtext import BYTES_MAX, FaultError
 from consensus.course.testset.parser import Command, parse
 from consensus.protocol.messages.client import Level
 
-DATA = Path(__file__).resolve().parents[2] / "data" / "testsets"
-SHIPPED = Path(__file__).resolve().parents[3] / "testcases" / "course-testcases.csv"
+DATA_DIR = Path(__file__).resolve().parents[2] / "data" / "testsets"
+COURSE_SETS_FILE = Path(__file__).resolve().parents[3] / "testcases" / "course-testcases.csv"
 HEADER = "Set Number,Transactions,Live Nodes\n"
 
 
-def plain(command: Command) -> tuple[object, ...]:
+def as_tuple(command: Command) -> tuple[object, ...]:
     match command.kind:
         case "transfer":
             return (*command.accounts, command.amount, command.level.name)
@@ -24,11 +24,15 @@ def plain(command: Command) -> tuple[object, ...]:
     return (command.kind, command.node)
 
 
-def test_every_form() -> None:
-    """Byte-order mark, CRLF, quotes, no space, trailing comma, a spreadsheet's minus, no last line end."""
-    first, second = parse((DATA / "forms.csv").read_bytes())
-    assert (first.number, first.live) == (1, (1, 2, 4, 5, 7, 8))
-    assert [plain(command) for command in first.commands] == [
+def test_file_with_mixed_syntax_is_parsed() -> None:
+    """The file has a byte-order mark, CRLF line endings, and no line ending after its last row.
+
+    Its commands come with and without quotes, spaces and a trailing comma. One read is written as ``-1002``,
+    which is what a spreadsheet makes of ``(1002)``.
+    """
+    first_set, second_set = parse((DATA_DIR / "forms.csv").read_bytes())
+    assert (first_set.number, first_set.live) == (1, (1, 2, 4, 5, 7, 8))
+    assert [as_tuple(command) for command in first_set.commands] == [
         (21, 700, 2, "LINEARIZABLE"),
         (9, 37, 4, "LINEARIZABLE"),
         (44, "LINEARIZABLE"),
@@ -36,60 +40,69 @@ def test_every_form() -> None:
         ("fail", 3),
         ("recover", 3),
     ]
-    assert [plain(command) for command in second.commands] == [
+    assert [as_tuple(command) for command in second_set.commands] == [
         (1002, "LINEARIZABLE"),
         (5, "EVENTUAL"),
         (6, "RYW"),
         (1, 2, 3, "LINEARIZABLE"),
     ]
-    assert [command.text for command in first.commands][:4] == ["(21, 700, 2)", "(9,37,4)", "(44,)", "-1002"]
+    assert [command.text for command in first_set.commands][:4] == [
+        "(21, 700, 2)",
+        "(9,37,4)",
+        "(44,)",
+        "-1002",
+    ]
 
 
-def test_spaces_and_empty_rows() -> None:
-    first, third = parse((DATA / "spaces.csv").read_bytes())
-    assert [plain(command) for command in first.commands] == [
+def test_spaces_and_empty_rows_are_ignored() -> None:
+    first_set, third_set = parse((DATA_DIR / "spaces.csv").read_bytes())
+    assert [as_tuple(command) for command in first_set.commands] == [
         (1, 2, 3, "LINEARIZABLE"),
         ("fail", 1),
         ("recover", 1),
     ]
-    assert (third.number, third.live, third.commands) == (3, (), [])
+    assert (third_set.number, third_set.live, third_set.commands) == (3, (), [])
 
 
-def _cells(row: list[str], separator: str) -> str:
+def csv_line(row: list[str], separator: str) -> str:
     return separator.join(f'"{cell}"' if separator in cell else cell for cell in row) + "\r\n"
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 @pytest.mark.parametrize("separator", [",", ";", "\t"])
-@pytest.mark.parametrize("hint", [False, True])
-def test_what_spreadsheets_write(encoding: str, separator: str, hint: bool) -> None:
-    """Other countries' separators, Excel's line that names them, and its "Unicode text"."""
+@pytest.mark.parametrize("has_sep_line", [False, True])
+def test_spreadsheet_exports_are_parsed(encoding: str, separator: str, has_sep_line: bool) -> None:
+    """Excel may use a local separator, name it in a ``sep=`` line, and save "Unicode text" (UTF-16)."""
     table = [["Set Number", "Transactions", "Live Nodes"], ["7", "(1, 2, 3)", "[n1, n2]"], ["", "-44", ""]]
-    text = f"sep={separator}\r\n" * hint + "".join(_cells(row, separator) for row in table)
-    (only,) = parse(text.encode(encoding))
-    assert (only.number, only.live, only.line) == (7, (1, 2), 2 + hint)
-    assert [plain(command) for command in only.commands] == [(1, 2, 3, "LINEARIZABLE"), (44, "LINEARIZABLE")]
+    sep_line = f"sep={separator}\r\n" if has_sep_line else ""
+    text = sep_line + "".join(csv_line(row, separator) for row in table)
+    (test_set,) = parse(text.encode(encoding))
+    assert (test_set.number, test_set.live, test_set.line) == (7, (1, 2), 2 + has_sep_line)
+    assert [as_tuple(command) for command in test_set.commands] == [
+        (1, 2, 3, "LINEARIZABLE"),
+        (44, "LINEARIZABLE"),
+    ]
 
 
-def test_columns_stand_in_any_order_and_others_are_remarks() -> None:
+def test_columns_may_be_in_any_order_and_unknown_ones_are_ignored() -> None:
     text = 'Live Nodes,Why,Transactions,Set Number,\n[n2],"first, of all",(1),5,\n,,F(n2),,\n'
-    (only,) = parse(text.encode())
-    assert (only.number, only.live) == (5, (2,))
-    assert [plain(command) for command in only.commands] == [(1, "LINEARIZABLE"), ("fail", 2)]
+    (test_set,) = parse(text.encode())
+    assert (test_set.number, test_set.live) == (5, (2,))
+    assert [as_tuple(command) for command in test_set.commands] == [(1, "LINEARIZABLE"), ("fail", 2)]
 
 
-def test_the_shipped_file() -> None:
-    sets = parse(SHIPPED.read_bytes())
-    assert [each.number for each in sets] == [*range(1, 11), 15]
-    assert [len(each.commands) for each in sets] == [5, 9, 12, 7, 6, 18, 9, 12, 13, 300, 10]
-    assert sum(command.kind == "fail" for each in sets for command in each.commands) == 15
+def test_course_file_has_the_expected_sets_and_commands() -> None:
+    sets = parse(COURSE_SETS_FILE.read_bytes())
+    assert [test_set.number for test_set in sets] == [*range(1, 11), 15]
+    assert [len(test_set.commands) for test_set in sets] == [5, 9, 12, 7, 6, 18, 9, 12, 13, 300, 10]
+    assert sum(command.kind == "fail" for test_set in sets for command in test_set.commands) == 15
 
 
-def test_a_quoted_cell_may_hold_quotes_and_line_ends() -> None:
+def test_quoted_cell_may_span_lines() -> None:
     text = HEADER + '1,"(1,\n 2, 3)",[n1]\n,"(4)",\n'
-    (only,) = parse(text.encode())
-    assert [plain(command)[0] for command in only.commands] == [1, 4]
-    assert only.commands[1].line == 4
+    (test_set,) = parse(text.encode())
+    assert [as_tuple(command)[0] for command in test_set.commands] == [1, 4]
+    assert test_set.commands[1].line == 4
 
 
 @pytest.mark.parametrize(
@@ -126,30 +139,32 @@ def test_a_quoted_cell_may_hold_quotes_and_line_ends() -> None:
         (HEADER + '1,"(1)"x,[n1]\n', 2, 8, "after the closing quote"),
     ],
 )
-def test_malformed(text: str, line: int, column: int, cause: str) -> None:
-    with pytest.raises(FaultError) as caught:
+def test_malformed_file_is_rejected_with_position_and_cause(
+    text: str, line: int, column: int, cause: str
+) -> None:
+    with pytest.raises(FaultError) as error_info:
         parse(text.encode())
-    assert (caught.value.line, caught.value.column) == (line, column)
-    assert cause in str(caught.value)
-    assert str(caught.value).startswith(f"line {line}, column {column}: ")
+    assert (error_info.value.line, error_info.value.column) == (line, column)
+    assert cause in str(error_info.value)
+    assert str(error_info.value).startswith(f"line {line}, column {column}: ")
 
 
-def test_not_utf8() -> None:
+def test_invalid_utf8_is_rejected() -> None:
     with pytest.raises(FaultError, match="line 2, column 4: not UTF-8"):
         parse(HEADER.encode() + b"1,(\xff),[n1]\n")
 
 
-def test_not_utf16() -> None:
+def test_invalid_utf16_is_rejected() -> None:
     with pytest.raises(FaultError, match="not UTF-16 text"):
         parse(HEADER.encode("utf-16") + b"x")
 
 
-def test_too_large() -> None:
+def test_oversized_file_is_rejected() -> None:
     with pytest.raises(FaultError, match="more than"):
         parse(b"x" * (BYTES_MAX + 1))
 
 
-def test_levels_are_those_of_the_client() -> None:
+def test_every_consistency_level_of_the_client_is_accepted() -> None:
     text = HEADER + "1,(1),[n1]\n" + "".join(f',"(1, {level.name.title()})",\n' for level in Level)
-    (only,) = parse(text.encode())
-    assert [command.level for command in only.commands[1:]] == list(Level)
+    (test_set,) = parse(text.encode())
+    assert [command.level for command in test_set.commands[1:]] == list(Level)

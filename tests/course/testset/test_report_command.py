@@ -1,4 +1,4 @@
-"""``manage.py report`` refuses what it cannot run before a bank starts."""
+"""``manage.py report`` rejects invalid files and options before it starts a bank."""
 
 from __future__ import annotations
 
@@ -10,39 +10,46 @@ import pytest
 from consensus.cli import report_command
 from consensus.course.report import runner
 
-SETS = "Set Number,Transactions,Live Nodes\n1,(21),[n1]\n"
+VALID_CSV = "Set Number,Transactions,Live Nodes\n1,(21),[n1]\n"
 
 
 @pytest.fixture(autouse=True)
-def no_bank(monkeypatch: pytest.MonkeyPatch) -> None:
-    def refuse(*args: Any) -> None:
+def forbid_starting_a_bank(monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail_on_start(*args: Any) -> None:
         raise AssertionError("a bank would start")
 
-    monkeypatch.setattr(runner, "start_temporary_bank", refuse)
+    monkeypatch.setattr(runner, "start_temporary_bank", fail_on_start)
 
 
 @pytest.mark.parametrize(
-    ("content", "options", "said"),
+    ("content", "options", "expected_error"),
     [
-        (SETS + "2,(1;2;x),[n1]\n", {}, "line 3, column 8"),
+        (VALID_CSV + "2,(1;2;x),[n1]\n", {}, "line 3, column 8"),
         ("", {}, "the file is empty"),
         ("Set Number,Transactions,Live Nodes\n", {}, "holds no set"),
         (None, {}, "No such file"),
-        (SETS, {"cases": "16"}, "--cases: expects numbers from 1 to 15"),
-        (SETS, {"accounts": 0}, "accounts"),
-        (SETS, {"output": Path("/nowhere/report.html")}, "--output: there is no folder /nowhere"),
+        (VALID_CSV, {"cases": "16"}, "--cases: expects numbers from 1 to 15"),
+        (VALID_CSV, {"accounts": 0}, "accounts"),
+        (VALID_CSV, {"output": Path("/nowhere/report.html")}, "--output: there is no folder /nowhere"),
     ],
 )
-def test_what_cannot_run_is_said_before_a_bank_starts(
+def test_invalid_input_is_reported_before_a_bank_starts(
     content: str | None,
     options: dict[str, Any],
-    said: str,
+    expected_error: str,
     tmp_path: Path,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     path = tmp_path / "sets.csv"
     if content is not None:
         path.write_text(content, encoding="utf-8")
-    given = {"file": path, "output": None, "cases": "", "accounts": 9_000, "json": False, "progress": False}
-    assert report_command.main({**given, **options}) == 2
-    assert said in capsys.readouterr().err
+    default_options = {
+        "file": path,
+        "output": None,
+        "cases": "",
+        "accounts": 9_000,
+        "json": False,
+        "progress": False,
+    }
+    assert report_command.main({**default_options, **options}) == 2
+    assert expected_error in capsys.readouterr().err

@@ -1,4 +1,7 @@
-"""Rows that one pattern reads at once come to the same as those that are read cell by cell."""
+"""The fast path of the test set parser gives the same results as parsing cell by cell.
+
+The fast path uses a single regex to parse *usual* rows, which are rows with one plain transfer or read.
+"""
 
 from __future__ import annotations
 
@@ -13,18 +16,18 @@ from consensus.course.testset.errors import FaultError, Row
 from consensus.course.testset.parser import TestSet, parse
 from consensus.course.testset.usualrows import UsualRows
 
-LIVE = "[n1, n2, n3]"
-ROWS = (
+LIVE_NODES = "[n1, n2, n3]"
+CONTINUATION_ROWS = (
     ',"(1, 2, 3)",', ",(4,5,6),", ',"(7, 8, 9)"', ',"(7, eventual)",', ",(12),", ",-13,", ",F(n3),",
-    ",R(n3),", f'{{n}},"(1, 2, 3)","{LIVE}"', f"{{n}},(12,),{LIVE}", ',"( 1 , 2 , 3 )",,,', ",,", "",
-    '"{n}","(3, 4, 5)",', ',"(1, 2, 3, strong)",', ',"(1, 2, 3) (4)",', ",(1, 2, 3) ,",
+    ",R(n3),", f'{{n}},"(1, 2, 3)","{LIVE_NODES}"', f"{{n}},(12,),{LIVE_NODES}", ',"( 1 , 2 , 3 )",,,',
+    ",,", "", '"{n}","(3, 4, 5)",', ',"(1, 2, 3, strong)",', ',"(1, 2, 3) (4)",', ",(1, 2, 3) ,",
 )  # fmt: skip
-"""Some of a set's later rows, ``{n}`` for its number."""
+"""Rows that may follow the first row of a set. ``{n}`` stands for the set's number."""
 
 
-def outcome(data: str) -> list[TestSet] | str:
+def sets_or_error(text: str) -> list[TestSet] | str:
     try:
-        return parse(data.encode())
+        return parse(text.encode())
     except FaultError as error:
         return str(error)
 
@@ -33,62 +36,71 @@ def outcome(data: str) -> list[TestSet] | str:
     "seed", [*range(5), *(pytest.param(seed, marks=pytest.mark.deep) for seed in range(5, 15))]
 )
 @pytest.mark.parametrize("separator", [",", ";", "\t"])
-def test_both_ways_agree(seed: int, separator: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Commands, lines, columns and faults, on rows of all kinds behind those that show the columns."""
+def test_fast_path_agrees_with_cell_by_cell_parsing(
+    seed: int, separator: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Commands, positions and errors are the same for a random mix of rows.
+
+    The file is long, because the parser first uses its initial rows to work out the columns.
+    """
     rng = random.Random(seed)
     rows = ["Set Number,Transactions,Live Nodes" + ",Remark" * (seed % 2)]
     for number in range(1, 8):
-        rows.append(f'{number},"(1, 2, 3)","{LIVE}"')
-        kinds = rng.sample(ROWS, 5)
-        rows += [rng.choice(kinds).replace("{n}", str(number)) for _ in range(120)]
-    if seed % 5 == 0:
+        rows.append(f'{number},"(1, 2, 3)","{LIVE_NODES}"')
+        row_templates = rng.sample(CONTINUATION_ROWS, 5)
+        rows += [rng.choice(row_templates).replace("{n}", str(number)) for _ in range(120)]
+    has_invalid_row = seed % 5 == 0
+    if has_invalid_row:
         rows.insert(
-            rng.randrange(500, len(rows)), rng.choice((",x,", ',"(1, 2",', f"{{9}},,{LIVE}", ",(1),,y"))
+            rng.randrange(500, len(rows)), rng.choice((",x,", ',"(1, 2",', f"{{9}},,{LIVE_NODES}", ",(1),,y"))
         )
-    data = "\n".join(rows)
-    data = re.sub(r",(?![^(\[]*[)\]])", separator, data)  # not within brackets
-    quick = outcome(data)
-    monkeypatch.setattr(UsualRows, "take", lambda *_: iter(()))
-    assert quick == outcome(data)
-    assert isinstance(quick, str) is (seed % 5 == 0)
+    text = "\n".join(rows)
+    text = re.sub(r",(?![^(\[]*[)\]])", separator, text)  # replace the commas outside brackets
+    fast_result = sets_or_error(text)
+    monkeypatch.setattr(UsualRows, "take", lambda *_: iter(()))  # disable the fast path
+    assert fast_result == sets_or_error(text)
+    assert isinstance(fast_result, str) is has_invalid_row
 
 
-def test_a_large_file_is_hardly_read_cell_by_cell(monkeypatch: pytest.MonkeyPatch) -> None:
-    looked_at = 0
-    read = parser._Reader.read
+def test_large_file_is_mostly_parsed_by_the_fast_path(monkeypatch: pytest.MonkeyPatch) -> None:
+    slow_row_count = 0
+    original_read = parser._Reader.read
 
-    def counted(reader: parser._Reader, row: Row) -> None:
-        nonlocal looked_at
-        looked_at += 1
-        read(reader, row)
+    def counting_read(reader: parser._Reader, row: Row) -> None:
+        nonlocal slow_row_count
+        slow_row_count += 1
+        original_read(reader, row)
 
-    monkeypatch.setattr(parser._Reader, "read", counted)
-    rows = [f'{number},"(1, 2, 3)","{LIVE}"\n' + ',"(4, 5, 6)",\n' * 1_000 for number in range(1, 6)]
+    monkeypatch.setattr(parser._Reader, "read", counting_read)
+    rows = [f'{number},"(1, 2, 3)","{LIVE_NODES}"\n' + ',"(4, 5, 6)",\n' * 1_000 for number in range(1, 6)]
     sets = parse(("Set Number,Transactions,Live Nodes\n" + "".join(rows)).encode())
-    assert [len(each.commands) for each in sets] == [1_001] * 5
-    assert looked_at < HEAD_ROWS + 2 * len(sets)
+    assert [len(test_set.commands) for test_set in sets] == [1_001] * 5
+    assert slow_row_count < HEAD_ROWS + 2 * len(sets)
 
 
-@pytest.mark.parametrize("end", ["", "\n"])
-def test_too_many_usual_rows_are_refused_before_they_are_read(
-    end: str, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("final_newline", ["", "\n"])
+def test_too_many_usual_rows_are_rejected_before_they_are_parsed(
+    final_newline: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(parser, "COMMANDS_MAX", 400)
-    rows = [f'{1 + i // 100},"(1, 2, 3)","{LIVE}"' for i in range(401)]
-    data = "Set Number,Transactions,Live Nodes\n" + "\n".join(rows) + end
-    with monkeypatch.context() as slow:
-        slow.setattr(UsualRows, "line_and_column_of", lambda *_: None)
-        one_by_one = outcome(data)
+    rows = [f'{1 + i // 100},"(1, 2, 3)","{LIVE_NODES}"' for i in range(401)]
+    text = "Set Number,Transactions,Live Nodes\n" + "\n".join(rows) + final_newline
+    # First get the error without the early check, which counts the usual rows before parsing them.
+    with monkeypatch.context() as patch:
+        patch.setattr(UsualRows, "line_and_column_of", lambda *_: None)
+        row_by_row_error = sets_or_error(text)
     monkeypatch.setattr(UsualRows, "take", lambda *_: pytest.fail("a row was read"))
-    assert outcome(data) == one_by_one
-    assert str(one_by_one).startswith("line 402, column 4: more than")
+    assert sets_or_error(text) == row_by_row_error
+    assert str(row_by_row_error).startswith("line 402, column 4: more than")
 
 
-@pytest.mark.parametrize("other", ["# a remark,,", ",,", "", "1,F(n3),"])
-def test_only_usual_rows_are_counted(other: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A file with exactly the commands that are allowed is not refused for a row without one."""
+@pytest.mark.parametrize("extra_row", ["# a remark,,", ",,", "", "1,F(n3),"])
+def test_rows_without_a_command_do_not_count_toward_the_limit(
+    extra_row: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A file with the maximum number of commands is rejected only if the extra row has a command."""
     monkeypatch.setattr(parser, "COMMANDS_MAX", 400)
-    rows = [f'1,"(1, 2, 3)","{LIVE}"', *[',"(4, 5, 6)",'] * 399]
-    rows.insert(200, other)
-    found = outcome("Set Number,Transactions,Live Nodes\n" + "\n".join(rows))
-    assert ("more than" in str(found)) is (other == "1,F(n3),")
+    rows = [f'1,"(1, 2, 3)","{LIVE_NODES}"', *[',"(4, 5, 6)",'] * 399]
+    rows.insert(200, extra_row)
+    result = sets_or_error("Set Number,Transactions,Live Nodes\n" + "\n".join(rows))
+    assert ("more than" in str(result)) is (extra_row == "1,F(n3),")
