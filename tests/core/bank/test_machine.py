@@ -1,4 +1,11 @@
-"""Entries of the log and what they do: the table in docs/protocol/log-entries.md, row by row."""
+"""The effect of log entries on a cluster's state, following the table in docs/protocol/log-entries.md.
+
+The machine under test owns accounts 1 to 10 of the bank's 30, and each account starts with 100. ALICE and BOB
+are client sessions, and a "number" identifies a transaction within its session.
+
+Legs and conditions are flattened tuples. A transaction's legs are (account, delta) pairs, and an outcome's
+legs are (version, balance) pairs. Conditions are (account, kind, value) triples.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +49,7 @@ from tests.core.bank.batches import (
 )
 
 
-def untouched(machine: Machine) -> bool:
+def are_ten_accounts_untouched(machine: Machine) -> bool:
     return balances(machine) == [BALANCE] * 10 and versions(machine) == [0] * 10
 
 
@@ -54,23 +61,23 @@ def set_balance(machine: Machine, account: int, balance: int) -> None:
 # --- OpenSession, EvictSessions --------------------------------------------------------
 
 
-def test_open_session_makes_it_once() -> None:
+def test_open_session_creates_the_session_only_once() -> None:
     machine = machine_of(sessions=())
-    first = applied(machine, OpenSession(ALICE))
-    assert first.opened and not first.refused
+    result = applied(machine, OpenSession(ALICE))
+    assert result.opened and not result.refused
     run(machine, 3, pay(1, 2, 5))
-    before = machine.state.sessions[ALICE]
+    session = machine.state.sessions[ALICE]
     assert applied(machine, OpenSession(ALICE)).opened
-    assert machine.state.sessions[ALICE] is before and 3 in before.outcomes
+    assert machine.state.sessions[ALICE] is session and 3 in session.outcomes
 
 
-def test_open_session_is_refused_when_there_are_too_many(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_open_session_is_refused_at_the_session_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(machine_module, "SESSIONS_MAX", 2)
     machine = machine_of(sessions=(ALICE, BOB))
-    refused = applied(machine, OpenSession(NOBODY))
-    assert refused.refused == [(NO_NUMBER, Refusal.OVERLOADED)] and not refused.opened
+    result = applied(machine, OpenSession(NOBODY))
+    assert result.refused == [(NO_NUMBER, Refusal.OVERLOADED)] and not result.opened
     assert NOBODY not in machine.state.sessions
-    assert applied(machine, OpenSession(ALICE)).opened, "one that exists counts as opened"
+    assert applied(machine, OpenSession(ALICE)).opened, "reopening an existing session succeeds"
 
 
 def test_evicted_session_is_forgotten_and_its_transactions_refused() -> None:
@@ -78,12 +85,12 @@ def test_evicted_session_is_forgotten_and_its_transactions_refused() -> None:
     run(machine, 0, pay(1, 2, 5))
     assert apply(machine, EvictSessions([ALICE, NOBODY])) == []
     assert list(machine.state.sessions) == [BOB]
-    late = applied(machine, transact(0, pay(1, 2, 5)))
-    assert late.refused == [(0, Refusal.SESSION_EXPIRED)] and not late.numbers
-    assert balances(machine)[:2] == [95, 105], "the late copy did not run"
+    retry_result = applied(machine, transact(0, pay(1, 2, 5)))
+    assert retry_result.refused == [(0, Refusal.SESSION_EXPIRED)] and not retry_result.numbers
+    assert balances(machine)[:2] == [95, 105], "the retry did not run"
     digest = machine.state.digest()
     apply(machine, EvictSessions([ALICE]))
-    machine.state.slot -= 1
+    machine.state.slot -= 1  # the second eviction may change nothing but the slot
     assert machine.state.digest() == digest
 
 
@@ -108,17 +115,17 @@ def test_a_payment_commits() -> None:
     assert balances(machine)[:3] == [70, 130, 100] and versions(machine)[:3] == [1, 1, 0]
 
 
-def test_a_repeated_number_answers_the_stored_outcome_and_runs_nothing() -> None:
+def test_a_repeated_number_returns_the_stored_outcome_and_runs_nothing() -> None:
     machine = machine_of()
-    first = run(machine, 0, pay(1, 2, 30))
-    again = applied(machine, transact(0, pay(3, 4, 99)))
-    assert again.outcomes == [first] and again.numbers == [0]
-    twice = apply(machine, transact(1, pay(1, 2, 1)), transact(1, pay(1, 2, 1)))
-    assert twice[0].outcomes == twice[1].outcomes  # type: ignore[union-attr]
+    first_outcome = run(machine, 0, pay(1, 2, 30))
+    retry_result = applied(machine, transact(0, pay(3, 4, 99)))
+    assert retry_result.outcomes == [first_outcome] and retry_result.numbers == [0]
+    same_slot_results = apply(machine, transact(1, pay(1, 2, 1)), transact(1, pay(1, 2, 1)))
+    assert same_slot_results[0].outcomes == same_slot_results[1].outcomes  # type: ignore[union-attr]
     assert balances(machine)[:4] == [69, 131, 100, 100]
 
 
-def test_slot_index_and_ballot_name_the_transaction() -> None:
+def test_an_outcome_records_its_slot_its_index_in_the_slot_and_the_ballot() -> None:
     machine = machine_of()
     items = [Item(n, pay(1, 2, 1)) for n in (4, 9)]
     results = apply(
@@ -129,55 +136,57 @@ def test_slot_index_and_ballot_name_the_transaction() -> None:
     assert {(outcome.slot, outcome.ballot) for outcome in outcomes} == {(2, Ballot(3, 2))}
 
 
-def test_the_index_counts_refused_transactions_too() -> None:
+def test_the_index_within_a_slot_counts_refused_transactions_too() -> None:
     machine = machine_of()
     results = apply(machine, transact(0, pay(1, 11, 1)), transact(1, pay(1, 2, 1)))
     assert results[0].refused == [(0, Refusal.WRONG_OWNER)]  # type: ignore[union-attr]
     assert results[1].outcomes[0].index == 1  # type: ignore[union-attr]
 
 
-def test_settled_numbers_are_dropped_and_late_copies_refused() -> None:
+def test_settled_outcomes_are_dropped_and_late_duplicates_refused() -> None:
+    """A client settles the numbers below ``settled_below`` by confirming that it has their outcomes."""
     machine = machine_of()
     run(machine, 0, pay(1, 2, 1))
     run(machine, 1, pay(1, 2, 1))
-    applied(machine, Transact(ALICE, 1, [Item(2, pay(1, 2, 1))]))
+    applied(machine, Transact(ALICE, 1, [Item(2, pay(1, 2, 1))]))  # settled_below is 1
     assert sorted(machine.state.sessions[ALICE].outcomes) == [1, 2]
-    late = applied(machine, transact(0, pay(1, 2, 1)))
-    assert late.refused == [(0, Refusal.SESSION_EXPIRED)]
+    duplicate_result = applied(machine, transact(0, pay(1, 2, 1)))
+    assert duplicate_result.refused == [(0, Refusal.SESSION_EXPIRED)]
     assert balances(machine)[0] == BALANCE - 3
 
 
-def test_numbers_beyond_the_open_span_are_refused() -> None:
+def test_numbers_outside_the_session_window_are_refused() -> None:
     machine = machine_of()
-    far = applied(machine, transact(OPEN_NUMBERS_MAX, pay(1, 2, 1)))
-    assert far.refused == [(OPEN_NUMBERS_MAX, Refusal.SESSION_EXPIRED)] and untouched(machine)
-    moved = Transact(ALICE, 1, [Item(OPEN_NUMBERS_MAX, pay(1, 2, 1))])
-    assert applied(machine, moved).numbers == [OPEN_NUMBERS_MAX]
+    result = applied(machine, transact(OPEN_NUMBERS_MAX, pay(1, 2, 1)))
+    assert result.refused == [(OPEN_NUMBERS_MAX, Refusal.SESSION_EXPIRED)]
+    assert are_ten_accounts_untouched(machine)
+    entry_advancing_window = Transact(ALICE, 1, [Item(OPEN_NUMBERS_MAX, pay(1, 2, 1))])
+    assert applied(machine, entry_advancing_window).numbers == [OPEN_NUMBERS_MAX]
     assert applied(machine, transact(-1, pay(1, 2, 1))).refused == [(-1, Refusal.SESSION_EXPIRED)]
 
 
 def test_accounts_of_other_clusters_are_refused_and_nothing_is_stored() -> None:
     machine = machine_of()
-    refused = applied(machine, transact(0, pay(1, 11, 1)))
-    assert refused.refused == [(0, Refusal.WRONG_OWNER)]
-    assert untouched(machine) and not machine.state.sessions[ALICE].outcomes
+    result = applied(machine, transact(0, pay(1, 11, 1)))
+    assert result.refused == [(0, Refusal.WRONG_OWNER)]
+    assert are_ten_accounts_untouched(machine) and not machine.state.sessions[ALICE].outcomes
 
 
 def test_a_locked_account_is_refused_and_nothing_is_stored() -> None:
     machine = machine_of()
-    apply(machine, cross(0, pay(1, 11, 10)))
+    apply(machine, cross(0, pay(1, 11, 10)))  # preparing this cross-cluster payment locks account 1
     for legs in (pay(1, 2, 1), pay(2, 1, 1), (1, 0, 2, -1, 3, 1)):
         assert applied(machine, transact(1, legs)).refused == [(1, Refusal.LOCKED)]
     assert not machine.state.sessions[ALICE].outcomes
     assert run(machine, 1, pay(2, 3, 1)).status == Status.COMMITTED
 
 
-def test_a_number_that_is_prepared_runs_nothing_else() -> None:
-    """A client that used one TxId for two wishes must not get two outcomes."""
+def test_the_number_of_a_prepared_transaction_cannot_be_reused() -> None:
+    """A client that used one TxId for two different transactions must not get two outcomes."""
     machine = machine_of()
     apply(machine, cross(0, pay(1, 11, 10)))
-    other = applied(machine, transact(0, pay(2, 3, 1)))
-    assert other.refused == [(0, Refusal.IN_DOUBT)]
+    result = applied(machine, transact(0, pay(2, 3, 1)))
+    assert result.refused == [(0, Refusal.IN_DOUBT)]
     assert not machine.state.sessions[ALICE].outcomes and balances(machine)[1:3] == [100, 100]
 
 
@@ -196,28 +205,30 @@ def test_a_number_that_is_prepared_runs_nothing_else() -> None:
         (Status.UNKNOWN_ACCOUNT, pay(1, 31, 1), ()),
         (Status.UNKNOWN_ACCOUNT, pay(1, 0, 1), ()),
         (Status.UNKNOWN_ACCOUNT, pay(-4, 1, 1), ()),
-        (Status.INVALID, (), ()),
-        (Status.INVALID, (1, 0), ()),
-        (Status.INVALID, (1, -1, 2), ()),
-        (Status.INVALID, (1, -1, 2, 2), ()),
-        (Status.INVALID, (1, -1, 1, 1), ()),
+        (Status.INVALID, (), ()),  # no legs
+        (Status.INVALID, (1, 0), ()),  # only one leg
+        (Status.INVALID, (1, -1, 2), ()),  # a leg without a delta
+        (Status.INVALID, (1, -1, 2, 2), ()),  # the deltas do not sum to zero
+        (Status.INVALID, (1, -1, 1, 1), ()),  # the same account twice
         (Status.INVALID, pay(1, 2, AMOUNT_MAX + 1), ()),
         (Status.INVALID, pay(1, 2, -AMOUNT_MAX - 1), ()),
         (Status.INSUFFICIENT_FUNDS, pay(1, 2, AMOUNT_MAX), ()),
-        (Status.INVALID, pay(1, 2, 1), (3, Condition.VERSION_EQUALS, 0)),
-        (Status.INVALID, pay(1, 2, 1), (1, 9, 0)),
-        (Status.INVALID, pay(1, 2, 1), (1, Condition.VERSION_EQUALS)),
+        (Status.INVALID, pay(1, 2, 1), (3, Condition.VERSION_EQUALS, 0)),  # account 3 has no leg
+        (Status.INVALID, pay(1, 2, 1), (1, 9, 0)),  # unknown kind of condition
+        (Status.INVALID, pay(1, 2, 1), (1, Condition.VERSION_EQUALS)),  # a condition without a value
         (Status.INVALID, pay(1, 2, 1), (1, Condition.VERSION_EQUALS, 0) * (LEGS_MAX + 1)),
     ],
 )
-def test_outcomes(status: Status, legs: tuple[int, ...], conditions: tuple[int, ...]) -> None:
+def test_legs_and_conditions_determine_a_final_outcome(
+    status: Status, legs: tuple[int, ...], conditions: tuple[int, ...]
+) -> None:
     machine = machine_of()
     outcome = run(machine, 0, legs, conditions)
     assert outcome.status == status
-    if status:
-        assert untouched(machine), "an abort changes no account"
-        seen = outcome.legs
-        assert seen == (0, BALANCE) * (len(legs) // 2) or status in (Status.INVALID, Status.UNKNOWN_ACCOUNT)
+    if status != Status.COMMITTED:
+        assert are_ten_accounts_untouched(machine), "an abort changes no account"
+        initial_legs = (0, BALANCE) * (len(legs) // 2)
+        assert outcome.legs == initial_legs or status in (Status.INVALID, Status.UNKNOWN_ACCOUNT)
     assert machine.state.sessions[ALICE].outcomes == {0: outcome}
     assert run(machine, 0, pay(4, 5, 1)) == outcome, "an abort is final, too"
 
@@ -231,44 +242,44 @@ def test_a_balance_over_its_maximum_aborts() -> None:
     assert balances(machine)[:2] == [99, BALANCE_MAX]
 
 
-def test_a_payment_of_nothing_or_backwards_follows_the_general_rules() -> None:
+def test_a_zero_or_negative_payment_follows_the_general_rules() -> None:
     machine = machine_of()
     assert run(machine, 0, pay(1, 2, 0)).legs == (0, 100, 0, 100)
     assert run(machine, 1, pay(1, 2, -30)).legs == (1, 130, 1, 70)
 
 
-@pytest.mark.parametrize("legs", range(2, LEGS_MAX + 2))
-def test_two_to_sixteen_legs(legs: int) -> None:
+@pytest.mark.parametrize("leg_count", range(2, LEGS_MAX + 2))
+def test_a_transaction_may_have_two_to_sixteen_legs(leg_count: int) -> None:
     machine = Machine(copy_of(machine_of()).state, 1)
     state = machine.state
-    for account in range(11, 31):  # one cluster that owns everything
+    for account in range(11, 31):  # make this cluster own all 30 accounts
         state.accounts[account] = msgspec.structs.replace(state.accounts[1], id=account)
-    flat = [1, 1 - legs]
-    for account in range(2, legs + 1):
-        flat += [account, 1]
-    outcome = run(machine, 0, tuple(flat))
-    if legs > LEGS_MAX:
-        assert outcome.status == Status.INVALID and untouched_all(machine)
+    flat_legs = [1, 1 - leg_count]  # account 1 pays 1 to each of the other accounts
+    for account in range(2, leg_count + 1):
+        flat_legs += [account, 1]
+    outcome = run(machine, 0, tuple(flat_legs))
+    if leg_count > LEGS_MAX:
+        assert outcome.status == Status.INVALID and are_all_accounts_untouched(machine)
     else:
-        assert outcome.legs == (1, 101 - legs, *(1, 101) * (legs - 1))
+        assert outcome.legs == (1, 101 - leg_count, *(1, 101) * (leg_count - 1))
         assert sum(balances(machine)) == 30 * BALANCE
 
 
-def untouched_all(machine: Machine) -> bool:
+def are_all_accounts_untouched(machine: Machine) -> bool:
     return all(
         account.version == 0 and account.balance == BALANCE for account in machine.state.accounts.values()
     )
 
 
-def test_all_legs_or_none() -> None:
+def test_either_all_legs_are_applied_or_none() -> None:
     machine = machine_of()
     assert run(machine, 0, (1, 150, 2, -50, 3, -100, 4, 0)).status == Status.COMMITTED
-    before = balances(machine)
+    balances_before = balances(machine)
     assert run(machine, 1, (5, 10, 2, -10, 3, -10, 4, 10)).status == Status.INSUFFICIENT_FUNDS
-    assert balances(machine) == before
+    assert balances(machine) == balances_before
 
 
-def test_a_leg_of_zero_leaves_the_version() -> None:
+def test_a_leg_with_zero_delta_leaves_the_version_unchanged() -> None:
     machine = machine_of()
     outcome = run(machine, 0, (1, -10, 2, 10, 3, 0), (3, Condition.BALANCE_AT_LEAST, 100))
     assert outcome.legs == (1, 90, 1, 110, 0, 100)
@@ -278,32 +289,33 @@ def test_a_leg_of_zero_leaves_the_version() -> None:
 def test_conditions_see_the_balance_before_the_transaction() -> None:
     machine = machine_of()
     assert run(machine, 0, pay(1, 2, 60), (1, Condition.BALANCE_AT_LEAST, 100)).status == Status.COMMITTED
-    both = (1, Condition.VERSION_EQUALS, 1, 1, Condition.BALANCE_AT_LEAST, 41)
-    outcome = run(machine, 1, pay(1, 2, 1), both)
+    two_conditions = (1, Condition.VERSION_EQUALS, 1, 1, Condition.BALANCE_AT_LEAST, 41)
+    outcome = run(machine, 1, pay(1, 2, 1), two_conditions)
     assert outcome.status == Status.INSUFFICIENT_FUNDS and outcome.legs == (1, 40, 1, 160)
 
 
 # --- Abort, Resolve --------------------------------------------------------------------
 
 
-def test_abort_and_resolve_store_an_outcome_only_where_none_stands() -> None:
+def test_abort_and_resolve_store_an_outcome_only_if_there_is_none() -> None:
     machine = machine_of()
-    paid = run(machine, 0, pay(1, 2, 5))
-    assert applied(machine, Abort(ALICE, 0, Status.LOCK_TIMEOUT)).outcomes == [paid]
-    given_up = applied(machine, Abort(ALICE, 1, Status.LOCK_TIMEOUT))
-    assert [o.status for o in given_up.outcomes] == [Status.LOCK_TIMEOUT]
-    resolved = applied(machine, Resolve(ALICE, [0, 1, 2]))
-    assert resolved.numbers == [0, 1, 2]
-    assert resolved.outcomes[:2] == [paid, given_up.outcomes[0]]
-    assert resolved.outcomes[2].status == Status.COORDINATOR_TIMEOUT
-    assert applied(machine, Resolve(ALICE, [2])).outcomes == [resolved.outcomes[2]], "repeated: the same"
-    assert applied(machine, transact(2, pay(1, 2, 5))).outcomes == [resolved.outcomes[2]], "it never runs"
+    payment_outcome = run(machine, 0, pay(1, 2, 5))
+    assert applied(machine, Abort(ALICE, 0, Status.LOCK_TIMEOUT)).outcomes == [payment_outcome]
+    abort_result = applied(machine, Abort(ALICE, 1, Status.LOCK_TIMEOUT))
+    assert [outcome.status for outcome in abort_result.outcomes] == [Status.LOCK_TIMEOUT]
+    resolve_result = applied(machine, Resolve(ALICE, [0, 1, 2]))
+    assert resolve_result.numbers == [0, 1, 2]
+    assert resolve_result.outcomes[:2] == [payment_outcome, abort_result.outcomes[0]]
+    assert resolve_result.outcomes[2].status == Status.COORDINATOR_TIMEOUT
+    timeout_outcome = resolve_result.outcomes[2]
+    assert applied(machine, Resolve(ALICE, [2])).outcomes == [timeout_outcome], "a repeat changes nothing"
+    assert applied(machine, transact(2, pay(1, 2, 5))).outcomes == [timeout_outcome], "number 2 never runs"
     assert balances(machine)[:2] == [95, 105]
 
 
-def test_abort_and_resolve_refuse_what_can_never_run() -> None:
+def test_abort_and_resolve_refuse_settled_numbers_and_unknown_sessions() -> None:
     machine = machine_of()
-    applied(machine, Transact(ALICE, 5, []))
+    applied(machine, Transact(ALICE, 5, []))  # settles the numbers below 5
     for entry in (Abort(ALICE, 4, Status.LOCK_TIMEOUT), Resolve(ALICE, [4])):
         assert applied(machine, entry).refused == [(4, Refusal.SESSION_EXPIRED)]
     for entry in (Abort(NOBODY, 0, Status.LOCK_TIMEOUT), Resolve(NOBODY, [0])):
@@ -311,7 +323,7 @@ def test_abort_and_resolve_refuse_what_can_never_run() -> None:
     assert not machine.state.sessions[ALICE].outcomes
 
 
-def test_abort_and_resolve_leave_a_prepared_transaction_to_its_decision() -> None:
+def test_abort_and_resolve_refuse_a_prepared_transaction_as_in_doubt() -> None:
     machine = machine_of()
     apply(machine, cross(0, pay(1, 11, 10)))
     for entry in (Abort(ALICE, 0, Status.LOCK_TIMEOUT), Resolve(ALICE, [0])):
@@ -319,12 +331,12 @@ def test_abort_and_resolve_leave_a_prepared_transaction_to_its_decision() -> Non
 
 
 def test_abort_and_resolve_leave_the_outcome_to_the_payers_owner() -> None:
-    """It may commit there: two clusters would have an outcome each."""
+    """Cluster 2 owns the payer, account 11, and may still commit. An abort here would be a second outcome."""
     machine = machine_of()
-    for entry in (Abort(ALICE, 0, Status.LOCK_TIMEOUT, 11), Resolve(ALICE, [0], (11,))):
+    for entry in (Abort(ALICE, 0, Status.LOCK_TIMEOUT, payer=11), Resolve(ALICE, [0], (11,))):
         assert applied(machine, entry).refused == [(0, Refusal.WRONG_OWNER)]
-    no_account = machine.state.accounts_total + 1
-    assert applied(machine, Resolve(ALICE, [0], (no_account,))).numbers == [0], "nobody owns that"
+    unknown_payer = machine.state.accounts_total + 1
+    assert applied(machine, Resolve(ALICE, [0], (unknown_payer,))).numbers == [0], "no cluster owns it"
 
 
 # --- NewView, Audit, the slot ------------------------------------------------------------
@@ -341,7 +353,7 @@ def test_views_are_numbered_and_the_oldest_are_dropped() -> None:
     assert copy_of(machine).state.digest() == machine.state.digest()
 
 
-def test_an_audit_is_made_once_and_reports_the_state_at_its_place_in_the_slot() -> None:
+def test_an_audit_runs_once_and_reports_the_state_at_its_position_in_the_slot() -> None:
     machine = machine_of()
     apply(machine, transact(0, pay(1, 2, 5)), Audit(4), transact(1, pay(1, 2, 5)))
     report = machine.audits[4]
@@ -351,25 +363,25 @@ def test_an_audit_is_made_once_and_reports_the_state_at_its_place_in_the_slot() 
     assert machine.audits == {4: report} and machine.state.audit == 4
     for number in range(5, 20):
         apply(machine, Audit(number))
-    assert list(machine.audits) == list(range(12, 20))
+    assert list(machine.audits) == list(range(12, 20)), "only the last 8 reports are kept"
 
 
-def test_slots_are_applied_one_after_the_other() -> None:
+def test_slots_must_be_applied_in_order() -> None:
     machine = machine_of()
-    for slot in (1, 3):
+    for slot in (1, 3):  # the next slot is 2
         with pytest.raises(AssertionError):
             machine.apply(slot, machine_module.Batch(BALLOT, 0, []))
 
 
 def test_a_noop_changes_nothing_but_the_slot() -> None:
     machine = machine_of()
-    before = machine.state.digest()
+    digest_before = machine.state.digest()
     assert apply(machine) == [] and machine.state.slot == 2
-    assert machine.state.digest() != before, "the slot is part of the state"
-    assert untouched(machine)
+    assert machine.state.digest() != digest_before, "the slot is part of the state"
+    assert are_ten_accounts_untouched(machine)
 
 
-def test_the_hash_is_kept_for_the_last_thousandth_slots(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_last_32_periodic_state_hashes_are_kept(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(machine_module, "HASH_EVERY_SLOTS", 3)
     machine = machine_of()
     while machine.state.slot < 120:
@@ -378,50 +390,60 @@ def test_the_hash_is_kept_for_the_last_thousandth_slots(monkeypatch: pytest.Monk
     assert machine.hashes[120] == machine.state.digest()
 
 
-@pytest.mark.parametrize(("accounts", "every"), [(19_999, 3), (20_000, 6), (65_000, 12), (10_000_000, 30)])
-def test_a_large_bank_keeps_it_less_often(monkeypatch: pytest.MonkeyPatch, accounts: int, every: int) -> None:
+@pytest.mark.parametrize(
+    ("account_count", "interval_slots"), [(19_999, 3), (20_000, 6), (65_000, 12), (10_000_000, 30)]
+)
+def test_a_large_bank_hashes_its_state_less_often(
+    monkeypatch: pytest.MonkeyPatch, account_count: int, interval_slots: int
+) -> None:
     monkeypatch.setattr(machine_module, "HASH_EVERY_SLOTS", 3)
     machine = machine_of()
-    machine.state.accounts_total = accounts
+    machine.state.accounts_total = account_count
     while machine.state.slot < 121:
         apply(machine)
-    assert list(machine.hashes)[-4:] == list(range(120 - 3 * every, 121, every))
+    assert list(machine.hashes)[-4:] == list(range(120 - 3 * interval_slots, 121, interval_slots))
 
 
-# --- the short way and the general way ---------------------------------------------------
+# --- the fast path and the general path --------------------------------------------------
 
 AMOUNTS = st.sampled_from(
     (0, 1, 50, 99, 100, 101, AMOUNT_MAX, AMOUNT_MAX + 1, BALANCE_MAX, 2**63)
 ) | st.integers(0, 250)
-ACCOUNT = st.sampled_from((-1, 0, 1, 2, 3, 11, 31))
+ACCOUNT_IDS = st.sampled_from((-1, 0, 1, 2, 3, 11, 31))
 
 
 @pytest.mark.long
 @settings(max_examples=200, deadline=None, derandomize=True, database=None)
 @given(
-    pair=st.tuples(ACCOUNT, ACCOUNT),
+    accounts=st.tuples(ACCOUNT_IDS, ACCOUNT_IDS),
     amounts=st.tuples(AMOUNTS, AMOUNTS | st.none()),
     sign=st.sampled_from((1, -1)),
-    rich=st.sampled_from((0, 100, BALANCE_MAX - 50)),
-    locked=st.booleans(),
+    account_2_balance=st.sampled_from((0, 100, BALANCE_MAX - 50)),
+    is_account_3_locked=st.booleans(),
 )
-def test_the_short_way_agrees_with_the_general_one(
-    pair: tuple[int, int], amounts: tuple[int, int | None], sign: int, rich: int, locked: bool
+def test_the_fast_path_for_transfers_agrees_with_the_general_path(
+    accounts: tuple[int, int],
+    amounts: tuple[int, int | None],
+    sign: int,
+    account_2_balance: int,
+    is_account_3_locked: bool,
 ) -> None:
-    """``_run_simple_transfer`` is skipped while a capture is open.
+    """The fast path, ``_run_simple_transfer``, is skipped while a capture (a state snapshot) is open.
 
-    Two machines, one with a capture, must not differ.
+    The test applies the same entry to two machines, only one of which has an open capture.
     """
-    first, second = amounts[0], amounts[0] if amounts[1] is None else amounts[1]
-    entry = transact(1, (pair[0], -first * sign, pair[1], second * sign))
+    debit, credit = amounts
+    if credit is None:
+        credit = debit
+    entry = transact(1, (accounts[0], -debit * sign, accounts[1], credit * sign))
     machines = [machine_of(), machine_of()]
     for machine in machines:
-        set_balance(machine, 2, rich)
-        if locked:
+        set_balance(machine, 2, account_2_balance)
+        if is_account_3_locked:
             apply(machine, cross(0, pay(3, 11, 1)))
     capture = machines[1].state.capture(everything=True)
     assert machines[1].state.captures == [capture]
-    short, general = [applied(machine, entry) for machine in machines]
-    assert short == general
+    fast_result, general_result = [applied(machine, entry) for machine in machines]
+    assert fast_result == general_result
     assert balances(machines[0]) == balances(machines[1])
     assert machines[0].state.digest() == machines[1].state.digest()

@@ -1,4 +1,8 @@
-"""State to rows and back: whole, in pieces, while it goes on changing, and damaged."""
+"""Converting a cluster's state to checkpoint rows and back, and rejecting damaged rows.
+
+A *capture* is a snapshot of the state at one slot. Its rows can be read in chunks while the state continues
+to change. An incremental capture (``everything=False``) holds only what changed since the last checkpoint.
+"""
 
 from __future__ import annotations
 
@@ -32,11 +36,11 @@ from consensus.protocol.messages.txn import DecisionRow, PrepareRow, TxRow
 from consensus.protocol.types import Ballot
 from tests.core.bank.batches import ALICE, BALLOT, BOB, apply, cross, machine_of, pay, rows_of, transact
 
-ONE_OF_EACH = {*TABLES}
+ALL_TABLES = {*TABLES}
 
 
-def busy_machine() -> Machine:
-    """A state with a row in every table."""
+def populated_machine() -> Machine:
+    """A machine whose state has a row in every table."""
     machine = machine_of()
     apply(machine, NewView(BALLOT, 0, [ViewSlot(1, BALLOT, 9)], 0), Audit(3))
     apply(machine, transact(0, pay(1, 2, 5)), transact(0, pay(3, 4, 500), session=BOB))
@@ -51,58 +55,58 @@ def busy_machine() -> Machine:
     return machine
 
 
-def merged(checkpoints: list[list[Row]]) -> list[Row]:
-    """What a database holds after these checkpoints, one upon the other."""
-    table: dict[tuple[str, object], Row] = {}
+def merge_checkpoints(checkpoints: list[list[Row]]) -> list[Row]:
+    """The rows that a database holds after these checkpoints are written in order."""
+    row_by_key: dict[tuple[str, object], Row] = {}
     for rows in checkpoints:
         for row in rows:
-            if row.values is None:
-                table.pop((row.table, row.key), None)
+            if row.values is None:  # a deletion
+                row_by_key.pop((row.table, row.key), None)
             else:
-                table[row.table, row.key] = row
-    return list(table.values())
+                row_by_key[row.table, row.key] = row
+    return list(row_by_key.values())
 
 
-def as_set(rows: list[Row]) -> set[bytes]:
+def encoded_row_set(rows: list[Row]) -> set[bytes]:
     return {encode_rows([row]) for row in rows}
 
 
 # --- rows ------------------------------------------------------------------------------
 
 
-def test_rows_make_the_same_state_again() -> None:
-    machine = busy_machine()
+def test_restoring_from_rows_reproduces_the_state() -> None:
+    machine = populated_machine()
     rows = rows_of(machine.state)
-    assert {row.table for row in rows} == ONE_OF_EACH, "the state of this test has a row in every table"
-    again = BankState.restore(decode_rows(encode_rows(rows)))
-    assert again.digest() == machine.state.digest()
-    assert as_set(rows_of(again)) == as_set(rows)
-    assert list(again.sessions) == list(machine.state.sessions), "the eviction order"
-    assert again.cross.locks == machine.state.cross.locks
+    assert {row.table for row in rows} == ALL_TABLES, "the state of this test has a row in every table"
+    restored = BankState.restore(decode_rows(encode_rows(rows)))
+    assert restored.digest() == machine.state.digest()
+    assert encoded_row_set(rows_of(restored)) == encoded_row_set(rows)
+    assert list(restored.sessions) == list(machine.state.sessions), "the eviction order is preserved"
+    assert restored.cross.locks == machine.state.cross.locks
 
 
-def test_a_restored_state_owes_no_checkpoint() -> None:
-    again = BankState.restore(rows_of(busy_machine().state))
-    assert {row.table for row in all_rows(again.capture(everything=False))} == {"meta"}
+def test_a_restored_state_has_no_changes_to_checkpoint() -> None:
+    restored = BankState.restore(rows_of(populated_machine().state))
+    assert {row.table for row in all_rows(restored.capture(everything=False))} == {"meta"}
 
 
-def test_every_row_counts_for_the_hash() -> None:
-    """Change or take away any one row: the state is refused."""
-    rows = rows_of(busy_machine().state)
+def test_the_state_hash_covers_every_row() -> None:
+    """If any one row is changed or removed, the state cannot be restored."""
+    rows = rows_of(populated_machine().state)
     for i, row in enumerate(rows):
         with pytest.raises(StateError):
             BankState.restore(rows[:i] + rows[i + 1 :])
         assert row.values is not None
         for j, value in enumerate(row.values):
-            other = value + {int: 1, bytes: b"2", str: "2"}[type(value)]
-            damaged = Row(row.table, row.key, (*row.values[:j], other, *row.values[j + 1 :]))
+            changed_value = value + {int: 1, bytes: b"2", str: "2"}[type(value)]
+            damaged_row = Row(row.table, row.key, (*row.values[:j], changed_value, *row.values[j + 1 :]))
             with pytest.raises(StateError):
-                BankState.restore([*rows[:i], damaged, *rows[i + 1 :]])
+                BankState.restore([*rows[:i], damaged_row, *rows[i + 1 :]])
 
 
-def test_foreign_rows_are_refused() -> None:
-    rows = rows_of(busy_machine().state)
-    foreign = [
+def test_rows_that_do_not_belong_to_the_state_are_refused() -> None:
+    rows = rows_of(populated_machine().state)
+    extra_rows = [
         Row("accounts", 99, (100, 0, 0)),
         Row("sessions", b"x" * 16, (0, 0, b"\x80")),
         Row("undo", 10, (bytes(24), 5)),
@@ -110,106 +114,113 @@ def test_foreign_rows_are_refused() -> None:
         Row("accounts", 1, None),
         Row("nowhere", 1, (1,)),
     ]
-    for row in foreign:
+    for row in extra_rows:
         with pytest.raises(StateError):
             BankState.restore([*rows, row])
 
 
 @pytest.mark.parametrize("value", [None, -1, 2**63, 2**64 - 1, "x", b"x", 1.5, True, [1], {}])
 @pytest.mark.parametrize("table", sorted(TABLES))
-def test_values_of_a_wrong_kind_are_refused(table: str, value: object) -> None:
-    rows = rows_of(busy_machine().state)
+def test_values_of_the_wrong_type_or_range_are_refused(table: str, value: object) -> None:
+    """``value`` replaces the key of a row, and then each of its columns in turn."""
+    rows = rows_of(populated_machine().state)
     i, row = next((i, row) for i, row in enumerate(rows) if row.table == table)
     assert row.values is not None
-    others = [(*row.values[:j], value, *row.values[j + 1 :]) for j in range(len(row.values))]
-    damaged = [Row(table, value, row.values), *[Row(table, row.key, values) for values in others]]
-    for bad in damaged:
+    damaged_values = [(*row.values[:j], value, *row.values[j + 1 :]) for j in range(len(row.values))]
+    damaged_rows = [
+        Row(table, value, row.values),
+        *[Row(table, row.key, values) for values in damaged_values],
+    ]
+    for damaged_row in damaged_rows:
         with pytest.raises(StateError):
-            BankState.restore([*rows[:i], bad, *rows[i + 1 :]])
+            BankState.restore([*rows[:i], damaged_row, *rows[i + 1 :]])
 
 
 def test_a_number_out_of_range_inside_a_prepared_transaction_is_refused() -> None:
-    machine = busy_machine()
+    machine = populated_machine()
     rows = rows_of(machine.state)
     i, row = next((i, row) for i, row in enumerate(rows) if row.table == "prepared")
     assert row.values is not None
-    body = msgspec.msgpack.decode(row.values[3])
+    body = msgspec.msgpack.decode(row.values[3])  # the last column holds the encoded transaction
     body[1] = -1
-    damaged = Row("prepared", row.key, (*row.values[:3], msgspec.msgpack.encode(body)))
+    damaged_row = Row("prepared", row.key, (*row.values[:3], msgspec.msgpack.encode(body)))
     with pytest.raises(StateError):
-        BankState.restore([*rows[:i], damaged, *rows[i + 1 :]])
+        BankState.restore([*rows[:i], damaged_row, *rows[i + 1 :]])
 
 
 @settings(max_examples=150, deadline=None, derandomize=True, database=None)
 @given(data=st.data())
-def test_rows_with_a_flipped_bit_are_never_believed(data: st.DataObject) -> None:
-    damaged = bytearray(PACKED)
-    damaged[data.draw(st.integers(0, len(PACKED) - 1))] ^= 1 << data.draw(st.integers(0, 7))
+def test_a_flipped_bit_never_restores_a_different_state(data: st.DataObject) -> None:
+    damaged_bytes = bytearray(ENCODED_ROWS)
+    position = data.draw(st.integers(0, len(ENCODED_ROWS) - 1))
+    damaged_bytes[position] ^= 1 << data.draw(st.integers(0, 7))
     try:
-        again = BankState.restore(decode_rows(bytes(damaged)))
+        restored = BankState.restore(decode_rows(bytes(damaged_bytes)))
     except ValueError:
         return
-    assert as_set(rows_of(again)) == as_set(decode_rows(PACKED)), "another spelling of the same rows"
+    assert encoded_row_set(rows_of(restored)) == encoded_row_set(decode_rows(ENCODED_ROWS)), (
+        "the damage is accepted only if the bytes still encode the same rows"
+    )
 
 
-PACKED = encode_rows(rows_of(busy_machine().state))
+ENCODED_ROWS = encode_rows(rows_of(populated_machine().state))
 
 
 # --- captures ------------------------------------------------------------------------------
 
 
-def churn(machine: Machine, round_: int) -> None:
-    """A few slots that touch every table, with rows that go away again."""
-    base = 10 * round_
-    apply(machine, transact(base, pay(1 + round_ % 10, 1 + (round_ + 1) % 10, 1)))
+def apply_mixed_workload(machine: Machine, round_number: int) -> None:
+    """Apply a few slots. Over successive rounds, they add, change and delete rows in many tables."""
+    base = 10 * round_number  # keeps the transaction numbers and attempt slots of the rounds apart
+    apply(machine, transact(base, pay(1 + round_number % 10, 1 + (round_number + 1) % 10, 1)))
     apply(machine, cross(base + 1, pay(9, 15, 1)))
     apply(machine, PartPrepare(2, base, [PrepareRow(BOB, base, base + 1, 1, (10, 1))]))
-    if round_ % 2:
+    if round_number % 2:  # odd rounds commit both prepared transactions, and even rounds abort them
         apply(machine, Decide([DecideRow(ALICE, base + 1, Status.COMMITTED)]))
         apply(machine, PartDecide(2, base, [DecisionRow(BOB, base, base + 1, True)]))
-        apply(machine, OpenSession(bytes([round_]) * 16))
+        apply(machine, OpenSession(bytes([round_number]) * 16))
     else:
         apply(machine, Decide([DecideRow(ALICE, base + 1, Status.LOCK_CONFLICT)]))
         apply(machine, PartDecide(2, base, [DecisionRow(BOB, base, base + 1, False)]))
         apply(machine, Finish([TxRow(ALICE, base + 1, 0), TxRow(ALICE, base - 9, 0)]))
-        apply(machine, EvictSessions([bytes([round_ - 1]) * 16]))
-    if round_ % 3 == 0:
-        apply(machine, NewView(Ballot(round_ + 2, 1), machine.state.slot, [], 0), Audit(round_))
+        apply(machine, EvictSessions([bytes([round_number - 1]) * 16]))
+    if round_number % 3 == 0:
+        apply(machine, NewView(Ballot(round_number + 2, 1), machine.state.slot, [], 0), Audit(round_number))
 
 
-@pytest.mark.parametrize("piece", [1, 3, 7, 1_000])
-def test_a_capture_is_the_state_at_its_slot_whatever_happens_meanwhile(piece: int) -> None:
-    machine = busy_machine()
-    expected = as_set(rows_of(machine.state))
+@pytest.mark.parametrize("chunk_size", [1, 3, 7, 1_000])
+def test_a_capture_holds_the_state_at_its_slot_despite_later_changes(chunk_size: int) -> None:
+    machine = populated_machine()
+    expected_rows = encoded_row_set(rows_of(machine.state))
     capture = machine.state.capture(everything=True)
     assert capture.slot == machine.state.slot and capture.replace
-    taken: list[Row] = []
-    round_ = 1
-    while rows := capture.take(piece):
-        assert len(rows) <= piece
-        taken += rows
-        churn(machine, round_)
-        round_ += 1
-    assert as_set(taken) == expected and len(taken) == len(expected)
-    assert BankState.restore(taken).digest() == capture.state_hash
-    assert not machine.state.captures, "one that is taken holds nothing up"
+    captured_rows: list[Row] = []
+    round_number = 1
+    while rows := capture.take(chunk_size):
+        assert len(rows) <= chunk_size
+        captured_rows += rows
+        apply_mixed_workload(machine, round_number)
+        round_number += 1
+    assert encoded_row_set(captured_rows) == expected_rows and len(captured_rows) == len(expected_rows)
+    assert BankState.restore(captured_rows).digest() == capture.state_hash
+    assert not machine.state.captures, "a fully read capture is released"
 
 
 def test_captures_do_not_disturb_each_other() -> None:
-    machine = busy_machine()
-    first = machine.state.capture(everything=True)
-    expected_first = BankState.restore(rows_of(machine.state)).digest()
-    churn(machine, 1)
-    second = machine.state.capture(everything=True)
+    machine = populated_machine()
+    first_capture = machine.state.capture(everything=True)
+    first_hash = BankState.restore(rows_of(machine.state)).digest()
+    apply_mixed_workload(machine, 1)
+    second_capture = machine.state.capture(everything=True)
     second_hash = machine.state.digest()
-    churn(machine, 2)
-    assert BankState.restore(list(all_rows(second))).digest() == second_hash
-    churn(machine, 3)
-    assert BankState.restore(list(all_rows(first))).digest() == expected_first
+    apply_mixed_workload(machine, 2)
+    assert BankState.restore(list(all_rows(second_capture))).digest() == second_hash
+    apply_mixed_workload(machine, 3)
+    assert BankState.restore(list(all_rows(first_capture))).digest() == first_hash
 
 
-def test_a_closed_capture_hands_out_nothing() -> None:
-    machine = busy_machine()
+def test_a_closed_capture_returns_no_rows_and_can_be_closed_again() -> None:
+    machine = populated_machine()
     capture = machine.state.capture(everything=True)
     capture.close()
     assert capture.take(10) == [] and not machine.state.captures
@@ -217,33 +228,39 @@ def test_a_closed_capture_hands_out_nothing() -> None:
 
 
 @settings(max_examples=25, deadline=None, derandomize=True, database=None)
-@given(rounds=st.lists(st.booleans(), min_size=1, max_size=8), piece=st.integers(1, 12), late=st.booleans())
-def test_incremental_captures_add_up_to_the_whole_state(rounds: list[bool], piece: int, late: bool) -> None:
-    """A checkpoint whenever ``rounds`` says so; ``late``: rows are taken while the next slots are applied."""
-    machine = busy_machine()
-    held = [rows_of(machine.state)]
-    first = machine.state.capture(everything=False)
-    held.append(list(all_rows(first)))
-    for number, checkpoint in enumerate([*rounds, True], start=1):
-        churn(machine, number)
-        if not checkpoint:
+@given(
+    rounds=st.lists(st.booleans(), min_size=1, max_size=8),
+    chunk_size=st.integers(1, 12),
+    has_concurrent_writes=st.booleans(),
+)
+def test_incremental_captures_add_up_to_the_whole_state(
+    rounds: list[bool], chunk_size: int, has_concurrent_writes: bool
+) -> None:
+    """``rounds`` says, for each round of the workload, whether a checkpoint follows it."""
+    machine = populated_machine()
+    checkpoints = [rows_of(machine.state)]
+    first_capture = machine.state.capture(everything=False)
+    checkpoints.append(list(all_rows(first_capture)))
+    for round_number, is_checkpoint_due in enumerate([*rounds, True], start=1):
+        apply_mixed_workload(machine, round_number)
+        if not is_checkpoint_due:
             continue
-        expected = as_set(rows_of(machine.state))
+        expected_rows = encoded_row_set(rows_of(machine.state))
         capture = machine.state.capture(everything=False)
         assert not capture.replace
-        rows = list(capture.take(piece)) if late else []
-        if late:
-            churn(machine, number + 50)
-        while more := capture.take(piece):
-            rows += more
-        held.append(rows)
-        stored = merged(held)
-        assert as_set(stored) == expected
-        assert BankState.restore(stored).digest() == capture.state_hash
+        rows = list(capture.take(chunk_size)) if has_concurrent_writes else []
+        if has_concurrent_writes:
+            apply_mixed_workload(machine, round_number + 50)
+        while chunk := capture.take(chunk_size):
+            rows += chunk
+        checkpoints.append(rows)
+        stored_rows = merge_checkpoints(checkpoints)
+        assert encoded_row_set(stored_rows) == expected_rows
+        assert BankState.restore(stored_rows).digest() == capture.state_hash
 
 
 def test_an_incremental_capture_holds_only_what_changed() -> None:
-    machine = busy_machine()
+    machine = populated_machine()
     list(all_rows(machine.state.capture(everything=False)))
     apply(machine, transact(3, pay(1, 2, 1)))
     rows = list(all_rows(machine.state.capture(everything=False)))
@@ -254,13 +271,13 @@ def test_an_incremental_capture_holds_only_what_changed() -> None:
     }
 
 
-def test_views_that_fell_off_the_end_are_deleted_from_the_checkpoint() -> None:
+def test_views_dropped_from_the_history_are_deleted_from_the_checkpoint() -> None:
     machine = machine_of()
-    held = [rows_of(machine.state)]
-    for count in (998, 5, 4, 2_500, 3):
-        for _ in range(count):
+    checkpoints = [rows_of(machine.state)]
+    for view_count in (998, 5, 4, 2_500, 3):  # the state keeps the last 1,000 views
+        for _ in range(view_count):
             apply(machine, NewView(Ballot(machine.state.slot, 1), machine.state.slot, [], 0))
-        held.append(list(all_rows(machine.state.capture(everything=False))))
-        stored = merged(held)
-        assert as_set(stored) == as_set(rows_of(machine.state))
-        held = [stored]
+        checkpoints.append(list(all_rows(machine.state.capture(everything=False))))
+        stored_rows = merge_checkpoints(checkpoints)
+        assert encoded_row_set(stored_rows) == encoded_row_set(rows_of(machine.state))
+        checkpoints = [stored_rows]

@@ -1,7 +1,10 @@
-"""Two clusters of two replicas and a naive bank: transactions, retries, prepares, decisions in any order.
+"""Hypothesis applies transactions, retries, prepares and decisions to two clusters, in any order.
 
-The client is a careless one: it uses the same few numbers for different wishes, at both coordinators. Even
-then no balance may fall below zero, no money appear or vanish, no number have two outcomes.
+Each cluster has two replicas. Their results are compared with those of a simple model, ``NaiveBank``.
+
+The client is careless: it reuses a few transaction numbers for different transactions, at both coordinators.
+Even so, no balance may fall below zero, the total money must stay constant, and no number may have two
+outcomes in a cluster.
 """
 
 from __future__ import annotations
@@ -47,255 +50,290 @@ from consensus.protocol.types import ClusterId, SessionId, Slot, TxId
 from tests.core.bank.batches import ALICE, BOB, apply_to_both, replicated, rows_of
 from tests.core.bank.naive import NaiveBank
 
-EACH = 3
-"""Accounts of a cluster."""
-ACCOUNTS = 2 * EACH
-MONEY = 50
+ACCOUNTS_PER_CLUSTER = 3
+ACCOUNT_COUNT = 2 * ACCOUNTS_PER_CLUSTER
+INITIAL_BALANCE = 50
 
 CLUSTER = st.sampled_from((1, 2))
 TX = st.builds(TxId, st.sampled_from((ALICE, BOB)), st.integers(0, 30))
-ACCOUNT = st.integers(1, ACCOUNTS)
-ANY_ACCOUNT = st.integers(1, ACCOUNTS + 1)
+ACCOUNT = st.integers(1, ACCOUNT_COUNT)
+ANY_ACCOUNT = st.integers(1, ACCOUNT_COUNT + 1)
+"""Includes one account that does not exist."""
 AMOUNT = st.integers(1, 25) | st.integers(-25, 80)
 Leg = tuple[int, int]
-ClientRequests = list[tuple[int, int, int]]
+"""(account, delta)"""
+Conditions = list[tuple[int, int, int]]
+"""Each condition is (account, kind, value)."""
 
 
 @st.composite
 def payments(draw: st.DrawFn, accounts: st.SearchStrategy[int]) -> list[Leg]:
-    """Legs that sum to zero, most of them on distinct accounts."""
+    """Legs whose deltas sum to zero. In most draws, their accounts are distinct."""
     ids = draw(st.lists(accounts, min_size=2, max_size=3, unique=draw(st.integers(0, 9)) > 0))
     deltas = [draw(AMOUNT) for _ in ids[1:]]
     return list(zip(ids, [-sum(deltas), *deltas], strict=True))
 
 
 @st.composite
-def wishes(draw: st.DrawFn, legs: list[Leg]) -> ClientRequests:
-    """Conditions on some of the legs' accounts."""
+def conditions_on_legs(draw: st.DrawFn, legs: list[Leg]) -> Conditions:
+    """At most one condition, on the account of one of the legs."""
     account = st.sampled_from([account for account, _ in legs])
     at_least = st.tuples(account, st.just(Condition.BALANCE_AT_LEAST), st.integers(0, 70))
     equals = st.tuples(account, st.just(Condition.VERSION_EQUALS), st.integers(0, 3))
     return draw(st.lists(at_least | equals, max_size=1))
 
 
-def flat(rows: list[Any]) -> tuple[int, ...]:
+def flatten(rows: list[Any]) -> tuple[int, ...]:
     return tuple(chain.from_iterable(rows))
 
 
-def home(account: int) -> ClusterId:
-    return 1 if account <= EACH else 2
+def home_cluster(account: int) -> ClusterId:
+    return 1 if account <= ACCOUNTS_PER_CLUSTER else 2
+
+
+def other_cluster(cluster: ClusterId) -> ClusterId:
+    return 3 - cluster
 
 
 class TwoClusters(RuleBasedStateMachine):
-    """Rules draw what happens next; every one applies a slot in one cluster."""
+    """Each rule is one event, such as a client request or the arrival of a message at a cluster."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.replicas = replicated(EACH, MONEY)
-        self.naive: dict[ClusterId, NaiveBank] = {}
-        self.known: dict[tuple[ClusterId, TxId], Outcome] = {}
-        self.asked: list[tuple[ClusterId, ClusterId, PrepareRow]] = []
-        """(coordinator, participant, row) of every prepare that was ever sent; any may arrive at any time."""
-        self.votes: dict[tuple[ClusterId, TxId, Slot], int] = {}
-        self.told: list[tuple[ClusterId, ClusterId, DecisionRow]] = []
-        self.acked: set[tuple[ClusterId, TxId, Slot]] = set()
+        self.replicas = replicated(ACCOUNTS_PER_CLUSTER, INITIAL_BALANCE)
+        self.models: dict[ClusterId, NaiveBank] = {}
+        self.first_outcomes: dict[tuple[ClusterId, TxId], Outcome] = {}
+        self.sent_prepares: list[tuple[ClusterId, ClusterId, PrepareRow]] = []
+        """(coordinator, participant, row) of every prepare sent so far. Each may arrive at any time."""
+        self.vote_by_attempt: dict[tuple[ClusterId, TxId, Slot], int] = {}
+        """The status that the participant voted, by (coordinator, transaction, attempt slot)."""
+        self.sent_decisions: list[tuple[ClusterId, ClusterId, DecisionRow]] = []
+        self.acked_decisions: set[tuple[ClusterId, TxId, Slot]] = set()
         for cluster in (1, 2):
-            first, last = (1, EACH) if cluster == 1 else (EACH + 1, ACCOUNTS)
-            self.naive[cluster] = NaiveBank(cluster, first, last, ACCOUNTS, MONEY)
+            first_account = (cluster - 1) * ACCOUNTS_PER_CLUSTER + 1
+            last_account = cluster * ACCOUNTS_PER_CLUSTER
+            self.models[cluster] = NaiveBank(
+                cluster, first_account, last_account, ACCOUNT_COUNT, INITIAL_BALANCE
+            )
             self.apply(cluster, OpenSession(ALICE), OpenSession(BOB))
 
     # --- applying ----------------------------------------------------------------------
 
     def apply(self, cluster: ClusterId, *entries: Entry) -> list[Result]:
-        """The same batch on both replicas, which must do the same with it."""
+        """Apply the entries to both replicas, and check that no transaction gets a second outcome."""
         results = apply_to_both(self.replicas[cluster], *entries)
         for result in results:
             if isinstance(result, Applied):
                 for number, outcome in zip(result.numbers, result.outcomes, strict=True):
                     tx = TxId(result.session, number)
-                    assert self.known.setdefault((cluster, tx), outcome) == outcome, "a second outcome"
+                    first_outcome = self.first_outcomes.setdefault((cluster, tx), outcome)
+                    assert first_outcome == outcome, "a second outcome"
         return results
 
-    def one(self, cluster: ClusterId, entry: Entry) -> tuple[int | None, Refusal | None]:
-        """(status, refusal) of an entry about one transaction."""
+    def apply_and_get_answer(self, cluster: ClusterId, entry: Entry) -> tuple[int | None, Refusal | None]:
+        """Apply an entry that concerns one transaction, and return (status, refusal)."""
         result = self.apply(cluster, entry)[0]
         assert isinstance(result, Applied)
         status = result.outcomes[0].status if result.outcomes else None
-        return status, result.refused[0][1] if result.refused else None
+        refusal = result.refused[0][1] if result.refused else None
+        return status, refusal
 
     # --- within a cluster ----------------------------------------------------------------
 
     @rule(cluster=CLUSTER, tx=TX, data=st.data())
     def transact(self, cluster: ClusterId, tx: TxId, data: st.DataObject) -> None:
-        own = st.integers(1, EACH).map(lambda n: n + (cluster - 1) * EACH)
-        legs = data.draw(payments(own) | payments(own) | payments(ANY_ACCOUNT))
-        conditions = data.draw(wishes(legs))
-        entry = Transact(tx.session, 0, [Item(tx.number, flat(legs), flat(conditions))])
-        assert self.one(cluster, entry) == self.naive[cluster].transact(tx, legs, conditions)
+        own_accounts = st.integers(1, ACCOUNTS_PER_CLUSTER).map(
+            lambda n: n + (cluster - 1) * ACCOUNTS_PER_CLUSTER
+        )
+        legs = data.draw(payments(own_accounts) | payments(own_accounts) | payments(ANY_ACCOUNT))
+        conditions = data.draw(conditions_on_legs(legs))
+        entry = Transact(tx.session, 0, [Item(tx.number, flatten(legs), flatten(conditions))])
+        answer = self.apply_and_get_answer(cluster, entry)
+        assert answer == self.models[cluster].transact(tx, legs, conditions)
 
     @rule(cluster=CLUSTER, session=st.sampled_from((ALICE, BOB)), below=st.integers(0, 2))
     def settle(self, cluster: ClusterId, session: SessionId, below: int) -> None:
+        """The client confirms that it has the outcomes of all numbers lower than ``below``."""
         self.apply(cluster, Transact(session, below, []))
-        self.naive[cluster].settle(session, below)
+        self.models[cluster].settle(session, below)
 
-    @rule(cluster=CLUSTER, tx=TX, resolve=st.booleans(), seldom=st.integers(0, 3))
-    def give_up(self, cluster: ClusterId, tx: TxId, resolve: bool, seldom: int) -> None:
-        if seldom:
+    @rule(cluster=CLUSTER, tx=TX, use_resolve=st.booleans(), die_roll=st.integers(0, 3))
+    def give_up(self, cluster: ClusterId, tx: TxId, use_resolve: bool, die_roll: int) -> None:
+        if die_roll != 0:  # makes this rule rare
             return
-        reason = Status.COORDINATOR_TIMEOUT if resolve else Status.LOCK_TIMEOUT
-        entry = Resolve(tx.session, [tx.number]) if resolve else Abort(tx.session, tx.number, reason)
-        assert self.one(cluster, entry) == self.naive[cluster].give_up(tx, reason)
+        reason = Status.COORDINATOR_TIMEOUT if use_resolve else Status.LOCK_TIMEOUT
+        entry = Resolve(tx.session, [tx.number]) if use_resolve else Abort(tx.session, tx.number, reason)
+        assert self.apply_and_get_answer(cluster, entry) == self.models[cluster].give_up(tx, reason)
 
-    # --- across --------------------------------------------------------------------------
+    # --- across clusters -----------------------------------------------------------------
 
     @rule(tx=TX, data=st.data())
     def cross_prepare(self, tx: TxId, data: st.DataObject) -> None:
-        legs = data.draw(payments(ACCOUNT).filter(lambda legs: len({home(a) for a, _ in legs}) == 2))
-        conditions = data.draw(wishes(legs))
-        cluster = home(legs[0][0])
-        other = 3 - cluster
-        homes = tuple(home(account) for account, _ in legs)
-        item = CrossItem(tx.number, 1, flat(legs), homes, flat(conditions))
-        naive = self.naive[cluster]
-        known = tx in naive.outcomes
-        held = naive.prepared.get(tx)
-        before = held is not None and held[0] == cluster and not known
+        legs = data.draw(payments(ACCOUNT).filter(lambda legs: len({home_cluster(a) for a, _ in legs}) == 2))
+        conditions = data.draw(conditions_on_legs(legs))
+        coordinator = home_cluster(legs[0][0])
+        participant = other_cluster(coordinator)
+        homes = tuple(home_cluster(account) for account, _ in legs)
+        item = CrossItem(tx.number, 1, flatten(legs), homes, flatten(conditions))
+        model = self.models[coordinator]
+        has_outcome = tx in model.outcomes
+        attempt = model.prepared.get(tx)  # (coordinator, attempt slot, legs)
+        is_repeat = attempt is not None and attempt[0] == coordinator and not has_outcome
         refusal = None
-        if held is not None and not known and not before:
+        if attempt is not None and not has_outcome and not is_repeat:
+            # The other cluster coordinates an attempt with the same id, which is prepared here.
             refusal = Refusal.MIGRATING
-        elif not known and not before:
-            refusal = naive.may_run(tx)
-            if refusal is None and tx in self.replicas[cluster][0].state.cross.unfinished:
-                # An attempt was taken back, and the participant does not know yet.
+        elif not has_outcome and not is_repeat:
+            refusal = model.may_run(tx)
+            if refusal is None and tx in self.replicas[coordinator][0].state.cross.unfinished:
+                # An earlier attempt was rolled back, and the participant has not acknowledged that yet.
                 refusal = Refusal.MIGRATING
-        answer, prepared, *_ = self.apply(cluster, CrossPrepare(tx.session, 0, [item]))
-        slot = self.replicas[cluster][0].state.slot
-        assert isinstance(answer, Applied) and isinstance(prepared, CrossPrepared)
-        if known or refusal is not None or before:
-            assert bool(answer.numbers) == known and bool(prepared.prepared) == before
+        answer, prepare_result, *_ = self.apply(coordinator, CrossPrepare(tx.session, 0, [item]))
+        slot = self.replicas[coordinator][0].state.slot
+        assert isinstance(answer, Applied) and isinstance(prepare_result, CrossPrepared)
+        if has_outcome or refusal is not None or is_repeat:
+            assert bool(answer.numbers) == has_outcome and bool(prepare_result.prepared) == is_repeat
             assert [reason for _, reason in answer.refused] == ([] if refusal is None else [refusal])
             return
-        malformed = naive._shape(legs) is not None
-        own_legs = [leg for leg in legs if home(leg[0]) == cluster]
-        own_wishes = [wish for wish in conditions if home(wish[0]) == cluster]
-        expected = Status.INVALID if malformed else naive.prepare(cluster, tx, slot, own_legs, own_wishes)
-        if expected == "locked":
-            assert prepared.locked and not prepared.prepared and not answer.numbers
-        elif expected == 0:
-            assert prepared.prepared == [tx] and not answer.numbers
-            their_legs = flat([leg for leg in legs if home(leg[0]) == other])
-            their_wishes = flat([wish for wish in conditions if home(wish[0]) == other])
-            row = PrepareRow(tx.session, tx.number, slot, 1, their_legs, their_wishes)
-            self.asked.append((cluster, other, row))
+        is_malformed = model._shape(legs) is not None
+        own_legs = [leg for leg in legs if home_cluster(leg[0]) == coordinator]
+        own_conditions = [condition for condition in conditions if home_cluster(condition[0]) == coordinator]
+        # The model returns "locked", 0 if the transaction is prepared, or the reason to abort.
+        verdict = (
+            Status.INVALID if is_malformed else model.prepare(coordinator, tx, slot, own_legs, own_conditions)
+        )
+        if verdict == "locked":
+            assert prepare_result.locked and not prepare_result.prepared and not answer.numbers
+        elif verdict == 0:
+            assert prepare_result.prepared == [tx] and not answer.numbers
+            participant_legs = flatten([leg for leg in legs if home_cluster(leg[0]) == participant])
+            participant_conditions = flatten(
+                [condition for condition in conditions if home_cluster(condition[0]) == participant]
+            )
+            row = PrepareRow(tx.session, tx.number, slot, 1, participant_legs, participant_conditions)
+            self.sent_prepares.append((coordinator, participant, row))
         else:
-            assert [outcome.status for outcome in answer.outcomes] == [expected]
-            assert isinstance(expected, int)
-            naive.outcomes[tx] = expected
-            self.told.append((cluster, other, DecisionRow(tx.session, tx.number, slot, False)))
+            assert [outcome.status for outcome in answer.outcomes] == [verdict]
+            assert isinstance(verdict, int)
+            model.outcomes[tx] = verdict
+            self.sent_decisions.append(
+                (coordinator, participant, DecisionRow(tx.session, tx.number, slot, False))
+            )
 
-    @precondition(lambda self: self.asked)
+    @precondition(lambda self: self.sent_prepares)
     @rule(data=st.data())
     def a_prepare_arrives(self, data: st.DataObject) -> None:
-        coordinator, cluster, row = data.draw(st.sampled_from(self.asked))
+        coordinator, participant, row = data.draw(st.sampled_from(self.sent_prepares))
         tx = TxId(row.session, row.number)
-        naive = self.naive[cluster]
-        result = self.apply(cluster, PartPrepare(coordinator, self.below(coordinator), [row]))[0]
+        model = self.models[participant]
+        result = self.apply(participant, PartPrepare(coordinator, self.finished_below(coordinator), [row]))[0]
         assert isinstance(result, PartPrepared)
-        state = self.replicas[cluster][0].state
-        if (held := naive.prepared.get(tx)) is not None:
-            # Another coordinator's attempt, or one with other legs here, is over first (ADR 21).
-            same = held[0] == coordinator and flat(held[2]) == row.legs
-            expected: int | str = 0 if same else MOVED
-            if same:
-                naive.prepared[tx] = (held[0], max(held[1], row.attempt_slot), held[2])
-        elif row.attempt_slot < state.cross.finished_below.get(coordinator, 0) or naive.is_over(
+        state = self.replicas[participant][0].state
+        if (attempt := model.prepared.get(tx)) is not None:
+            # If the prepared attempt has another coordinator or other legs, it must be decided first.
+            # Until then, the participant votes MOVED (ADR 21).
+            prepared_by, prepared_slot, prepared_legs = attempt
+            is_same_part = prepared_by == coordinator and flatten(prepared_legs) == row.legs
+            verdict: int | str = 0 if is_same_part else MOVED
+            if is_same_part:
+                model.prepared[tx] = (prepared_by, max(prepared_slot, row.attempt_slot), prepared_legs)
+        elif row.attempt_slot < state.cross.finished_below.get(coordinator, 0) or model.is_over(
             tx, coordinator, row.attempt_slot
         ):
+            # This is a late prepare of an attempt that is already decided.
             assert not result.votes and not result.locked
             return
         else:
             legs = list(zip(row.legs[::2], row.legs[1::2], strict=True))
-            conditions = list(zip(*[iter(row.conditions)] * 3, strict=True))
-            expected = naive.prepare(coordinator, tx, row.attempt_slot, legs, conditions)
-        if expected == "locked":
+            conditions = list(zip(*[iter(row.conditions)] * 3, strict=True))  # split into triples
+            verdict = model.prepare(coordinator, tx, row.attempt_slot, legs, conditions)
+        if verdict == "locked":
             assert result.locked == [row] and not result.votes
             return
         (vote,) = result.votes
-        assert vote.status == expected
-        self.votes.setdefault((coordinator, tx, vote.attempt_slot), vote.status)
+        assert vote.status == verdict
+        self.vote_by_attempt.setdefault((coordinator, tx, vote.attempt_slot), vote.status)
 
-    @rule(cluster=CLUSTER, wait=st.booleans(), data=st.data())
-    def decide(self, cluster: ClusterId, wait: bool, data: st.DataObject) -> None:
-        """By the vote if there is one; without one only an abort, after a while."""
-        naive = self.naive[cluster]
-        mine = [tx for tx, held in naive.prepared.items() if held[0] == cluster]
-        if not mine:
+    @rule(cluster=CLUSTER, waits_for_vote=st.booleans(), data=st.data())
+    def decide(self, cluster: ClusterId, waits_for_vote: bool, data: st.DataObject) -> None:
+        """The coordinator follows the participant's vote. Without a vote, it waits or aborts."""
+        model = self.models[cluster]
+        coordinated_txs = [tx for tx, (coordinator, _, _) in model.prepared.items() if coordinator == cluster]
+        if not coordinated_txs:
             return
-        tx = data.draw(st.sampled_from(mine))
-        at = naive.prepared[tx][1]
-        vote = self.votes.get((cluster, tx, at))
-        if vote is None and wait:
+        tx = data.draw(st.sampled_from(coordinated_txs))
+        _, attempt_slot, _ = model.prepared[tx]
+        vote = self.vote_by_attempt.get((cluster, tx, attempt_slot))
+        if vote is None and waits_for_vote:
             return
         status = Status.PARTICIPANT_UNAVAILABLE if vote is None else vote
         self.apply(cluster, Decide([DecideRow(tx.session, tx.number, status)]))
-        naive.decide(tx, commit=not status)
-        if status != MOVED and tx.number >= naive.settled.get(tx.session, 0):
-            naive.outcomes[tx] = status
-        self.told.append((cluster, 3 - cluster, DecisionRow(tx.session, tx.number, at, not status)))
-        again = self.apply(cluster, Decide([DecideRow(tx.session, tx.number, 0 if status else 5)]))
-        assert all(not getattr(result, "decided", None) for result in again), "the first decision counts"
+        model.decide(tx, commit=not status)
+        if status != MOVED and tx.number >= model.settled.get(tx.session, 0):
+            model.outcomes[tx] = status
+        self.sent_decisions.append(
+            (cluster, other_cluster(cluster), DecisionRow(tx.session, tx.number, attempt_slot, not status))
+        )
+        opposite_status = 0 if status else 5  # 0 is COMMITTED, and 5 is LOCK_CONFLICT
+        results = self.apply(cluster, Decide([DecideRow(tx.session, tx.number, opposite_status)]))
+        assert all(not getattr(result, "decided", None) for result in results), "the first decision is final"
 
-    @precondition(lambda self: self.told)
+    @precondition(lambda self: self.sent_decisions)
     @rule(data=st.data())
     def a_decision_arrives(self, data: st.DataObject) -> None:
-        coordinator, cluster, row = data.draw(st.sampled_from(self.told))
+        coordinator, participant, row = data.draw(st.sampled_from(self.sent_decisions))
         tx = TxId(row.session, row.number)
-        naive = self.naive[cluster]
-        self.apply(cluster, PartDecide(coordinator, self.below(coordinator), [row]))
-        if (held := naive.prepared.get(tx)) is not None and held[0] == coordinator:
-            if row.attempt_slot < held[1]:
-                return  # of an earlier attempt: it says nothing of this one
-            naive.decide(tx, row.commit)
-        ended = self.replicas[cluster][0].state.cross.finished.items()
-        naive.finished = {
-            TxId(s, n): (end.coordinator, end.attempt_slot, end.commit) for (s, n), end in ended
+        model = self.models[participant]
+        self.apply(participant, PartDecide(coordinator, self.finished_below(coordinator), [row]))
+        if tx in model.prepared:
+            prepared_by, prepared_slot, _ = model.prepared[tx]
+            if prepared_by == coordinator:
+                if row.attempt_slot < prepared_slot:
+                    return  # a decision on an earlier attempt does not affect the prepared attempt
+                model.decide(tx, row.commit)
+        finished_attempts = self.replicas[participant][0].state.cross.finished.items()
+        model.finished = {
+            TxId(session, number): (decision.coordinator, decision.attempt_slot, decision.commit)
+            for (session, number), decision in finished_attempts
         }
-        if (coordinator, tx, row.attempt_slot) not in self.acked:
-            self.acked.add((coordinator, tx, row.attempt_slot))
+        if (coordinator, tx, row.attempt_slot) not in self.acked_decisions:
+            self.acked_decisions.add((coordinator, tx, row.attempt_slot))
             self.apply(coordinator, Finish([TxRow(tx.session, tx.number, row.attempt_slot)]))
 
-    def below(self, coordinator: ClusterId) -> Slot:
-        """What the coordinator's leader says is finished, now."""
+    def finished_below(self, coordinator: ClusterId) -> Slot:
+        """The slot below which all the coordinator's attempts are finished, as its leader would send it."""
         state = self.replicas[coordinator][0].state
         return state.cross.own_finished_below(state.slot + 1)
 
     # --- replicas --------------------------------------------------------------------------
 
     @rule(cluster=CLUSTER)
-    def a_replica_takes_the_state_over(self, cluster: ClusterId) -> None:
+    def a_replica_restores_from_rows(self, cluster: ClusterId) -> None:
         rows = decode_rows(encode_rows(rows_of(self.replicas[cluster][0].state)))
         self.replicas[cluster][1] = Machine(BankState.restore(rows), cluster)
 
-    # --- always ----------------------------------------------------------------------------
+    # --- invariants ------------------------------------------------------------------------
 
     @invariant()
-    def money_is_neither_made_nor_lost(self) -> None:
+    def total_money_is_constant(self) -> None:
         reports = [report(self.replicas[cluster][0].state, cluster, 1) for cluster in (1, 2)]
-        assert total(reports)[0] == ACCOUNTS * MONEY
+        assert total(reports)[0] == ACCOUNT_COUNT * INITIAL_BALANCE
 
     @invariant()
-    def everybody_agrees(self) -> None:
-        for cluster, (first, second) in self.replicas.items():
-            state, naive = first.state, self.naive[cluster]
-            assert state.digest() == second.state.digest()
-            assert {a.id: a.balance for a in state.accounts.values()} == naive.balance
-            assert {a.id: a.version for a in state.accounts.values()} == naive.version
-            assert state.cross.locks == naive.holder and set(state.cross.undo) == set(naive.holder)
-            assert min(naive.balance.values()) >= 0
-            held = {
-                TxId(s, n): o.status for s in state.sessions for n, o in state.sessions[s].outcomes.items()
+    def replicas_and_model_agree(self) -> None:
+        for cluster, (first_replica, second_replica) in self.replicas.items():
+            state, model = first_replica.state, self.models[cluster]
+            assert state.digest() == second_replica.state.digest()
+            assert {a.id: a.balance for a in state.accounts.values()} == model.balance
+            assert {a.id: a.version for a in state.accounts.values()} == model.version
+            assert state.cross.locks == model.holder and set(state.cross.undo) == set(model.holder)
+            assert min(model.balance.values()) >= 0
+            status_by_tx = {
+                TxId(session, number): outcome.status
+                for session in state.sessions
+                for number, outcome in state.sessions[session].outcomes.items()
             }
-            assert held == naive.outcomes
+            assert status_by_tx == model.outcomes
 
 
 @pytest.mark.long

@@ -1,8 +1,8 @@
-"""Two clusters whose accounts move back and forth, and a client that is answered late or never.
+"""Hypothesis migrates accounts back and forth between two clusters, while a client sends payments.
 
-Every message of a migration, and every request of the client, may arrive at any time and again. Whatever
-happens, a transaction runs once, an account has at most one owner, and every balance is what the
-transactions that ran have made of it.
+Every migration message and client request may arrive at any time, and more than once. Replies to the client
+may be lost. Even so, a transaction must run at most once, an account must have at most one owner, and every
+balance must match the transactions that committed.
 """
 
 from __future__ import annotations
@@ -55,42 +55,49 @@ from consensus.protocol.messages.migration import Step
 from consensus.protocol.types import ClusterId, Slot
 from tests.core.bank.batches import ALICE, apply_to_both, replicated, rows_of
 
-EACH = 3
-ACCOUNTS = 2 * EACH
-MONEY = 50
+ACCOUNTS_PER_CLUSTER = 3
+ACCOUNT_COUNT = 2 * ACCOUNTS_PER_CLUSTER
+INITIAL_BALANCE = 50
 CHUNK_BYTES = 100
 CLUSTER = st.sampled_from((1, 2))
-PLAN = b"p" * 16
+PLAN_ID = b"p" * 16
 
 
-def home(account: int) -> ClusterId:
-    return 1 if account <= EACH else 2
+def initial_owner(account: int) -> ClusterId:
+    return 1 if account <= ACCOUNTS_PER_CLUSTER else 2
+
+
+def other_cluster(cluster: ClusterId) -> ClusterId:
+    return 3 - cluster
 
 
 class MovingAccounts(RuleBasedStateMachine):
-    """Rules draw what happens next; every one applies a slot in one cluster."""
+    """Each rule is one event, such as a client request or the arrival of a message at a cluster."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.replicas = replicated(EACH, MONEY)
-        self.balances = dict.fromkeys(range(1, ACCOUNTS + 1), MONEY)
-        """What the transactions that ran have made of them."""
-        self.ever = {account: {home(account)} for account in self.balances}
-        """The clusters that a client may take for the owner: they were, once."""
-        self.legs: list[tuple[int, ...]] = []
-        """By number, of the client's transactions."""
-        self.ended: dict[int, Outcome] = {}
-        self.answered: set[int] = set()
-        self.forgotten: set[tuple[ClusterId, int]] = set()
-        """Where an outcome went with an evicted session. Only another owner of the payer may run it again."""
-        self.requests: list[tuple[ClusterId, Entry]] = []
-        self.mail: list[tuple[ClusterId, Entry]] = []
-        """What sources have said to destinations."""
-        self.told: dict[ClusterId, Slot] = {1: 0, 2: 0}
-        """By source: up to which slot the other cluster knows what is settled there."""
-        self.contents: dict[tuple[ClusterId, int], Slot] = {}
-        self.parts = 0
-        self.cuts = 0
+        self.replicas = replicated(ACCOUNTS_PER_CLUSTER, INITIAL_BALANCE)
+        self.expected_balances = dict.fromkeys(range(1, ACCOUNT_COUNT + 1), INITIAL_BALANCE)
+        self.known_owners = {account: {initial_owner(account)} for account in self.expected_balances}
+        """The clusters that have ever owned each account. The client may send requests to any of them."""
+        self.legs_by_number: list[tuple[int, ...]] = []
+        """The legs of each of the client's transactions, as (payer, -amount, payee, amount)."""
+        self.first_outcomes: dict[int, Outcome] = {}
+        self.answered_numbers: set[int] = set()
+        self.evicted_outcomes: set[tuple[ClusterId, int]] = set()
+        """(cluster, number) of the outcomes that were lost when the session was evicted.
+
+        Such a transaction may run again, but only in the other cluster.
+        """
+        self.sent_requests: list[tuple[ClusterId, Entry]] = []
+        self.sent_messages: list[tuple[ClusterId, Entry]] = []
+        """(destination, entry) of every migration message that a source has sent."""
+        self.sessions_sent_until: dict[ClusterId, Slot] = {1: 0, 2: 0}
+        """By source: the slot up to which the other cluster has the source's session updates."""
+        self.slot_when_sent: dict[tuple[ClusterId, int], Slot] = {}
+        """By (source, batch number): the source's slot when it last sent the batch."""
+        self.plan_part_count = 0
+        self.audit_count = 0
         for cluster in (1, 2):
             self.apply(cluster, OpenSession(ALICE))
 
@@ -100,132 +107,150 @@ class MovingAccounts(RuleBasedStateMachine):
     # --- applying ----------------------------------------------------------------------
 
     def apply(self, cluster: ClusterId, *entries: Entry) -> list[Result]:
-        """The same batch on both replicas, which must do the same with it."""
+        """Apply the entries to both replicas, check the outcomes, and react to migration results."""
         results = apply_to_both(self.replicas[cluster], *entries)
         for result in results:
             if isinstance(result, Applied):
                 for number, outcome in zip(result.numbers, result.outcomes, strict=True):
-                    self.ran(cluster, self.state(cluster).slot, number, outcome)
+                    self.check_outcome(cluster, self.state(cluster).slot, number, outcome)
             elif isinstance(result, BatchStarted):
-                self.taken(cluster, result)
+                self.on_batch_started(cluster, result)
             elif isinstance(result, BatchEnded):
-                self.left(cluster, result)
+                self.on_batch_ended(cluster, result)
             elif isinstance(result, BatchProgress):
-                self.arrived(cluster, result)
+                self.on_batch_progress(cluster, result)
         return results
 
-    def ran(self, cluster: ClusterId, slot: Slot, number: int, outcome: Outcome) -> None:
-        if not self.forgotten & {(1, number), (2, number)}:
-            assert self.ended.setdefault(number, outcome) == outcome, f"{number} has a second outcome"
-        fresh = outcome.slot == slot and outcome.ballot.node == cluster
-        assert not fresh or (cluster, number) not in self.forgotten, f"{number} runs here again"
-        if fresh and outcome.status == Status.COMMITTED:
-            for account, delta in zip(self.legs[number][::2], self.legs[number][1::2], strict=True):
-                self.balances[account] += delta
+    def check_outcome(self, cluster: ClusterId, slot: Slot, number: int, outcome: Outcome) -> None:
+        """Check that the transaction has not run twice, and update the balances if it just committed."""
+        if not self.evicted_outcomes & {(1, number), (2, number)}:
+            assert self.first_outcomes.setdefault(number, outcome) == outcome, (
+                f"{number} has a second outcome"
+            )
+        # In these tests, the node id in a ballot is the id of the cluster that applied the entry.
+        has_just_run = outcome.slot == slot and outcome.ballot.node == cluster
+        assert not has_just_run or (cluster, number) not in self.evicted_outcomes, f"{number} runs here again"
+        if has_just_run and outcome.status == Status.COMMITTED:
+            legs = self.legs_by_number[number]
+            for account, delta in zip(legs[::2], legs[1::2], strict=True):
+                self.expected_balances[account] += delta
 
     # --- client ------------------------------------------------------------------------
 
     @property
     def settled_below(self) -> int:
-        return next((n for n in range(len(self.legs)) if n not in self.answered), len(self.legs))
+        """The lowest transaction number whose outcome the client has not received."""
+        return min(self.unanswered_numbers(), default=len(self.legs_by_number))
 
-    def ask(self, cluster: ClusterId, entry: Entry, heard: bool) -> None:
-        self.requests.append((cluster, entry))
+    def unanswered_numbers(self) -> list[int]:
+        return [number for number in range(len(self.legs_by_number)) if number not in self.answered_numbers]
+
+    def send_request(self, cluster: ClusterId, entry: Entry, is_reply_delivered: bool) -> None:
+        self.sent_requests.append((cluster, entry))
         for result in self.apply(cluster, entry):
-            if heard and isinstance(result, Applied):
-                self.answered.update(result.numbers)
+            if is_reply_delivered and isinstance(result, Applied):
+                self.answered_numbers.update(result.numbers)
 
-    def owners(self, number: int) -> list[ClusterId]:
-        return sorted(self.ever[self.payer(number)])
+    def known_owners_of_payer(self, number: int) -> list[ClusterId]:
+        return sorted(self.known_owners[self.payer(number)])
 
     def payer(self, number: int) -> int:
-        legs = self.legs[number]
+        legs = self.legs_by_number[number]
         return next(account for account, delta in zip(legs[::2], legs[1::2], strict=True) if delta < 0)
 
     @precondition(lambda self: any(len(self.state(cluster).accounts) > 1 for cluster in (1, 2)))
-    @rule(amount=st.integers(1, 40), heard=st.booleans(), data=st.data())
-    def pay(self, amount: int, heard: bool, data: st.DataObject) -> None:
-        """From one account of a cluster to another; sent there, or to where the payer was before."""
-        owned = [sorted(self.state(cluster).accounts) for cluster in (1, 2)]
-        accounts = data.draw(st.sampled_from([some for some in owned if len(some) > 1]))
+    @rule(amount=st.integers(1, 40), is_reply_delivered=st.booleans(), data=st.data())
+    def pay(self, amount: int, is_reply_delivered: bool, data: st.DataObject) -> None:
+        """Pay between two accounts of one cluster. Send the request there, or to a former owner."""
+        accounts_by_cluster = [sorted(self.state(cluster).accounts) for cluster in (1, 2)]
+        accounts = data.draw(st.sampled_from([ids for ids in accounts_by_cluster if len(ids) > 1]))
         payer, payee = data.draw(st.permutations(accounts))[:2]
-        self.legs.append((payer, -amount, payee, amount))
-        self.again(data, len(self.legs) - 1, heard)
+        self.legs_by_number.append((payer, -amount, payee, amount))
+        self.send_transaction(data, len(self.legs_by_number) - 1, is_reply_delivered)
 
-    @precondition(lambda self: self.settled_below < len(self.legs))
-    @rule(heard=st.booleans(), data=st.data())
-    def retry(self, heard: bool, data: st.DataObject) -> None:
-        number = data.draw(st.sampled_from([n for n in range(len(self.legs)) if n not in self.answered]))
-        self.again(data, number, heard)
+    @precondition(lambda self: self.settled_below < len(self.legs_by_number))
+    @rule(is_reply_delivered=st.booleans(), data=st.data())
+    def retry(self, is_reply_delivered: bool, data: st.DataObject) -> None:
+        number = data.draw(st.sampled_from(self.unanswered_numbers()))
+        self.send_transaction(data, number, is_reply_delivered)
 
-    def again(self, data: st.DataObject, number: int, heard: bool) -> None:
-        cluster = data.draw(st.sampled_from(self.owners(number)))
-        self.ask(cluster, Transact(ALICE, self.settled_below, [Item(number, self.legs[number], ())]), heard)
+    def send_transaction(self, data: st.DataObject, number: int, is_reply_delivered: bool) -> None:
+        cluster = data.draw(st.sampled_from(self.known_owners_of_payer(number)))
+        entry = Transact(ALICE, self.settled_below, [Item(number, self.legs_by_number[number], ())])
+        self.send_request(cluster, entry, is_reply_delivered)
 
-    @precondition(lambda self: self.settled_below < len(self.legs))
-    @rule(heard=st.booleans(), resolve=st.booleans(), data=st.data())
-    def give_up(self, heard: bool, resolve: bool, data: st.DataObject) -> None:
-        number = data.draw(st.sampled_from([n for n in range(len(self.legs)) if n not in self.answered]))
+    @precondition(lambda self: self.settled_below < len(self.legs_by_number))
+    @rule(is_reply_delivered=st.booleans(), use_resolve=st.booleans(), data=st.data())
+    def give_up(self, is_reply_delivered: bool, use_resolve: bool, data: st.DataObject) -> None:
+        number = data.draw(st.sampled_from(self.unanswered_numbers()))
         payer = self.payer(number)
-        cluster = data.draw(st.sampled_from(self.owners(number)))
-        entry = Resolve(ALICE, [number], (payer,))
-        self.ask(cluster, entry if resolve else Abort(ALICE, number, Status.LOCK_TIMEOUT, payer), heard)
+        cluster = data.draw(st.sampled_from(self.known_owners_of_payer(number)))
+        resolve_entry = Resolve(ALICE, [number], (payer,))
+        abort_entry = Abort(ALICE, number, Status.LOCK_TIMEOUT, payer)
+        self.send_request(cluster, resolve_entry if use_resolve else abort_entry, is_reply_delivered)
 
-    @precondition(lambda self: self.requests)
+    @precondition(lambda self: self.sent_requests)
     @rule(data=st.data())
-    def a_request_comes_late(self, data: st.DataObject) -> None:
-        self.apply(*data.draw(st.sampled_from(self.requests)))
+    def a_request_arrives_late(self, data: st.DataObject) -> None:
+        self.apply(*data.draw(st.sampled_from(self.sent_requests)))
 
-    @rule(cluster=CLUSTER, seldom=st.integers(0, 5))
-    def evict(self, cluster: ClusterId, seldom: int) -> None:
-        """Its client goes on asking, and is refused; it does not open the session again."""
+    @rule(cluster=CLUSTER, die_roll=st.integers(0, 5))
+    def evict(self, cluster: ClusterId, die_roll: int) -> None:
+        """Evict the session. The client never reopens it, so its further requests there are refused."""
         session = self.state(cluster).sessions.get(ALICE)
-        if session is not None and not seldom:
-            self.forgotten.update((cluster, number) for number in session.outcomes)
+        if session is not None and die_roll == 0:  # makes evictions rare
+            self.evicted_outcomes.update((cluster, number) for number in session.outcomes)
             self.apply(cluster, EvictSessions([ALICE]))
 
     # --- source ------------------------------------------------------------------------
 
     @rule(
         cluster=CLUSTER,
-        accounts=st.lists(st.integers(1, ACCOUNTS), min_size=1, max_size=3),
-        steps=st.sampled_from((0, 1, 2, 3, 4, 4, 4, 4)),
+        accounts=st.lists(st.integers(1, ACCOUNT_COUNT), min_size=1, max_size=3),
+        step_count=st.sampled_from((0, 1, 2, 3, 4, 4, 4, 4)),
     )
-    def move(self, cluster: ClusterId, accounts: list[int], steps: int) -> None:
-        """As far as ``steps`` says at once; what is left to do may come later, or never."""
-        self.parts += 1
-        taken = self.apply(cluster, MovePrepare(PLAN, self.parts, 3 - cluster, tuple(accounts)))[0]
-        assert isinstance(taken, BatchStarted)
-        if not taken.answer.taken:
+    def move(self, cluster: ClusterId, accounts: list[int], step_count: int) -> None:
+        """Start a migration, and run the first ``step_count`` of reserve, install, flip and activate.
+
+        Other rules may run the remaining steps later. The flip is where the source gives up ownership.
+        """
+        self.plan_part_count += 1
+        prepare = MovePrepare(PLAN_ID, self.plan_part_count, other_cluster(cluster), tuple(accounts))
+        batch = self.apply(cluster, prepare)[0]
+        assert isinstance(batch, BatchStarted)
+        if not batch.answer.taken:  # the batch contains no accounts
             return
-        reserve, install = self.mail[-2:]
-        if steps > 0:
+        reserve, install = self.sent_messages[-2:]
+        if step_count > 0:
             self.apply(*reserve)
-        if steps > 1:
+        if step_count > 1:
             self.apply(*install)
-        if steps > 2:
-            self.flip_batch(cluster, taken.answer.number)
-        if steps > 3:
-            self.apply(*self.mail[-1])
+        if step_count > 2:
+            self.flip_batch(cluster, batch.answer.number)
+        if step_count > 3:
+            self.apply(*self.sent_messages[-1])  # the MoveActivate, if the flip succeeded
 
-    def taken(self, cluster: ClusterId, taken: BatchStarted) -> None:
-        number = taken.answer.number
-        if taken.answer.taken:
-            self.tell_contents(cluster, number)
+    def on_batch_started(self, cluster: ClusterId, batch: BatchStarted) -> None:
+        number = batch.answer.number
+        if batch.answer.taken:
+            self.send_batch(cluster, number)
 
-    def tell_contents(self, cluster: ClusterId, number: int) -> None:
+    def send_batch(self, cluster: ClusterId, number: int) -> None:
         state = self.state(cluster)
-        self.contents[cluster, number] = state.slot
-        chunks = sessions_to_send(state, number, CHUNK_BYTES, self.told[cluster]) or [[]]
-        self.tell(cluster, MoveReserve(cluster, number, state.moves.finished_below))
-        # A source sends a chunk when the one before is applied, so they come in order, in one entry here.
+        self.slot_when_sent[cluster, number] = state.slot
+        chunks = sessions_to_send(state, number, CHUNK_BYTES, self.sessions_sent_until[cluster]) or [[]]
+        self.send_to_destination(cluster, MoveReserve(cluster, number, state.moves.finished_below))
+        # A real source sends each chunk only after the previous one is applied. Chunks therefore
+        # arrive in order, and this test can join them into one entry.
         accounts = accounts_to_send(state, number)
-        self.tell(cluster, MoveInstall(cluster, number, accounts, list(chain.from_iterable(chunks))))
+        self.send_to_destination(
+            cluster, MoveInstall(cluster, number, accounts, list(chain.from_iterable(chunks)))
+        )
 
-    def tell(self, cluster: ClusterId, entry: Entry) -> None:
-        self.mail.append((3 - cluster, entry))
+    def send_to_destination(self, cluster: ClusterId, entry: Entry) -> None:
+        self.sent_messages.append((other_cluster(cluster), entry))
 
-    def under_way(self, phase: Phase) -> list[tuple[ClusterId, int]]:
+    def batches_in_phase(self, phase: Phase) -> list[tuple[ClusterId, int]]:
         return [
             (cluster, number)
             for cluster in (1, 2)
@@ -233,86 +258,92 @@ class MovingAccounts(RuleBasedStateMachine):
             if batch.phase == phase
         ]
 
-    @precondition(lambda self: self.under_way(Phase.MIGRATING))
+    @precondition(lambda self: self.batches_in_phase(Phase.MIGRATING))
     @rule(data=st.data())
-    def a_new_leader_tells_anew(self, data: st.DataObject) -> None:
-        cluster, number = data.draw(st.sampled_from(self.under_way(Phase.MIGRATING)))
-        self.told[cluster] = 0
-        self.tell_contents(cluster, number)
+    def a_new_leader_resends_a_batch(self, data: st.DataObject) -> None:
+        cluster, number = data.draw(st.sampled_from(self.batches_in_phase(Phase.MIGRATING)))
+        self.sessions_sent_until[cluster] = 0
+        self.send_batch(cluster, number)
 
-    @precondition(lambda self: self.under_way(Phase.MIGRATING))
+    @precondition(lambda self: self.batches_in_phase(Phase.MIGRATING))
     @rule(data=st.data())
     def roll_back(self, data: st.DataObject) -> None:
-        cluster, number = data.draw(st.sampled_from(self.under_way(Phase.MIGRATING)))
+        cluster, number = data.draw(st.sampled_from(self.batches_in_phase(Phase.MIGRATING)))
         self.apply(cluster, MoveRollback(number))
 
-    @precondition(lambda self: self.under_way(Phase.MIGRATING))
+    @precondition(lambda self: self.batches_in_phase(Phase.MIGRATING))
     @rule(data=st.data())
     def flip(self, data: st.DataObject) -> None:
-        """Once the destination has said that the batch is installed."""
-        self.flip_batch(*data.draw(st.sampled_from(self.under_way(Phase.MIGRATING))))
+        """Flip a migrating batch, provided that the destination has installed it."""
+        self.flip_batch(*data.draw(st.sampled_from(self.batches_in_phase(Phase.MIGRATING))))
 
     def flip_batch(self, cluster: ClusterId, number: int) -> None:
-        if self.state(3 - cluster).moves.step((cluster, number)) == Step.INSTALLED:
-            self.told[cluster] = max(self.told[cluster], self.contents[cluster, number])
+        if self.state(other_cluster(cluster)).moves.step((cluster, number)) == Step.INSTALLED:
+            sent_slot = self.slot_when_sent[cluster, number]
+            self.sessions_sent_until[cluster] = max(self.sessions_sent_until[cluster], sent_slot)
             self.apply(cluster, MoveFlip(number))
 
-    def left(self, cluster: ClusterId, left: BatchEnded) -> None:
-        below = self.state(cluster).moves.finished_below
-        ends: Any = MoveActivate if left.phase == Phase.FLIPPED else MoveDrop
-        self.tell(cluster, ends(cluster, left.number, below))
+    def on_batch_ended(self, cluster: ClusterId, result: BatchEnded) -> None:
+        finished_below = self.state(cluster).moves.finished_below
+        entry_type: Any = MoveActivate if result.phase == Phase.FLIPPED else MoveDrop
+        self.send_to_destination(cluster, entry_type(cluster, result.number, finished_below))
 
     # --- destination -------------------------------------------------------------------
 
-    @precondition(lambda self: self.mail)
+    @precondition(lambda self: self.sent_messages)
     @rule(data=st.data())
     def a_message_arrives(self, data: st.DataObject) -> None:
-        """Mostly one of the last, and any of them may come again."""
-        late = data.draw(st.integers(0, 5)) == 0
-        cluster, entry = data.draw(st.sampled_from(self.mail if late else self.mail[-4:]))
+        """Usually deliver one of the last four messages, and sometimes any message sent so far."""
+        may_be_old = data.draw(st.integers(0, 5)) == 0
+        candidates = self.sent_messages if may_be_old else self.sent_messages[-4:]
+        cluster, entry = data.draw(st.sampled_from(candidates))
         self.apply(cluster, entry)
 
-    def arrived(self, cluster: ClusterId, arrived: BatchProgress) -> None:
-        for account in arrived.accounts:
-            self.ever[account].add(cluster)
-        source, number = arrived.source, arrived.number
-        over = arrived.step in (Step.ACTIVE, Step.DROPPED)
-        if over and number in self.state(source).moves.batches:
+    def on_batch_progress(self, cluster: ClusterId, progress: BatchProgress) -> None:
+        for account in progress.accounts:
+            self.known_owners[account].add(cluster)
+        source, number = progress.source, progress.number
+        is_final_step = progress.step in (Step.ACTIVE, Step.DROPPED)
+        if is_final_step and number in self.state(source).moves.batches:
             self.apply(source, MoveFinish([number]))
 
-    # --- a replica, an audit ---------------------------------------------------------------
+    # --- restoring a replica, and auditing -------------------------------------------------
 
     @rule(cluster=CLUSTER)
     def a_replica_starts_from_rows_and_an_audit_adds_up(self, cluster: ClusterId) -> None:
-        first, _ = self.replicas[cluster]
-        self.replicas[cluster][1] = Machine(BankState.restore(rows_of(first.state)), cluster)
-        self.cuts += 1
+        first_replica, _ = self.replicas[cluster]
+        self.replicas[cluster][1] = Machine(BankState.restore(rows_of(first_replica.state)), cluster)
+        self.audit_count += 1
         for cluster in (1, 2):
-            self.apply(cluster, Audit(self.cuts))
-        reports = [report(self.state(cluster), cluster, self.cuts) for cluster in (1, 2)]
-        assert total(reports)[0] == MONEY * ACCOUNTS
-        found: list[tuple[int, int, int]] = []
-        for held in reports:
-            cut = AccountCut(self.state(held.cluster))
-            found += audited_accounts(cut.rows(0, 2 * ACCOUNTS)[0], held, commits(reports))
-            found += accounts_in_flight(cut.arriving, held.cluster, reports)
-        assert len({account for account, _, _ in found}) == len(found) == ACCOUNTS
-        assert sum(balance for _, balance, _ in found) == MONEY * ACCOUNTS
+            self.apply(cluster, Audit(self.audit_count))
+        reports = [report(self.state(cluster), cluster, self.audit_count) for cluster in (1, 2)]
+        assert total(reports)[0] == INITIAL_BALANCE * ACCOUNT_COUNT
+        audited_rows: list[tuple[int, int, int]] = []
+        for cluster_report in reports:
+            cut = AccountCut(self.state(cluster_report.cluster))
+            audited_rows += audited_accounts(
+                cut.rows(0, 2 * ACCOUNT_COUNT)[0], cluster_report, commits(reports)
+            )
+            audited_rows += accounts_in_flight(cut.arriving, cluster_report.cluster, reports)
+        assert len({account for account, _, _ in audited_rows}) == len(audited_rows) == ACCOUNT_COUNT
+        assert sum(balance for _, balance, _ in audited_rows) == INITIAL_BALANCE * ACCOUNT_COUNT
 
-    # --- always ----------------------------------------------------------------------------
+    # --- invariants ------------------------------------------------------------------------
 
     @invariant()
-    def accounts_have_one_owner_and_hold_what_ran(self) -> None:
+    def accounts_have_one_owner_and_the_expected_balance(self) -> None:
         if not self.replicas:
             return
-        owned = {account: a.balance for c in (1, 2) for account, a in self.state(c).accounts.items()}
-        assert sum(len(self.state(c).accounts) for c in (1, 2)) == len(owned), "an account with two owners"
+        owned_accounts = [item for cluster in (1, 2) for item in self.state(cluster).accounts.items()]
+        balances = {account_id: account.balance for account_id, account in owned_accounts}
+        assert len(owned_accounts) == len(balances), "an account has two owners"
+        # Add the accounts that the source has given up, but that the destination does not own yet.
         for cluster in (1, 2):
             for (source, number), batch in self.state(cluster).moves.incoming.items():
-                leaving = self.state(source).moves.batches.get(number)
-                if leaving is not None and leaving.phase == Phase.FLIPPED:
-                    owned.update({moved.id: moved.balance for moved in batch.accounts})
-        assert owned == self.balances
+                source_batch = self.state(source).moves.batches.get(number)
+                if source_batch is not None and source_batch.phase == Phase.FLIPPED:
+                    balances.update({account.id: account.balance for account in batch.accounts})
+        assert balances == self.expected_balances
 
     @invariant()
     def replicas_agree(self) -> None:
@@ -322,7 +353,7 @@ class MovingAccounts(RuleBasedStateMachine):
 
 @pytest.mark.long
 @pytest.mark.parametrize("examples", [35, pytest.param(600, marks=pytest.mark.deep)])
-def test_accounts_move_under_a_client_that_is_answered_late(examples: int) -> None:
+def test_accounts_migrate_safely_despite_late_and_repeated_messages(examples: int) -> None:
     run_state_machine_as_test(
         MovingAccounts,
         settings=settings(
