@@ -62,7 +62,7 @@ async def test_transfer_and_failover_are_measured_on_small_banks(monkeypatch: py
     monkeypatch.setattr(laptop_bench, "SETTLE_S", 0.2)
     monkeypatch.setattr(laptop_bench, "KILLS", 1)
     # To save time, use one cluster, and measure the machine's speed only once.
-    monkeypatch.setattr(laptop_bench, "_nine_nodes", lambda: topology_of(1, 3, 90, 10))
+    monkeypatch.setattr(laptop_bench, "_nine_node_topology", lambda: topology_of(1, 3, 90, 10))
     monkeypatch.setattr(processor, "_REPETITIONS", 1)
     report = Report()
     await laptop_bench.measure(report, ["transfer", "failover"], rounds=1, seconds=1.0)
