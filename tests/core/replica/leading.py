@@ -1,4 +1,8 @@
-"""Node 1 leads a cluster of three. The others answer at once, unless they are told to be silent."""
+"""A test harness around one real replica: node 1, the leader of cluster 1. The harness plays its followers.
+
+The bank has three clusters. Cluster 1 has nodes 1–3 and accounts 1–10, cluster 2 has nodes 4–6 and accounts
+11–20, and cluster 3 has nodes 7–9 and accounts 21–30. Every account starts with a balance of 100.
+"""
 
 from __future__ import annotations
 
@@ -30,125 +34,136 @@ from consensus.simulation.config import topology_of
 ALICE: SessionId = b"a" * 16
 BOB: SessionId = b"b" * 16
 CONNECTION = 7
-LATER = Ballot(2, 2)
+LATER_BALLOT = Ballot(2, 2)
 
 
 def pay(sender: int, receiver: int, amount: int) -> tuple[int, ...]:
+    """The legs of a transfer, as flattened (account, delta) pairs."""
     return (sender, -amount, receiver, amount)
 
 
-class Leading:
-    """A replica that leads, its clock, and everything it has said."""
+def statuses(outcomes: dict[int, Outcome]) -> dict[int, int]:
+    return {number: outcome.status for number, outcome in outcomes.items()}
+
+
+class LeaderHarness:
+    """Drives the leader with a simulated clock and disk, and collects its output."""
 
     def __init__(self, limits: Limits | None = None, sessions: tuple[SessionId, ...] = (ALICE,)) -> None:
         self.topology = topology_of(nodes=3, accounts=10, balance=100, limits=limits, clusters=3)
         self.replica = Replica(1, self.topology, Recovered(1, bootstrap=True, learner=False), seed=1)
         self.now_us = 1_000_000
-        self.answering = True
-        """Whether the others acknowledge what they get."""
+        self.followers_reply = True
+        """Whether the followers acknowledge accepts and heartbeats. If so, they do it immediately."""
         self.replies: list[tuple[int, Message]] = []
+        """Replies to clients, each as (connection, message)."""
         self.sent: list[Send] = []
-        """What went to other clusters, and to the own one besides accepts and heartbeats."""
+        """All messages sent to other nodes, except accepts and heartbeats."""
         self.records: list[Append] = []
         self.proposed: list[Accept] = []
         self.events: list[Event] = []
         self._inputs: deque[Input] = deque()
         self.feed(Wake())
         for session in sessions:
-            self.ask(Open(session))
-        assert len(self.told(Opened)) == len(sessions)
+            self.request(Open(session))
+        assert len(self.take_replies(Opened)) == len(sessions)
 
     # --- input ---------------------------------------------------------------------
 
     def feed(self, input: Input) -> None:
-        """Step with an input, and with everything that follows from it at this moment."""
+        """Give the replica an input, and then all resulting inputs, without advancing the clock."""
         self._inputs.append(input)
         steps = 0
         while self._inputs:
             steps += 1
-            assert steps < 1_000, "the replica does not come to rest"
+            assert steps < 1_000, "the replica never becomes idle"
             self._step(self._inputs.popleft())
             if not self._inputs and self.replica.wake_at_us <= self.now_us:
                 self._inputs.append(Wake())
 
     def _step(self, input: Input) -> None:
-        out = self.replica.step(self.now_us, input)
-        self.replies += [(reply.connection, reply.message) for reply in out.replies]
-        self.records += out.persist
-        self.events += out.events
-        if out.persist:
+        outputs = self.replica.step(self.now_us, input)
+        self.replies += [(reply.connection, reply.message) for reply in outputs.replies]
+        self.records += outputs.persist
+        self.events += outputs.events
+        if outputs.persist:
             self._inputs.append(Persisted(self.replica.position))
-        if out.checkpoint is not None:
-            while out.checkpoint.take(100):
+        if outputs.checkpoint is not None:
+            while outputs.checkpoint.take(100):
                 pass
-            self._inputs.append(CheckpointDone(out.checkpoint.slot))
-        for send in out.sends:
+            self._inputs.append(CheckpointDone(outputs.checkpoint.slot))
+        for send in outputs.sends:
             message = send.message
             if isinstance(message, Accept):
                 self.proposed.append(message)
-                answer: Message = Accepted(message.ballot, message.slot)
+                ack: Message = Accepted(message.ballot, message.slot)
             elif isinstance(message, Heartbeat):
-                answer = HeartbeatAck(message.ballot, message.round, message.watermark, message.watermark)
+                ack = HeartbeatAck(message.ballot, message.round, message.watermark, message.watermark)
                 if not message.ask:
                     continue
             else:
                 self.sent.append(send)
                 continue
-            if self.answering:
-                self._inputs.extend(Receive(node, [answer]) for node in send.to)
+            if self.followers_reply:
+                self._inputs.extend(Receive(node, [ack]) for node in send.to)
 
-    def ask(self, *messages: Any, connection: int = CONNECTION) -> None:
+    def request(self, *messages: Any, connection: int = CONNECTION) -> None:
         self.feed(Requests(connection, list(messages)))
 
     def submit(
-        self, *items: Item, session: SessionId = ALICE, below: int = 0, connection: int = CONNECTION
+        self, *items: Item, session: SessionId = ALICE, settled_below: int = 0, connection: int = CONNECTION
     ) -> None:
-        self.ask(Submit(session, below, list(items)), connection=connection)
+        self.request(Submit(session, settled_below, list(items)), connection=connection)
 
-    def hear(self, sender: int, *messages: Message) -> None:
+    def receive_from(self, sender: int, *messages: Message) -> None:
         self.feed(Receive(sender, list(messages)))
 
-    def hang_up(self, connection: int) -> None:
+    def disconnect(self, connection: int) -> None:
         self.feed(Disconnected(connection))
 
-    def wait(self, ms: float) -> None:
-        """Let time pass, waking the replica whenever it asks to be."""
-        until = self.now_us + int(ms * 1000)
-        while self.replica.wake_at_us <= until:
+    def wait_ms(self, ms: float) -> None:
+        """Advance the clock, and wake the replica each time that one of its timers is due."""
+        end_us = self.now_us + int(ms * 1000)
+        while self.replica.wake_at_us <= end_us:
             self.now_us = max(self.now_us, self.replica.wake_at_us)
             self.feed(Wake())
-        self.now_us = until
+        self.now_us = end_us
 
     def depose(self) -> None:
-        """Node 2 asks for promises in a higher ballot."""
-        self.hear(2, Prepare(LATER, 0))
+        """Make node 1 step down: node 2 sends it a Prepare with a higher ballot."""
+        self.receive_from(2, Prepare(LATER_BALLOT, 0))
         assert self.replica.leader is None
 
     # --- output --------------------------------------------------------------------
 
-    def told(self, kind: type[Any], connection: int | None = CONNECTION) -> list[Any]:
-        """Replies of a kind on a connection since the last look; the rest stays."""
-        found: list[Any] = []
-        rest: list[tuple[int, Message]] = []
-        for to, message in self.replies:
-            if isinstance(message, kind) and connection in (None, to):
-                found.append(message)
+    def take_replies(self, kind: type[Any], connection: int | None = CONNECTION) -> list[Any]:
+        """Remove and return the replies of type ``kind`` on ``connection`` (None: on any connection)."""
+        matching: list[Any] = []
+        remaining: list[tuple[int, Message]] = []
+        for reply_connection, message in self.replies:
+            if isinstance(message, kind) and connection in (None, reply_connection):
+                matching.append(message)
             else:
-                rest.append((to, message))
-        self.replies = rest
-        return found
+                remaining.append((reply_connection, message))
+        self.replies = remaining
+        return matching
 
-    def outcomes(self, connection: int = CONNECTION) -> dict[int, Outcome]:
-        """Outcomes told since the last look."""
-        replies: list[Replies] = self.told(Replies, connection)
-        return {n: o for r in replies for n, o in zip(r.numbers, r.outcomes, strict=True)}
+    def take_outcomes(self, connection: int = CONNECTION) -> dict[int, Outcome]:
+        """Remove and return the outcomes sent to the client, by transaction number."""
+        replies: list[Replies] = self.take_replies(Replies, connection)
+        return {
+            number: outcome
+            for reply in replies
+            for number, outcome in zip(reply.numbers, reply.outcomes, strict=True)
+        }
 
-    def refusals(self, connection: int = CONNECTION) -> dict[int, int]:
-        """Refused numbers and why, since the last look."""
-        return {n: r.reason for r in self.told(Refused, connection) for n in r.numbers}
+    def take_refusals(self, connection: int = CONNECTION) -> dict[int, int]:
+        """Remove the refusals sent to the client, and return their reasons by transaction number."""
+        refusals: list[Refused] = self.take_replies(Refused, connection)
+        return {number: refusal.reason for refusal in refusals for number in refusal.numbers}
 
-    def apply(self, *entries: Entry) -> None:
-        """Entries get into the log some other way than by a client's request."""
+    def propose(self, *entries: Entry) -> None:
+        """Put entries directly into the leader's proposal queue, bypassing the checks on client requests."""
         for entry in entries:
             assert self.replica.queue.add_control(entry)
         self.feed(Wake())

@@ -1,4 +1,4 @@
-"""Requests that no client library sends: whatever numbers they hold, a leader answers or ignores them."""
+"""Fuzzes a leader with requests that no client library would send. It must answer or ignore each one."""
 
 from __future__ import annotations
 
@@ -14,37 +14,52 @@ from consensus.protocol.messages.client import ClientRequest, Open, Read, ReadIt
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.messages.rows import decode_rows, encode_rows
 from tests.core.bank.batches import rows_of
-from tests.core.replica.leading import ALICE, BOB, Leading, pay
+from tests.core.replica.leading import ALICE, BOB, LeaderHarness, pay
 from tests.test_codec import values_of
 
-MONEY = 1_000
-NUMBER = (
+TOTAL_BALANCE = 1_000
+"""The money in the leader's cluster: ten accounts with 100 each."""
+
+# Hypothesis strategies. Plausible alternatives are repeated, with the aim of drawing them more often.
+ANY_INTEGER = (
     st.integers(-2, 40)
     | st.integers(-(2**63), 2**64 - 1)
     | st.sampled_from((2**53, 2**63 - 1, 2**63, -(2**63)))
 )
 SESSION = st.sampled_from((ALICE, ALICE, BOB, b"", b"x", bytes(17)))
-NUMBERS = st.lists(NUMBER, max_size=6)
-NEAR = st.integers(0, 99)
-DELTA = st.integers(-120, 120) | st.integers(-120, 120) | NUMBER
+INTEGER_LIST = st.lists(ANY_INTEGER, max_size=6)
+SMALL_NUMBER = st.integers(0, 99)
+DELTA = st.integers(-120, 120) | st.integers(-120, 120) | ANY_INTEGER
 LEGS = (
-    NUMBERS.map(tuple)
-    | st.tuples(st.integers(1, 11), st.integers(1, 10), DELTA).map(lambda drawn: pay(*drawn))
+    INTEGER_LIST.map(tuple)
+    | st.tuples(st.integers(1, 11), st.integers(1, 10), DELTA).map(lambda transfer: pay(*transfer))
     | st.lists(st.tuples(st.integers(1, 11), DELTA), min_size=2, max_size=3).map(
-        lambda pairs: tuple(sum(pairs, ()))
+        lambda pairs: tuple(sum(pairs, ()))  # flatten the (account, delta) pairs
     )
 )
-CONDITIONS = st.just(()) | NUMBERS.map(tuple)
-ITEM = st.builds(Item, NEAR | NEAR | NEAR | NUMBER, LEGS, CONDITIONS, st.just(0) | st.just(0) | NUMBER)
-READ = st.builds(
-    ReadItem, NUMBER, NUMBERS.map(tuple), NUMBER, NUMBER, NUMBERS.map(tuple), st.integers(0, 100) | NUMBER
+CONDITIONS = st.just(()) | INTEGER_LIST.map(tuple)
+ITEM = st.builds(
+    Item,
+    SMALL_NUMBER | SMALL_NUMBER | SMALL_NUMBER | ANY_INTEGER,
+    LEGS,
+    CONDITIONS,
+    st.just(0) | st.just(0) | ANY_INTEGER,
+)
+READ_ITEM = st.builds(
+    ReadItem,
+    ANY_INTEGER,
+    INTEGER_LIST.map(tuple),
+    ANY_INTEGER,
+    ANY_INTEGER,
+    INTEGER_LIST.map(tuple),
+    st.integers(0, 100) | ANY_INTEGER,
 )
 REQUEST: st.SearchStrategy[Any] = (
     st.builds(Open, SESSION)
-    | st.builds(Submit, SESSION, NUMBER, st.lists(ITEM, max_size=3))
+    | st.builds(Submit, SESSION, ANY_INTEGER, st.lists(ITEM, max_size=3))
     | st.builds(Submit, st.just(ALICE), st.just(0), st.lists(ITEM, min_size=1, max_size=4))
-    | st.builds(Read, st.lists(READ, max_size=3))
-    | st.builds(ResolveRequest, SESSION, NUMBERS, NUMBERS.map(tuple))
+    | st.builds(Read, st.lists(READ_ITEM, max_size=3))
+    | st.builds(ResolveRequest, SESSION, INTEGER_LIST, INTEGER_LIST.map(tuple))
     | st.one_of([values_of(kind) for kind in get_args(ClientRequest)])
 )
 
@@ -53,29 +68,30 @@ REQUEST: st.SearchStrategy[Any] = (
 @pytest.mark.parametrize("examples", [25, pytest.param(150, marks=pytest.mark.deep)])
 def test_any_request_is_answered_or_ignored(examples: int) -> None:
     frames = st.lists(st.lists(REQUEST, min_size=1, max_size=3), max_size=8)
-    check = given(frames=frames, waits=st.booleans())(each_is_answered_or_ignored)
+    check = given(frames=frames, has_pauses=st.booleans())(check_leader_survives)
     settings(max_examples=examples)(check)()
 
 
-def each_is_answered_or_ignored(frames: list[list[Any]], waits: bool) -> None:
-    leading = Leading()
+def check_leader_survives(frames: list[list[Any]], has_pauses: bool) -> None:
+    node = LeaderHarness()
     for frame in frames:
-        # As it comes over the wire: what cannot be encoded is no request.
+        # Encode and decode the requests, so that the leader gets only what could arrive over the network.
         _, messages = codec.decode_frame(codec.frame(1, map(codec.encode, frame), len(frame)))
-        leading.ask(*messages)
-        if waits:
-            leading.wait(20)
-    for _, message in leading.replies:
+        node.request(*messages)
+        if has_pauses:
+            node.wait_ms(20)
+    for _, message in node.replies:
         codec.encode(message)
-    state = leading.replica.machine.state
-    held = sum(state.cross.undo.values())  # the other clusters never vote
-    assert sum(account.balance for account in state.accounts.values()) - held == MONEY
+    state = node.replica.machine.state
+    # The other clusters never vote, so prepared transactions may still have provisional changes in place.
+    provisional_change = sum(state.cross.undo.values())
+    assert sum(account.balance for account in state.accounts.values()) - provisional_change == TOTAL_BALANCE
     assert min(account.balance for account in state.accounts.values()) >= 0
-    again = BankState.restore(decode_rows(encode_rows(rows_of(state))))
-    assert again.digest() == state.digest()
-    # And it goes on: a client that behaves is served.
-    leading.wait(5_000)
-    leading.ask(Open(b"z" * 16))
-    leading.replies.clear()
-    leading.submit(Item(1, pay(1, 1, 1)), Item(2, pay(9, 10, 0)), session=b"z" * 16)
-    assert leading.outcomes().keys() | leading.refusals().keys() >= {1, 2}
+    restored = BankState.restore(decode_rows(encode_rows(rows_of(state))))
+    assert restored.digest() == state.digest()
+    # The leader still works: it answers a new client.
+    node.wait_ms(5_000)
+    node.request(Open(b"z" * 16))
+    node.replies.clear()
+    node.submit(Item(1, pay(1, 1, 1)), Item(2, pay(9, 10, 0)), session=b"z" * 16)
+    assert node.take_outcomes().keys() | node.take_refusals().keys() >= {1, 2}

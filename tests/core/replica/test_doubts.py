@@ -1,4 +1,10 @@
-"""What the coordinator's leader answers to participants in doubt, and to clients that ask again."""
+"""How the coordinator's leader answers retrying clients, and participants that ask for a decision.
+
+A participant that has prepared a transaction and lacks the decision is *in doubt*. A transaction may need
+several *attempts*. Each is identified by its ``attempt_slot``, the slot of the coordinator's prepare entry.
+
+Node 1 leads the coordinator, cluster 1. Node 4 leads cluster 2, and node 7 leads cluster 3.
+"""
 
 from __future__ import annotations
 
@@ -29,24 +35,33 @@ from consensus.protocol.messages.txn import (
     VoteRow,
 )
 from consensus.protocol.types import BALLOT_NONE, TxId
-from tests.core.replica.leading import ALICE, BOB, Leading, pay
+from tests.core.replica.leading import ALICE, BOB, LeaderHarness, pay
 
 LEGS = pay(1, 11, 5)
+"""A transfer from cluster 1 to cluster 2."""
 
 
-def ask(node: Leading, session: bytes = ALICE, number: int = 0, at: int = 9) -> list[Message]:
-    """Cluster 2 asks how a transaction ended; returns what it is told."""
+def query_decision(
+    node: LeaderHarness, session: bytes = ALICE, number: int = 0, attempt_slot: int = 9
+) -> list[Message]:
+    """Cluster 2 asks for the decision on an attempt. Returns the messages that the leader sends back."""
     node.sent.clear()
-    node.hear(4, TxResolve(2, [TxRow(session, number, at)]))
+    node.receive_from(4, TxResolve(2, [TxRow(session, number, attempt_slot)]))
     return [send.message for send in node.sent]
 
 
-def commit(node: Leading) -> int:
-    """Prepared, voted for, decided. Returns its number among the coordinator's."""
+def yes_vote(attempt_slot: int) -> TxVote:
+    """Cluster 2's vote for the transfer. A commit gives account 11 version 1 and a balance of 105."""
+    row = VoteRow(ALICE, 0, attempt_slot, status=0, slot=3, index=0, ballot=BALLOT_NONE, legs=(1, 105))
+    return TxVote(2, [row])
+
+
+def commit_transfer(node: LeaderHarness) -> int:
+    """Submit the transfer, and commit it with a yes vote from cluster 2. Returns its attempt slot."""
     node.submit(Item(0, LEGS))
     ((_, prepared),) = node.replica.machine.state.cross.prepared.items()
-    node.hear(4, TxVote(2, [VoteRow(ALICE, 0, prepared.attempt_slot, 0, 3, 0, BALLOT_NONE, (1, 105))]))
-    assert node.outcomes()[0].status == 0
+    node.receive_from(4, yes_vote(prepared.attempt_slot))
+    assert node.take_outcomes()[0].status == 0  # committed
     return prepared.attempt_slot
 
 
@@ -54,118 +69,140 @@ def decisions(messages: list[Message]) -> list[DecisionRow]:
     return [row for message in messages if isinstance(message, TxDecision) for row in message.rows]
 
 
-def proposed(node: Leading, kind: type) -> list[object]:
-    slots = {accept.slot: accept for accept in node.proposed}
-    return [e for a in slots.values() for e in decode_batch(a.value).entries if type(e) is kind]
+def proposed_entries(node: LeaderHarness, kind: type) -> list[object]:
+    accept_by_slot = {accept.slot: accept for accept in node.proposed}
+    batches = [decode_batch(accept.value) for accept in accept_by_slot.values()]
+    return [entry for batch in batches for entry in batch.entries if type(entry) is kind]
 
 
-def test_a_decision_that_is_not_acknowledged_is_told() -> None:
-    node = Leading()
-    at = commit(node)
-    assert decisions(ask(node, at=at)) == [DecisionRow(ALICE, 0, at, True)]
+def sent_prepare_slots(node: LeaderHarness) -> list[int]:
+    """The attempt slots in the prepare messages that the leader has sent to participants."""
+    prepares = [send.message for send in node.sent if isinstance(send.message, TxPrepare)]
+    return [row.attempt_slot for prepare in prepares for row in prepare.rows]
+
+
+def test_query_returns_a_decision_that_is_not_acknowledged_yet() -> None:
+    node = LeaderHarness()
+    attempt_slot = commit_transfer(node)
+    replies = query_decision(node, attempt_slot=attempt_slot)
+    assert decisions(replies) == [DecisionRow(ALICE, 0, attempt_slot, commit=True)]
 
 
 def test_what_everybody_acknowledged_does_not_commit_a_second_time() -> None:
-    """A prepare of a deposed leader came after it was forgotten: the participant takes it back."""
-    node = Leading()
-    at = commit(node)
-    node.hear(4, TxAck(2, [TxRow(ALICE, 0, at)]))
-    node.wait(100)
+    """A deposed leader's prepare reaches the participant after the transaction is finished and forgotten.
+
+    The participant prepares it again and asks for the decision. It must be told to abort this attempt.
+    """
+    node = LeaderHarness()
+    attempt_slot = commit_transfer(node)
+    node.receive_from(4, TxAck(2, [TxRow(ALICE, 0, attempt_slot)]))
+    node.wait_ms(100)
     assert not node.replica.machine.state.cross.unfinished
-    assert decisions(ask(node, at=at + 7)) == [DecisionRow(ALICE, 0, at + 7, False)]
+    replies = query_decision(node, attempt_slot=attempt_slot + 7)
+    assert decisions(replies) == [DecisionRow(ALICE, 0, attempt_slot + 7, commit=False)]
 
 
-def test_what_is_open_is_pending() -> None:
-    node = Leading()
+def test_query_for_an_undecided_transaction_is_answered_as_pending() -> None:
+    node = LeaderHarness()
     node.submit(Item(0, LEGS))
-    assert [type(message) for message in ask(node)] == [TxPending]
+    assert [type(message) for message in query_decision(node)] == [TxPending]
 
 
-def test_an_attempt_whose_slot_is_applied_is_over_and_the_client_may_try_again() -> None:
-    """Whatever that slot did, it did not prepare this: the participant need not wait, the client neither."""
-    node = Leading()
-    at = node.replica.machine.state.slot
-    assert decisions(ask(node, at=at)) == [DecisionRow(ALICE, 0, at, False)]
+def test_attempt_that_its_slot_did_not_prepare_is_aborted_and_can_be_retried() -> None:
+    """The applied slot did not prepare this attempt, so neither participant nor client has to wait."""
+    node = LeaderHarness()
+    attempt_slot = node.replica.machine.state.slot
+    replies = query_decision(node, attempt_slot=attempt_slot)
+    assert decisions(replies) == [DecisionRow(ALICE, 0, attempt_slot, commit=False)]
     node.submit(Item(0, LEGS))
     assert [tx.number for tx in node.replica.machine.state.cross.prepared] == [0]
-    assert proposed(node, Resolve) == []
+    assert proposed_entries(node, Resolve) == []
 
 
 @pytest.mark.parametrize("session", [ALICE, BOB], ids=["open", "unknown"])
-def test_a_number_that_a_deposed_leader_gave_waits_for_the_log_to_pass_it(session: bytes) -> None:
-    """A session that is not known here may have been opened by another leader; the slot settles it, too."""
-    node = Leading()
-    at = node.replica.machine.state.slot + 3
-    node.answering = False
-    assert [type(message) for message in ask(node, session, at=at)] == [TxPending]
-    node.answering = True
-    asked = 1
-    while not (told := decisions(ask(node, session, at=at))):
-        node.wait(50)
-        asked += 1
-    assert told == [DecisionRow(session, 0, at, False)]
-    assert asked <= 4, "each question moves a log at rest by a slot"
+def test_query_for_a_future_slot_is_pending_until_the_log_reaches_it(session: bytes) -> None:
+    """A deposed leader gave the attempt a slot that this log has not reached.
+
+    The query stays pending even for an unknown session, because another leader may have opened that session.
+    """
+    node = LeaderHarness()
+    attempt_slot = node.replica.machine.state.slot + 3
+    node.followers_reply = False
+    replies = query_decision(node, session, attempt_slot=attempt_slot)
+    assert [type(message) for message in replies] == [TxPending]
+    node.followers_reply = True
+    query_count = 1
+    while not (decision_rows := decisions(query_decision(node, session, attempt_slot=attempt_slot))):
+        node.wait_ms(50)
+        query_count += 1
+    assert decision_rows == [DecisionRow(session, 0, attempt_slot, commit=False)]
+    assert query_count <= 4, "each query advances an idle log by one slot"
     node.submit(Item(0, LEGS))
     assert [tx.number for tx in node.replica.machine.state.cross.prepared] == [0]
 
 
-def test_a_decision_is_for_those_that_were_asked_to_prepare() -> None:
-    node = Leading()
-    at = commit(node)
+def test_cluster_that_was_not_a_participant_is_told_to_abort() -> None:
+    node = LeaderHarness()
+    attempt_slot = commit_transfer(node)
     node.sent.clear()
-    node.hear(7, TxResolve(3, [TxRow(ALICE, 0, at)]))
-    assert decisions([send.message for send in node.sent]) == [DecisionRow(ALICE, 0, at, False)]
+    node.receive_from(7, TxResolve(3, [TxRow(ALICE, 0, attempt_slot)]))
+    replies = [send.message for send in node.sent]
+    assert decisions(replies) == [DecisionRow(ALICE, 0, attempt_slot, commit=False)]
 
 
-def test_a_prepare_entry_that_prepared_nothing_is_taken_back_at_once() -> None:
-    """An earlier attempt is not over everywhere: the entry is refused, after its participants were asked."""
-    node = Leading()
-    node.answering = False
+def test_refused_prepare_entry_is_aborted_at_the_participants_immediately() -> None:
+    """The leader has already sent the prepare to the participant when its own log entry is refused.
+
+    The entry is refused because the decision on an earlier attempt is still unacknowledged.
+    """
+    node = LeaderHarness()
+    node.followers_reply = False
     node.submit(Item(0, LEGS))
-    (at,) = [
-        row.attempt_slot for s in node.sent if isinstance(s.message, TxPrepare) for row in s.message.rows
-    ]
-    node.replica.machine.state.cross.store_unfinished(TxId(ALICE, 0), Unfinished(1, False, (2,)))
-    node.answering = True
+    (attempt_slot,) = sent_prepare_slots(node)
+    earlier_decision = Unfinished(attempt_slot=1, commit=False, participants=(2,))
+    node.replica.machine.state.cross.store_unfinished(TxId(ALICE, 0), earlier_decision)
+    node.followers_reply = True
     node.sent.clear()
-    node.wait(60)
-    assert node.refusals() == {0: Refusal.MIGRATING}
-    assert DecisionRow(ALICE, 0, at, False) in decisions([send.message for send in node.sent])
+    node.wait_ms(60)
+    assert node.take_refusals() == {0: Refusal.MIGRATING}
+    sent_messages = [send.message for send in node.sent]
+    assert DecisionRow(ALICE, 0, attempt_slot, commit=False) in decisions(sent_messages)
 
 
-def test_the_payers_new_cluster_waits_for_the_end_of_an_attempt_it_took_part_in() -> None:
-    """What is prepared here for another coordinator is not this one's to decide."""
-    node = Leading()
-    node.apply(PartPrepare(2, 0, [PrepareRow(ALICE, 0, 9, 5, (2, 5))]))
+def test_payers_new_cluster_refuses_a_retry_until_the_earlier_attempt_is_decided() -> None:
+    """Cluster 1 has prepared an attempt as a participant, and now gets the retry as the payer's new owner.
+
+    Only cluster 2, the coordinator of that attempt, may decide it.
+    """
+    node = LeaderHarness()
+    node.propose(PartPrepare(2, 0, [PrepareRow(ALICE, 0, attempt_slot=9, age_us=5, legs=(2, 5))]))
     node.submit(Item(0, LEGS))
-    assert node.refusals() == {0: Refusal.MIGRATING}
+    assert node.take_refusals() == {0: Refusal.MIGRATING}
     assert node.balance(1) == 100
-    node.apply(PartDecide(2, 0, [DecisionRow(ALICE, 0, 9, False)]))
+    node.propose(PartDecide(2, 0, [DecisionRow(ALICE, 0, attempt_slot=9, commit=False)]))
     node.submit(Item(0, LEGS))
     assert node.replica.machine.state.cross.prepared[TxId(ALICE, 0)].coordinates
 
 
-def test_a_settled_number_is_over() -> None:
-    node = Leading()
-    node.submit(Item(5, pay(1, 2, 1)), below=5)
-    assert decisions(ask(node)) == [DecisionRow(ALICE, 0, 9, False)]
+def test_query_for_an_already_settled_number_is_answered_with_abort() -> None:
+    node = LeaderHarness()
+    node.submit(Item(5, pay(1, 2, 1)), settled_below=5)
+    assert decisions(query_decision(node)) == [DecisionRow(ALICE, 0, attempt_slot=9, commit=False)]
 
 
-def test_one_that_an_earlier_leader_prepared_is_not_proposed_again() -> None:
-    """The client asks the new leader; the answer is the decision on what is prepared."""
-    node = Leading()
-    node.apply(CrossPrepare(ALICE, 0, [CrossItem(0, 5, LEGS, (1, 2))]))
+def test_transaction_prepared_by_an_earlier_leader_is_not_proposed_again() -> None:
+    """The client retries at the new leader, and gets the decision on the attempt that is already prepared."""
+    node = LeaderHarness()
+    node.propose(CrossPrepare(ALICE, 0, [CrossItem(0, age_us=5, legs=LEGS, homes=(1, 2))]))
     node.replica.coordinator.adopt()
-    before = len(proposed(node, CrossPrepare))
+    prepare_count = len(proposed_entries(node, CrossPrepare))
     node.sent.clear()
     node.submit(Item(0, LEGS))
     assert not node.replica.waiting.waiters
     ((_, prepared),) = node.replica.machine.state.cross.prepared.items()
-    node.hear(4, TxVote(2, [VoteRow(ALICE, 0, prepared.attempt_slot, 0, 3, 0, BALLOT_NONE, (1, 105))]))
-    assert node.outcomes()[0].status == 0
-    node.wait(200)
-    assert len(proposed(node, CrossPrepare)) == before
-    asked = [
-        row.attempt_slot for s in node.sent if isinstance(s.message, TxPrepare) for row in s.message.rows
-    ]
-    assert set(asked) <= {prepared.attempt_slot}
+    node.receive_from(4, yes_vote(prepared.attempt_slot))
+    assert node.take_outcomes()[0].status == 0  # committed
+    node.wait_ms(200)
+    assert len(proposed_entries(node, CrossPrepare)) == prepare_count
+    requested_slots = sent_prepare_slots(node)
+    assert set(requested_slots) <= {prepared.attempt_slot}

@@ -1,4 +1,8 @@
-"""A member that was replaced: whose messages count, and what each node remembers of it."""
+"""Replacing a cluster member: whose messages count afterwards, and what each node stores about it.
+
+A replacement has the same node id as the lost member, and the next higher *life* (a generation number that
+starts at 0). ``lives`` maps node ids to lives. A replacement starts as a *learner*, which does not vote.
+"""
 
 from __future__ import annotations
 
@@ -15,80 +19,91 @@ from consensus.simulation.config import topology_of
 from consensus.storage.segments import SegmentHeadState
 
 TOPOLOGY = topology_of(nodes=3, accounts=10, balance=100)
-FIRST = Ballot(1, 1)
+FIRST_BALLOT = Ballot(1, 1)
 
 
-def member(node: int, *records: Record, learner: bool = False) -> Replica:
-    return Replica(node, TOPOLOGY, Recovered(1, False, learner, [], list(records)), seed=node)
+def start_replica(node: int, *records: Record, learner: bool = False) -> Replica:
+    recovered = Recovered(1, bootstrap=False, learner=learner, rows=[], records=list(records))
+    return Replica(node, TOPOLOGY, recovered, seed=node)
 
 
-def sent(out: Outputs, kind: type) -> list[Any]:
-    return [(send.message, send.after) for send in out.sends if type(send.message) is kind]
+def sent_messages(outputs: Outputs, kind: type) -> list[Any]:
+    """Each sent message of type ``kind``, with the journal position that must be synced before it leaves."""
+    return [(send.message, send.after) for send in outputs.sends if type(send.message) is kind]
 
 
-def test_the_life_of_a_replacement_is_on_disk_before_it_is_answered() -> None:
-    replica = member(1, SegmentHead(1, FIRST, 0, False))
+def test_life_of_a_replacement_is_persisted_before_its_query_is_answered() -> None:
+    replica = start_replica(1, SegmentHead(1, FIRST_BALLOT, 0, learner=False))
     replica.step(1, Wake())
-    out = replica.step(2, Receive(3, [LearnerQuery(7)], life=1))
-    assert [one.record for one in out.persist] == [MemberLife(3, 1)]
-    ((reply, after),) = sent(out, LearnerReply)
-    assert reply.lives == {3: 1} and after == replica.position
+    outputs = replica.step(2, Receive(3, [LearnerQuery(nonce=7)], life=1))
+    assert [append.record for append in outputs.persist] == [MemberLife(3, life=1)]
+    ((reply, required_position),) = sent_messages(outputs, LearnerReply)
+    assert reply.lives == {3: 1} and required_position == replica.position
 
 
-def test_what_the_replaced_node_says_no_longer_counts() -> None:
-    replica = member(1, SegmentHead(1, FIRST, 0, False, {3: 2}))
+def test_messages_from_earlier_lives_are_ignored() -> None:
+    replica = start_replica(1, SegmentHead(1, FIRST_BALLOT, 0, learner=False, lives={3: 2}))
     replica.step(1, Wake())
+    heartbeat = Heartbeat(Ballot(9, 3), 1, 0, 0, 0, ask=True)
     for life in (0, 1):
-        assert not replica.step(2, Receive(3, [Heartbeat(Ballot(9, 3), 1, 0, 0, 0, True)], life=life)).sends
+        assert not replica.step(2, Receive(3, [heartbeat], life=life)).sends
         assert replica.acceptor.leader != 3
-    replica.step(3, Receive(3, [Heartbeat(Ballot(9, 3), 1, 0, 0, 0, True)], life=2))
+    replica.step(3, Receive(3, [heartbeat], life=2))
     assert replica.acceptor.leader == 3
 
 
-def test_votes_of_the_replaced_node_choose_nothing() -> None:
-    replica = member(1, SegmentHead(1, FIRST, 0, False))
-    leader = replica._lead(FIRST)
-    replica.step(1, Receive(3, [LearnerQuery(7)], life=1))
-    slot = leader.propose(encode_batch(Batch(FIRST, 1, [])), traced=False)
+def test_accepted_messages_from_an_earlier_life_do_not_count_towards_a_majority() -> None:
+    replica = start_replica(1, SegmentHead(1, FIRST_BALLOT, 0, learner=False))
+    leader = replica._lead(FIRST_BALLOT)
+    replica.step(1, Receive(3, [LearnerQuery(nonce=7)], life=1))
+    slot = leader.propose(encode_batch(Batch(FIRST_BALLOT, 1, [])), traced=False)
     replica.step(2, Persisted(replica.position))
-    replica.step(2, Receive(3, [Accepted(FIRST, slot)]))
+    replica.step(2, Receive(3, [Accepted(FIRST_BALLOT, slot)]))  # from life 0
     assert replica.acceptor.log.watermark == 0
-    replica.step(3, Receive(3, [Accepted(FIRST, slot)], life=1))
+    replica.step(3, Receive(3, [Accepted(FIRST_BALLOT, slot)], life=1))
     assert replica.acceptor.log.watermark == slot
 
 
-def test_lives_outlast_restarts_and_segments() -> None:
-    records = [SegmentHead(1, FIRST, 0, False, {2: 1}), MemberLife(3, 1), MemberLife(3, 2)]
-    assert member(1, *records).lives.known == {2: 1, 3: 2}
-    tracked = SegmentHeadState()
+def test_lives_survive_restarts_and_new_journal_segments() -> None:
+    records = [
+        SegmentHead(1, FIRST_BALLOT, 0, learner=False, lives={2: 1}),
+        MemberLife(3, life=1),
+        MemberLife(3, life=2),
+    ]
+    assert start_replica(1, *records).lives.known == {2: 1, 3: 2}
+    head_state = SegmentHeadState()
     for record in records:
-        tracked = tracked.after(record)
-    assert tracked.head(4) == SegmentHead(4, FIRST, 0, False, {2: 1, 3: 2})
+        head_state = head_state.after(record)
+    assert head_state.head(4) == SegmentHead(4, FIRST_BALLOT, 0, learner=False, lives={2: 1, 3: 2})
 
 
-def test_a_member_that_lost_its_disk_learns_the_lives_before_it_votes() -> None:
-    replica = member(1, learner=True)
-    ((query, _), *_) = sent(replica.step(1, Wake()), LearnerQuery)
-    out = replica.step(2, Receive(2, [LearnerReply(query.nonce, FIRST, False, 0, {3: 1})]))
-    assert [one.record for one in out.persist] == [MemberLife(3, 1)]
+def test_member_that_lost_its_disk_learns_the_lives_before_it_votes() -> None:
+    replica = start_replica(1, learner=True)
+    ((query, _), *_) = sent_messages(replica.step(1, Wake()), LearnerQuery)
+    reply = LearnerReply(query.nonce, FIRST_BALLOT, learner=False, round=0, lives={3: 1})
+    outputs = replica.step(2, Receive(2, [reply]))
+    assert [append.record for append in outputs.persist] == [MemberLife(3, life=1)]
     assert replica.acceptor.learner and replica.lives.known == {3: 1}
 
 
-def test_a_learner_that_was_replaced_itself_never_votes() -> None:
-    replica = member(1, SegmentHead(1, FIRST, 0, True, {1: 1}), learner=True)
-    ((query, _), *_) = sent(replica.step(1, Wake()), LearnerQuery)
+def test_learner_that_has_itself_been_replaced_never_votes() -> None:
+    replica = start_replica(1, SegmentHead(1, FIRST_BALLOT, 0, learner=True, lives={1: 1}), learner=True)
+    ((query, _), *_) = sent_messages(replica.step(1, Wake()), LearnerQuery)
     for node in (2, 3):
-        out = replica.step(2, Receive(node, [LearnerReply(query.nonce, FIRST, False, 0, {1: 2})]))
-        assert LearnerMark(False) not in [one.record for one in out.persist]
+        reply = LearnerReply(query.nonce, FIRST_BALLOT, learner=False, round=0, lives={1: 2})
+        outputs = replica.step(2, Receive(node, [reply]))
+        assert LearnerMark(False) not in [append.record for append in outputs.persist]
     assert "replaced" in replica.learner.reason
 
 
-def test_a_replacement_waits_for_members_of_the_first_release() -> None:
-    """Their answers name no lives, because they record none."""
-    replica = member(1, SegmentHead(1, FIRST, 0, True, {1: 1}), learner=True)
-    ((query, _), *_) = sent(replica.step(1, Wake()), LearnerQuery)
-    replica.step(2, Receive(2, [LearnerReply(query.nonce, Ballot(5, 2), False, 0, {1: 1})]))
-    replica.step(2, Receive(3, [LearnerReply(query.nonce, FIRST, False)]))
-    assert "n3 runs a release" in replica.learner.reason and replica.acceptor.promised == FIRST
-    replica.step(3, Receive(3, [LearnerReply(query.nonce, FIRST, False, 0, {1: 1})]))
+def test_replacement_waits_until_every_member_runs_a_release_that_records_lives() -> None:
+    """A member that runs the first release does not record lives, so its reply lists none."""
+    replica = start_replica(1, SegmentHead(1, FIRST_BALLOT, 0, learner=True, lives={1: 1}), learner=True)
+    ((query, _), *_) = sent_messages(replica.step(1, Wake()), LearnerQuery)
+    reply = LearnerReply(query.nonce, Ballot(5, 2), learner=False, round=0, lives={1: 1})
+    replica.step(2, Receive(2, [reply]))
+    replica.step(2, Receive(3, [LearnerReply(query.nonce, FIRST_BALLOT, learner=False)]))
+    assert "n3 runs a release" in replica.learner.reason and replica.acceptor.promised == FIRST_BALLOT
+    reply = LearnerReply(query.nonce, FIRST_BALLOT, learner=False, round=0, lives={1: 1})
+    replica.step(3, Receive(3, [reply]))
     assert replica.acceptor.promised == Ballot(5, 2)

@@ -1,4 +1,4 @@
-"""Entries are printed under the names that programs know, every kind of them."""
+"""Every type of log entry can be printed, and the printed names stay stable for programs that read them."""
 
 from __future__ import annotations
 
@@ -11,26 +11,27 @@ from consensus.protocol.messages import entries, txn
 from consensus.protocol.types import Ballot
 
 
-def structs(kind, found):
-    """Every struct within a type."""
+def collect_structs(kind, struct_types):
+    """Add every struct type within the type ``kind`` to the set ``struct_types``, and return the set."""
     if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
-        if kind not in found:
-            found.add(kind)
-            for part in typing.get_type_hints(kind).values():
-                structs(part, found)
+        if kind not in struct_types:
+            struct_types.add(kind)
+            for inner_type in typing.get_type_hints(kind).values():
+                collect_structs(inner_type, struct_types)
     else:
-        for part in typing.get_args(kind):
-            structs(part, found)
-    return found
+        for inner_type in typing.get_args(kind):
+            collect_structs(inner_type, struct_types)
+    return struct_types
 
 
-def test_every_entry_and_row_has_names():
-    kinds = structs(entries.Entry, set())
-    assert set(KINDS) == kinds
-    assert all(len(KINDS[kind][1]) == len(kind.__struct_fields__) for kind in kinds)
+def test_every_entry_and_row_type_has_a_printed_name_for_each_field():
+    entry_structs = collect_structs(entries.Entry, set())
+    assert set(KINDS) == entry_structs
+    # The second element of each value in KINDS holds the printed names of the fields.
+    assert all(len(KINDS[kind][1]) == len(kind.__struct_fields__) for kind in entry_structs)
 
 
-def test_names_stay():
+def test_printed_names_are_stable():
     row = txn.DecisionRow(b"\x01\x02", 7, 40, commit=True)
     assert document(entries.PartDecide(2, 39, [row])) == {
         "kind": "PartDecide",

@@ -1,4 +1,12 @@
-"""Reads: from which state each level is answered, and when it is not."""
+"""When a replica answers, delays or refuses a read, at each consistency level.
+
+* A *round* is a numbered heartbeat. Once a majority acknowledges it, the leader knows that it had not been
+  replaced before the round began.
+* The *index* is the slot that a node must apply before it answers, as in Raft's ReadIndex.
+* A read is *in doubt* if its account is prepared for a transaction that another cluster has yet to decide.
+
+Node 1, the node under test, starts as the leader of nodes 1–3. Node 4 leads cluster 2.
+"""
 
 from __future__ import annotations
 
@@ -22,362 +30,380 @@ from consensus.protocol.messages.client import (
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.messages.paxos import Heartbeat, HeartbeatAck, IndexQuery, IndexReply
 from consensus.protocol.messages.txn import DecisionRow, PrepareRow, TxDecision, TxPrepare
-from tests.core.replica.leading import BOB, LATER, Leading, pay
+from tests.core.replica.leading import BOB, LATER_BALLOT, LeaderHarness, pay
 
-STRONG = [Level.LINEARIZABLE, Level.LEASE, Level.BOUNDED]
+STRONG_LEVELS = [Level.LINEARIZABLE, Level.LEASE, Level.BOUNDED]
 
 
 def read(
-    node: Leading, *accounts: int, level: int = 0, request: int = 1, versions: tuple[int, ...] = ()
+    node: LeaderHarness, *accounts: int, level: int = 0, request: int = 1, versions: tuple[int, ...] = ()
 ) -> None:
-    node.ask(Read([ReadItem(request, accounts, level, 0, versions)]))
+    node.request(Read([ReadItem(request, accounts, level, 0, versions)]))
 
 
-def values(node: Leading) -> dict[int, tuple[int, ...]]:
-    """Values by request, since the last look."""
-    return {r.request: r.values for reply in node.told(ReadReplies) for r in reply.results}
+def take_read_values(node: LeaderHarness) -> dict[int, tuple[int, ...]]:
+    """Remove and return the results by request id. Each is a flat tuple of (version, balance) pairs."""
+    replies = node.take_replies(ReadReplies)
+    return {result.request: result.values for reply in replies for result in reply.results}
 
 
-def refusals(node: Leading) -> dict[int, int]:
-    return {request: reply.reason for reply in node.told(ReadRefused) for request in reply.requests}
+def take_read_refusals(node: LeaderHarness) -> dict[int, int]:
+    """Remove the refusals of reads, and return their reasons by request id."""
+    return {request: reply.reason for reply in node.take_replies(ReadRefused) for request in reply.requests}
 
 
-def prepare(node: Leading, account: int, delta: int) -> None:
-    """A transaction of cluster 2 prepares a change of ``account`` here."""
-    node.hear(4, TxPrepare(2, 0, [PrepareRow(BOB, 900, 5, 100, (account, delta))]))
+def prepare(node: LeaderHarness, account: int, delta: int) -> None:
+    """Prepare a change of ``account`` for a transaction that cluster 2 coordinates."""
+    row = PrepareRow(BOB, number=900, attempt_slot=5, age_us=100, legs=(account, delta))
+    node.receive_from(4, TxPrepare(2, 0, [row]))
 
 
-def decide(node: Leading, commit: bool) -> None:
-    node.hear(4, TxDecision(2, 0, [DecisionRow(BOB, 900, 5, commit)]))
+def decide(node: LeaderHarness, commit: bool) -> None:
+    """Deliver the decision of cluster 2 on the transaction from :func:`prepare`."""
+    node.receive_from(4, TxDecision(2, 0, [DecisionRow(BOB, number=900, attempt_slot=5, commit=commit)]))
 
 
 # --- levels ----------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("level", list(Level))
-def test_every_level_reads_what_is_committed(level: Level) -> None:
-    node = Leading()
+def test_every_level_reads_committed_balances(level: Level) -> None:
+    node = LeaderHarness()
     node.submit(Item(0, pay(1, 2, 30)))
-    node.ask(Read([ReadItem(5, (2, 1, 3), level)]))
-    (reply,) = node.told(ReadReplies)
+    node.request(Read([ReadItem(5, (2, 1, 3), level)]))
+    (reply,) = node.take_replies(ReadReplies)
     assert reply.results == [ReadResult(5, node.replica.machine.state.slot, (1, 130, 1, 70, 0, 100))]
 
 
-@pytest.mark.parametrize("level", STRONG)
-def test_the_strong_levels_wait_for_a_round_begun_after_their_arrival(level: Level) -> None:
-    node = Leading()
-    node.answering = False
+@pytest.mark.parametrize("level", STRONG_LEVELS)
+def test_strong_reads_wait_for_a_round_that_starts_after_they_arrive(level: Level) -> None:
+    node = LeaderHarness()
+    node.followers_reply = False
     read(node, 1, level=level)
-    assert values(node) == {}
+    assert take_read_values(node) == {}
     leader = node.replica.leader
     assert leader is not None
-    node.hear(2, HeartbeatAck(leader.ballot, leader.round - 1, 0, 0))
-    assert values(node) == {}, "a round of before"
-    node.hear(2, HeartbeatAck(LATER, leader.round, 0, 0))
-    node.hear(5, HeartbeatAck(leader.ballot, leader.round, 0, 0))
-    assert values(node) == {}, "another ballot, another cluster"
-    node.hear(2, HeartbeatAck(leader.ballot, leader.round, 0, 0))
-    assert values(node) == {1: (0, 100)}
+    node.receive_from(2, HeartbeatAck(leader.ballot, leader.round - 1, 0, 0))
+    assert take_read_values(node) == {}, "an earlier round does not count"
+    node.receive_from(2, HeartbeatAck(LATER_BALLOT, leader.round, 0, 0))
+    node.receive_from(5, HeartbeatAck(leader.ballot, leader.round, 0, 0))
+    assert take_read_values(node) == {}, "acks in another ballot or from another cluster do not count"
+    node.receive_from(2, HeartbeatAck(leader.ballot, leader.round, 0, 0))
+    assert take_read_values(node) == {1: (0, 100)}
 
 
-def test_reads_that_come_during_a_round_join_the_next() -> None:
-    node = Leading()
-    node.answering = False
+def test_reads_that_arrive_during_a_round_join_the_next_round() -> None:
+    node = LeaderHarness()
+    node.followers_reply = False
     read(node, 1, request=1)
     leader = node.replica.leader
     assert leader is not None
-    first = leader.round
+    first_round = leader.round
     read(node, 2, request=2)
     read(node, 3, request=3)
-    assert leader.round == first
-    node.hear(3, HeartbeatAck(leader.ballot, first, 0, 0))
-    assert set(values(node)) == {1} and leader.round == first + 1
-    node.hear(2, HeartbeatAck(leader.ballot, leader.round, 0, 0))
-    assert set(values(node)) == {2, 3}
+    assert leader.round == first_round
+    node.receive_from(3, HeartbeatAck(leader.ballot, first_round, 0, 0))
+    assert set(take_read_values(node)) == {1} and leader.round == first_round + 1
+    node.receive_from(2, HeartbeatAck(leader.ballot, leader.round, 0, 0))
+    assert set(take_read_values(node)) == {2, 3}
 
 
-def test_eventual_reads_need_nobody() -> None:
-    node = Leading()
-    node.answering = False
+def test_eventual_read_needs_no_reply_from_followers() -> None:
+    node = LeaderHarness()
+    node.followers_reply = False
     read(node, 1, level=Level.EVENTUAL)
-    assert values(node) == {1: (0, 100)}
+    assert take_read_values(node) == {1: (0, 100)}
 
 
-def test_read_your_writes_are_answered_when_the_versions_are_there() -> None:
-    node = Leading()
+def test_read_your_writes_is_answered_if_the_requested_versions_are_applied() -> None:
+    node = LeaderHarness()
     node.submit(Item(0, pay(1, 2, 30)))
-    node.answering = False
+    node.followers_reply = False
     read(node, 1, 2, level=Level.RYW, versions=(1, 1))
-    assert values(node) == {1: (1, 70, 1, 130)}
+    assert take_read_values(node) == {1: (1, 70, 1, 130)}
     read(node, 1, 2, level=Level.RYW, versions=(1, 2))
-    assert values(node) == {} and refusals(node) == {}, "the leader waits for a round then"
-    node.answering = True
-    node.wait(200)
-    assert (values(node), refusals(node)) == ({}, {1: Refusal.VERSION_UNKNOWN}), "it never was"
+    assert take_read_values(node) == {} and take_read_refusals(node) == {}, (
+        "a missing version makes the leader wait for a round"
+    )
+    node.followers_reply = True
+    node.wait_ms(200)
+    assert (take_read_values(node), take_read_refusals(node)) == ({}, {1: Refusal.VERSION_UNKNOWN}), (
+        "the account never had that version"
+    )
 
 
-def test_a_version_that_comes_with_a_decision_is_waited_for() -> None:
-    node = Leading()
-    prepare(node, 1, 5)
+def test_read_your_writes_waits_for_a_pending_decision() -> None:
+    node = LeaderHarness()
+    prepare(node, account=1, delta=5)
     read(node, 1, level=Level.RYW, versions=(1,))
     read(node, 1, level=Level.RYW, request=2, versions=(2,))
-    node.wait(100)
-    assert (values(node), refusals(node)) == ({}, {})
-    decide(node, True)
-    node.wait(100)
-    assert values(node) == {1: (1, 105)}
-    assert refusals(node) == {2: Refusal.VERSION_UNKNOWN}
+    node.wait_ms(100)
+    assert (take_read_values(node), take_read_refusals(node)) == ({}, {})
+    decide(node, commit=True)
+    node.wait_ms(100)
+    assert take_read_values(node) == {1: (1, 105)}
+    assert take_read_refusals(node) == {2: Refusal.VERSION_UNKNOWN}
 
 
-def test_a_node_that_does_not_lead_answers_the_weak_levels_only() -> None:
-    node = Leading()
+def test_deposed_leader_answers_only_the_weak_levels() -> None:
+    node = LeaderHarness()
     node.submit(Item(0, pay(1, 2, 30)))
     node.depose()
-    node.told(ReadReplies)
+    node.take_replies(ReadReplies)
     for request, level in enumerate(Level):
         read(node, 1, level=level, request=request, versions=(1,))
     read(node, 1, level=Level.RYW, request=9, versions=(2,))
-    assert values(node) == {int(Level.RYW): (1, 70), int(Level.EVENTUAL): (1, 70)}
-    assert refusals(node) == dict.fromkeys([*map(int, STRONG), 9], Refusal.NOT_LEADER)
+    assert take_read_values(node) == {int(Level.RYW): (1, 70), int(Level.EVENTUAL): (1, 70)}
+    assert take_read_refusals(node) == dict.fromkeys([*map(int, STRONG_LEVELS), 9], Refusal.NOT_LEADER)
 
 
 # --- at a follower -----------------------------------------------------------------------
 
 
-def following() -> Leading:
-    """Node 2 of ballot (2, 2) leads; this one follows, and knows nothing of its own age yet."""
-    node = Leading()
+def make_follower() -> LeaderHarness:
+    """Make node 1 a follower of node 2. It cannot tell yet how stale its state is."""
+    node = LeaderHarness()
     node.submit(Item(0, pay(1, 2, 30)))
     node.depose()
-    node.hear(2, Heartbeat(LATER, 1, 0, 0, 0, ask=False))
+    node.receive_from(2, Heartbeat(LATER_BALLOT, 1, 0, 0, 0, ask=False))
     node.replies.clear()
     node.sent.clear()
     return node
 
 
-def queries(node: Leading) -> list[int]:
-    """Nonces of the questions sent to node 2 since the last look."""
-    found = [send for send in node.sent if isinstance(send.message, IndexQuery)]
+def take_query_nonces(node: LeaderHarness) -> list[int]:
+    """Clear the sent messages, and return the nonces of the index queries among them (all to node 2)."""
+    query_sends = [send for send in node.sent if isinstance(send.message, IndexQuery)]
     node.sent.clear()
-    assert all(send.to == (2,) and not send.after for send in found)
-    return [send.message.nonce for send in found]  # type: ignore[attr-defined]
+    assert all(send.to == (2,) and not send.after for send in query_sends)
+    return [send.message.nonce for send in query_sends]  # type: ignore[attr-defined]
 
 
-def test_a_follower_asks_one_question_at_a_time() -> None:
-    node = following()
+def test_follower_has_one_index_query_in_flight_at_a_time() -> None:
+    node = make_follower()
     read(node, 1, request=1)
-    (first,) = queries(node)
+    (first_nonce,) = take_query_nonces(node)
     read(node, 2, request=2)
     read(node, 3, request=3, level=Level.LEASE)
-    assert queries(node) == []
-    node.hear(2, IndexReply(first + 7, 0))
-    assert values(node) == {}, "an answer to something else"
-    node.hear(2, IndexReply(first, 0))
-    assert values(node) == {1: (1, 70)}
-    (second,) = queries(node)
-    node.hear(2, IndexReply(first, 0))
-    assert values(node) == {}, "the first answer once more"
-    node.hear(2, IndexReply(second, 0))
-    assert set(values(node)) == {2, 3} and not node.replica.reads.pending
+    assert take_query_nonces(node) == []
+    node.receive_from(2, IndexReply(first_nonce + 7, 0))
+    assert take_read_values(node) == {}, "a reply with another nonce is ignored"
+    node.receive_from(2, IndexReply(first_nonce, 0))
+    assert take_read_values(node) == {1: (1, 70)}
+    (second_nonce,) = take_query_nonces(node)
+    node.receive_from(2, IndexReply(first_nonce, 0))
+    assert take_read_values(node) == {}, "a duplicate of the first reply is ignored"
+    node.receive_from(2, IndexReply(second_nonce, 0))
+    assert set(take_read_values(node)) == {2, 3} and not node.replica.reads.pending
 
 
-def test_a_follower_answers_when_it_has_applied_the_index() -> None:
-    node = following()
+def test_follower_refuses_a_read_if_it_does_not_reach_the_index_in_time() -> None:
+    node = make_follower()
     read(node, 1)
     slot = node.replica.machine.state.slot
-    node.hear(2, IndexReply(*queries(node), slot + 1))
-    assert values(node) == {}
-    node.wait(500)
-    assert refusals(node) == {1: Refusal.UNAVAILABLE} and not node.replica.reads.pending
+    node.receive_from(2, IndexReply(*take_query_nonces(node), slot + 1))
+    assert take_read_values(node) == {}
+    node.wait_ms(500)
+    assert take_read_refusals(node) == {1: Refusal.UNAVAILABLE} and not node.replica.reads.pending
 
 
-def test_a_question_is_repeated_with_its_number_while_unanswered() -> None:
-    node = following()
+def test_unanswered_index_query_is_repeated_with_the_same_nonce() -> None:
+    node = make_follower()
     read(node, 1)
-    (nonce,) = queries(node)
-    node.wait(49)
-    assert queries(node) == []
-    node.wait(1)
-    assert queries(node) == [nonce]
+    (nonce,) = take_query_nonces(node)
+    node.wait_ms(49)
+    assert take_query_nonces(node) == []
+    node.wait_ms(1)
+    assert take_query_nonces(node) == [nonce]
 
 
-def test_two_lives_of_a_node_have_no_question_in_common() -> None:
-    starts = {Context(1, Leading().topology, seed).first_nonce for seed in range(200)}
-    assert len(starts) == 200 and all(0 < start < 1 << 62 for start in starts)
+def test_each_restart_of_a_node_begins_with_a_different_nonce() -> None:
+    first_nonces = {Context(1, LeaderHarness().topology, seed).first_nonce for seed in range(200)}
+    assert len(first_nonces) == 200 and all(0 < nonce < 1 << 62 for nonce in first_nonces)
 
 
-@pytest.mark.parametrize(("asked", "waited"), [(0, 500), (80, 80), (10**9, 60_000)])
-def test_a_read_waits_as_long_as_its_client(asked: int, waited: int) -> None:
-    node = Leading()
-    prepare(node, 1, 5)
-    node.ask(Read([ReadItem(1, (1,), wait_ms=asked)]))
-    node.wait(waited - 1)
-    assert refusals(node) == {}
-    node.wait(1)
-    assert refusals(node) == {1: Refusal.IN_DOUBT} and not node.replica.reads.pending
+@pytest.mark.parametrize(("requested_ms", "expected_ms"), [(0, 500), (80, 80), (10**9, 60_000)])
+def test_read_waits_as_long_as_the_client_requests(requested_ms: int, expected_ms: int) -> None:
+    """A request for 0 ms gets the default wait, and a very long wait is capped."""
+    node = LeaderHarness()
+    prepare(node, account=1, delta=5)
+    node.request(Read([ReadItem(1, (1,), wait_ms=requested_ms)]))
+    node.wait_ms(expected_ms - 1)
+    assert take_read_refusals(node) == {}
+    node.wait_ms(1)
+    assert take_read_refusals(node) == {1: Refusal.IN_DOUBT} and not node.replica.reads.pending
 
 
-def test_a_follower_waits_for_the_decision_too() -> None:
-    node = Leading()
-    prepare(node, 1, 5)
+def test_follower_also_waits_for_the_decision_on_a_read_in_doubt() -> None:
+    node = LeaderHarness()
+    prepare(node, account=1, delta=5)
     node.depose()
-    node.hear(2, Heartbeat(LATER, 1, 0, 0, 0, ask=False))
+    node.receive_from(2, Heartbeat(LATER_BALLOT, 1, 0, 0, 0, ask=False))
     read(node, 1, request=7)
     node.sent = [send for send in node.sent if isinstance(send.message, IndexQuery)]
-    node.hear(2, IndexReply(*queries(node), 0))
-    assert values(node) == {}
-    node.wait(500)
-    assert refusals(node) == {7: Refusal.IN_DOUBT}
+    node.receive_from(2, IndexReply(*take_query_nonces(node), 0))
+    assert take_read_values(node) == {}
+    node.wait_ms(500)
+    assert take_read_refusals(node) == {7: Refusal.IN_DOUBT}
 
 
-def test_a_read_in_doubt_that_is_asked_again_waits_once() -> None:
-    node = Leading()
-    prepare(node, 1, 5)
+def test_repeated_read_in_doubt_is_answered_once() -> None:
+    node = LeaderHarness()
+    prepare(node, account=1, delta=5)
     for _ in range(5):
         read(node, 1)
-    decide(node, True)
-    assert [len(reply.results) for reply in node.told(ReadReplies)] == [1]
+    decide(node, commit=True)
+    assert [len(reply.results) for reply in node.take_replies(ReadReplies)] == [1]
 
 
-def test_a_leader_gives_an_index_after_a_round_begun_later() -> None:
-    node = Leading()
-    node.answering = False
-    node.hear(2, IndexQuery(5))
-    node.hear(2, IndexQuery(5))
+def test_leader_answers_an_index_query_after_a_round_that_starts_later() -> None:
+    node = LeaderHarness()
+    node.followers_reply = False
+    node.receive_from(2, IndexQuery(nonce=5))
+    node.receive_from(2, IndexQuery(nonce=5))
     leader = node.replica.leader
     assert leader is not None
-    node.hear(3, HeartbeatAck(leader.ballot, leader.round - 1, 0, 0))
+    node.receive_from(3, HeartbeatAck(leader.ballot, leader.round - 1, 0, 0))
     assert not [send for send in node.sent if isinstance(send.message, IndexReply)]
-    node.hear(3, HeartbeatAck(leader.ballot, leader.round, 0, 0))
+    node.receive_from(3, HeartbeatAck(leader.ballot, leader.round, 0, 0))
     watermark = node.replica.acceptor.log.watermark
     (reply,) = [send for send in node.sent if isinstance(send.message, IndexReply)]
     assert (reply.to, reply.message) == ((2,), IndexReply(5, watermark))
     assert not node.replica.reads.pending
 
 
-def test_waiting_questions_and_held_reads_count_against_the_bound(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_index_queries_and_reads_in_doubt_count_towards_the_waiting_limit(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(reads_module, "READS_WAITING_MAX", 2)
-    node = Leading()
-    prepare(node, 1, 5)
+    node = LeaderHarness()
+    prepare(node, account=1, delta=5)
     read(node, 1, request=1)
-    node.answering = False
-    node.hear(2, IndexQuery(5))
-    node.hear(3, IndexQuery(6))
+    node.followers_reply = False
+    node.receive_from(2, IndexQuery(nonce=5))
+    node.receive_from(3, IndexQuery(nonce=6))
     read(node, 2, request=2)
-    assert refusals(node) == {2: Refusal.OVERLOADED}
+    assert take_read_refusals(node) == {2: Refusal.OVERLOADED}
 
 
 # --- refusals --------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("level", list(Level))
-def test_accounts_that_are_not_here_are_refused(level: Level) -> None:
-    node = Leading()
-    items = [ReadItem(n, accounts, level) for n, accounts in enumerate([(1, 11), (31,), (0,), (-1,), (1,)])]
-    node.ask(Read(items))
-    unknown = -Status.UNKNOWN_ACCOUNT
-    assert refusals(node) == {0: Refusal.WRONG_OWNER, 1: unknown, 2: unknown, 3: unknown}
-    assert set(values(node)) == {4}
+def test_reads_of_foreign_or_nonexistent_accounts_are_refused(level: Level) -> None:
+    node = LeaderHarness()
+    account_lists = [(1, 11), (31,), (0,), (-1,), (1,)]  # 11 belongs to cluster 2; 31, 0 and -1 do not exist
+    items = [ReadItem(request, accounts, level) for request, accounts in enumerate(account_lists)]
+    node.request(Read(items))
+    unknown_account = -Status.UNKNOWN_ACCOUNT  # a refusal reports a Status as a negative reason
+    assert take_read_refusals(node) == {
+        0: Refusal.WRONG_OWNER,
+        1: unknown_account,
+        2: unknown_account,
+        3: unknown_account,
+    }
+    assert set(take_read_values(node)) == {4}
 
 
-def test_too_many_waiting_reads_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reads_beyond_the_waiting_limit_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reads_module, "READS_WAITING_MAX", 2)
-    node = Leading()
-    node.answering = False
-    node.ask(Read([ReadItem(n, (1,)) for n in range(2)]))
-    node.ask(Read([ReadItem(2, (1,)), ReadItem(3, (1,), Level.EVENTUAL)]))
-    assert refusals(node) == {2: Refusal.OVERLOADED} and set(values(node)) == {3}
-    node.answering = True
-    node.wait(200)
-    assert set(values(node)) == {0, 1}
+    node = LeaderHarness()
+    node.followers_reply = False
+    node.request(Read([ReadItem(n, (1,)) for n in range(2)]))
+    node.request(Read([ReadItem(2, (1,)), ReadItem(3, (1,), Level.EVENTUAL)]))
+    assert take_read_refusals(node) == {2: Refusal.OVERLOADED} and set(take_read_values(node)) == {3}
+    node.followers_reply = True
+    node.wait_ms(200)
+    assert set(take_read_values(node)) == {0, 1}
     read(node, 1, request=4)
-    assert set(values(node)) == {4}
+    assert set(take_read_values(node)) == {4}
 
 
 # --- in doubt --------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(("commit", "expected"), [(True, (1, 105)), (False, (0, 100))])
-def test_a_strong_read_waits_for_the_decision(commit: bool, expected: tuple[int, int]) -> None:
-    node = Leading()
-    prepare(node, 1, 5)
+def test_strong_read_waits_for_the_decision(commit: bool, expected: tuple[int, int]) -> None:
+    node = LeaderHarness()
+    prepare(node, account=1, delta=5)
     read(node, 2, 1)
     read(node, 3, request=2)
-    assert values(node) == {2: (0, 100)}, "only what is in doubt waits"
+    assert take_read_values(node) == {2: (0, 100)}, "only the read of the prepared account waits"
     decide(node, commit)
-    assert values(node) == {1: (0, 100, *expected)}
+    assert take_read_values(node) == {1: (0, 100, *expected)}
 
 
 @pytest.mark.parametrize("level", [Level.RYW, Level.EVENTUAL])
-def test_a_weak_read_sees_the_committed_balance(level: Level) -> None:
-    node = Leading()
-    prepare(node, 1, 5)
+def test_weak_read_returns_the_committed_balance_of_a_prepared_account(level: Level) -> None:
+    node = LeaderHarness()
+    prepare(node, account=1, delta=5)
     read(node, 1, level=level)
-    assert values(node) == {1: (0, 100)}
+    assert take_read_values(node) == {1: (0, 100)}
 
 
-def test_what_this_cluster_coordinates_is_not_in_doubt_here() -> None:
-    """Nobody was told of a commit before this cluster's own log has it."""
-    node = Leading()
+def test_read_at_the_coordinator_does_not_wait_for_the_decision() -> None:
+    """Nobody learns of a commit before the coordinator's log has it, so the old balance is still correct."""
+    node = LeaderHarness()
     node.submit(Item(0, pay(1, 11, 5)))
     assert 1 in node.replica.machine.state.cross.locks
     read(node, 1)
-    assert values(node) == {1: (0, 100)}
+    assert take_read_values(node) == {1: (0, 100)}
 
 
-def test_a_read_in_doubt_is_refused_after_its_time() -> None:
-    node = Leading()
-    prepare(node, 1, 5)
+def test_read_in_doubt_is_refused_after_its_timeout() -> None:
+    node = LeaderHarness()
+    prepare(node, account=1, delta=5)
     read(node, 1)
-    node.wait(499)
-    assert values(node) == {} and refusals(node) == {}
-    node.wait(150)  # the next confirmed round
-    assert refusals(node) == {1: Refusal.IN_DOUBT} and not node.replica.reads.pending
-    decide(node, True)
-    assert values(node) == {}
+    node.wait_ms(499)
+    assert take_read_values(node) == {} and take_read_refusals(node) == {}
+    node.wait_ms(150)  # long enough for the next round to be confirmed
+    assert take_read_refusals(node) == {1: Refusal.IN_DOUBT} and not node.replica.reads.pending
+    decide(node, commit=True)
+    assert take_read_values(node) == {}
 
 
-# --- the end of a leadership ---------------------------------------------------------------
+# --- losing leadership ---------------------------------------------------------------------
 
 
-def test_what_waits_is_refused_when_the_leadership_ends() -> None:
-    node = Leading()
-    prepare(node, 1, 5)
+def test_deposed_leader_refuses_all_waiting_reads() -> None:
+    node = LeaderHarness()
+    prepare(node, account=1, delta=5)
     read(node, 1, request=1)  # in doubt
-    node.answering = False
-    read(node, 2, request=2)  # in a round
-    read(node, 3, request=3)  # for the next round
+    node.followers_reply = False
+    read(node, 2, request=2)  # waits for the current round
+    read(node, 3, request=3)  # waits for the next round
     node.depose()
-    assert refusals(node) == dict.fromkeys((1, 2, 3), Refusal.NOT_LEADER)
+    assert take_read_refusals(node) == dict.fromkeys((1, 2, 3), Refusal.NOT_LEADER)
     assert not node.replica.reads.pending
-    decide(node, True)
-    assert values(node) == {}
+    decide(node, commit=True)
+    assert take_read_values(node) == {}
 
 
-def test_who_leads_is_answered_by_everybody_and_told_when_it_changes() -> None:
-    node = Leading()
-    node.told(Leads)
-    node.ask(WhoLeads())
-    assert [(leads.cluster, leads.leader) for leads in node.told(Leads)] == [(1, 1)]
+def test_clients_are_told_the_leader_on_request_and_when_it_changes() -> None:
+    node = LeaderHarness()
+    node.take_replies(Leads)
+    node.request(WhoLeads())
+    assert [(leads.cluster, leads.leader) for leads in node.take_replies(Leads)] == [(1, 1)]
     node.depose()
-    assert [leads.leader for leads in node.told(Leads)] == [0]
-    node.ask(WhoLeads())
-    assert [(leads.ballot, leads.leader) for leads in node.told(Leads)] == [(LATER, 0)]
+    assert [leads.leader for leads in node.take_replies(Leads)] == [0]  # 0: no known leader
+    node.request(WhoLeads())
+    assert [(leads.ballot, leads.leader) for leads in node.take_replies(Leads)] == [(LATER_BALLOT, 0)]
 
 
-# --- the index of rounds ---------------------------------------------------------------------
+# --- the ReadIndex class ---------------------------------------------------------------------
 
 
-def test_a_read_needs_its_round_and_its_slot() -> None:
+def test_read_is_ready_once_its_round_is_confirmed_and_its_slot_is_applied() -> None:
+    """The letters stand for reads. Each is added with the slot that must be applied before its answer."""
     index = ReadIndex()
     index.add(5, "a")
     index.add(7, "b")
-    index.start(3)
+    index.start(3)  # round 3 begins
     index.add(7, "c")
     assert len(index) == 3 and index.round_open
-    assert index.ready(2, 9) == [] and index.ready(3, 6) == []
-    assert index.ready(4, 7) == ["a", "b"]
-    assert index.ready(9, 9) == [], "the last one has no round yet"
+    assert index.ready(confirmed=2, applied=9) == [] and index.ready(confirmed=3, applied=6) == []
+    assert index.ready(confirmed=4, applied=7) == ["a", "b"]
+    assert index.ready(confirmed=9, applied=9) == [], "read c has not joined a round yet"
     index.start(10)
     index.start(11)
     index.add(8, "d")

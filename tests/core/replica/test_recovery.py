@@ -1,4 +1,8 @@
-"""What a node makes of its journal and checkpoint when it starts."""
+"""How a starting node rebuilds its state from its journal and checkpoint.
+
+The *watermark* is the slot up to which the log is complete and known to be chosen. A node that may have lost
+data starts as a *learner*, and does not vote until it has caught up.
+"""
 
 from __future__ import annotations
 
@@ -24,12 +28,13 @@ from consensus.protocol.types import Ballot, Slot
 from consensus.simulation.config import topology_of
 
 TOPOLOGY = topology_of(nodes=3, accounts=10, balance=100)
-FIRST = Ballot(1, 1)
-LATER = Ballot(2, 2)
+FIRST_BALLOT = Ballot(1, 1)
+LATER_BALLOT = Ballot(2, 2)
 
 
-def value(n: int) -> bytes:
-    return encode_batch(Batch(FIRST, n, []))
+def batch_value(stamp_us: int) -> bytes:
+    """An encoded empty batch. Different timestamps give different values."""
+    return encode_batch(Batch(FIRST_BALLOT, stamp_us, []))
 
 
 def checkpoint_at(slot: Slot) -> list[Row]:
@@ -39,43 +44,52 @@ def checkpoint_at(slot: Slot) -> list[Row]:
 
 
 def recover(records: list[Record], rows: list[Row] | None = None, learner: bool = False) -> Rebuilt:
-    recovered = Recovered(1, False, learner, rows or [], records)
+    recovered = Recovered(1, bootstrap=False, learner=learner, rows=rows or [], records=records)
     return rebuild(recovered, TOPOLOGY, TOPOLOGY.clusters[0])
 
 
-def test_promise_is_the_highest_of_all_records() -> None:
-    found = recover([SegmentHead(1, FIRST, 0, False), Promised(Ballot(5, 3)), Promised(LATER)])
-    assert found.promised == Ballot(5, 3)
-    assert recover([SegmentHead(1, Ballot(7, 1), 0, False)]).promised == Ballot(7, 1)
-    assert recover([AcceptedValue(Ballot(6, 2), 1, value(1))]).promised == Ballot(6, 2)
+def test_recovered_promise_is_the_highest_ballot_in_any_record() -> None:
+    rebuilt = recover(
+        [SegmentHead(1, FIRST_BALLOT, 0, learner=False), Promised(Ballot(5, 3)), Promised(LATER_BALLOT)]
+    )
+    assert rebuilt.promised == Ballot(5, 3)
+    assert recover([SegmentHead(1, Ballot(7, 1), 0, learner=False)]).promised == Ballot(7, 1)
+    assert recover([AcceptedValue(Ballot(6, 2), 1, batch_value(1))]).promised == Ballot(6, 2)
 
 
-def test_watermark_marks_what_is_held_without_a_gap() -> None:
-    records = [AcceptedValue(FIRST, slot, value(slot)) for slot in (1, 2, 4)]
-    found = recover([*records, Watermark(4)])
-    assert found.log.watermark == 2
-    assert not found.log.get(4).chosen  # type: ignore[union-attr]
+def test_recovered_watermark_stops_at_the_first_missing_slot() -> None:
+    records = [AcceptedValue(FIRST_BALLOT, slot, batch_value(slot)) for slot in (1, 2, 4)]
+    rebuilt = recover([*records, Watermark(4)])
+    assert rebuilt.log.watermark == 2
+    assert not rebuilt.log.get(4).chosen  # type: ignore[union-attr]
 
 
-def test_watermark_within_an_acceptance_counts() -> None:
-    found = recover([AcceptedValue(FIRST, 1, value(1)), AcceptedValue(FIRST, 2, value(2), watermark=1)])
-    assert (found.log.watermark, found.log.last) == (1, 2)
+def test_watermark_inside_an_accepted_value_record_counts() -> None:
+    rebuilt = recover(
+        [
+            AcceptedValue(FIRST_BALLOT, 1, batch_value(1)),
+            AcceptedValue(FIRST_BALLOT, 2, batch_value(2), watermark=1),
+        ]
+    )
+    assert (rebuilt.log.watermark, rebuilt.log.last) == (1, 2)
 
 
-def test_learnt_values_are_chosen_one_by_one() -> None:
-    found = recover([ChosenValue(FIRST, 2, value(2)), ChosenValue(FIRST, 1, value(1))])
-    assert found.log.watermark == 2
+def test_chosen_value_records_advance_the_watermark_in_any_order() -> None:
+    rebuilt = recover(
+        [ChosenValue(FIRST_BALLOT, 2, batch_value(2)), ChosenValue(FIRST_BALLOT, 1, batch_value(1))]
+    )
+    assert rebuilt.log.watermark == 2
 
 
-def test_checkpoint_replaces_the_log_below_it() -> None:
-    records = [AcceptedValue(FIRST, slot, value(slot)) for slot in range(1, 8)]
-    found = recover([*records, Watermark(6)], checkpoint_at(4))
-    assert (found.state.slot, found.log.floor, found.log.watermark, found.log.last) == (4, 4, 6, 7)
-    assert not found.learner
+def test_checkpoint_replaces_the_log_up_to_its_slot() -> None:
+    records = [AcceptedValue(FIRST_BALLOT, slot, batch_value(slot)) for slot in range(1, 8)]
+    rebuilt = recover([*records, Watermark(6)], checkpoint_at(4))
+    assert (rebuilt.state.slot, rebuilt.log.floor, rebuilt.log.watermark, rebuilt.log.last) == (4, 4, 6, 7)
+    assert not rebuilt.learner
 
 
-def damaged() -> list[Row]:
-    """A checkpoint in which account 3 has another balance than it had."""
+def damaged_checkpoint() -> list[Row]:
+    """A checkpoint at slot 4 in which the balance of account 3 is off by one."""
     return [
         Row(row.table, row.key, (row.values[0] + 1, *row.values[1:]))
         if row.table == "accounts" and row.key == 3 and row.values
@@ -84,59 +98,68 @@ def damaged() -> list[Row]:
     ]
 
 
-def test_damaged_checkpoint_makes_a_learner() -> None:
-    found = recover([SegmentHead(1, LATER, 0, False)], damaged())
-    assert found.learner and "hash" in found.damage
-    assert found.promised == LATER
+def test_node_with_a_damaged_checkpoint_starts_as_a_learner() -> None:
+    rebuilt = recover([SegmentHead(1, LATER_BALLOT, 0, learner=False)], damaged_checkpoint())
+    assert rebuilt.learner and "hash" in rebuilt.damage
+    assert rebuilt.promised == LATER_BALLOT
 
 
 def test_a_damaged_checkpoint_is_replaced_before_the_node_votes() -> None:
-    """By one as far as the others are: the journal may begin after slots that the damaged one covered."""
-    leading, goal = Ballot(3, 1), 8
+    """The node writes a new checkpoint once it has caught up with the other members.
+
+    The journal alone is not enough, because it may lack slots that the damaged checkpoint covered.
+    """
+    leader_ballot, catch_up_slot = Ballot(3, 1), 8
     topology = topology_of(nodes=3, accounts=10, balance=100, limits=Limits(checkpoint_slots=3))
-    records: list[Record] = [SegmentHead(1, LATER, 0, False)]
-    replica = Replica(2, topology, Recovered(1, False, False, damaged(), records), seed=1)
-    (query,) = [s.message for s in replica.step(1, Wake()).sends if isinstance(s.message, LearnerQuery)]
-    for node, leads in ((1, 1), (3, 0)):
-        replica.step(1, Receive(node, [LearnerReply(query.nonce, leading, False, leads)]))
-    replica.step(1, Receive(1, [Heartbeat(leading, 3, 2, 0, goal, False)]))
-    found: list[tuple[Slot, bool]] = []
+    records: list[Record] = [SegmentHead(1, LATER_BALLOT, 0, learner=False)]
+    recovered = Recovered(1, bootstrap=False, learner=False, rows=damaged_checkpoint(), records=records)
+    replica = Replica(2, topology, recovered, seed=1)
+    (query,) = [
+        send.message for send in replica.step(1, Wake()).sends if isinstance(send.message, LearnerQuery)
+    ]
+    for node, heartbeat_round in ((1, 1), (3, 0)):  # only the leader, node 1, reports a round
+        reply = LearnerReply(query.nonce, leader_ballot, learner=False, round=heartbeat_round)
+        replica.step(1, Receive(node, [reply]))
+    replica.step(1, Receive(1, [Heartbeat(leader_ballot, 3, 2, 0, last=catch_up_slot, ask=False)]))
+    checkpoints: list[tuple[Slot, bool]] = []  # (slot, whether it holds the whole state)
     for slot in range(1, 16):
-        # It holds the chosen values again, whoever it has them from.
-        chosen = Chosen(slot, 0, [SlotValue(slot, FIRST, chosen=True, value=value(slot))])
-        out = replica.step(slot, Receive(1, [chosen]))
-        while out.checkpoint is not None:
-            assert replica.acceptor.learner is (not found)
-            found.append((out.checkpoint.slot, out.checkpoint.replace))
-            out = replica.step(slot, CheckpointDone(out.checkpoint.slot))
-        assert replica.acceptor.learner is (slot < goal)
-    assert found == [(8, True), (11, False), (14, False)]
-    # A voter that takes over a state later on is not rebuilt once more.
+        # The node catches up by receiving the chosen values one slot at a time.
+        chosen = Chosen(slot, 0, [SlotValue(slot, FIRST_BALLOT, chosen=True, value=batch_value(slot))])
+        outputs = replica.step(slot, Receive(1, [chosen]))
+        while outputs.checkpoint is not None:
+            assert replica.acceptor.learner is (not checkpoints)
+            checkpoints.append((outputs.checkpoint.slot, outputs.checkpoint.replace))
+            outputs = replica.step(slot, CheckpointDone(outputs.checkpoint.slot))
+        assert replica.acceptor.learner is (slot < catch_up_slot)
+    assert checkpoints == [(8, True), (11, False), (14, False)]
+    # The node is a voter now. If it catches up again later, that adds nothing to its journal.
     position = replica.position
     replica.learner.vote_if_caught_up()
     assert replica.position == position
 
 
-def test_stale_value_below_a_lost_checkpoint_is_not_taken_for_the_chosen_one() -> None:
-    """The node accepted slot 1 in a ballot that lost, took over the state at slot 5, and went on."""
-    stale = AcceptedValue(FIRST, 1, value(99))
+def test_stale_value_below_a_lost_checkpoint_is_not_treated_as_chosen() -> None:
+    """The node accepted a value for slot 1 that was never chosen. It then got a peer's state at slot 5."""
+    stale_record = AcceptedValue(FIRST_BALLOT, 1, batch_value(99))
     records: list[Record] = [
-        stale,
-        AcceptedValue(LATER, 6, value(6)),
+        stale_record,
+        AcceptedValue(LATER_BALLOT, 6, batch_value(6)),
         Watermark(5, checkpoint=5),
-        AcceptedValue(LATER, 7, value(7), watermark=6),
+        AcceptedValue(LATER_BALLOT, 7, batch_value(7), watermark=6),
     ]
-    whole = recover(records, checkpoint_at(5))
-    assert whole.log.watermark == 6 and not whole.learner
+    intact = recover(records, checkpoint_at(5))
+    assert intact.log.watermark == 6 and not intact.learner
     for rows in ([], checkpoint_at(5)[:-1], checkpoint_at(4)):
-        found = recover(records, rows)
-        assert found.learner, "the checkpoint is gone or too old"
-        held = found.log.get(1)
-        assert held is None or not held.chosen
-        assert found.log.watermark == found.state.slot
+        rebuilt = recover(records, rows)
+        assert rebuilt.learner, "the checkpoint is gone or too old"
+        first_slot = rebuilt.log.get(1)
+        assert first_slot is None or not first_slot.chosen
+        assert rebuilt.log.watermark == rebuilt.state.slot
 
 
-def test_learner_mark_holds_until_it_is_taken_back() -> None:
-    assert recover([SegmentHead(1, FIRST, 0, False), LearnerMark(True)]).learner
-    assert not recover([SegmentHead(1, FIRST, 0, True), LearnerMark(True), LearnerMark(False)]).learner
+def test_node_stays_a_learner_until_the_learner_mark_is_cleared() -> None:
+    assert recover([SegmentHead(1, FIRST_BALLOT, 0, learner=False), LearnerMark(True)]).learner
+    assert not recover(
+        [SegmentHead(1, FIRST_BALLOT, 0, learner=True), LearnerMark(True), LearnerMark(False)]
+    ).learner
     assert recover([LearnerMark(False)], learner=True).learner

@@ -1,4 +1,10 @@
-"""While somebody watches: of which transactions a replica tells."""
+"""Which transactions and slots a replica reports in its trace events.
+
+A replica traces a sample of the transactions. It also traces every *kept* transaction: one whose client has
+asked for a trace, by using a session id that starts with ``KEPT_PREFIX``.
+
+At trace level 1, sampled and kept transactions are traced. Level 0 omits the sample, and -1 traces nothing.
+"""
 
 from __future__ import annotations
 
@@ -13,17 +19,17 @@ from consensus.protocol.messages.entries import Item
 from consensus.protocol.types import KEPT_PREFIX, TxId
 from consensus.simulation.config import topology_of
 from consensus.simulation.manual_cluster import ManualCluster
-from tests.core.replica.leading import ALICE, Leading, pay
+from tests.core.replica.leading import ALICE, LeaderHarness, pay
 
-KEPT = KEPT_PREFIX.ljust(16, b"k")
+KEPT_SESSION = KEPT_PREFIX.ljust(16, b"k")
 TOPOLOGY = topology_of(nodes=3, accounts=10, balance=100, clusters=3)
-COUNT = 64
-NONE = 1 << 30
-"""A sample so small that nothing of a test is in it."""
+TX_COUNT = 64
+SAMPLE_NOTHING = 1 << 30
+"""A sampling interval so large that no transaction of these tests is sampled."""
 
 
-def told(node: Leading, session: bytes, kind: str) -> list[int]:
-    """Numbers of the session's transactions that events of ``kind`` speak of."""
+def traced_numbers(node: LeaderHarness, session: bytes, kind: str) -> list[int]:
+    """The numbers of the session's transactions that appear in trace events of type ``kind``."""
     prefix = f"{session.hex()}-"
     return [
         int(event.fields["tx"].removeprefix(prefix))
@@ -32,41 +38,45 @@ def told(node: Leading, session: bytes, kind: str) -> list[int]:
     ]
 
 
-def run(every: int, *, level: int = 1, amount: int = 1, slots: bool = True) -> Leading:
-    """Each of two sessions pays ``COUNT`` times, while events of each ``every``th one are wanted."""
-    node = Leading(sessions=(ALICE, KEPT))
+def run_transfers(
+    sample_every: int, *, level: int = 1, amount: int = 1, trace_all_slots: bool = True
+) -> LeaderHarness:
+    """Run ``TX_COUNT`` transfers in each of two sessions, sampling one transfer in ``sample_every``."""
+    node = LeaderHarness(sessions=(ALICE, KEPT_SESSION))
     node.replica.trace_level = level
-    node.replica.sample(every, slots)
-    for session in (ALICE, KEPT):
-        node.ask(Submit(session, 0, [Item(number, pay(1, 2, amount)) for number in range(COUNT)]))
+    node.replica.sample(sample_every, trace_all_slots)
+    for session in (ALICE, KEPT_SESSION):
+        node.request(Submit(session, 0, [Item(number, pay(1, 2, amount)) for number in range(TX_COUNT)]))
     return node
 
 
-def test_of_the_sample_and_of_what_is_kept() -> None:
-    node = run(8)
-    wanted = [number for number in range(COUNT) if in_sample(ALICE, number, 8)]
-    assert len(wanted) == COUNT // 8
-    assert told(node, ALICE, "tx.submit") == told(node, ALICE, "tx.apply") == wanted
-    assert told(node, KEPT, "tx.submit") == list(range(COUNT))
-    assert told(node, KEPT, "tx.apply") == list(range(COUNT)), (
-        "some for want of money, and told of all the same"
+def test_sampled_and_kept_transactions_are_traced() -> None:
+    node = run_transfers(8)
+    sampled_numbers = [number for number in range(TX_COUNT) if in_sample(ALICE, number, 8)]
+    assert len(sampled_numbers) == TX_COUNT // 8
+    assert (
+        traced_numbers(node, ALICE, "tx.submit") == traced_numbers(node, ALICE, "tx.apply") == sampled_numbers
+    )
+    assert traced_numbers(node, KEPT_SESSION, "tx.submit") == list(range(TX_COUNT))
+    assert traced_numbers(node, KEPT_SESSION, "tx.apply") == list(range(TX_COUNT)), (
+        "including the transfers that abort for insufficient funds"
     )
 
 
-def test_every_abort_is_told_of() -> None:
-    node = run(NONE, amount=101)
-    assert told(node, ALICE, "tx.submit") == []
-    assert told(node, ALICE, "tx.apply") == list(range(COUNT))
+def test_aborts_are_traced_even_outside_the_sample() -> None:
+    node = run_transfers(SAMPLE_NOTHING, amount=101)
+    assert traced_numbers(node, ALICE, "tx.submit") == []
+    assert traced_numbers(node, ALICE, "tx.apply") == list(range(TX_COUNT))
 
 
-def test_nothing_but_what_is_kept_while_no_page_is_open() -> None:
-    node = run(1, level=0)
-    assert told(node, ALICE, "tx.submit") == told(node, ALICE, "tx.apply") == []
-    assert told(node, KEPT, "tx.apply") == list(range(COUNT))
+def test_level_0_traces_only_kept_transactions() -> None:
+    node = run_transfers(1, level=0)
+    assert traced_numbers(node, ALICE, "tx.submit") == traced_numbers(node, ALICE, "tx.apply") == []
+    assert traced_numbers(node, KEPT_SESSION, "tx.apply") == list(range(TX_COUNT))
 
 
-def test_all_of_it_is_counted() -> None:
-    assert run(NONE).replica.ctx.outcomes_applied == 2 * COUNT
+def test_untraced_transactions_are_counted_too() -> None:
+    assert run_transfers(SAMPLE_NOTHING).replica.ctx.outcomes_applied == 2 * TX_COUNT
 
 
 @given(
@@ -74,61 +84,72 @@ def test_all_of_it_is_counted() -> None:
     st.lists(st.integers(0, 2**62), max_size=3) | st.integers(0, 2**62).map(lambda n: range(n, n + 300)),
     st.integers(0, 3) | st.integers(4, 20),
 )
-def test_a_batch_is_looked_at_as_its_transactions_are(
-    session: bytes, numbers: Sequence[int], log_every: int
+def test_sampling_a_batch_agrees_with_sampling_each_transaction(
+    session: bytes, numbers: Sequence[int], log2_every: int
 ) -> None:
     ctx = Context(1, TOPOLOGY, 0)
     ctx.trace_level = 1
-    ctx.sample_every = 1 << log_every
-    wanted = [place for place, number in enumerate(numbers) if ctx.traces_tx(session, number)]
-    assert ctx.traced_indexes(session, numbers) == wanted
+    ctx.sample_every = 1 << log2_every
+    traced_indexes = [index for index, number in enumerate(numbers) if ctx.traces_tx(session, number)]
+    assert ctx.traced_indexes(session, numbers) == traced_indexes
     rows = [TxId(session, number) for number in numbers]
-    assert ctx.traced_rows(rows) == [rows[place] for place in wanted]
+    assert ctx.traced_rows(rows) == [rows[index] for index in traced_indexes]
     if isinstance(numbers, range) and not session.startswith(KEPT_PREFIX):
-        whole = len(numbers) // (SAMPLE_RUN << log_every) * SAMPLE_RUN
-        assert len(wanted) - whole in range(SAMPLE_RUN + 1), "spread evenly"
+        # Each full period of the sample contributes one run of SAMPLE_RUN consecutive numbers.
+        full_runs_total = len(numbers) // (SAMPLE_RUN << log2_every) * SAMPLE_RUN
+        assert len(traced_indexes) - full_runs_total in range(SAMPLE_RUN + 1), "the sample is spread evenly"
 
 
-def test_rows_of_several_sessions_are_looked_at_each_for_itself() -> None:
+def test_rows_of_mixed_sessions_are_sampled_individually() -> None:
     ctx = Context(1, TOPOLOGY, 0)
-    rows = [TxId(session, number) for number in range(COUNT) for session in (ALICE, KEPT)]
+    rows = [TxId(session, number) for number in range(TX_COUNT) for session in (ALICE, KEPT_SESSION)]
     for level in (0, 1):
         ctx.trace_level, ctx.sample_every = level, 8
         assert ctx.traced_rows(rows) == [row for row in rows if ctx.traces_tx(*row)]
     assert ctx.traced_rows([]) == []
 
 
-def test_neighbours_are_in_a_sample_together() -> None:
-    taken = [number for number in range(COUNT) if in_sample(ALICE, number, 8)]
-    begins = [number for number in taken if number - 1 not in taken]
-    assert len(taken) == COUNT // 8 and len(begins) <= COUNT // 8 // 4 + 1, "so that few slots hold them"
+def test_consecutive_transactions_are_sampled_together() -> None:
+    sampled_numbers = [number for number in range(TX_COUNT) if in_sample(ALICE, number, 8)]
+    run_starts = [number for number in sampled_numbers if number - 1 not in sampled_numbers]
+    assert len(sampled_numbers) == TX_COUNT // 8 and len(run_starts) <= TX_COUNT // 8 // 4 + 1, (
+        "sampled transactions should share few slots"
+    )
 
 
-def test_a_slot_is_told_of_where_every_one_is_or_something_of_it_is() -> None:
-    def applied(node: Leading) -> list[int]:
+def test_slot_is_traced_if_all_slots_are_or_if_it_holds_a_traced_transaction() -> None:
+    def traced_slots(node: LeaderHarness) -> list[int]:
         return [event.fields["s"] for event in node.events if event.kind == "paxos.applied"]
 
-    every = applied(run(NONE))
-    some = applied(run(NONE, slots=False))
-    assert len(some) == 1 and set(some) < set(every), "the one with what is kept"
+    all_slots = traced_slots(run_transfers(SAMPLE_NOTHING))
+    selected_slots = traced_slots(run_transfers(SAMPLE_NOTHING, trace_all_slots=False))
+    assert len(selected_slots) == 1 and set(selected_slots) < set(all_slots), (
+        "only the slot with the kept transactions"
+    )
 
 
-def test_the_leader_marks_slots_of_which_something_is_wanted() -> None:
-    def marks(node: Leading, session: bytes) -> set[bool]:
+def test_leader_flags_accepts_that_hold_sampled_or_kept_transactions() -> None:
+    def traced_flags(node: LeaderHarness, session: bytes) -> set[bool]:
+        """The ``traced`` flags of the session's transfer batches. The size check skips smaller batches."""
         return {
             accept.traced for accept in node.proposed if session in accept.value and len(accept.value) > 200
         }
 
-    none = run(NONE, slots=False)
-    assert (marks(none, ALICE), marks(none, KEPT)) == ({False}, {True})
-    sampled = run(8, slots=False)
-    assert (marks(sampled, ALICE), marks(sampled, KEPT)) == ({True}, {True})
-    unwatched = run(1, level=-1, slots=False)
-    assert (marks(unwatched, ALICE), marks(unwatched, KEPT)) == ({False}, {True}), "others may be watched"
+    unsampled = run_transfers(SAMPLE_NOTHING, trace_all_slots=False)
+    assert (traced_flags(unsampled, ALICE), traced_flags(unsampled, KEPT_SESSION)) == ({False}, {True})
+    sampled = run_transfers(8, trace_all_slots=False)
+    assert (traced_flags(sampled, ALICE), traced_flags(sampled, KEPT_SESSION)) == ({True}, {True})
+    untraced = run_transfers(1, level=-1, trace_all_slots=False)
+    assert (traced_flags(untraced, ALICE), traced_flags(untraced, KEPT_SESSION)) == ({False}, {True}), (
+        "other nodes may be tracing"
+    )
 
 
-def test_a_node_that_led_itself_names_no_silent_leader():
-    """n1 follows n2 for a moment, leads for a minute, and loses its majority."""
+def test_former_leader_does_not_report_its_predecessor_as_silent():
+    """Node 1 briefly follows node 2, then leads for a minute, and then loses its majority.
+
+    Its election events must not name node 2 as the leader that fell silent.
+    """
     cluster = ManualCluster()
     cluster.run(50)
     cluster.campaign(2)
@@ -137,14 +158,14 @@ def test_a_node_that_led_itself_names_no_silent_leader():
     cluster.run_until(lambda: cluster.leaders == [1])
     cluster.run(60_000)
     cluster.replica(1).trace_level = 1
-    fired = []
+    timer_events = []
     cluster.watch = lambda note: (
-        fired.append(dict(note.what.fields))
+        timer_events.append(dict(note.what.fields))
         if note.kind == "event" and note.node == 1 and note.what.kind == "timer.fire"
         else None
     )
     cluster.isolate(1)
     cluster.run(2_000)
-    elections = [fields for fields in fired if fields["name"] == "election"]
+    elections = [fields for fields in timer_events if fields["name"] == "election"]
     assert elections
     assert all("silent" not in fields and fields["since_ms"] < 2_000 for fields in elections)

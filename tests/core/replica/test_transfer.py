@@ -1,4 +1,9 @@
-"""State transfer between two nodes, message by message: repeated, restarted, damaged, abandoned."""
+"""State transfer, in which a *receiver* fetches a snapshot of a *source* node's state in chunks.
+
+The tests deliver each message by hand, so that they can lose, repeat or damage it. The source holds a
+*capture* (a snapshot at one slot) for each transfer. ``StateRequest(0, 0)`` asks for the first chunk of the
+current state. A chunk with slot 0 is a refusal.
+"""
 
 from __future__ import annotations
 
@@ -20,48 +25,49 @@ ALICE = b"a" * 16
 
 
 @pytest.fixture(autouse=True)
-def small_pieces(monkeypatch: pytest.MonkeyPatch) -> None:
+def small_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(transfer_module, "CHUNK_STREAM_BYTES", 400)
     monkeypatch.setattr(transfer_module, "BLOCK_ROWS", 37)
 
 
-class End:
-    """One node's end of transfers."""
+class Endpoint:
+    """One node's side of state transfers, as the source or as the receiver."""
 
     def __init__(self, node: NodeId) -> None:
         self.ctx = Context(node, TOPOLOGY, seed=node)
         self.ctx.now_us = 1_000_000
         self.transfer = Transfer(self.ctx)
-        self.marks: list[str] = []
+        self.event_texts: list[str] = []
 
-    def sent(self) -> list[tuple[tuple[NodeId, ...], StateRequest | StateChunk]]:
+    def take_sent(self) -> list[tuple[tuple[NodeId, ...], StateRequest | StateChunk]]:
+        """Remove and return the sent messages as (recipients, message). Also collects ``event_texts``."""
         sends = self.ctx.out.sends
-        self.marks += [event.fields["text"] for event in self.ctx.out.events]
+        self.event_texts += [event.fields["text"] for event in self.ctx.out.events]
         self.ctx.out = Outputs()
         return [
             (send.to, send.message) for send in sends if isinstance(send.message, StateRequest | StateChunk)
         ]
 
-    def chunk(self, sender: NodeId, request: StateRequest, state: BankState) -> StateChunk:
-        """The answer to a request."""
+    def serve_chunk(self, sender: NodeId, request: StateRequest, state: BankState) -> StateChunk:
+        """Deliver a request from ``sender``, and return the chunk that answers it."""
         self.transfer.on_request(sender, request, state)
-        ((to, message),) = self.sent()
+        ((to, message),) = self.take_sent()
         assert to == (sender,) and isinstance(message, StateChunk)
         return message
 
-    def request(self) -> StateRequest:
-        """The one thing asked since the last look."""
-        ((_, message),) = self.sent()
+    def take_request(self) -> StateRequest:
+        """Remove and return the only sent message, which must be a request."""
+        ((_, message),) = self.take_sent()
         assert isinstance(message, StateRequest)
         return message
 
 
-class Bank:
-    """A state that goes on changing."""
+class ChangingBank:
+    """The source's bank state. Each call of :meth:`pay` advances it by one slot."""
 
     def __init__(self) -> None:
         self.machine = Machine(BankState.genesis(400, 1, 400, 100), 1)
-        self.number = 0
+        self.tx_number = 0
         self.apply(OpenSession(ALICE))
 
     @property
@@ -72,16 +78,16 @@ class Bank:
         self.machine.apply(self.state.slot + 1, Batch(Ballot(1, 1), 0, list(entries)))
 
     def pay(self) -> None:
-        legs = (1 + self.number % 400, -1, 1 + (self.number + 200) % 400, 1)
-        self.apply(Transact(ALICE, 0, [Item(self.number, legs)]))
-        self.number += 7
+        legs = (1 + self.tx_number % 400, -1, 1 + (self.tx_number + 200) % 400, 1)
+        self.apply(Transact(ALICE, 0, [Item(self.tx_number, legs)]))
+        self.tx_number += 7
 
 
-def take_over(source: End, taker: End, bank: Bank) -> BankState:
-    """Hand chunks over until the state is whole; the source's state changes meanwhile."""
+def finish_transfer(source: Endpoint, receiver: Endpoint, bank: ChangingBank) -> BankState:
+    """Relay requests and chunks until the receiver has the whole state. The source's state keeps changing."""
     for _ in range(1_000):
-        state = taker.transfer.on_chunk(
-            source.ctx.me, source.chunk(taker.ctx.me, taker.request(), bank.state)
+        state = receiver.transfer.on_chunk(
+            source.ctx.me, source.serve_chunk(receiver.ctx.me, receiver.take_request(), bank.state)
         )
         if state is not None:
             return state
@@ -89,150 +95,155 @@ def take_over(source: End, taker: End, bank: Bank) -> BankState:
     raise AssertionError("the transfer does not end")
 
 
-def begun() -> tuple[End, End, Bank]:
+def begin_transfer() -> tuple[Endpoint, Endpoint, ChangingBank]:
     """Node 2 asks node 1 for its state."""
-    source, taker, bank = End(1), End(2), Bank()
-    taker.transfer.begin(1)
-    return source, taker, bank
+    source, receiver, bank = Endpoint(1), Endpoint(2), ChangingBank()
+    receiver.transfer.begin(1)
+    return source, receiver, bank
 
 
-def test_the_state_is_the_one_of_the_first_request() -> None:
-    source, taker, bank = begun()
+def test_receiver_gets_the_state_as_of_its_first_request() -> None:
+    source, receiver, bank = begin_transfer()
     slot, digest = bank.state.slot, bank.state.digest()
-    assert taker.transfer.active
-    state = take_over(source, taker, bank)
+    assert receiver.transfer.active
+    state = finish_transfer(source, receiver, bank)
     assert (state.slot, state.digest()) == (slot, digest) and bank.state.slot > slot + 10
-    assert not taker.transfer.active and taker.sent() == []
-    assert bank.state.captures == [], "nothing is held for it any more"
+    assert not receiver.transfer.active and receiver.take_sent() == []
+    assert bank.state.captures == [], "the source has released its capture"
 
 
-def test_a_chunk_that_got_lost_is_sent_again_as_it_was() -> None:
-    source, taker, bank = begun()
+def test_lost_chunk_is_resent_unchanged() -> None:
+    source, receiver, bank = begin_transfer()
     for _ in range(3):
-        taker.transfer.on_chunk(1, source.chunk(2, taker.request(), bank.state))
-    request = taker.request()
-    lost = source.chunk(2, request, bank.state)
+        receiver.transfer.on_chunk(1, source.serve_chunk(2, receiver.take_request(), bank.state))
+    request = receiver.take_request()
+    lost_chunk = source.serve_chunk(2, request, bank.state)
     bank.pay()
-    taker.ctx.now_us = taker.transfer.retry_us
-    taker.transfer.on_timer()
-    assert taker.request() == request
-    assert source.chunk(2, request, bank.state) == lost
-    taker.transfer.on_chunk(1, lost)
+    receiver.ctx.now_us = receiver.transfer.retry_us
+    receiver.transfer.on_timer()
+    assert receiver.take_request() == request
+    assert source.serve_chunk(2, request, bank.state) == lost_chunk
+    receiver.transfer.on_chunk(1, lost_chunk)
     digest = bank.state.digest()
-    assert take_over(source, taker, bank).digest() != digest
+    assert finish_transfer(source, receiver, bank).digest() != digest
 
 
-def test_chunks_twice_out_of_turn_or_from_others_are_ignored() -> None:
-    source, taker, bank = begun()
-    first = source.chunk(2, taker.request(), bank.state)
-    assert taker.transfer.on_chunk(3, first) is None and taker.sent() == []
-    taker.transfer.on_chunk(1, first)
-    second = taker.request()
-    assert taker.transfer.on_chunk(1, first) is None and taker.sent() == []
-    taker.transfer.on_chunk(1, StateChunk(first.slot, 5, True, b""))
-    assert taker.sent() == []
-    taker.transfer.on_chunk(1, source.chunk(2, second, bank.state))
-    assert take_over(source, taker, bank).slot == first.slot
+def test_duplicate_out_of_order_and_wrong_sender_chunks_are_ignored() -> None:
+    source, receiver, bank = begin_transfer()
+    first_chunk = source.serve_chunk(2, receiver.take_request(), bank.state)
+    assert receiver.transfer.on_chunk(3, first_chunk) is None and receiver.take_sent() == []
+    receiver.transfer.on_chunk(1, first_chunk)
+    second_request = receiver.take_request()
+    assert receiver.transfer.on_chunk(1, first_chunk) is None and receiver.take_sent() == []
+    receiver.transfer.on_chunk(1, StateChunk(first_chunk.slot, index=5, last=True, rows=b""))
+    assert receiver.take_sent() == []
+    receiver.transfer.on_chunk(1, source.serve_chunk(2, second_request, bank.state))
+    assert finish_transfer(source, receiver, bank).slot == first_chunk.slot
 
 
-def test_no_chunk_is_taken_by_one_who_did_not_ask() -> None:
-    source, _, bank = begun()
-    taker = End(2)
-    chunk = source.chunk(2, StateRequest(0, 0), bank.state)
-    assert taker.transfer.on_chunk(1, chunk) is None and taker.sent() == []
-    taker.transfer.begin(1)
-    taker.transfer.stop()
-    assert taker.transfer.on_chunk(1, chunk) is None and not taker.transfer.active
+def test_chunk_is_ignored_when_no_transfer_is_active() -> None:
+    source, _, bank = begin_transfer()
+    receiver = Endpoint(2)
+    chunk = source.serve_chunk(2, StateRequest(0, 0), bank.state)
+    assert receiver.transfer.on_chunk(1, chunk) is None and receiver.take_sent() == []
+    receiver.transfer.begin(1)
+    receiver.transfer.stop()
+    assert receiver.transfer.on_chunk(1, chunk) is None and not receiver.transfer.active
 
 
-def test_a_source_that_started_anew_makes_the_taker_start_anew() -> None:
-    source, taker, bank = begun()
+def test_receiver_starts_over_when_the_source_has_restarted() -> None:
+    source, receiver, bank = begin_transfer()
     for _ in range(3):
-        taker.transfer.on_chunk(1, source.chunk(2, taker.request(), bank.state))
+        receiver.transfer.on_chunk(1, source.serve_chunk(2, receiver.take_request(), bank.state))
         bank.pay()
-    again = End(1)
-    refused = again.chunk(2, taker.request(), bank.state)
-    assert refused.slot == 0
-    taker.transfer.on_chunk(1, refused)
+    restarted_source = Endpoint(1)
+    refusal = restarted_source.serve_chunk(2, receiver.take_request(), bank.state)
+    assert refusal.slot == 0
+    receiver.transfer.on_chunk(1, refusal)
     slot = bank.state.slot
-    assert take_over(again, taker, bank).slot == slot
+    assert finish_transfer(restarted_source, receiver, bank).slot == slot
 
 
-def test_asking_from_the_start_captures_anew() -> None:
-    source, _, bank = begun()
-    first = source.chunk(2, StateRequest(0, 0), bank.state)
+def test_new_initial_request_replaces_the_capture() -> None:
+    source, _, bank = begin_transfer()
+    first_chunk = source.serve_chunk(2, StateRequest(0, 0), bank.state)
     bank.pay()
-    second = source.chunk(2, StateRequest(0, 0), bank.state)
-    assert second.slot == first.slot + 1 and len(bank.state.captures) == 1
-    assert source.chunk(2, StateRequest(first.slot, 1), bank.state).slot == 0, "of another slot"
-    assert source.chunk(2, StateRequest(second.slot, 9), bank.state).slot == 0, "out of turn"
+    fresh_chunk = source.serve_chunk(2, StateRequest(0, 0), bank.state)
+    assert fresh_chunk.slot == first_chunk.slot + 1 and len(bank.state.captures) == 1
+    assert source.serve_chunk(2, StateRequest(first_chunk.slot, 1), bank.state).slot == 0, (
+        "the old capture is gone"
+    )
+    assert source.serve_chunk(2, StateRequest(fresh_chunk.slot, 9), bank.state).slot == 0, (
+        "the index is out of order"
+    )
 
 
-@pytest.mark.parametrize("at", [0, 3])
-@pytest.mark.parametrize("flip", [True, False], ids=["flipped", "shortened"])
-def test_a_damaged_state_is_not_believed_and_asked_for_again(at: int, flip: bool) -> None:
-    source, taker, bank = begun()
-    damaged = False
+@pytest.mark.parametrize("damaged_index", [0, 3])
+@pytest.mark.parametrize("flips_bit", [True, False], ids=["flipped", "shortened"])
+def test_damaged_state_is_rejected_and_requested_again(damaged_index: int, flips_bit: bool) -> None:
+    source, receiver, bank = begin_transfer()
+    is_damaged = False
     for _ in range(200):
-        chunk = source.chunk(2, taker.request(), bank.state)
-        if chunk.index == at and not damaged:
-            damaged = True
-            rows = chunk.rows
-            rows = rows[:40] + bytes([rows[40] ^ 1]) + rows[41:] if flip else rows[:-1]
+        chunk = source.serve_chunk(2, receiver.take_request(), bank.state)
+        if chunk.index == damaged_index and not is_damaged:
+            is_damaged = True
+            rows = chunk.rows  # flip one bit, or cut off the last byte
+            rows = rows[:40] + bytes([rows[40] ^ 1]) + rows[41:] if flips_bit else rows[:-1]
             chunk = StateChunk(chunk.slot, chunk.index, chunk.last, rows)
-        state = taker.transfer.on_chunk(1, chunk)
+        state = receiver.transfer.on_chunk(1, chunk)
         if state is not None:
             break
     assert state is not None and state.digest() == bank.state.digest()
-    taker.sent()
-    assert len(taker.marks) == 1 and "damaged" in taker.marks[0], "and it is said"
+    receiver.take_sent()
+    assert len(receiver.event_texts) == 1 and "damaged" in receiver.event_texts[0], "the damage is reported"
 
 
-def test_a_stream_that_ends_inside_a_block_is_not_believed() -> None:
-    source, taker, bank = begun()
-    chunk = source.chunk(2, taker.request(), bank.state)
-    taker.transfer.on_chunk(1, StateChunk(chunk.slot, 0, True, chunk.rows))
-    assert taker.request() == StateRequest(0, 0) and taker.transfer.active
+def test_stream_that_ends_inside_a_block_of_rows_is_rejected() -> None:
+    source, receiver, bank = begin_transfer()
+    chunk = source.serve_chunk(2, receiver.take_request(), bank.state)
+    receiver.transfer.on_chunk(1, StateChunk(chunk.slot, index=0, last=True, rows=chunk.rows))
+    assert receiver.take_request() == StateRequest(0, 0) and receiver.transfer.active
 
 
-def test_a_source_that_never_answers_is_left_for_another() -> None:
-    taker = End(2)
-    taker.transfer.begin(1)
-    asked: list[tuple[NodeId, ...]] = [to for to, _ in taker.sent()]
+def test_receiver_tries_each_peer_in_turn_while_none_answers() -> None:
+    receiver = Endpoint(2)
+    receiver.transfer.begin(1)
+    recipients: list[tuple[NodeId, ...]] = [to for to, _ in receiver.take_sent()]
     for _ in range(5):
-        taker.ctx.now_us = taker.transfer.retry_us
-        taker.transfer.on_timer()
-        asked += [to for to, _ in taker.sent()]
-    assert asked == [(1,), (3,), (4,), (5,), (1,), (3,)]
+        receiver.ctx.now_us = receiver.transfer.retry_us
+        receiver.transfer.on_timer()
+        recipients += [to for to, _ in receiver.take_sent()]
+    assert recipients == [(1,), (3,), (4,), (5,), (1,), (3,)]
 
 
-def test_a_source_that_dies_in_the_middle_is_left_for_another() -> None:
-    source, taker, bank = begun()
+def test_receiver_switches_to_another_source_if_the_first_dies_midway() -> None:
+    source, receiver, bank = begin_transfer()
     for _ in range(3):
-        taker.transfer.on_chunk(1, source.chunk(2, taker.request(), bank.state))
-    taker.sent()
-    asked: list[tuple[tuple[NodeId, ...], StateRequest | StateChunk]] = []
-    while len(asked) < 50 and (not asked or asked[-1][0] == (1,)):
-        taker.ctx.now_us = taker.transfer.retry_us
-        taker.transfer.on_timer()
-        asked += taker.sent()
-    assert asked[-1] == ((3,), StateRequest(0, 0)), "from the start, and from somebody else"
-    assert len(asked) > 2, "not after the first silence"
-    other = End(3)
-    state = taker.transfer.on_chunk(3, other.chunk(2, StateRequest(0, 0), bank.state))
+        receiver.transfer.on_chunk(1, source.serve_chunk(2, receiver.take_request(), bank.state))
+    receiver.take_sent()
+    requests: list[tuple[tuple[NodeId, ...], StateRequest | StateChunk]] = []
+    # Let the retry timer fire until a request goes to a node other than node 1.
+    while len(requests) < 50 and (not requests or requests[-1][0] == (1,)):
+        receiver.ctx.now_us = receiver.transfer.retry_us
+        receiver.transfer.on_timer()
+        requests += receiver.take_sent()
+    assert requests[-1] == ((3,), StateRequest(0, 0)), "the transfer restarts with another source"
+    assert len(requests) > 2, "the first source is retried before the switch"
+    other_source = Endpoint(3)
+    state = receiver.transfer.on_chunk(3, other_source.serve_chunk(2, StateRequest(0, 0), bank.state))
     assert state is None
-    assert take_over(other, taker, bank).slot <= bank.state.slot
+    assert finish_transfer(other_source, receiver, bank).slot <= bank.state.slot
 
 
-def test_a_node_serves_a_few_at_a_time_and_gives_up_on_the_idle() -> None:
-    source, _, bank = begun()
+def test_source_limits_concurrent_transfers_and_drops_idle_ones() -> None:
+    source, _, bank = begin_transfer()
     for node in range(2, 2 + OUTGOING_TRANSFERS_MAX):
-        source.chunk(node, StateRequest(0, 0), bank.state)
+        source.serve_chunk(node, StateRequest(0, 0), bank.state)
     source.transfer.on_request(5, StateRequest(0, 0), bank.state)
-    assert source.sent() == [] and len(bank.state.captures) == OUTGOING_TRANSFERS_MAX
+    assert source.take_sent() == [] and len(bank.state.captures) == OUTGOING_TRANSFERS_MAX
     source.ctx.now_us += SEND_IDLE_US
-    assert source.chunk(3, StateRequest(bank.state.slot, 1), bank.state).slot == bank.state.slot
+    assert source.serve_chunk(3, StateRequest(bank.state.slot, 1), bank.state).slot == bank.state.slot
     source.ctx.now_us += 1
-    assert source.chunk(5, StateRequest(0, 0), bank.state).slot == bank.state.slot
+    assert source.serve_chunk(5, StateRequest(0, 0), bank.state).slot == bank.state.slot
     assert len(bank.state.captures) == OUTGOING_TRANSFERS_MAX, "node 2 was idle for too long, node 3 was not"
-    assert source.chunk(2, StateRequest(bank.state.slot, 1), bank.state).slot == 0
+    assert source.serve_chunk(2, StateRequest(bank.state.slot, 1), bank.state).slot == 0

@@ -1,4 +1,4 @@
-"""What comes in during one turn of a node's loop is taken together."""
+"""A replica handles all inputs from one turn of its node's event loop together, as an ``InputGroup``."""
 
 from __future__ import annotations
 
@@ -6,47 +6,52 @@ from consensus.core.step_io import Freeze, InputGroup, Requests, Wake
 from consensus.protocol.messages.client import Replies, Submit
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.messages.paxos import Accept
-from tests.core.replica.leading import ALICE, BOB, CONNECTION, Leading, pay
+from tests.core.replica.leading import ALICE, BOB, CONNECTION, LeaderHarness, pay
 
 
-def submit(session: bytes, amount: int) -> Requests:
+def transfer_request(session: bytes, amount: int) -> Requests:
     """Account 1, which holds 100, pays account 2."""
     return Requests(CONNECTION, [Submit(session, 0, [Item(0, pay(1, 2, amount))])])
 
 
-def proposed(node: Leading) -> list[Accept]:
+def watch_proposals(node: LeaderHarness) -> list[Accept]:
+    """Return an empty list that will collect the leader's proposals from now on."""
     node.proposed.clear()
     return node.proposed
 
 
-def outcomes(node: Leading) -> dict[bytes, list[int]]:
-    return {reply.session: [outcome.status for outcome in reply.outcomes] for reply in node.told(Replies)}
+def take_statuses(node: LeaderHarness) -> dict[bytes, list[int]]:
+    """The statuses of the answered transactions, by session. Status 0 means committed."""
+    return {
+        reply.session: [outcome.status for outcome in reply.outcomes] for reply in node.take_replies(Replies)
+    }
 
 
-def test_requests_of_a_turn_go_into_one_slot_and_are_run_in_order() -> None:
-    node = Leading(sessions=(ALICE, BOB))
-    accepts = proposed(node)
-    node.feed(InputGroup([submit(ALICE, 70), submit(BOB, 70)]))
+def test_grouped_requests_share_one_slot_and_run_in_order() -> None:
+    node = LeaderHarness(sessions=(ALICE, BOB))
+    accepts = watch_proposals(node)
+    node.feed(InputGroup([transfer_request(ALICE, 70), transfer_request(BOB, 70)]))
     assert len({accept.slot for accept in accepts}) == 1
-    told = outcomes(node)
-    assert told[ALICE] == [0] and told[BOB] != [0], "only one of them finds the money, and that is the first"
+    statuses = take_statuses(node)
+    assert statuses[ALICE] == [0] and statuses[BOB] != [0], "the balance covers only the first transfer"
 
 
-def test_requests_of_a_turn_do_not_wait_for_a_wake() -> None:
-    node = Leading()
-    accepts = proposed(node)
-    node.replica.step(node.now_us, submit(ALICE, 1))
-    assert node.replica.wake_at_us <= node.now_us and not accepts
-    node = Leading()
-    out = node.replica.step(node.now_us, InputGroup([submit(ALICE, 1)]))
-    assert any(isinstance(send.message, Accept) for send in out.sends)
+def test_grouped_requests_are_proposed_without_waiting_for_a_wake() -> None:
+    node = LeaderHarness()
+    accepts = watch_proposals(node)
+    node.replica.step(node.now_us, transfer_request(ALICE, 1))
+    assert node.replica.wake_at_us <= node.now_us and not accepts  # an ungrouped request needs a Wake
+    node = LeaderHarness()
+    outputs = node.replica.step(node.now_us, InputGroup([transfer_request(ALICE, 1)]))
+    assert any(isinstance(send.message, Accept) for send in outputs.sends)
     assert node.replica.wake_at_us > node.now_us
 
 
-def test_a_node_that_fails_in_a_turn_takes_what_came_before_and_not_what_came_after() -> None:
-    node = Leading(sessions=(ALICE, BOB))
-    accepts = proposed(node)
-    node.feed(InputGroup([submit(ALICE, 1), Freeze(), submit(BOB, 1)]))
+def test_node_frozen_within_a_group_queues_only_the_earlier_requests() -> None:
+    """``Freeze`` simulates a failure: the node keeps its state, but ignores messages and timers."""
+    node = LeaderHarness(sessions=(ALICE, BOB))
+    accepts = watch_proposals(node)
+    node.feed(InputGroup([transfer_request(ALICE, 1), Freeze(), transfer_request(BOB, 1)]))
     node.feed(Wake())
-    assert not accepts, "a failed node proposes nothing"
+    assert not accepts, "a frozen node proposes nothing"
     assert node.replica.queue.queued == 1

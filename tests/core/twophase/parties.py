@@ -1,4 +1,7 @@
-"""Leaders of a coordinating and of a participating cluster, without a log: batches apply at once."""
+"""Test harnesses for the two sides of two-phase commit: a coordinator's leader and a participant's leader.
+
+There is no replicated log. Entries are applied directly to the leader's state machine.
+"""
 
 from __future__ import annotations
 
@@ -22,11 +25,11 @@ from consensus.simulation.config import topology_of
 from tests.core.bank.batches import apply, cross, machine_of
 
 TOPOLOGY = topology_of(nodes=3, accounts=10, balance=100, clusters=3)
-M = TypeVar("M", bound=Message)
+MessageT = TypeVar("MessageT", bound=Message)
 
 
 class Party:
-    """What both sides have."""
+    """The base of both harnesses: a state machine, a clock, and the messages that were sent."""
 
     def __init__(self, node: NodeId, cluster: ClusterId, machine: Machine | None = None) -> None:
         self.ctx = Context(node, TOPOLOGY, seed=1)
@@ -35,38 +38,40 @@ class Party:
         self.groups = Groups(self.ctx)
         self.machine = machine or machine_of(cluster)
 
-    def pass_ms(self, ms: float) -> None:
+    def advance_clock_ms(self, ms: float) -> None:
         self.ctx.now_us += int(ms * 1000)
 
     def take_sends(self) -> list[Send]:
         sends, self.ctx.out = self.ctx.out.sends, Outputs()
         return sends
 
-    def told(self, kind: type[M]) -> list[tuple[tuple[NodeId, ...], M]]:
-        """(receivers, message) of everything that was sent since the last look, which must be of one kind."""
+    def told(self, kind: type[MessageT]) -> list[tuple[tuple[NodeId, ...], MessageT]]:
+        """Remove and return all sent messages as (recipients, message). All must be of type ``kind``."""
         sends = self.take_sends()
         assert all(type(send.message) is kind and send.after == 0 for send in sends), sends
         return [(send.to, send.message) for send in sends if isinstance(send.message, kind)]
 
 
-class Coordinating(Party):
-    """The leader of cluster 1."""
+class CoordinatorHarness(Party):
+    """The coordinator: node 1, the leader of cluster 1."""
 
     def __init__(self, machine: Machine | None = None) -> None:
-        super().__init__(1, 1, machine)
-        self.decides: list[DecideRow] = []
-        self.finishes: list[TxRow] = []
+        super().__init__(node=1, cluster=1, machine=machine)
+        self.decide_rows: list[DecideRow] = []
+        """The decisions that the coordinator wants to log."""
+        self.finish_rows: list[TxRow] = []
+        """The attempts that it wants to log as finished, since all participants acknowledged the decision."""
         self.coordinator = Coordinator(
             self.ctx,
             self.groups,
             lambda: self.machine.state,
-            self.decides.append,
-            self.finishes.append,
+            self.decide_rows.append,
+            self.finish_rows.append,
             ShardMap(self.ctx.topology),
         )
 
     def begin(self, number: int, legs: tuple[int, ...]) -> CrossPrepare:
-        """P is proposed for the next slot."""
+        """Start a transaction as if its prepare entry were proposed for the next slot. Returns the entry."""
         entry = cross(number, legs)
         for item in entry.items:
             self.coordinator.begin(entry.session, item, self.machine.state.slot + 1)
@@ -83,21 +88,21 @@ class Coordinating(Party):
         return results
 
     def prepare(self, number: int, legs: tuple[int, ...]) -> None:
-        """P proposed and applied."""
+        """Start a transaction and apply its prepare entry."""
         self.apply(self.begin(number, legs))
 
     def wait(self, ms: float) -> None:
-        """Let time pass and send what is due."""
-        self.pass_ms(ms)
+        """Advance the clock, run the timers, and send the messages that are due."""
+        self.advance_clock_ms(ms)
         self.coordinator.on_timer()
         self.coordinator.flush()
 
 
 class TakingPart(Party):
-    """The leader of cluster 2."""
+    """The participant: node 4, the leader of cluster 2."""
 
     def __init__(self, machine: Machine | None = None) -> None:
-        super().__init__(4, 2, machine)
+        super().__init__(node=4, cluster=2, machine=machine)
         self.queue = ProposalQueue(TOPOLOGY.limits)
         self.waiting = Waiting(lambda: self.machine.state.cross.locks)
         self.participant = Participant(
@@ -105,41 +110,44 @@ class TakingPart(Party):
         )
 
     def ask(self, message: TxPrepare) -> None:
+        """Deliver a coordinator's prepare message, and send any immediate reply."""
         self.participant.on_prepare(message)
         self.participant.flush()
 
     def slot(self) -> list[Entry]:
-        """Propose and apply what is queued; let those go on who can."""
+        """Apply the next batch of queued entries, resume unblocked transactions, and return the entries."""
         entries, _ = self.queue.next_batch(self.ctx.now_us)
-        freed: list[int] = []
+        freed_accounts: list[int] = []
         for result in apply(self.machine, *entries):
             if isinstance(result, PartPrepared):
                 for entry in entries:
                     for row in getattr(entry, "rows", []):
-                        if hasattr(row, "legs"):
-                            self.waiting.unclaim(row.legs[::2], _tx(row))
-                            freed += row.legs[::2]
+                        if hasattr(row, "legs"):  # a PrepareRow
+                            accounts = row.legs[::2]  # legs are flattened (account, delta) pairs
+                            self.waiting.unclaim(accounts, _tx_id(row))
+                            freed_accounts += accounts
                 self.participant.on_prepared(result)
             elif isinstance(result, PartDecided):
                 self.participant.on_decided(result)
-                freed += result.freed
-        self.go_on(freed)
+                freed_accounts += result.freed
+        self.go_on(freed_accounts)
         self.participant.flush()
         return entries
 
-    def go_on(self, freed: list[int]) -> None:
-        while (waiter := self.waiting.next_runnable(freed)) is not None:
-            freed = [*freed, *waiter.accounts]
+    def go_on(self, freed_accounts: list[int]) -> None:
+        """Admit the waiting transactions that can run now that ``freed_accounts`` are released."""
+        while (waiter := self.waiting.next_runnable(freed_accounts)) is not None:
+            freed_accounts = [*freed_accounts, *waiter.accounts]
             assert isinstance(waiter.payload, PartWait)
             self.participant.admit(waiter.payload.coordinator, waiter.payload.row)
 
     def wait(self, ms: float) -> None:
-        self.pass_ms(ms)
+        self.advance_clock_ms(ms)
         self.participant.on_timer()
         for waiter in self.waiting.pop_expired(self.ctx.now_us):
             self.participant.timed_out(waiter.payload)
         self.participant.flush()
 
 
-def _tx(row: PrepareRow) -> TxId:
+def _tx_id(row: PrepareRow) -> TxId:
     return TxId(row.session, row.number)

@@ -1,4 +1,9 @@
-"""The coordinator's leader: asks, counts, decides, tells, and what a new one takes up."""
+"""How the coordinator's leader runs two-phase commit, and how a new leader takes over.
+
+Cluster 1 is the coordinator. The participants are cluster 2 (nodes 4–6) and cluster 3 (nodes 7–9). In a vote
+or a decision, status 0 means yes or commit. ``attempt_slot`` is the slot of the coordinator's prepare entry;
+a test's first transaction gets slot 2.
+"""
 
 from __future__ import annotations
 
@@ -19,219 +24,229 @@ from consensus.protocol.messages.txn import (
 )
 from consensus.protocol.types import Ballot, TxId
 from tests.core.bank.batches import ALICE, copy_of, cross, pay
-from tests.core.twophase.parties import Coordinating
+from tests.core.twophase.parties import CoordinatorHarness
 
 LEGS = (1, -30, 11, 10, 21, 20)
+"""Flattened (account, delta) pairs, with one account in each of the clusters 1, 2 and 3."""
 TX = TxId(ALICE, 0)
 
 
 def vote(
-    cluster: int, status: int = 0, at: int = 2, number: int = 0, legs: tuple[int, ...] = (1, 110)
+    cluster: int, status: int = 0, attempt_slot: int = 2, number: int = 0, legs: tuple[int, ...] = (1, 110)
 ) -> TxVote:
-    return TxVote(cluster, [VoteRow(ALICE, number, at, status, 7, cluster, Ballot(1, 4), legs)])
+    """A vote of ``cluster``. Here ``legs`` holds the version and the balance of its account."""
+    row = VoteRow(ALICE, number, attempt_slot, status, slot=7, index=cluster, ballot=Ballot(1, 4), legs=legs)
+    return TxVote(cluster, [row])
 
 
-def ack(cluster: int, number: int = 0, at: int = 2) -> TxAck:
-    return TxAck(cluster, [TxRow(ALICE, number, at)])
+def ack(cluster: int, number: int = 0, attempt_slot: int = 2) -> TxAck:
+    return TxAck(cluster, [TxRow(ALICE, number, attempt_slot)])
 
 
-def asked() -> Coordinating:
-    """A transaction over three clusters is prepared here, the others are asked."""
-    party = Coordinating()
-    party.prepare(0, LEGS)
-    party.coordinator.flush()
-    party.take_sends()
-    return party
+def leader_awaiting_votes() -> CoordinatorHarness:
+    """A leader that has prepared the transaction ``LEGS`` and has sent the prepares to both participants."""
+    leader = CoordinatorHarness()
+    leader.prepare(0, LEGS)
+    leader.coordinator.flush()
+    leader.take_sends()
+    return leader
 
 
-def decided(status: int = 0) -> Coordinating:
-    """Its decision is applied and told."""
-    party = asked()
+def leader_after_decision(status: int = 0) -> CoordinatorHarness:
+    """A leader that has got both votes with ``status``, applied its decision, and sent that decision."""
+    leader = leader_awaiting_votes()
     for cluster in (2, 3):
-        party.coordinator.on_votes(vote(cluster, status))
-    party.apply(Decide(party.decides))
-    party.coordinator.flush()
-    return party
+        leader.coordinator.on_votes(vote(cluster, status))
+    leader.apply(Decide(leader.decide_rows))
+    leader.coordinator.flush()
+    return leader
 
 
 # --- phase one ---------------------------------------------------------------------------
 
 
-def test_participants_are_asked_at_once_and_in_parallel() -> None:
-    party = Coordinating()
-    party.begin(0, LEGS)
-    party.coordinator.flush()
-    assert party.told(TxPrepare) == [
-        ((4,), TxPrepare(1, 2, [PrepareRow(ALICE, 0, 2, 5, (11, 10))])),
-        ((7,), TxPrepare(1, 2, [PrepareRow(ALICE, 0, 2, 5, (21, 20))])),
+def test_prepares_are_sent_immediately_to_all_participants() -> None:
+    leader = CoordinatorHarness()
+    leader.begin(0, LEGS)
+    leader.coordinator.flush()
+    assert leader.told(TxPrepare) == [
+        ((4,), TxPrepare(1, 2, [PrepareRow(ALICE, 0, attempt_slot=2, age_us=5, legs=(11, 10))])),
+        ((7,), TxPrepare(1, 2, [PrepareRow(ALICE, 0, attempt_slot=2, age_us=5, legs=(21, 20))])),
     ]
-    assert party.coordinator.busy and party.coordinator.is_open(TX)
-    party.wait(49)
-    assert party.take_sends() == [], "once is enough for now"
+    assert leader.coordinator.busy and leader.coordinator.is_open(TX)
+    leader.wait(49)
+    assert leader.take_sends() == [], "no retry before 50 ms"
 
 
 def test_unanswered_prepares_go_to_every_member_after_50_ms() -> None:
-    party = asked()
-    party.coordinator.on_votes(vote(2))
+    leader = leader_awaiting_votes()
+    leader.coordinator.on_votes(vote(2))
     for _ in range(3):
-        party.wait(50)
-        ((to, message),) = party.told(TxPrepare)
-        assert to == (7, 8, 9) and [row.legs for row in message.rows] == [(21, 20)]
-    party.wait(10)
-    assert party.take_sends() == []
+        leader.wait(50)
+        ((recipients, message),) = leader.told(TxPrepare)
+        assert recipients == (7, 8, 9) and [row.legs for row in message.rows] == [(21, 20)]
+    leader.wait(10)
+    assert leader.take_sends() == []
 
 
-def test_the_believed_leader_is_who_was_heard_last() -> None:
-    party = Coordinating()
-    party.groups.note_leader(2, 5)
-    party.groups.note_leader(3, 5)
-    party.begin(0, LEGS)
-    party.coordinator.flush()
-    assert [to for to, _ in party.told(TxPrepare)] == [(5,), (7,)], "node 5 speaks for cluster 2 only"
+def test_prepares_go_to_the_last_known_leader_of_each_cluster() -> None:
+    leader = CoordinatorHarness()
+    leader.groups.note_leader(2, 5)
+    leader.groups.note_leader(3, 5)
+    leader.begin(0, LEGS)
+    leader.coordinator.flush()
+    assert [recipients for recipients, _ in leader.told(TxPrepare)] == [(5,), (7,)], (
+        "node 5 is not in cluster 3"
+    )
 
 
-def test_commit_when_every_vote_is_yes() -> None:
-    party = asked()
-    party.coordinator.on_votes(vote(2, legs=(1, 110)))
-    assert party.decides == [], "one of two"
-    party.coordinator.on_votes(vote(3, legs=(4, 120)))
-    legs = (1, 70, 1, 110, 4, 120)
-    assert party.decides == [DecideRow(ALICE, 0, 0, legs, (2, 7, 2, 1, 4, 3, 7, 3, 1, 4))]
-    party.coordinator.on_votes(vote(3))
-    assert len(party.decides) == 1
+def test_commits_when_every_vote_is_yes() -> None:
+    leader = leader_awaiting_votes()
+    leader.coordinator.on_votes(vote(2, legs=(1, 110)))
+    assert leader.decide_rows == [], "one vote is still missing"
+    leader.coordinator.on_votes(vote(3, legs=(4, 120)))
+    legs = (1, 70, 1, 110, 4, 120)  # version and balance of each account
+    # Where each participant logged its prepare: cluster, slot, index, ballot round, ballot node.
+    parts = (2, 7, 2, 1, 4, 3, 7, 3, 1, 4)
+    assert leader.decide_rows == [DecideRow(ALICE, 0, status=0, legs=legs, parts=parts)]
+    leader.coordinator.on_votes(vote(3))
+    assert len(leader.decide_rows) == 1
 
 
 @pytest.mark.parametrize("order", [(2, 3), (3, 2)])
-def test_one_no_aborts_without_waiting_for_the_rest(order: tuple[int, int]) -> None:
-    party = asked()
-    party.coordinator.on_votes(vote(order[0], Status.INSUFFICIENT_FUNDS, legs=(0, 100)))
-    (row,) = party.decides
+def test_single_negative_vote_aborts_without_waiting_for_the_other_votes(order: tuple[int, int]) -> None:
+    leader = leader_awaiting_votes()
+    leader.coordinator.on_votes(vote(order[0], Status.INSUFFICIENT_FUNDS, legs=(0, 100)))
+    (row,) = leader.decide_rows
     assert (row.status, row.parts) == (Status.INSUFFICIENT_FUNDS, ())
+    # The version and balance are -1 for the account of the cluster that has not voted.
     assert row.legs == ((0, 100, 0, 100, -1, -1) if order[0] == 2 else (0, 100, -1, -1, 0, 100))
-    party.coordinator.on_votes(vote(order[1]))
-    assert len(party.decides) == 1
+    leader.coordinator.on_votes(vote(order[1]))
+    assert len(leader.decide_rows) == 1
 
 
-def test_votes_count_only_when_the_own_prepare_is_applied() -> None:
-    party = Coordinating()
-    entry = party.begin(0, LEGS)
-    party.coordinator.on_votes(vote(2, Status.LOCK_CONFLICT))
-    party.coordinator.on_votes(vote(3))
-    party.wait(600)
-    assert party.decides == [], "not even the deadline decides what is not prepared"
-    party.apply(entry)
-    assert [row.status for row in party.decides] == [Status.LOCK_CONFLICT]
+def test_votes_count_only_after_the_coordinators_prepare_entry_is_applied() -> None:
+    leader = CoordinatorHarness()
+    entry = leader.begin(0, LEGS)
+    leader.coordinator.on_votes(vote(2, Status.LOCK_CONFLICT))
+    leader.coordinator.on_votes(vote(3))
+    leader.wait(600)
+    assert leader.decide_rows == [], "even a timeout must wait for the prepare entry"
+    leader.apply(entry)
+    assert [row.status for row in leader.decide_rows] == [Status.LOCK_CONFLICT]
 
 
-def test_votes_of_strangers_and_of_other_numbers_do_not_count() -> None:
-    party = asked()
-    party.coordinator.on_votes(vote(2, at=1))
-    party.coordinator.on_votes(vote(1))
-    party.coordinator.on_votes(vote(9))
-    party.coordinator.on_votes(vote(3, number=8))
-    party.coordinator.on_votes(vote(2))
-    party.coordinator.on_votes(vote(2, Status.LOCK_TIMEOUT))
-    assert party.decides == [], "a participant's first vote is its vote"
-    party.coordinator.on_votes(vote(3))
-    assert [row.status for row in party.decides] == [0]
+def test_unrelated_and_repeated_votes_are_ignored() -> None:
+    leader = leader_awaiting_votes()
+    leader.coordinator.on_votes(vote(2, attempt_slot=1))  # another attempt
+    leader.coordinator.on_votes(vote(1))  # not a participant
+    leader.coordinator.on_votes(vote(9))
+    leader.coordinator.on_votes(vote(3, number=8))  # another transaction
+    leader.coordinator.on_votes(vote(2))
+    leader.coordinator.on_votes(vote(2, Status.LOCK_TIMEOUT))
+    assert leader.decide_rows == [], "only a participant's first vote counts"
+    leader.coordinator.on_votes(vote(3))
+    assert [row.status for row in leader.decide_rows] == [0]
 
 
-def test_the_deadline_aborts_what_is_prepared() -> None:
-    party = asked()
-    party.coordinator.on_votes(vote(2))
-    party.wait(499)
-    assert party.decides == []
-    party.take_sends()
-    party.wait(1)
-    (row,) = party.decides
+def test_prepared_transaction_aborts_when_votes_time_out() -> None:
+    leader = leader_awaiting_votes()
+    leader.coordinator.on_votes(vote(2))
+    leader.wait(499)
+    assert leader.decide_rows == []
+    leader.take_sends()
+    leader.wait(1)
+    (row,) = leader.decide_rows
     assert row.status == Status.PARTICIPANT_UNAVAILABLE and row.legs == (0, 100, 0, 100, -1, -1)
-    party.wait(600)
-    assert len(party.decides) == 1 and party.take_sends() == [], "it is left to the log now"
+    leader.wait(600)
+    assert len(leader.decide_rows) == 1 and leader.take_sends() == [], "the decision is waiting to be logged"
 
 
-def test_a_prepare_that_had_no_effect_is_dropped() -> None:
-    party = Coordinating()
-    party.begin(0, LEGS)
-    party.coordinator.drop(TX)
-    party.coordinator.flush()
-    party.take_sends()
-    party.coordinator.on_votes(vote(2))
-    party.wait(600)
-    assert party.take_sends() == [] and party.decides == [] and not party.coordinator.busy
+def test_dropped_prepare_is_neither_resent_nor_decided() -> None:
+    leader = CoordinatorHarness()
+    leader.begin(0, LEGS)
+    leader.coordinator.drop(TX)
+    leader.coordinator.flush()
+    leader.take_sends()
+    leader.coordinator.on_votes(vote(2))
+    leader.wait(600)
+    assert leader.take_sends() == [] and leader.decide_rows == [] and not leader.coordinator.busy
 
 
-def test_what_cannot_commit_here_is_told_to_the_participants() -> None:
-    party = Coordinating()
-    party.prepare(0, (1, -101, 11, 101))
-    party.coordinator.flush()
-    first, second = (send.message for send in party.take_sends())
-    assert isinstance(first, TxPrepare)
-    assert second == TxDecision(1, 2, [DecisionRow(ALICE, 0, 2, False)])
-    assert party.decides == []
+def test_participants_are_told_to_abort_if_the_coordinator_cannot_prepare() -> None:
+    leader = CoordinatorHarness()
+    leader.prepare(0, (1, -101, 11, 101))
+    leader.coordinator.flush()
+    first_message, second_message = (send.message for send in leader.take_sends())
+    assert isinstance(first_message, TxPrepare)
+    assert second_message == TxDecision(1, 2, [DecisionRow(ALICE, 0, 2, commit=False)])
+    assert leader.decide_rows == []
 
 
 # --- phase two ---------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("status", [0, Status.LOCK_CONFLICT])
-def test_the_decision_is_told_until_everybody_acknowledged_it(status: int) -> None:
-    party = decided(status)
-    row = DecisionRow(ALICE, 0, 2, not status)
-    assert party.told(TxDecision) == [((4,), TxDecision(1, 2, [row])), ((7,), TxDecision(1, 2, [row]))]
-    party.coordinator.on_acks(ack(2))
-    party.coordinator.on_acks(ack(2))
-    assert party.finishes == []
+def test_decision_is_resent_until_every_participant_acknowledges_it(status: int) -> None:
+    leader = leader_after_decision(status)
+    row = DecisionRow(ALICE, 0, 2, commit=not status)
+    assert leader.told(TxDecision) == [((4,), TxDecision(1, 2, [row])), ((7,), TxDecision(1, 2, [row]))]
+    leader.coordinator.on_acks(ack(2))
+    leader.coordinator.on_acks(ack(2))
+    assert leader.finish_rows == []
     for _ in range(3):
-        party.wait(50)
-        assert party.told(TxDecision) == [((7, 8, 9), TxDecision(1, 2, [row]))]
-    party.coordinator.on_acks(ack(3))
-    assert party.finishes == [TxRow(ALICE, 0, 2)] and not party.coordinator.busy
-    party.coordinator.on_acks(ack(3))
-    party.wait(50)
-    assert party.take_sends() == [] and len(party.finishes) == 1
+        leader.wait(50)
+        assert leader.told(TxDecision) == [((7, 8, 9), TxDecision(1, 2, [row]))]
+    leader.coordinator.on_acks(ack(3))
+    assert leader.finish_rows == [TxRow(ALICE, 0, 2)] and not leader.coordinator.busy
+    leader.coordinator.on_acks(ack(3))
+    leader.wait(50)
+    assert leader.take_sends() == [] and len(leader.finish_rows) == 1
 
 
-def test_who_acknowledged_an_earlier_attempt_has_still_to_hear_of_this_one() -> None:
-    party = decided()
-    late = TxAck(2, [TxRow(ALICE, 0, 1)])
-    party.coordinator.on_acks(late)
-    party.coordinator.on_acks(ack(3))
-    party.take_sends()
-    party.wait(50)
-    assert [to for to, _ in party.told(TxDecision)] == [(4, 5, 6)] and party.finishes == []
-    party.coordinator.on_acks(ack(2))
-    assert party.finishes == [TxRow(ALICE, 0, 2)]
+def test_ack_for_an_earlier_attempt_does_not_count() -> None:
+    leader = leader_after_decision()
+    stale_ack = TxAck(2, [TxRow(ALICE, 0, attempt_slot=1)])
+    leader.coordinator.on_acks(stale_ack)
+    leader.coordinator.on_acks(ack(3))
+    leader.take_sends()
+    leader.wait(50)
+    recipient_lists = [recipients for recipients, _ in leader.told(TxDecision)]
+    assert recipient_lists == [(4, 5, 6)] and leader.finish_rows == []
+    leader.coordinator.on_acks(ack(2))
+    assert leader.finish_rows == [TxRow(ALICE, 0, 2)]
 
 
-def test_finished_below_rises_when_the_finish_is_applied() -> None:
-    party = decided()
+def test_finished_below_rises_when_the_finish_entry_is_applied() -> None:
+    """``finished_below`` tells participants that all attempts below this slot are fully acknowledged."""
+    leader = leader_after_decision()
     for cluster in (2, 3):
-        party.coordinator.on_acks(ack(cluster))
-    party.take_sends()
-    party.begin(1, pay(2, 12, 1))
-    party.coordinator.flush()
-    ((_, before),) = party.told(TxPrepare)
-    party.apply(Finish(party.finishes))
-    party.begin(2, pay(3, 13, 1))
-    party.coordinator.flush()
-    ((_, after),) = party.told(TxPrepare)
-    assert (before.finished_below, after.finished_below) == (2, 5)
+        leader.coordinator.on_acks(ack(cluster))
+    leader.take_sends()
+    leader.begin(1, pay(2, 12, 1))
+    leader.coordinator.flush()
+    ((_, prepare_before_finish),) = leader.told(TxPrepare)
+    leader.apply(Finish(leader.finish_rows))
+    leader.begin(2, pay(3, 13, 1))
+    leader.coordinator.flush()
+    ((_, prepare_after_finish),) = leader.told(TxPrepare)
+    assert (prepare_before_finish.finished_below, prepare_after_finish.finished_below) == (2, 5)
 
 
-def test_messages_carry_the_last_cut() -> None:
-    party = asked()
-    party.machine.state.audit = 6
-    party.wait(50)
-    assert {message.audit for _, message in party.told(TxPrepare)} == {6}
+def test_prepares_carry_the_latest_audit_number() -> None:
+    leader = leader_awaiting_votes()
+    leader.machine.state.audit = 6
+    leader.wait(50)
+    assert {message.audit for _, message in leader.told(TxPrepare)} == {6}
 
 
-def test_many_rows_are_split_over_messages(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_rows_beyond_the_limit_are_split_across_messages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(coordinator_module, "ROWS_MAX", 2)
-    party = Coordinating()
+    leader = CoordinatorHarness()
     for number in range(5):
-        party.begin(number, pay(number + 1, 11, 1))
-    party.coordinator.flush()
-    assert [[row.number for row in message.rows] for _, message in party.told(TxPrepare)] == [
+        leader.begin(number, pay(number + 1, 11, 1))
+    leader.coordinator.flush()
+    assert [[row.number for row in message.rows] for _, message in leader.told(TxPrepare)] == [
         [0, 1],
         [2, 3],
         [4],
@@ -241,47 +256,46 @@ def test_many_rows_are_split_over_messages(monkeypatch: pytest.MonkeyPatch) -> N
 # --- a new leader ------------------------------------------------------------------------
 
 
-def test_a_new_leader_asks_for_what_is_prepared_with_a_fresh_deadline() -> None:
-    old = asked()
-    old.coordinator.on_votes(vote(2))
-    new = Coordinating(copy_of(old.machine))
-    new.pass_ms(10_000)
-    new.coordinator.adopt()
-    new.coordinator.flush()
-    assert [(to, message.rows[0].attempt_slot) for to, message in new.told(TxPrepare)] == [
-        ((4,), 2),
-        ((7,), 2),
-    ]
-    new.wait(499)
-    assert new.decides == []
+def test_new_leader_resends_prepares_with_a_fresh_deadline() -> None:
+    old_leader = leader_awaiting_votes()
+    old_leader.coordinator.on_votes(vote(2))
+    new_leader = CoordinatorHarness(copy_of(old_leader.machine))
+    new_leader.advance_clock_ms(10_000)
+    new_leader.coordinator.adopt()
+    new_leader.coordinator.flush()
+    prepares = new_leader.told(TxPrepare)
+    assert [(to, message.rows[0].attempt_slot) for to, message in prepares] == [((4,), 2), ((7,), 2)]
+    new_leader.wait(499)
+    assert new_leader.decide_rows == []
     for cluster in (2, 3):
-        new.coordinator.on_votes(vote(cluster))
-    assert [row.status for row in new.decides] == [0]
+        new_leader.coordinator.on_votes(vote(cluster))
+    assert [row.status for row in new_leader.decide_rows] == [0]
 
 
-def test_a_new_leader_tells_decisions_that_were_not_acknowledged() -> None:
-    old = decided()
-    new = Coordinating(copy_of(old.machine))
-    new.coordinator.adopt()
-    new.coordinator.flush()
-    assert [message.rows for _, message in new.told(TxDecision)] == [[DecisionRow(ALICE, 0, 2, True)]] * 2
-    new.coordinator.on_acks(ack(2))
-    new.coordinator.on_acks(ack(3))
-    assert new.finishes == [TxRow(ALICE, 0, 2)]
+def test_new_leader_resends_unacknowledged_decisions() -> None:
+    old_leader = leader_after_decision()
+    new_leader = CoordinatorHarness(copy_of(old_leader.machine))
+    new_leader.coordinator.adopt()
+    new_leader.coordinator.flush()
+    decisions = new_leader.told(TxDecision)
+    assert [message.rows for _, message in decisions] == [[DecisionRow(ALICE, 0, 2, commit=True)]] * 2
+    new_leader.coordinator.on_acks(ack(2))
+    new_leader.coordinator.on_acks(ack(3))
+    assert new_leader.finish_rows == [TxRow(ALICE, 0, 2)]
 
 
-def test_a_prepare_of_the_leader_before_is_adopted_when_it_is_applied() -> None:
-    party = Coordinating()
-    party.apply(cross(0, LEGS))
-    assert party.coordinator.is_open(TX)
-    party.coordinator.flush()
-    assert len(party.told(TxPrepare)) == 2
+def test_previous_leaders_prepare_entry_is_adopted_when_it_is_applied() -> None:
+    leader = CoordinatorHarness()
+    leader.apply(cross(0, LEGS))
+    assert leader.coordinator.is_open(TX)
+    leader.coordinator.flush()
+    assert len(leader.told(TxPrepare)) == 2
 
 
-def test_the_end_of_a_leadership_forgets_everything() -> None:
-    for party in (asked(), decided()):
-        party.take_sends()
-        party.begin(5, pay(4, 14, 1))
-        party.coordinator.clear()
-        party.wait(600)
-        assert party.take_sends() == [] and not party.coordinator.busy and party.finishes == []
+def test_losing_leadership_clears_all_coordinator_state() -> None:
+    for leader in (leader_awaiting_votes(), leader_after_decision()):
+        leader.take_sends()
+        leader.begin(5, pay(4, 14, 1))
+        leader.coordinator.clear()
+        leader.wait(600)
+        assert leader.take_sends() == [] and not leader.coordinator.busy and leader.finish_rows == []
