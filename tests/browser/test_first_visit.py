@@ -1,4 +1,4 @@
-"""A first visit, by what stands on the pages: a transfer, a killed leader, a benchmark, the election."""
+"""A newcomer's first visit: send a transfer, kill a leader, run a benchmark, replay the election."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from tests.browser.test_transfer import fill
 Visit = Callable[..., Visitor]
 
 
-def test_a_first_visit(visit: Visit) -> None:
+def test_first_visit_covers_transfer_failover_benchmark_and_replay(visit: Visit) -> None:
     page = visit().live()
-    # Send a transfer and follow it.
+    # Send a transfer and open its details.
     fill(page, "2101", "5101")
     page.get_by_role("button", name="Send transfer").click()
     result = page.locator("[data-result=committed]")
@@ -25,24 +25,25 @@ def test_a_first_visit(visit: Visit) -> None:
         page.get_by_role("img", name=re.compile("lanes|waterfall|step", re.IGNORECASE)).first
     ).to_be_visible()
 
-    # Kill a leader and see why the bank went on.
+    # Kill a leader and see that a newly elected leader commits the next transfer.
     page.get_by_role("link", name="Cluster", exact=True).click()
     page.locator("#live[data-link=live]").wait_for()
     cluster = page.locator("[data-cluster='1']")
     leader = cluster.locator("[data-node][data-lead]")
-    old = str(leader.get_attribute("data-node"))
+    old_leader_id = str(leader.get_attribute("data-node"))
     leader.click()
-    page.locator(f"#node-{old}").get_by_role("button", name="Kill").click()
-    new = cluster.locator(f"[data-node][data-lead]:not([data-node='{old}'])")
-    expect(new).to_have_count(1)
-    number = str(new.get_attribute("data-node"))
+    page.locator(f"#node-{old_leader_id}").get_by_role("button", name="Kill").click()
+    new_leader = cluster.locator(f"[data-node][data-lead]:not([data-node='{old_leader_id}'])")
+    expect(new_leader).to_have_count(1)
+    new_leader_id = str(new_leader.get_attribute("data-node"))
     feed = page.locator("[data-feed-list]")
-    expect(feed).to_contain_text(f"n{number} stood for election: no heartbeat from n{old}")
-    led = feed.locator("[data-kind='paxos.leader']").first
-    expect(led).to_contain_text(f"n{number} leads")
+    expect(feed).to_contain_text(f"n{new_leader_id} stood for election: no heartbeat from n{old_leader_id}")
+    leader_event = feed.locator("[data-kind='paxos.leader']").first
+    expect(leader_event).to_contain_text(f"n{new_leader_id} leads")
     fill(page, "2102", "2103")
     page.get_by_role("button", name="Send transfer").click()
-    expect(page.locator("[data-result=committed]")).to_contain_text(re.compile(rf"\(\d+,{number}\)"))
+    # The result shows the ballot, whose second number is the leader's id.
+    expect(page.locator("[data-result=committed]")).to_contain_text(re.compile(rf"\(\d+,{new_leader_id}\)"))
 
     # Start a benchmark and watch it.
     page.get_by_role("link", name="Benchmarks", exact=True).click()
@@ -52,25 +53,29 @@ def test_a_first_visit(visit: Visit) -> None:
     expect(page.locator("#bench-state")).to_contain_text("money conserved", timeout=90_000)
     expect(page.locator("#bench-state")).to_contain_text("replicas agree")
 
-    # Come back to the moment of the election by its link.
+    # Go back to the moment of the election, and open the link to that moment.
     page.get_by_role("link", name="Cluster", exact=True).click()
     page.locator("#live[data-link=live]").wait_for()
-    expect(cluster.locator(f"[data-node='{number}'][data-lead]")).to_have_count(1)
+    expect(cluster.locator(f"[data-node='{new_leader_id}'][data-lead]")).to_have_count(1)
     page.get_by_role("button", name="Previous election").click()
     expect(page.locator("#held")).to_contain_text("View paused, bank running")
     # On a loaded machine other clusters may have had elections since; they are in the feed as well.
-    elected = page.locator("[data-feed-list] [data-kind='paxos.leader']").filter(has_text=f"n{number} leads")
-    expect(elected.first).to_be_visible()
-    link = page.get_by_role("link", name="Link to this moment").get_attribute("href")
-    assert link is not None
-    page.goto(link)
+    leader_events = page.locator("[data-feed-list] [data-kind='paxos.leader']").filter(
+        has_text=f"n{new_leader_id} leads"
+    )
+    expect(leader_events.first).to_be_visible()
+    moment_url = page.get_by_role("link", name="Link to this moment").get_attribute("href")
+    assert moment_url is not None
+    page.goto(moment_url)
     page.locator("body[data-replay-ready]").wait_for()
     expect(page.locator("#live")).to_contain_text("REPLAY")
-    expect(cluster.locator(f"[data-node='{number}'][data-lead]")).to_have_count(1)
-    expect(page.locator("[data-feed-list]")).to_contain_text(f"n{number} leads")
+    expect(cluster.locator(f"[data-node='{new_leader_id}'][data-lead]")).to_have_count(1)
+    expect(page.locator("[data-feed-list]")).to_contain_text(f"n{new_leader_id} leads")
 
-    # Everything as it was, for whoever comes next.
-    page.goto(f"/#node-{old}")
+    # Restart the killed node, because later tests share this bank.
+    page.goto(f"/#node-{old_leader_id}")
     page.locator("#live[data-link=live]").wait_for()
-    page.locator(f"#node-{old}").get_by_role("button", name="Restart").click()
-    expect(page.locator(f"[data-node='{old}']")).to_have_attribute("data-state", "up", timeout=30_000)
+    page.locator(f"#node-{old_leader_id}").get_by_role("button", name="Restart").click()
+    expect(page.locator(f"[data-node='{old_leader_id}']")).to_have_attribute(
+        "data-state", "up", timeout=30_000
+    )

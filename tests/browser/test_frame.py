@@ -1,4 +1,4 @@
-"""The frame around every page: each entry, button and key of it, and the way out and in again."""
+"""The frame around every page: navigation, buttons, shortcuts, toasts, sign-out and the "Why" dialog."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.browser.test_shell import send
 pytestmark = pytest.mark.controls
 Visit = Callable[..., Visitor]
 COPIES = ["clipboard-read", "clipboard-write"]
-ENTRIES = {
+SHORTCUT_AND_HEADING_BY_LINK = {
     "Cluster": ("c", "Cluster"),
     "Consensus": ("x", "Consensus of cluster 1"),
     "Transactions": ("t", "Transactions"),
@@ -26,70 +26,75 @@ ENTRIES = {
     "Recordings": ("v", "Recordings"),
     "Help": ("h", "Help"),
 }
+"""For each navigation link: the key that opens its page after "g" (if any), and the page's heading."""
 
 
 def pasted(page: Page) -> str:
-    """What the clipboard holds; the visitor needs ``permissions=COPIES``."""
+    """Return the text in the clipboard. The visitor needs ``permissions=COPIES``."""
     return str(page.evaluate("navigator.clipboard.readText()"))
 
 
 def toggled(chart: Locator, lines: int) -> None:
-    """Each line is hidden by a click on its name, and shown by another; the plot tells its moment."""
-    names = chart.locator(".u-series:not(:first-child)")
-    expect(names).to_have_count(lines)
+    """Check that a click on a line's legend entry hides the line, and that a second click shows it."""
+    legend_entries = chart.locator(".u-series:not(:first-child)")
+    expect(legend_entries).to_have_count(lines)
+    # The first legend entry is the x axis. A click on the plot fills in its value.
     chart.locator(".u-over").click()
     expect(chart.locator(".u-series:first-child .u-value")).not_to_have_text("–")
-    for name in names.all():
-        name.locator("th").click()
-        expect(name).to_have_class(re.compile("u-off"))
-        name.locator("th").click()
-        expect(name).not_to_have_class(re.compile("u-off"))
+    for legend_entry in legend_entries.all():
+        legend_entry.locator("th").click()
+        expect(legend_entry).to_have_class(re.compile("u-off"))
+        legend_entry.locator("th").click()
+        expect(legend_entry).not_to_have_class(re.compile("u-off"))
 
 
-def test_each_entry_and_its_keys_lead_to_its_page(visit: Visit) -> None:
+def test_navigation_links_and_shortcuts_open_their_pages(visit: Visit) -> None:
     page = visit().live()
     heading = page.locator("main h1")
-    entries = page.get_by_role("navigation", name="Pages")
-    for name, (_, words) in ENTRIES.items():
-        entries.get_by_role("link", name=name, exact=True).click()
-        expect(heading).to_have_text(words)
-        expect(entries.get_by_role("link", name=name, exact=True)).to_have_attribute("aria-current", "page")
+    navigation = page.get_by_role("navigation", name="Pages")
+    for name, (_, expected_heading) in SHORTCUT_AND_HEADING_BY_LINK.items():
+        navigation.get_by_role("link", name=name, exact=True).click()
+        expect(heading).to_have_text(expected_heading)
+        expect(navigation.get_by_role("link", name=name, exact=True)).to_have_attribute(
+            "aria-current", "page"
+        )
     page.get_by_role("link", name="Paxos Bank").click()
-    for key, words in reversed(ENTRIES.values()):
+    for key, expected_heading in reversed(SHORTCUT_AND_HEADING_BY_LINK.values()):
         if key:
             page.locator("#live[data-link=live]").wait_for()
             page.keyboard.press("g")
             page.keyboard.press(key)
-            expect(heading).to_have_text(words)
+            expect(heading).to_have_text(expected_heading)
 
 
-def test_keys_and_buttons_move_the_view_and_tell_of_themselves(visit: Visit) -> None:
+def test_keys_and_buttons_pause_and_step_the_view_and_list_the_shortcuts(visit: Visit) -> None:
     visitor = visit()
     page = visitor.live()
     page.keyboard.press("Tab")
-    skip = page.get_by_role("link", name="Skip to content")
-    expect(skip).to_be_focused()
+    skip_link = page.get_by_role("link", name="Skip to content")
+    expect(skip_link).to_be_focused()
     page.keyboard.press("Enter")
     expect(page.locator("#main")).to_be_focused()
 
     send(page, "731", "732")
     page.locator("#main").focus()
-    held, where = page.locator("#held"), page.locator("[data-live=where]")
+    paused_notice, position = page.locator("#held"), page.locator("[data-live=where]")
+    # Space pauses the view, "," and "." step back and forward, and "L" returns to live.
     page.keyboard.press("Space")
-    expect(held).to_be_visible()
-    at = where.inner_text()
+    expect(paused_notice).to_be_visible()
+    paused_position = position.inner_text()
     page.keyboard.press(",")
-    expect(where).not_to_have_text(at)
+    expect(position).not_to_have_text(paused_position)
     page.keyboard.press(".")
-    expect(where).to_have_text(at)
+    expect(position).to_have_text(paused_position)
     page.keyboard.press("L")
-    expect(held).to_be_hidden()
+    expect(paused_notice).to_be_hidden()
 
     page = visitor.live("/help/")
     page.get_by_role("button", name="Pause", exact=True).click()
-    expect(held).to_contain_text("View paused, bank running")
+    expect(paused_notice).to_contain_text("View paused, bank running")
     page.locator("#live").get_by_role("button").click()
-    expect(held).to_be_hidden()
+    expect(paused_notice).to_be_hidden()
     page.get_by_role("button", name="Keyboard shortcuts").click()
     shortcuts = page.get_by_role("dialog", name="Keyboard shortcuts")
     expect(shortcuts).to_contain_text("Previous election, next election")
@@ -97,7 +102,7 @@ def test_keys_and_buttons_move_the_view_and_tell_of_themselves(visit: Visit) -> 
     expect(shortcuts).to_be_hidden()
 
 
-def test_outcomes_are_told_in_toasts_that_can_be_dismissed(visit: Visit) -> None:
+def test_action_shows_a_toast_that_can_be_dismissed(visit: Visit) -> None:
     page = visit().live()
     page.get_by_role("button", name="Break a link").click()
     page.get_by_role("dialog").get_by_role("button", name="Heal").click()
@@ -107,7 +112,7 @@ def test_outcomes_are_told_in_toasts_that_can_be_dismissed(visit: Visit) -> None
     expect(toast).to_have_count(0)
 
 
-def test_signing_out_ends_the_session_and_the_token_begins_another(visit: Visit) -> None:
+def test_signing_out_ends_the_session_and_the_token_signs_in_again(visit: Visit) -> None:
     visitor = visit()
     page = visitor.live("/help/")
     page.get_by_role("button", name="Sign out").click()
@@ -120,11 +125,11 @@ def test_signing_out_ends_the_session_and_the_token_begins_another(visit: Visit)
     page.get_by_label("Token").fill(visitor.site.partition("?token=")[2])
     page.get_by_role("button", name="Sign in").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("Help")
-    # The browser itself reports the answer 403 as an error.
+    # The browser itself logs the 403 response to the wrong token as an error.
     visitor.faults[:] = [fault for fault in visitor.faults if "403" not in fault]
 
 
-def test_why_leads_from_what_is_to_the_moment(visit: Visit) -> None:
+def test_why_dialog_links_to_the_recorded_moment_of_a_cause(visit: Visit) -> None:
     page = visit().live()
     dialog = page.get_by_role("dialog")
     send(page, "733", "734")
@@ -146,7 +151,7 @@ def test_why_leads_from_what_is_to_the_moment(visit: Visit) -> None:
     page.locator("[data-node='7']").click()
     page.get_by_role("button", name="Why is n7 as it is?").click()
     link = dialog.locator("[data-why-links] a").first
-    told = link.inner_text()
+    link_time = link.inner_text()
     link.click()
     page.locator("body[data-replay-ready]").wait_for()
-    expect(page.locator("[data-time=clock]")).to_contain_text(told)
+    expect(page.locator("[data-time=clock]")).to_contain_text(link_time)

@@ -1,4 +1,7 @@
-"""The page of a judged set that has lost a mark, opened from the disk as a student opens it."""
+"""The HTML report of a test set in which the course judge deducted a mark.
+
+The test opens the report from disk, as a student would.
+"""
 
 from __future__ import annotations
 
@@ -15,19 +18,20 @@ from consensus.protocol.topology_file import generate
 from tests.browser.accessibility import serious_violations
 from tests.browser.test_recordings import opened
 
-BYTES_MAX = 2_000_000
+PAGE_BYTES_MAX = 2_000_000
 
 
-def saved(folder: Path) -> Path:
-    """The page of a set with a transfer, a failed node, a wrong balance and a right one."""
-    marks = SetMarks(3, "", 10)
+def write_report(folder: Path) -> Path:
+    """Write the report of a set with a transfer, a failed node, a wrong balance and a correct balance."""
+    marks = SetMarks(number=3, title="", of=10)  # ``of`` is the maximum score
     recording = SetRecording("./my-bank", generate(3, 3), range(1, 10), marks)
     recording.on_answer("reset", {}, now_us(), Reply(ResetAnswer()))
-    fields = {"from": 7418, "to": 7419, "amount": 2}
-    recording.on_answer("transfer", fields, now_us(), Reply(TransferAnswer("committed")))
+    transfer_fields = {"from": 7418, "to": 7419, "amount": 2}
+    recording.on_answer("transfer", transfer_fields, now_us(), Reply(TransferAnswer("committed")))
     recording.on_answer("fail", {"node": 7}, now_us(), Reply(Done()))
     recording.on_answer("balance", {"account": 7418}, now_us(), Reply(BalanceAnswer(10)))
-    marks.lost.append(Lost("command 3", "(7418)", "8", "10"))
+    # A correct bank answers 8 (``possible``), but the program answered 10 (``came``).
+    marks.lost.append(Lost(place="command 3", command="(7418)", possible="8", came="10"))
     recording.on_answer("balance", {"account": 7419}, now_us(), Reply(BalanceAnswer(12)))
     marks.compute_marks()
     recording.write(folder / "set-3.ndjson.gz")
@@ -35,28 +39,32 @@ def saved(folder: Path) -> Path:
     return folder / "set-3.html"
 
 
-def test_a_lost_mark_is_shown_with_what_led_to_it(browser: Browser, axe: str, tmp_path: Path) -> None:
-    file = saved(tmp_path)
-    assert file.stat().st_size < BYTES_MAX
-    offline = browser.new_context(offline=True, viewport={"width": 1280, "height": 800})
+def test_lost_mark_is_shown_with_the_events_that_led_to_it(
+    browser: Browser, axe: str, tmp_path: Path
+) -> None:
+    file = write_report(tmp_path)
+    assert file.stat().st_size < PAGE_BYTES_MAX
+    offline_context = browser.new_context(offline=True, viewport={"width": 1280, "height": 800})
     try:
-        page = offline.new_page()
-        faults: list[str] = []
-        page.on("pageerror", lambda error: faults.append(str(error)))
+        page = offline_context.new_page()
+        script_errors: list[str] = []
+        page.on("pageerror", lambda error: script_errors.append(str(error)))
         page.goto(file.as_uri())
         opened(page)
-        at = page.locator("[data-at]")
-        expect(at).to_contain_text("Lost mark: command 3, (7418): expected 8; the program answered 10")
+        current_event = page.locator("[data-at]")
+        expect(current_event).to_contain_text(
+            "Lost mark: command 3, (7418): expected 8; the program answered 10"
+        )
         expect(page.locator("[data-told]")).to_contain_text("2 from 7418 to 7419 committed")
         expect(page.locator("[data-node='7'] .node-role")).to_have_text("failed")
         expect(page.locator("[data-node='8'] .node-role")).to_have_text("up")
         expect(page.locator("[data-node='8'] .node-facts")).to_be_hidden()
         page.get_by_role("slider", name="Time", exact=True).press("Home")
         page.get_by_role("button", name="Next lost mark").click()
-        expect(at).to_contain_text("Lost mark: command 3")
+        expect(current_event).to_contain_text("Lost mark: command 3")
         page.get_by_role("button", name="One event back").click()
-        expect(at).to_contain_text("The judge asked for the balance of 7418: 10")
+        expect(current_event).to_contain_text("The judge asked for the balance of 7418: 10")
         assert serious_violations(page, axe) == []
-        assert faults == []
+        assert script_errors == []
     finally:
-        offline.close()
+        offline_context.close()

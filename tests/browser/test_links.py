@@ -1,4 +1,4 @@
-"""Links of the Cluster page: chosen by pointer and by keyboard, cut, delayed, healed."""
+"""Network links on the Cluster page: selecting them by pointer or keyboard, and injecting faults."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.browser.conftest import Visitor
 Visit = Callable[..., Visitor]
 
 
-def test_a_link_is_cut_by_pointer_delayed_by_keyboard_and_healed(visit: Visit, axe: str) -> None:
+def test_link_is_cut_by_pointer_delayed_by_keyboard_and_healed(visit: Visit, axe: str) -> None:
     page = visit().live()
     link = page.locator("[data-link='4-5']")
     dialog = page.get_by_role("dialog", name="A link between nodes")

@@ -1,4 +1,4 @@
-"""The page of a run of Maelstrom's nodes, opened from the disk: their messages as a space-time diagram."""
+"""The HTML report of a Maelstrom run, opened from disk. It draws messages as a space-time diagram."""
 
 from __future__ import annotations
 
@@ -15,10 +15,12 @@ from tests.browser.accessibility import serious_violations
 from tests.browser.test_recordings import opened
 
 
-def saved(folder: Path) -> Path:
-    """The page of a run in which a client adds a value, and the message about it is lost."""
-    moments = iter(range(0, 10**9, 3_000_000))
-    recording = Recording("Maelstrom g-set, 2 nodes", ["n0", "n1"], ["lin-kv", "c1"], lambda: next(moments))
+def write_report(folder: Path) -> Path:
+    """Write the report of a run in which a client adds a value, and the gossip about that value is lost."""
+    clock_readings = iter(range(0, 10**9, 3_000_000))  # in nanoseconds, 3 ms apart
+    recording = Recording(
+        "Maelstrom g-set, 2 nodes", ["n0", "n1"], ["lin-kv", "c1"], lambda: next(clock_readings)
+    )
     messages = [
         Message(src, dest, msgspec.Raw(json.dumps({"type": kind, "element": 7}).encode()), id=number)
         for number, (src, dest, kind) in enumerate(
@@ -36,13 +38,15 @@ def saved(folder: Path) -> Path:
     return folder / "run.html"
 
 
-def test_messages_are_drawn_with_the_names_of_their_ends(browser: Browser, axe: str, tmp_path: Path) -> None:
-    file = saved(tmp_path)
-    offline = browser.new_context(offline=True, viewport={"width": 1280, "height": 800})
+def test_diagram_shows_each_message_with_its_sender_and_receiver(
+    browser: Browser, axe: str, tmp_path: Path
+) -> None:
+    file = write_report(tmp_path)
+    offline_context = browser.new_context(offline=True, viewport={"width": 1280, "height": 800})
     try:
-        page = offline.new_page()
-        faults: list[str] = []
-        page.on("pageerror", lambda error: faults.append(str(error)))
+        page = offline_context.new_page()
+        script_errors: list[str] = []
+        page.on("pageerror", lambda error: script_errors.append(str(error)))
         page.goto(file.as_uri())
         opened(page)
         page.get_by_role("slider", name="Time", exact=True).press("End")
@@ -59,6 +63,6 @@ def test_messages_are_drawn_with_the_names_of_their_ends(browser: Browser, axe: 
         page.get_by_text("The messages as a table").click()
         expect(page.locator("[data-spacetime=rows]")).to_contain_text("n0 → c1")
         assert serious_violations(page, axe) == []
-        assert faults == []
+        assert script_errors == []
     finally:
-        offline.close()
+        offline_context.close()

@@ -1,4 +1,4 @@
-"""What pages say plainly when they stop being about the bank that somebody watches."""
+"""Notices that a page shows when the visitor is signed out, or when the bank has lost history."""
 
 from __future__ import annotations
 
@@ -15,26 +15,26 @@ from tests.browser.test_transfer import fill
 Visit = Callable[..., Visitor]
 
 
-def test_signing_out_in_another_tab_is_explained_and_signing_in_leads_back(visit: Visit, axe: str) -> None:
-    """What was typed is there again, whether somebody follows the notice or tries to send it."""
+def test_sign_out_in_another_tab_shows_a_notice_and_keeps_the_input(visit: Visit, axe: str) -> None:
+    """Signing in restores the form, whether the visitor clicked the notice's link or submitted the form."""
     visitor = visit(width=390, theme="dark")
     page = visitor.live("/transactions/")
     fill(page, "1001", "1002")
-    other = visitor.context.new_page()
+    other_tab = visitor.context.new_page()
     notice = page.locator("#signed-out")
-    ways = (
+    sign_in_triggers = (
         notice.get_by_role("link", name="Sign in again"),
         page.get_by_role("button", name="Send transfer"),
     )
-    for way in ways:
-        other.goto(visitor.site)
-        other.get_by_role("button", name="You are on").click()
-        other.get_by_role("button", name="Sign out").click()
+    for trigger in sign_in_triggers:
+        other_tab.goto(visitor.site)
+        other_tab.get_by_role("button", name="You are on").click()
+        other_tab.get_by_role("button", name="Sign out").click()
         expect(notice).to_contain_text("This page no longer updates")
         expect(page.locator("[data-live=mode]")).to_have_text("SIGNED OUT")
-        if way == ways[0]:
+        if trigger == sign_in_triggers[0]:
             assert serious_violations(page, axe, within="#signed-out, .shell-top") == []
-        way.click()
+        trigger.click()
         page.get_by_label("Token").fill(visitor.site.partition("?token=")[2])
         page.get_by_role("button", name="Sign in").click()
         expect(page).to_have_url(re.compile("/transactions/$"))
@@ -44,34 +44,36 @@ def test_signing_out_in_another_tab_is_explained_and_signing_in_leads_back(visit
         expect(page.get_by_text("It was not sent")).to_be_visible()
 
 
-def test_another_history_is_announced_until_it_is_dismissed(visit: Visit, axe: str) -> None:
-    """The site comes back with another run, and the page has seen more of the bank than there is now."""
+def test_bank_rollback_is_announced_until_dismissed(visit: Visit, axe: str) -> None:
+    """After a reconnect, the site has a different run id and fewer slots than the page has displayed."""
     visitor = visit()
     page = visitor.page
     routes: list[WebSocketRoute] = []
 
-    def relay(route: WebSocketRoute) -> None:
+    def relay_with_edits(route: WebSocketRoute) -> None:
         server = route.connect_to_server()
-        is_first = not routes
+        is_first_connection = not routes
         routes.append(route)
 
-        def to_site(text: str | bytes) -> None:
+        def forward_to_site(text: str | bytes) -> None:
             message = json.loads(text)
+            # In a "seen" message, the page reports the last slot that it displayed for each cluster.
             if message["type"] == "seen":
                 message["slots"] = dict.fromkeys(message["slots"], 10**9)
             server.send(json.dumps(message))
 
-        def to_page(text: str | bytes) -> None:
+        def forward_to_page(text: str | bytes) -> None:
             assert isinstance(text, str)
-            route.send(text.replace('"run":"live-', '"run":"live-older-') if is_first else text)
+            # Alter the run id on the first connection, so that the second appears to be a new run.
+            route.send(text.replace('"run":"live-', '"run":"live-older-') if is_first_connection else text)
 
-        route.on_message(to_site)
-        server.on_message(to_page)
+        route.on_message(forward_to_site)
+        server.on_message(forward_to_page)
 
-    page.route_web_socket(re.compile("/ws/live/"), relay)
+    page.route_web_socket(re.compile("/ws/live/"), relay_with_edits)
     page.route(re.compile("/api/recordings/live-older-"), lambda route: route.fulfill(json={}))
     visitor.live()
-    routes[0].close(code=1001)
+    routes[0].close(code=1001)  # "going away"
     toast = page.locator("[data-toast]", has_text="The bank has gone back to an earlier state")
     expect(toast).to_contain_text("cluster 1 was at slot 1,000,000,000")
     assert serious_violations(page, axe, within="[data-toast]") == []

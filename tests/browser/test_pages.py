@@ -1,4 +1,7 @@
-"""Every page, light and dark, wide and narrow: no error, nothing foreign, nothing cut off, accessible."""
+"""Checks of every page, in the light and the dark theme, on wide and narrow screens.
+
+A page must be accessible, log no error, request nothing from another origin, and cut off no content.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from tests.browser.accessibility import problems_by_layout, serious_violations
 from tests.browser.conftest import Visitor
 
 Visit = Callable[..., Visitor]
-PAGES = {
+PATH_BY_PAGE = {
     "cluster": "/",
     "consensus": "/consensus/1/",
     "transactions": "/transactions/",
@@ -30,36 +33,39 @@ PAGES = {
     "recordings": "/recordings/",
 }
 
-TWICE = (
+DUPLICATE_IDS_JS = (
     "[...document.querySelectorAll('[id]')].map(({ id }) => id).filter((id, i, all) => all.indexOf(id) < i)"
 )
-"""Ids that stand on a page more than once: labels and links would mean the first of them."""
+"""Lists the ids that occur more than once on a page. Labels and links would reach only the first element."""
 
-DOTS = """() => {
+HAS_DOTS_JS = """() => {
   const dots = document.querySelector("[data-particles]");
   const copy = new OffscreenCanvas(dots.width, dots.height).getContext("2d", { willReadFrequently: true });
   copy.drawImage(dots, 0, 0);
   return copy.getImageData(0, 0, dots.width, dots.height).data.some(Boolean);
 }"""
-"""Whether a dot is drawn. Read from a copy: browsers warn of a page whose own canvas is read repeatedly."""
+"""Whether any message is drawn as a dot.
+
+The script reads a copy of the canvas, because browsers warn when a page's canvas is read repeatedly.
+"""
 
 
-@pytest.mark.parametrize("name", PAGES)
-def test_a_page_is_whole_and_accessible(visit: Visit, axe: str, name: str) -> None:
-    page = visit().live(PAGES[name])
+@pytest.mark.parametrize("name", PATH_BY_PAGE)
+def test_page_has_unique_ids_fits_the_screen_and_is_accessible(visit: Visit, axe: str, name: str) -> None:
+    page = visit().live(PATH_BY_PAGE[name])
     expect(page.locator("main h1")).to_have_count(1)
     if name == "cluster":
         page.locator("[data-chart=latency] canvas").wait_for()
-    assert page.evaluate(TWICE) == []
+    assert page.evaluate(DUPLICATE_IDS_JS) == []
     assert problems_by_layout(page, axe) == {}
     if name == "cluster":
         page.goto("/#node-1")
         expect(page.locator("#node-1")).to_be_visible()
-        assert page.evaluate(TWICE) == []
+        assert page.evaluate(DUPLICATE_IDS_JS) == []
         assert problems_by_layout(page, axe, "#node-1") == {}
 
 
-def test_the_sign_in_page_is_accessible(browser: object, site: str, axe: str) -> None:
+def test_sign_in_page_is_accessible(browser: object, site: str, axe: str) -> None:
     visitor = Visitor(browser, site)  # type: ignore[arg-type]
     visitor.page.goto("/sign-in/")
     expect(visitor.page.get_by_label("Token")).to_be_visible()
@@ -68,24 +74,24 @@ def test_the_sign_in_page_is_accessible(browser: object, site: str, axe: str) ->
     visitor.close()
 
 
-def test_an_unknown_address_has_a_page(visit: Visit) -> None:
+def test_unknown_url_shows_a_404_page_that_links_to_the_cluster(visit: Visit) -> None:
     visitor = visit()
-    answer = visitor.page.goto("/nothing/here/")
-    assert answer is not None and answer.status == 404
+    response = visitor.page.goto("/nothing/here/")
+    assert response is not None and response.status == 404
     expect(visitor.page.get_by_role("heading", level=1)).to_be_visible()
     visitor.page.get_by_role("link", name="Go to the cluster").click()
     expect(visitor.page.locator("#stage")).to_be_visible()
-    # The browser itself reports an answer of 404 for a page as an error.
+    # The browser itself logs the 404 response as an error.
     visitor.faults[:] = [fault for fault in visitor.faults if "404" not in fault]
 
 
-def test_messages_are_drawn_as_dots_or_where_motion_is_unwanted_as_rates(visit: Visit) -> None:
+def test_messages_are_drawn_as_dots_or_as_rates_under_reduced_motion(visit: Visit) -> None:
     page = visit().live()
     expect(page.get_by_role("img", name="Messages moving between the nodes")).to_be_visible()
     page.get_by_text("Message rates as a table").click()
     expect(page.locator("[data-rates]")).to_contain_text(re.compile(r"n\d → n\d"))
     expect(page.locator(".stage-links text", has_text="/s").first).to_be_visible()
-    assert not page.evaluate(DOTS)
+    assert not page.evaluate(HAS_DOTS_JS)  # ``visit`` asks for reduced motion by default
     page.emulate_media(reduced_motion="no-preference")
     page.reload()
-    page.wait_for_function(DOTS)
+    page.wait_for_function(HAS_DOTS_JS)

@@ -1,4 +1,4 @@
-"""An uploaded graph is partitioned by clicks alone."""
+"""The Partitions page: uploading a graph, partitioning it, and downloading the result."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
 
 WAIT_MS = 90_000
-"""The partitioner loads its machine code, or makes it."""
+"""Long enough for the partitioner to load its compiled code, or to compile it first."""
 
 
 @pytest.mark.controls
 @pytest.mark.timeout(300)
-def test_a_file_is_divided_and_its_parts_are_saved(
+def test_uploaded_graph_is_partitioned_and_the_result_downloaded(
     visit: Callable[..., Visitor], axe: str, tmp_path: Path
 ) -> None:
     visitor = visit()
@@ -29,16 +29,18 @@ def test_a_file_is_divided_and_its_parts_are_saved(
     expect(page.get_by_role("heading", level=1)).to_have_text("example.hgr in 2 parts")
     page.get_by_role("link", name="Another file").click()
 
-    broken = tmp_path / "broken.hgr"
-    broken.write_text("2 3\n1 2\n1 7\n")
-    page.get_by_label("hMETIS file").set_input_files(broken)
+    invalid_file = tmp_path / "broken.hgr"
+    invalid_file.write_text("2 3\n1 2\n1 7\n")
+    page.get_by_label("hMETIS file").set_input_files(invalid_file)
     page.get_by_role("button", name="Divide", exact=True).click()
     expect(page.get_by_role("alert")).to_have_text("line 3: expected a number from 1 to 3, not '7'")
+    # The browser itself logs the 422 response as an error.
     visitor.faults[:] = [fault for fault in visitor.faults if "422" not in fault]
 
-    ladder = tmp_path / "ladder.hgr"
-    ladder.write_text("\n".join(["59 60", *(f"{at} {at + 1}" for at in range(1, 60))]))
-    page.get_by_label("hMETIS file").set_input_files(ladder)
+    chain_file = tmp_path / "ladder.hgr"
+    # In hMETIS format: a header (59 edges, 60 vertices), then one edge from each vertex to the next.
+    chain_file.write_text("\n".join(["59 60", *(f"{vertex} {vertex + 1}" for vertex in range(1, 60))]))
+    page.get_by_label("hMETIS file").set_input_files(chain_file)
     page.get_by_label("Parts", exact=True).fill("3")
     page.get_by_label("Allowed weight above the mean").fill("0")
     page.get_by_label("Seed").fill("4")
@@ -46,8 +48,8 @@ def test_a_file_is_divided_and_its_parts_are_saved(
     with page.expect_download(timeout=WAIT_MS) as download:
         page.get_by_role("link", name="Download the parts").click(timeout=WAIT_MS)
     assert download.value.suggested_filename == "ladder.hgr.part.3"
-    parts = Path(download.value.path()).read_text().split()
-    assert [parts.count(part) for part in "012"] == [20, 20, 20]
+    part_by_vertex = Path(download.value.path()).read_text().split()
+    assert [part_by_vertex.count(part) for part in "012"] == [20, 20, 20]
     expect(page.get_by_role("img", name=re.compile("^3 groups of dots"))).to_be_visible()
     assert serious_violations(page, axe) == []
 

@@ -1,4 +1,4 @@
-"""People with a role of their own: how they sign in, what a viewer sees, and tokens for programs."""
+"""Users with individual logins: signing in, what the viewer role may do, and personal API tokens."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ PASSWORD = "abc-9-abc"
 
 
 def add_viewer(visitor: Visitor, name: str) -> None:
-    """Through the page of the admin, on which the role of a viewer is chosen already."""
+    """Create a user in the Django admin, whose form preselects the viewer role."""
     page = visitor.live("/help/")
     page.get_by_role("link", name="People").click()
     page.goto("/admin/auth/user/")
     if page.get_by_role("link", name=name, exact=True).count():
-        return  # from an earlier test on this bank
+        return  # an earlier test on this bank created the user
     page.goto("/admin/auth/user/add/")
     page.get_by_label("Username").fill(name)
     page.get_by_label("Password:", exact=True).fill(PASSWORD)
@@ -32,7 +32,7 @@ def add_viewer(visitor: Visitor, name: str) -> None:
     expect(page.get_by_text("was added successfully")).to_be_visible()
 
 
-def test_a_viewer_signs_in_sees_all_and_makes_a_token(visit: Visit, axe: str) -> None:
+def test_viewer_has_read_only_access_in_the_browser_and_by_token(visit: Visit, axe: str) -> None:
     visitor = visit()
     add_viewer(visitor, "ann")
     visitor.context.clear_cookies()
@@ -55,14 +55,15 @@ def test_a_viewer_signs_in_sees_all_and_makes_a_token(visit: Visit, axe: str) ->
     token = page.locator("pre").inner_text()
     assert problems_by_layout(page, axe) == {}
     page.get_by_role("button", name="Copy").click()
-    program = {"Authorization": f"Token {token}"}
+    token_headers = {"Authorization": f"Token {token}"}
     visitor.context.clear_cookies()
-    assert visitor.context.request.get("/api/nodes/", headers=program).ok
-    wish = urlencode({"sender": 1001, "receiver": 1002, "amount": 1})
-    assert visitor.context.request.post("/api/transactions/", headers=program, data=wish).status == 403
+    assert visitor.context.request.get("/api/nodes/", headers=token_headers).ok
+    transfer_body = urlencode({"sender": 1001, "receiver": 1002, "amount": 1})
+    response = visitor.context.request.post("/api/transactions/", headers=token_headers, data=transfer_body)
+    assert response.status == 403
 
 
-def test_a_token_can_be_revoked(visit: Visit) -> None:
+def test_token_can_be_revoked(visit: Visit) -> None:
     visitor = visit(width=390)
     add_viewer(visitor, "ben")
     visitor.context.clear_cookies()

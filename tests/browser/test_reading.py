@@ -1,4 +1,4 @@
-"""A form that sends a file says so when the answer takes longer than a second."""
+"""An upload form shows a progress notice when the response takes longer than a second."""
 
 from __future__ import annotations
 
@@ -13,22 +13,23 @@ Visit = Callable[..., Visitor]
 CSV = b'Set Number,Transactions,Live Nodes\n1,"(1, 2, 1)",[n1]\n'
 
 
-def test_a_file_that_takes_long_to_read(visit: Visit) -> None:
+def test_slow_upload_shows_a_progress_notice(visit: Visit) -> None:
     page = visit().live("/testsets/")
-    held: list[Route] = []
+    delayed_posts: list[Route] = []
 
-    def hold(route: Route) -> None:
+    def delay_post(route: Route) -> None:
         if route.request.method == "POST":
-            held.append(route)
+            delayed_posts.append(route)
         else:
             route.continue_()
 
-    page.route("**/testsets/", hold)
-    file = page.locator("input[type=file]")
-    file.set_input_files({"name": "mine.csv", "mimeType": "text/csv", "buffer": CSV})
-    # Playwright looks at nothing while a navigation is pending, so the page says itself what it shows.
-    shown: list[str] = []
-    page.expose_function("shown", lambda words: shown.append(words))
+    page.route("**/testsets/", delay_post)
+    file_input = page.locator("input[type=file]")
+    file_input.set_input_files({"name": "mine.csv", "mimeType": "text/csv", "buffer": CSV})
+    # Playwright cannot inspect a page while a navigation is pending, so the page reports the notice's text
+    # through a callback.
+    notice_texts: list[str] = []
+    page.expose_function("shown", lambda text: notice_texts.append(text))
     page.evaluate(
         """() => {
           const words = document.querySelector("[data-reading]");
@@ -36,9 +37,9 @@ def test_a_file_that_takes_long_to_read(visit: Visit) -> None:
         }"""
     )
     page.get_by_role("button", name="Upload").click(no_wait_after=True)
-    until = time.monotonic() + 20
-    while not shown and time.monotonic() < until:
+    deadline = time.monotonic() + 20
+    while not notice_texts and time.monotonic() < deadline:
         page.wait_for_timeout(50)
-    assert "The site is reading the upload" in shown[0]
-    held[0].continue_()
+    assert "The site is reading the upload" in notice_texts[0]
+    delayed_posts[0].continue_()
     expect(page.get_by_role("heading", name="mine.csv")).to_be_visible()

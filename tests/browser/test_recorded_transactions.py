@@ -1,4 +1,4 @@
-"""A transaction of a recording: found in its list, followed by its waterfall, opened again at its address."""
+"""Transactions in a recording: the list, each transaction's waterfall chart, and the URL that reopens it."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ from tests.browser.test_recordings import opened
 from tests.browser.test_shell import send
 
 Visit = Callable[..., Visitor]
-T0 = 1_790_000_000_000_000
+START_US = 1_790_000_000_000_000
 
 
-def test_a_transaction_of_a_recording_is_found_and_played_in_slow_motion(visit: Visit, axe: str) -> None:
+def test_recorded_transaction_is_found_and_played_in_slow_motion(visit: Visit, axe: str) -> None:
     page = visit().live()
     send(page, "808", "3808")
     send(page, "809", "810")
@@ -37,14 +37,15 @@ def test_a_transaction_of_a_recording_is_found_and_played_in_slow_motion(visit: 
     expect(page.locator("[data-recorded-said]")).to_have_text("1 transaction, newest first.")
     row.get_by_role("link", name=re.compile("^Steps of")).click()
     expect(page.get_by_role("heading", name="1 from account 808 to 3808: committed")).to_be_focused()
-    followed(page)
+    check_waterfall(page)
     expect(page).to_have_url(re.compile(r"[?&]account=808(&|$)"))
+    # The transfer's id starts with ``KEPT_PREFIX`` (b"keep"), which is 6b656570 in hex.
     expect(page).to_have_url(re.compile(r"[?&]tx=6b656570"))
-    play_and_go_there(page)
+    check_slow_motion_controls(page)
     assert serious_violations(page, axe) == []
     page.reload()
     opened(page)
-    followed(page)
+    check_waterfall(page)
     expect(rows).to_have_count(1)
     expect(row).to_have_attribute("aria-current", "true")
     page.emulate_media(color_scheme="dark")
@@ -58,59 +59,67 @@ def test_a_transaction_of_a_recording_is_found_and_played_in_slow_motion(visit: 
     expect(page.locator("[data-recorded-said]")).to_contain_text("matches the filter")
 
 
-def followed(page: Page) -> None:
-    """The waterfall of a transfer across two clusters, as the recording's events alone tell of it."""
-    picture = page.get_by_role("img", name=re.compile(r"^Waterfall over [\d.,]+ ms and 6 nodes"))
-    expect(picture).to_be_visible()
+def check_waterfall(page: Page) -> None:
+    """Check the waterfall of a cross-cluster transfer, which is drawn from the recorded events alone."""
+    waterfall = page.get_by_role("img", name=re.compile(r"^Waterfall over [\d.,]+ ms and 6 nodes"))
+    expect(waterfall).to_be_visible()
     for phase in ("prepare", "votes", "doubt", "decide", "acks"):
-        expect(picture.locator(f".wf-bar.wf-{phase}").first).to_be_attached()
-    applied = page.locator("[data-waterfall-rows] tr").filter(has_text="applied the commit")
-    expect(applied).to_have_count(6)
+        expect(waterfall.locator(f".wf-bar.wf-{phase}").first).to_be_attached()
+    applied_rows = page.locator("[data-waterfall-rows] tr").filter(has_text="applied the commit")
+    expect(applied_rows).to_have_count(6)
 
 
-def play_and_go_there(page: Page) -> None:
-    said = page.locator("[data-waterfall-step]")
+def check_slow_motion_controls(page: Page) -> None:
+    step_caption = page.locator("[data-waterfall-step]")
     page.get_by_role("button", name="Play in slow motion").click()
     expect(page.locator("[data-microscope-clock]")).not_to_have_text(re.compile("^0.00 of"))
     page.get_by_role("region", name="In slow motion").get_by_role("button", name="Pause").click()
     page.locator("[data-waterfall-rows] tr").last.click()
     expect(page.locator(".ms-place[data-mark=apply]")).to_have_count(6)
     page.get_by_role("slider", name="Moment").fill("0")
-    expect(said).to_contain_text("Before the first step")
+    expect(step_caption).to_contain_text("Before the first step")
     page.get_by_role("combobox", name="Speed").select_option("4×")
     page.get_by_role("group", name=re.compile("^Waterfall; the arrow keys")).press("ArrowRight")
-    expect(said).to_contain_text("Step 1 of")
+    expect(step_caption).to_contain_text("Step 1 of")
     page.get_by_role("button", name="Step forward").click()
-    expect(said).to_contain_text("Step 2 of")
+    expect(step_caption).to_contain_text("Step 2 of")
     page.get_by_role("button", name="Step back").click()
-    expect(said).to_contain_text("Step 1 of")
-    # The recording's own clock goes to the moment, and the waterfall stands where it does.
+    expect(step_caption).to_contain_text("Step 1 of")
+    # The jump moves the recording's clock to this step. The waterfall stays on the same step.
     page.get_by_role("button", name="Jump to this moment").click()
-    expect(said).to_contain_text("Step 1 of")
+    expect(step_caption).to_contain_text("Step 1 of")
     page.locator("[data-recorded-rows] tr a").first.click()
     expect(page.locator("[data-at]")).to_contain_text(
         re.compile(r"^event [\d,]+: Transfer of 1 from 808 to 3808")
     )
 
 
-def many(file: Path) -> Path:
-    """A recording of 60 transfers, every tenth of them ambient."""
-    nodes = {"id": 1, "nodes": [1, 2, 3], "first": 1, "last": 60}
-    lines = [header(run="many", source="replay", t0=T0, topology={"clusters": [nodes]})]
+def write_recording(file: Path) -> Path:
+    """Write a recording of 60 transfers. Every tenth is ambient traffic, which the site itself generates."""
+    cluster = {"id": 1, "nodes": [1, 2, 3], "first": 1, "last": 60}
+    lines = [header(run="many", source="replay", t0=START_US, topology={"clusters": [cluster]})]
     for number in range(1, 61):
         session = AMBIENT_PREFIX.hex().ljust(32, "0") if number % 10 == 0 else "1" * 32
-        told = {"tx": f"{session}-{number}", "n": 1, "cl": 1, "inc": 1, "ts": T0 + 1_000 * number}
-        parties = {"from": number, "to": 1 + number % 60, "amt": 1}
-        lines.append({"k": "tx.submit", "q": 2 * number - 1, **told, **parties})
-        lines.append({"k": "tx.reply", "q": 2 * number, **told, "outcome": "committed", "ms": 1.5})
+        # Keys of trace events: "k" is the kind, "q" the sequence number, "n" the node, "cl" the cluster,
+        # and "inc" the bank's incarnation (it changes with each reset).
+        common_fields = {
+            "tx": f"{session}-{number}",
+            "n": 1,
+            "cl": 1,
+            "inc": 1,
+            "ts": START_US + 1_000 * number,
+        }
+        transfer_fields = {"from": number, "to": 1 + number % 60, "amt": 1}
+        lines.append({"k": "tx.submit", "q": 2 * number - 1, **common_fields, **transfer_fields})
+        lines.append({"k": "tx.reply", "q": 2 * number, **common_fields, "outcome": "committed", "ms": 1.5})
     file.write_text("".join(json.dumps(line) + "\n" for line in lines), encoding="utf-8")
     return file
 
 
 @pytest.mark.controls
-def test_a_long_list_goes_on_where_it_ended(visit: Visit, tmp_path: Path) -> None:
+def test_long_transaction_list_loads_older_rows_on_request(visit: Visit, tmp_path: Path) -> None:
     page = visit().live("/recordings/")
-    page.get_by_label("Recording file").set_input_files(many(tmp_path / "many.ndjson"))
+    page.get_by_label("Recording file").set_input_files(write_recording(tmp_path / "many.ndjson"))
     page.get_by_role("button", name="Upload").click()
     opened(page)
     page.goto(f"/recordings/{re.findall('recording=([^&]+)', page.url)[0]}/")

@@ -1,4 +1,4 @@
-"""A recording on its page: found, played, stepped, sought, and opened again at its address."""
+"""Recordings in the browser: finding, playing, stepping, seeking, linking to and exporting them."""
 
 from __future__ import annotations
 
@@ -19,36 +19,36 @@ from tests.browser.test_shell import send
 Visit = Callable[..., Visitor]
 
 
-def test_what_was_seen_live_is_found_in_the_recording(visit: Visit, axe: str) -> None:
+def test_live_transfer_appears_in_the_recording_and_can_be_replayed(visit: Visit, axe: str) -> None:
     visitor = visit()
     page = visitor.live()
     send(page, "711", "712")
     page.get_by_role("link", name="Recordings", exact=True).click()
     page.get_by_role("row").filter(has_text="live").first.get_by_role("link").first.click()
     opened(page)
-    told = page.locator("[data-told]")
+    event_list = page.locator("[data-told]")
     slider = page.get_by_role("slider", name="Time", exact=True)
     slider.focus()
     page.keyboard.press("End")
-    expect(told).to_contain_text("712")
+    expect(event_list).to_contain_text("712")
     expect(page.locator("[data-nodes] tr")).to_have_count(9)
-    at = page.locator("[data-at]")
-    here = at.inner_text()
+    current_event = page.locator("[data-at]")
+    last_event_text = current_event.inner_text()
     page.get_by_role("button", name="One event back").click()
-    expect(at).not_to_have_text(here)
-    there = at.inner_text()
-    # The address follows a moment later; it names the event by its number.
-    number = re.sub(r"\D", "", there.partition(":")[0])
-    expect(page).to_have_url(re.compile(rf"[?&]t=\d+&q={number}\b"))
+    expect(current_event).not_to_have_text(last_event_text)
+    previous_event_text = current_event.inner_text()
+    # The URL is updated shortly afterwards. Its parameter q is the event's number.
+    event_number = re.sub(r"\D", "", previous_event_text.partition(":")[0])
+    expect(page).to_have_url(re.compile(rf"[?&]t=\d+&q={event_number}\b"))
     page.reload()
     opened(page)
-    expect(at).to_have_text(there)
+    expect(current_event).to_have_text(previous_event_text)
     slider.focus()
     page.keyboard.press("Home")
-    expect(at).not_to_have_text(there)
-    at_start = at.inner_text()
+    expect(current_event).not_to_have_text(previous_event_text)
+    first_event_text = current_event.inner_text()
     page.get_by_role("button", name="Play", exact=True).click()
-    expect(at).not_to_have_text(at_start)
+    expect(current_event).not_to_have_text(first_event_text)
     page.get_by_role("button", name="Pause", exact=True).click()
     assert serious_violations(page, axe) == []
     page.emulate_media(color_scheme="dark")
@@ -58,44 +58,44 @@ def test_what_was_seen_live_is_found_in_the_recording(visit: Visit, axe: str) ->
 
 
 def opened(page: Page) -> None:
-    """A recording is on view. One that was uploaded is checked first."""
+    """Wait until the replay is ready. The timeout is long because the site first checks an uploaded file."""
     page.locator("body[data-replay-ready]").wait_for(timeout=60_000)
 
 
-def test_a_live_page_looks_back_over_what_was_recorded_and_comes_back_to_live(visit: Visit) -> None:
+def test_live_page_rewinds_into_the_recording_and_returns_to_live(visit: Visit) -> None:
     visitor = visit()
     page = visitor.live()
     send(page, "713", "714")
     page.reload()
     page.locator("#live[data-link=live]").wait_for()
-    held = page.locator("#held")
-    expect(held).to_be_hidden()
+    paused_notice = page.locator("#held")
+    expect(paused_notice).to_be_hidden()
     watermark = page.locator("[data-cluster='1'] [data-f=watermark]")
     expect(watermark).not_to_have_text("0")
-    now = watermark.inner_text()
-    # Before this page was opened: only the recording knows of that time.
+    live_watermark = watermark.inner_text()
+    # Seek to a time before this page was loaded. That state can come only from the recording.
     page.get_by_role("slider", name="Time", exact=True).focus()
     page.keyboard.press("Home")
-    expect(held).to_contain_text("View paused, bank running")
-    expect(watermark).not_to_have_text(now)
+    expect(paused_notice).to_contain_text("View paused, bank running")
+    expect(watermark).not_to_have_text(live_watermark)
     page.keyboard.press("End")
-    page.keyboard.press(",")
-    expect(held).to_contain_text("at event")
+    page.keyboard.press(",")  # one event back
+    expect(paused_notice).to_contain_text("at event")
     expect(page.locator("[data-feed-list]")).to_contain_text("714")
-    # The link opens the moment in the recording, on the same page. Both are read in one call, because the
-    # step back may not have been drawn yet.
-    link, where = page.get_by_role("link", name="Link to this moment").evaluate(
+    # The link opens this moment of the recording on the same page. The link and the displayed position are
+    # read in one call, because the step back may not have been drawn yet.
+    moment_url, position_text = page.get_by_role("link", name="Link to this moment").evaluate(
         "(link) => [link.href, document.querySelector('[data-live=where]').innerText]"
     )
-    assert "recording=live-" in link
-    page.goto(link)
+    assert "recording=live-" in moment_url
+    page.goto(moment_url)
     opened(page)
-    expect(page.locator("[data-live=where]")).to_have_text(where)
+    expect(page.locator("[data-live=where]")).to_have_text(position_text)
     expect(page.locator("#live")).to_contain_text("REPLAY")
     expect(watermark).not_to_have_text("0")
     expect(page.get_by_role("button", name="Send transfer")).to_have_count(0)
     page.keyboard.press("[")
-    page.keyboard.press("l")
+    page.keyboard.press("l")  # back to live
     page.locator("#live[data-link=live]").wait_for()
     expect(page).not_to_have_url(re.compile("t="))
 
@@ -123,68 +123,67 @@ def test_recordings_are_saved_downloaded_uploaded_played_and_deleted(visit: Visi
     expect(page.locator(f"[data-row='{name}']")).to_have_count(0)
 
 
-def test_a_moment_is_taken_elsewhere_as_a_picture_a_trace_and_a_test_set(
-    visit: Visit, axe: str, tmp_path: Path
-) -> None:
+def test_moment_is_exported_as_picture_trace_and_test_set(visit: Visit, axe: str, tmp_path: Path) -> None:
     page = visit().live()
     send(page, "715", "716")
-    link = page.get_by_role("link", name="Link to this moment").get_attribute("href")
-    assert link is not None
-    page.goto(link)
+    moment_url = page.get_by_role("link", name="Link to this moment").get_attribute("href")
+    assert moment_url is not None
+    page.goto(moment_url)
     opened(page)
     assert serious_violations(page, axe) == []
 
-    def kept(name: str) -> bytes:
+    def download_bytes(button_name: str) -> bytes:
         file = tmp_path / "kept"
         with page.expect_download() as download:
-            page.get_by_role("button", name=name).click()
+            page.get_by_role("button", name=button_name).click()
         download.value.save_as(file)
         return file.read_bytes()
 
-    picture = kept("Picture of this page")
+    picture = download_bytes("Picture of this page")
     assert picture[:8] == b"\x89PNG\r\n\x1a\n"
-    width, height = (int.from_bytes(picture[at : at + 4], "big") for at in (16, 20))
+    # A PNG header has the width at byte 16 and the height at byte 20.
+    width, height = (int.from_bytes(picture[offset : offset + 4], "big") for offset in (16, 20))
     assert width > 1_000 and height > 500
-    # Not one colour only: what is drawn is more than the ground.
+    # A picture of only the background colour would compress to less than this.
     assert len(picture) > 50_000
     page.get_by_label("Which part").select_option(label="the minute before this moment")
     page.locator("select[name=format]").select_option("chrome")
-    assert json.loads(kept("Export"))["traceEvents"]
+    assert json.loads(download_bytes("Export"))["traceEvents"]
     page.locator("select[name=format]").select_option("testset")
     page.get_by_label("Which part").select_option(label="the whole recording")
-    assert b"(715, 716, 1)" in kept("Export")
+    assert b"(715, 716, 1)" in download_bytes("Export")
 
 
 @pytest.mark.controls
-def test_a_recording_is_reached_and_left_by_its_links(visit: Visit, tmp_path: Path) -> None:
+def test_links_and_controls_of_a_recording_work(visit: Visit, tmp_path: Path) -> None:
     visitor = visit(permissions=COPIES)
     another_leader(visitor, 2)
     act(visitor, "/api/transactions/", sender=719, receiver=720, amount=1)
     page = visitor.live("/recordings/")
-    runs = page.get_by_role("row").filter(has=page.get_by_role("button", name=re.compile("^Save live")))
-    live = runs.first
-    name = str(live.get_attribute("data-row"))
-    live.get_by_role("button", name=f"Save {name}").click()
+    live_rows = page.get_by_role("row").filter(has=page.get_by_role("button", name=re.compile("^Save live")))
+    live_row = live_rows.first
+    name = str(live_row.get_attribute("data-row"))
+    live_row.get_by_role("button", name=f"Save {name}").click()
     expect(page.get_by_role("row").filter(has_text="saved").first).to_be_visible()
     page.get_by_role("link", name=f"Play {name}").first.click()
     opened(page)
     expect(page.locator("[data-node]")).to_have_count(9)
 
-    shown = page.get_by_role("region", name="The recording shown")
+    recording_panel = page.get_by_role("region", name="The recording shown")
     with page.expect_download() as download:
-        shown.get_by_role("link", name="Download").click()
+        recording_panel.get_by_role("link", name="Download").click()
     assert download.value.suggested_filename.startswith(name)
-    shown.get_by_role("link", name="All recordings").click()
+    recording_panel.get_by_role("link", name="All recordings").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("Recordings")
     page.goto(f"/?recording={name}")
     opened(page)
-    cluster = page.get_by_role("link", name="Cluster 3", exact=True)
-    cluster.click()
+    cluster_link = page.get_by_role("link", name="Cluster 3", exact=True)
+    cluster_link.click()
     opened(page)
     expect(page.locator("main h1")).to_have_text("Consensus of cluster 3")
     page.goto(f"/?recording={name}")
     opened(page)
-    shown.get_by_role("link", name="About this recording").click()
+    recording_panel.get_by_role("link", name="About this recording").click()
     opened(page)
     expect(page.locator(".page-head")).to_contain_text(name)
     page.get_by_text("Rename", exact=True).click()
@@ -195,13 +194,13 @@ def test_a_recording_is_reached_and_left_by_its_links(visit: Visit, tmp_path: Pa
 
     page.get_by_role("slider", name="Time", exact=True).focus()
     page.keyboard.press("End")
-    told = page.locator("[data-told]")
-    led = told.locator("li").filter(has_text="leads cluster").first
-    level = page.get_by_label("Explain").first
-    level.select_option("paper")
-    expect(led).to_contain_text("[Lamport, Paxos Made Simple")
-    level.select_option("plain")
-    expect(led).not_to_contain_text("[Lamport")
+    event_list = page.locator("[data-told]")
+    leader_event = event_list.locator("li").filter(has_text="leads cluster").first
+    explanation_level = page.get_by_label("Explain").first
+    explanation_level.select_option("paper")
+    expect(leader_event).to_contain_text("[Lamport, Paxos Made Simple")
+    explanation_level.select_option("plain")
+    expect(leader_event).not_to_contain_text("[Lamport")
     page.get_by_label("Which part").select_option(label="the whole recording")
     page.locator("select[name=format]").select_option("testset")
     page.get_by_role("button", name="Copy").click()
@@ -210,10 +209,10 @@ def test_a_recording_is_reached_and_left_by_its_links(visit: Visit, tmp_path: Pa
     with page.expect_download() as download:
         page.get_by_role("button", name="Export").click()
     assert download.value.suggested_filename.endswith(".csv")
-    at = page.locator("[data-at]").inner_text()
+    event_text = page.locator("[data-at]").inner_text()
     page.get_by_role("link", name="This moment on the Cluster page").click()
     opened(page)
-    expect(page.locator("[data-live=where]")).to_have_text(f"at {at}")
+    expect(page.locator("[data-live=where]")).to_have_text(f"at {event_text}")
     page.goto(f"/recordings/{name}/")
     opened(page)
     page.locator("[data-recorded-rows] [data-account='719']").first.click()
@@ -232,7 +231,7 @@ def test_a_recording_is_reached_and_left_by_its_links(visit: Visit, tmp_path: Pa
 
 
 @pytest.mark.controls
-def test_a_replay_on_the_cluster_page_is_told_and_taken_along(visit: Visit) -> None:
+def test_replay_on_the_cluster_page_can_be_copied_as_a_test_set(visit: Visit) -> None:
     visitor = visit(permissions=COPIES)
     page = visitor.live()
     send(page, "717", "718")

@@ -1,4 +1,4 @@
-"""Pages that little happens on: what each of their buttons and links does."""
+"""Buttons and links of the simpler pages: help, the home page, accounts, scenarios, reset, the shard map."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ pytestmark = pytest.mark.controls
 Visit = Callable[..., Visitor]
 
 
-def test_the_help_page_leads_on(visit: Visit) -> None:
+def test_links_on_the_help_page_work(visit: Visit) -> None:
     visitor = visit()
     page = visitor.page
-    for name, address in (
+    for name, path in (
         ("Send a transfer", "/#transfer"),
         ("Consensus", "/consensus/"),
         ("browsable documentation", "/api/docs/"),
@@ -33,25 +33,25 @@ def test_the_help_page_leads_on(visit: Visit) -> None:
     ):
         page.goto("/help/")
         page.locator("main").get_by_role("link", name=name).click()
-        expect(page).to_have_url(re.compile(re.escape(address)))
+        expect(page).to_have_url(re.compile(re.escape(path)))
         expect(page.locator("h1, h2").first).to_be_attached()
     page.goto("/help/")
     page.get_by_text("REST error codes").click()
     expect(page.get_by_text("The body is not JSON")).to_be_visible()
-    with page.expect_download() as schema:
+    with page.expect_download() as schema_download:
         page.get_by_role("link", name="OpenAPI schema").click()
-    assert schema.value.suggested_filename
+    assert schema_download.value.suggested_filename
 
 
-def test_the_first_page_leads_to_answers_and_to_accounts(visit: Visit) -> None:
+def test_home_page_links_to_answers_and_accounts(visit: Visit) -> None:
     page = visit().live()
     expect(page.locator(".story-cards a").first).to_be_in_viewport(ratio=1)
-    for answer in ("leader", "balance", "abort", "move"):
-        page.locator(f".stories-questions a[href$='#why-{answer}']").click()
-        expect(page.locator(f"#why-{answer}")).to_be_in_viewport()
+    for topic in ("leader", "balance", "abort", "move"):
+        page.locator(f".stories-questions a[href$='#why-{topic}']").click()
+        expect(page.locator(f"#why-{topic}")).to_be_in_viewport()
         page.go_back()
-    for address in ("/", "/accounts/1/"):
-        page.goto(address)
+    for path in ("/", "/accounts/1/"):
+        page.goto(path)
         page.get_by_label("Look at account").fill("765")
         page.get_by_role("button", name="Open", exact=True).click()
         expect(page.get_by_role("heading", level=1)).to_have_text("Account 765")
@@ -59,12 +59,12 @@ def test_the_first_page_leads_to_answers_and_to_accounts(visit: Visit) -> None:
     expect(page).to_have_url(re.compile("/transactions/#id_sender$"))
 
 
-def test_accounts_are_links_wherever_a_transfer_stands(visit: Visit) -> None:
+def test_account_numbers_in_transfers_link_to_account_pages(visit: Visit) -> None:
     visitor = visit()
     page = visitor.live()
     heading = page.get_by_role("heading", level=1)
-    for address in ("/", "/transactions/"):
-        page.goto(address)
+    for path in ("/", "/transactions/"):
+        page.goto(path)
         fill(page, "766", "767")
         page.get_by_role("button", name="Send transfer").click()
         page.locator("[data-result=committed] a.account").first.click()
@@ -76,54 +76,54 @@ def test_accounts_are_links_wherever_a_transfer_stands(visit: Visit) -> None:
     fill(page, "766", "767")
     page.get_by_role("button", name="Send transfer").click()
     page.locator("[data-result=committed]").get_by_role("link", name="Details").click()
-    own = page.url
-    for place in ("h1", "[aria-labelledby=accounts-title]"):
-        page.locator(f"{place} a.account").first.click()
+    details_url = page.url
+    for container in ("h1", "[aria-labelledby=accounts-title]"):
+        page.locator(f"{container} a.account").first.click()
         expect(heading).to_have_text("Account 766")
-        page.goto(own)
+        page.goto(details_url)
     page.goto("/transactions/?account=8999")
     page.get_by_role("link", name="Show all").click()
     expect(page.locator("table.transactions")).to_be_visible()
-    for address, name in (("/lab/", "First transfer"), ("/redistributions/", "Learn and move")):
-        page.goto(address)
+    for path, name in (("/lab/", "First transfer"), ("/redistributions/", "Learn and move")):
+        page.goto(path)
         page.locator("main").get_by_role("link", name=name, exact=True).click()
         expect(heading).to_have_text(name)
 
 
-def test_a_scenario_on_the_live_bank_is_looked_back_at_repeated_and_followed(visit: Visit) -> None:
+def test_scenario_on_the_live_bank_can_be_replayed_repeated_and_continued(visit: Visit) -> None:
     page = visit().live()
     page.get_by_role("link", name="First transfer", exact=True).click()
     page.get_by_role("button", name="Start on the live bank").click()
-    story = page.locator("#story")
-    state = story.locator(".tag").first
-    rest = story.get_by_role("button", name="Run the rest by itself")
-    rest.wait_for(timeout=60_000)
+    panel = page.locator("#story")
+    status_tag = panel.locator(".tag").first
+    run_rest_button = panel.get_by_role("button", name="Run the rest by itself")
+    run_rest_button.wait_for(timeout=60_000)
     page.get_by_role("region", name="Experiment on this bank").get_by_role("link").click()
-    rest.click(timeout=60_000)
-    expect(state).to_have_text("all went as expected", timeout=60_000)
-    story.get_by_text("All steps so far").click()
-    story.get_by_role("link", name="after the scenario began").first.click()
+    run_rest_button.click(timeout=60_000)
+    expect(status_tag).to_have_text("all went as expected", timeout=60_000)
+    panel.get_by_text("All steps so far").click()
+    panel.get_by_role("link", name="after the scenario began").first.click()
     page.locator("body[data-replay-ready]").wait_for()
     page.go_back()
-    done = page.url
-    _follow_a_transfer_of_a_scenario(page, 21)
-    page.goto(done)
+    finished_url = page.url
+    _open_recorded_transfer(page, account=21)
+    page.goto(finished_url)
     for name in ("Run it again", re.compile("^Next: ")):
-        story.get_by_role("button", name=name).click()
-        story.get_by_role("button", name="Cancel").click(timeout=60_000)
-        expect(state).to_have_text("cancelled", timeout=60_000)
+        panel.get_by_role("button", name=name).click()
+        panel.get_by_role("button", name="Cancel").click(timeout=60_000)
+        expect(status_tag).to_have_text("cancelled", timeout=60_000)
 
 
-def _follow_a_transfer_of_a_scenario(page: Page, account: int) -> None:
-    """The site has not stored it, so the account's page finds it in the recording."""
-    address = f"/accounts/{account}/"
-    until_blocking(lambda: "#steps" in page.request.get(f"{address}?part=recorded").text(), "it is recorded")
-    page.goto(address)
+def _open_recorded_transfer(page: Page, account: int) -> None:
+    """The site does not store a scenario's transfer, so the account page finds it in the recording."""
+    path = f"/accounts/{account}/"
+    until_blocking(lambda: "#steps" in page.request.get(f"{path}?part=recorded").text(), "it is recorded")
+    page.goto(path)
     page.get_by_role("link", name="The list below").click()
     expect(page.locator("#its-title")).to_be_in_viewport()
     page.locator("main a[href$='#steps']").first.click()
     expect(page.locator("#steps")).to_be_visible()
-    page.goto(address)
+    page.goto(path)
     page.get_by_role("link", name="Open the recording").click()
     page.locator("body[data-replay-ready]").wait_for()
     page.locator(".node[data-node='1']").click()
@@ -137,24 +137,24 @@ def _follow_a_transfer_of_a_scenario(page: Page, account: int) -> None:
     expect(page.get_by_role("dialog").get_by_role("heading", level=2)).to_contain_text("n1")
 
 
-def test_a_queued_scenario_leads_to_the_one_before_it_and_can_stop_it(visit: Visit) -> None:
+def test_queued_scenario_links_to_the_running_one_and_can_stop_it(visit: Visit) -> None:
     page = visit().live("/lab/scenarios/kill-the-leader/")
-    story = page.locator("#story")
-    rest = story.get_by_role("button", name="Run the rest by itself")
+    panel = page.locator("#story")
+    run_rest_button = panel.get_by_role("button", name="Run the rest by itself")
     page.get_by_role("button", name="Start on the live bank").click()
-    rest.wait_for(timeout=60_000)
+    run_rest_button.wait_for(timeout=60_000)
     page.goto("/lab/scenarios/first-transfer/")
     page.get_by_role("button", name="Start on the live bank").click()
-    story.get_by_role("link", name="Kill the leader").click()
+    panel.get_by_role("link", name="Kill the leader").click()
     expect(page.locator("#scenario-title")).to_have_text("Kill the leader")
     page.go_back()
-    story.get_by_role("button", name="Stop it now").click()
-    rest.wait_for(timeout=60_000)
-    story.get_by_role("button", name="Cancel").click()
-    expect(story.locator(".tag").first).to_have_text("cancelled", timeout=60_000)
+    panel.get_by_role("button", name="Stop it now").click()
+    run_rest_button.wait_for(timeout=60_000)
+    panel.get_by_role("button", name="Cancel").click()
+    expect(panel.locator(".tag").first).to_have_text("cancelled", timeout=60_000)
 
 
-def test_a_scenario_on_its_own_bank_leads_to_its_steps_and_its_command(visit: Visit) -> None:
+def test_scenario_on_a_private_bank_shows_its_steps_and_shell_command(visit: Visit) -> None:
     page = visit().live("/lab/scenarios/first-transfer/")
     page.get_by_role("button", name="Start on a private bank").click()
     panel = page.locator("#scenario-panel")
@@ -162,19 +162,19 @@ def test_a_scenario_on_its_own_bank_leads_to_its_steps_and_its_command(visit: Vi
     expect(panel.locator(".tag").first).to_have_text("all went as expected", timeout=60_000)
     page.get_by_text("The same from a shell").click()
     expect(page.locator(".snippet").first).to_contain_text("first-transfer")
-    moment = panel.get_by_role("link", name="after the scenario began").first
+    moment_link = panel.get_by_role("link", name="after the scenario began").first
     panel.get_by_text("All steps so far").click()
-    expect(moment).to_be_hidden()
+    expect(moment_link).to_be_hidden()
     panel.get_by_text("All steps so far").click()
-    moment.click()
+    moment_link.click()
     page.locator("body[data-replay-ready]").wait_for()
 
 
-def test_reset_asks_first_and_then_begins_anew(visit: Visit) -> None:
+def test_reset_asks_for_confirmation_and_then_restores_balances(visit: Visit) -> None:
     visitor = visit()
     page = visitor.live("/help/")
     act(visitor, "/api/transactions/", sender=761, receiver=762, amount=2)
-    assert ask(visitor, "/api/accounts/762/")["balance"] > 10
+    assert ask(visitor, "/api/accounts/762/")["balance"] > 10  # 10 is the initial balance
     page.get_by_role("link", name="Reset the bank").click()
     page.get_by_role("link", name="Keep the bank as it is").click()
     expect(page.locator("#stage")).to_be_visible()
@@ -187,13 +187,13 @@ def test_reset_asks_first_and_then_begins_anew(visit: Visit) -> None:
     assert ask(visitor, "/api/accounts/762/")["balance"] == 10
 
 
-def test_the_shard_map_is_pointed_at_and_its_accounts_lead_to_their_transactions(visit: Visit) -> None:
+def test_shard_map_responds_to_keys_and_clicks_and_links_to_accounts(visit: Visit) -> None:
     visitor = visit()
     page = visitor.live("/shards/")
     tables = page.locator("#shard-tables")
-    start = tables.get_by_role("link", name="Start a load")
-    # Nobody has used any account for ten seconds.
-    start.click(timeout=30_000)
+    start_load_link = tables.get_by_role("link", name="Start a load")
+    # This link appears only when no account has been used for ten seconds.
+    start_load_link.click(timeout=30_000)
     expect(page.get_by_role("heading", level=1)).to_have_text("Redistribution")
     page.goto("/shards/")
     page.locator("main").get_by_role("link", name="Redistribute").click()
@@ -213,7 +213,7 @@ def test_the_shard_map_is_pointed_at_and_its_accounts_lead_to_their_transactions
     canvas.focus()
     page.keyboard.press("ArrowRight")
     cursor = page.locator("#map-cursor")
-    by_key = cursor.inner_text()
+    cursor_text_after_key = cursor.inner_text()
     canvas.click(position={"x": 3, "y": 3})
     expect(page).to_have_url(re.compile(r"/accounts/1/$"))
-    assert "accesses in the last 10 s" in by_key
+    assert "accesses in the last 10 s" in cursor_text_after_key

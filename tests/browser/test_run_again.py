@@ -1,4 +1,4 @@
-"""A run that is over, whatever became of it, can be run again with a button."""
+"""The "Run it again" button repeats a run that has finished or was cancelled."""
 
 from __future__ import annotations
 
@@ -15,30 +15,30 @@ pytestmark = pytest.mark.controls
 Visit = Callable[..., Visitor]
 
 
-def test_a_benchmark_that_was_cancelled(visit: Visit) -> None:
+def test_cancelled_benchmark_runs_again_with_the_same_parameters(visit: Visit) -> None:
     visitor = visit()
     page = visitor.live()
     form(page, **SMALL, Seconds=60)
-    first = run(page)
-    asked = parameters(visitor)
+    first_run_url = run(page)
+    first_parameters = parameters(visitor)
     page.get_by_role("button", name="Cancel").click()
     page.get_by_role("button", name="Run it again").click()
-    expect(page).not_to_have_url(first)
-    assert parameters(visitor) == asked
+    expect(page).not_to_have_url(first_run_url)
+    assert parameters(visitor) == first_parameters
     page.get_by_role("button", name="Cancel").click()
     expect(page.locator("#bench-state .tag").first).to_have_text("cancelled")
 
 
-def test_a_simulation(visit: Visit) -> None:
+def test_finished_simulation_runs_again(visit: Visit) -> None:
     page = visit().live("/lab/")
-    fields = page.locator("form", has=page.get_by_role("button", name="Simulate", exact=True))
-    fields.get_by_label("Seed", exact=True).fill("7")
-    fields.get_by_label("Steps under faults").fill("300")
-    fields.get_by_role("button", name="Simulate", exact=True).click()
-    tag = page.locator("#verdict-state .tag").first
-    expect(tag).to_have_text("ok", timeout=60_000)
-    first = page.url
+    simulation_form = page.locator("form", has=page.get_by_role("button", name="Simulate", exact=True))
+    simulation_form.get_by_label("Seed", exact=True).fill("7")
+    simulation_form.get_by_label("Steps under faults").fill("300")
+    simulation_form.get_by_role("button", name="Simulate", exact=True).click()
+    verdict_tag = page.locator("#verdict-state .tag").first
+    expect(verdict_tag).to_have_text("ok", timeout=60_000)
+    first_run_url = page.url
     page.get_by_role("button", name="Run it again").click()
-    expect(page).not_to_have_url(first)
+    expect(page).not_to_have_url(first_run_url)
     expect(page).to_have_url(re.compile(r"/lab/\d+/$"))
-    expect(tag).to_have_text("ok", timeout=60_000)
+    expect(verdict_tag).to_have_text("ok", timeout=60_000)

@@ -14,10 +14,12 @@ from tests.browser.test_recordings import opened
 from tests.browser.test_shell import send
 
 Visit = Callable[..., Visitor]
-BYTES_MAX = 2_000_000
+PAGE_BYTES_MAX = 2_000_000
 
 
-def test_a_saved_page_plays_steps_and_answers_why(visit: Visit, axe: str, tmp_path: Path) -> None:
+def test_saved_page_supports_playing_stepping_and_the_why_dialog(
+    visit: Visit, axe: str, tmp_path: Path
+) -> None:
     visitor = visit()
     page = visitor.live()
     send(page, "731", "732")
@@ -31,35 +33,35 @@ def test_a_saved_page_plays_steps_and_answers_why(visit: Visit, axe: str, tmp_pa
         page.get_by_role("button", name="Export", exact=True).click()
     file = tmp_path / "saved.html"
     download.value.save_as(file)
-    assert file.stat().st_size < BYTES_MAX
+    assert file.stat().st_size < PAGE_BYTES_MAX
     assert "csrf" not in file.read_text(encoding="utf-8")
 
     browser = page.context.browser
     assert browser is not None
-    offline = browser.new_context(offline=True, viewport={"width": 1280, "height": 800})
+    offline_context = browser.new_context(offline=True, viewport={"width": 1280, "height": 800})
     try:
-        _try(offline.new_page(), file, axe)
+        _check_saved_page(offline_context.new_page(), file, axe)
     finally:
-        offline.close()
+        offline_context.close()
 
 
-def _try(page: Page, file: Path, axe: str) -> None:
-    asked: list[str] = []
-    page.on("request", lambda request: asked.append(request.url))
-    page.on("pageerror", lambda error: asked.append(str(error)))
+def _check_saved_page(page: Page, file: Path, axe: str) -> None:
+    urls_and_errors: list[str] = []
+    page.on("request", lambda request: urls_and_errors.append(request.url))
+    page.on("pageerror", lambda error: urls_and_errors.append(str(error)))
     page.goto(file.as_uri())
     opened(page)
     page.get_by_role("slider", name="Time", exact=True).press("End")
-    told = page.locator("[data-told]")
-    expect(told).to_contain_text("732")
-    at = page.locator("[data-at]")
-    last = at.inner_text()
+    event_list = page.locator("[data-told]")
+    expect(event_list).to_contain_text("732")
+    current_event = page.locator("[data-at]")
+    last_event_text = current_event.inner_text()
     page.get_by_role("button", name="One event back").click()
-    expect(at).not_to_have_text(last)
+    expect(current_event).not_to_have_text(last_event_text)
     page.get_by_role("slider", name="Time", exact=True).press("Home")
-    first = page.locator(".timebar-clock").inner_text()
+    start_time = page.locator(".timebar-clock").inner_text()
     page.get_by_role("button", name="Play", exact=True).click()
-    expect(page.locator(".timebar-clock")).not_to_have_text(first)
+    expect(page.locator(".timebar-clock")).not_to_have_text(start_time)
     page.get_by_role("button", name="Pause", exact=True).click()
     page.get_by_role("slider", name="Time", exact=True).press("End")
     page.locator(".node[data-lead]").first.click()
@@ -67,4 +69,5 @@ def _try(page: Page, file: Path, axe: str) -> None:
     expect(page.locator("#why-dialog [data-why-links] li").first).to_be_visible()
     page.keyboard.press("Escape")
     assert serious_violations(page, axe) == []
-    assert [url for url in asked if not url.startswith(("file:", "data:", "blob:"))] == []
+    # There was no network request and no script error.
+    assert [url for url in urls_and_errors if not url.startswith(("file:", "data:", "blob:"))] == []

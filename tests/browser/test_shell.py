@@ -1,4 +1,4 @@
-"""The frame of every page: hold and step the view, keys, theme, drawer by address, reconnecting."""
+"""Features that all pages share: pausing and stepping, shortcuts, themes, node drawers, reconnecting."""
 
 from __future__ import annotations
 
@@ -14,32 +14,33 @@ Visit = Callable[..., Visitor]
 
 
 def send(page: Page, sender: str, receiver: str) -> None:
+    """Send a transfer with the form on the page, and wait until it commits."""
     fill(page, sender, receiver)
     page.get_by_role("button", name="Send transfer").click()
     page.locator("[data-result=committed]").wait_for()
 
 
-def test_the_view_is_paused_stepped_and_resumed_by_buttons_and_keys(visit: Visit) -> None:
+def test_view_is_paused_stepped_and_resumed_by_buttons_and_keys(visit: Visit) -> None:
     page = visit().live()
     watermark = page.locator("[data-cluster='1'] [data-f=watermark]")
     send(page, "701", "702")
     expect(watermark).not_to_have_text("0")
     page.get_by_role("button", name="Pause", exact=True).click()
-    held = page.get_by_text("View paused, bank running")
-    expect(held).to_be_visible()
-    before = watermark.inner_text()
+    paused_notice = page.get_by_text("View paused, bank running")
+    expect(paused_notice).to_be_visible()
+    paused_watermark = watermark.inner_text()
     send(page, "703", "704")
     expect(page.locator("[data-live=new]")).not_to_have_text("+0 new")
-    assert watermark.inner_text() == before
-    where = page.locator("[data-live=where]")
-    at = where.inner_text()
+    assert watermark.inner_text() == paused_watermark
+    position = page.locator("[data-live=where]")
+    paused_position = position.inner_text()
     page.get_by_role("button", name="One event forward").click()
-    expect(where).not_to_have_text(at)
+    expect(position).not_to_have_text(paused_position)
     page.get_by_role("button", name="One event back").click()
-    expect(where).to_have_text(at)
+    expect(position).to_have_text(paused_position)
     page.get_by_role("button", name="jump to live").click()
-    expect(held).to_be_hidden()
-    expect(watermark).not_to_have_text(before)
+    expect(paused_notice).to_be_hidden()
+    expect(watermark).not_to_have_text(paused_watermark)
     check_keyboard_shortcuts(page)
 
 
@@ -50,13 +51,14 @@ def check_keyboard_shortcuts(page: Page) -> None:
     expect(page.get_by_text("View paused, bank running")).to_be_visible()
     page.keyboard.press("Space")
     expect(page.get_by_text("View paused, bank running")).to_be_hidden()
+    # "/" focuses the transfer form. There, "g t" (go to Transactions) and "?" (list shortcuts) do nothing.
     page.keyboard.press("/")
     expect(page.get_by_label("From account")).to_be_focused()
     page.keyboard.press("g")
     page.keyboard.press("t")
     page.keyboard.press("?")
     expect(page.get_by_role("dialog")).to_be_hidden()
-    # The address lets go of the moment that was held a little after the view does.
+    # The paused moment is removed from the URL shortly after the view resumes.
     expect(page).to_have_url(re.compile(r"://[^/]+/$"))
     page.locator("#main").focus()
     page.keyboard.press("?")
@@ -71,9 +73,9 @@ def check_keyboard_shortcuts(page: Page) -> None:
     expect(page).to_have_url(re.compile(r"/help/$"))
 
 
-WINDOWS = ((1280, 720), (390, 844), (640, 360))
-"""A small laptop, a phone, the laptop zoomed to 200 %."""
-IN_VIEW = """(node) => {
+VIEWPORT_SIZES = ((1280, 720), (390, 844), (640, 360))
+"""Width and height of a small laptop, a phone, and that laptop zoomed to 200 %."""
+IS_CLUSTER_UNCOVERED_JS = """(node) => {
   const card = document.querySelector(`[data-node='${node}']`);
   const cluster = card.closest("[data-cluster]").getBoundingClientRect();
   const panel = document.querySelector(`#node-${node}`).getBoundingClientRect();
@@ -81,10 +83,12 @@ IN_VIEW = """(node) => {
   const covered = getComputedStyle(frame).position === "sticky" ? frame.offsetHeight : 0;
   return cluster.top >= covered && cluster.bottom <= panel.top;
 }"""
-FRAME_SHARE = "document.querySelector('.shell-top').offsetHeight / innerHeight"
+"""Whether the node's cluster is fully visible between the top bar and the node's drawer."""
+TOP_BAR_FRACTION_JS = "document.querySelector('.shell-top').offsetHeight / innerHeight"
+"""The fraction of the window's height that the top bar occupies."""
 
 
-def test_a_drawer_opens_and_closes_and_leaves_the_picture_in_view(visit: Visit) -> None:
+def test_node_drawer_opens_and_closes_without_covering_its_cluster(visit: Visit) -> None:
     page = visit().live()
     page.locator("[data-node='5']").click()
     expect(page.locator("#node-5")).to_be_visible()
@@ -95,76 +99,78 @@ def test_a_drawer_opens_and_closes_and_leaves_the_picture_in_view(visit: Visit) 
     expect(page.locator("[data-node='5']")).to_be_focused()
     page.goto("/#node-4")
     expect(page.locator("#node-4")).to_be_visible()
-    for width, height in WINDOWS:
+    for width, height in VIEWPORT_SIZES:
         page.set_viewport_size({"width": width, "height": height})
-        for node in "29":
+        for node in ("2", "9"):
             page.locator(f"[data-node='{node}']").click()
             expect(page.locator(f"#node-{node}")).to_be_in_viewport(ratio=1)
-            assert page.evaluate(IN_VIEW, node), (width, height, node)
-    button = page.locator("#node-9").get_by_role("button", name="Fail")
-    button.click()
+            assert page.evaluate(IS_CLUSTER_UNCOVERED_JS, node), (width, height, node)
+    fail_button = page.locator("#node-9").get_by_role("button", name="Fail")
+    fail_button.click()
     expect(page.locator("#node-9").get_by_role("button", name="Recover")).to_be_in_viewport()
-    assert page.evaluate(IN_VIEW, "9"), "a notice of the fault moves nothing away"
+    assert page.evaluate(IS_CLUSTER_UNCOVERED_JS, "9"), (
+        "the fault notice must not push the cluster out of view"
+    )
     page.locator("#node-9").get_by_role("button", name="Recover").click()
     expect(page.locator("[data-node='9']")).to_have_attribute("data-state", "up")
 
 
-def test_on_a_narrow_screen_a_button_names_the_page_and_opens_all_entries(visit: Visit) -> None:
+def test_narrow_screen_has_a_menu_button_that_names_the_current_page(visit: Visit) -> None:
     page = visit(width=390).live("/recordings/")
-    assert page.evaluate(FRAME_SHARE) < 0.16
+    assert page.evaluate(TOP_BAR_FRACTION_JS) < 0.16
     page.get_by_role("button", name="You are on: Recordings").click()
-    entries = page.get_by_role("navigation", name="Pages").get_by_role("link")
-    for entry in entries.all():
-        expect(entry).to_be_in_viewport(ratio=1)
-    entries.get_by_text("Consensus").click()
+    navigation_links = page.get_by_role("navigation", name="Pages").get_by_role("link")
+    for link in navigation_links.all():
+        expect(link).to_be_in_viewport(ratio=1)
+    navigation_links.get_by_text("Consensus").click()
     expect(page.locator("main h1")).to_have_text("Consensus of cluster 1")
     page.locator("#live[data-link=live]").wait_for()
-    assert page.evaluate(FRAME_SHARE) < 0.16
+    assert page.evaluate(TOP_BAR_FRACTION_JS) < 0.16
     # A laptop that is zoomed to 200 %.
     page.set_viewport_size({"width": 640, "height": 450})
     page.get_by_role("button", name="You are on: Consensus").click()
-    expect(entries.last).to_be_visible()
+    expect(navigation_links.last).to_be_visible()
 
 
-def test_the_theme_can_be_switched_and_stays(visit: Visit) -> None:
+def test_theme_can_be_switched_and_survives_a_reload(visit: Visit) -> None:
     page = visit(theme="dark").live("/help/")
-    background = "getComputedStyle(document.body.parentElement).backgroundColor"
-    dark = page.evaluate(background)
+    background_js = "getComputedStyle(document.body.parentElement).backgroundColor"
+    dark_background = page.evaluate(background_js)
     page.get_by_role("button", name="Theme: system").click()
-    light = page.evaluate(background)
-    assert light != dark
+    light_background = page.evaluate(background_js)
+    assert light_background != dark_background
     page.reload()
-    assert page.evaluate(background) == light
+    assert page.evaluate(background_js) == light_background
     page.get_by_role("button", name="Theme: light").click()
-    assert page.evaluate(background) == dark
+    assert page.evaluate(background_js) == dark_background
 
 
-def test_a_lost_connection_shows_and_is_taken_up_again(visit: Visit) -> None:
+def test_page_reports_missed_events_and_reconnects_after_a_disconnect(visit: Visit) -> None:
     visitor = visit()
     page = visitor.page
     routes: list[WebSocketRoute] = []
-    refusing = False
+    is_refusing = False
 
     def relay(route: WebSocketRoute) -> None:
-        if refusing:
-            route.close(code=1013)
+        if is_refusing:
+            route.close(code=1013)  # "try again later"
             return
         routes.append(route)
         route.connect_to_server()
 
     page.route_web_socket(re.compile("/ws/live/"), relay)
     visitor.live()
-    missed = page.locator("[data-live=gaps]")
-    expect(missed).to_be_hidden()
+    gap_notice = page.locator("[data-live=gaps]")
+    expect(gap_notice).to_be_hidden()
     routes[-1].send('{"type": "gap", "from": 1, "to": 1236}')
-    expect(missed).to_have_text(re.compile(r"^not every step is shown \(1,2\d\d left out\)$"))
-    missed.hover()
+    expect(gap_notice).to_have_text(re.compile(r"^not every step is shown \(1,2\d\d left out\)$"))
+    gap_notice.hover()
     expect(page.get_by_role("tooltip")).to_contain_text("The bank has lost nothing")
     page.locator("[data-checks]").get_by_text("copies").hover()
     expect(page.get_by_role("tooltip")).to_contain_text("the same slots have the same balances")
-    refusing, before = True, len(routes)
-    routes[-1].close(code=1001)
+    is_refusing, connection_count = True, len(routes)
+    routes[-1].close(code=1001)  # "going away"
     expect(page.locator("#live")).to_have_attribute("data-link", "waiting")
-    refusing = False
+    is_refusing = False
     expect(page.locator("#live")).to_have_attribute("data-link", "live")
-    assert len(routes) == before + 1
+    assert len(routes) == connection_count + 1

@@ -1,4 +1,4 @@
-"""A site that answers slowly: the page says so, and nothing on it moves away under a click."""
+"""When the site responds slowly, the page shows a notice, and its layout does not shift."""
 
 from __future__ import annotations
 
@@ -12,51 +12,51 @@ from tests.browser.conftest import Visitor
 from tests.browser.test_transfer import fill
 
 Visit = Callable[..., Visitor]
-WORDS = "The site is working on it…"
-TOPS = """[...document.querySelectorAll("main, main .panel")].slice(0, 6).map(
+PENDING_TEXT = "The site is working on it…"
+PANEL_TOPS_JS = """[...document.querySelectorAll("main, main .panel")].slice(0, 6).map(
   (one) => Math.round(one.getBoundingClientRect().y))"""
-"""Where the page's main part and its first panels begin."""
+"""Returns the y coordinates of the page's main element and of its first five panels."""
 
 
-def test_a_click_that_takes_long_is_acknowledged(visit: Visit) -> None:
+def test_slow_request_shows_a_pending_notice(visit: Visit) -> None:
     page = visit().live("/transactions/")
-    pending = page.locator("[data-pending]")
-    waiting: list[Route] = []
+    pending_notice = page.locator("[data-pending]")
+    delayed_requests: list[Route] = []
     page.route(
         re.compile(r"/transactions/$"),
-        lambda route: waiting.append(route) if route.request.method == "POST" else route.continue_(),
+        lambda route: delayed_requests.append(route) if route.request.method == "POST" else route.continue_(),
     )
     fill(page, "2201", "2202")
     page.get_by_role("button", name="Send transfer").click()
-    expect(pending).to_have_text(WORDS)
-    waiting[0].continue_()
+    expect(pending_notice).to_have_text(PENDING_TEXT)
+    delayed_requests[0].continue_()
     expect(page.locator("[data-result=committed]")).to_be_visible()
-    expect(pending).to_be_hidden()
-    # An answer without a page leaves this one as it is, so that it can be looked at.
+    expect(pending_notice).to_be_hidden()
+    # A 204 response leaves the current page in place, so the test can inspect the notice.
     page.route(re.compile("/help/"), lambda route: route.fulfill(status=204))
     page.get_by_role("link", name="Help").click()
-    expect(pending).to_have_text(WORDS)
+    expect(pending_notice).to_have_text(PENDING_TEXT)
 
 
 @pytest.mark.parametrize(("path", "width"), [("/", 1280), ("/", 390), ("/lab/", 1280)])
-def test_nothing_moves_when_the_scripts_arrive(visit: Visit, path: str, width: int) -> None:
+def test_layout_does_not_shift_when_the_scripts_arrive(visit: Visit, path: str, width: int) -> None:
     page = visit(width=width).page
-    waiting: list[Route] = []
-    page.route(re.compile("/js/shell.js"), lambda route: waiting.append(route))
+    delayed_requests: list[Route] = []
+    page.route(re.compile("/js/shell.js"), lambda route: delayed_requests.append(route))
     page.goto(path, wait_until="commit")
     page.locator("footer").wait_for()
-    # Text moves a little when the font arrives, whatever the scripts do.
+    # Wait for the font, because its arrival shifts the text slightly, regardless of the scripts.
     page.evaluate("document.fonts.load(`1em ${getComputedStyle(document.body).fontFamily}`).then(() => {})")
-    while not waiting:
+    while not delayed_requests:
         page.wait_for_timeout(50)
-    before = page.evaluate(TOPS)
-    waiting[0].continue_()
+    tops_before_scripts = page.evaluate(PANEL_TOPS_JS)
+    delayed_requests[0].continue_()
     page.locator("#live[data-link=live]").wait_for()
     expect(page.locator("[data-checks] > li").first).to_be_visible(timeout=30_000)
-    assert page.evaluate(TOPS) == before
+    assert page.evaluate(PANEL_TOPS_JS) == tops_before_scripts
 
 
-def test_the_first_page_leads_to_answers_and_to_any_account(visit: Visit) -> None:
+def test_home_page_links_to_answers_and_to_any_account(visit: Visit) -> None:
     page = visit().live("/")
     for question in (
         "Why did a transfer abort?",
