@@ -1,4 +1,4 @@
-"""Traces with the columns of public data sets and of statements; the rows are made up."""
+"""Reading transfer traces in the formats of public data sets and bank statements. The rows are made up."""
 
 from __future__ import annotations
 
@@ -18,28 +18,34 @@ from consensus.cli.bench_replay import describe_trace
 from consensus.cli.command import UsageError
 
 HOUR_S, DAY_S = 3_600, 86_400
-PAYSIM = "step,type,amount,nameOrig,oldbalanceOrg,newbalanceOrig,nameDest,oldbalanceDest,newbalanceDest,a,b\n"
+PAYSIM_HEADER = (
+    "step,type,amount,nameOrig,oldbalanceOrg,newbalanceOrig,nameDest,oldbalanceDest,newbalanceDest,a,b\n"
+)
 PAYSIM_ROWS = (
     "1,CASH_OUT,12.5,C8,20,7.5,C9,0,12.5,0,0\n1,CASH_IN,2.25,C8,7.5,9.75,C9,12.5,10.25,0,0\n"
     "4,DEBIT,1.0,C9,10.25,9.25,C7,0,1,0,0\n"
 )
 
 
-def read(folder: Path, text: str | bytes, **reading: Any) -> Trace:
+def read_trace(folder: Path, text: str | bytes, **parse_options: Any) -> Trace:
     file = folder / "trace"
     file.write_bytes(text if isinstance(text, bytes) else text.encode())
-    return prepare(str(file), str(folder), ParseOptions(**reading))
+    return prepare(str(file), str(folder), ParseOptions(**parse_options))
 
 
-def transfers(trace: Trace) -> list[tuple[float, int, int, int]]:
-    """Time, payer, payee and amount of each."""
-    legs = [(due.at_s, due.legs) for due in Transfers(trace.path).dues()]
-    return [(at_s, four[0], four[2], four[3]) for at_s, four in legs if four]
+def transfer_rows(trace: Trace) -> list[tuple[float, int, int, int]]:
+    """The time in seconds, payer, payee and amount of each transfer in the trace."""
+    timed_legs = [(due.at_s, due.legs) for due in Transfers(trace.path).dues()]
+    # The legs of a transfer are (payer, -amount, payee, amount).
+    return [(at_s, legs[0], legs[2], legs[3]) for at_s, legs in timed_legs if legs]
 
 
-FORMS: dict[str, tuple[str, list[tuple[float, int, int, int]]]] = {
+# For each format: the text of a file, and the transfers that `transfer_rows` must find in it.
+# Accounts with names are numbered in order of first appearance. Amounts with decimals become cents.
+# Transfers that share an hour or a day, and have no exact time, are spread evenly over that hour or day.
+TEXT_AND_TRANSFERS_BY_FORMAT: dict[str, tuple[str, list[tuple[float, int, int, int]]]] = {
     "PaySim: cash paid in goes to the first account": (
-        PAYSIM + PAYSIM_ROWS,
+        PAYSIM_HEADER + PAYSIM_ROWS,
         [(0, 1, 2, 1_250), (HOUR_S / 2, 2, 1, 225), (3 * HOUR_S, 2, 3, 100)],
     ),
     "PaySim without its first line": (
@@ -91,27 +97,32 @@ FORMS: dict[str, tuple[str, list[tuple[float, int, int, int]]]] = {
 }  # fmt: skip
 
 
-@pytest.mark.parametrize("form", FORMS)
-def test_public_forms_replay_as_they_are(tmp_path: Path, form: str) -> None:
-    text, expected = FORMS[form]
-    assert transfers(read(tmp_path, text)) == expected
-    assert transfers(read(tmp_path, bz2.compress(text.encode("utf-16")))) == expected
+@pytest.mark.parametrize("file_format", TEXT_AND_TRANSFERS_BY_FORMAT)
+def test_public_formats_are_read_without_options(tmp_path: Path, file_format: str) -> None:
+    text, expected = TEXT_AND_TRANSFERS_BY_FORMAT[file_format]
+    assert transfer_rows(read_trace(tmp_path, text)) == expected
+    assert transfer_rows(read_trace(tmp_path, bz2.compress(text.encode("utf-16")))) == expected
 
 
-def test_what_was_found_is_said(tmp_path: Path) -> None:
-    rows = "1,PAYMENT,0.0,C1,0,0,C2,0,0,0,0\n1,PAYMENT,-1,C1,0,0,C2,0,0,0,0\n1,PAYMENT,0,C1,0,0,C2,0,0,0,0\n"
-    trace = read(tmp_path, PAYSIM + PAYSIM_ROWS + rows)
-    assert trace.left_out_for == {"an amount of zero": 2, "a negative amount": 1}
-    said = "\n".join(describe_trace(trace, 1.0))
-    assert "paid in: 1 transfers, which go from the second account to the first" in said
-    assert "left out: 2 with an amount of zero, 1 with a negative amount; line 5: the amount '0.0' is" in said
-    assert "each transfer moves 1" in "\n".join(
-        describe_trace(read(tmp_path, FORMS["SNAP's temporal networks"][0]), 1.0)
+def test_description_reports_deposits_skipped_rows_and_default_amount(tmp_path: Path) -> None:
+    invalid_rows = (
+        "1,PAYMENT,0.0,C1,0,0,C2,0,0,0,0\n1,PAYMENT,-1,C1,0,0,C2,0,0,0,0\n1,PAYMENT,0,C1,0,0,C2,0,0,0,0\n"
     )
+    trace = read_trace(tmp_path, PAYSIM_HEADER + PAYSIM_ROWS + invalid_rows)
+    assert trace.left_out_for == {"an amount of zero": 2, "a negative amount": 1}
+    description = "\n".join(describe_trace(trace, speed=1.0))
+    assert "paid in: 1 transfers, which go from the second account to the first" in description
+    assert (
+        "left out: 2 with an amount of zero, 1 with a negative amount; line 5: the amount '0.0' is"
+        in description
+    )
+    text_without_amounts, _ = TEXT_AND_TRANSFERS_BY_FORMAT["SNAP's temporal networks"]
+    trace_without_amounts = read_trace(tmp_path, text_without_amounts)
+    assert "each transfer moves 1" in "\n".join(describe_trace(trace_without_amounts, speed=1.0))
 
 
 @pytest.mark.parametrize(
-    ("text", "words"),
+    ("text", "error_pattern"),
     [
         (
             "txId1,txId2\n230425980,5530458\n",
@@ -129,19 +140,23 @@ def test_what_was_found_is_said(tmp_path: Path) -> None:
         ('{"from":1,"to":2,"value":3,"time":4}\n{"from"\n', "line 2 is not a JSON object"),
     ],
 )
-def test_the_others_are_refused_with_what_to_give(tmp_path: Path, text: str, words: str) -> None:
-    with pytest.raises(LoadError, match=words):
-        read(tmp_path, text)
+def test_unsupported_file_is_refused_with_an_explanation(
+    tmp_path: Path, text: str, error_pattern: str
+) -> None:
+    with pytest.raises(LoadError, match=error_pattern):
+        read_trace(tmp_path, text)
 
 
-def test_columns_that_are_not_recognised_come_with_the_error(tmp_path: Path) -> None:
-    with pytest.raises(ColumnsError) as caught:
-        read(tmp_path, "when,who,payee,amount\n1,a,b,2\n")
-    assert caught.value.names == ["when", "who", "payee", "amount"]
-    assert caught.value.found == {"to": "payee", "amount": "amount"}
+def test_columns_error_lists_all_columns_and_the_recognised_ones(tmp_path: Path) -> None:
+    with pytest.raises(ColumnsError) as error_info:
+        read_trace(tmp_path, "when,who,payee,amount\n1,a,b,2\n")
+    assert error_info.value.names == ["when", "who", "payee", "amount"]
+    assert error_info.value.found == {"to": "payee", "amount": "amount"}
 
 
-def test_a_site_is_sent_no_more_than_it_takes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_file_above_the_upload_limit_is_not_sent_to_the_site(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     file = tmp_path / "a.csv"
     file.write_text("payer,payee,amount,time\n" + "a,b,1,1\n" * 2_000)
     options = {"replay": str(file), "columns": "", "speed": 5.0, "time_format": "", "decimal": "comma",
@@ -152,11 +167,11 @@ def test_a_site_is_sent_no_more_than_it_takes(tmp_path: Path, monkeypatch: pytes
         bench_replay.request_fields(options)
 
 
-def test_a_trace_with_more_accounts_than_a_bank_can_have(
+def test_too_many_accounts_error_suggests_replaying_fewer_transfers(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(forms, "ACCOUNTS_MAX", 4)
-    text = PAYSIM + PAYSIM_ROWS + "5,DEBIT,1,C1,1,1,C7,0,0,0,0\n5,DEBIT,1,C1,1,1,C2,0,0,0,0\n"
+    text = PAYSIM_HEADER + PAYSIM_ROWS + "5,DEBIT,1,C1,1,1,C7,0,0,0,0\n5,DEBIT,1,C1,1,1,C2,0,0,0,0\n"
     with pytest.raises(LoadError, match="replay the first 4 transfers, with --transactions 4"):
-        read(tmp_path, text)
-    assert read(tmp_path, text, rows=4).accounts == 4
+        read_trace(tmp_path, text)
+    assert read_trace(tmp_path, text, rows=4).accounts == 4

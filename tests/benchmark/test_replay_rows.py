@@ -1,4 +1,4 @@
-"""What a file to replay may hold is what a transfer is everywhere."""
+"""The rows of a replay file must follow the same rules as any other transfer."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from consensus.protocol.types import AMOUNT_MAX
 
 
 @pytest.mark.parametrize(
-    ("row", "words"),
+    ("row", "error_pattern"),
     [
         ("0,1,2,0", "needs a transfer: amount: must be"),
         ("0,1,2,-1", "needs a transfer: amount: must be"),
@@ -21,8 +21,8 @@ from consensus.protocol.types import AMOUNT_MAX
         ("-1,1,2,5", "needs a time of 0 or more"),
     ],
 )
-def test_a_row_that_is_no_transfer_is_named(tmp_path: Path, row: str, words: str) -> None:
+def test_invalid_row_is_reported_with_its_line_number(tmp_path: Path, row: str, error_pattern: str) -> None:
     path = tmp_path / "a.csv"
     path.write_text(f"time,from,to,amount\n0,1,2,3\n{row}\n")
-    with pytest.raises(LoadError, match=f"line 3: {words}"):
+    with pytest.raises(LoadError, match=f"line 3: {error_pattern}"):
         read_replay(str(path))

@@ -1,4 +1,7 @@
-"""The closed loop and the audit, against scripted nodes."""
+"""The benchmark runner, and the audit that follows a run, tested against scripted fake nodes.
+
+The fake bank has two clusters. Node 1 leads nodes 1 to 3, and node 4 leads nodes 4 to 6.
+"""
 
 from __future__ import annotations
 
@@ -27,31 +30,42 @@ from tests.client.fake_node import SECRET, FakeBank, FakeNode, start_fake_bank
 
 
 class Auditable:
-    """Answers of an operator: what each node claims about its state."""
+    """Answers admin commands on behalf of the fake nodes. Tests change the attributes to fake a defect.
+
+    A *cut* is the consistent snapshot of all clusters in which an audit adds up the balances.
+    """
 
     def __init__(self) -> None:
-        self.applied = dict.fromkeys(range(1, 7), 5)
-        self.hash = dict.fromkeys(range(1, 7), "aa")
-        self.total = dict.fromkeys(range(1, 7), 1_000)
-        self.cut_total = {1: 1_000, 2: 1_000}
+        self.applied_slot_by_node = dict.fromkeys(range(1, 7), 5)
+        self.hash_by_node = dict.fromkeys(range(1, 7), "aa")
+        self.total_by_node = dict.fromkeys(range(1, 7), 1_000)
+        self.cut_total_by_cluster = {1: 1_000, 2: 1_000}
 
     def script(self, node: FakeNode, message: Any) -> list[Any] | None:
         if not isinstance(message, Command):
             return None
-        applied = self.applied[node.id]
+        applied_slot = self.applied_slot_by_node[node.id]
         body = {
-            "status": {"applied": applied, "watermark": applied},
-            "hash": {"slot": applied, "hash": self.hash[node.id]},
-            "summary": {"total": self.total[node.id]},
+            "status": {"applied": applied_slot, "watermark": applied_slot},
+            "hash": {"slot": applied_slot, "hash": self.hash_by_node[node.id]},
+            "summary": {"total": self.total_by_node[node.id]},
             "cut": {},
-            "audit": {"incarnation": 1, "last": 0, "report": self.report(node, message)},
+            "audit": {"incarnation": 1, "last": 0, "report": self._audit_report(node, message)},
         }[message.name]
         return [CommandReply(message.id, True, body)]
 
-    def report(self, node: FakeNode, message: Command) -> dict[str, Any]:
-        number = message.args.get("number", 1)
-        made = AuditReport(number, node.cluster, 5, 100, self.cut_total[node.cluster], [], [])
-        return to_document(made)
+    def _audit_report(self, node: FakeNode, message: Command) -> dict[str, Any]:
+        cut_number = message.args.get("number", 1)
+        report = AuditReport(
+            cut_number,
+            node.cluster,
+            slot=5,
+            accounts=100,
+            balances=self.cut_total_by_cluster[node.cluster],
+            prepared=[],
+            committed=[],
+        )
+        return to_document(report)
 
 
 @pytest.fixture
@@ -62,62 +76,65 @@ async def bank() -> AsyncIterator[FakeBank]:
 
 
 @pytest.fixture
-def told(bank: FakeBank) -> Auditable:
-    told = Auditable()
+def admin_replies(bank: FakeBank) -> Auditable:
+    """Make every node of the fake bank answer admin commands."""
+    replies = Auditable()
     for node in bank.nodes.values():
-        node.script = told.script
-    return told
+        node.script = replies.script
+    return replies
 
 
-async def test_as_many_operations_in_flight_as_clients(bank: FakeBank, told: Auditable) -> None:
+async def test_each_client_has_one_operation_in_flight(bank: FakeBank, admin_replies: Auditable) -> None:
     result = await run_bench(bank.topology, SECRET, BenchOptions(clients=10, transactions=500, warmup_s=0.0))
     assert (result["committed"], result["unknown"]) == (500, 0)
     assert (result["conserved"], result["replicas_agree"]) == (True, True)
     assert result["throughput_tps"] > 0
     for leader in (bank.nodes[1], bank.nodes[4]):
         assert len(leader.hellos) == 2, "one socket for the load, one for the audit"
-        assert max(len(submit.items) for submit in leader.submits()) == 5
+        assert max(len(submit.items) for submit in leader.submits()) == 5, "five clients per cluster"
 
 
-class Closing:
-    """A connection whose last operation is answered while it closes."""
+class AnswerOnCloseConnection:
+    """A connection that answers its last operation while it is being closed."""
 
     def __init__(self) -> None:
-        self.answers: list[Any] = []
+        self.callbacks: list[Any] = []
 
     def submit_nowait(self, legs: Any, on_done: Any, **_: Any) -> None:
-        self.answers.append(on_done)
+        self.callbacks.append(on_done)
 
     async def close(self) -> None:
-        self.answers[-1](TxResult(TxId(bytes(16), 1), "unknown", None, (1,), (), None, 0, 1.0))
+        unknown_result = TxResult(TxId(bytes(16), 1), "unknown", None, (1,), (), None, 0, 1.0)
+        self.callbacks[-1](unknown_result)
 
 
-async def test_a_load_that_is_broken_off_begins_nothing_more() -> None:
-    connections: list[Closing] = []
+async def test_cancelled_load_starts_no_more_operations() -> None:
+    connections: list[AnswerOnCloseConnection] = []
 
-    def dial(*_: object) -> Closing:
-        connections.append(Closing())
+    def dial(*_: object) -> AnswerOnCloseConnection:
+        connections.append(AnswerOnCloseConnection())
         return connections[-1]
 
     options = BenchOptions(clients=2, duration_s=60.0, warmup_s=0.0)
-    load = Load(generate(2, 1, 60), SECRET, options, Share(), dial)
-    measuring = asyncio.create_task(load.measure(0.0))
+    load = Load(generate(clusters=2, nodes=1, accounts=60), SECRET, options, Share(), dial)
+    measure_task = asyncio.create_task(load.measure(0.0))
     await asyncio.sleep(0)
     await asyncio.sleep(0)
-    measuring.cancel()
+    measure_task.cancel()
     await load.close()
-    assert [len(connection.answers) for connection in connections] == [1, 1]
+    assert [len(connection.callbacks) for connection in connections] == [1, 1]
 
 
-async def test_one_socket_per_client(bank: FakeBank, told: Auditable) -> None:
+async def test_each_client_can_have_a_separate_socket(bank: FakeBank, admin_replies: Auditable) -> None:
     await run_bench(
         bank.topology, SECRET, BenchOptions(clients=6, connections=6, transactions=60, warmup_s=0.0)
     )
+    # Each socket sends one hello. Every node has one audit socket, and each leader also has three clients.
     assert [len(node.hellos) for node in bank.nodes.values()] == [4, 1, 1, 4, 1, 1]
     assert max(len(submit.items) for submit in bank.nodes[1].submits()) == 1
 
 
-async def test_reads_only(bank: FakeBank, told: Auditable) -> None:
+async def test_read_only_load_submits_no_transactions(bank: FakeBank, admin_replies: Auditable) -> None:
     options = BenchOptions(clients=4, duration_s=0.1, warmup_s=0.05, read_pct=100)
     result = await run_bench(bank.topology, SECRET, options)
     assert result["reads"] > 0
@@ -126,138 +143,156 @@ async def test_reads_only(bank: FakeBank, told: Auditable) -> None:
     assert any(isinstance(message, Read) for message in bank.nodes[1].heard)
 
 
-async def test_audit_counts_the_whole_bank(bank: FakeBank, told: Auditable) -> None:
-    told.cut_total = {1: 900, 2: 1_100}
-    async with AdminClient(bank.topology, SECRET) as fleet:
-        found = await audit(fleet)
-        assert (found["conserved"], found["audit"]["total"]) == (True, 2_000)
-        told.cut_total[2] = 1_099
-        found = await audit(fleet)
-    assert (found["conserved"], found["replicas_agree"]) == (False, True)
-    assert (found["audit"]["total"], found["audit"]["expected_total"]) == (1_999, 2_000)
+async def test_audit_adds_up_the_totals_of_all_clusters(bank: FakeBank, admin_replies: Auditable) -> None:
+    admin_replies.cut_total_by_cluster = {1: 900, 2: 1_100}
+    async with AdminClient(bank.topology, SECRET) as admin_client:
+        audit_result = await audit(admin_client)
+        assert (audit_result["conserved"], audit_result["audit"]["total"]) == (True, 2_000)
+        admin_replies.cut_total_by_cluster[2] = 1_099
+        audit_result = await audit(admin_client)
+    assert (audit_result["conserved"], audit_result["replicas_agree"]) == (False, True)
+    assert (audit_result["audit"]["total"], audit_result["audit"]["expected_total"]) == (1_999, 2_000)
 
 
-async def test_audit_finds_replicas_with_other_balances(bank: FakeBank, told: Auditable) -> None:
-    told.total[5] = 999
-    async with AdminClient(bank.topology, SECRET) as fleet:
-        found = await audit(fleet)
-    assert (found["conserved"], found["replicas_agree"]) == (True, False)
-    assert found["audit"]["clusters"][1]["totals"] == [1000, 999, 1000]
+async def test_audit_detects_replicas_with_different_totals(bank: FakeBank, admin_replies: Auditable) -> None:
+    admin_replies.total_by_node[5] = 999
+    async with AdminClient(bank.topology, SECRET) as admin_client:
+        audit_result = await audit(admin_client)
+    assert (audit_result["conserved"], audit_result["replicas_agree"]) == (True, False)
+    assert audit_result["audit"]["clusters"][1]["totals"] == [1000, 999, 1000]
 
 
-async def test_audit_without_a_cut(bank: FakeBank, told: Auditable) -> None:
+async def test_audit_fails_if_a_cluster_is_down(bank: FakeBank, admin_replies: Auditable) -> None:
     for member in (4, 5, 6):
         await bank.nodes[member].stop()
-    async with AdminClient(bank.topology, SECRET) as fleet:
-        found = await audit(fleet, timeout_s=0.3)
-    assert (found["conserved"], found["audit"]["total"]) == (False, None)
-    assert "cluster 2" in found["audit"]["error"]
+    async with AdminClient(bank.topology, SECRET) as admin_client:
+        audit_result = await audit(admin_client, timeout_s=0.3)
+    assert (audit_result["conserved"], audit_result["audit"]["total"]) == (False, None)
+    assert "cluster 2" in audit_result["audit"]["error"]
 
 
-async def test_audit_finds_replicas_that_differ(bank: FakeBank, told: Auditable) -> None:
-    told.hash[3] = "bb"
-    async with AdminClient(bank.topology, SECRET) as fleet:
-        found = await audit(fleet)
-    assert (found["conserved"], found["replicas_agree"]) == (True, False)
+async def test_audit_detects_replicas_with_different_hashes(bank: FakeBank, admin_replies: Auditable) -> None:
+    admin_replies.hash_by_node[3] = "bb"
+    async with AdminClient(bank.topology, SECRET) as admin_client:
+        audit_result = await audit(admin_client)
+    assert (audit_result["conserved"], audit_result["replicas_agree"]) == (True, False)
 
 
-async def test_audit_of_replicas_that_never_meet(bank: FakeBank, told: Auditable) -> None:
-    told.applied[2] = 4
-    async with AdminClient(bank.topology, SECRET) as fleet:
-        found = await audit(fleet, timeout_s=0.2)
-    assert found["replicas_agree"] is False
+async def test_audit_fails_if_replicas_never_reach_the_same_slot(
+    bank: FakeBank, admin_replies: Auditable
+) -> None:
+    admin_replies.applied_slot_by_node[2] = 4
+    async with AdminClient(bank.topology, SECRET) as admin_client:
+        audit_result = await audit(admin_client, timeout_s=0.2)
+    assert audit_result["replicas_agree"] is False
 
 
-class Locked:
-    """Leaders that abort the first attempts at every transfer; by its legs, the attempts' ages."""
+class AbortingLeaders:
+    """Makes the leaders abort the first ``aborts_per_transfer`` attempts of every transfer.
 
-    def __init__(self, told: Auditable, lost: int, reason: Status) -> None:
-        self.told, self.lost, self.reason = told, lost, reason
-        self.ages: dict[tuple[int, ...], list[int]] = {}
+    ``ages_by_legs`` records the ``age_us`` of each attempt. A transfer is identified by its legs, which are
+    (payer, -amount, payee, amount).
+    """
+
+    def __init__(self, admin_replies: Auditable, aborts_per_transfer: int, reason: Status) -> None:
+        self.admin_replies = admin_replies
+        self.aborts_per_transfer = aborts_per_transfer
+        self.reason = reason
+        self.ages_by_legs: dict[tuple[int, ...], list[int]] = {}
 
     def script(self, node: FakeNode, message: Any) -> list[Any] | None:
         if not isinstance(message, Submit) or node.leader != node.id:
-            return self.told.script(node, message)
+            return self.admin_replies.script(node, message)
         answers: list[Any] = []
         for item in message.items:
-            ages = self.ages.setdefault(item.legs, [])
+            ages = self.ages_by_legs.setdefault(item.legs, [])
             ages.append(item.age_us)
-            status = 0 if len(ages) > self.lost else int(self.reason)
+            status = 0 if len(ages) > self.aborts_per_transfer else int(self.reason)  # 0: committed
             answers.append(node.commit(message, [item.number], status))
         return answers
 
 
-def locked(bank: FakeBank, told: Auditable, lost: int, reason: Status = Status.LOCK_CONFLICT) -> Locked:
-    script = Locked(told, lost, reason)
+def make_leaders_abort(
+    bank: FakeBank, admin_replies: Auditable, aborts_per_transfer: int, reason: Status = Status.LOCK_CONFLICT
+) -> AbortingLeaders:
+    leaders = AbortingLeaders(admin_replies, aborts_per_transfer, reason)
     for node in bank.nodes.values():
-        node.script = script.script
-    return script
+        node.script = leaders.script
+    return leaders
 
 
-async def test_lost_locks_are_tried_again_with_their_first_age(bank: FakeBank, told: Auditable) -> None:
-    script = locked(bank, told, lost=2)
+async def test_lock_conflicts_are_retried_with_the_original_age(
+    bank: FakeBank, admin_replies: Auditable
+) -> None:
+    leaders = make_leaders_abort(bank, admin_replies, aborts_per_transfer=2)
     result = await run_bench(
         bank.topology, SECRET, BenchOptions(clients=1, transactions=6, warmup_s=0.0, amount_max=10**6)
     )
     assert (result["committed"], result["aborted"], result["transfers"]) == (6, {}, 6)
     assert (result["attempts"], result["retried"]) == (18, {"lock_conflict": 12})
-    complete = [ages for ages in script.ages.values() if len(ages) == 3]
-    assert len(complete) >= 6
-    for first, second, third in complete:
-        assert first == 0
-        assert second == third > 1_000_000_000_000_000, "wall clock, µs"
+    ages_of_committed_transfers = [ages for ages in leaders.ages_by_legs.values() if len(ages) == 3]
+    assert len(ages_of_committed_transfers) >= 6
+    for first_age, second_age, third_age in ages_of_committed_transfers:
+        assert first_age == 0
+        assert second_age == third_age > 1_000_000_000_000_000, "a retry's age is a timestamp in µs"
 
 
-async def test_attempts_are_bounded(bank: FakeBank, told: Auditable) -> None:
-    script = locked(bank, told, lost=100, reason=Status.LOCK_TIMEOUT)
+async def test_retries_stop_at_the_limit(bank: FakeBank, admin_replies: Auditable) -> None:
+    leaders = make_leaders_abort(bank, admin_replies, aborts_per_transfer=100, reason=Status.LOCK_TIMEOUT)
     options = BenchOptions(clients=1, transactions=2, warmup_s=0.0, retries=3, amount_max=10**6)
     result = await run_bench(bank.topology, SECRET, options)
     assert (result["committed"], result["aborted"]) == (0, {"lock_timeout": 2})
     assert (result["attempts"], result["retried"]) == (8, {"lock_timeout": 6})
-    assert max(map(len, script.ages.values())) == 4
+    assert max(map(len, leaders.ages_by_legs.values())) == 4
 
 
-async def test_other_aborts_are_final(bank: FakeBank, told: Auditable) -> None:
-    locked(bank, told, lost=100, reason=Status.INSUFFICIENT_FUNDS)
+async def test_insufficient_funds_are_not_retried(bank: FakeBank, admin_replies: Auditable) -> None:
+    make_leaders_abort(bank, admin_replies, aborts_per_transfer=100, reason=Status.INSUFFICIENT_FUNDS)
     result = await run_bench(bank.topology, SECRET, BenchOptions(clients=1, transactions=3, warmup_s=0.0))
     assert (result["aborted"], result["attempts"]) == ({"insufficient_funds": 3}, 3)
     assert result["longest_without_success_ms"] > 0
 
 
-async def test_open_loop_counts_from_the_intended_time(bank: FakeBank, told: Auditable) -> None:
+async def test_open_loop_measures_latency_from_the_scheduled_time(
+    bank: FakeBank, admin_replies: Auditable
+) -> None:
     options = BenchOptions(clients=1, transactions=200, warmup_s=0.0, rate=1_000_000.0, arrivals="constant")
     result = await run_bench(bank.topology, SECRET, options)
     assert result["committed"] == 200
-    # All were due at once and the one client took them in turn: the last waited for all the others, which is
-    # as long as the whole run, however fast or uneven that was.
+    # At this rate, all transfers are due at the start, but the single client sends them one at a time.
+    # The last transfer therefore waits for almost the whole run, whatever the speed of the machine.
     assert result["latency_ms"]["max"] > 0.8 * 1e3 * result["duration_s"]
 
 
-async def test_replay_sends_what_the_file_says(bank: FakeBank, told: Auditable, tmp_path: Path) -> None:
+async def test_replay_sends_the_transfers_in_the_file(
+    bank: FakeBank, admin_replies: Auditable, tmp_path: Path
+) -> None:
     file = tmp_path / "transfers.csv"
     file.write_text("time,from,to,amount\n0,1,2,5\n0.01,150,160,6\n0.02,3,170,7\n")
     result = await run_bench(bank.topology, SECRET, BenchOptions(clients=4, replay=str(file), warmup_s=5.0))
     assert (result["committed"], result["transfers"]) == (3, 3)
     assert result["by_kind"]["cross"]["latency_ms"]["mean"] is not None
-    sent = sorted(
+    sent_legs = sorted(
         item.legs for node in (1, 4) for submit in bank.nodes[node].submits() for item in submit.items
     )
-    assert sent == [(1, -5, 2, 5), (3, -7, 170, 7), (150, -6, 160, 6)]
+    # The legs of a transfer are (payer, -amount, payee, amount).
+    assert sent_legs == [(1, -5, 2, 5), (3, -7, 170, 7), (150, -6, 160, 6)]
 
 
-async def test_a_client_with_nothing_to_do_is_not_without_success(
-    bank: FakeBank, told: Auditable, tmp_path: Path
+async def test_idle_time_does_not_count_as_time_without_success(
+    bank: FakeBank, admin_replies: Auditable, tmp_path: Path
 ) -> None:
     file = tmp_path / "transfers.csv"
     file.write_text("time,from,to,amount\n0,1,2,5\n0.3,1,2,5\n")
     result = await run_bench(bank.topology, SECRET, BenchOptions(clients=4, replay=str(file)))
     assert result["committed"] == 2
-    # Both are counted from when a transfer was due until it was answered.
+    # Both figures measure the time from when a transfer was due until it was answered. The idle 0.3 s between
+    # the two transfers must not count.
     assert result["longest_without_success_ms"] == pytest.approx(result["latency_ms"]["max"], abs=0.1)
 
 
 @pytest.mark.parametrize(
-    ("options", "name"),
+    ("options", "option_name"),
     [
         (BenchOptions(clients=0), "clients"),
         (BenchOptions(clients=5, connections=6), "connections"),
@@ -269,15 +304,18 @@ async def test_a_client_with_nothing_to_do_is_not_without_success(
         (BenchOptions(consistency="strong"), "consistency"),
     ],
 )
-async def test_options_out_of_range(bank: FakeBank, options: BenchOptions, name: str) -> None:
-    with pytest.raises(LoadError, match=f"^{name}: must (not )?be"):
+async def test_invalid_option_is_refused_by_name(
+    bank: FakeBank, options: BenchOptions, option_name: str
+) -> None:
+    with pytest.raises(LoadError, match=f"^{option_name}: must (not )?be"):
         await run_bench(bank.topology, SECRET, options)
 
 
-async def test_replica_states_that_were_not_confirmed_in_time_are_not_reported() -> None:
-    fleet = AsyncMock(topology=generate(1, 1, 10))
-    fleet.ask.side_effect = [{1: {"slot": 5, "hash": "aa"}}, {1: {"total": 100}}, TimeoutError]
-    assert await _compare_replicas(fleet, timeout_s=60.0) == []
+async def test_unconfirmed_replica_states_are_not_reported() -> None:
+    admin_client = AsyncMock(topology=generate(clusters=1, nodes=1, accounts=10))
+    # The hashes and totals arrive, but the second query for the hashes, which confirms them, times out.
+    admin_client.ask.side_effect = [{1: {"slot": 5, "hash": "aa"}}, {1: {"total": 100}}, TimeoutError]
+    assert await _compare_replicas(admin_client, timeout_s=60.0) == []
 
 
 async def test_etcd_refuses_to_read_an_unknown_account() -> None:
@@ -286,7 +324,7 @@ async def test_etcd_refuses_to_read_an_unknown_account() -> None:
 
     connection = AsyncMock()
     connection.txn.return_value.responses = [Mock(response_range=Mock(kvs=[]))]
-    client = EtcdClient(Mock(topology=generate(1, 1, 10)))
+    client = EtcdClient(Mock(topology=generate(clusters=1, nodes=1, accounts=10)))
     client._round_robin = itertools.cycle([connection])
     reads: list[ReadValues] = []
     client.read_nowait((11,), reads.append)

@@ -8,12 +8,12 @@ from playwright.sync_api import Page
 
 from tests.browser.controls import FOLDER
 
-WIDE = {"width": 1280, "height": 900}
-NARROW = {"width": 390, "height": 844}
+WIDE_VIEWPORT = {"width": 1280, "height": 900}
+NARROW_VIEWPORT = {"width": 390, "height": 844}
 COLOUR_RULES = ("color-contrast", "link-in-text-block")
 """The only rules of axe-core whose result depends on the theme."""
 IS_FULL_RUN = FOLDER in os.environ
-"""True under ``make controls``."""
+"""True under ``make controls``, which sets this environment variable."""
 
 
 def serious_violations(page: Page, axe: str, rules: tuple[str, ...] = (), within: str = "html") -> list[str]:
@@ -27,13 +27,14 @@ def serious_violations(page: Page, axe: str, rules: tuple[str, ...] = (), within
     """
     if not page.evaluate("'axe' in window"):
         page.evaluate(axe)
-    # Wait until the colours have faded to the current theme. The pages' content security policy rules out
-    # wait_for_function.
+    # Wait until the CSS transitions to the current theme's colours have finished. This uses evaluate, because
+    # the pages' content security policy blocks wait_for_function.
     page.evaluate(
         "Promise.allSettled("
         "document.getAnimations().filter((a) => a instanceof CSSTransition).map((a) => a.finished))"
     )
-    options = {"resultTypes": ["violations"], **({"runOnly": list(rules)} if rules else {})}
+    rule_filter = {"runOnly": list(rules)} if rules else {}
+    options = {"resultTypes": ["violations"], **rule_filter}
     # The violations are picked out in the browser, because the full result is slow to transfer.
     violations = page.evaluate(
         "([part, options]) => axe.run(part, options).then((result) => result.violations)", [within, options]
@@ -47,19 +48,25 @@ def serious_violations(page: Page, axe: str, rules: tuple[str, ...] = (), within
 
 
 def problems_by_layout(page: Page, axe: str, within: str = "html") -> dict[str, list[str]]:
-    """The problems of a page in a wide, light window and in a narrow, dark one.
+    """Check a page in a wide window with the light theme, and in a narrow window with the dark theme.
 
-    ``make controls`` also checks the colours of each width in the other theme.
+    Under ``make controls``, the colours are also checked with the opposite theme at each width.
+    The result has a key such as "1280 light" for each layout that has problems.
     """
     problems = {}
-    for size, theme, other_theme in ((WIDE, "light", "dark"), (NARROW, "dark", "light")):
-        page.set_viewport_size(size)
+    for viewport, theme, other_theme in (
+        (WIDE_VIEWPORT, "light", "dark"),
+        (NARROW_VIEWPORT, "dark", "light"),
+    ):
+        page.set_viewport_size(viewport)
         page.emulate_media(color_scheme=theme)
         violations = serious_violations(page, axe, within=within)
         if not page.evaluate("document.documentElement.scrollWidth <= innerWidth"):
             violations.append("the page is wider than the window")
-        problems[f"{size['width']} {theme}"] = violations
+        problems[f"{viewport['width']} {theme}"] = violations
         if IS_FULL_RUN:
             page.emulate_media(color_scheme=other_theme)
-            problems[f"{size['width']} {other_theme}"] = serious_violations(page, axe, COLOUR_RULES, within)
+            problems[f"{viewport['width']} {other_theme}"] = serious_violations(
+                page, axe, COLOUR_RULES, within
+            )
     return {layout: violations for layout, violations in problems.items() if violations}

@@ -1,4 +1,4 @@
-"""A real bank with its site in a temporary folder, and Debian's Chromium: for tests and screenshots."""
+"""Starts a real bank with its Django site, and Debian's Chromium, for browser tests and screenshots."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ from consensus.protocol.topology_file import dump, generate, with_ports
 from consensus.supervisor import ports
 
 ROOT = Path(__file__).resolve().parents[2]
-CHROMIUM = Path(__file__).parent / "chromium.sh"
-START_S = 90
-STOP_S = 30
-FLAGS = [
+CHROMIUM_SCRIPT = Path(__file__).parent / "chromium.sh"
+START_TIMEOUT_S = 90
+STOP_TIMEOUT_S = 30
+CHROMIUM_FLAGS = [
     "--headless",
     "--disable-gpu",
     "--disable-quic",
@@ -30,7 +30,7 @@ FLAGS = [
     "--disable-background-networking",
     "--disable-component-update",
     "--disable-sync",
-    # Tabs share a renderer process: starting one takes a third of the time of a page load.
+    # Tabs share one renderer process, because starting a renderer takes a third of the time of a page load.
     "--process-per-site",
     "--renderer-process-limit=1",
     "--disable-site-isolation-trials",
@@ -38,10 +38,10 @@ FLAGS = [
 
 
 class StartError(RuntimeError):
-    """The bank did not come up; the text holds what it said."""
+    """The bank did not start. The message includes the bank's log."""
 
 
-PATIENT = Timings(
+LONG_TIMEOUTS = Timings(
     heartbeat_ms=100,
     election_min_ms=400,
     election_max_ms=800,
@@ -50,22 +50,27 @@ PATIENT = Timings(
     twopc_ms=2_000,
     client_deadline_ms=20_000,
 )
-"""For a bank that shares its machine with browsers: nodes that wait for a core are not taken for dead."""
+"""Timings for a bank that shares its machine with browsers.
+
+With these timeouts, a node that is only waiting for a CPU core is not mistaken for a dead one.
+"""
 
 
 def patient(path: Path, accounts: int = 9_000, balance: int = 10) -> tuple[str, str]:
-    """Write the topology of such a bank to ``path``; the options that name it."""
+    """Write a topology with ``LONG_TIMEOUTS`` to ``path``, and return the runbank options that load it."""
     topology = with_ports(generate(accounts=accounts, balance=balance), ports.free_ports(9))
-    path.write_text(dump(msgspec.structs.replace(topology, timings=PATIENT)), encoding="utf-8")
+    path.write_text(dump(msgspec.structs.replace(topology, timings=LONG_TIMEOUTS)), encoding="utf-8")
     return "--config", str(path)
 
 
 @contextlib.contextmanager
 def running_bank(folder: Path, *options: str) -> Iterator[str]:
-    """Run ``manage.py runbank`` and yield the URL it announces, token included.
+    """Run ``manage.py runbank`` and yield the site's URL, which includes the sign-in token.
+
+    Ambient traffic (the bank's background transfers) is off unless ``options`` includes ``--ambient``.
 
     Raises:
-        StartError: it ended, or was not ready in time.
+        StartError: runbank exited, or was not ready in time.
     """
     (port,) = ports.free_ports(1)
     log_path = folder.with_suffix(".log")
@@ -76,34 +81,34 @@ def running_bank(folder: Path, *options: str) -> Iterator[str]:
     with log_path.open("wb") as log:
         process = subprocess.Popen(command, cwd=ROOT, env=environment, stdout=log, stderr=log)
     try:
-        yield _announced(process, folder / "url", log_path)
+        yield _wait_for_url(process, folder / "url", log_path)
     finally:
         process.send_signal(signal.SIGTERM)
         try:
-            process.wait(STOP_S)
+            process.wait(STOP_TIMEOUT_S)
         except subprocess.TimeoutExpired:
             process.kill()
             process.wait()
 
 
-def _announced(process: subprocess.Popen[bytes], path: Path, log_path: Path) -> str:
-    deadline = time.monotonic() + START_S
+def _wait_for_url(process: subprocess.Popen[bytes], url_path: Path, log_path: Path) -> str:
+    deadline = time.monotonic() + START_TIMEOUT_S
     while time.monotonic() < deadline:
-        if path.exists():
-            return path.read_text(encoding="ascii").strip()
+        if url_path.exists():
+            return url_path.read_text(encoding="ascii").strip()
         if process.poll() is not None:
             break
         time.sleep(0.05)
-    said = log_path.read_text(encoding="utf-8", errors="replace")
-    raise StartError(f"the bank is not ready (exit status {process.poll()}):\n{said}")
+    log_text = log_path.read_text(encoding="utf-8", errors="replace")
+    raise StartError(f"the bank is not ready (exit status {process.poll()}):\n{log_text}")
 
 
 @contextlib.contextmanager
 def chromium(*extra_flags: str) -> Iterator[Browser]:
-    """Debian's Chromium, headless and without any traffic of its own."""
-    flags = [*FLAGS, *extra_flags, *(["--no-sandbox"] if os.geteuid() == 0 else [])]
+    """Launch Debian's Chromium, headless and with its background network traffic disabled."""
+    flags = [*CHROMIUM_FLAGS, *extra_flags, *(["--no-sandbox"] if os.geteuid() == 0 else [])]
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=CHROMIUM, args=flags)
+        browser = playwright.chromium.launch(executable_path=CHROMIUM_SCRIPT, args=flags)
         try:
             yield browser
         finally:

@@ -1,4 +1,8 @@
-"""One bank, one site and one browser for all tests; pages that notice what must not happen on them."""
+"""Fixtures of the browser tests. All tests share one bank, its Django site and one browser.
+
+A test that uses ``visit`` also fails if its page has a script error, logs an error or a warning to the
+console, or sends a request to another origin.
+"""
 
 from __future__ import annotations
 
@@ -13,11 +17,11 @@ from playwright.sync_api import Browser, BrowserContext, Page, expect
 from tests.browser.bank import ROOT, chromium, patient, running_bank
 from tests.browser.controls import Controls
 
-AXE = ROOT / "node_modules" / "axe-core" / "axe.min.js"
+AXE_PATH = ROOT / "node_modules" / "axe-core" / "axe.min.js"
 WAIT_MS = 15_000
 expect.set_options(timeout=WAIT_MS)
-CONTROLS = Controls()
-FAILED = pytest.StashKey[bool]()
+CONTROL_TRACKER = Controls()
+HAS_FAILED_KEY = pytest.StashKey[bool]()
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -27,31 +31,35 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def pytest_sessionfinish() -> None:
-    CONTROLS.write()
+    CONTROL_TRACKER.write()
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Note whether the test failed, so that the ``visit`` fixture can clean up after it."""
     report = yield
     if report.when == "call":
-        item.stash[FAILED] = report.failed
+        item.stash[HAS_FAILED_KEY] = report.failed
     return report
 
 
 @pytest.fixture(scope="session")
 def data_folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Of the bank that all tests share."""
+    """The data folder of the bank that all tests share."""
     return tmp_path_factory.mktemp("browser") / "bank"
 
 
 @pytest.fixture(scope="session")
 def site(data_folder: Path) -> Iterator[str]:
-    """URL of a running site, token included. ``BROWSER_TEST_URL`` names one that runs already."""
-    given = os.environ.get("BROWSER_TEST_URL")
-    if given:
-        yield given
+    """The URL of a running site, including the sign-in token.
+
+    A new bank is started, unless ``BROWSER_TEST_URL`` holds the URL of a site that is already running.
+    """
+    existing_url = os.environ.get("BROWSER_TEST_URL")
+    if existing_url:
+        yield existing_url
         return
     with running_bank(data_folder, *patient(data_folder.with_suffix(".yaml"))) as url:
         yield url
@@ -59,122 +67,137 @@ def site(data_folder: Path) -> Iterator[str]:
 
 @pytest.fixture(scope="session")
 def browser() -> Iterator[Browser]:
-    # A test's page closes before optimized code could repay the time that it takes to compile.
+    # V8's optimizing compilers are off: a test's page closes too soon for the compile time to pay off.
     with chromium("--js-flags=--no-turbofan --no-maglev --single-threaded-gc") as browser:
         yield browser
 
 
-_idle: dict[str, list[BrowserContext]] = {}
-"""Contexts of earlier visitors, by origin and options. Their cache has the site's scripts."""
+_idle_contexts_by_key: dict[str, list[BrowserContext]] = {}
+"""Browser contexts that earlier visitors have finished with, by origin and options.
+
+They are reused because they already have the site's scripts in their cache.
+"""
 
 
 class Visitor:
-    """Somebody at a browser of a certain width and theme, signed in by the address with the token."""
+    """A user of the site, with a browser context and one open page.
+
+    ``site`` is the site's URL with the sign-in token. ``options`` are Playwright's context options, such as
+    the viewport and the theme.
+    """
 
     def __init__(self, browser: Browser, site: str, **options: object) -> None:
         self.site = site
-        parts = urlsplit(site)
-        self.origin = f"{parts.scheme}://{parts.netloc}"
+        url_parts = urlsplit(site)
+        self.origin = f"{url_parts.scheme}://{url_parts.netloc}"
+        # Script errors, console errors and warnings, and requests to other origins.
         self.faults: list[str] = []
-        self._key = repr((self.origin, sorted(options.items())))
-        idle = _idle.setdefault(self._key, [])
-        self.context = idle.pop() if idle else self._new_context(browser, options)
+        self._context_key = repr((self.origin, sorted(options.items())))
+        idle_contexts = _idle_contexts_by_key.setdefault(self._context_key, [])
+        self.context = idle_contexts.pop() if idle_contexts else self._new_context(browser, options)
         self.page = self.context.new_page()
-        self._forget()
-        self._watch(self.page)
+        self._clear_cookies_and_storage()
+        self._record_page_problems(self.page)
 
     def _new_context(self, browser: Browser, options: dict[str, object]) -> BrowserContext:
         context = browser.new_context(base_url=self.origin, **options)  # type: ignore[arg-type]
         context.set_default_timeout(WAIT_MS)
-        CONTROLS.watch(context)
+        CONTROL_TRACKER.watch(context)
         # This tab stays open, so that later tabs find a running renderer process with warm caches.
         context.new_page().goto("/static/js/theme.js")
         return context
 
-    def _forget(self) -> None:
+    def _clear_cookies_and_storage(self) -> None:
         """Delete what an earlier visitor left, except for the cache."""
         self.context.clear_cookies()
         session = self.context.new_cdp_session(self.page)
         session.send("Storage.clearDataForOrigin", {"origin": self.origin, "storageTypes": "local_storage"})
         session.detach()
 
-    def _watch(self, page: Page) -> None:
+    def _record_page_problems(self, page: Page) -> None:
         page.on("pageerror", lambda error: self.faults.append(f"script error: {error}"))
         page.on(
             "console",
-            lambda said: (
-                self.faults.append(f"{said.type}: {said.text}") if said.type in ("error", "warning") else None
+            lambda message: (
+                self.faults.append(f"{message.type}: {message.text}")
+                if message.type in ("error", "warning")
+                else None
             ),
         )
-        page.on("request", lambda request: self._origin(request.url))
-        page.on("websocket", lambda socket: self._origin(socket.url.replace("ws", "http", 1)))
+        page.on("request", lambda request: self._check_origin(request.url))
+        page.on("websocket", lambda socket: self._check_origin(socket.url.replace("ws", "http", 1)))
 
-    def _origin(self, url: str) -> None:
+    def _check_origin(self, url: str) -> None:
         if not url.startswith((self.origin + "/", "data:", "blob:")):
             self.faults.append(f"off-origin request: {url}")
 
     def sign_in(self) -> Page:
-        """Open the address that runbank prints, and wait until the page is live."""
+        """Sign in by opening the site's URL with the token, as a user would."""
         self.page.goto(self.site)
         return self.page
 
     def enter(self) -> None:
-        """Sign in without a page: the test opens its own, and that is the first one to be fetched."""
-        answer = self.context.request.get(self.site, max_redirects=0)
-        assert answer.status == 302, answer.text()
+        """Sign in without loading a page, so that the first page loaded is the one that the test opens."""
+        response = self.context.request.get(self.site, max_redirects=0)
+        assert response.status == 302, response.text()
 
     def live(self, path: str = "/") -> Page:
-        """Open a page (signed in before) and wait for its live state."""
+        """Open a page and wait until it receives live updates. The visitor must already be signed in."""
         self.page.goto(path)
         self.page.locator("#live[data-link=live]").wait_for()
         return self.page
 
     def heal(self) -> None:
-        """End every fault of the bank."""
+        """Undo every fault that was injected into the bank."""
         token = self.site.partition("?token=")[2]
-        done = self.context.request.post("/api/faults/heal/", headers={"Authorization": f"Token {token}"})
-        assert done.ok, done.text()
+        response = self.context.request.post("/api/faults/heal/", headers={"Authorization": f"Token {token}"})
+        assert response.ok, response.text()
 
     def close(self) -> None:
-        """Leave, once the page has told of the controls that stand on it now."""
-        if CONTROLS.folder is not None and not self.page.is_closed():
+        """Report the page's visible controls, close the test's tabs, and keep the context for reuse."""
+        if CONTROL_TRACKER.folder is not None and not self.page.is_closed():
             self.page.evaluate("window.lookForControls?.()")
-        for page in self.context.pages[1:]:
+        for page in self.context.pages[1:]:  # the first tab keeps the renderer process running
             page.close()
-        _idle[self._key].append(self.context)
+        _idle_contexts_by_key[self._context_key].append(self.context)
 
 
 @pytest.fixture
 def visit(request: pytest.FixtureRequest, browser: Browser, site: str) -> Iterator[object]:
-    """``visit(width=1280, theme="light", **options)``: a signed-in :class:`Visitor` with an empty page.
+    """A function that creates a signed-in :class:`Visitor` with an empty page.
 
-    A test of something that moves asks for ``reduced_motion="no-preference"``.
+    Call it as ``visit(width=1280, theme="light", **options)``. To test an animation, pass
+    ``reduced_motion="no-preference"``.
 
-    What its pages told is checked at the end. A test that fails leaves its faults behind: they are healed, so
-    that it is the only one to fail.
+    After the test, this fixture checks that no page had an error. If the test failed, the fixture also heals
+    the bank, so that leftover injected faults do not make later tests fail.
     """
     visitors: list[Visitor] = []
 
-    def make(width: int = 1280, theme: str = "light", **options: object) -> Visitor:
+    def make_visitor(width: int = 1280, theme: str = "light", **options: object) -> Visitor:
         height = 900 if width > 500 else 844
-        # Moving dots cost a browser half of its time.
-        motion = {"reduced_motion": "reduce"}
-        options = {"viewport": {"width": width, "height": height}, "color_scheme": theme, **motion, **options}
+        options = {
+            "viewport": {"width": width, "height": height},
+            "color_scheme": theme,
+            # Animations are off by default, because they take half of the browser's time.
+            "reduced_motion": "reduce",
+            **options,
+        }
         visitor = Visitor(browser, site, **options)
         visitors.append(visitor)
         visitor.enter()
         return visitor
 
-    yield make
-    if request.node.stash.get(FAILED, False):
+    yield make_visitor
+    if request.node.stash.get(HAS_FAILED_KEY, False):
         visitors[0].heal()
-    faults = [fault for visitor in visitors for fault in visitor.faults]
+    page_problems = [problem for visitor in visitors for problem in visitor.faults]
     for visitor in visitors:
         visitor.close()
-    assert faults == []
+    assert page_problems == []
 
 
 @pytest.fixture(scope="session")
 def axe() -> str:
     """The source of axe-core; ``make setup`` installs it."""
-    return AXE.read_text(encoding="utf-8")
+    return AXE_PATH.read_text(encoding="utf-8")

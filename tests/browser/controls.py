@@ -1,7 +1,8 @@
-"""Which controls the tests have seen on the pages, and which they have used.
+"""Records which UI controls (buttons, links, fields) the browser tests have seen, and which they have used.
 
-``controls.js`` runs in every page and tells. What one process was told goes to a file; the tests run in
-two, so ``scripts/check_controls.py`` puts the files together and says what nobody used.
+``controls.js`` runs in every page and reports the controls to this module. The tests run in two processes,
+and each process writes one report file. ``scripts/check_controls.py`` merges the files and lists the controls
+that no test used.
 """
 
 from __future__ import annotations
@@ -12,30 +13,32 @@ from pathlib import Path
 
 from playwright.sync_api import BrowserContext
 
-SCRIPT = Path(__file__).with_name("controls.js")
+SCRIPT_PATH = Path(__file__).with_name("controls.js")
 FOLDER = "BROWSER_CONTROLS"
-"""Environment variable: where the files go. Without it nothing is watched."""
+"""The environment variable that names the folder for the reports. If it is unset, nothing is recorded."""
 
 
 class Controls:
-    """Of this process. Its sets hold controls as ``controls.js`` names them."""
+    """The controls that this process has seen and used. ``controls.js`` gives each control its key."""
 
     def __init__(self) -> None:
         self.folder = os.environ.get(FOLDER)
-        self.told: dict[str, set[str]] = {"seen": set(), "used": set()}
+        self.keys_by_status: dict[str, set[str]] = {"seen": set(), "used": set()}
 
     def watch(self, context: BrowserContext) -> None:
-        """Before the first page of a context is opened."""
+        """Add ``controls.js`` to every page of the context. Call this before opening the first page."""
         if self.folder is None:
             return
-        context.expose_binding("tellOfControl", lambda _source, told, key: self.told[told].add(key))
-        context.add_init_script(path=SCRIPT)
+        context.expose_binding(
+            "reportControl", lambda _source, status, key: self.keys_by_status[status].add(key)
+        )
+        context.add_init_script(path=SCRIPT_PATH)
 
     def write(self) -> None:
-        """Leave what was told until now in the folder."""
-        if self.folder is None or not self.told["seen"]:
+        """Write this process's report to the folder."""
+        if self.folder is None or not self.keys_by_status["seen"]:
             return
         folder = Path(self.folder)
         folder.mkdir(parents=True, exist_ok=True)
-        text = json.dumps({told: sorted(keys) for told, keys in self.told.items()}, indent=1)
+        text = json.dumps({status: sorted(keys) for status, keys in self.keys_by_status.items()}, indent=1)
         (folder / f"{os.getpid()}.json").write_text(text, encoding="utf-8")

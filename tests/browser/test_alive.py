@@ -1,4 +1,7 @@
-"""A bank that is never still: ambient traffic with its switch."""
+"""Three features of the Cluster page: ambient traffic, scenarios and the "Why?" dialog.
+
+Ambient traffic is a stream of background transfers. A scenario is a guided experiment on the bank.
+"""
 
 from __future__ import annotations
 
@@ -34,71 +37,75 @@ def test_ambient_traffic_is_labelled_and_has_a_switch(visit: Visit) -> None:
 
 
 @pytest.mark.controls
-def test_a_scenario_on_the_live_bank_runs_beside_the_nodes_and_is_played_again(
+def test_scenario_runs_on_the_live_bank_with_nodes_in_view_and_can_be_replayed(
     visit: Visit, axe: str
 ) -> None:
     page = visit().live()
     page.get_by_role("link", name="A node misses a transfer", exact=True).click()
     expect(page.get_by_text("The bank is reset first")).to_be_visible()
     page.get_by_role("button", name="Start on the live bank").click()
-    story = page.locator("#story")
-    follow = story.get_by_role("button", name=re.compile("Next step|See what happens"))
-    expect(follow).to_be_visible(timeout=60_000)
+    scenario_panel = page.locator("#story")
+    next_button = scenario_panel.get_by_role("button", name=re.compile("Next step|See what happens"))
+    expect(next_button).to_be_visible(timeout=60_000)
     expect(page.locator(".node").first).to_be_in_viewport()
-    expect(story.locator(".scenario-next .scenario-caption")).to_be_in_viewport()
-    follow.click()
-    expect(story).to_contain_text("n1, n2 and n3 each hold 10 for account 82")
-    follow.click()
+    expect(scenario_panel.locator(".scenario-next .scenario-caption")).to_be_in_viewport()
+    next_button.click()
+    expect(scenario_panel).to_contain_text("n1, n2 and n3 each hold 10 for account 82")
+    next_button.click()
     expect(page.locator(".node[data-state=failed]")).to_have_count(1)
-    story.get_by_label("Your answer, a number").fill("10")
-    follow.click()
-    assert page.evaluate("getComputedStyle(document.body).overflowAnchor") == "none", "it may jump"
-    expect(story).to_contain_text("the others 15")
-    expect(story).to_contain_text("1 of 1 answers right")
+    scenario_panel.get_by_label("Your answer, a number").fill("10")
+    next_button.click()
+    assert page.evaluate("getComputedStyle(document.body).overflowAnchor") == "none", (
+        "scroll anchoring could make the page jump"
+    )
+    expect(scenario_panel).to_contain_text("the others 15")
+    expect(scenario_panel).to_contain_text("1 of 1 answers right")
     assert serious_violations(page, axe) == []
-    story.get_by_role("button", name="Run the rest by itself").click()
-    expect(story.locator(".tag").first).to_have_text("all went as expected", timeout=60_000)
-    story.get_by_role("link", name="Play the recording").click()
+    scenario_panel.get_by_role("button", name="Run the rest by itself").click()
+    expect(scenario_panel.locator(".tag").first).to_have_text("all went as expected", timeout=60_000)
+    scenario_panel.get_by_role("link", name="Play the recording").click()
     page.locator("[data-replay-ready]").wait_for()
-    expect(story.locator("[data-story-count]")).to_have_text("step 1 of 5")
-    story.get_by_role("button", name="Next step").click()
-    expect(story).to_contain_text("fails. It neither sends nor receives")
-    story.get_by_role("button", name="Previous step").click()
-    expect(story).to_contain_text("All three nodes of cluster 1 hold 10")
+    expect(scenario_panel.locator("[data-story-count]")).to_have_text("step 1 of 5")
+    scenario_panel.get_by_role("button", name="Next step").click()
+    expect(scenario_panel).to_contain_text("fails. It neither sends nor receives")
+    scenario_panel.get_by_role("button", name="Previous step").click()
+    expect(scenario_panel).to_contain_text("All three nodes of cluster 1 hold 10")
     page.get_by_role("slider", name="Time", exact=True).press("End")
-    expect(story.locator("[data-story-count]")).to_have_text("step 5 of 5")
+    expect(scenario_panel.locator("[data-story-count]")).to_have_text("step 5 of 5")
     for step in (4, 3):
-        story.get_by_role("button", name="Previous step").click()
-        expect(story.locator("[data-story-count]")).to_have_text(f"step {step} of 5")
+        scenario_panel.get_by_role("button", name="Previous step").click()
+        expect(scenario_panel.locator("[data-story-count]")).to_have_text(f"step {step} of 5")
         expect(page.locator("[data-time=play]")).to_have_attribute("aria-pressed", "true", timeout=20_000)
-        expect(story.locator("[data-story-count]")).to_have_text(f"step {step} of 5")
+        expect(scenario_panel.locator("[data-story-count]")).to_have_text(f"step {step} of 5")
 
 
-def test_why_has_three_levels_explains_its_terms_and_outlasts_a_failure(visit: Visit, axe: str) -> None:
+def test_why_dialog_has_detail_levels_and_tooltips_and_survives_a_failover(visit: Visit, axe: str) -> None:
     visitor = visit()
     page = visitor.live()
     leader = page.locator(".node[data-lead]").first
-    node = leader.get_attribute("data-node")
+    leader_id = leader.get_attribute("data-node")
     leader.click()
-    page.get_by_role("button", name=f"Why is n{node} as it is?").click()
+    page.get_by_role("button", name=f"Why is n{leader_id} as it is?").click()
     dialog = page.get_by_role("dialog")
-    expect(dialog.get_by_role("heading", level=2)).to_have_text(re.compile(f"^Why does n{node} lead cluster"))
-    links = dialog.locator("[data-why-links] li")
-    expect(links.first).to_contain_text(f"n{node} leads cluster")
-    act(visitor, f"/api/nodes/{node}/fail/")
-    expect(page.locator(f".node[data-node='{node}'][data-lead]")).to_have_count(0)
+    expect(dialog.get_by_role("heading", level=2)).to_have_text(
+        re.compile(f"^Why does n{leader_id} lead cluster")
+    )
+    reasons = dialog.locator("[data-why-links] li")
+    expect(reasons.first).to_contain_text(f"n{leader_id} leads cluster")
+    act(visitor, f"/api/nodes/{leader_id}/fail/")
+    expect(page.locator(f".node[data-node='{leader_id}'][data-lead]")).to_have_count(0)
     dialog.get_by_label("Explain").select_option("paper")
-    expect(links.first).to_contain_text("[Lamport, Paxos Made Simple")
-    expect(links.first).to_contain_text(f"n{node} leads cluster")
+    expect(reasons.first).to_contain_text("[Lamport, Paxos Made Simple")
+    expect(reasons.first).to_contain_text(f"n{leader_id} leads cluster")
     visitor.heal()
     term = dialog.locator(".term[tabindex]").first
     term.focus()
-    tip = page.get_by_role("tooltip")
-    expect(tip).to_be_visible()
+    tooltip = page.get_by_role("tooltip")
+    expect(tooltip).to_be_visible()
     expect(term).to_have_attribute("aria-describedby", "term-tip")
     assert serious_violations(page, axe, within="dialog[open], #term-tip") == []
     page.keyboard.press("Escape")
-    expect(tip).to_be_hidden()
+    expect(tooltip).to_be_hidden()
     page.reload()
     expect(page.locator("[data-level]").first).to_have_value("paper")
     page.get_by_label("Explain").first.select_option("plain")

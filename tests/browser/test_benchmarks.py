@@ -1,4 +1,4 @@
-"""The benchmark pages: each field of the form arrives in the run; what buttons and links of a run do."""
+"""The benchmark pages: the form that starts a run, and the buttons and links on a run's page."""
 
 from __future__ import annotations
 
@@ -19,8 +19,9 @@ from tests.browser.test_frame import COPIES, pasted, toggled
 
 pytestmark = pytest.mark.controls
 Visit = Callable[..., Visitor]
-OVER_MS = 90_000
-TYPED = {
+RUN_TIMEOUT_MS = 90_000
+# The next two dicts map the label of a form field to (name of the run's parameter, value to enter).
+TYPED_FIELDS = {
     "Operations": ("transactions", 300),
     "Clients": ("clients", 6),
     "Connections": ("connections", 3),
@@ -37,186 +38,195 @@ TYPED = {
     "Accounts": ("accounts", 60),
     "Initial balance": ("balance", 5_000),
 }
-CHOSEN = {
+SELECT_FIELDS = {
     "Preset": ("preset", "smallbank"),
     "Operations are": ("mix", "smallbank"),
     "Accounts drawn": ("distribution", "zipf"),
     "Reads are": ("consistency", "eventual"),
 }
-OTHERS = [engine for engine in (POSTGRES, ETCD) if engine not in missing_engines()]
-"""Systems beside the bank that are installed here, and therefore offered."""
+OTHER_ENGINES = [engine for engine in (POSTGRES, ETCD) if engine not in missing_engines()]
+"""The other databases that are installed on this machine. The form offers only these."""
 SMALL = {"Clusters": 1, "Nodes in each": 1, "Accounts": 60}
 
 
-def form(page: Page, **typed: object) -> None:
+def form(page: Page, **value_by_label: object) -> None:
     """Open the form, with no preset, and fill fields by their labels."""
     page.goto("/benchmarks/")
     page.get_by_text("All parameters").click()
     page.get_by_label("Preset").select_option("")
-    for label, value in typed.items():
+    for label, value in value_by_label.items():
         page.get_by_label(label, exact=True).fill(str(value))
 
 
 def run(page: Page) -> str:
-    """Send the form; the address of the run's page."""
+    """Submit the form, and return the URL of the new run's page."""
     page.get_by_role("button", name="Run", exact=True).click()
     expect(page.get_by_role("heading", level=1)).to_have_text(re.compile(r"Benchmark \d+"))
     return page.url
 
 
-def over(page: Page) -> Locator:
-    """The state of the run on view, once it has its result."""
-    state = page.locator("#bench-state")
-    expect(state).to_contain_text("money conserved", timeout=OVER_MS)
-    return state
+def wait_for_result(page: Page) -> Locator:
+    """Wait until the displayed run has finished, and return the panel that shows its state."""
+    state_panel = page.locator("#bench-state")
+    expect(state_panel).to_contain_text("money conserved", timeout=RUN_TIMEOUT_MS)
+    return state_panel
 
 
 def parameters(visitor: Visitor) -> dict[str, Any]:
-    """Of the run on view."""
-    number = re.search(r"/benchmarks/(\d+)/", visitor.page.url)
-    assert number is not None
-    return dict(ask(visitor, f"/api/benchmarks/{number[1]}/")["parameters"])
+    """The parameters of the displayed run, fetched from the REST API."""
+    id_match = re.search(r"/benchmarks/(\d+)/", visitor.page.url)
+    assert id_match is not None
+    return dict(ask(visitor, f"/api/benchmarks/{id_match[1]}/")["parameters"])
 
 
-def kept(page: Page, path: Path, act: Locator) -> bytes:
-    """What a control gives to keep."""
+def download_bytes(page: Page, path: Path, control: Locator) -> bytes:
+    """Click a control that starts a download, save the file to ``path``, and return its content."""
     with page.expect_download() as download:
-        act.click()
+        control.click()
     download.value.save_as(path)
     return path.read_bytes()
 
 
-def test_every_field_arrives_in_the_run_and_its_results_are_taken_along(visit: Visit, tmp_path: Path) -> None:
+def test_every_form_field_reaches_the_run_and_results_can_be_downloaded(visit: Visit, tmp_path: Path) -> None:
     visitor = visit(permissions=COPIES)
     page = visitor.live()
-    form(page, **{label: value for label, (_, value) in TYPED.items()})
-    for label, (_, value) in CHOSEN.items():
+    form(page, **{label: value for label, (_, value) in TYPED_FIELDS.items()})
+    for label, (_, value) in SELECT_FIELDS.items():
         page.get_by_label(label, exact=True).select_option(value)
     page.get_by_label("Name").fill("every field")
     run(page)
     expect(page.locator(".page-head")).to_contain_text("every field")
-    assert parameters(visitor) == dict((*TYPED.values(), *CHOSEN.values()))
+    assert parameters(visitor) == dict((*TYPED_FIELDS.values(), *SELECT_FIELDS.values()))
 
     page.get_by_text("Run it from a shell or a program").click()
-    for name, words in (("curl", '"transactions": 300'), ("Python", "'zipf'"), ("Shell", "--skewness 1.1")):
-        page.locator("figure.snippet").filter(has=page.get_by_text(name, exact=True)).get_by_role(
-            "button"
-        ).click()
+    for name, expected_text in (
+        ("curl", '"transactions": 300'),
+        ("Python", "'zipf'"),
+        ("Shell", "--skewness 1.1"),
+    ):
+        snippet = page.locator("figure.snippet").filter(has=page.get_by_text(name, exact=True))
+        snippet.get_by_role("button").click()
         expect(page.get_by_role("button", name="Copied").last).to_be_visible()
-        assert words in pasted(page)
-    state = over(page)
+        assert expected_text in pasted(page)
+    state_panel = wait_for_result(page)
     file = tmp_path / "kept"
-    assert kept(page, file, state.get_by_role("link", name="CSV")).splitlines()[0].startswith(b"section")
-    assert json.loads(kept(page, file, state.get_by_role("link", name="JSON")))["parameters"]["seed"] == 9
-    assert b"every field" in kept(page, file, state.get_by_role("link", name="Report (HTML)"))
-    for name, label, lines in (("rate", "Operations per second", 1), ("latency", "Latency", 2)):
-        picture = kept(page, file, page.get_by_role("button", name=f"{label} as a PNG"))
-        assert picture.startswith(b"\x89PNG")
+    csv_bytes = download_bytes(page, file, state_panel.get_by_role("link", name="CSV"))
+    assert csv_bytes.splitlines()[0].startswith(b"section")
+    json_bytes = download_bytes(page, file, state_panel.get_by_role("link", name="JSON"))
+    assert json.loads(json_bytes)["parameters"]["seed"] == 9
+    assert b"every field" in download_bytes(page, file, state_panel.get_by_role("link", name="Report (HTML)"))
+    for name, label, line_count in (("rate", "Operations per second", 1), ("latency", "Latency", 2)):
+        png_bytes = download_bytes(page, file, page.get_by_role("button", name=f"{label} as a PNG"))
+        assert png_bytes.startswith(b"\x89PNG")
         chart = page.locator(f"[data-course={name}]")
         chart.focus()
         page.keyboard.press("Home")
         expect(chart).to_have_attribute("aria-label", re.compile(r" at [\d.]+ s: "))
-        toggled(chart, lines)
+        toggled(chart, line_count)
         page.locator("h1").click()
         expect(chart.locator(".u-series:last-child .u-value")).to_have_text(re.compile(r"\d"))
 
 
-def test_curves_of_runs_are_laid_over_each_other(visit: Visit, tmp_path: Path) -> None:
+def test_compare_page_overlays_the_curves_of_runs(visit: Visit, tmp_path: Path) -> None:
     visitor = visit()
     page = visitor.live()
-    for name, sweeps in (("a curve", True), ("a short one", False)):
+    for name, has_sweep in (("a curve", True), ("a short one", False)):
         form(page, **SMALL, **{"Clients": 4, "Seconds": 0.5, "Warm-up, seconds": 0, "Reads, %": 10})
         page.get_by_label("Name").fill(name)
-        if sweeps:
+        if has_sweep:
             page.get_by_label("Then sweep the rate, for a curve").check()
-        address = run(page)
+        last_run_url = run(page)
         assert parameters(visitor)["read_only"] == 10.0
-        if sweeps:
-            step = re.compile(r"Step \d of 7, [\d,.]+ a second are asked for")
-            expect(page.locator("#bench-state")).to_contain_text(step, timeout=OVER_MS)
-    over(page)
+        if has_sweep:
+            progress_pattern = re.compile(r"Step \d of 7, [\d,.]+ a second are asked for")
+            expect(page.locator("#bench-state")).to_contain_text(progress_pattern, timeout=RUN_TIMEOUT_MS)
+    wait_for_result(page)
     page.goto("/benchmarks/")
     page.get_by_role("link", name="a short one").click()
-    expect(page).to_have_url(address)
+    expect(page).to_have_url(last_run_url)
     page.goto("/benchmarks/")
     for name in ("a curve", "a short one"):
         page.get_by_role("row", name=name).get_by_role("checkbox").check()
     page.get_by_role("button", name="Compare").click()
-    distribution, sweep = page.locator("[data-plot=distribution]"), page.locator("[data-plot=sweep]")
-    expect(distribution.locator(".scatterlayer .trace")).to_have_count(2)
-    expect(sweep.locator(".scatterlayer .trace")).to_have_count(1)
-    for plot in (distribution, sweep):
-        for tool in plot.locator(".modebar-btn").all():
-            if tool.get_attribute("data-title") != "Download plot as a PNG":
-                tool.click()
-        tool = plot.locator("[data-title='Download plot as a PNG']")
-        assert kept(page, tmp_path / "plot", tool).startswith(b"\x89PNG")
+    distribution_plot = page.locator("[data-plot=distribution]")
+    sweep_plot = page.locator("[data-plot=sweep]")
+    expect(distribution_plot.locator(".scatterlayer .trace")).to_have_count(2)
+    expect(sweep_plot.locator(".scatterlayer .trace")).to_have_count(1)
+    for plot in (distribution_plot, sweep_plot):
+        for toolbar_button in plot.locator(".modebar-btn").all():
+            if toolbar_button.get_attribute("data-title") != "Download plot as a PNG":
+                toolbar_button.click()
+        download_button = plot.locator("[data-title='Download plot as a PNG']")
+        assert download_bytes(page, tmp_path / "plot", download_button).startswith(b"\x89PNG")
     page.locator(".choices").get_by_label("a curve").uncheck()
     page.locator("main").get_by_role("button", name="Compare").click()
     expect(page.locator("[data-plot=distribution] .scatterlayer .trace")).to_have_count(1)
     expect(page.locator("[data-plot-text]")).to_be_visible()
     page.get_by_role("link", name=re.compile(r"^\d+: a short one")).click()
-    expect(page).to_have_url(address)
+    expect(page).to_have_url(last_run_url)
     page.get_by_role("link", name="Curves").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("Compare benchmarks")
 
 
-@pytest.mark.skipif(not OTHERS, reason=" ".join(missing_engines().values()))
-def test_the_same_load_goes_to_another_system_and_to_the_bank_on_show(visit: Visit) -> None:
+@pytest.mark.skipif(not OTHER_ENGINES, reason=" ".join(missing_engines().values()))
+def test_benchmark_runs_on_another_database_and_on_the_live_bank(visit: Visit) -> None:
     visitor = visit()
     page = visitor.live()
     form(page, **{"Seconds": 60, **SMALL})
-    page.get_by_label("On", exact=True).select_option(OTHERS[0])
-    there = run(page)
-    assert parameters(visitor)["engine"] == OTHERS[0]
+    page.get_by_label("On", exact=True).select_option(OTHER_ENGINES[0])
+    other_engine_run_url = run(page)
+    assert parameters(visitor)["engine"] == OTHER_ENGINES[0]
     page.get_by_role("button", name="Cancel").click()
-    expect(page.locator("#bench-state")).to_contain_text("cancelled", timeout=OVER_MS)
+    expect(page.locator("#bench-state")).to_contain_text("cancelled", timeout=RUN_TIMEOUT_MS)
     page.get_by_role("link", name="The same load on the other system").click()
-    expect(page).not_to_have_url(there)
+    expect(page).not_to_have_url(other_engine_run_url)
     assert "engine" not in parameters(visitor)
     page.get_by_role("button", name="Cancel").click()
-    expect(page.locator("#bench-state")).to_contain_text("cancelled", timeout=OVER_MS)
+    expect(page.locator("#bench-state")).to_contain_text("cancelled", timeout=RUN_TIMEOUT_MS)
     page.get_by_role("link", name="Compare both").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("Compare benchmarks")
 
+    # "shown" selects the live bank, which the site displays. A second run on it has to wait.
     form(page, Seconds=60, Clients=4)
     page.get_by_label("Bank", exact=True).select_option("shown")
-    here = run(page)
-    taken = page.get_by_role("region", name="Experiment on this bank")
+    live_run_url = run(page)
+    experiment_banner = page.get_by_role("region", name="Experiment on this bank")
     page.goto("/")
-    taken.get_by_role("link").click()
-    expect(page).to_have_url(here)
+    experiment_banner.get_by_role("link").click()
+    expect(page).to_have_url(live_run_url)
     form(page, Seconds=60, Clients=4)
     page.get_by_label("Bank", exact=True).select_option("shown")
-    queued = run(page)
+    queued_run_url = run(page)
     page.get_by_text("waits for the live bank").get_by_role("link").click()
-    expect(page).to_have_url(here)
-    for address in (queued, here):
-        page.goto(address)
+    expect(page).to_have_url(live_run_url)
+    for run_url in (queued_run_url, live_run_url):
+        page.goto(run_url)
         page.get_by_role("button", name="Cancel").click()
-        expect(page.locator("#bench-state")).to_contain_text("cancelled", timeout=OVER_MS)
-    expect(taken.get_by_text("On this bank now")).to_be_hidden()
+        expect(page.locator("#bench-state")).to_contain_text("cancelled", timeout=RUN_TIMEOUT_MS)
+    expect(experiment_banner.get_by_text("On this bank now")).to_be_hidden()
 
 
-def choose(page: Page, name: str, text: str) -> None:
-    """Give the form a file, and wait until the page says what is in it."""
+def choose_replay_file(page: Page, name: str, text: str) -> None:
+    """Select a file in the form, and wait until the page describes the file."""
     file = {"name": name, "mimeType": "text/plain", "buffer": text.encode()}
     page.get_by_label("Replay a file").set_input_files(file)  # type: ignore[arg-type]
     expect(page.locator("#plan-file")).to_contain_text(name)
 
 
-def test_a_file_is_looked_at_and_replayed(visit: Visit) -> None:
+def test_uploaded_file_is_previewed_and_replayed(visit: Visit) -> None:
     visitor = visit()
     page = visitor.live()
     form(page, **SMALL, **{"Warm-up, seconds": 0})
-    choose(page, "workloada", "recordcount=70\noperationcount=900\nreadproportion=1\nupdateproportion=0\n")
+    choose_replay_file(
+        page, "workloada", "recordcount=70\noperationcount=900\nreadproportion=1\nupdateproportion=0\n"
+    )
     expect(page.locator("#plan")).to_contain_text("until 900 have ended. All of them read a balance.")
     expect(page.get_by_label("Operations", exact=True)).to_have_attribute("placeholder", "900")
     page.get_by_role("button", name="Remove the file").click()
     expect(page.locator("#plan-file")).not_to_contain_text("workloada")
     assert page.get_by_label("Accounts", exact=True).input_value() == "60"
 
-    choose(page, "mine.csv", "when,a,b,sum\n0,1,2,3\n60,2,3,4\n")
+    choose_replay_file(page, "mine.csv", "when,a,b,sum\n0,1,2,3\n60,2,3,4\n")
     expect(page.get_by_role("alert")).to_contain_text("choose which is which")
     for label, column in (("Who pays", "a"), ("Who is paid", "b"), ("How much", "sum"), ("When", "when")):
         page.get_by_label(label, exact=True).select_option(column)
@@ -226,7 +236,7 @@ def test_a_file_is_looked_at_and_replayed(visit: Visit) -> None:
     page.get_by_label("Speed of the replay").fill("100")
     expect(page.locator("#plan")).to_contain_text("at speed 100")
     run(page)
-    state = over(page)
-    expect(state.locator(".facts div").filter(has_text="Committed")).to_contain_text("2")
-    asked = parameters(visitor)
-    assert (asked["columns"], asked["speed"]) == ("from=a,to=b,amount=sum,time=when", 100.0)
+    state_panel = wait_for_result(page)
+    expect(state_panel.locator(".facts div").filter(has_text="Committed")).to_contain_text("2")
+    run_parameters = parameters(visitor)
+    assert (run_parameters["columns"], run_parameters["speed"]) == ("from=a,to=b,amount=sum,time=when", 100.0)
