@@ -1,4 +1,8 @@
-"""Rules of migration taken away, one at a time. Numbers: see ``test_defects``."""
+"""Mutations of the migration protocol, which moves accounts from a source cluster to a destination.
+
+Each mutation patches the code to break one rule, so that a test can check that the defect is detected.
+Defect numbers refer to the table in docs/testing.md.
+"""
 
 from __future__ import annotations
 
@@ -27,83 +31,90 @@ from tests.mutations.cluster import Mutation, Patch
 
 
 def a_yes_is_for_whatever_legs(patch: Patch) -> None:
-    """A participant says yes to a later attempt, whatever legs it holds from the earlier one."""
+    """A participant votes yes for a retried prepare, even if it has prepared different balance changes."""
 
-    def careless(prepared: Prepared, coordinator: int, row: PrepareRow) -> bool:
+    def same_part_ignoring_legs(prepared: Prepared, coordinator: int, row: PrepareRow) -> bool:
         return prepared.coordinator == coordinator
 
-    patch.setattr(twophase, "same_part", careless)
-    patch.setattr(participant, "same_part", careless)
+    patch.setattr(twophase, "same_part", same_part_ignoring_legs)
+    patch.setattr(participant, "same_part", same_part_ignoring_legs)
 
 
 def outcomes_stay_behind(patch: Patch) -> None:
-    """14: the new owner of a payer does not know what the old one told its clients."""
+    """Defect 14: a payer's account moves to another cluster without the outcomes of its transactions."""
 
-    def bare(self: Source, number: int, since: int) -> list[tuple[list[MovedAccount], list[MovedSession]]]:
+    def chunks_without_sessions(
+        self: Source, number: int, since: int
+    ) -> list[tuple[list[MovedAccount], list[MovedSession]]]:
         return [(accounts_to_send(self._state(), number), [])]
 
-    patch.setattr(Source, "_split_into_chunks", bare)
+    patch.setattr(Source, "_split_into_chunks", chunks_without_sessions)
 
 
 def what_moves_in_opens_its_session(patch: Patch) -> None:
-    """A session that was evicted and comes back with an account runs what it no longer knows."""
-    merge = MigrationRules._merge
+    """A migration reopens an evicted client session, so transactions with forgotten outcomes run again."""
+    original_merge = MigrationRules._merge
 
-    def opened(self: MigrationRules, slot: int, moved: MovedSession, opened: bool) -> None:
-        merge(self, slot, moved, True)
+    def merge_as_opened(
+        self: MigrationRules, slot: int, moved_session: MovedSession, is_opened: bool
+    ) -> None:
+        original_merge(self, slot, moved_session, True)
 
-    patch.setattr(MigrationRules, "_merge", opened)
+    patch.setattr(MigrationRules, "_merge", merge_as_opened)
 
 
 def flips_before_it_is_installed(patch: Patch) -> None:
-    """27: the source lets the accounts go when the destination has a place for them."""
-    advance = Source._advance
+    """Defect 27: the source gives up the accounts when the destination has only reserved room for them."""
+    original_advance = Source._advance
 
-    def hasty(self: Source, number: int, outgoing: OutgoingBatch, message: MoveReply) -> None:
+    def advance_with_early_flip(
+        self: Source, number: int, outgoing: OutgoingBatch, message: MoveReply
+    ) -> None:
         if message.step == Step.RESERVED:
             outgoing.deciding = self._propose(MoveFlip(number))
         else:
-            advance(self, number, outgoing, message)
+            original_advance(self, number, outgoing, message)
 
-    patch.setattr(Source, "_advance", hasty)
+    patch.setattr(Source, "_advance", advance_with_early_flip)
 
 
 def unknown_batches_are_rolled_back(patch: Patch) -> None:
-    """A leader that has not heard of a batch tells the destination to drop it."""
-    resolve = Source.on_resolve
+    """A source's leader that has no record of a batch of accounts tells the destination to drop it."""
+    original_on_resolve = Source.on_resolve
 
-    def sure(self: Source, message: MoveResolve) -> None:
-        resolve(self, message)
+    def resolve_and_roll_back(self: Source, message: MoveResolve) -> None:
+        original_on_resolve(self, message)
         for number in message.numbers:
             if number >= self._state().moves.next_number:
                 rollback = MoveRollback(self._ctx.cluster.id, number, self._below, self._state().audit)
                 self._groups.send(message.destination, rollback)
 
-    patch.setattr(Source, "on_resolve", sure)
+    patch.setattr(Source, "on_resolve", resolve_and_roll_back)
 
 
 def whoever_is_asked_ends_it(patch: Patch) -> None:
-    """A cluster gives a transaction up although another one owns the payer's account."""
+    """A cluster aborts a transaction although another cluster owns the payer's account."""
     patch.setattr(Machine, "_is_owned_elsewhere", lambda self, account: account in self.state.moves.forwards)
 
 
 def former_owners_end_it(patch: Patch) -> None:
-    """44: a cluster that is asked about a transaction ends it, although the payer's account has left."""
-    for bank in (Machine, Bank):
-        # The model, too: what is left to find is that clients are told what did not happen.
-        patch.setattr(bank, "_is_owned_elsewhere", lambda self, account: False)
+    """Defect 44: asked for a transaction's outcome, the payer's former cluster aborts the transaction."""
+    for bank_class in (Machine, Bank):
+        # The reference model (Bank) gets the same defect, so comparing with it reveals nothing.
+        # The simulation must notice that clients receive wrong outcomes.
+        patch.setattr(bank_class, "_is_owned_elsewhere", lambda self, account: False)
 
 
 def who_makes_room_depends_on_the_process(patch: Patch) -> None:
-    """A replica that has started from a checkpoint has its sessions in another order than the others."""
-    restore = BankState.restore.__func__  # type: ignore[attr-defined]
+    """A replica that was restored from a checkpoint evicts sessions in a different order than its peers."""
+    original_restore = BankState.restore.__func__  # type: ignore[attr-defined]
 
-    def by_id(cls: type[BankState], rows: Iterable[Row]) -> BankState:
-        state: BankState = restore(cls, rows)
+    def restore_sorted_by_id(cls: type[BankState], rows: Iterable[Row]) -> BankState:
+        state: BankState = original_restore(cls, rows)
         state.sessions = dict(sorted(state.sessions.items()))
         return state
 
-    patch.setattr(BankState, "restore", classmethod(by_id))
+    patch.setattr(BankState, "restore", classmethod(restore_sorted_by_id))
     patch.setattr(BankState, "longest_idle", lambda self: next(iter(self.sessions)))
 
 
@@ -112,7 +123,7 @@ FOUND_BY_MOVES: dict[Mutation, range] = {
     former_owners_end_it: range(1, 25),
     who_makes_room_depends_on_the_process: range(40, 52),
 }
-"""Mutations that runs with moving accounts find, and among which seeds."""
+"""Mutations that are detected by simulations with migrations, each with the seeds to try."""
 RARE: tuple[Mutation, ...] = (
     a_yes_is_for_whatever_legs,
     outcomes_stay_behind,
@@ -120,4 +131,4 @@ RARE: tuple[Mutation, ...] = (
     what_moves_in_opens_its_session,
     whoever_is_asked_ends_it,
 )
-"""One seed in a hundred, or in a thousand, finds these; ``tests/core/bank`` has a scenario for each."""
+"""Mutations that only one seed in 100 or 1,000 detects. ``tests/core/bank`` has a scenario for each."""

@@ -1,7 +1,10 @@
-"""Rules of two-phase commit taken away, one at a time. Numbers: see ``test_defects``.
+"""Mutations of two-phase commit.
 
-22, an undo record with an absolute balance, is not among them: a lock that lasts until the decision makes
-both kinds of record do the same.
+Each mutation patches the code to break one rule, so that a test can check that the defect is detected.
+Defect numbers refer to the table in docs/testing.md.
+
+Defect 22 has no mutation. In that defect, an undo record stores the old balance instead of the change to it.
+But accounts stay locked until the decision, so both kinds of record have the same effect.
 """
 
 from __future__ import annotations
@@ -31,54 +34,55 @@ from tests.mutations.cluster import Mutation, Patch
 
 
 def new_leader_takes_nothing_up(patch: Patch) -> None:
-    """20: what is prepared or not acknowledged is unknown to the next leader."""
+    """Defect 20: a new leader does not resume transactions that are prepared or not yet acknowledged."""
     patch.setattr(Coordinator, "adopt", lambda self: None)
 
 
 def nobody_asks(patch: Patch) -> None:
-    """20: a participant in doubt waits until it is told."""
+    """Defect 20: a participant in doubt never asks the coordinator for the decision."""
     patch.setattr(Participant, "on_timer", lambda self: None)
 
 
 def abort_takes_back_what_was_never_taken(patch: Patch) -> None:
-    """21: an abort without a prepare changes balances."""
-    prepare, decide = TwoPhase.part_prepare, TwoPhase.part_decide
-    legs: dict[tuple[int, TxId], tuple[int, ...]] = {}
+    """Defect 21: aborting a transaction that was never prepared changes balances."""
+    original_prepare, original_decide = TwoPhase.part_prepare, TwoPhase.part_decide
+    legs_by_tx: dict[tuple[int, TxId], tuple[int, ...]] = {}
 
     def part_prepare(self: TwoPhase, *args: Any) -> PartPrepared:
         entry: PartPrepare = args[-1]
-        legs.update({(id(self), TxId(row.session, row.number)): row.legs for row in entry.rows})
-        return prepare(self, *args)
+        legs_by_tx.update({(id(self), TxId(row.session, row.number)): row.legs for row in entry.rows})
+        return original_prepare(self, *args)
 
     def part_decide(self: TwoPhase, entry: PartDecide) -> PartDecided:
         for row in entry.rows:
             tx = TxId(row.session, row.number)
             if not row.commit and tx not in self.state.cross.prepared:
-                taken = legs.pop((id(self), tx), ())
-                for account, delta in zip(taken[::2], taken[1::2], strict=True):
+                legs_to_undo = legs_by_tx.pop((id(self), tx), ())
+                # The legs are a flat tuple: account, delta, account, delta, ...
+                for account, delta in zip(legs_to_undo[::2], legs_to_undo[1::2], strict=True):
                     self.state.before_change(self.state.accounts[account])
                     self.state.accounts[account].balance -= delta
-        return decide(self, entry)
+        return original_decide(self, entry)
 
     patch.setattr(TwoPhase, "part_prepare", part_prepare)
     patch.setattr(TwoPhase, "part_decide", part_decide)
 
 
 def abort_keeps_the_deltas(patch: Patch) -> None:
-    """21: locks and undo records fall, the money stays where the prepare put it."""
-    settle = TwoPhase._settle
+    """Defect 21: an abort drops the locks and undo records, but does not undo the balance changes."""
+    original_settle = TwoPhase._settle
 
-    def lax(self: TwoPhase, tx: TxId, prepared: Any, commit: bool) -> None:
+    def settle_without_undo(self: TwoPhase, tx: TxId, prepared: Any, commit: bool) -> None:
         if commit:
-            settle(self, tx, prepared, commit)
+            original_settle(self, tx, prepared, commit)
         else:
             self.state.cross.release(tx, prepared)
 
-    patch.setattr(TwoPhase, "_settle", lax)
+    patch.setattr(TwoPhase, "_settle", settle_without_undo)
 
 
 def first_leader_only(patch: Patch) -> None:
-    """24: messages to a cluster go to the node that led it first."""
+    """Defect 24: messages to a cluster are sent only to its initial leader."""
 
     def send(self: Groups, cluster: int, message: Message, everyone: bool = False) -> None:
         self._ctx.send((self._ctx.topology.cluster_by_id[cluster].first_leader,), message)
@@ -87,76 +91,83 @@ def first_leader_only(patch: Patch) -> None:
 
 
 def late_prepares_run_again(patch: Patch) -> None:
-    """35: a participant does not remember what is decided."""
+    """Defect 35: a participant does not remember which transactions are already decided."""
     patch.setattr(TwoPhaseState, "is_over", lambda self, tx, coordinator, at: False)
 
 
 def ended_means_committed_again(patch: Patch) -> None:
-    """35: who asks about a finished commit is told to commit, although everybody has."""
-    answer = Doubts.on_resolve
+    """Defect 35: a participant that asks about a completed commit is told to commit again."""
+    original_on_resolve = Doubts.on_resolve
 
-    def by_outcome(self: Doubts, message: TxResolve) -> None:
+    def answer_from_outcomes(self: Doubts, message: TxResolve) -> None:
         state: BankState = self._state()
-        rest: list[TxRow] = []
+        unanswered_rows: list[TxRow] = []
         for row in message.rows:
             session = state.sessions.get(row.session)
             outcome = session.outcomes.get(row.number) if session is not None else None
-            if outcome is None or outcome.status:
-                rest.append(row)
+            if outcome is None or outcome.status:  # a nonzero status is an abort
+                unanswered_rows.append(row)
                 continue
-            told = DecisionRow(row.session, row.number, row.attempt_slot, True)
-            self._groups.send(message.participant, TxDecision(self._ctx.cluster.id, 0, [told]))
-        answer(self, TxResolve(message.participant, rest))
+            commit_row = DecisionRow(row.session, row.number, row.attempt_slot, True)
+            self._groups.send(message.participant, TxDecision(self._ctx.cluster.id, 0, [commit_row]))
+        original_on_resolve(self, TxResolve(message.participant, unanswered_rows))
 
-    patch.setattr(Doubts, "on_resolve", by_outcome)
+    patch.setattr(Doubts, "on_resolve", answer_from_outcomes)
 
 
 def acknowledged_before_it_is_chosen(patch: Patch) -> None:
-    """A participant's leader acknowledges a decision when it hears it."""
-    decision = Participant.on_decision
+    """A participant's leader acknowledges a decision on receipt, before it is chosen in the log."""
+    original_on_decision = Participant.on_decision
 
-    def hasty(self: Participant, message: TxDecision) -> list[int]:
+    def acknowledge_on_receipt(self: Participant, message: TxDecision) -> list[int]:
         for row in message.rows:
             self._ack(message.coordinator, row)
-        return decision(self, message)
+        return original_on_decision(self, message)
 
-    patch.setattr(Participant, "on_decision", hasty)
+    patch.setattr(Participant, "on_decision", acknowledge_on_receipt)
 
 
 def one_yes_is_enough(patch: Patch) -> None:
-    """The coordinator commits when the first participant agrees."""
-    decide = Coordinator._maybe_decide
+    """The coordinator commits as soon as one participant votes yes."""
+    original_maybe_decide = Coordinator._maybe_decide
 
-    def eager(self: Coordinator, tx: TxId, open_: OpenTx) -> None:
-        if open_.votes:
-            open_.rows = {cluster: open_.rows[cluster] for cluster in open_.votes}
-        decide(self, tx, open_)
+    def decide_on_first_vote(self: Coordinator, tx: TxId, open_tx: OpenTx) -> None:
+        if open_tx.votes:
+            open_tx.rows = {cluster: open_tx.rows[cluster] for cluster in open_tx.votes}
+        original_maybe_decide(self, tx, open_tx)
 
-    patch.setattr(Coordinator, "_maybe_decide", eager)
+    patch.setattr(Coordinator, "_maybe_decide", decide_on_first_vote)
 
 
 def cut_after_the_rest(patch: Patch) -> None:
-    """39: an audit cut comes after what was caused by the message that told of it."""
-    next_batch = ProposalQueue.next_batch
+    """Defect 39: an audit's snapshot is taken too late.
 
-    def late(self: ProposalQueue, now_us: int) -> Any:
-        entries, groups = next_batch(self, now_us)
+    A message that announces the audit can also cause other log entries. The Audit entry must precede those
+    entries, but here it follows them.
+    """
+    original_next_batch = ProposalQueue.next_batch
+
+    def batch_with_audits_last(self: ProposalQueue, now_us: int) -> Any:
+        entries, groups = original_next_batch(self, now_us)
         return sorted(entries, key=lambda entry: isinstance(entry, Audit)), groups
 
-    patch.setattr(ProposalQueue, "next_batch", late)
+    patch.setattr(ProposalQueue, "next_batch", batch_with_audits_last)
 
 
 def prepared_is_counted_twice(patch: Patch) -> None:
-    """39: an audit counts what is prepared as if it were committed, wherever its coordinator stands."""
-    report = machine.report
+    """Defect 39: an audit counts prepared transactions as committed, whatever their coordinator's state."""
+    original_report = machine.report
 
-    def blind(*args: Any) -> Any:
-        found = report(*args)
-        return type(found)(
-            *[[] if name == "prepared" else getattr(found, name) for name in found.__struct_fields__]
+    def report_without_prepared(*args: Any) -> Any:
+        full_report = original_report(*args)
+        return type(full_report)(
+            *[
+                [] if name == "prepared" else getattr(full_report, name)
+                for name in full_report.__struct_fields__
+            ]
         )
 
-    patch.setattr(machine, "report", blind)
+    patch.setattr(machine, "report", report_without_prepared)
 
 
 FOUND_BY_CRASHES: dict[Mutation, str] = {
@@ -168,7 +179,7 @@ FOUND_BY_CRASHES: dict[Mutation, str] = {
     first_leader_only: "transfer",
     one_yes_is_enough: "three clusters",
 }
-"""Mutations that crashes at the points of a scenario find."""
+"""Mutations that are detected by crashing nodes at every point of a scenario, with the scenario's name."""
 FOUND_BY_SEEDS: dict[Mutation, int] = {
     acknowledged_before_it_is_chosen: 40,
     late_prepares_run_again: 20,
@@ -176,4 +187,4 @@ FOUND_BY_SEEDS: dict[Mutation, int] = {
     cut_after_the_rest: 40,
     prepared_is_counted_twice: 20,
 }
-"""Mutations that runs of several clusters find, and within how many seeds."""
+"""Mutations that are detected by random simulations of several clusters, with the highest seed to try."""

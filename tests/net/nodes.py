@@ -1,4 +1,4 @@
-"""A node's networking without a node behind it, and raw connections to it."""
+"""Helpers to test a node's network layer without the rest of the node."""
 
 from __future__ import annotations
 
@@ -23,7 +23,11 @@ SECRET = "open sesame"
 
 
 class Owner:
-    """Records the callbacks of the networking."""
+    """Stands in for the node that owns the network layer, and records the callbacks that it receives.
+
+    Each callback is recorded as an event: a tuple of the kind, such as ``"peer frame"``, and some of the
+    arguments. The incarnation is a number that increases with each reset of the bank.
+    """
 
     def __init__(self, incarnation: int = 3) -> None:
         self.incarnation = incarnation
@@ -36,47 +40,52 @@ class Owner:
         self.places += tuple(places)
 
     def life_of(self, node: int) -> int:
+        """The node's generation number, which increases each time its machine is replaced."""
         return max((place.life for place in self.places if place.node == node), default=0)
 
-    def note(self, *event: Any) -> None:
+    def _record(self, *event: Any) -> None:
         self.events.append(event)
 
-    async def heard(self, kind: str, count: int = 1) -> list[tuple[Any, ...]]:
-        await until(lambda: len(self.of(kind)) >= count)
-        return self.of(kind)
+    async def wait_for_events(self, kind: str, count: int = 1) -> list[tuple[Any, ...]]:
+        """Wait until there are at least ``count`` events of this kind, and return all of them."""
+        await until(lambda: len(self.events_of(kind)) >= count)
+        return self.events_of(kind)
 
-    def of(self, kind: str) -> list[tuple[Any, ...]]:
+    def events_of(self, kind: str) -> list[tuple[Any, ...]]:
         return [event for event in self.events if event[0] == kind]
 
     def peer_incarnation(self, node: int, incarnation: int) -> None:
-        self.note("incarnation", incarnation)
+        self._record("incarnation", incarnation)
 
     def peer_connected(self, node: int, name: str, wire: Wire) -> None:
         self.wires[f"to {node}"] = wire
-        self.note("connected", node)
+        self._record("connected", node)
 
     def wire_dirty(self, wire: Wire) -> None:
         asyncio.get_running_loop().call_soon(wire.flush)
 
     def peer_frame(self, node: int, incarnation: int, messages: list[Any]) -> None:
-        self.note("peer frame", node, incarnation, messages)
+        self._record("peer frame", node, incarnation, messages)
 
     def client_frame(self, connection: int, incarnation: int, messages: list[Any]) -> None:
-        self.note("client frame", connection, incarnation, messages)
+        self._record("client frame", connection, incarnation, messages)
 
     def client_lost(self, connection: int) -> None:
-        self.note("client lost", connection)
+        self._record("client lost", connection)
 
     def operator_frame(self, wire: Wire, messages: list[Any]) -> None:
         self.wires["operator"] = wire
-        self.note("operator frame", messages)
+        self._record("operator frame", messages)
 
     def operator_lost(self, wire: Wire) -> None:
-        self.note("operator lost")
+        self._record("operator lost")
 
 
-class Station:
-    """A listening :class:`Server` on a free port, with its owner."""
+class StubNode:
+    """A real :class:`Server` with a recording :class:`Owner`.
+
+    In its topology, cluster 9 has nodes 1 to 3, and cluster 10 has node 4.
+    """
 
     def __init__(self, node: int = 1, queue_bytes_max: int = 8 << 20) -> None:
         nodes = tuple(Node(id, "127.0.0.1", 0) for id in (1, 2, 3, 4))
@@ -88,24 +97,25 @@ class Station:
 
 
 @asynccontextmanager
-async def station(node: int = 1, queue_bytes_max: int = 8 << 20) -> AsyncIterator[Station]:
-    one = Station(node, queue_bytes_max)
-    one.port = await one.server.start()
+async def listening_node(node: int = 1, queue_bytes_max: int = 8 << 20) -> AsyncIterator[StubNode]:
+    """Run a :class:`StubNode` on a free port."""
+    stub = StubNode(node, queue_bytes_max)
+    stub.port = await stub.server.start()
     try:
-        yield one
+        yield stub
     finally:
-        await one.server.stop()
+        await stub.server.stop()
 
 
-def raw(port: int, **options: Any) -> connect:
-    """A plain websocket connection with the secret, for sending what no node would."""
+def raw_connection(port: int, **options: Any) -> connect:
+    """A plain websocket connection that presents the secret. Tests can send invalid data on it."""
     headers = {"Authorization": f"Bearer {SECRET}", **options.pop("headers", {})}
     return connect(
         f"ws://127.0.0.1:{port}/", additional_headers=headers, compression=None, proxy=None, **options
     )
 
 
-def hello(
+def hello_frame(
     role: str = Role.CLIENT,
     node: int = 0,
     version: int = PROTOCOL_VERSION,
@@ -116,8 +126,8 @@ def hello(
     return codec.frame(incarnation, [message], 1)
 
 
-async def closing(socket: ClientConnection) -> tuple[int, str]:
-    """Read until the other end closes; its code and reason."""
+async def wait_for_close(socket: ClientConnection) -> tuple[int, str]:
+    """Read until the other end closes the connection. Returns the close code and the reason."""
     async with asyncio.timeout(10):
         with suppress(ConnectionClosed):
             while True:

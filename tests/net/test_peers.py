@@ -1,4 +1,10 @@
-"""Dialled connections to peers and to the site: greeted, dialled again, bounded."""
+"""A node's outgoing connections to its peers and to the site: handshake, reconnection and queue limits.
+
+In most tests, node 2 dials node 1. ``owner`` records the events of node 2, and ``node.owner`` those of node
+1. A "peer frame" event is the tuple (kind, sender's node id, incarnation, messages). The incarnation counts
+the resets of the bank, and is 3 here. ``node.server.peers`` maps a peer's id to the name and the wire of its
+connection.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +26,7 @@ from consensus.protocol.messages.control import PROTOCOL_VERSION, Command, Comma
 from consensus.protocol.messages.paxos import Nack
 from consensus.protocol.topology import Node
 from consensus.protocol.types import Ballot
-from tests.net.nodes import SECRET, Owner, station
+from tests.net.nodes import SECRET, Owner, listening_node
 from tests.waiting import until
 
 NACK = codec.encode(Nack(Ballot(1, 1)))
@@ -28,7 +34,7 @@ NACK = codec.encode(Nack(Ballot(1, 1)))
 
 @asynccontextmanager
 async def dialling(port: int, secret: str = SECRET) -> AsyncIterator[tuple[Owner, Peers, Counter[str]]]:
-    """Node 2 dialling node 1."""
+    """Let node 2 dial node 1 on ``port``. Yields the owner, the peers and the counters of node 2."""
     owner = Owner()
     counters: Counter[str] = Counter()
     peers = Peers(2, [Node(1, "127.0.0.1", port)], secret, owner, counters, 1 << 20)
@@ -39,17 +45,21 @@ async def dialling(port: int, secret: str = SECRET) -> AsyncIterator[tuple[Owner
         await peers.stop()
 
 
-async def test_a_dialled_peer_is_greeted_and_heard() -> None:
-    async with station() as node, dialling(node.port) as (owner, peers, _):
-        await owner.heard("connected")
+async def test_dialled_peer_accepts_the_hello_and_receives_messages() -> None:
+    async with listening_node() as node, dialling(node.port) as (owner, peers, _):
+        await owner.wait_for_events("connected")
         peers.send(1, NACK)
         peers.send_urgent(1, NACK)
-        assert await node.owner.heard("peer frame") == [("peer frame", 2, 3, [Nack(Ballot(1, 1))] * 2)]
-        assert [(node, name.endswith(".1")) for node, (name, _) in node.server.peers.items()] == [(2, True)]
-        assert await owner.heard("incarnation") == [("incarnation", 3)]
+        assert await node.owner.wait_for_events("peer frame") == [
+            ("peer frame", 2, 3, [Nack(Ballot(1, 1))] * 2)
+        ]
+        assert [(peer_id, name.endswith(".1")) for peer_id, (name, _) in node.server.peers.items()] == [
+            (2, True)
+        ]
+        assert await owner.wait_for_events("incarnation") == [("incarnation", 3)]
 
 
-async def test_a_message_for_nobody_is_dropped() -> None:
+async def test_message_for_an_unconnected_or_unknown_peer_is_dropped() -> None:
     async with dialling(1) as (_, peers, _):
         peers.send(1, NACK)
         peers.send_urgent(1, NACK)
@@ -57,20 +67,20 @@ async def test_a_message_for_nobody_is_dropped() -> None:
         assert peers.wires == {}
 
 
-async def test_a_lost_connection_is_dialled_again() -> None:
-    async with station() as node, dialling(node.port) as (owner, peers, _):
-        await owner.heard("connected")
+async def test_lost_connection_is_dialled_again() -> None:
+    async with listening_node() as node, dialling(node.port) as (owner, peers, _):
+        await owner.wait_for_events("connected")
         await until(lambda: 2 in node.server.peers)
-        name, wire = node.server.peers[2]
+        old_name, wire = node.server.peers[2]
         wire.abort("gone")
-        await owner.heard("connected", 2)
-        await until(lambda: 2 in node.server.peers and node.server.peers[2][0] != name)
+        await owner.wait_for_events("connected", 2)
+        await until(lambda: 2 in node.server.peers and node.server.peers[2][0] != old_name)
         peers.send(1, NACK)
-        await node.owner.heard("peer frame")
+        await node.owner.wait_for_events("peer frame")
 
 
-async def test_a_peer_that_comes_later_is_found(caplog: pytest.LogCaptureFixture) -> None:
-    async with station() as node:
+async def test_peer_that_starts_late_gets_connected(caplog: pytest.LogCaptureFixture) -> None:
+    async with listening_node() as node:
         port = node.port
         await node.server.stop()
         caplog.set_level("INFO")
@@ -78,117 +88,121 @@ async def test_a_peer_that_comes_later_is_found(caplog: pytest.LogCaptureFixture
             await until(lambda: "no connection to node 1" in caplog.text)
             node.server._me = Node(1, "127.0.0.1", port)
             await node.server.start()
-            await owner.heard("connected")
+            await owner.wait_for_events("connected")
             await until(lambda: "connected to node 1" in caplog.text)
-    assert caplog.text.count("no connection") == 1, "told once, not at every attempt"
+    assert caplog.text.count("no connection") == 1, "the failure is logged once, not at every attempt"
 
 
-async def test_a_new_incarnation_stamps_frames_and_forgets_what_waited() -> None:
-    async with station() as node, dialling(node.port) as (owner, peers, _):
-        await owner.heard("connected")
+async def test_new_incarnation_is_put_on_frames_and_discards_queued_messages() -> None:
+    async with listening_node() as node, dialling(node.port) as (owner, peers, _):
+        await owner.wait_for_events("connected")
         await until(lambda: 2 in node.server.peers)
         peers.send(1, NACK)
         peers.set_incarnation(4)
         peers.send(1, codec.encode(Nack(Ballot(2, 1))))
-        assert await node.owner.heard("peer frame") == [("peer frame", 2, 4, [Nack(Ballot(2, 1))])]
+        assert await node.owner.wait_for_events("peer frame") == [("peer frame", 2, 4, [Nack(Ballot(2, 1))])]
 
 
-async def test_the_clock_of_a_node_is_past_that_of_whoever_it_heard_from() -> None:
-    async with station() as node, dialling(node.port) as (owner, peers, _):
-        await owner.heard("connected")
+async def test_lamport_clock_of_the_receiver_advances_past_that_of_the_sender() -> None:
+    async with listening_node() as node, dialling(node.port) as (owner, peers, _):
+        await owner.wait_for_events("connected")
         await until(lambda: 2 in node.server.peers)
         owner.clock.now = 1_000
         peers.send(1, NACK)
-        await node.owner.heard("peer frame")
+        await node.owner.wait_for_events("peer frame")
         assert node.owner.clock.now == owner.clock.now == 1_001
         assert node.owner.clock.tick() > owner.clock.now
 
 
-async def test_a_peer_that_does_not_read_is_cut_off_and_dialled_again() -> None:
-    async with station() as node, dialling(node.port) as (owner, peers, counters):
-        await owner.heard("connected")
+async def test_peer_that_does_not_read_is_disconnected_and_dialled_again() -> None:
+    async with listening_node() as node, dialling(node.port) as (owner, peers, counters):
+        await owner.wait_for_events("connected")
         await until(lambda: 2 in node.server.peers)
         transport = node.server.peers[2][1]._transport
         assert transport is not None
         transport.pause_reading()
-        blob = codec.encode(Nack(Ballot(1, 1))) * 5_000
+        large_payload = codec.encode(Nack(Ballot(1, 1))) * 5_000
         for _ in range(400):
-            peers.send(1, blob)
+            peers.send(1, large_payload)
             await asyncio.sleep(0)
             if owner.wires["to 1"].close_code:
                 break
-        await owner.heard("connected", 2)
+        await owner.wait_for_events("connected", 2)
         assert counters["connections_overloaded"] == 1
 
 
 @pytest.mark.parametrize("url", ["http://x:1/", "ws:///path", "ws://x:port/", "nonsense", "ws://x:99999/"])
-def test_a_bad_control_url_is_named(url: str) -> None:
+def test_invalid_control_url_is_quoted_in_the_error(url: str) -> None:
     with pytest.raises(ValueError, match=r"--control '.*': "):
         parse_url(url)
 
 
-def test_control_urls() -> None:
+def test_control_url_is_parsed_into_host_port_path_and_tls() -> None:
     assert parse_url("ws://10.0.0.1:8000/ws/worker/")[1:] == ("10.0.0.1", 8000, "/ws/worker/", None)
     target = parse_url("wss://bank.example/ws/worker/")
     assert target[1:4] == ("bank.example", 443, "/ws/worker/")
     assert isinstance(target.tls, ssl.SSLContext)
 
 
-async def test_the_site_is_greeted_as_an_operator_and_commands_are_handed_on() -> None:
-    came: list[object] = []
+async def test_node_connects_to_the_site_as_operator_and_receives_commands() -> None:
+    site_received: list[object] = []
     sockets: list[ServerConnection] = []
 
-    async def site(socket: ServerConnection) -> None:
+    async def fake_site(socket: ServerConnection) -> None:
         assert socket.request is not None
-        came.append(socket.request.headers["Authorization"])
-        came.append(socket.request.path)
+        site_received.append(socket.request.headers["Authorization"])
+        site_received.append(socket.request.path)
         sockets.append(socket)
         async for frame in socket:
             assert isinstance(frame, bytes)
             incarnation, messages = codec.decode_frame(frame)
-            came.extend((incarnation, *messages))
+            site_received.extend((incarnation, *messages))
             if isinstance(messages[0], Hello):
                 await socket.send(codec.frame(0, [codec.encode(Command(1, "status"))], 1))
 
-    async with serve(site, "127.0.0.1", 0, compression=None) as server:
+    async with serve(fake_site, "127.0.0.1", 0, compression=None) as server:
         port = server.sockets[0].getsockname()[1]
         owner = Owner()
         control = Control(parse_url(f"ws://127.0.0.1:{port}/ws/worker/"), SECRET, 5, owner)
         control.start()
-        assert await owner.heard("operator frame") == [("operator frame", [Command(1, "status")])]
+        assert await owner.wait_for_events("operator frame") == [("operator frame", [Command(1, "status")])]
         owner.wires["operator"].send(codec.encode(CommandReply(1, True, {})))
-        await until(lambda: len(came) == 6)
-        assert came == [
+        await until(lambda: len(site_received) == 6)
+        assert site_received == [
             f"Bearer {SECRET}",
             "/ws/worker/",
-            3,
+            3,  # the incarnation, which precedes the messages of each frame
             Hello(PROTOCOL_VERSION, Role.OPERATOR, 5, 3, "node-5", feature_level=2),
             3,
             CommandReply(1, True, {}),
         ]
         sockets[0].transport.abort()
-        await owner.heard("operator frame", 2)
-        assert owner.of("operator lost") == [("operator lost",)]
+        await owner.wait_for_events("operator frame", 2)
+        assert owner.events_of("operator lost") == [("operator lost",)]
         await control.stop()
 
 
-async def test_idle_messages_are_pongs_only_for_nodes_that_read_them(monkeypatch: pytest.MonkeyPatch) -> None:
-    async with station() as node, dialling(node.port) as (owner, peers, _):
-        await owner.heard("incarnation")
+async def test_idle_messages_are_sent_as_pongs_only_if_the_peer_supports_it(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """An idle message is one that the receiver may buffer and process later."""
+    async with listening_node() as node, dialling(node.port) as (owner, peers, _):
+        await owner.wait_for_events("incarnation")
         peers.wires[1].send_idle(NACK)
-        here = node.server.peers[2][1]
-        await until(lambda: here._idle_messages)
-        assert not node.owner.of("peer frame") and here.process_idle()
-    # A node of the first release: its welcome has four fields, and it ignores pongs.
+        receiving_wire = node.server.peers[2][1]
+        await until(lambda: receiving_wire._idle_messages)
+        assert not node.owner.events_of("peer frame") and receiving_wire.process_idle()
+    # Imitate a node of the first release, which ignores pongs. Its Welcome (tag 121) has only four fields:
+    # version, node, cluster and incarnation.
     welcome = codec.encode([121, PROTOCOL_VERSION, 1, 9, 3])  # type: ignore[arg-type]
     monkeypatch.setattr(Server, "_encode_welcome", lambda self: welcome)
-    async with station() as node, dialling(node.port) as (owner, peers, _):
-        await owner.heard("incarnation")
+    async with listening_node() as node, dialling(node.port) as (owner, peers, _):
+        await owner.wait_for_events("incarnation")
         peers.wires[1].send_idle(NACK)
-        assert await node.owner.heard("peer frame") == [("peer frame", 2, 3, [Nack(Ballot(1, 1))])]
+        assert await node.owner.wait_for_events("peer frame") == [("peer frame", 2, 3, [Nack(Ballot(1, 1))])]
         assert not node.server.peers[2][1]._idle_messages
 
 
-async def test_the_site_is_dialled_with_the_role_of_the_hello() -> None:
+async def test_control_connection_dials_with_the_operator_role() -> None:
     control = Control(Mock(), "secret", 1, Mock())
     assert control._connection._role is Role.OPERATOR

@@ -1,4 +1,8 @@
-"""Connections that say anything, in any order: the server answers or closes, never raises, keeps nothing."""
+"""Fuzzes a node's server with connections that send arbitrary data in any order.
+
+The server must answer or close each connection. It must never raise an exception, and must keep no state for
+a connection that is gone.
+"""
 
 from __future__ import annotations
 
@@ -22,10 +26,10 @@ from consensus.protocol.messages.migration import MigrationMessage
 from consensus.protocol.messages.paxos import Heartbeat, Nack, PaxosMessage
 from consensus.protocol.messages.txn import TxAck, TxnMessage
 from consensus.protocol.types import Ballot
-from tests.net.nodes import SECRET, Station
+from tests.net.nodes import SECRET, StubNode
 from tests.net.test_framing import Sink
 
-ANYTHING = st.recursive(
+ANY_VALUE = st.recursive(
     st.none()
     | st.booleans()
     | st.integers(-(2**63), 2**64 - 1)
@@ -42,16 +46,18 @@ MESSAGES: list[Message] = [
     Heartbeat(Ballot(1, 2), 1, 0, 0, 0),
     TxAck(10, []),
 ]
-HELLO = st.tuples(
-    st.just(120),
-    st.just(PROTOCOL_VERSION) | st.just(PROTOCOL_VERSION) | ANYTHING,
-    st.sampled_from(list(Role)) | ANYTHING | st.text("é€😀", min_size=70, max_size=100),
-    st.integers(0, 5) | ANYTHING,
-    st.integers(0, 9) | ANYTHING,
-    st.text(max_size=5) | ANYTHING,
+HELLO_TAG = 120
+# The fields of a hello: tag, version, role, node, incarnation, name.
+FUZZED_HELLO = st.tuples(
+    st.just(HELLO_TAG),
+    st.just(PROTOCOL_VERSION) | st.just(PROTOCOL_VERSION) | ANY_VALUE,
+    st.sampled_from(list(Role)) | ANY_VALUE | st.text("é€😀", min_size=70, max_size=100),
+    st.integers(0, 5) | ANY_VALUE,
+    st.integers(0, 9) | ANY_VALUE,
+    st.text(max_size=5) | ANY_VALUE,
 )
-GOOD_HELLO = st.tuples(
-    st.just(120),
+VALID_HELLO = st.tuples(
+    st.just(HELLO_TAG),
     st.just(PROTOCOL_VERSION),
     st.sampled_from(list(Role)),
     st.integers(2, 4),
@@ -63,30 +69,30 @@ INCARNATION = st.integers(0, 2**63) | st.just(3)
 
 @st.composite
 def payloads(draw: st.DrawFn) -> bytes:
-    """What a websocket frame may carry: frames of the codec, whole, cut short or with flipped bits; noise."""
-    made = st.lists(
-        GOOD_HELLO.map(msgspec.msgpack.encode)
-        | HELLO.map(msgspec.msgpack.encode)
+    """The payload of a websocket frame: a codec frame (intact, truncated or with a flipped bit), or noise."""
+    message_lists = st.lists(
+        VALID_HELLO.map(msgspec.msgpack.encode)
+        | FUZZED_HELLO.map(msgspec.msgpack.encode)
         | st.sampled_from(MESSAGES).map(codec.encode)
-        | ANYTHING.map(msgspec.msgpack.encode),
+        | ANY_VALUE.map(msgspec.msgpack.encode),
         min_size=1,
         max_size=draw(st.sampled_from((1, 1, 1, 3))),
     )
-    parts = draw(made)
-    whole = bytearray(codec.frame(draw(INCARNATION), parts, len(parts)))
+    encoded_messages = draw(message_lists)
+    frame = bytearray(codec.frame(draw(INCARNATION), encoded_messages, len(encoded_messages)))
     match draw(st.integers(0, 7)):
         case 0:
-            return bytes(whole[: draw(st.integers(0, len(whole)))])
+            return bytes(frame[: draw(st.integers(0, len(frame)))])
         case 1:
-            whole[draw(st.integers(0, len(whole) - 1))] ^= 1 << draw(st.integers(0, 7))
+            frame[draw(st.integers(0, len(frame) - 1))] ^= 1 << draw(st.integers(0, 7))
         case 2:
             return draw(st.binary(max_size=60))
-    return bytes(whole)
+    return bytes(frame)
 
 
 @st.composite
-def stretches(draw: st.DrawFn) -> bytes:
-    """Bytes of a stream: whole frames most often, and all that may go wrong with frames."""
+def stream_pieces(draw: st.DrawFn) -> bytes:
+    """A piece of a client's byte stream: often a valid websocket frame, otherwise a faulty or unusual one."""
     payload = draw(payloads())
     match draw(st.integers(0, 11)):
         case 0:
@@ -100,14 +106,15 @@ def stretches(draw: st.DrawFn) -> bytes:
         case 4:
             return Frame(Opcode.CONT, payload, fin=draw(st.booleans())).serialize(mask=True)
         case 5:
-            too_long = codec.FRAME_BYTES_MAX + draw(st.integers(1, 2**40))
-            return b"\x82\xff" + too_long.to_bytes(8, "big") + b"mask" + payload
+            excessive_length = codec.FRAME_BYTES_MAX + draw(st.integers(1, 2**40))
+            # The header of a masked binary frame with a 64-bit length, followed by the mask key.
+            return b"\x82\xff" + excessive_length.to_bytes(8, "big") + b"mask" + payload
         case 6:
             return Frame(Opcode.CLOSE, draw(st.binary(max_size=9))).serialize(mask=True)
     return Frame(Opcode.BINARY, payload).serialize(mask=True)
 
 
-def handshake(secret: str) -> bytes:
+def upgrade_request(secret: str) -> bytes:
     client = ClientProtocol(parse_uri("ws://x/"))
     request = client.connect()
     request.headers["Authorization"] = f"Bearer {secret}"
@@ -115,14 +122,18 @@ def handshake(secret: str) -> bytes:
     return b"".join(client.data_to_send())
 
 
-GOOD, STRANGER = handshake(SECRET), handshake("another")
-FIRST = st.sampled_from((GOOD,) * 8 + (STRANGER, GOOD[:40], b"GET / HTTP/1.1\r\n\r\n", b"\x16\x03\x01"))
-EVENTS = st.lists(
-    st.tuples(st.integers(0, 2), stretches(), st.sampled_from((1, 7, 10_000)))
+VALID_REQUEST, WRONG_SECRET_REQUEST = upgrade_request(SECRET), upgrade_request("another")
+OPENING_BYTES = st.sampled_from(
+    (VALID_REQUEST,) * 8
+    + (WRONG_SECRET_REQUEST, VALID_REQUEST[:40], b"GET / HTTP/1.1\r\n\r\n", b"\x16\x03\x01")
+)
+# An action is either (connection index, bytes to feed, chunk size) or the name of a step in run_actions().
+ACTIONS = st.lists(
+    st.tuples(st.integers(0, 2), stream_pieces(), st.sampled_from((1, 7, 10_000)))
     | st.sampled_from(("silent", "resume", "stamp", "alive", "late", "turn", "stop")),
     max_size=14,
 )
-MAY: dict[str, frozenset[type]] = {
+ALLOWED_TYPES_BY_EVENT_KIND: dict[str, frozenset[type]] = {
     "client frame": frozenset(get_args(ClientRequest)),
     "operator frame": frozenset((Command,)),
     "peer frame": frozenset((*get_args(PaxosMessage), *get_args(TxnMessage), *get_args(MigrationMessage))),
@@ -130,47 +141,47 @@ MAY: dict[str, frozenset[type]] = {
 
 
 class Connection:
-    """The transport's side of one: bytes go in until either end closed it."""
+    """A connection to the server over a fake transport. It feeds bytes in until the transport is closed."""
 
     def __init__(self, wire: Wire) -> None:
         self.wire = wire
         self.sink = Sink()
         wire.connection_made(self.sink)  # type: ignore[arg-type]
 
-    def feed(self, data: bytes, step: int) -> None:
-        for start in range(0, len(data), step):
+    def feed(self, data: bytes, chunk_size: int) -> None:
+        for start in range(0, len(data), chunk_size):
             if self.sink.closed:
                 return
-            self.wire.data_received(data[start : start + step])
+            self.wire.data_received(data[start : start + chunk_size])
 
 
-async def play(firsts: list[bytes], events: list[Any]) -> Station:
-    """One server and three connections through ``events``, until all are gone."""
-    raised: list[dict[str, Any]] = []
-    asyncio.get_running_loop().set_exception_handler(lambda _, context: raised.append(context))
-    node = Station()
+async def run_actions(openings: list[bytes], actions: list[Any]) -> StubNode:
+    """Open a connection with each of ``openings``, perform ``actions``, then drop all connections."""
+    loop_errors: list[dict[str, Any]] = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: loop_errors.append(context))
+    node = StubNode()
     server = node.server
-    connections = [Connection(server._new_connection()) for _ in firsts]
-    for connection, first in zip(connections, firsts, strict=True):
-        connection.feed(first, len(first))
-    for event in events:
-        match event:
-            case (number, data, step):
-                connections[number].feed(data, step)
-            case "silent":
+    connections = [Connection(server._new_connection()) for _ in openings]
+    for connection, opening in zip(connections, openings, strict=True):
+        connection.feed(opening, len(opening))
+    for action in actions:
+        match action:
+            case (connection_index, data, chunk_size):
+                connections[connection_index].feed(data, chunk_size)
+            case "silent":  # the node simulates a disconnection
                 server.silent = True
             case "resume":
                 server.resume()
-            case "stamp":
+            case "stamp":  # the bank is reset, which starts a new incarnation
                 node.owner.incarnation += 1
                 server.set_incarnation(node.owner.incarnation)
             case "alive":
                 server.check_alive()
-            case "late":
+            case "late":  # all pending hellos time out
                 for wire, timer in list(server._hello_timers.items()):
                     timer.cancel()
                     server._on_hello_timeout(wire)
-            case "turn":
+            case "turn":  # the event loop runs once
                 await asyncio.sleep(0)
             case "stop":
                 await server.stop()
@@ -178,20 +189,20 @@ async def play(firsts: list[bytes], events: list[Any]) -> Station:
     for connection in connections:
         connection.wire.connection_lost(None)
     await asyncio.sleep(0)
-    assert raised == []
+    assert loop_errors == []
     return node
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("examples", [40, pytest.param(400, marks=pytest.mark.deep)])
-def test_whatever_is_said_nothing_breaks_and_nothing_is_kept(examples: int) -> None:
-    firsts = st.lists(FIRST, min_size=3, max_size=3)
-    check = given(firsts=firsts, events=EVENTS)(nothing_breaks_and_nothing_is_kept)
+def test_arbitrary_input_causes_no_exception_and_no_leak(examples: int) -> None:
+    openings = st.lists(OPENING_BYTES, min_size=3, max_size=3)
+    check = given(openings=openings, actions=ACTIONS)(check_no_exception_and_no_leak)
     settings(max_examples=examples)(check)()
 
 
-def nothing_breaks_and_nothing_is_kept(firsts: list[bytes], events: list[Any]) -> None:
-    node = asyncio.run(play(firsts, events))
+def check_no_exception_and_no_leak(openings: list[bytes], actions: list[Any]) -> None:
+    node = asyncio.run(run_actions(openings, actions))
     server = node.server
     assert (server._wires, server._hello_timers, server._unanswered_hellos, server.clients, server.peers) == (
         set(),
@@ -200,11 +211,15 @@ def nothing_breaks_and_nothing_is_kept(firsts: list[bytes], events: list[Any]) -
         {},
         {},
     )
-    for kind, allowed in MAY.items():
-        for event in node.owner.of(kind):
-            assert allowed.issuperset(map(type, event[-1])), event
+    for kind, allowed_types in ALLOWED_TYPES_BY_EVENT_KIND.items():
+        for event in node.owner.events_of(kind):
+            messages = event[-1]
+            assert allowed_types.issuperset(map(type, messages)), event
             if event[0] == "peer frame":
-                foreign = not {type(message) for message in event[-1]} <= set(get_args(PaxosMessage))
-                assert event[1] in ((2, 3, 4) if foreign else (2, 3)), event
-    greeted = {event[1] for event in node.owner.of("client frame")}
-    assert greeted <= {event[1] for event in node.owner.of("client lost")}
+                sender = event[1]
+                is_paxos_only = {type(message) for message in messages} <= set(get_args(PaxosMessage))
+                # Node 4 is in another cluster, so it may not send Paxos messages.
+                assert sender in ((2, 3) if is_paxos_only else (2, 3, 4)), event
+    # Every client that sent a frame was reported as lost. event[1] is the number of its connection.
+    clients_with_frames = {event[1] for event in node.owner.events_of("client frame")}
+    assert clients_with_frames <= {event[1] for event in node.owner.events_of("client lost")}

@@ -1,4 +1,4 @@
-"""TLS between nodes: what the bank's own certificates allow, and the sentence for each that is refused."""
+"""TLS connections to nodes: the bank's certificates are accepted, and each failure has a helpful message."""
 
 from __future__ import annotations
 
@@ -26,8 +26,11 @@ from tests.waiting import until
 HOST = "127.0.0.1"
 
 
-def make(folder: Path, host: str = HOST, days: int = 30) -> Path:
-    """Certificates of a new authority, or a further one of the authority in ``folder``."""
+def make_certificates(folder: Path, host: str = HOST, days: int = 30) -> Path:
+    """Make a certificate for ``host``, and return the folder with the host's TLS files.
+
+    If ``folder`` already has a certificate authority, it is reused. Otherwise a new one is created.
+    """
     certificates.make([host], "", folder, days)
     return folder / host / "tls"
 
@@ -35,57 +38,62 @@ def make(folder: Path, host: str = HOST, days: int = 30) -> Path:
 @pytest.fixture
 async def bank(tmp_path: Path) -> AsyncIterator[Bank]:
     """Three nodes with TLS, not started."""
-    plain = msgspec.structs.replace(topology(), init=True)
-    bank = Bank(with_tls(plain, str(make(tmp_path / "hosts"))), tmp_path / "data")
+    plain_topology = msgspec.structs.replace(topology(), init=True)
+    bank = Bank(with_tls(plain_topology, str(make_certificates(tmp_path / "hosts"))), tmp_path / "data")
     yield bank
     await bank.close()
 
 
-def operator(bank: Bank, folder: Path | str, node: int = 1) -> Operator:
+def make_operator(bank: Bank, folder: Path | str, node: int = 1) -> Operator:
     address = bank.topology.nodes[node]
     return Operator(address.host, address.port, SECRET, tls=str(folder))
 
 
-async def refused_with(advice: str, bank: Bank, folder: Path | str) -> None:
-    """An operator with the certificates in ``folder`` gets no answer, and ``advice`` once it knows why."""
-    async with operator(bank, folder) as caller:
+async def assert_refused_with(advice: str, bank: Bank, folder: Path | str) -> None:
+    """Check that calls with the certificates in ``folder`` time out, with ``advice`` in the error message.
+
+    The call is repeated, because the first timeout may come before the operator has learned the cause.
+    """
+    async with make_operator(bank, folder) as operator:
         deadline_s = time.monotonic() + 20
         while True:
-            with pytest.raises(TimeoutError) as refused:
-                await caller.call("status", timeout_s=0.2)
-            if advice in str(refused.value):
+            with pytest.raises(TimeoutError) as timeout_error:
+                await operator.call("status", timeout_s=0.2)
+            if advice in str(timeout_error.value):
                 return
-            assert time.monotonic() < deadline_s, refused.value
+            assert time.monotonic() < deadline_s, timeout_error.value
 
 
-async def test_nodes_clients_and_operators_meet_inside_tls(bank: Bank) -> None:
+async def test_nodes_clients_and_operators_connect_over_tls(bank: Bank) -> None:
     bank.start()
     assert await form(bank.topology, SECRET)
     async with BankClient(bank.topology, SECRET) as client:
         assert await client.ready()
         assert (await client.transfer(1, 2, amount=3)).outcome == "committed"
-    for running in bank.nodes.values():
-        for _, wire in running.node._peers.connections.values():
+    for running_node in bank.nodes.values():
+        for _, wire in running_node.node._peers.connections.values():
             assert wire._transport is not None
             assert wire._transport.get_extra_info("cipher")[1] == "TLSv1.3"
 
 
 async def test_foreign_and_expired_certificates_are_refused_with_advice(bank: Bank, tmp_path: Path) -> None:
     bank.start(1)
-    own = Path(bank.topology.tls)
-    await refused_with("is not from this bank's authority; copy the files", bank, make(tmp_path / "b"))
+    bank_tls_folder = Path(bank.topology.tls)
+    await assert_refused_with(
+        "is not from this bank's authority; copy the files", bank, make_certificates(tmp_path / "b")
+    )
 
-    def renew(days: int) -> None:
-        """Replace the certificate that node 1 shows, whose files it checks now and then."""
-        make(own.parents[1], days=days)
-        os.utime(own / tls.KEY_FILE, ns=(0, time.time_ns() + days * 10**9))
+    def renew_certificate(days: int) -> None:
+        """Replace the certificate of node 1, and trigger the periodic check in which the node reloads it."""
+        make_certificates(bank_tls_folder.parents[1], days=days)
+        os.utime(bank_tls_folder / tls.KEY_FILE, ns=(0, time.time_ns() + days * 10**9))
         bank.nodes[1].node._server.check_alive()
 
-    renew(0)
-    await refused_with(f"the certificate of {HOST} has expired; run `", bank, own)
-    renew(30)
-    async with operator(bank, own) as caller:
-        await caller.call("status")
+    renew_certificate(0)
+    await assert_refused_with(f"the certificate of {HOST} has expired; run `", bank, bank_tls_folder)
+    renew_certificate(30)
+    async with make_operator(bank, bank_tls_folder) as operator:
+        await operator.call("status")
 
 
 async def test_a_certificate_of_another_host_is_refused(bank: Bank, tmp_path: Path) -> None:
@@ -99,29 +107,29 @@ async def test_a_certificate_of_another_host_is_refused(bank: Bank, tmp_path: Pa
 
 
 async def _dial_as(name: str, port: int, context: Any, ignore: Any) -> Wire:
-    """Dial node 1, which listens on 127.0.0.1, under another name."""
+    """Connect to 127.0.0.1, but expect a certificate for the host ``name``."""
     from consensus.net import sockets
 
-    connect = sockets.connect
+    original_connect = sockets.connect
     with pytest.MonkeyPatch.context() as patched:
-        patched.setattr(sockets, "connect", lambda host, port: connect(HOST, port))
+        patched.setattr(sockets, "connect", lambda host, port: original_connect(HOST, port))
         return await dial(name, port, SECRET, ignore, ignore, tls=context)
 
 
-async def test_plain_and_tls_do_not_mix(bank: Bank, tmp_path: Path) -> None:
+async def test_plain_and_tls_endpoints_refuse_each_other_with_advice(bank: Bank, tmp_path: Path) -> None:
     bank.start(1)
-    await refused_with("if it uses TLS, this host needs the same topology file", bank, "")
-    plain = Bank(topology(), tmp_path / "plain")
-    plain.start(1)
+    await assert_refused_with("if it uses TLS, this host needs the same topology file", bank, "")
+    plain_bank = Bank(topology(), tmp_path / "plain")
+    plain_bank.start(1)
     try:
-        await refused_with(
-            "127.0.0.1 uses plain sockets; give every host the same topology", plain, bank.topology.tls
+        await assert_refused_with(
+            "127.0.0.1 uses plain sockets; give every host the same topology", plain_bank, bank.topology.tls
         )
     finally:
-        await plain.close()
+        await plain_bank.close()
 
 
-async def test_connections_without_a_tls_handshake_are_forgotten(
+async def test_connections_without_a_tls_handshake_are_dropped(
     bank: Bank, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(server, "TLS_TIMEOUT_S", 0.2)
@@ -130,25 +138,25 @@ async def test_connections_without_a_tls_handshake_are_forgotten(
     node = bank.nodes[1].node
     await until(lambda: node._server.addresses)
     address = bank.topology.nodes[1]
-    _, silent = await asyncio.open_connection(address.host, address.port)
-    _, wrong = await asyncio.open_connection(address.host, address.port)
-    wrong.write(b"GET / HTTP/1.1\r\n\r\n")
+    _, silent_writer = await asyncio.open_connection(address.host, address.port)
+    _, plain_http_writer = await asyncio.open_connection(address.host, address.port)
+    plain_http_writer.write(b"GET / HTTP/1.1\r\n\r\n")
     await until(lambda: len(node._server._wires) == 2)
     await until(lambda: not node._server._wires)
     assert node.counters(reset=False)["connections_refused"] == 2
-    silent.close()
-    wrong.close()
+    silent_writer.close()
+    plain_http_writer.close()
 
 
-def test_missing_and_damaged_files_are_named(tmp_path: Path) -> None:
+def test_errors_name_the_missing_or_damaged_file(tmp_path: Path) -> None:
     with pytest.raises(tls.CertificateError, match=r"there is no .*/ca\.crt; make the certificates with"):
         tls.client_context(str(tmp_path))
-    folder = make(tmp_path)
+    folder = make_certificates(tmp_path)
     (folder / tls.CA_FILE).write_text("nothing")
     with pytest.raises(tls.CertificateError, match=r"ca\.crt cannot be used"):
         tls.client_context(str(folder))
     (folder / tls.CERTIFICATE_FILE).write_bytes(
-        (make(tmp_path / "other") / tls.CERTIFICATE_FILE).read_bytes()
+        (make_certificates(tmp_path / "other") / tls.CERTIFICATE_FILE).read_bytes()
     )
     with pytest.raises(tls.CertificateError, match=r"host\.crt cannot be used"):
         tls.ServerCertificate(str(folder))

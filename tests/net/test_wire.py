@@ -1,4 +1,9 @@
-"""What a wire makes of messages: frames per turn of the loop, chunks, order, the end."""
+"""A ``Wire`` (one websocket connection): how it batches, orders and splits messages, and how it closes.
+
+In most tests, node 2 dials node 1. A "peer frame" event is the tuple (kind, sender's node id, incarnation,
+messages). The incarnation counts the resets of the bank, and is 3 here. ``node.server.peers`` maps a peer's
+id to the name and the wire of its connection.
+"""
 
 from __future__ import annotations
 
@@ -17,58 +22,62 @@ from consensus.protocol.messages.client import WhoLeads
 from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Role, Welcome
 from consensus.protocol.messages.paxos import Accept, Heartbeat, Nack
 from consensus.protocol.types import Ballot
-from tests.net.nodes import SECRET, Station, station
+from tests.net.nodes import SECRET, StubNode, listening_node
 from tests.waiting import until
 
 HELLO = codec.encode(Hello(PROTOCOL_VERSION, Role.PEER, 2, 3, "first"))
 
 
-class Far:
-    """A dialled connection and what came on it."""
+class Dialler:
+    """Dials a node, and records the frames that arrive and the reason why the connection closes."""
 
     def __init__(self) -> None:
         self.frames: list[tuple[int, list[Any]]] = []
-        self.lost: list[str] = []
+        self.close_reasons: list[str] = []
 
-    async def dial(self, node: Station, **options: Any) -> Wire:
+    async def dial(self, node: StubNode, **options: Any) -> Wire:
         return await dial(
             "127.0.0.1",
             node.port,
             SECRET,
             lambda incarnation, messages: self.frames.append((incarnation, messages)),
-            self.lost.append,
+            self.close_reasons.append,
             **options,
         )
 
 
-async def connected(node: Station) -> tuple[Far, Wire]:
-    """A peer's connection that was welcomed."""
-    far = Far()
-    wire = await far.dial(node)
+async def connect_as_peer(node: StubNode) -> tuple[Dialler, Wire]:
+    """Connect to ``node`` as node 2, and wait for its Welcome."""
+    dialler = Dialler()
+    wire = await dialler.dial(node)
     wire.incarnation = 3
     wire.send(HELLO)
-    await until(lambda: far.frames == [(3, [Welcome(PROTOCOL_VERSION, 1, 9, 3, True)])])
-    return far, wire
+    await until(lambda: dialler.frames == [(3, [Welcome(PROTOCOL_VERSION, 1, 9, 3, True)])])
+    return dialler, wire
+
+
+def messages_of(peer_frame: tuple[Any, ...]) -> Any:
+    return peer_frame[3]
 
 
 def nacks(*rounds: int) -> list[Nack]:
     return [Nack(Ballot(number, 1)) for number in rounds]
 
 
-async def test_messages_of_one_turn_leave_as_one_frame_in_order() -> None:
-    async with station() as node:
-        _, wire = await connected(node)
+async def test_messages_of_one_loop_iteration_are_sent_in_order_as_one_frame() -> None:
+    async with listening_node() as node:
+        _, wire = await connect_as_peer(node)
         for message in nacks(1, 2, 3):
             wire.send(codec.encode(message))
         await asyncio.sleep(0)
         wire.send(codec.encode(Nack(Ballot(4, 1))))
-        frames = await node.owner.heard("peer frame", 2)
-        assert [frame[3] for frame in frames] == [nacks(1, 2, 3), nacks(4)]
-        assert (wire.sent, node.server.peers[2][1].received) == (5, 5)
+        frames = await node.owner.wait_for_events("peer frame", 2)
+        assert [messages_of(frame) for frame in frames] == [nacks(1, 2, 3), nacks(4)]
+        assert (wire.sent, node.server.peers[2][1].received) == (5, 5)  # the Hello and four Nacks
 
 
-async def test_what_is_sent_before_the_handshake_is_done_waits_for_it() -> None:
-    async with station() as node:
+async def test_messages_are_queued_until_the_handshake_is_done() -> None:
+    async with listening_node() as node:
         uri = parse_uri(f"ws://127.0.0.1:{node.port}/")
         protocol = ClientProtocol(uri)
         request = protocol.connect()
@@ -83,103 +92,113 @@ async def test_what_is_sent_before_the_handshake_is_done_waits_for_it() -> None:
         wire.close()
 
 
-async def test_nothing_is_sent_in_the_same_frame_as_a_hello() -> None:
-    async with station() as node:
-        far = Far()
-        wire = await far.dial(node)
+async def test_message_in_the_same_frame_as_the_hello_is_rejected() -> None:
+    async with listening_node() as node:
+        dialler = Dialler()
+        wire = await dialler.dial(node)
         wire.send(HELLO)
         wire.send(codec.encode(Nack(Ballot(1, 1))))
-        await until(lambda: bool(far.lost))
-        assert far.lost == ["closed with 4400 a message that the role of this connection does not allow"]
+        await until(lambda: bool(dialler.close_reasons))
+        assert dialler.close_reasons == [
+            "closed with 4400 a message that the role of this connection does not allow"
+        ]
 
 
-async def test_long_queues_leave_in_chunks() -> None:
-    async with station() as node:
-        _, wire = await connected(node)
-        sizes: list[int] = []
-        wire.on_sent = lambda messages, first: sizes.append(sum(map(len, messages)))
-        content = [Accept(Ballot(1, 2), slot, 0, bytes(20_000)) for slot in range(10)]
-        content.append(Accept(Ballot(1, 2), 10, 0, bytes(100_000)))
-        for message in content:
+async def test_long_queue_is_sent_in_chunks() -> None:
+    async with listening_node() as node:
+        _, wire = await connect_as_peer(node)
+        chunk_sizes: list[int] = []
+        wire.on_sent = lambda messages, first_index: chunk_sizes.append(sum(map(len, messages)))
+        accepts = [Accept(Ballot(1, 2), slot, 0, bytes(20_000)) for slot in range(10)]
+        accepts.append(Accept(Ballot(1, 2), 10, 0, bytes(100_000)))
+        for message in accepts:
             wire.send(codec.encode(message))
-        await until(lambda: sum(len(frame[3]) for frame in node.owner.of("peer frame")) == 11)
-        assert [message for frame in node.owner.of("peer frame") for message in frame[3]] == content
-        assert len(sizes) == 5
-        assert max(sizes[:4]) <= codec.CHUNK_BYTES < sizes[4]
+        await until(
+            lambda: sum(len(messages_of(frame)) for frame in node.owner.events_of("peer frame")) == 11
+        )
+        assert [
+            message for frame in node.owner.events_of("peer frame") for message in messages_of(frame)
+        ] == accepts
+        assert len(chunk_sizes) == 5
+        assert max(chunk_sizes[:4]) <= codec.CHUNK_BYTES < chunk_sizes[4]
 
 
-async def test_tracing_names_each_message_by_its_index() -> None:
-    async with station() as node:
-        _, wire = await connected(node)
-        seen: list[tuple[list[bytes], int]] = []
-        wire.on_sent = lambda messages, first: seen.append((messages, first))
+async def test_on_sent_gets_the_messages_and_the_index_of_the_first() -> None:
+    async with listening_node() as node:
+        _, wire = await connect_as_peer(node)
+        on_sent_calls: list[tuple[list[bytes], int]] = []
+        wire.on_sent = lambda messages, first_index: on_sent_calls.append((messages, first_index))
         encoded = [codec.encode(message) for message in nacks(1, 2)]
         for message in encoded:
             wire.send(message)
-        await node.owner.heard("peer frame")
-        assert seen == [(encoded, 1)]
+        await node.owner.wait_for_events("peer frame")
+        assert on_sent_calls == [(encoded, 1)]
 
 
-async def test_urgent_messages_pass_what_waits_for_a_slow_reader() -> None:
-    async with station() as node:
-        _, wire = await connected(node)
+async def test_urgent_messages_overtake_the_queue_while_writing_is_paused() -> None:
+    async with listening_node() as node:
+        _, wire = await connect_as_peer(node)
         wire.pause_writing()
         wire.send(codec.encode(Nack(Ballot(1, 1))))
         wire.send_urgent(codec.encode(Heartbeat(Ballot(1, 2), 1, 0, 0, 0)))
         wire.send_urgent(codec.encode(Heartbeat(Ballot(1, 2), 2, 0, 0, 0)))
         await asyncio.sleep(0.01)
-        assert node.owner.of("peer frame") == []
+        assert node.owner.events_of("peer frame") == []
         wire.resume_writing()
-        beats = [Heartbeat(Ballot(1, 2), number, 0, 0, 0) for number in (1, 2)]
-        assert (await node.owner.heard("peer frame"))[0][3] == [*beats, *nacks(1)]
+        heartbeats = [Heartbeat(Ballot(1, 2), number, 0, 0, 0) for number in (1, 2)]
+        frames = await node.owner.wait_for_events("peer frame")
+        assert messages_of(frames[0]) == [*heartbeats, *nacks(1)]
 
 
-async def test_without_a_jam_urgent_messages_keep_their_place() -> None:
-    async with station() as node:
-        _, wire = await connected(node)
+async def test_urgent_messages_keep_their_order_while_writing_is_not_paused() -> None:
+    async with listening_node() as node:
+        _, wire = await connect_as_peer(node)
         wire.send(codec.encode(Nack(Ballot(1, 1))))
         wire.send_urgent(codec.encode(Heartbeat(Ballot(1, 2), 1, 0, 0, 0)))
-        beat = Heartbeat(Ballot(1, 2), 1, 0, 0, 0)
-        assert (await node.owner.heard("peer frame"))[0][3] == [*nacks(1), beat]
+        heartbeat = Heartbeat(Ballot(1, 2), 1, 0, 0, 0)
+        frames = await node.owner.wait_for_events("peer frame")
+        assert messages_of(frames[0]) == [*nacks(1), heartbeat]
 
 
-async def test_discarded_messages_never_leave() -> None:
-    async with station() as node:
-        _, wire = await connected(node)
+async def test_discarded_messages_are_never_sent() -> None:
+    async with listening_node() as node:
+        _, wire = await connect_as_peer(node)
         wire.send(codec.encode(Nack(Ballot(1, 1))))
         wire.discard()
         wire.send(codec.encode(Nack(Ballot(2, 1))))
-        assert (await node.owner.heard("peer frame"))[0][3] == nacks(2)
+        frames = await node.owner.wait_for_events("peer frame")
+        assert messages_of(frames[0]) == nacks(2)
 
 
-async def test_closing_sends_what_waits_first() -> None:
-    async with station() as node:
-        far, wire = await connected(node)
+async def test_close_sends_the_queued_messages_first() -> None:
+    async with listening_node() as node:
+        dialler, wire = await connect_as_peer(node)
         wire.send(codec.encode(Nack(Ballot(1, 1))))
         wire.close(1000, "done")
         wire.close(1001, "again")
-        assert (await node.owner.heard("peer frame"))[0][3] == nacks(1)
-        await until(lambda: bool(far.lost))
-        assert far.lost == ["closed with 1000 done"]
+        frames = await node.owner.wait_for_events("peer frame")
+        assert messages_of(frames[0]) == nacks(1)
+        await until(lambda: bool(dialler.close_reasons))
+        assert dialler.close_reasons == ["closed with 1000 done"]
         wire.send(codec.encode(Nack(Ballot(2, 1))))
         wire.flush()
 
 
-async def test_an_end_without_a_goodbye_is_told_once() -> None:
-    async with station() as node:
-        far, wire = await connected(node)
+async def test_connection_lost_without_a_close_frame_is_reported_once() -> None:
+    async with listening_node() as node:
+        dialler, wire = await connect_as_peer(node)
         node.server.peers[2][1].abort("gone")
-        await until(lambda: bool(far.lost))
+        await until(lambda: bool(dialler.close_reasons))
         wire.close()
         await asyncio.sleep(0)
-        assert len(far.lost) == 1
+        assert len(dialler.close_reasons) == 1
         assert not wire.open
 
 
-async def test_who_does_not_answer_a_goodbye_is_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_close_times_out_if_the_other_end_does_not_answer(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(wire_module, "_CLOSE_TIMEOUT_S", 0.05)
 
-    async def deaf(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def accept_and_ignore(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         from websockets.server import ServerProtocol
 
         protocol = ServerProtocol()
@@ -188,26 +207,28 @@ async def test_who_does_not_answer_a_goodbye_is_cut_off(monkeypatch: pytest.Monk
         writer.write(b"".join(protocol.data_to_send()))
         await asyncio.sleep(10)
 
-    server = await asyncio.start_server(deaf, "127.0.0.1", 0)
-    lost: list[str] = []
+    server = await asyncio.start_server(accept_and_ignore, "127.0.0.1", 0)
+    close_reasons: list[str] = []
     port = server.sockets[0].getsockname()[1]
-    wire = await dial("127.0.0.1", port, SECRET, print, lost.append)
+    wire = await dial("127.0.0.1", port, SECRET, print, close_reasons.append)
     wire.close()
-    await until(lambda: bool(lost))
+    await until(lambda: bool(close_reasons))
     server.close()
 
 
-async def test_messages_of_the_wrong_kind_end_a_dialled_connection() -> None:
-    async with station() as node:
-        far, wire = await connected(node)
+async def test_disallowed_message_type_closes_a_dialled_connection() -> None:
+    async with listening_node() as node:
+        dialler, wire = await connect_as_peer(node)
         wire.allowed = frozenset((Welcome,))
         node.server.peers[2][1].send(codec.encode(WhoLeads()))
-        await until(lambda: bool(far.lost))
-        assert far.lost == ["closed with 4400 a message that the role of this connection does not allow"]
+        await until(lambda: bool(dialler.close_reasons))
+        assert dialler.close_reasons == [
+            "closed with 4400 a message that the role of this connection does not allow"
+        ]
 
 
-async def test_nobody_there_and_a_wrong_secret_are_told_apart() -> None:
-    async with station() as node:
+async def test_wrong_secret_and_closed_port_raise_different_errors() -> None:
+    async with listening_node() as node:
         with pytest.raises(DialError, match="refused with status 401: the secret is wrong"):
             await dial("127.0.0.1", node.port, "wrong", print, print)
         port = node.port
@@ -216,61 +237,62 @@ async def test_nobody_there_and_a_wrong_secret_are_told_apart() -> None:
             await dial("127.0.0.1", port, SECRET, print, print)
 
 
-async def test_something_else_that_listens_is_no_node() -> None:
-    async def other(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def test_dialling_a_server_that_does_not_speak_http_fails() -> None:
+    async def fake_mail_server(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(b"220 mail.example ready\r\n")
         writer.close()
 
-    server = await asyncio.start_server(other, "127.0.0.1", 0)
+    server = await asyncio.start_server(fake_mail_server, "127.0.0.1", 0)
     with pytest.raises(DialError, match="did not receive a valid HTTP response"):
         await dial("127.0.0.1", server.sockets[0].getsockname()[1], SECRET, print, print)
     server.close()
 
 
-async def test_giving_up_a_dial_leaves_no_connection() -> None:
-    gone = asyncio.Event()
+async def test_cancelled_dial_closes_its_connection() -> None:
+    connection_closed = asyncio.Event()
 
-    async def mute(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def never_answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         while await reader.read(1_000):
             pass
-        gone.set()
+        connection_closed.set()
         writer.close()
 
-    server = await asyncio.start_server(mute, "127.0.0.1", 0)
+    server = await asyncio.start_server(never_answer, "127.0.0.1", 0)
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(0.05):
             await dial("127.0.0.1", server.sockets[0].getsockname()[1], SECRET, print, print)
     async with asyncio.timeout(10):
-        await gone.wait()
+        await connection_closed.wait()
     server.close()
 
 
-async def test_idle_messages_wait_for_the_next_message_or_for_a_call() -> None:
-    async with station() as node:
-        _, wire = await connected(node)
+async def test_idle_messages_wait_for_the_next_message_or_process_idle() -> None:
+    """An idle message is sent in a pong frame. The receiver buffers it and processes it later."""
+    async with listening_node() as node:
+        _, wire = await connect_as_peer(node)
         wire.takes_pongs = True
-        here = node.server.peers[2][1]
-        first, second, third = map(codec.encode, nacks(1, 2, 3))
-        wire.send_idle(first)
-        await until(lambda: here._idle_messages)
-        assert not node.owner.of("peer frame")
-        assert here.process_idle() and not here.process_idle()
-        wire.send_idle(second)
-        wire.send(third)
-        frames = await node.owner.heard("peer frame", 3)
-        assert [frame[3] for frame in frames] == [nacks(1), nacks(2), nacks(3)]
-        assert wire.sent == here.received == 4
+        receiving_wire = node.server.peers[2][1]
+        first_nack, second_nack, third_nack = map(codec.encode, nacks(1, 2, 3))
+        wire.send_idle(first_nack)
+        await until(lambda: receiving_wire._idle_messages)
+        assert not node.owner.events_of("peer frame")
+        assert receiving_wire.process_idle() and not receiving_wire.process_idle()
+        wire.send_idle(second_nack)
+        wire.send(third_nack)
+        frames = await node.owner.wait_for_events("peer frame", 3)
+        assert [messages_of(frame) for frame in frames] == [nacks(1), nacks(2), nacks(3)]
+        assert wire.sent == receiving_wire.received == 4  # the Hello and three Nacks
 
 
-async def test_an_idle_message_keeps_its_place_and_may_be_long() -> None:
-    async with station() as node:
-        _, wire = await connected(node)
+async def test_idle_message_is_sent_normally_if_it_is_long_or_others_are_queued() -> None:
+    async with listening_node() as node:
+        _, wire = await connect_as_peer(node)
         wire.takes_pongs = True
         wire.send(codec.encode(Nack(Ballot(1, 1))))
         wire.send_idle(codec.encode(Nack(Ballot(2, 1))))
-        (frame,) = await node.owner.heard("peer frame")
-        assert frame[3] == nacks(1, 2)
-        long = Accept(Ballot(1, 2), 1, 0, bytes(200))
-        wire.send_idle(codec.encode(long))
-        frames = await node.owner.heard("peer frame", 2)
-        assert frames[1][3] == [long]
+        (frame,) = await node.owner.wait_for_events("peer frame")
+        assert messages_of(frame) == nacks(1, 2)
+        long_message = Accept(Ballot(1, 2), 1, 0, bytes(200))
+        wire.send_idle(codec.encode(long_message))
+        frames = await node.owner.wait_for_events("peer frame", 2)
+        assert messages_of(frames[1]) == [long_message]

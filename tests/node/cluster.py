@@ -1,4 +1,4 @@
-"""A cluster of real nodes in one process, on real sockets and folders."""
+"""Runs a bank of real nodes inside the test process, with real sockets and data folders."""
 
 from __future__ import annotations
 
@@ -23,17 +23,20 @@ SECRET = "open sesame"
 
 
 def topology(clusters: int = 1, **limits: int) -> Topology:
-    """Clusters of three on free ports, 30 accounts each, with patience for a busy machine."""
-    plain = topology_file.generate(clusters, 3, 30 * clusters, 100)
-    plain = topology_file.with_ports(plain, ports.free_ports(3 * clusters))
+    """Clusters of three nodes on free ports, with 30 accounts per cluster.
+
+    The election timeouts are long enough for a busy machine.
+    """
+    base_topology = topology_file.generate(clusters, 3, 30 * clusters, 100)
+    base_topology = topology_file.with_ports(base_topology, ports.free_ports(3 * clusters))
     return msgspec.structs.replace(
-        plain,
+        base_topology,
         limits=Limits(segment_bytes=1 << 16, **limits),
         timings=Timings(election_min_ms=300, election_max_ms=600),
     )
 
 
-class Running:
+class RunningNode:
     """One node with its disk and the task that runs it."""
 
     def __init__(self, node: Node, folder: NodeFolder, files: FaultyFiles) -> None:
@@ -44,32 +47,32 @@ class Running:
 
 
 class Bank:
-    """Nodes by id, and operators to talk to them."""
+    """Starts and stops the nodes of a topology, and sends them operator commands."""
 
     def __init__(self, topology: Topology, data: Path) -> None:
         self.topology = topology
         self.data = data
-        self.nodes: dict[NodeId, Running] = {}
+        self.nodes: dict[NodeId, RunningNode] = {}
         self._operators: dict[NodeId, Operator] = {}
 
     def start(self, *ids: NodeId, bootstrap: bool = True) -> None:
-        """Start nodes; all of them when none is named."""
-        for me in ids or self.topology.nodes:
+        """Start the given nodes, or all nodes if none is given."""
+        for node_id in ids or self.topology.nodes:
             files = FaultyFiles()
-            first = Ballot(1, self.topology.cluster_by_node[me].first_leader)
-            folder = NodeFolder(self.data, me, first, self.topology.limits.segment_bytes, files)
-            node = Node(me, self.topology, folder, bootstrap, SECRET)
-            self.nodes[me] = Running(node, folder, files)
+            first_ballot = Ballot(1, self.topology.cluster_by_node[node_id].first_leader)
+            folder = NodeFolder(self.data, node_id, first_ballot, self.topology.limits.segment_bytes, files)
+            node = Node(node_id, self.topology, folder, bootstrap, SECRET)
+            self.nodes[node_id] = RunningNode(node, folder, files)
 
     async def stop(self, *ids: NodeId) -> dict[NodeId, int]:
-        """Stop nodes gracefully; their exit statuses."""
+        """Gracefully stop the given nodes, or all running nodes. Returns their exit statuses."""
         statuses = {}
-        for me in ids or list(self.nodes):
-            running = self.nodes.pop(me)
+        for node_id in ids or list(self.nodes):
+            running = self.nodes.pop(node_id)
             running.node.stop()
-            running.files.gate.set()
+            running.files.gate.set()  # unblock the disk, in case the test has stalled it
             async with asyncio.timeout(20):
-                statuses[me] = await running.task
+                statuses[node_id] = await running.task
             running.folder.close()
         return statuses
 
@@ -88,15 +91,21 @@ class Bank:
 
     async def wait_status(self, condition: Callable[[dict[NodeId, dict[str, Any]]], bool]) -> None:
         """Wait until the statuses of the running nodes satisfy ``condition``."""
-        await until(lambda: condition({me: one.node.status() for me, one in self.nodes.items()}))
+        await until(
+            lambda: condition({node_id: running.node.status() for node_id, running in self.nodes.items()})
+        )
 
     async def leader(self, besides: NodeId = 0) -> NodeId:
-        """Wait for an established leader that the running others follow."""
-        found: list[NodeId] = []
+        """Wait until a node other than ``besides`` is up and is an established leader. Returns its id."""
+        leaders: list[NodeId] = []
 
-        def led(statuses: dict[NodeId, dict[str, Any]]) -> bool:
-            found[:] = [me for me, s in statuses.items() if s["established"] and s["state"] == "up"]
-            return bool(found) and found[0] != besides
+        def has_wanted_leader(statuses: dict[NodeId, dict[str, Any]]) -> bool:
+            leaders[:] = [
+                node_id
+                for node_id, status in statuses.items()
+                if status["established"] and status["state"] == "up"
+            ]
+            return bool(leaders) and leaders[0] != besides
 
-        await self.wait_status(led)
-        return found[0]
+        await self.wait_status(has_wanted_leader)
+        return leaders[0]

@@ -1,4 +1,4 @@
-"""Banks of nodes in this process."""
+"""Fixtures for tests that run real nodes inside the test process."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from tests.node.cluster import Bank, topology
 
 @pytest.fixture
 def short_startup_grace(monkeypatch: pytest.MonkeyPatch) -> None:
-    """For tests that wait for an election in a new bank, whose followers would first wait three seconds."""
+    """Shorten the three seconds for which the followers of a new bank wait before they start an election."""
     monkeypatch.setattr("consensus.core.replica.replica.STARTUP_GRACE_US", 300_000)
 
 
 @pytest.fixture
 async def bank(tmp_path: Path) -> AsyncIterator[Bank]:
-    """A started cluster of three."""
+    """A running cluster of three nodes that has a leader."""
     bank = Bank(topology(), tmp_path)
     bank.start()
     await bank.leader()

@@ -1,4 +1,8 @@
-"""Under heavy traffic, a node also traces some transactions outside the sample, and counts the others."""
+"""Under heavy traffic, a node traces only a sample of the transactions, plus some of special interest.
+
+The special ones fall into classes, such as aborts and slow replies. The node traces up to ``CLASS_PER_S`` of
+each class per second, and counts the rest as dropped.
+"""
 
 from __future__ import annotations
 
@@ -20,78 +24,96 @@ from consensus.trace.events import hist_index
 SESSION = b"a client's name."
 
 
-class Desk:
-    """The telemetry of a watched node under heavy traffic, with the events for the watcher."""
+class WatchedNode:
+    """A node's telemetry with one watcher (a subscriber to its trace events).
+
+    This object also stands in for the watcher's connection.
+    """
 
     def __init__(self) -> None:
-        self.applied = 0
+        self.applied_count = 0
         self.telemetry = Telemetry(
-            1, 1, (2, 3), LamportClock(), dict, dict, lambda level: None, lambda: self.applied,
-            lambda: 0, lambda below, slots: None, Heat(AccessRecords, 9),
-        )  # fmt: skip
+            node=1,
+            cluster=1,
+            others=(2, 3),
+            clock=LamportClock(),
+            status=dict,
+            counts=dict,
+            on_level=lambda level: None,
+            applied=lambda: self.applied_count,
+            slot=lambda: 0,
+            on_sample=lambda below, slots: None,
+            heat=Heat(AccessRecords, 9),
+        )
         self.telemetry.watch(self, 1.0, 1)  # type: ignore[arg-type]
-        (self._watch,) = self.telemetry._watchers.values()
+        (self._watcher,) = self.telemetry._watchers.values()
 
     def send(self, data: bytes) -> None:
-        """Nobody reads: what waits is looked at."""
+        """Discard the data. The tests inspect the watcher's queue of unsent events instead."""
 
     @property
     def dropped(self) -> int:
-        return self._watch.dropped
+        return self._watcher.dropped
 
     def events(self, kind: str) -> list[dict[str, Any]]:
-        return [event for event in self._watch.events if event["k"] == kind]
+        return [event for event in self._watcher.events if event["k"] == kind]
 
     def close(self) -> None:
         self.telemetry.forget(self)  # type: ignore[arg-type]
 
 
 @pytest.fixture
-async def desk(monkeypatch: pytest.MonkeyPatch) -> Desk:
+async def node(monkeypatch: pytest.MonkeyPatch) -> WatchedNode:
+    """A node under heavy traffic: it has applied a million transactions while its clock stands still."""
     from consensus.node import sampling
 
     monkeypatch.setattr(sampling.time, "monotonic_ns", lambda: 5_000_000_000)
-    found = Desk()
-    found.telemetry.record([])
-    found.applied = 1_000_000
-    found.telemetry.record([])
-    found.telemetry._watchers[found].events.clear()  # type: ignore[index]
-    return found
+    watched_node = WatchedNode()
+    watched_node.telemetry.record([])
+    watched_node.applied_count = 1_000_000
+    watched_node.telemetry.record([])
+    watched_node.telemetry._watchers[watched_node].events.clear()  # type: ignore[index]
+    return watched_node
 
 
-async def test_aborts_and_timeouts_do_not_crowd_each_other_out(desk: Desk) -> None:
+async def test_aborts_and_timeouts_have_separate_limits(node: WatchedNode) -> None:
     for number in range(3 * CLASS_PER_S):
         fields = {"tx": str(TxId(SESSION, number)), "s": number, "outcome": "aborted"}
-        desk.telemetry.record([Event("tx.apply", {**fields, "why": "insufficient_funds"})])
-    assert len(desk.events("tx.apply")) == CLASS_PER_S
-    assert desk.dropped == 2 * CLASS_PER_S
+        node.telemetry.record([Event("tx.apply", {**fields, "why": "insufficient_funds"})])
+    assert len(node.events("tx.apply")) == CLASS_PER_S
+    assert node.dropped == 2 * CLASS_PER_S
     fields = {"tx": str(TxId(SESSION, 9_999)), "s": 1, "outcome": "aborted", "why": "lock_timeout"}
-    desk.telemetry.record([Event("tx.apply", fields)])
-    assert desk.events("tx.apply")[-1]["why"] == "lock_timeout"
-    desk.close()
+    node.telemetry.record([Event("tx.apply", fields)])
+    assert node.events("tx.apply")[-1]["why"] == "lock_timeout"
+    node.close()
 
 
-async def test_answers_later_than_99_of_100_are_told_of(desk: Desk) -> None:
+async def test_replies_slower_than_the_99th_percentile_are_traced(node: WatchedNode) -> None:
     for _ in range(SAMPLES_MIN):
-        desk.telemetry.count_latency(hist_index(1_000))
+        node.telemetry.count_latency(hist_index(1_000))
+    # The usual latency is now 1,000 µs. Below, the first reply takes 900 µs and the others take 50 ms.
     numbers = list(range(1, 2 * CLASS_PER_S + 1))
-    desk.telemetry.replies.submitted(Submit(SESSION, 0, [Item(n, (1, -5, 2, 5)) for n in numbers]), 10_000)
+    node.telemetry.replies.submitted(Submit(SESSION, 0, [Item(n, (1, -5, 2, 5)) for n in numbers]), 10_000)
     outcome = Outcome(Status.COMMITTED, 7, 0, Ballot(1, 1), ())
-    desk.telemetry.replies.replied(Replies(SESSION, numbers[:1], [outcome], 0), 10_900)
-    assert not desk.events("tx.reply")
-    desk.telemetry.replies.replied(Replies(SESSION, numbers[1:], [outcome] * (len(numbers) - 1), 0), 60_000)
-    told = desk.events("tx.reply")
-    assert len(told) == CLASS_PER_S
-    assert (told[0]["tx"], told[0]["ms"], told[0]["outcome"]) == (str(TxId(SESSION, 2)), 50.0, "committed")
-    assert desk.dropped == CLASS_PER_S - 1
-    desk.close()
+    node.telemetry.replies.replied(Replies(SESSION, numbers[:1], [outcome], 0), 10_900)
+    assert not node.events("tx.reply")
+    node.telemetry.replies.replied(Replies(SESSION, numbers[1:], [outcome] * (len(numbers) - 1), 0), 60_000)
+    reply_events = node.events("tx.reply")
+    assert len(reply_events) == CLASS_PER_S
+    assert (reply_events[0]["tx"], reply_events[0]["ms"], reply_events[0]["outcome"]) == (
+        str(TxId(SESSION, 2)),
+        50.0,
+        "committed",
+    )
+    assert node.dropped == CLASS_PER_S - 1
+    node.close()
 
 
-async def test_transactions_that_meet_a_move_are_told_of(desk: Desk) -> None:
-    desk.telemetry.replies.refused(Refused(SESSION, [1, 2], Refusal.OVERLOADED))
-    assert not desk.events("tx.reply")
-    desk.telemetry.replies.refused(Refused(SESSION, [3, 4], Refusal.MIGRATING))
-    assert [(event["tx"], event["outcome"], event["why"]) for event in desk.events("tx.reply")] == [
+async def test_refusals_because_of_a_migration_are_traced(node: WatchedNode) -> None:
+    node.telemetry.replies.refused(Refused(SESSION, [1, 2], Refusal.OVERLOADED))
+    assert not node.events("tx.reply")
+    node.telemetry.replies.refused(Refused(SESSION, [3, 4], Refusal.MIGRATING))
+    assert [(event["tx"], event["outcome"], event["why"]) for event in node.events("tx.reply")] == [
         (str(TxId(SESSION, number)), "refused", "migrating") for number in (3, 4)
     ]
-    desk.close()
+    node.close()

@@ -1,4 +1,4 @@
-"""A machine that was suspended: its monotonic clock stood still, and its node must not believe that."""
+"""A node's clock must count the time for which its machine was suspended. The monotonic clock does not."""
 
 from __future__ import annotations
 
@@ -17,19 +17,22 @@ HOUR_US = 3_600_000_000
 
 @pytest.fixture
 def suspend(monkeypatch: pytest.MonkeyPatch) -> None:
-    """An hour passed for the clock that counts it, and none for the others."""
-    read = time.clock_gettime_ns
+    """Simulate a suspension of one hour: ``CLOCK_BOOTTIME`` advances, and the other clocks do not."""
+    original_gettime = time.clock_gettime_ns
 
-    def later(which: int) -> int:
-        return read(which) + (HOUR_US * 1_000 if which == time.CLOCK_BOOTTIME else 0)
+    def gettime_after_suspend(clock_id: int) -> int:
+        return original_gettime(clock_id) + (HOUR_US * 1_000 if clock_id == time.CLOCK_BOOTTIME else 0)
 
-    monkeypatch.setattr(time, "clock_gettime_ns", later)
+    monkeypatch.setattr(time, "clock_gettime_ns", gettime_after_suspend)
 
 
-async def test_a_node_that_wakes_takes_no_promise_for_valid(
+async def test_lease_expires_while_the_machine_is_suspended(
     bank: Bank, request: pytest.FixtureRequest
 ) -> None:
-    """Leases and ages of answers count by what the replica is given, and by what is read before a reply."""
+    """Two clock readings must include the suspension, because leases and staleness bounds depend on them.
+
+    The node takes one reading just before it sends a reply, and passes the other to the replica at each step.
+    """
     leader = await bank.leader()
     node = bank.nodes[leader].node
     async with BankClient(bank.topology, SECRET) as client:
@@ -37,19 +40,19 @@ async def test_a_node_that_wakes_takes_no_promise_for_valid(
         (connection,) = node._clients
         before_us = node.replica.ctx.now_us
         lease_until_us = clock.read_us() + 60_000_000
-        sent = node._clients[connection].sent
+        sent_before = node._clients[connection].sent
         request.getfixturevalue("suspend")
         node.reply([ReplyTo(connection, ReadReplies([], 0), lease_until_us)], clock.read_us())
         node._clients[connection].flush()
-        assert node._clients[connection].sent == sent, "an answer that a lease no longer covers is not sent"
+        assert node._clients[connection].sent == sent_before, "no reply is sent after the lease has expired"
         node._engine.step(Wake())
         assert node.replica.ctx.now_us >= before_us + HOUR_US
 
 
-def test_a_sandbox_without_that_clock_has_the_other(monkeypatch: pytest.MonkeyPatch) -> None:
-    def refuse(which: int) -> int:
+def test_monotonic_clock_is_used_if_boottime_is_unavailable(monkeypatch: pytest.MonkeyPatch) -> None:
+    def reject_clock(clock_id: int) -> int:
         raise OSError(22, "Invalid argument")
 
     assert clock._choose_clock() == getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
-    monkeypatch.setattr(time, "clock_gettime_ns", refuse)
+    monkeypatch.setattr(time, "clock_gettime_ns", reject_clock)
     assert clock._choose_clock() == time.CLOCK_MONOTONIC

@@ -1,4 +1,8 @@
-"""A bank that begins once: nodes without data wait, and one that lost its disk never votes like a new one."""
+"""Forming a bank: nodes without data wait until ``paxos-bank init`` starts them together.
+
+This happens only once, so a node that loses its disk later never votes as if it were new. A node's
+incarnation is 0 before it has joined the formed bank, and 1 afterwards.
+"""
 
 from __future__ import annotations
 
@@ -20,15 +24,15 @@ from tests.waiting import until
 async def bank(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Bank]:
     """Three nodes whose topology has ``init: true``, not started."""
     bank = Bank(msgspec.structs.replace(topology(), init=True), tmp_path)
-    call = AdminClient.call
+    original_call = AdminClient.call
 
-    async def call_briefly_if_down(admin: AdminClient, node: int, name: str, **args: Any) -> Any:
-        """A node that is not running cannot answer, however long it is waited for."""
+    async def call_with_short_timeout_if_down(admin: AdminClient, node: int, name: str, **args: Any) -> Any:
+        """Save time: a node that is not running will never answer."""
         if node not in bank.nodes:
             args["timeout_s"] = 0.1
-        return await call(admin, node, name, **args)
+        return await original_call(admin, node, name, **args)
 
-    monkeypatch.setattr(AdminClient, "call", call_briefly_if_down)
+    monkeypatch.setattr(AdminClient, "call", call_with_short_timeout_if_down)
     yield bank
     await bank.close()
 
@@ -37,7 +41,7 @@ def incarnations(bank: Bank) -> list[int]:
     return [running.node.incarnation for running in bank.nodes.values()]
 
 
-async def test_nodes_wait_until_the_bank_is_formed_once(bank: Bank) -> None:
+async def test_nodes_wait_for_formation_which_happens_only_once(bank: Bank) -> None:
     bank.start(bootstrap=True)
     status = await bank.call(1, "status")
     assert (status["formed"], status["role"], status["incarnation"]) == (False, "learner", 0)
@@ -51,7 +55,7 @@ async def test_nodes_wait_until_the_bank_is_formed_once(bank: Bank) -> None:
     assert incarnations(bank) == [1, 1, 1]
 
 
-async def test_nothing_begins_while_a_node_is_missing(bank: Bank) -> None:
+async def test_formation_fails_while_a_node_is_down(bank: Bank) -> None:
     bank.start(1, 2)
     with pytest.raises(FormationError, match="node 3 cannot take part, so nothing was formed"):
         await form(bank.topology, SECRET)
@@ -61,22 +65,22 @@ async def test_nothing_begins_while_a_node_is_missing(bank: Bank) -> None:
     await bank.leader()
 
 
-async def test_a_lost_disk_comes_back_as_a_learner(bank: Bank) -> None:
+async def test_node_that_lost_its_disk_returns_as_a_learner(bank: Bank) -> None:
     bank.start()
     await form(bank.topology, SECRET)
     await bank.leader()
     await bank.stop()
     shutil.rmtree(bank.data / "node-2")
-    bank.start(2, 3)  # a new node 2 and node 3 would be a majority
+    bank.start(2, 3)  # if node 2 voted like a new node, these two would be a majority
     await until(lambda: bank.nodes[2].node.incarnation == 1)
     assert bank.nodes[2].node.replica.acceptor.learner
     assert not await form(bank.topology, SECRET)
     assert bank.nodes[2].node.replica.acceptor.learner
     bank.start(1)
-    await bank.wait_status(lambda found: found[2]["role"] in ("follower", "leader"))
+    await bank.wait_status(lambda statuses: statuses[2]["role"] in ("follower", "leader"))
 
 
-async def test_a_node_that_missed_the_command_votes_because_of_its_record(bank: Bank) -> None:
+async def test_node_that_allowed_formation_but_missed_the_form_command_votes(bank: Bank) -> None:
     bank.start()
     for node in (1, 2, 3):
         process = (await bank.call(node, "formation"))["process"]
@@ -86,20 +90,21 @@ async def test_a_node_that_missed_the_command_votes_because_of_its_record(bank: 
     await until(lambda: incarnations(bank) == [1, 1])
     await bank.stop(1)
     bank.start(3)
-    await until(lambda: incarnations(bank) == [1, 1])  # node 2 has told node 3
+    # Node 3 learns from node 2 that the bank is formed.
+    await until(lambda: incarnations(bank) == [1, 1])
     assert not any(running.node.replica.acceptor.learner for running in bank.nodes.values())
     await bank.leader()
 
 
-async def test_a_node_restarted_since_it_was_asked_gives_no_leave(bank: Bank) -> None:
+async def test_node_that_restarts_during_formation_refuses_to_continue(bank: Bank) -> None:
     bank.start()
-    before = (await bank.call(2, "formation"))["process"]
+    old_process = (await bank.call(2, "formation"))["process"]
     await bank.stop(2)
     bank.start(2)
     from consensus.client.errors import OperatorError
 
     with pytest.raises(OperatorError, match="restarted during formation"):
-        await bank.call(2, "allow_formation", process=before)
+        await bank.call(2, "allow_formation", process=old_process)
     with pytest.raises(OperatorError, match="not every node is known to be empty"):
         await bank.call(2, "form")
     with pytest.raises(OperatorError, match="not formed"):
@@ -107,15 +112,15 @@ async def test_a_node_restarted_since_it_was_asked_gives_no_leave(bank: Bank) ->
     assert incarnations(bank) == [0, 0, 0]
 
 
-async def test_another_topology_on_a_host_is_noticed(bank: Bank) -> None:
+async def test_formation_fails_if_the_nodes_have_a_different_topology(bank: Bank) -> None:
     bank.start()
-    other = msgspec.structs.replace(bank.topology, initial_balance=7)
+    other_topology = msgspec.structs.replace(bank.topology, initial_balance=7)
     with pytest.raises(FormationError, match="nodes 1, 2, 3 started with another topology"):
-        await form(other, SECRET)
+        await form(other_topology, SECRET)
     assert incarnations(bank) == [0, 0, 0]
 
 
-async def test_other_banks_begin_by_themselves(tmp_path: Path) -> None:
+async def test_bank_without_init_starts_without_formation(tmp_path: Path) -> None:
     bank = Bank(topology(), tmp_path)
     bank.start()
     try:

@@ -1,4 +1,8 @@
-"""How busy accounts are, as a node counts it: exact, by neighbourhood, in windows."""
+"""How a node counts the uses of accounts for the heat map.
+
+For each time window, the node reports two fields. ``heat`` has the number of uses in each bin (a range of
+account ids). ``topk`` lists the most used accounts as [account, uses].
+"""
 
 from __future__ import annotations
 
@@ -8,11 +12,11 @@ from consensus.protocol.messages.client import ReadItem
 from consensus.protocol.messages.entries import Item
 from consensus.trace.events import HEAT_WINDOW_US, heat_bins
 
-SOON = HEAT_WINDOW_US // 2
+HALF_WINDOW_US = HEAT_WINDOW_US // 2
 
 
-class Node:
-    """The counts of a node with ``accounts`` accounts; a window is open."""
+class FakeNode:
+    """The usage counters of a node with ``accounts`` accounts. A window has just begun."""
 
     def __init__(self, accounts: int = 9_000) -> None:
         self.access = AccessRecords()
@@ -27,65 +31,66 @@ class Node:
     def read(self, *accounts: int) -> None:
         self.access.read([ReadItem(1, accounts)], self.now_us)
 
-    def look(self, after_us: int, *, ending: bool = False) -> dict[str, object] | None:
-        self.now_us += after_us
+    def collect_after(self, elapsed_us: int, *, ending: bool = False) -> dict[str, object] | None:
+        """Advance the clock and collect the window's report, if any. ``ending`` closes the window early."""
+        self.now_us += elapsed_us
         return self.heat.collect(self.now_us, ending)
 
 
-def test_transfers_transactions_and_reads_are_counted_once_by_neighbourhood() -> None:
-    node = Node()
-    node.transfer(1, 100)
-    assert node.look(SOON) is None
+def test_each_use_of_an_account_is_counted_once_in_its_bin_and_window() -> None:
+    node = FakeNode()
+    node.transfer(1, 100)  # each bin covers 100 accounts
+    assert node.collect_after(HALF_WINDOW_US) is None
     node.transfer(101, 102, 9_000)
     node.read(1)
-    assert node.look(SOON) == {
+    assert node.collect_after(HALF_WINDOW_US) == {
         "heat": {"0": 3, "1": 2, "89": 1},
         "topk": [[1, 2], [100, 1], [101, 1], [102, 1], [9_000, 1]],
     }
-    assert node.look(2 * SOON) is None
+    assert node.collect_after(HEAT_WINDOW_US) is None
     node.transfer(1, 2)
-    assert node.look(2 * SOON) == {"heat": {"0": 2}, "topk": [[1, 1], [2, 1]]}
+    assert node.collect_after(HEAT_WINDOW_US) == {"heat": {"0": 2}, "topk": [[1, 1], [2, 1]]}
 
 
-def test_what_was_used_is_told_when_traffic_ends() -> None:
-    node = Node()
+def test_window_is_reported_early_when_traffic_ends() -> None:
+    node = FakeNode()
     node.transfer(1, 2)
-    told = node.look(1, ending=True)
-    assert told is not None and told["heat"] == {"0": 2}
-    assert node.look(1, ending=True) is None
+    report = node.collect_after(1, ending=True)
+    assert report is not None and report["heat"] == {"0": 2}
+    assert node.collect_after(1, ending=True) is None
 
 
-def test_numbers_that_are_no_accounts_are_left_out() -> None:
-    node = Node(accounts=9)
+def test_nonexistent_accounts_are_not_counted() -> None:
+    node = FakeNode(accounts=9)
     assert heat_bins(9) == 9
     node.transfer(0, 10)
-    assert node.look(2 * SOON) is None
+    assert node.collect_after(HEAT_WINDOW_US) is None
     node.transfer(9, 10)
-    assert node.look(2 * SOON) == {"heat": {"8": 1}, "topk": [[9, 1]]}
+    assert node.collect_after(HEAT_WINDOW_US) == {"heat": {"8": 1}, "topk": [[9, 1]]}
 
 
-def test_the_busiest_are_named() -> None:
-    node = Node()
+def test_topk_lists_the_most_used_accounts_in_order() -> None:
+    node = FakeNode()
     for account in range(1, 3 * TOP_ACCOUNT_COUNT):
         for _ in range(account):
             node.read(account)
-    told = node.look(2 * SOON)
-    assert told is not None
-    assert told["topk"] == [
+    report = node.collect_after(HEAT_WINDOW_US)
+    assert report is not None
+    assert report["topk"] == [
         [account, account] for account in range(3 * TOP_ACCOUNT_COUNT - 1, 2 * TOP_ACCOUNT_COUNT - 1, -1)
     ]
 
 
-def test_what_came_before_somebody_watched_is_not_told() -> None:
-    node = Node()
+def test_restart_discards_earlier_uses() -> None:
+    node = FakeNode()
     node.transfer(1, 2)
     node.heat.restart()
-    assert node.look(2 * SOON) is None
+    assert node.collect_after(HEAT_WINDOW_US) is None
 
 
-def test_after_a_reset_all_is_counted_anew() -> None:
-    node = Node()
+def test_counting_starts_over_after_a_reset_of_the_bank() -> None:
+    node = FakeNode()
     node.transfer(1, 2)
     node.access = AccessRecords()
     node.transfer(3, 4)
-    assert node.look(2 * SOON) == {"heat": {"0": 2}, "topk": [[3, 1], [4, 1]]}
+    assert node.collect_after(HEAT_WINDOW_US) == {"heat": {"0": 2}, "topk": [[3, 1], [4, 1]]}

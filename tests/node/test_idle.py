@@ -1,4 +1,4 @@
-"""Idle heartbeats, which a real node stores and processes later."""
+"""In an idle cluster, a follower buffers its leader's heartbeats and processes them later."""
 
 from __future__ import annotations
 
@@ -24,32 +24,37 @@ async def bank(tmp_path: Path) -> AsyncIterator[Bank]:
     await bank.close()
 
 
-async def follower_with_heartbeats(bank: Bank, monkeypatch: pytest.MonkeyPatch) -> tuple[Node, list[Any]]:
-    """A follower that has stored a heartbeat, and what it receives from now on."""
+async def follower_with_buffered_heartbeat(
+    bank: Bank, monkeypatch: pytest.MonkeyPatch
+) -> tuple[Node, list[Any]]:
+    """Wait until a follower has buffered a heartbeat. Returns the node and a list of its future inputs."""
     leader = await bank.leader()
-    node = next(running.node for me, running in bank.nodes.items() if me != leader)
+    node = next(running.node for node_id, running in bank.nodes.items() if node_id != leader)
     await until(lambda: leader in node._server.peers and node._server.peers[leader][1]._idle_messages)
     inputs: list[Any] = []
     monkeypatch.setattr(node._engine, "enqueue", inputs.append)
     return node, inputs
 
 
-async def test_a_pre_vote_comes_after_the_heartbeats_that_speak_against_it(
+async def test_buffered_heartbeats_are_processed_before_a_pre_vote(
     bank: Bank, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    node, inputs = await follower_with_heartbeats(bank, monkeypatch)
-    other = next(me for me in node._server.peers if me != node.replica.acceptor.leader)
-    vote = PreVote(Ballot(9, other), 0)
-    node.peer_frame(other, node.incarnation, [vote])
-    *beats, last = inputs
-    assert last == Receive(other, [vote])
-    assert beats and all(type(beat.messages[0]) is Heartbeat and beat.arrived_us for beat in beats)
+    """The heartbeats show that the leader is alive, which is a reason to refuse the pre-vote."""
+    node, inputs = await follower_with_buffered_heartbeat(bank, monkeypatch)
+    candidate = next(node_id for node_id in node._server.peers if node_id != node.replica.acceptor.leader)
+    pre_vote = PreVote(Ballot(9, candidate), 0)
+    node.peer_frame(candidate, node.incarnation, [pre_vote])
+    *heartbeats, last_input = inputs
+    assert last_input == Receive(candidate, [pre_vote])
+    assert heartbeats and all(
+        type(heartbeat.messages[0]) is Heartbeat and heartbeat.arrived_us for heartbeat in heartbeats
+    )
 
 
-async def test_a_failed_node_never_processes_heartbeats_that_arrived_meanwhile(
+async def test_buffered_heartbeats_are_discarded_when_a_node_fails_and_recovers(
     bank: Bank, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    node, inputs = await follower_with_heartbeats(bank, monkeypatch)
+    node, inputs = await follower_with_buffered_heartbeat(bank, monkeypatch)
     node.fail()
     node.recover()
     node.process_idle()
