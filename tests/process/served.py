@@ -1,4 +1,4 @@
-"""A bank with its site as a person starts it, driven over REST."""
+"""Starts a bank and its site with ``manage.py runbank``, as a user would, and sends REST requests to it."""
 
 from __future__ import annotations
 
@@ -18,19 +18,20 @@ from consensus.supervisor.folder import DataFolder
 
 ROOT = Path(__file__).parents[2]
 WAIT_S = 60.0
-Met = TypeVar("Met")
+Result = TypeVar("Result")
 
 
 class Running:
-    """A bank and its site behind ``runbank``, driven over REST."""
+    """A running ``runbank`` process, with access to its REST API and its child processes."""
 
     def __init__(self, pid: int, folder: DataFolder) -> None:
         self.pid = pid
         self.url = folder.url_path.read_text(encoding="utf-8").strip()
+        # ``base`` is the scheme, host and port of the site.
         self.base, _, self.token = self.url.partition("/?token=")
 
     def rest(self, method: str, path: str, body: Any = None, **headers: str) -> tuple[int, Any]:
-        """Status and document of one request to ``/api/…``."""
+        """Send a request to ``/api/<path>``. Returns the HTTP status and the decoded JSON body."""
         request = urllib.request.Request(
             f"{self.base}/api/{path}",
             method=method,
@@ -44,43 +45,46 @@ class Running:
             return error.code, json.loads(error.read() or b"null")
 
     def children(self) -> list[int]:
-        """Pids of the workers, their fork server and the site."""
+        """The pids of the workers (the node processes), their fork server and the site."""
         path = Path(f"/proc/{self.pid}/task/{self.pid}/children")
         return [int(pid) for pid in path.read_text(encoding="utf-8").split()]
 
     def workers(self) -> list[int]:
-        """Pids of the workers alone."""
+        """The pids of the workers only."""
         return [
             pid for pid in self.children() if b"consensus.node" in Path(f"/proc/{pid}/cmdline").read_bytes()
         ]
 
 
-def until(condition: Callable[[], Met], what: str) -> Met:
-    """What the condition returns once that is true."""
+def until(condition: Callable[[], Result], what: str) -> Result:
+    """Poll ``condition`` until it returns a true value, and return that value.
+
+    ``what`` describes the condition in the message of a timeout.
+    """
     deadline = time.monotonic() + WAIT_S
-    while not (met := condition()):
-        assert time.monotonic() < deadline, f"waited {WAIT_S:g} s in vain: {what}"
+    while not (result := condition()):
+        assert time.monotonic() < deadline, f"timed out after {WAIT_S:g} s while waiting until: {what}"
         time.sleep(0.05)
-    return met
+    return result
 
 
 @contextmanager
-def runbank(data: Path, *options: str) -> Iterator[Running]:
-    """Run it until the block ends, then stop it politely."""
+def runbank(data_dir: Path, *options: str) -> Iterator[Running]:
+    """Run ``manage.py runbank`` until the block ends. Then send SIGTERM and check that it exits cleanly."""
     (site_port,) = ports.free_ports(1)
-    folder = DataFolder(data)
+    folder = DataFolder(data_dir)
     folder.url_path.unlink(missing_ok=True)
-    log_path = data.with_suffix(".log")
+    log_path = data_dir.with_suffix(".log")
     command = [sys.executable, "manage.py", "runbank", "--no-open", "--no-ambient"]
     with log_path.open("wb") as log:
         process = subprocess.Popen(
-            [*command, "--port", str(site_port), "--data-dir", str(data), *options],
+            [*command, "--port", str(site_port), "--data-dir", str(data_dir), *options],
             cwd=ROOT,
             stdout=log,
             stderr=log,
         )
     try:
-        until(lambda: folder.url_path.exists() or process.poll() is not None, "runbank says its URL")
+        until(lambda: folder.url_path.exists() or process.poll() is not None, "runbank writes its URL")
         assert process.poll() is None, log_path.read_text(encoding="utf-8")
         yield Running(process.pid, folder)
     finally:

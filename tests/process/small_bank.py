@@ -8,8 +8,8 @@ from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.supervisor import ports
 
-SEGMENT_BYTES = 256 << 10
-"""A node fills a journal segment with zeros at each start and each reset."""
+SEGMENT_BYTES = 256 * 1024
+"""Small, because a node fills a whole journal segment with zeros at each start and each reset."""
 
 
 def small_topology(clusters: int, nodes: int, accounts: int, balance: int) -> Topology:

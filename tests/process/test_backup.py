@@ -1,4 +1,4 @@
-"""A backup of a running bank, and the way back to it."""
+"""Backing up a running bank, and restoring it from the backup."""
 
 from __future__ import annotations
 
@@ -17,75 +17,87 @@ from tests.process.small_bank import small_topology
 from tests.waiting import until
 
 pytestmark = pytest.mark.process
-MONEY = 60 * 1_000
+TOTAL_MONEY = 60 * 1_000  # the fixture ``bank`` has 60 accounts with 1,000 each
 
 
-async def test_the_bank_goes_back_to_one_moment_of_its_load(bank: LocalBank, tmp_path: Path) -> None:
-    """Saved while transfers go on across clusters; no money is lost or made, and the bank goes on."""
+async def test_backup_under_load_restores_a_consistent_state(bank: LocalBank, tmp_path: Path) -> None:
+    """The backup is made during cross-cluster transfers. The restored bank has all its money and works."""
     topology = bank.topology
-    file = tmp_path / "bank.zip"
-    reports: list[str] = []
-    async with AdminClient(topology, bank.secret) as fleet:
+    backup_path = tmp_path / "bank.zip"
+    progress_messages: list[str] = []
+    async with AdminClient(topology, bank.secret) as admin:
         async with BankClient(topology, bank.secret) as client:
             assert (await client.transfer(1, 2, 7)).outcome == "committed"
-            done = asyncio.Event()
-            commits = dict.fromkeys(range(3, 60, 6), 0)
+            stop_load = asyncio.Event()
+            commits_by_sender = dict.fromkeys(range(3, 60, 6), 0)
 
-            async def load(first: int) -> None:
-                while not done.is_set():
-                    result = await client.transfer(first, (first + 19) % 60 + 1, 1)
-                    commits[first] += result.outcome == "committed"
+            async def send_transfers(sender: int) -> None:
+                while not stop_load.is_set():
+                    result = await client.transfer(sender, (sender + 19) % 60 + 1, 1)
+                    commits_by_sender[sender] += result.outcome == "committed"
 
-            async def each_commits_again() -> None:
-                before = dict(commits)
-                await until(lambda: all(commits[first] > before[first] for first in commits), "commits")
+            async def wait_until_every_sender_commits() -> None:
+                commits_before = dict(commits_by_sender)
+                await until(
+                    lambda: all(
+                        commits_by_sender[sender] > commits_before[sender] for sender in commits_by_sender
+                    ),
+                    "commits",
+                )
 
             async with asyncio.TaskGroup() as group:
-                for first in commits:
-                    group.create_task(load(first))
-                await each_commits_again()
-                about = await backup.save(fleet, file, reports.append)
-                await each_commits_again()
-                done.set()
+                for sender in commits_by_sender:
+                    group.create_task(send_transfers(sender))
+                await wait_until_every_sender_commits()
+                metadata = await backup.save(admin, backup_path, progress_messages.append)
+                await wait_until_every_sender_commits()
+                stop_load.set()
             assert (await client.transfer(2, 1, 50)).outcome == "committed"
-        assert (about.total, about.accounts) == (MONEY, 60) and backup.read_metadata(file) == about
+        assert (metadata.total, metadata.accounts) == (TOTAL_MONEY, 60)
+        assert backup.read_metadata(backup_path) == metadata
 
-        await backup.restore(fleet, file, reports.append)
-        cut = await take_cut(topology, fleet.ask_one, lambda cluster: cluster.members, accounts=True)
-        assert cut.total == MONEY and cut.accounts is not None
-        held = {row.id: row.balance for row in cut.accounts}
-        assert (held[1], held[2]) == (993, 1_007), "what came after the backup is gone"
+        await backup.restore(admin, backup_path, progress_messages.append)
+        cut = await take_cut(topology, admin.ask_one, lambda cluster: cluster.members, accounts=True)
+        assert cut.total == TOTAL_MONEY and cut.accounts is not None
+        balance_by_account = {row.id: row.balance for row in cut.accounts}
+        assert (balance_by_account[1], balance_by_account[2]) == (993, 1_007), (
+            "the transfer after the backup must be undone"
+        )
         async with BankClient(topology, bank.secret) as client:
             assert (await client.transfer(1, 59, 993)).outcome == "committed"
-            assert (await client.read([1])).values[1][1] == 0
-        statuses = await fleet.statuses()
+            _version, balance = (await client.read([1])).values[1]
+            assert balance == 0
+        statuses = await admin.statuses()
         assert len({status["incarnation"] for status in statuses.values()}) == 1
-    assert reports[0] == "The clusters agree on a moment." and len(reports) == 8
+    assert progress_messages[0] == "The clusters agree on a moment." and len(progress_messages) == 8
 
 
-async def test_every_node_must_be_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_restore_is_refused_while_a_node_is_down(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(backup, "CALL_TIMEOUT_S", 2.0)  # the test waits this long for the dead node
     topology = small_topology(clusters=1, nodes=3, accounts=10, balance=100)
-    file = tmp_path / "bank.zip"
-    async with private_bank(topology) as bank, AdminClient(topology, bank.secret) as fleet:
+    backup_path = tmp_path / "bank.zip"
+    async with private_bank(topology) as bank, AdminClient(topology, bank.secret) as admin:
         async with BankClient(topology, bank.secret) as client:
             assert (await client.transfer(1, 2, 7)).outcome == "committed"
-            await backup.save(fleet, file, lambda text: None)
+            await backup.save(admin, backup_path, lambda text: None)
             bank.children[3].kill()
             with pytest.raises(backup.BackupError, match=r"nodes \[3\] do not reply"):
-                await backup.restore(fleet, file, lambda text: None)
-            assert (await client.read([1])).values[1][1] == 93
+                await backup.restore(admin, backup_path, lambda text: None)
+            _version, balance = (await client.read([1])).values[1]
+            assert balance == 93
 
 
-async def test_only_a_bank_of_the_same_size_takes_a_backup(tmp_path: Path) -> None:
-    small = small_topology(clusters=1, nodes=1, accounts=10, balance=100)
-    other = small_topology(clusters=1, nodes=1, accounts=20, balance=100)
-    file = tmp_path / "bank.zip"
-    async with private_bank(small) as bank, AdminClient(small, bank.secret) as fleet:
-        await backup.save(fleet, file, lambda text: None)
-    async with private_bank(other) as bank, AdminClient(other, bank.secret) as fleet:
+async def test_restore_refuses_a_bank_of_another_size_and_a_truncated_file(tmp_path: Path) -> None:
+    smaller = small_topology(clusters=1, nodes=1, accounts=10, balance=100)
+    larger = small_topology(clusters=1, nodes=1, accounts=20, balance=100)
+    backup_path = tmp_path / "bank.zip"
+    async with private_bank(smaller) as bank, AdminClient(smaller, bank.secret) as admin:
+        await backup.save(admin, backup_path, lambda text: None)
+    async with private_bank(larger) as bank, AdminClient(larger, bank.secret) as admin:
         with pytest.raises(backup.BackupError, match="10 accounts in 1 clusters, 100 initially on each"):
-            await backup.restore(fleet, file, lambda text: None)
-        file.write_bytes(file.read_bytes()[:200])
+            await backup.restore(admin, backup_path, lambda text: None)
+        backup_path.write_bytes(backup_path.read_bytes()[:200])
         with pytest.raises(backup.BackupError, match="not a backup"):
-            await backup.restore(fleet, file, lambda text: None)
+            await backup.restore(admin, backup_path, lambda text: None)

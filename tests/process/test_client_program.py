@@ -1,4 +1,4 @@
-"""The programs of docs/howto/client.md on a real bank, whose leader dies and which is started again."""
+"""The client library and the programs of docs/howto/client.md, on a real bank that fails and restarts."""
 
 from __future__ import annotations
 
@@ -23,55 +23,55 @@ from consensus.supervisor.launcher import LocalBank
 from tests.process.served import ROOT
 from tests.process.small_bank import small_topology
 
-TEXT = (ROOT / "docs" / "howto" / "client.md").read_text(encoding="utf-8")
-BLOCKS = re.findall(r"^```python\n(.*?)^```$", TEXT, re.MULTILINE | re.DOTALL)
-PROGRAMS = [block for block in BLOCKS if "import connect" in block]
+GUIDE_TEXT = (ROOT / "docs" / "howto" / "client.md").read_text(encoding="utf-8")
+CODE_BLOCKS = re.findall(r"^```python\n(.*?)^```$", GUIDE_TEXT, re.MULTILINE | re.DOTALL)
+PROGRAMS = [block for block in CODE_BLOCKS if "import connect" in block]
 
 
-def run(program: str, folder: Path) -> str:
+def run_program(program: str, folder: Path) -> str:
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PAXOS_BANK_")}
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, "-c", program],
         cwd=folder, env=environment | {"PYTHONPATH": str(ROOT)}, capture_output=True, text=True, check=False,
     )  # fmt: skip
-    assert done.returncode == 0, done.stderr
-    return done.stdout
+    assert process.returncode == 0, process.stderr
+    return process.stdout
 
 
-async def pay_while_leaders_die(nodes: LocalBank) -> None:
-    """No transfer is lost or doubled, whatever becomes of the leader of cluster 1."""
-    async with connect(nodes.data_dir) as bank:
+async def pay_while_leader_is_killed(bank: LocalBank) -> None:
+    """Check that no transfer is lost or executed twice when the leader of cluster 1 is killed."""
+    async with connect(bank.data_dir) as client:
 
-        async def pay(to: int) -> TxResult:
-            await asyncio.sleep(to / 1_000)
+        async def pay(receiver: int) -> TxResult:
+            await asyncio.sleep(receiver / 1_000)  # spreads the transfers over one second
             try:
-                return await bank.transfer(30, to, 1)
+                return await client.transfer(30, receiver, 1)
             except OutcomeUnknownError as error:
-                return await bank.resolve(error.result.id)
+                return await client.resolve(error.result.id)
 
-        payments = asyncio.gather(*(pay(to) for to in range(100, 1_100)))
+        payments = asyncio.gather(*(pay(receiver) for receiver in range(100, 1_100)))
         await asyncio.sleep(0.3)
-        nodes.kill(bank.leaders[1])
-        committed = sum(result.outcome == "committed" for result in await payments)
-        assert committed
-        assert await bank.balance(30) == 1_000 - committed
+        bank.kill(client.leaders[1])
+        committed_count = sum(result.outcome == "committed" for result in await payments)
+        assert committed_count
+        assert await client.balance(30) == 1_000 - committed_count
 
 
 @pytest.mark.timeout(180)
-async def test_programs_on_a_bank(tmp_path: Path) -> None:
+async def test_guide_programs_run_and_transfers_survive_a_killed_leader(tmp_path: Path) -> None:
     folder = tmp_path / "var"
-    async with LocalBank(small_topology(1, 3, 1_200, 1_000), folder) as bank:
+    async with LocalBank(small_topology(clusters=1, nodes=3, accounts=1_200, balance=1_000), folder) as bank:
         assert len(PROGRAMS) == 2
-        assert "{21: 998, 700: 1002}" in await asyncio.to_thread(run, PROGRAMS[0], tmp_path)
-        assert await asyncio.to_thread(run, PROGRAMS[1], tmp_path) == "998\n"
-        await pay_while_leaders_die(bank)
+        assert "{21: 998, 700: 1002}" in await asyncio.to_thread(run_program, PROGRAMS[0], tmp_path)
+        assert await asyncio.to_thread(run_program, PROGRAMS[1], tmp_path) == "998\n"
+        await pay_while_leader_is_killed(bank)
     with pytest.raises(UnreachableError, match="no bank runs in"):
         await connect(folder)
 
 
-async def test_a_client_outlives_its_bank(tmp_path: Path) -> None:
-    """The bank stops, which the client says, and starts again, which the client finds out."""
-    topology = small_topology(1, 1, 30, 10)
+async def test_client_survives_a_restart_of_the_bank(tmp_path: Path) -> None:
+    """While the bank is stopped, the client raises clear errors. After the restart, it reconnects."""
+    topology = small_topology(clusters=1, nodes=1, accounts=30, balance=10)
     bank = LocalBank(topology, tmp_path)
     await bank.start()
     async with connect(tmp_path) as client:
@@ -85,11 +85,11 @@ async def test_a_client_outlives_its_bank(tmp_path: Path) -> None:
             await client.transfer(1, 2, amount=3, deadline_s=0.3)
         with pytest.raises(UnreachableError, match="no bank runs in"):
             await connect(tmp_path)
-        waiting = asyncio.create_task(client.transfer(1, 2, amount=3, deadline_s=30))
-        early = asyncio.create_task(connect(tmp_path, timeout_s=30).__aenter__())
+        pending_transfer = asyncio.create_task(client.transfer(1, 2, amount=3, deadline_s=30))
+        pending_connect = asyncio.create_task(connect(tmp_path, timeout_s=30).__aenter__())
         bank = LocalBank(topology, tmp_path)
         await bank.start()
-        await (await early).close()
-        assert (await waiting).outcome == "committed"
+        await (await pending_connect).close()
+        assert (await pending_transfer).outcome == "committed"
         assert await client.balance(1) == 4
     await bank.stop()

@@ -1,4 +1,4 @@
-"""The same load on other systems, within a shard and across; money and replicas looked at afterwards."""
+"""Runs the benchmark on other database systems (engines), then checks the total money and the replicas."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from consensus.cli import bench_engines
 from consensus.supervisor.temporary_bank import topology_of
 
 
-def installed(find: Callable[[], object]) -> bool:
+def is_installed(find_program: Callable[[], object]) -> bool:
     try:
-        find()
+        find_program()
     except MissingError:
         return False
     return True
@@ -30,7 +30,7 @@ ENGINES = [
         "postgres",
         {"insufficient_funds", "lock_timeout"},
         marks=pytest.mark.skipif(
-            not installed(postgres.postgres_bin_folder),
+            not is_installed(postgres.postgres_bin_folder),
             reason="PostgreSQL is not installed: apt-get install postgresql",
         ),
     ),
@@ -38,35 +38,42 @@ ENGINES = [
         "etcd",
         {"insufficient_funds", "lock_conflict"},
         marks=pytest.mark.skipif(
-            not installed(etcd.etcd_path), reason="etcd is not installed: apt-get install etcd-server"
+            not is_installed(etcd.etcd_path), reason="etcd is not installed: apt-get install etcd-server"
         ),
     ),
 ]
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize(("engine", "reasons"), ENGINES)
-async def test_an_engine_takes_the_load_and_keeps_the_money(engine: str, reasons: set[str]) -> None:
+@pytest.mark.parametrize(("engine", "abort_reasons"), ENGINES)
+async def test_engine_runs_the_benchmark_and_conserves_money(engine: str, abort_reasons: set[str]) -> None:
     topology = topology_of(2, 3, 200, 50)
-    transfers = BenchOptions(
+    transfer_options = BenchOptions(
         clients=8, transactions=400, warmup_s=0.0, cross_pct=40.0, read_pct=20.0, amount_max=40
     )
-    # Few customers, so that many write what somebody else has changed since they read it.
-    changes = BenchOptions(clients=8, transactions=200, warmup_s=0.0, cross_pct=40.0, mix="smallbank")
-    async with bench_engines.running(engine, topology, transfers) as running:
-        await _refuses_what_changed(running.dial("", 1))
-        for bench in (transfers, changes):
-            result = await run_bench(topology, "", bench, engine=running)
+    # With so few accounts, a client often writes an account that has changed since the client read it.
+    smallbank_options = BenchOptions(
+        clients=8, transactions=200, warmup_s=0.0, cross_pct=40.0, mix="smallbank"
+    )
+    async with bench_engines.running(engine, topology, transfer_options) as running_engine:
+        await _check_version_conditions(running_engine.dial("", 1))
+        for options in (transfer_options, smallbank_options):
+            result = await run_bench(topology, "", options, engine=running_engine)
             assert result["conserved"] and result["replicas_agree"], result["audit"]
             assert result["unknown"] == 0 and result["by_kind"]["cross"]["throughput_tps"] > 0
-            ended = result["committed"] + result["reads"] + sum(result["aborted"].values())
-            assert ended == bench.transactions
-            assert set(result["aborted"]) <= reasons
+            finished_count = result["committed"] + result["reads"] + sum(result["aborted"].values())
+            assert finished_count == options.transactions
+            assert set(result["aborted"]) <= abort_reasons
     assert set(result["by_operation"]) == set(SHARES)
 
 
-async def _refuses_what_changed(client: EngineClient) -> None:
-    """Of a bank of two shards with fifty on each account, to which nothing has happened."""
+async def _check_version_conditions(client: EngineClient) -> None:
+    """Check that a transfer commits only if the accounts have the versions that it requires.
+
+    The bank must be unused, with 50 in each account and two shards (accounts 1 to 100 and 101 to 200).
+    ``look`` returns {account: (version, balance)}. ``transfer`` takes (account, delta, account, delta, …)
+    and {account: required version}, and returns None if the transfer commits.
+    """
     await client.start()
     assert await client.look((1, 2)) == {1: (0, 50), 2: (0, 50)}
     assert await client.transfer((1, -5, 2, 5, 3, 0), {1: 0, 2: 0}) is None
@@ -74,5 +81,5 @@ async def _refuses_what_changed(client: EngineClient) -> None:
     assert await client.transfer((1, -5, 2, 5), {1: 1, 2: 0}) == CONDITION_FAILED
     assert await client.transfer((1, -5, 101, 5), {1: 0}) == CONDITION_FAILED, "across shards, too"
     assert await client.transfer((1, -5, 101, 5), {1: 1, 101: 0}) is None
-    assert await client.transfer((1, -5, 2, 5), {102: 0}) is None, "of an account that is no party"
+    assert await client.transfer((1, -5, 2, 5), {102: 0}) is None, "a condition on an uninvolved account"
     await client.close()

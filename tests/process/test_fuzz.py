@@ -1,4 +1,4 @@
-"""REST against its own OpenAPI document: what fits it, what does not, and what comes back, on a real bank."""
+"""Fuzzes the REST API of a real bank with valid and invalid requests, built from its OpenAPI document."""
 
 from __future__ import annotations
 
@@ -13,18 +13,23 @@ from scripts import fuzz
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("examples", [1, pytest.param(3, marks=pytest.mark.deep)])
 def test_no_answer_is_undocumented_and_none_is_an_error_of_the_site(tmp_path: Path, examples: int) -> None:
-    """``make test`` sends an example to each address, ``make deep`` also each value at a limit."""
+    """Every response is documented, and none is a server error.
+
+    ``make test`` sends one example to each endpoint. ``make deep`` also sends the boundary values.
+    """
     with fuzz.running_bank(tmp_path) as bank:
         if examples == 1:
             assert fuzz.fuzz_all_endpoints(bank, tmp_path, 1, seed=1, light=True, phases="fuzzing") == []
             return
-        # The tool itself, once: a document that lacks the only answer there is.
-        path = tmp_path / "schema.json"
-        whole = path.read_text(encoding="utf-8")
-        document = json.loads(whole)
+        # Check that the fuzzer can fail: remove the only response of one endpoint from the document.
+        schema_path = tmp_path / "schema.json"
+        original_schema = schema_path.read_text(encoding="utf-8")
+        document = json.loads(original_schema)
         del document["paths"]["/api/views/"]["get"]["responses"]["200"]
-        path.write_text(json.dumps(document), encoding="utf-8")
-        known = fuzz.create_sample_resources(bank)
-        assert not fuzz.fuzz(bank, tmp_path, known, "--max-examples", "1", "--include-path", "/api/views/")
-        path.write_text(whole, encoding="utf-8")
+        schema_path.write_text(json.dumps(document), encoding="utf-8")
+        id_variables = fuzz.create_sample_resources(bank)
+        assert not fuzz.fuzz(
+            bank, tmp_path, id_variables, "--max-examples", "1", "--include-path", "/api/views/"
+        )
+        schema_path.write_text(original_schema, encoding="utf-8")
         assert fuzz.fuzz_all_endpoints(bank, tmp_path, examples=examples, seed=1, light=True) == []

@@ -1,6 +1,7 @@
-"""The guides for several hosts and for operations, command by command, in network namespaces, under load.
+"""Runs the commands of docs/howto/hosts.md and docs/operations.md, on a bank that is under load.
 
-With ``pytest -s`` the tests print the longest time without a commit during each step.
+The hosts are network namespaces. With ``pytest -s``, the tests print the longest time without a commit
+during each step.
 """
 
 from __future__ import annotations
@@ -24,21 +25,23 @@ from tests.waiting import until_blocking
 
 pytestmark = [pytest.mark.deep, pytest.mark.timeout(900)]
 
-GUIDE, OPERATIONS = ROOT / "docs" / "howto" / "hosts.md", ROOT / "docs" / "operations.md"
+HOSTS_GUIDE, OPERATIONS_GUIDE = ROOT / "docs" / "howto" / "hosts.md", ROOT / "docs" / "operations.md"
 FIRST, SECOND, THIRD, SPARE, DESK = ADDRESSES = [f"10.20.0.{number}" for number in (1, 2, 3, 4, 9)]
-"""The hosts of the guides, and the operator's computer."""
-INSTALLS = ("python3 -m venv", "/opt/paxos-bank/bin/pip", "ln -s")
-"""Commands that the tests leave out: :meth:`Hosts.install` gives a host its program."""
-FIRST_RELEASE = "18038bd"
-PLAIN_FOLDERS = (
+"""The four hosts that the guides use, and the operator's computer (``DESK``)."""
+INSTALL_COMMANDS = ("python3 -m venv", "/opt/paxos-bank/bin/pip", "ln -s")
+"""Prefixes of the commands that the tests skip, because :meth:`Hosts.install` installs the program."""
+FIRST_RELEASE_COMMIT = "18038bd"
+CREATE_FOLDERS_WITHOUT_TLS = (
     "for to in client 10.20.0.{1,2,3,4}; do mkdir -p hosts/$to; cp nodes.yaml secret hosts/$to; done"
 )
-"""In place of ``certificates``, for a bank without TLS."""
-RELEASED_UNIT = (
+"""Replaces the command ``paxos-bank certificates`` for a bank without TLS."""
+# The line of a systemd unit that starts a node with the options of the first release.
+RELEASED_EXEC_START = (
     f"ExecStart=env PAXOS_BANK_SECRET=shared {sys.executable} -m consensus.node --node %i --data "
     f"/var/lib/paxos-bank --config /etc/paxos-bank/nodes.yaml --control ws://{FIRST}:8000/ws/worker/"
 )
-FULL_DISK = """
+# Restarts node 4 on an almost full disk, waits until the node reports that, and then frees the space.
+FULL_DISK_SCRIPT = """
 set -e
 disk=/var/lib/paxos-bank/node-4
 mount -t tmpfs -o size=100m none $disk
@@ -51,92 +54,107 @@ WAIT_S = 90
 
 
 class Operator:
-    """Follows the guides, and looks at the site."""
+    """Acts as a human operator: runs the commands of the guides and checks the bank through its site."""
 
     def __init__(self, hosts: Hosts) -> None:
         self.hosts = hosts
         self.has_tls = True
-        self._steps: list[tuple[str, float]] = []
+        self._step_starts: list[tuple[str, float]] = []
 
-    def step(self, name: str) -> None:
-        self._steps.append((name, time.monotonic()))
+    def begin_step(self, name: str) -> None:
+        self._step_starts.append((name, time.monotonic()))
 
     def follow(self, guide: Path, section: str, on: tuple[str, ...] = (DESK,)) -> str:
-        """Run the commands of a section, those without a comment ``on`` these hosts. Returns their output."""
-        self.step(section)
+        """Run the commands of a section of a guide, and return their output.
+
+        A comment in the guide may name the host of a command. Other commands run on the hosts ``on``.
+        """
+        self.begin_step(section)
         output = ""
-        for command, where in commands(guide, section):
-            if command.startswith("cat "):
-                self.wait_voting(9)
+        for command, named_host in commands(guide, section):
+            if command.startswith("cat "):  # reads the site's token, so the site must have started
+                self.wait_for_voters(9)
             if command.startswith("paxos-bank certificates") and not self.has_tls:
-                self.hosts.run(DESK, PLAIN_FOLDERS)
-            elif not command.startswith(INSTALLS):
-                for address in (FIRST, SECOND, THIRD) if where == "each host" else (where,) if where else on:
+                self.hosts.run(DESK, CREATE_FOLDERS_WITHOUT_TLS)
+            elif not command.startswith(INSTALL_COMMANDS):
+                addresses = (named_host,) if named_host else on
+                if named_host == "each host":
+                    addresses = (FIRST, SECOND, THIRD)
+                for address in addresses:
                     output += self.hosts.run(address, command)
         return output
 
     def rest(self, path: str, body: dict[str, Any] | None = None) -> Any:
-        """The site's answer; {} while the site is down."""
+        """Send a GET request, or a POST if there is a body. Returns the JSON, or {} if the site is down."""
         curl = 'curl -s -H "Authorization: Token $(cat /var/lib/paxos-bank/site/token 2>/dev/null)"'
         curl += "" if body is None else f" --json '{json.dumps(body)}'"
         scheme = "--cacert hosts/client/tls/ca.crt https" if self.has_tls else "http"
         answer = self.hosts.run(FIRST, f"sleep 0.2; {curl} {scheme}://{FIRST}:8000/api/{path} || true")
         return json.loads(answer or "{}")
 
-    def wait_voting(self, count: int) -> None:
-        def voting() -> int:
+    def wait_for_voters(self, count: int) -> None:
+        def count_voters() -> int:
             rows = self.rest("nodes/").get("results", [])
             return sum(row["state"] == "up" and row["role"] in ("leader", "follower") for row in rows)
 
-        until_blocking(lambda: voting() == count, f"{count} nodes vote", WAIT_S)
+        until_blocking(lambda: count_voters() == count, f"{count} nodes vote", WAIT_S)
 
-    def wait_log(self, address: str, unit: str, text: str) -> None:
-        log = self.hosts.roots[address] / f"{unit}.log"
+    def wait_for_log_text(self, address: str, unit_name: str, text: str) -> None:
+        log = self.hosts.roots[address] / f"{unit_name}.log"
         until_blocking(lambda: log.exists() and text in log.read_text(), f"{log} has {text!r}", WAIT_S)
 
     def balances(self) -> list[Any]:
-        audit = until_blocking(
-            lambda: (found := self.rest("audit/")).get("total") and found, "an audit", WAIT_S
-        )
+        def successful_audit() -> Any:
+            response = self.rest("audit/")
+            return response if response.get("total") else None
+
+        audit = until_blocking(successful_audit, "an audit", WAIT_S)
         assert audit["total"] == audit["expected"]
         return list(audit["accounts"])
 
     @contextmanager
     def load(self) -> Iterator[dict[str, Any]]:
-        """Run the load meanwhile, and check its history. The dict then gets the result."""
+        """Run transfers and reads during the block, then check their history for anomalies.
+
+        Yields an empty dict, which is filled with the result of the load when the block ends.
+        """
         program = f"{sys.executable} -m tests.process.checked_load hosts/client/nodes.yaml load.json"
         self.hosts.run(DESK, f'setsid {program} &>"$HOST_ROOT/load.log" & echo $! >"$HOST_ROOT/load.pid"')
-        self.wait_log(DESK, "load", "the load runs")
-        self._steps.clear()
+        self.wait_for_log_text(DESK, "load", "the load runs")
+        self._step_starts.clear()
         result: dict[str, Any] = {}
         yield result
-        self.step("end")
+        self.begin_step("end")
         self.hosts.run(DESK, 'kill "$(cat "$HOST_ROOT/load.pid")"')
-        self.wait_log(DESK, "load", "the history is judged")
+        self.wait_for_log_text(DESK, "load", "the history is judged")
         result |= json.loads((self.hosts.folder / "load.json").read_text())
-        for (name, first), (_, last) in zip(self._steps, self._steps[1:], strict=False):
-            silence = max(end - begin for begin, end in result["gaps"] if begin < last and end > first)
-            print(f"{name}: {last - first:.1f} s, longest silence {silence * 1e3:.0f} ms")
+        for (name, step_start), (_, step_end) in zip(self._step_starts, self._step_starts[1:], strict=False):
+            longest_gap_s = max(
+                gap_end - gap_start
+                for gap_start, gap_end in result["gaps"]
+                if gap_start < step_end and gap_end > step_start
+            )
+            print(f"{name}: {step_end - step_start:.1f} s, longest gap {longest_gap_s * 1e3:.0f} ms")
         print(result["outcomes"], "accounts by cluster:", result["accounts"])
         assert result["anomalies"] == [] and result["outcomes"]["ok"] > 10_000
 
     def replace_a_host(self) -> None:
         """The third host is unplugged and replaced. Then it returns, with its processes still running."""
-        self.step("a host is lost")
+        self.begin_step("a host is lost")
         self.hosts.cut(THIRD)
-        self.wait_voting(6)
-        self.follow(OPERATIONS, "Replace a host")
-        self.wait_voting(9)
-        self.step("the old host returns")
-        self.hosts.cut(THIRD, ends=True)
+        self.wait_for_voters(6)
+        self.follow(OPERATIONS_GUIDE, "Replace a host")
+        self.wait_for_voters(9)
+        self.begin_step("the old host returns")
+        self.hosts.cut(THIRD, ends=True)  # plugs the cable in again
         for node in (3, 5, 7):
-            self.wait_log(THIRD, f"paxos-bank-node@{node}", "another process has its id now")
-        self.wait_voting(9)
+            self.wait_for_log_text(THIRD, f"paxos-bank-node@{node}", "another process has its id now")
+        self.wait_for_voters(9)
 
     def add_a_cluster(self) -> None:
-        self.follow(OPERATIONS, "Add a cluster")
-        self.wait_voting(12)
-        self.step("a redistribution")
+        self.follow(OPERATIONS_GUIDE, "Add a cluster")
+        self.wait_for_voters(12)
+        self.begin_step("a redistribution")
         plan = self.rest("redistributions/", {"wait_s": 60, "dry_run": False})
         assert plan["status"] == "running", plan
         until_blocking(
@@ -144,14 +162,14 @@ class Operator:
         )
 
     def back_up_and_pay(self) -> list[Any]:
-        """Make a backup, and a transfer that it lacks. Returns the balances of the backup."""
-        before = self.balances()
-        self.follow(OPERATIONS, "Back up")
+        """Make a backup, then commit one more transfer. Returns the balances at the time of the backup."""
+        backup_balances = self.balances()
+        self.follow(OPERATIONS_GUIDE, "Back up")
         assert (
             self.rest("transactions/", {"sender": 5, "receiver": 7005, "amount": 1})["outcome"] == "committed"
         )
-        assert self.balances() != before
-        return before
+        assert self.balances() != backup_balances
+        return backup_balances
 
 
 @pytest.fixture
@@ -159,82 +177,87 @@ def operator(tmp_path: Path) -> Iterator[Operator]:
     if reason := missing():
         pytest.skip(reason)
     with Hosts(ADDRESSES, tmp_path) as hosts:
-        found = Operator(hosts)
-        found.follow(GUIDE, "1. Install on each host", on=(FIRST, SECOND, THIRD, SPARE))
-        yield found
+        operator = Operator(hosts)
+        operator.follow(HOSTS_GUIDE, "1. Install on each host", on=(FIRST, SECOND, THIRD, SPARE))
+        yield operator
 
 
-def test_a_bank_over_three_hosts_as_its_guides_say(operator: Operator) -> None:
+def test_guides_set_up_and_operate_a_bank_on_three_hosts(operator: Operator) -> None:
     hosts = operator.hosts
-    operator.follow(GUIDE, "2. Plan the bank")
+    operator.follow(HOSTS_GUIDE, "2. Plan the bank")
     for section in ("3. Start the nodes", "4. Form the bank", "5. Start the site"):
-        operator.follow(GUIDE, section, on=(FIRST,))
+        operator.follow(HOSTS_GUIDE, section, on=(FIRST,))
     with operator.load() as result:
-        operator.step("a node loses its disk, and the next one is full")
+        operator.begin_step("a node loses its disk, and its new disk is full")
         hosts.kill(SECOND, "paxos-bank-node@4")
-        operator.wait_voting(8)
-        hosts.run(SECOND, FULL_DISK)
-        operator.wait_voting(9)
+        operator.wait_for_voters(8)
+        hosts.run(SECOND, FULL_DISK_SCRIPT)
+        operator.wait_for_voters(9)
         operator.replace_a_host()
-        operator.follow(OPERATIONS, "Back up")
-        operator.follow(OPERATIONS, "Upgrade")
+        operator.follow(OPERATIONS_GUIDE, "Back up")
+        operator.follow(OPERATIONS_GUIDE, "Upgrade")
         operator.add_a_cluster()
-    assert result["accounts"]["4"] > 1_500
+    assert result["accounts"]["4"] > 1_500, "the new cluster 4 must have received accounts"
 
+    # Cluster 1 loses its majority, and regains it.
     hosts.kill(FIRST, "paxos-bank-node@1")
     hosts.kill(SECOND, "paxos-bank-node@2")
     assert operator.rest("audit/")["code"] == "unavailable"
     hosts.run(FIRST, "systemctl restart paxos-bank-node@1")
 
-    saved = operator.back_up_and_pay()
+    backup_balances = operator.back_up_and_pay()
+    # A majority of cluster 1 loses its disks, so the bank has to be restored from the backup.
     for address, node in ((FIRST, 1), (SECOND, 2)):
         hosts.kill(address, f"paxos-bank-node@{node}")
     for address, node in ((FIRST, 1), (SECOND, 2)):
         hosts.run(address, f"rm -r /var/lib/paxos-bank/node-{node}; systemctl restart paxos-bank-node@{node}")
     until_blocking(
-        lambda: "lost their disks" in operator.rest("nodes/1/").get("note", ""), "the reason", WAIT_S
+        lambda: "lost their disks" in operator.rest("nodes/1/").get("note", ""),
+        "the site reports the lost disks",
+        WAIT_S,
     )
-    operator.follow(OPERATIONS, "Restore")
-    operator.wait_voting(12)
-    assert operator.balances() == saved
+    operator.follow(OPERATIONS_GUIDE, "Restore")
+    operator.wait_for_voters(12)
+    assert operator.balances() == backup_balances
 
 
-def test_a_bank_of_the_first_release_is_upgraded_and_goes_back_once(
-    operator: Operator, tmp_path: Path
-) -> None:
-    hosts, released = operator.hosts, tmp_path / "released"
-    released.mkdir()
-    archive = subprocess.check_output(("git", "archive", FIRST_RELEASE, "consensus"), cwd=ROOT)
-    subprocess.run(("tar", "-x"), input=archive, cwd=released, check=True)
+def test_first_release_is_upgraded_downgraded_and_upgraded_again(operator: Operator, tmp_path: Path) -> None:
+    hosts, released_checkout = operator.hosts, tmp_path / "released"
+    released_checkout.mkdir()
+    archive = subprocess.check_output(("git", "archive", FIRST_RELEASE_COMMIT, "consensus"), cwd=ROOT)
+    subprocess.run(("tar", "-x"), input=archive, cwd=released_checkout, check=True)
     topology = msgspec.structs.replace(generate_hosts([FIRST, SECOND, THIRD], tls=""), init=False)
     (tmp_path / "nodes.yaml").write_text(topology_file.dump(topology))
     (tmp_path / "secret").write_text("shared")
     operator.has_tls = False
-    hosts.run(DESK, PLAIN_FOLDERS)
-    unit = "/etc/systemd/system/paxos-bank-node@.service"
+    hosts.run(DESK, CREATE_FOLDERS_WITHOUT_TLS)
+    unit_path = "/etc/systemd/system/paxos-bank-node@.service"
     for address, nodes in nodes_by_host(topology).items():
-        hosts.install(address, released)
-        hosts.run(address, f"cp nodes.yaml secret /etc/paxos-bank; echo {RELEASED_UNIT} --bootstrap >{unit}")
+        hosts.install(address, released_checkout)
+        hosts.run(
+            address,
+            f"cp nodes.yaml secret /etc/paxos-bank; echo {RELEASED_EXEC_START} --bootstrap >{unit_path}",
+        )
         hosts.run(address, "systemctl restart " + " ".join(f"paxos-bank-node@{node}" for node in nodes))
     hosts.run(FIRST, f"sed -i '/^ExecStart/s/$/ --host {FIRST}/' /etc/systemd/system/paxos-bank-site.service")
 
     with operator.load() as result:
-        for program, name in ((ROOT, "from 0.1"), (released, "back to 0.1")):
-            operator.step(name)
+        for checkout, name in ((ROOT, "from 0.1"), (released_checkout, "back to 0.1")):
+            operator.begin_step(name)
             for address in (FIRST, SECOND, THIRD, SPARE):
-                hosts.run(address, f"echo {RELEASED_UNIT} >{unit}")
-                hosts.install(address, program)
+                hosts.run(address, f"echo {RELEASED_EXEC_START} >{unit_path}")
+                hosts.install(address, checkout)
             hosts.run(DESK, "paxos-bank rollout --topology nodes.yaml")
-        refused = hosts.run(DESK, "! paxos-bank backup early.zip --topology nodes.yaml")
-        assert "there is no command 'snapshot'" in refused
+        backup_output = hosts.run(DESK, "! paxos-bank backup early.zip --topology nodes.yaml")
+        assert "there is no command 'snapshot'" in backup_output
         for address in (FIRST, SECOND, THIRD, SPARE):
             hosts.install(address, ROOT)
-        operator.follow(OPERATIONS, "Upgrade")
-        operator.wait_voting(9)
+        operator.follow(OPERATIONS_GUIDE, "Upgrade")
+        operator.wait_for_voters(9)
         operator.replace_a_host()
         operator.add_a_cluster()
-    assert result["accounts"]["4"] > 1_500
+    assert result["accounts"]["4"] > 1_500, "the new cluster 4 must have received accounts"
 
-    saved = operator.back_up_and_pay()
-    operator.follow(OPERATIONS, "Restore")
-    assert operator.balances() == saved
+    backup_balances = operator.back_up_and_pay()
+    operator.follow(OPERATIONS_GUIDE, "Restore")
+    assert operator.balances() == backup_balances

@@ -1,4 +1,8 @@
-"""kill -9 in the middle of load: acknowledged transfers stay, none twice, total unchanged, replicas equal."""
+"""Kills, pauses and stops nodes while transfers run.
+
+Each test ends with ``verify``. It checks that every acknowledged transfer happened exactly once, that the
+total money is unchanged, and that the replicas are equal.
+"""
 
 from __future__ import annotations
 
@@ -12,29 +16,30 @@ import pytest
 from consensus.supervisor.launcher import LocalBank
 from tests.process.load import Load, leader_of, verify
 
-BEFORE = 100
-AFTER = 150
+# Arguments for ``load.progress``, which waits until each cluster has committed that many more transfers.
+COMMITS_BEFORE_FAULT = 100
+COMMITS_AFTER_FAULT = 150
 
 
-async def test_a_follower_and_the_leader_of_another_cluster(bank: LocalBank) -> None:
+async def test_bank_survives_killing_a_follower_and_another_clusters_leader(bank: LocalBank) -> None:
     async with Load(bank) as load:
-        await load.progress(BEFORE)
+        await load.progress(COMMITS_BEFORE_FAULT)
         follower = 2 if await leader_of(bank, 1) != 2 else 3
         leader = await leader_of(bank, 2)
         bank.kill(follower)
         bank.kill(leader)
-        await load.progress(AFTER)
+        await load.progress(COMMITS_AFTER_FAULT)
         assert await leader_of(bank, 2) != leader
         bank.restart(follower)
         bank.restart(leader)
         await bank.wait_ready()
-        await load.progress(AFTER)
+        await load.progress(COMMITS_AFTER_FAULT)
         await verify(load)
 
 
-async def test_every_leader_in_turn_without_a_pause(bank: LocalBank) -> None:
+async def test_bank_survives_killing_each_leader_in_quick_succession(bank: LocalBank) -> None:
     async with Load(bank) as load:
-        await load.progress(BEFORE)
+        await load.progress(COMMITS_BEFORE_FAULT)
         for cluster in (1, 2, 3, 1, 2, 3):
             leader = await leader_of(bank, cluster)
             bank.kill(leader)
@@ -46,7 +51,7 @@ async def test_every_leader_in_turn_without_a_pause(bank: LocalBank) -> None:
 
 async def test_all_nine_at_once(bank: LocalBank) -> None:
     async with Load(bank) as load:
-        await load.progress(BEFORE)
+        await load.progress(COMMITS_BEFORE_FAULT)
         for child in bank.children.values():
             child.signal(signal.SIGKILL)
         for node in bank.children:
@@ -55,13 +60,13 @@ async def test_all_nine_at_once(bank: LocalBank) -> None:
         for node in bank.children:
             bank.restart(node)
         await bank.wait_ready()
-        await load.progress(AFTER)
+        await load.progress(COMMITS_AFTER_FAULT)
         await verify(load)
 
 
 @pytest.mark.deep
-async def test_all_nine_again_and_again(bank: LocalBank) -> None:
-    """Restarts of restarts: what recovery writes must itself be recoverable."""
+async def test_bank_survives_repeated_restarts_of_all_nodes(bank: LocalBank) -> None:
+    """The data that a node writes during recovery must itself be recoverable."""
     async with Load(bank) as load:
         for _ in range(4):
             await load.progress(40)
@@ -72,59 +77,59 @@ async def test_all_nine_again_and_again(bank: LocalBank) -> None:
         await verify(load)
 
 
-async def test_a_majority_stops_the_cluster_and_only_it(bank: LocalBank) -> None:
+async def test_losing_a_majority_stops_only_that_cluster(bank: LocalBank) -> None:
     async with Load(bank) as load:
-        await load.progress(BEFORE)
+        await load.progress(COMMITS_BEFORE_FAULT)
         leader = await leader_of(bank, 3)
-        others = [node for node in (7, 8, 9) if node != leader]
-        for node in others:
+        followers = [node for node in (7, 8, 9) if node != leader]
+        for node in followers:
             bank.kill(node)
-        await load.progress(AFTER, {1, 2})
-        stuck = load.committed[3]
-        await load.progress(AFTER, {1, 2})
-        # What was acknowledged while the majority went may still have been on its way; nothing after that.
-        assert load.committed[3] == stuck
-        for node in others:
+        await load.progress(COMMITS_AFTER_FAULT, {1, 2})
+        commits_at_stall = load.committed[3]
+        await load.progress(COMMITS_AFTER_FAULT, {1, 2})
+        # Replies that were in flight at the kill may have arrived during the first wait, but none since.
+        assert load.committed[3] == commits_at_stall
+        for node in followers:
             bank.restart(node)
-        await load.progress(AFTER)
+        await load.progress(COMMITS_AFTER_FAULT)
         await verify(load)
 
 
-async def test_a_leader_that_stands_still_is_replaced(bank: LocalBank) -> None:
+async def test_paused_leader_is_replaced(bank: LocalBank) -> None:
     async with Load(bank) as load:
-        await load.progress(BEFORE)
+        await load.progress(COMMITS_BEFORE_FAULT)
         leader = await leader_of(bank, 1)
         bank.pause(leader)
-        await load.progress(AFTER)
+        await load.progress(COMMITS_AFTER_FAULT)
         bank.resume(leader)
-        await load.progress(AFTER)
+        await load.progress(COMMITS_AFTER_FAULT)
         await verify(load)
 
 
 async def test_a_lost_disk_is_rebuilt_before_the_node_votes(bank: LocalBank) -> None:
     async with Load(bank) as load:
-        await load.progress(BEFORE)
+        await load.progress(COMMITS_BEFORE_FAULT)
         leader = await leader_of(bank, 1)
-        lost, other = (node for node in (1, 2, 3) if node != leader)
-        bank.kill(lost)
-        shutil.rmtree(bank.data_dir / f"node-{lost}")
-        await load.progress(AFTER)
-        bank.restart(lost)
-        assert "--bootstrap" not in bank.children[lost].command
+        wiped_node, other_follower = (node for node in (1, 2, 3) if node != leader)
+        bank.kill(wiped_node)
+        shutil.rmtree(bank.data_dir / f"node-{wiped_node}")
+        await load.progress(COMMITS_AFTER_FAULT)
+        bank.restart(wiped_node)
+        assert "--bootstrap" not in bank.children[wiped_node].command
         await bank.wait_ready()
-        await load.progress(BEFORE)
-        await agree_soon(load, (1, 2, 3))
+        await load.progress(COMMITS_BEFORE_FAULT)
+        await wait_until_no_learner(load, (1, 2, 3))
         await load.progress(1)
         # Now the rebuilt node is needed for a majority.
-        bank.kill(other)
-        await load.progress(AFTER)
-        bank.restart(other)
+        bank.kill(other_follower)
+        await load.progress(COMMITS_AFTER_FAULT)
+        bank.restart(other_follower)
         await bank.wait_ready()
         await verify(load)
 
 
-async def agree_soon(load: Load, members: tuple[int, ...]) -> None:
-    """Wait until no member is a learner; the load goes on."""
+async def wait_until_no_learner(load: Load, members: tuple[int, ...]) -> None:
+    """Wait, with the load still running, until all members reply and none is a learner."""
     async with asyncio.timeout(40):
         while True:
             statuses = await load.bank.statuses(members)
@@ -134,9 +139,9 @@ async def agree_soon(load: Load, members: tuple[int, ...]) -> None:
 
 
 @pytest.mark.parametrize("nodes", [(1, 5, 9), pytest.param(tuple(range(1, 10)), marks=pytest.mark.deep)])
-async def test_a_polite_stop_loses_nothing(bank: LocalBank, nodes: tuple[int, ...]) -> None:
+async def test_graceful_stop_loses_nothing(bank: LocalBank, nodes: tuple[int, ...]) -> None:
     async with Load(bank) as load:
-        await load.progress(BEFORE)
+        await load.progress(COMMITS_BEFORE_FAULT)
         for node in nodes:
             child = bank.children[node]
             await child.stop(10)
@@ -144,21 +149,23 @@ async def test_a_polite_stop_loses_nothing(bank: LocalBank, nodes: tuple[int, ..
             bank.restart(node)
             await bank.wait_ready()
             await load.progress(1)
-        await load.progress(AFTER)
+        await load.progress(COMMITS_AFTER_FAULT)
         await verify(load)
 
 
 @pytest.mark.deep
 @pytest.mark.parametrize("victims", [(1, 4, 7), (1, 2, 3)])
-async def test_several_at_once(bank: LocalBank, victims: tuple[int, ...]) -> None:
+async def test_bank_survives_killing_several_nodes_simultaneously(
+    bank: LocalBank, victims: tuple[int, ...]
+) -> None:
     async with Load(bank) as load:
-        await load.progress(BEFORE)
+        await load.progress(COMMITS_BEFORE_FAULT)
         pids = [bank.children[node].pid for node in victims]
         for pid in pids:
             assert pid is not None
             os.kill(pid, signal.SIGKILL)
         for node in victims:
             bank.restart(node)
-        await load.progress(AFTER)
+        await load.progress(COMMITS_AFTER_FAULT)
         await bank.wait_ready()
         await verify(load)

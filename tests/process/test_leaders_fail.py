@@ -1,4 +1,4 @@
-"""Transfers across clusters on real workers while a leader fails: one outcome, on both sides."""
+"""When a leader fails during a cross-cluster transfer, both clusters reach the same outcome."""
 
 from __future__ import annotations
 
@@ -14,123 +14,140 @@ from consensus.client.results import TxResult
 from consensus.course.testset.settling import settle
 from tests.process.conftest import NewBank
 
-TOPOLOGY_SIZES = (2, 3, 2_000, 10)
-PAIRS = 120
-"""Transfers of the load, each between accounts of its own."""
-WIDE_S = 30.0
+TOPOLOGY_SIZES = (2, 3, 2_000, 10)  # clusters, nodes per cluster, accounts, initial balance
+TRANSFER_COUNT = 120
+"""The number of transfers in the test under load. No two of them share an account."""
+TIMEOUT_S = 30.0
 
 
-class Bank:
-    def __init__(self, fleet: AdminClient, client: BankClient) -> None:
-        self.fleet = fleet
+class BankDriver:
+    """Injects faults into a running bank, and checks its state."""
+
+    def __init__(self, admin: AdminClient, client: BankClient) -> None:
+        self.admin = admin
         self.client = client
-        self.members = {cluster.id: cluster.members for cluster in fleet.topology.clusters}
+        self.members = {cluster.id: cluster.members for cluster in admin.topology.clusters}
 
     async def leader(self, cluster: int) -> int:
-        return leaders_in(await self.fleet.statuses())[cluster]
+        return leaders_in(await self.admin.statuses())[cluster]
 
-    async def cut(self, from_: int, to: int, *, cut: bool = True) -> None:
-        """Everything that cluster ``from_`` sends to cluster ``to``."""
-        for node in self.members[from_]:
-            for other in self.members[to]:
-                await self.fleet.call(node, "link", to=other, cut=cut)
+    async def cut_links(self, source_cluster: int, target_cluster: int, *, cut: bool = True) -> None:
+        """Drop all messages from one cluster to another. ``cut=False`` restores the links."""
+        for node in self.members[source_cluster]:
+            for peer in self.members[target_cluster]:
+                await self.admin.call(node, "link", to=peer, cut=cut)
 
-    async def until(self, nodes: tuple[int, ...], name: str, key: str) -> None:
-        """Until each of ``nodes`` lists something there."""
-        async with asyncio.timeout(WIDE_S):
-            while not all(body[key] for body in (await self.fleet.ask(nodes, name)).values()):  # noqa: ASYNC110
+    async def wait_until_nonempty(self, nodes: tuple[int, ...], command: str, key: str) -> None:
+        """Wait until every node's reply to the admin command has a non-empty list under ``key``."""
+        async with asyncio.timeout(TIMEOUT_S):
+            while True:
+                bodies = await self.admin.ask(nodes, command)
+                if all(body[key] for body in bodies.values()):
+                    return
                 await asyncio.sleep(0.01)
 
-    async def check(self, results: list[TxResult], first: int) -> None:
-        """Make all final; then every replica must tell the same story, with nothing left over.
+    async def check_outcomes(self, results: list[TxResult], first_sender: int) -> None:
+        """Resolve unknown outcomes, then check that every replica has the right balances and an empty WAL.
 
-        Transfer ``i`` moved 1 from account ``first + i`` to account ``first + 1000 + i``.
+        Transfer ``i`` must be a transfer of 1 from account ``first_sender + i`` in cluster 1 to account
+        ``first_sender + 1000 + i`` in cluster 2.
         """
-        final = [
-            each if each.final else await self.client.resolve(each.id, deadline_s=WIDE_S) for each in results
+        final_results = [
+            result if result.final else await self.client.resolve(result.id, deadline_s=TIMEOUT_S)
+            for result in results
         ]
-        assert all(each.final for each in final)
+        assert all(result.final for result in final_results)
         nodes = [node for group in self.members.values() for node in group]
         await settle(
-            self.fleet, self.fleet.topology.clusters, set(nodes), {str(each.id) for each in final}, WIDE_S
+            self.admin,
+            self.admin.topology.clusters,
+            set(nodes),
+            {str(result.id) for result in final_results},
+            TIMEOUT_S,
         )
         for cluster, sign in ((1, -1), (2, 1)):
-            base = first if cluster == 1 else first + 1_000
-            ids = [base + i for i in range(len(final))]
-            want = [10 + sign * (each.outcome == "committed") for each in final]
-            bodies = await self.fleet.ask(self.members[cluster], "accounts", ids=ids)
+            first_account = first_sender if cluster == 1 else first_sender + 1_000
+            account_ids = [first_account + i for i in range(len(final_results))]
+            expected_balances = [10 + sign * (result.outcome == "committed") for result in final_results]
+            bodies = await self.admin.ask(self.members[cluster], "accounts", ids=account_ids)
             for node in self.members[cluster]:
-                assert [row[1] for row in bodies[node]["accounts"]] == want, f"n{node}"
-        for node, body in (await self.fleet.ask(nodes, "wal")).items():
+                balances = [balance for _account, balance, *_ in bodies[node]["accounts"]]
+                assert balances == expected_balances, f"n{node}"
+        for node, body in (await self.admin.ask(nodes, "wal")).items():
             assert body["records"] == [], f"n{node}"
 
 
 @pytest.fixture
-async def bank(new_bank: NewBank) -> AsyncIterator[Bank]:
-    running = await new_bank(*TOPOLOGY_SIZES)
+async def bank(new_bank: NewBank) -> AsyncIterator[BankDriver]:
+    local_bank = await new_bank(*TOPOLOGY_SIZES)
     async with (
-        AdminClient(running.topology, running.secret) as fleet,
-        BankClient(running.topology, running.secret) as client,
+        AdminClient(local_bank.topology, local_bank.secret) as admin,
+        BankClient(local_bank.topology, local_bank.secret) as client,
     ):
-        await client.ready(WIDE_S)
-        yield Bank(fleet, client)
+        await client.ready(TIMEOUT_S)
+        yield BankDriver(admin, client)
 
 
 @pytest.mark.parametrize("cluster", [1, 2], ids=["coordinator", "participant"])
-async def test_a_leader_fails_under_load(bank: Bank, cluster: int) -> None:
+async def test_outcomes_agree_when_a_leader_fails_under_load(bank: BankDriver, cluster: int) -> None:
     leader = await bank.leader(cluster)
 
-    def send(i: int) -> asyncio.Task[TxResult]:
-        return asyncio.create_task(bank.client.transfer(1 + i, 1_001 + i, 1, deadline_s=WIDE_S))
+    def start_transfer(i: int) -> asyncio.Task[TxResult]:
+        return asyncio.create_task(bank.client.transfer(1 + i, 1_001 + i, 1, deadline_s=TIMEOUT_S))
 
-    tasks = [send(i) for i in range(PAIRS // 2)]
+    tasks = [start_transfer(i) for i in range(TRANSFER_COUNT // 2)]
     await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-    for i in range(PAIRS // 2, PAIRS):
-        tasks.append(send(i))
-        if i == 3 * PAIRS // 4:
-            await asyncio.sleep(0)  # those so far are on their way, the others come to a headless cluster
-            failing = asyncio.create_task(bank.fleet.call(leader, "fail"))
+    for i in range(TRANSFER_COUNT // 2, TRANSFER_COUNT):
+        tasks.append(start_transfer(i))
+        if i == 3 * TRANSFER_COUNT // 4:
+            # The transfers so far are sent before the failure. The rest reach a cluster without a leader.
             await asyncio.sleep(0)
-    await failing
+            fail_task = asyncio.create_task(bank.admin.call(leader, "fail"))
+            await asyncio.sleep(0)
+    await fail_task
     results = await asyncio.gather(*tasks)
     assert await bank.leader(cluster) != leader
-    await bank.fleet.call(leader, "recover")
-    await bank.check(results, 1)
+    await bank.admin.call(leader, "recover")
+    await bank.check_outcomes(results, first_sender=1)
 
 
 @pytest.mark.deep
 @pytest.mark.parametrize("cluster", [1, 2], ids=["coordinator", "participant"])
-async def test_a_leader_fails_after_the_votes_and_before_the_decision(bank: Bank, cluster: int) -> None:
-    """Both sides have prepared; the votes are lost with the leader."""
-    await bank.cut(2, 1)
-    sent = asyncio.create_task(bank.client.transfer(1, 1_001, 1, deadline_s=WIDE_S))
-    await bank.until(bank.members[1], "locks", "locks")
-    await bank.until(bank.members[2], "locks", "locks")
+async def test_outcomes_agree_when_a_leader_fails_between_vote_and_decision(
+    bank: BankDriver, cluster: int
+) -> None:
+    """Both clusters have prepared, but the vote has not reached the coordinator when the leader fails."""
+    await bank.cut_links(2, 1)
+    transfer_task = asyncio.create_task(bank.client.transfer(1, 1_001, 1, deadline_s=TIMEOUT_S))
+    await bank.wait_until_nonempty(bank.members[1], command="locks", key="locks")
+    await bank.wait_until_nonempty(bank.members[2], command="locks", key="locks")
     leader = await bank.leader(cluster)
-    await bank.fleet.call(leader, "fail")
-    await bank.cut(2, 1, cut=False)
-    result = await sent
-    await bank.fleet.call(leader, "recover")
-    await bank.check([result], 1)
+    await bank.admin.call(leader, "fail")
+    await bank.cut_links(2, 1, cut=False)
+    result = await transfer_task
+    await bank.admin.call(leader, "recover")
+    await bank.check_outcomes([result], first_sender=1)
 
 
 @pytest.mark.deep
 @pytest.mark.parametrize("cluster", [1, 2], ids=["coordinator", "participant"])
-async def test_a_leader_fails_after_the_decision_and_before_it_is_told(bank: Bank, cluster: int) -> None:
-    """The coordinator's group has decided; the participant's group holds its locks until it hears of it."""
-    await bank.cut(2, 1)
-    sent = asyncio.create_task(bank.client.transfer(1, 1_001, 1, deadline_s=WIDE_S))
-    await bank.until(bank.members[2], "locks", "locks")
-    await bank.cut(1, 2)
-    await bank.until(bank.members[1], "wal", "unfinished")
-    result: Any = await sent
+async def test_outcomes_agree_when_a_leader_fails_before_the_decision_is_delivered(
+    bank: BankDriver, cluster: int
+) -> None:
+    """The coordinator has decided. The participant holds its locks until it receives the decision."""
+    await bank.cut_links(2, 1)
+    transfer_task = asyncio.create_task(bank.client.transfer(1, 1_001, 1, deadline_s=TIMEOUT_S))
+    await bank.wait_until_nonempty(bank.members[2], command="locks", key="locks")
+    await bank.cut_links(1, 2)
+    await bank.wait_until_nonempty(bank.members[1], command="wal", key="unfinished")
+    result: Any = await transfer_task
     assert (result.outcome, result.reason) == ("aborted", "participant_unavailable")
-    held = await bank.fleet.ask(bank.members[2], "locks")
-    assert all(body["locks"] for body in held.values())
+    locks_by_node = await bank.admin.ask(bank.members[2], "locks")
+    assert all(body["locks"] for body in locks_by_node.values())
     leader = await bank.leader(cluster)
-    await bank.fleet.call(leader, "fail")
-    await bank.cut(1, 2, cut=False)
-    await bank.cut(2, 1, cut=False)
-    await bank.fleet.wait_leaders([cluster], set(bank.members[cluster]) - {leader}, WIDE_S)
-    await bank.fleet.call(leader, "recover")
-    await bank.check([result], 1)
+    await bank.admin.call(leader, "fail")
+    await bank.cut_links(1, 2, cut=False)
+    await bank.cut_links(2, 1, cut=False)
+    await bank.admin.wait_leaders([cluster], set(bank.members[cluster]) - {leader}, TIMEOUT_S)
+    await bank.admin.call(leader, "recover")
+    await bank.check_outcomes([result], first_sender=1)

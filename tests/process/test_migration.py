@@ -1,4 +1,7 @@
-"""Accounts move between clusters of real processes under load, and leaders die meanwhile."""
+"""Moves accounts between clusters of real processes, under load and while leaders are killed.
+
+A plan consists of numbered *parts*. Each part moves one batch of accounts from one cluster to another.
+"""
 
 from __future__ import annotations
 
@@ -16,60 +19,72 @@ from consensus.protocol.types import AccountId, ClusterId
 from consensus.supervisor.launcher import LocalBank
 from tests.process.load import SETTLE_S, Load, agree, leader_of, operate
 
-PLAN = "00" * 16
+PLAN_ID = "00" * 16
 
 
-async def move(
-    bank: LocalBank, part: int, source: ClusterId, to: ClusterId, accounts: list[AccountId]
+async def run_part(
+    bank: LocalBank, part: int, source: ClusterId, target: ClusterId, accounts: list[AccountId]
 ) -> dict[str, Any]:
-    """Ask whoever leads the source, under one name, until that part of the plan is over."""
+    """Run one part of the plan, and return the final reply of the source cluster's leader.
+
+    The request is repeated until the part has finished. Every repeat has the same plan id and part number.
+    """
     deadline = time.monotonic() + SETTLE_S
     while True:
         for node in bank.topology.cluster_by_id[source].members:
             address = bank.topology.nodes[node]
             try:
                 async with Operator(address.host, address.port, bank.secret) as operator:
-                    done = await operator.call("move", plan=PLAN, part=part, to=to, accounts=accounts)
+                    reply = await operator.call("move", plan=PLAN_ID, part=part, to=target, accounts=accounts)
             except (TimeoutError, ConnectionError):
                 continue
-            if done["leads"] and done["over"]:
-                return done  # type: ignore[no-any-return]
-        assert time.monotonic() < deadline, f"part {part} does not come to its end"
+            if reply["leads"] and reply["over"]:
+                return reply  # type: ignore[no-any-return]
+        assert time.monotonic() < deadline, f"part {part} did not finish in time"
         await asyncio.sleep(0.02)
 
 
-async def moved(bank: LocalBank, part: int, source: ClusterId, to: ClusterId, wanted: set[AccountId]) -> int:
-    """Move all of ``wanted``, asking again for what was busy or rolled back. Returns the next part."""
-    left = set(wanted)
-    while left:
-        done = await move(bank, part, source, to, sorted(left))
+async def move_accounts(
+    bank: LocalBank, part: int, source: ClusterId, target: ClusterId, accounts: set[AccountId]
+) -> int:
+    """Move all ``accounts``, starting with part number ``part``. Returns the next unused part number.
+
+    Accounts that were busy, or whose move was rolled back, are tried again in a new part.
+    """
+    remaining = set(accounts)
+    while remaining:
+        reply = await run_part(bank, part, source, target, sorted(remaining))
         part += 1
-        if done["phase"] == "flipped":
-            left -= set(done["taken"])
+        if reply["phase"] == "flipped":  # the move has committed
+            remaining -= set(reply["taken"])
     return part
 
 
-BUSY = {"insufficient_funds", "lock_timeout", "lock_conflict"}
-DEPOSED = {"coordinator_timeout", "participant_unavailable"}
-"""Reasons for an abort where a leader died."""
+ABORT_REASONS_UNDER_LOAD = {"insufficient_funds", "lock_timeout", "lock_conflict"}
+ABORT_REASONS_AFTER_LEADER_LOSS = {"coordinator_timeout", "participant_unavailable"}
 
 
-async def verify(load: Load, homes: dict[AccountId, ClusterId], reasons: set[str] = BUSY) -> None:
-    """Every acknowledged transfer happened once, and each account is where it should be and nowhere else."""
+async def verify_accounts(
+    load: Load, owners: dict[AccountId, ClusterId], allowed_reasons: set[str] = ABORT_REASONS_UNDER_LOAD
+) -> None:
+    """Check that every acknowledged transfer happened once, and that only its owner stores an account."""
     await load.stop()
     bank = load.bank
     assert not [result for result in load.results if result.outcome == REFUSED]
     expected = load.expected()
     for cluster in bank.topology.clusters:
         await agree(bank, cluster.members)
-        held = {account: expected[account] for account, home in homes.items() if home == cluster.id}
+        expected_rows = {
+            account: expected[account] for account, owner in owners.items() if owner == cluster.id
+        }
         for node in cluster.members:
             rows = await operate(bank, node, "accounts", after=0, limit=10_000)
-            assert {row[0]: (row[1], row[2]) for row in rows["accounts"]} == held, f"node {node}"
-    assert {result.reason for result in load.results if result.outcome != COMMITTED} <= reasons
+            actual_rows = {account: (balance, version) for account, balance, version, *_ in rows["accounts"]}
+            assert actual_rows == expected_rows, f"node {node}"
+    assert {result.reason for result in load.results if result.outcome != COMMITTED} <= allowed_reasons
 
 
-def homes_of(bank: LocalBank) -> dict[AccountId, ClusterId]:
+def initial_owners(bank: LocalBank) -> dict[AccountId, ClusterId]:
     return {
         account: cluster.id
         for cluster in bank.topology.clusters
@@ -78,21 +93,21 @@ def homes_of(bank: LocalBank) -> dict[AccountId, ClusterId]:
 
 
 async def test_accounts_move_under_load_and_clients_follow(bank: LocalBank) -> None:
-    homes = homes_of(bank)
+    owners = initial_owners(bank)
     async with Load(bank, clients=12, paced=False) as load:
         await load.progress(50)
         await asyncio.gather(
-            moved(bank, 0, 1, 2, set(range(1, 9))),
-            moved(bank, 1_000, 2, 3, set(range(21, 29))),
-            moved(bank, 2_000, 3, 1, set(range(41, 49))),
+            move_accounts(bank, part=0, source=1, target=2, accounts=set(range(1, 9))),
+            move_accounts(bank, part=1_000, source=2, target=3, accounts=set(range(21, 29))),
+            move_accounts(bank, part=2_000, source=3, target=1, accounts=set(range(41, 49))),
         )
         await load.progress(50)
-        for first, to in ((1, 2), (21, 3), (41, 1)):
-            homes.update(dict.fromkeys(range(first, first + 8), to))
-        await verify(load, homes)
-        # A client that knows nothing is sent on by the old owner.
-        async with Load(bank, clients=1) as stranger:
-            result = await stranger.client.transfer(1, 21, 1)
+        for first_account, target in ((1, 2), (21, 3), (41, 1)):
+            owners.update(dict.fromkeys(range(first_account, first_account + 8), target))
+        await verify_accounts(load, owners)
+        # A new client still has the initial shard map, so the old owner has to redirect it.
+        async with Load(bank, clients=1) as new_load:
+            result = await new_load.client.transfer(1, 21, 1)
             assert result.outcome == COMMITTED and set(result.clusters) == {2, 3}
         async with BankClient(bank.topology, bank.secret) as reader:
             for level in (Level.LINEARIZABLE, Level.BOUNDED, Level.EVENTUAL):
@@ -100,32 +115,32 @@ async def test_accounts_move_under_load_and_clients_follow(bank: LocalBank) -> N
 
 
 @pytest.mark.deep
-async def test_leaders_die_while_accounts_move(bank: LocalBank) -> None:
-    homes = homes_of(bank)
+async def test_moves_complete_although_leaders_are_killed(bank: LocalBank) -> None:
+    owners = initial_owners(bank)
     async with Load(bank, clients=12, paced=False) as load:
         await load.progress(50)
         part = 0
-        for round_ in range(6):
-            wanted = set(range(1 + 3 * round_, 4 + 3 * round_))
-            going = asyncio.create_task(moved(bank, part, 1, 2, wanted))
-            victim = await leader_of(bank, 1 if round_ % 2 else 2)
+        for round_number in range(6):
+            accounts = set(range(1 + 3 * round_number, 4 + 3 * round_number))
+            move_task = asyncio.create_task(move_accounts(bank, part, source=1, target=2, accounts=accounts))
+            victim = await leader_of(bank, 1 if round_number % 2 else 2)
             bank.kill(victim)
-            part = await going
+            part = await move_task
             bank.restart(victim)
             await bank.wait_ready()
-            homes.update(dict.fromkeys(wanted, 2))
+            owners.update(dict.fromkeys(accounts, 2))
         await load.progress(20)
-        await verify(load, homes, BUSY | DEPOSED)
+        await verify_accounts(load, owners, ABORT_REASONS_UNDER_LOAD | ABORT_REASONS_AFTER_LEADER_LOSS)
 
 
 async def test_moved_accounts_stay_moved_after_a_restart_of_everything(bank: LocalBank) -> None:
-    homes = homes_of(bank)
+    owners = initial_owners(bank)
     async with Load(bank, clients=6, deadline_s=SETTLE_S) as load:
         await load.progress(20)
-        await moved(bank, 0, 1, 3, {1, 2, 3})
+        await move_accounts(bank, part=0, source=1, target=3, accounts={1, 2, 3})
         for node in bank.children:
             bank.restart(node)
         await bank.wait_ready()
         await load.progress(20)
-        homes.update(dict.fromkeys((1, 2, 3), 3))
-        await verify(load, homes, BUSY | DEPOSED)
+        owners.update(dict.fromkeys((1, 2, 3), 3))
+        await verify_accounts(load, owners, ABORT_REASONS_UNDER_LOAD | ABORT_REASONS_AFTER_LEADER_LOSS)

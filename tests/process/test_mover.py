@@ -1,4 +1,4 @@
-"""A plan is carried out on real processes under load: by a mover that dies half-way, and by the next one."""
+"""Tests the mover, which carries out a plan of account moves, on real processes under load."""
 
 from __future__ import annotations
 
@@ -13,108 +13,127 @@ from consensus.protocol.types import AccountId, ClusterId
 from consensus.redistribution.mover import ABORTED, DONE, AccountMove, MoveBatch, Mover
 from consensus.supervisor.launcher import LocalBank
 from tests.process.load import Load, leader_of
-from tests.process.test_migration import BUSY, DEPOSED, homes_of, verify
+from tests.process.test_migration import (
+    ABORT_REASONS_AFTER_LEADER_LOSS,
+    ABORT_REASONS_UNDER_LOAD,
+    initial_owners,
+    verify_accounts,
+)
 
-PLAN = "5a" * 16
+PLAN_ID = "5a" * 16
 
 
 @pytest.fixture(autouse=True)
 def short_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The load goes on while a mover pauses. No test here measures latency, and the attempts stay as many."""
+    """Shorten the mover's pauses, but not its number of attempts. No test here measures latency."""
     monkeypatch.setattr("consensus.redistribution.mover.BASELINE_WAIT_S", 0.1)
     monkeypatch.setattr("consensus.redistribution.mover.RETRY_DELAY_MAX_S", 0.15)
 
 
-class Kept:
-    """What a mover saved, as a database would keep it."""
+class PartStore:
+    """Stands in for the database in which a mover saves the parts (batches of moves) of its plan."""
 
-    def __init__(self, enough: int = 1) -> None:
+    def __init__(self, moved_threshold: int = 1) -> None:
         self.parts: dict[int, MoveBatch] = {}
-        self.some_moved = asyncio.Event()
-        """Set when ``enough`` accounts have."""
-        self._enough = enough
+        self.threshold_reached = asyncio.Event()
+        """Set once ``moved_threshold`` accounts have moved."""
+        self._moved_threshold = moved_threshold
 
     async def save(self, part: MoveBatch) -> None:
         self.parts[part.number] = deepcopy(part)
-        if sum(len(part.moved) for part in self.parts.values()) >= self._enough:
-            self.some_moved.set()
+        if sum(len(part.moved) for part in self.parts.values()) >= self._moved_threshold:
+            self.threshold_reached.set()
 
 
-def steps_of(bank: LocalBank) -> list[AccountMove]:
-    """Half of every cluster's accounts to the next one."""
-    steps: list[AccountMove] = []
+def plan_moves(bank: LocalBank) -> list[AccountMove]:
+    """A plan that moves half of every cluster's accounts to the next cluster."""
+    moves: list[AccountMove] = []
     clusters = bank.topology.clusters
     for i, cluster in enumerate(clusters):
         target = clusters[(i + 1) % len(clusters)].id
-        steps += [
-            AccountMove(a, cluster.id, target) for a in range(cluster.first_account, cluster.last_account, 2)
+        moves += [
+            AccountMove(account, cluster.id, target)
+            for account in range(cluster.first_account, cluster.last_account, 2)
         ]
-    return steps
+    return moves
 
 
-async def test_a_plan_survives_its_mover_and_a_leader(bank: LocalBank) -> None:
-    homes: dict[AccountId, ClusterId] = homes_of(bank)
-    steps = steps_of(bank)
-    kept = Kept(enough=4)
-    async with Load(bank, clients=12) as load, AdminClient(bank.topology, bank.secret) as fleet:
+async def test_plan_survives_the_loss_of_its_mover_and_of_a_leader(bank: LocalBank) -> None:
+    owners: dict[AccountId, ClusterId] = initial_owners(bank)
+    moves = plan_moves(bank)
+    store = PartStore(moved_threshold=4)
+    async with Load(bank, clients=12) as load, AdminClient(bank.topology, bank.secret) as admin:
         await load.progress(50)
-        first = Mover(bank.topology, PLAN, steps, fleet.ask_one, kept.save)
-        going = asyncio.create_task(first.run())
-        await kept.some_moved.wait()
+        first_mover = Mover(bank.topology, PLAN_ID, moves, admin.ask_one, store.save)
+        mover_task = asyncio.create_task(first_mover.run())
+        await store.threshold_reached.wait()
         victim = await leader_of(bank, 1)
         bank.kill(victim)
-        going.cancel()
-        await asyncio.gather(going, return_exceptions=True)
+        mover_task.cancel()
+        await asyncio.gather(mover_task, return_exceptions=True)
 
-        second = Mover(bank.topology, PLAN, steps, fleet.ask_one, kept.save, parts=kept.parts.values())
-        second.pause()
-        going = asyncio.create_task(second.run())
-        second.resume()
-        while not going.done():
+        # A second mover continues from the parts that the first one saved.
+        second_mover = Mover(
+            bank.topology, PLAN_ID, moves, admin.ask_one, store.save, parts=store.parts.values()
+        )
+        second_mover.pause()
+        mover_task = asyncio.create_task(second_mover.run())
+        second_mover.resume()
+        while not mover_task.done():
             await load.progress(20)
-        assert await going == DONE
-        assert (second.moved, second.given_up) == ({step.account for step in steps}, {})
-        homes.update({step.account: step.target for step in steps})
+        assert await mover_task == DONE
+        assert (second_mover.moved, second_mover.given_up) == ({move.account for move in moves}, {})
+        owners.update({move.account: move.target for move in moves})
 
-        back = [AccountMove(step.account, step.target, step.source) for step in reversed(steps)]
-        undone = Kept()
-        third = Mover(bank.topology, "5b" * 16, back, fleet.ask_one, undone.save)
-        going = asyncio.create_task(third.run())
-        await undone.some_moved.wait()
-        third.abort()
-        assert await going == ABORTED
-        homes.update({step.account: step.target for step in back if step.account in third.moved})
+        # A third mover starts to undo the plan, and is aborted after its first moves.
+        reverse_moves = [AccountMove(move.account, move.target, move.source) for move in reversed(moves)]
+        undo_store = PartStore()
+        undo_mover = Mover(bank.topology, "5b" * 16, reverse_moves, admin.ask_one, undo_store.save)
+        mover_task = asyncio.create_task(undo_mover.run())
+        await undo_store.threshold_reached.wait()
+        undo_mover.abort()
+        assert await mover_task == ABORTED
+        owners.update(
+            {move.account: move.target for move in reverse_moves if move.account in undo_mover.moved}
+        )
 
         bank.restart(victim)
         await bank.wait_ready()
         await load.progress(20)
-        await verify(load, homes, BUSY | DEPOSED)
+        await verify_accounts(load, owners, ABORT_REASONS_UNDER_LOAD | ABORT_REASONS_AFTER_LEADER_LOSS)
 
 
-async def test_an_account_that_others_always_lock_moves_all_the_same(bank: LocalBank) -> None:
-    """It is asked for until a part comes between two transactions."""
-    hot, here, there = 1, *[cluster.id for cluster in bank.topology.clusters[:2]]
-    afar = bank.topology.clusters[2]
+async def test_account_under_constant_lock_contention_still_moves(bank: LocalBank) -> None:
+    """The mover retries until one of its attempts falls between two transactions on the account."""
+    hot_account = 1
+    source, target = (cluster.id for cluster in bank.topology.clusters[:2])
+    third_cluster = bank.topology.clusters[2]
     client = BankClient(bank.topology, bank.secret, name="hot")
 
-    fought_over = asyncio.Event()
+    saw_lock_conflict = asyncio.Event()
 
-    async def pay(other: AccountId) -> None:
+    async def pay(partner: AccountId) -> None:
         while True:
-            for payer, payee in ((hot, other), (other, hot)):
+            for payer, payee in ((hot_account, partner), (partner, hot_account)):
                 if (await client.transfer(payer, payee, 1)).reason == "lock_conflict":
-                    fought_over.set()
+                    saw_lock_conflict.set()
 
-    async with AdminClient(bank.topology, bank.secret) as fleet:
+    async with AdminClient(bank.topology, bank.secret) as admin:
         await client.start()
-        payers = [asyncio.create_task(pay(afar.first_account + i)) for i in range(12)]
+        payment_tasks = [asyncio.create_task(pay(third_cluster.first_account + i)) for i in range(12)]
         try:
-            await fought_over.wait()
-            mover = Mover(bank.topology, PLAN, [AccountMove(hot, here, there)], fleet.ask_one, Kept().save)
+            await saw_lock_conflict.wait()
+            mover = Mover(
+                bank.topology,
+                PLAN_ID,
+                [AccountMove(hot_account, source, target)],
+                admin.ask_one,
+                PartStore().save,
+            )
             assert await mover.run() == DONE
         finally:
-            for payer in payers:
-                payer.cancel()
-            await asyncio.gather(*payers, return_exceptions=True)
+            for task in payment_tasks:
+                task.cancel()
+            await asyncio.gather(*payment_tasks, return_exceptions=True)
             await client.close()
-    assert (mover.moved, mover.given_up) == ({hot}, {})
+    assert (mover.moved, mover.given_up) == ({hot_account}, {})

@@ -1,4 +1,4 @@
-"""The package in an environment of its own: two commands from nothing to a committed transfer."""
+"""Installs the package into a new virtual environment, starts a bank from it, and commits a transfer."""
 
 from __future__ import annotations
 
@@ -26,21 +26,23 @@ LARGE_DEPENDENCIES = (
 )
 
 
-def uv(*words, **options):
-    command = [sys.executable, "-m", "uv", *words, "--quiet"]
+def uv(*arguments, **options):
+    command = [sys.executable, "-m", "uv", *arguments, "--quiet"]
     return subprocess.run(command, check=True, capture_output=True, text=True, **options)
 
 
-def lend_bytecode(program, originals, packages):
-    """Give the installed files the bytecode of identical files here, since compiling takes seconds."""
-    (installed,) = program.parents[1].glob("lib/python*/site-packages")
+def copy_bytecode(executable, originals_dir, packages):
+    """Copy in the bytecode of identical files in ``originals_dir``, because compiling takes seconds."""
+    (site_packages,) = executable.parents[1].glob("lib/python*/site-packages")
     for package in packages:
-        for source in (installed / package).rglob("*.py"):
-            original = originals / source.relative_to(installed)
-            compiled = Path(importlib.util.cache_from_source(original))
-            if not (compiled.exists() and original.exists() and original.read_bytes() == source.read_bytes()):
+        for source in (site_packages / package).rglob("*.py"):
+            original = originals_dir / source.relative_to(site_packages)
+            cached_path = Path(importlib.util.cache_from_source(original))
+            if not (
+                cached_path.exists() and original.exists() and original.read_bytes() == source.read_bytes()
+            ):
                 continue
-            bytecode = compiled.read_bytes()
+            bytecode = cached_path.read_bytes()
             if bytecode.startswith(bytecode_header(original)):
                 target = Path(importlib.util.cache_from_source(source))
                 target.parent.mkdir(exist_ok=True)
@@ -48,23 +50,23 @@ def lend_bytecode(program, originals, packages):
 
 
 def bytecode_header(source):
-    """How up-to-date bytecode of this file begins (PEP 552)."""
-    status = source.stat()
-    return importlib.util.MAGIC_NUMBER + struct.pack("<III", 0, int(status.st_mtime), status.st_size)
+    """The header that a .pyc file must have to count as up to date for this source file (PEP 552)."""
+    file_stat = source.stat()
+    return importlib.util.MAGIC_NUMBER + struct.pack("<III", 0, int(file_stat.st_mtime), file_stat.st_size)
 
 
-def transfer(url):
+def send_transfer(url):
     address, _, token = url.strip().partition("/?token=")
     request = urllib.request.Request(
         f"{address}/api/transactions/",
         json.dumps({"sender": 21, "receiver": 700, "amount": 2}).encode(),
         {"Authorization": f"Token {token}", "Content-Type": "application/json"},
     )
-    with urllib.request.urlopen(request, timeout=30) as answer:
-        return json.load(answer)
+    with urllib.request.urlopen(request, timeout=30) as response:
+        return json.load(response)
 
 
-PROGRAM = """
+BALANCE_PROGRAM = """
 from consensus.client import connect
 with connect() as bank:
     print(bank.balance(21))
@@ -72,42 +74,44 @@ with connect() as bank:
 
 
 @pytest.mark.timeout(300)
-def test_an_installed_package_runs_a_bank_in_an_empty_folder(tmp_path):
-    """From a wheel; then it is replaced by what a git URL gives, which runs as well."""
-    program = tmp_path / "env" / "bin" / "paxos-bank"
-    install = ("pip", "install", "--python", str(program.with_name("python")))
+def test_installed_package_runs_a_bank_in_an_empty_folder(tmp_path):
+    """The package is installed twice: first from a wheel, then from a git URL."""
+    executable = tmp_path / "env" / "bin" / "paxos-bank"
+    install_arguments = ("pip", "install", "--python", str(executable.with_name("python")))
     uv("build", "--wheel", "--out-dir", str(tmp_path), str(ROOT))
     (wheel,) = tmp_path.glob("*.whl")
     assert "consensus/py.typed" in zipfile.ZipFile(wheel).namelist()
     uv("venv", "--python", sys.executable, "env", cwd=tmp_path)
-    uv(*install, str(wheel))
-    lend_bytecode(program, Path(sysconfig.get_path("purelib")), LARGE_DEPENDENCIES)
-    check_first_transfer(program, tmp_path / "wheel")
-    uv("pip", "uninstall", "--python", str(program.with_name("python")), "paxos-bank")
-    uv(*install, "--no-deps", f"git+file://{ROOT}")
-    check_first_transfer(program, tmp_path / "git")
+    uv(*install_arguments, str(wheel))
+    copy_bytecode(executable, Path(sysconfig.get_path("purelib")), LARGE_DEPENDENCIES)
+    check_first_transfer(executable, tmp_path / "wheel")
+    uv("pip", "uninstall", "--python", str(executable.with_name("python")), "paxos-bank")
+    uv(*install_arguments, "--no-deps", f"git+file://{ROOT}")
+    check_first_transfer(executable, tmp_path / "git")
 
 
-def check_first_transfer(program, home):
-    lend_bytecode(program, ROOT, ("bankweb", "consensus"))
-    home.mkdir()
+def check_first_transfer(executable, work_dir):
+    copy_bytecode(executable, ROOT, ("bankweb", "consensus"))
+    work_dir.mkdir()
     environment = {
         name: value for name, value in os.environ.items() if not name.startswith(("PAXOS", "PYTHON"))
     }
     port = str(ports.free_ports(1)[0])
-    with home.with_suffix(".log").open("w") as output:
+    with work_dir.with_suffix(".log").open("w") as output:
         bank = subprocess.Popen(
-            [program, "--port", port, "--clusters", "1", "--nodes", "1", "--accounts", "900"],
-            cwd=home, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output,
+            [executable, "--port", port, "--clusters", "1", "--nodes", "1", "--accounts", "900"],
+            cwd=work_dir, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output,
         )  # fmt: skip
     try:
-        url = home / "var" / "url"
-        until_blocking(lambda: url.exists() or bank.poll() is not None, "the bank runs", 90)
-        assert bank.poll() is None, home.with_suffix(".log").read_text()
-        assert transfer(url.read_text())["outcome"] == "committed"
-        python = program.with_name("python")
-        assert subprocess.check_output([python, "-c", PROGRAM], cwd=home, env=environment) == b"8\n"
+        url_path = work_dir / "var" / "url"
+        until_blocking(lambda: url_path.exists() or bank.poll() is not None, "the bank runs", 90)
+        assert bank.poll() is None, work_dir.with_suffix(".log").read_text()
+        assert send_transfer(url_path.read_text())["outcome"] == "committed"
+        python = executable.with_name("python")
+        assert (
+            subprocess.check_output([python, "-c", BALANCE_PROGRAM], cwd=work_dir, env=environment) == b"8\n"
+        )
     finally:
         bank.send_signal(signal.SIGINT)
         assert bank.wait(30) == 0
-    assert b"testset" in subprocess.check_output([program, "--help"], cwd=home, env=environment)
+    assert b"testset" in subprocess.check_output([executable, "--help"], cwd=work_dir, env=environment)

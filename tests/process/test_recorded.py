@@ -1,4 +1,4 @@
-"""What clients record of a real bank whose leaders are killed is strictly serializable, says the checker."""
+"""The history that clients record while the leaders of a real bank are killed is strictly serializable."""
 
 from __future__ import annotations
 
@@ -21,34 +21,36 @@ CLIENTS = 20
 
 
 @pytest.mark.deep
-async def test_leaders_killed_under_recorded_load(bank: LocalBank, tmp_path: Path) -> None:
+async def test_history_is_strictly_serializable_while_leaders_are_killed(
+    bank: LocalBank, tmp_path: Path
+) -> None:
     accounts = list(range(1, bank.topology.accounts + 1))
     async with BankClient(bank.topology, bank.secret, name="recorder") as client:
         assert await client.ready()
         recorder = Recorder(client, dict.fromkeys(accounts, BALANCE))
         stop = asyncio.Event()
 
-        async def run(random: Random) -> None:
+        async def run_client(random: Random) -> None:
             while not stop.is_set():
                 if random.random() < 0.3:
                     await recorder.read([random.choice(accounts)])
                 else:
                     await recorder.transfer(*random.sample(accounts, 2), random.randint(1, 400))
 
-        async def progress(count: int) -> None:
+        async def wait_for_events(count: int) -> None:
             goal = len(recorder.events) + count
-            while len(recorder.events) < goal:  # noqa: ASYNC110  (a condition with the test's own deadline)
+            while len(recorder.events) < goal:  # noqa: ASYNC110  (the test's timeout ends the wait)
                 await asyncio.sleep(0.01)
 
-        tasks = [asyncio.create_task(run(Random(seed))) for seed in range(CLIENTS)]
-        await progress(300)
+        tasks = [asyncio.create_task(run_client(Random(seed))) for seed in range(CLIENTS)]
+        await wait_for_events(300)
         for cluster in (1, 2, 3):
             leader = await leader_of(bank, cluster)
             bank.kill(leader)
-            await progress(300)
+            await wait_for_events(300)
             bank.restart(leader)
         await bank.wait_ready()
-        await progress(300)
+        await wait_for_events(300)
         stop.set()
         await asyncio.gather(*tasks)
         for account in accounts:
@@ -58,9 +60,13 @@ async def test_leaders_killed_under_recorded_load(bank: LocalBank, tmp_path: Pat
     verdict = judge(read(path))
     assert verdict.ok, "\n".join(verdict.text_lines())
     assert verdict.outcomes["ok"] > 300
-    spoiled = list(recorder.events)
-    last = spoiled[-1]
-    changed = {a: AccountState(s.version + 1, s.balance) for a, s in last.accounts.items()}
-    spoiled[-1] = msgspec.structs.replace(last, accounts=changed)
-    write(path, spoiled)
+    # The checker must be able to fail: give the last read a wrong version.
+    corrupted_events = list(recorder.events)
+    last_event = corrupted_events[-1]
+    wrong_versions = {
+        account: AccountState(state.version + 1, state.balance)
+        for account, state in last_event.accounts.items()
+    }
+    corrupted_events[-1] = msgspec.structs.replace(last_event, accounts=wrong_versions)
+    write(path, corrupted_events)
     assert not judge(read(path)).ok

@@ -1,4 +1,8 @@
-"""All of it over REST on a real bank: learn from traffic, plan, move, survive the site's death, take back."""
+"""A complete redistribution of accounts on a real bank, driven over REST.
+
+The site observes the traffic, plans moves and starts them. The site is then killed. After its restart,
+it resumes the moves and finally rolls them back.
+"""
 
 from __future__ import annotations
 
@@ -20,11 +24,15 @@ ACCOUNTS = 240
 BALANCE = 1_000
 
 
-def trade(bank: Running, people: Traffic, count: int) -> None:
-    """Transfers of communities that are scattered over the clusters."""
-    drawn = people.transfers(count)
-    pairs = drawn.accounts.reshape(-1, 2) + 1
-    orders = [{"sender": int(a), "receiver": int(b), "amount": 1} for a, b in pairs if a != b]
+def trade(bank: Running, traffic: Traffic, count: int) -> None:
+    """Send up to ``count`` transfers among communities (groups of accounts that trade with each other)."""
+    transfers = traffic.transfers(count)
+    pairs = transfers.accounts.reshape(-1, 2) + 1
+    orders = [
+        {"sender": int(sender), "receiver": int(receiver), "amount": 1}
+        for sender, receiver in pairs
+        if sender != receiver
+    ]
     status, body = bank.rest("POST", "transactions/batch/", orders)
     assert status == 200, body
     outcomes = {result["outcome"] for result in body["results"]}
@@ -39,16 +47,17 @@ def site_pid(bank: Running) -> int:
 
 
 @pytest.mark.timeout(240)
-def test_accounts_that_trade_together_come_together(tmp_path: Path) -> None:
+def test_accounts_that_trade_together_move_to_the_same_cluster(tmp_path: Path) -> None:
     sizes = ("--nodes", "1", "--accounts", str(ACCOUNTS), "--balance", str(BALANCE))
     with runbank(tmp_path / "bank", *sizes) as bank:
-        people = Traffic("planted", ACCOUNTS, seed=3)
+        # At first, each community is scattered over the clusters.
+        traffic = Traffic("planted", ACCOUNTS, seed=3)
         until(lambda: bank.rest("GET", "access-stats/")[1]["silent"] == [], "every worker answers the site")
         status, body = bank.rest("POST", "redistributions/", {"dry_run": True})
         assert (status, body["status"], body["progress"]["total"]) == (200, "refused", 0)
         assert "too thin" in body["reason"]
 
-        trade(bank, people, 4_000)
+        trade(bank, traffic, 4_000)
         status, stats = bank.rest("GET", "access-stats/")
         assert status == 200 and stats["transactions"] > 3_000 and stats["cross_shard_pct"] > 50
         assert sum(map(sum, stats["history"]["rows"])) > 6_000
@@ -57,39 +66,41 @@ def test_accounts_that_trade_together_come_together(tmp_path: Path) -> None:
         assert (status, plan["status"]) == (200, "planned"), plan
         assert plan["before"]["cross_shard_pct"] > 50 > 25 > plan["predicted"]["cross_shard_pct"]
         status, moves = bank.rest("GET", f"redistributions/{plan['id']}/moves/?limit=1000")
-        assert [[m["account"], m["from"], m["to"]] for m in moves["results"]] == plan["moves"]
+        assert [[move["account"], move["from"], move["to"]] for move in moves["results"]] == plan["moves"]
         assert moves["results"][0]["partners_there"] > moves["results"][0]["partners_here"]
         status, levels = bank.rest("GET", f"redistributions/{plan['id']}/levels/")
         assert levels["events"] and levels["snapshot"]["vertices"]
 
-        key = plan["id"]
-        assert bank.rest("POST", f"redistributions/{key}/apply/")[0] == 200
-        assert bank.rest("POST", f"redistributions/{key}/apply/")[0] == 409
-        assert bank.rest("POST", f"redistributions/{key}/pause/")[0] == 200
+        plan_id = plan["id"]
+        assert bank.rest("POST", f"redistributions/{plan_id}/apply/")[0] == 200
+        assert bank.rest("POST", f"redistributions/{plan_id}/apply/")[0] == 409
+        assert bank.rest("POST", f"redistributions/{plan_id}/pause/")[0] == 200
         os.kill(site_pid(bank), signal.SIGKILL)
 
-        def answers() -> bool:
+        def is_site_up() -> bool:
             try:
-                return bank.rest("GET", f"redistributions/{key}/")[0] == 200
+                return bank.rest("GET", f"redistributions/{plan_id}/")[0] == 200
             except OSError:
                 return False
 
-        until(answers, "the site is back")
-        status, body = bank.rest("GET", f"redistributions/{key}/")
+        until(is_site_up, "the site is back")
+        status, body = bank.rest("GET", f"redistributions/{plan_id}/")
         assert body["status"] == "paused"
 
-        def mark_started() -> bool:
-            return bank.rest("POST", f"redistributions/{key}/resume/")[0] == 200
+        def try_resume() -> bool:
+            return bank.rest("POST", f"redistributions/{plan_id}/resume/")[0] == 200
 
-        until(mark_started, "the new site takes up what the old one left")
+        until(try_resume, "the restarted site resumes the plan")
 
-        def over() -> Any:
-            found = bank.rest("GET", f"redistributions/{key}/")[1]
-            return found if found["status"] not in ("running", "paused") else None
+        def finished_plan() -> Any:
+            current_plan = bank.rest("GET", f"redistributions/{plan_id}/")[1]
+            return current_plan if current_plan["status"] not in ("running", "paused") else None
 
-        until(lambda: bank.rest("GET", f"redistributions/{key}/")[1]["progress"]["moved"], "accounts move")
-        trade(bank, people, 600)
-        body = until(over, "everything is moved")
+        until(
+            lambda: bank.rest("GET", f"redistributions/{plan_id}/")[1]["progress"]["moved"], "accounts move"
+        )
+        trade(bank, traffic, 600)
+        body = until(finished_plan, "everything is moved")
         assert (body["status"], body["progress"]["moved"], body["reason"]) == (
             "done",
             len(plan["moves"]),
@@ -97,32 +108,33 @@ def test_accounts_that_trade_together_come_together(tmp_path: Path) -> None:
         )
 
         owners = np.zeros(ACCOUNTS + 1, dtype=int)
-        for first, last, cluster in bank.rest("GET", "shard-map/")[1]["ranges"]:
-            owners[first : last + 1] = cluster
-        expected = np.repeat([0, 1, 2, 3], [1, ACCOUNTS // 3, ACCOUNTS // 3, ACCOUNTS // 3])
+        for first_account, last_account, cluster in bank.rest("GET", "shard-map/")[1]["ranges"]:
+            owners[first_account : last_account + 1] = cluster
+        # Index 0 is unused. Initially, clusters 1 to 3 own a third of the accounts each.
+        expected_owners = np.repeat([0, 1, 2, 3], [1, ACCOUNTS // 3, ACCOUNTS // 3, ACCOUNTS // 3])
         for account, _source, target in plan["moves"]:
-            expected[account] = target
-        assert owners.tolist() == expected.tolist()
-        trade(bank, people, 400)
+            expected_owners[account] = target
+        assert owners.tolist() == expected_owners.tolist()
+        trade(bank, traffic, 400)
         status, stats = bank.rest("GET", "access-stats/")
         assert stats["cross_shard_pct"] < 25
         status, audit = bank.rest("GET", "audit/?totals=1")
         assert audit["total"] == ACCOUNTS * BALANCE
 
-        status, undo = bank.rest("POST", f"redistributions/{key}/rollback/")
-        assert (status, undo["origin"], undo["undoes"]) == (200, "rollback", key)
-        key = undo["id"]
-        assert until(over, "everything is back")["status"] == "done"
+        status, rollback_plan = bank.rest("POST", f"redistributions/{plan_id}/rollback/")
+        assert (status, rollback_plan["origin"], rollback_plan["undoes"]) == (200, "rollback", plan_id)
+        plan_id = rollback_plan["id"]  # ``finished_plan`` now polls the rollback
+        assert until(finished_plan, "everything is back")["status"] == "done"
         assert len(bank.rest("GET", "shard-map/")[1]["ranges"]) == 3
-        status, listed = bank.rest("GET", "redistributions/")
-        assert [row["status"] for row in listed["results"]] == ["done", "done", "refused"]
+        status, listing = bank.rest("GET", "redistributions/")
+        assert [row["status"] for row in listing["results"]] == ["done", "done", "refused"]
 
-        done = subprocess.run(
+        process = subprocess.run(
             [sys.executable, "manage.py", "redistribute", "--site", bank.url, "--dry-run", "--json"],
             cwd=ROOT,
             capture_output=True,
             check=True,
         )
-        told = json.loads(done.stdout)
-        assert (told["status"], told["observed"]) == ("planned", None)
-        assert len(told["moves"]) > 50 and {len(move) for move in told["moves"]} == {3}
+        dry_run = json.loads(process.stdout)
+        assert (dry_run["status"], dry_run["observed"]) == ("planned", None)
+        assert len(dry_run["moves"]) > 50 and {len(move) for move in dry_run["moves"]} == {3}

@@ -1,4 +1,7 @@
-"""A node that is lost for good gets a successor at another address, under load."""
+"""Replaces a permanently lost node with a successor that has the same id but another address.
+
+A node's *life* is its generation number: it starts at 0, and each replacement adds 1.
+"""
 
 from __future__ import annotations
 
@@ -27,20 +30,20 @@ WAIT_S = 60
 
 
 @asynccontextmanager
-async def process_of(
+async def run_node_process(
     topology: Topology, node: NodeId, folder: Path, secret: str
 ) -> AsyncIterator[asyncio.subprocess.Process]:
-    """A node that somebody starts by hand on another machine: another folder, its own topology file."""
+    """Run a node as if it were started by hand on another machine, with its own folder and topology file."""
     folder.mkdir(exist_ok=True)
-    file = folder / "nodes.yaml"
-    file.write_text(dump(topology), encoding="utf-8")
+    topology_path = folder / "nodes.yaml"
+    topology_path.write_text(dump(topology), encoding="utf-8")
     command = [
         "-m",
         "consensus.node",
         "--node",
         str(node),
         "--topology",
-        str(file),
+        str(topology_path),
         "--data-dir",
         str(folder),
     ]
@@ -55,33 +58,41 @@ async def process_of(
         await process.communicate()
 
 
-async def test_a_successor_votes_and_the_old_process_no_longer_counts(tmp_path: Path) -> None:
-    """The old process comes back with its disk; clients with the old topology find the successor."""
+async def test_successor_votes_and_the_replaced_process_exits(tmp_path: Path) -> None:
+    """The old process exits even if restarted with its disk. Outdated clients find the successor."""
     topology = small_topology(clusters=2, nodes=3, accounts=20, balance=100)
     (port,) = ports.free_ports(1)
-    changed = with_node_replaced(topology, 3, port=port)
+    new_topology = with_node_replaced(topology, 3, port=port)
     async with (
         private_bank(topology) as bank,
         BankClient(topology, bank.secret) as client,
-        AdminClient(changed, bank.secret) as fleet,
+        AdminClient(new_topology, bank.secret) as admin,
     ):
         assert (await client.transfer(1, 11, 5)).outcome == "committed"
-        async with process_of(changed, 3, tmp_path / "new", bank.secret) as successor:
-            old = bank.children[3]
+        async with run_node_process(new_topology, 3, tmp_path / "new", bank.secret) as successor:
+            old_process = bank.children[3]
             async with asyncio.timeout(WAIT_S):
-                await fleet.wait([3], lambda found: 3 in found and found[3]["role"] == "follower", WAIT_S)
-                await old.wait()
-            assert old.exit_status == 2 and "another process has its id now" in old.exit_reason_from_log()
+                await admin.wait(
+                    [3], lambda statuses: 3 in statuses and statuses[3]["role"] == "follower", WAIT_S
+                )
+                await old_process.wait()
+            assert (
+                old_process.exit_status == 2
+                and "another process has its id now" in old_process.exit_reason_from_log()
+            )
 
-            # The cluster now needs the successor's vote, and the client its address.
+            # The cluster now needs the successor's vote, and the client needs its address.
             bank.children[2].kill()
             assert (await client.transfer(1, 11, 5, deadline_s=WAIT_S)).outcome == "committed"
             bank.children[1].kill()
             bank.restart(2)
             assert (await client.transfer(1, 11, 5, deadline_s=WAIT_S)).outcome == "committed"
-            await fleet.wait([2, 3], lambda found: found[2]["applied"] == found[3]["applied"], WAIT_S)
-            balances = await fleet.ask([2, 3], "accounts", ids=[1])
-            assert {node: body["accounts"][0][1] for node, body in balances.items()} == {2: 85, 3: 85}
+            await admin.wait(
+                [2, 3], lambda statuses: statuses[2]["applied"] == statuses[3]["applied"], WAIT_S
+            )
+            bodies = await admin.ask([2, 3], "accounts", ids=[1])
+            # Each reply has one row, which starts with (account, balance).
+            assert {node: body["accounts"][0][1] for node, body in bodies.items()} == {2: 85, 3: 85}
 
             bank.restart(3)
             async with asyncio.timeout(WAIT_S):
@@ -89,16 +100,17 @@ async def test_a_successor_votes_and_the_old_process_no_longer_counts(tmp_path: 
             assert bank.children[3].exit_status == 2
             assert successor.returncode is None
 
-        # Its folder is that of life 1: the node of the old topology may go on with it, a life 2 may not.
-        again = with_node_replaced(changed, 3)
-        async with process_of(again, 3, tmp_path / "new", bank.secret) as refused:
-            _, words = await asyncio.wait_for(refused.communicate(), WAIT_S)
-        assert refused.returncode == 2 and b"delete it" in words
+        # The successor's folder belongs to life 1. A node started with the old topology may use this folder,
+        # but a second successor (life 2) must refuse it.
+        life_2_topology = with_node_replaced(new_topology, 3)
+        async with run_node_process(life_2_topology, 3, tmp_path / "new", bank.secret) as refused_process:
+            _, stderr = await asyncio.wait_for(refused_process.communicate(), WAIT_S)
+        assert refused_process.returncode == 2 and b"delete it" in stderr
 
 
-def test_a_node_gets_the_next_life() -> None:
+def test_each_replacement_increments_the_life_of_that_node_only() -> None:
     topology = small_topology(clusters=1, nodes=3, accounts=10, balance=1)
-    changed = with_node_replaced(with_node_replaced(topology, 2, "10.0.0.9"), 2, port=7_000)
-    node = changed.nodes[2]
+    new_topology = with_node_replaced(with_node_replaced(topology, 2, "10.0.0.9"), 2, port=7_000)
+    node = new_topology.nodes[2]
     assert (node.host, node.port, node.life) == ("10.0.0.9", 7_000, 2)
-    assert [changed.nodes[other] for other in (1, 3)] == [topology.nodes[other] for other in (1, 3)]
+    assert [new_topology.nodes[i] for i in (1, 3)] == [topology.nodes[i] for i in (1, 3)]

@@ -1,4 +1,4 @@
-"""The client library, benchmarks and faults over REST, on one bank with its site."""
+"""Tests the client library, benchmarks and fault injection over REST. All tests share one running bank."""
 
 from __future__ import annotations
 
@@ -27,18 +27,19 @@ def bank(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
         yield running
 
 
-def ended(bank: Running, key: int) -> Any:
-    def over() -> Any:
-        status, body = bank.rest("GET", f"benchmarks/{key}/")
+def wait_for_benchmark(bank: Running, benchmark_id: int) -> Any:
+    def finished_benchmark() -> Any:
+        status, body = bank.rest("GET", f"benchmarks/{benchmark_id}/")
         assert status == 200
         return body if body["status"] in ("done", "failed", "cancelled") else None
 
-    return until(over, f"benchmark {key} is over")
+    return until(finished_benchmark, f"benchmark {benchmark_id} is over")
 
 
-def downloaded(bank: Running, key: int, name: str) -> str:
+def download(bank: Running, benchmark_id: int, file_name: str) -> str:
     request = urllib.request.Request(
-        f"{bank.base}/api/benchmarks/{key}/{name}", headers={"Authorization": f"Token {bank.token}"}
+        f"{bank.base}/api/benchmarks/{benchmark_id}/{file_name}",
+        headers={"Authorization": f"Token {bank.token}"},
     )
     try:
         with urllib.request.urlopen(request, timeout=20) as response:
@@ -46,69 +47,74 @@ def downloaded(bank: Running, key: int, name: str) -> str:
             text: str = response.read().decode()
             return text
     except urllib.error.HTTPError as error:
-        pytest.fail(f"{name} of benchmark {key}: {error.read().decode()}")
+        pytest.fail(f"{file_name} of benchmark {benchmark_id}: {error.read().decode()}")
 
 
 @pytest.mark.timeout(240)
-async def test_the_client_library_through_the_site(bank: Running) -> None:
+async def test_client_library_works_through_the_site(bank: Running) -> None:
     async with connect(bank.url) as client:
-        before = await client.balances([40, 89])
-        paid = await client.transfer(40, 89, amount=5)
-        assert (await client.resolve(paid.id)).outcome == "committed"
-        assert await client.balances([40, 89]) == {40: before[40] - 5, 89: before[89] + 5}
+        balances_before = await client.balances([40, 89])
+        payment = await client.transfer(40, 89, amount=5)
+        assert (await client.resolve(payment.id)).outcome == "committed"
+        assert await client.balances([40, 89]) == {40: balances_before[40] - 5, 89: balances_before[89] + 5}
 
 
 @pytest.mark.timeout(240)
-def test_benchmarks_over_rest(bank: Running, capsys: pytest.CaptureFixture[str]) -> None:
-    """On a private bank and on the live one: queued, cancelled, with figures."""
-    small = {"transactions": 300, "clients": 6, "warmup": 0}
-    status, shown = bank.rest(
-        "POST", "benchmarks/", {"preset": "communities", "bank": "shown", "amount": 1, **small}
+def test_benchmarks_can_be_queued_cancelled_and_downloaded(
+    bank: Running, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """A benchmark runs on a private bank by default, or on the site's live bank with ``bank: shown``."""
+    small_load = {"transactions": 300, "clients": 6, "warmup": 0}
+    status, live_run = bank.rest(
+        "POST", "benchmarks/", {"preset": "communities", "bank": "shown", "amount": 1, **small_load}
     )
-    assert (status, shown["bank"]) == (200, "shown")
-    status, private = bank.rest(
+    assert (status, live_run["bank"]) == (200, "shown")
+    status, private_run = bank.rest(
         "POST",
         "benchmarks/",
-        {"name": "mine", "accounts": 60, "clusters": 2, "nodes": 1, "generators": 2, **small},
+        {"name": "mine", "accounts": 60, "clusters": 2, "nodes": 1, "generators": 2, **small_load},
     )
-    assert (status, private["status"]) == (200, "queued")
-    status, late = bank.rest("POST", "benchmarks/", {"duration": 600.0})
-    assert bank.rest("DELETE", f"benchmarks/{late['id']}/")[1]["status"] == "cancelled"
+    assert (status, private_run["status"]) == (200, "queued")
+    status, queued_run = bank.rest("POST", "benchmarks/", {"duration": 600.0})
+    assert bank.rest("DELETE", f"benchmarks/{queued_run['id']}/")[1]["status"] == "cancelled"
 
-    body = ended(bank, shown["id"])
+    body = wait_for_benchmark(bank, live_run["id"])
     assert (body["status"], body["error"]) == ("done", None)
     result = body["result"]
     assert result["conserved"] and result["replicas_agree"] and result["committed"] > 200
     assert (result["parameters"]["accounts"], result["parameters"]["balance"]) == (90, 500)
     assert body["machine"]["cores"] >= 1
 
-    body = ended(bank, private["id"])
+    body = wait_for_benchmark(bank, private_run["id"])
     assert (body["status"], body["name"], body["error"]) == ("done", "mine", None)
     assert body["result"]["parameters"]["clusters"] == 2
-    rows = list(csv.reader(io.StringIO(downloaded(bank, private["id"], "results.csv"))))
+    rows = list(csv.reader(io.StringIO(download(bank, private_run["id"], "results.csv"))))
     assert ["parameter", "accounts", "60"] in rows
-    assert json.loads(downloaded(bank, private["id"], "results.json")) == body["result"]
-    report = downloaded(bank, private["id"], "report.html")
-    assert f"Benchmark {private['id']}: mine" in report and "Plotly" in report
+    assert json.loads(download(bank, private_run["id"], "results.json")) == body["result"]
+    report = download(bank, private_run["id"], "report.html")
+    assert f"Benchmark {private_run['id']}: mine" in report and "Plotly" in report
     assert body["result"]["generators"]["processes"] == 2
 
-    status, running = bank.rest(
+    status, long_run = bank.rest(
         "POST", "benchmarks/", {"duration": 600.0, "accounts": 60, "clusters": 1, "nodes": 1, "clients": 1}
     )
-    until(lambda: bank.rest("GET", f"benchmarks/{running['id']}/")[1]["progress"], "it is on its way")
-    assert bank.rest("DELETE", f"benchmarks/{running['id']}/")[0] == 200
-    assert ended(bank, running["id"])["status"] == "cancelled"
+    until(
+        lambda: bank.rest("GET", f"benchmarks/{long_run['id']}/")[1]["progress"],
+        "the benchmark reports progress",
+    )
+    assert bank.rest("DELETE", f"benchmarks/{long_run['id']}/")[0] == 200
+    assert wait_for_benchmark(bank, long_run["id"])["status"] == "cancelled"
 
     parser = argparse.ArgumentParser()
     bench_command.add_arguments(parser)
     options = ["--transactions", "200", "--clients", "5", "--amount", "1", "--warmup", "0", "--json"]
     assert bench_command.main(vars(parser.parse_args(["--site", bank.url, *options]))) == 0
-    told = json.loads(capsys.readouterr().out)
-    assert told["conserved"] and told["parameters"]["accounts"] == 90
-    for wrong in ({"bank": "shown", "accounts": 60}, {"clients": 0}, {"preset": "no"}, {"x": 1}):
-        assert bank.rest("POST", "benchmarks/", wrong)[0] == 400
-    status, listed = bank.rest("GET", "benchmarks/")
-    assert [row["status"] for row in listed["results"]] == [
+    cli_result = json.loads(capsys.readouterr().out)
+    assert cli_result["conserved"] and cli_result["parameters"]["accounts"] == 90
+    for invalid_body in ({"bank": "shown", "accounts": 60}, {"clients": 0}, {"preset": "no"}, {"x": 1}):
+        assert bank.rest("POST", "benchmarks/", invalid_body)[0] == 400
+    status, listing = bank.rest("GET", "benchmarks/")
+    assert [row["status"] for row in listing["results"]] == [
         "done",
         "cancelled",
         "cancelled",
@@ -118,10 +124,10 @@ def test_benchmarks_over_rest(bank: Running, capsys: pytest.CaptureFixture[str])
 
 
 @pytest.mark.timeout(240)
-def test_faults_over_rest(bank: Running) -> None:
-    """Kill, restart, fail and recover a leader through the site; an unasked death is made good."""
+def test_bank_recovers_from_faults_injected_over_rest(bank: Running) -> None:
+    """Kill, restart, fail and recover a leader over REST. A worker killed from outside is restarted."""
 
-    def node(number: int) -> dict[str, Any]:
+    def get_node(number: int) -> dict[str, Any]:
         status, body = bank.rest("GET", f"nodes/{number}/")
         assert status == 200, body
         return dict(body)
@@ -130,24 +136,25 @@ def test_faults_over_rest(bank: Running) -> None:
         status, body = bank.rest("POST", "transactions/", {"sender": 1, "receiver": 2, "amount": 1})
         return (status, body.get("outcome")) == (200, "committed")
 
-    def leading() -> list[int]:
-        return [number for number in (1, 2, 3) if node(number)["role"] == "leader"]
+    def leaders_of_cluster_1() -> list[int]:
+        return [number for number in (1, 2, 3) if get_node(number)["role"] == "leader"]
 
-    first = until(leading, "a leader is shown")[0]
-    assert bank.rest("POST", f"nodes/{first}/kill/")[0] == 200
+    first_leader = until(leaders_of_cluster_1, "a leader is shown")[0]
+    assert bank.rest("POST", f"nodes/{first_leader}/kill/")[0] == 200
     until(transfer_commits, "the others elect a leader")
-    assert node(first)["state"] == "killed"
-    assert bank.rest("POST", f"nodes/{first}/restart/")[0] == 200
-    until(lambda: node(first)["role"] in ("follower", "leader"), "the old leader is back")
+    assert get_node(first_leader)["state"] == "killed"
+    assert bank.rest("POST", f"nodes/{first_leader}/restart/")[0] == 200
+    until(lambda: get_node(first_leader)["role"] in ("follower", "leader"), "the old leader is back")
 
-    # Roles come from the last status of each node: on a busy machine the next election may be on its way.
-    leader = until(leading, "a leader is shown")[0]
+    # Wait for a leader again. The site shows each node's last reported role, and on a busy machine
+    # another election may be in progress.
+    leader = until(leaders_of_cluster_1, "a leader is shown")[0]
     assert bank.rest("POST", f"nodes/{leader}/fail/")[0] == 200
-    until(lambda: node(leader)["state"] == "failed", "the leader acts disconnected")
+    until(lambda: get_node(leader)["state"] == "failed", "the leader acts disconnected")
     until(transfer_commits, "the others elect a leader again")
     assert bank.rest("POST", f"nodes/{leader}/recover/")[0] == 200
     until(
-        lambda: (node(leader)["state"], node(leader)["role"] != "") == ("up", True),
+        lambda: (get_node(leader)["state"], get_node(leader)["role"] != "") == ("up", True),
         "the old leader is back",
     )
 

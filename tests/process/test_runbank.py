@@ -1,4 +1,4 @@
-"""``manage.py runbank`` with settings and surroundings that are out of the ordinary."""
+"""``manage.py runbank`` with unusual settings and in an unusual process environment."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ from tests.supervisor.conftest import ROOT
 WAIT_S = 60.0
 
 
-def node_once_up(folder: DataFolder, *, restarts: int) -> dict[str, Any]:
-    """Status of node 1 once it runs and was started again ``restarts`` times."""
+def wait_for_node_1(folder: DataFolder, *, restarts: int) -> dict[str, Any]:
+    """Wait until node 1 is running and has been restarted ``restarts`` times. Returns its status."""
     deadline = time.monotonic() + WAIT_S
     while True:
         node = asyncio.run(control_socket.ask(folder.socket_path, "status"))["nodes"]["1"]
@@ -33,43 +33,44 @@ def node_once_up(folder: DataFolder, *, restarts: int) -> dict[str, Any]:
 
 
 @pytest.mark.timeout(240)
-def test_a_bank_without_a_reader_under_a_name_of_its_own(tmp_path: Path) -> None:
-    """``PAXOS_BANK_HOSTS=bank.example make run | head``, and then a node dies."""
+def test_runbank_works_with_closed_stdout_and_a_custom_host_name(tmp_path: Path) -> None:
+    """Imitates ``PAXOS_BANK_HOSTS=bank.example make run | head``, then kills a node."""
     folder = DataFolder(tmp_path / "bank")
     (port,) = ports.free_ports(1)
-    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
 
-    def oddly() -> None:
-        """As a program starts it that ignores its children, from a shell with few file descriptors."""
+    def ignore_sigchld_and_limit_files() -> None:
+        """Imitate a parent process that ignores SIGCHLD and has a low limit of open files."""
         signal.signal(signal.SIGCHLD, signal.SIG_IGN)
-        resource.setrlimit(resource.RLIMIT_NOFILE, (256, hard))
+        resource.setrlimit(resource.RLIMIT_NOFILE, (256, hard_limit))
 
     command = [sys.executable, "manage.py", "runbank", "--clusters", "1", "--nodes", "1", "--no-open"]
     process = subprocess.Popen(
         [*command, "--port", str(port), "--data-dir", str(folder.path)],
         cwd=ROOT,
         env={**os.environ, "PAXOS_BANK_HOSTS": "bank.example"},
-        preexec_fn=oddly,  # noqa: PLW1509
+        preexec_fn=ignore_sigchld_and_limit_files,  # noqa: PLW1509
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
     )
     try:
         assert process.stdout is not None
-        lines = []
+        output_lines = []
         while "Ctrl-C" not in (line := process.stdout.readline()):
-            assert line, "".join(lines)
-            lines.append(line)
+            assert line, "".join(output_lines)
+            output_lines.append(line)
         process.stdout.close()
-        for name in ("bank.example", "localhost"):
-            request = Request(f"http://127.0.0.1:{port}/api/health/live/", headers={"Host": name})
-            with urlopen(request, timeout=WAIT_S) as answer:
-                assert answer.status == 200
-        site = asyncio.run(control_socket.ask(folder.socket_path, "status"))["site"]["pid"]
-        for pid in (process.pid, site):
-            assert resource.prlimit(pid, resource.RLIMIT_NOFILE) == (hard, hard)
-        os.kill(node_once_up(folder, restarts=0)["pid"], signal.SIGKILL)
-        node_once_up(folder, restarts=1)
+        for host_name in ("bank.example", "localhost"):
+            request = Request(f"http://127.0.0.1:{port}/api/health/live/", headers={"Host": host_name})
+            with urlopen(request, timeout=WAIT_S) as response:
+                assert response.status == 200
+        site_pid = asyncio.run(control_socket.ask(folder.socket_path, "status"))["site"]["pid"]
+        # Both processes have raised their soft limit to the hard limit.
+        for pid in (process.pid, site_pid):
+            assert resource.prlimit(pid, resource.RLIMIT_NOFILE) == (hard_limit, hard_limit)
+        os.kill(wait_for_node_1(folder, restarts=0)["pid"], signal.SIGKILL)
+        wait_for_node_1(folder, restarts=1)
     finally:
         process.terminate()
         assert process.wait(WAIT_S) == 0

@@ -1,4 +1,4 @@
-"""The site as docs/howto/deploy.md sets it up, while its database, its proxy and itself are restarted."""
+"""Deploys the site as docs/howto/deploy.md describes, then restarts the database, the proxy and the site."""
 
 from __future__ import annotations
 
@@ -29,80 +29,86 @@ from tests.process.served import ROOT, WAIT_S, Running, runbank, until
 
 pytestmark = [pytest.mark.deep, pytest.mark.timeout(900)]
 
-SENDERS = 3
+CUSTOMER_COUNT = 3
 BALANCE = 1_000
 
 
 class Customer(threading.Thread):
-    """Sends transfers through the proxy, each until it has an answer, and adds up what the answers say."""
+    """Sends transfers through the proxy, and retries each one until its outcome is known.
 
-    def __init__(self, number: int, base: str, token: str, trust: ssl.SSLContext) -> None:
+    ``balance_changes`` sums up, per account, the transfers that the site reported as committed.
+    """
+
+    def __init__(self, number: int, base_url: str, token: str, tls_context: ssl.SSLContext) -> None:
         super().__init__(name=f"customer-{number}", daemon=True)
-        self.number, self.base, self.token, self.trust = number, base, token, trust
-        self.expected: Counter[int] = Counter()
-        self.answered = 0
-        self.troubles = 0
+        self.number, self.base_url, self.token, self.tls_context = number, base_url, token, tls_context
+        self.balance_changes: Counter[int] = Counter()
+        self.answered_count = 0
+        self.retry_count = 0
         self.error: BaseException | None = None
-        self.is_over = threading.Event()
+        self.stop_requested = threading.Event()
 
     def run(self) -> None:
         try:
-            while not self.is_over.is_set():
+            while not self.stop_requested.is_set():
                 self._transfer()
         except BaseException as error:
             self.error = error
             raise
 
     def _transfer(self) -> None:
-        count = self.answered
+        count = self.answered_count
+        # Arbitrary strides that spread the transfers over the 60 accounts.
         sender, receiver = 1 + (7 * count + self.number) % 60, 1 + (11 * count + 30 + self.number) % 60
         if sender == receiver:
             receiver = receiver % 60 + 1
-        wish = {"sender": sender, "receiver": receiver, "amount": 1 + count % 5}
-        answer = self._until_answered("POST", "transactions/", wish, f"{self.number}-{count}")
+        transfer = {"sender": sender, "receiver": receiver, "amount": 1 + count % 5}
+        answer = self._request_with_retries("POST", "transactions/", transfer, f"{self.number}-{count}")
         while answer["outcome"] == "unknown":
             time.sleep(0.1)
-            answer = self._until_answered("GET", f"transactions/{answer['id']}/")
+            answer = self._request_with_retries("GET", f"transactions/{answer['id']}/")
         if answer["outcome"] == "committed":
-            self.expected[sender] -= wish["amount"]
-            self.expected[receiver] += wish["amount"]
-        self.answered += 1
+            self.balance_changes[sender] -= transfer["amount"]
+            self.balance_changes[receiver] += transfer["amount"]
+        self.answered_count += 1
 
-    def _until_answered(self, method: str, path: str, body: Any = None, key: str = "") -> Any:
+    def _request_with_retries(
+        self, method: str, path: str, body: Any = None, idempotency_key: str = ""
+    ) -> Any:
         deadline = time.monotonic() + 4 * WAIT_S
         headers = {"Authorization": f"Token {self.token}", "Content-Type": "application/json"}
-        if key:
-            headers["Idempotency-Key"] = key
+        if idempotency_key:
+            headers["Idempotency-Key"] = idempotency_key
         data = None if body is None else json.dumps(body).encode()
         while True:
-            request = urllib.request.Request(f"{self.base}/api/{path}", data, headers, method=method)
+            request = urllib.request.Request(f"{self.base_url}/api/{path}", data, headers, method=method)
             try:
-                with urllib.request.urlopen(request, timeout=30, context=self.trust) as response:
+                with urllib.request.urlopen(request, timeout=30, context=self.tls_context) as response:
                     return json.loads(response.read())
             except urllib.error.HTTPError as error:
-                # 409: the first request with this key is still under way.
+                # 409 means that an earlier request with this idempotency key is still in progress.
                 if error.code not in (409, 502, 503, 504):
                     raise AssertionError(f"{error.code}: {error.read()!r}") from error
             except (OSError, http.client.HTTPException):
                 pass
-            self.troubles += 1
+            self.retry_count += 1
             assert time.monotonic() < deadline, f"{method} {path} gets no answer"
             time.sleep(0.2)
 
 
-def sign_in(base: str, trust: ssl.SSLContext, name: str, password: str) -> str:
-    """The first page that a browser shows after it has sent the form; browsers name the origin of a form."""
-    jar = urllib.request.HTTPCookieProcessor(http.cookiejar.CookieJar())
-    browser = urllib.request.build_opener(jar, urllib.request.HTTPSHandler(context=trust))
-    page = browser.open(f"{base}/sign-in/", timeout=60).read().decode()
-    secret = page.split('name="csrfmiddlewaretoken" value="')[1].split('"')[0]
-    fields = {"csrfmiddlewaretoken": secret, "username": name, "password": password}
-    request = urllib.request.Request(f"{base}/sign-in/", urlencode(fields).encode(), {"Origin": base})
+def sign_in(base_url: str, tls_context: ssl.SSLContext, name: str, password: str) -> str:
+    """Submit the sign-in form as a browser does, with an Origin header. Returns the next page."""
+    cookie_handler = urllib.request.HTTPCookieProcessor(http.cookiejar.CookieJar())
+    browser = urllib.request.build_opener(cookie_handler, urllib.request.HTTPSHandler(context=tls_context))
+    page = browser.open(f"{base_url}/sign-in/", timeout=60).read().decode()
+    csrf_token = page.split('name="csrfmiddlewaretoken" value="')[1].split('"')[0]
+    fields = {"csrfmiddlewaretoken": csrf_token, "username": name, "password": password}
+    request = urllib.request.Request(f"{base_url}/sign-in/", urlencode(fields).encode(), {"Origin": base_url})
     return str(browser.open(request, timeout=60).read().decode())
 
 
 def site_pid(bank: Running) -> int | None:
-    """The process of the site; None while there is none."""
+    """The pid of the site, or None while the site is not running."""
     for pid in bank.children():
         try:
             if b"runsite" in Path(f"/proc/{pid}/cmdline").read_bytes():
@@ -112,69 +118,71 @@ def site_pid(bank: Running) -> int | None:
     return None
 
 
-def test_restarts_of_database_proxy_and_site_tell_nothing_false_about_money(
+def test_reported_outcomes_match_balances_despite_database_proxy_and_site_restarts(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pytest.importorskip("psycopg", reason="the extra scaleout is not installed")
     if shutil.which("nginx") is None:
         pytest.skip("nginx is not installed")
     database_port, proxy_port = ports.free_ports(2)
-    base = f"https://localhost:{proxy_port}"
-    with scaleout.postgres(database_port) as (database, url):
+    base_url = f"https://localhost:{proxy_port}"
+    with scaleout.postgres(database_port) as (database, database_url):
         monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "bankweb.settings.scaleout")
-        monkeypatch.setenv("PAXOS_BANK_DATABASE", url)
+        monkeypatch.setenv("PAXOS_BANK_DATABASE", database_url)
         sizes = ["--clusters", "2", "--nodes", "3", "--accounts", "60", "--balance", str(BALANCE)]
         with runbank(tmp_path / "bank", *sizes) as bank:
             proxy = scaleout.Nginx(tmp_path, proxy_port, int(bank.base.rpartition(":")[2]))
             proxy.start()
-            trust = ssl.create_default_context(cafile=str(proxy.certificate))
+            tls_context = ssl.create_default_context(cafile=str(proxy.certificate))
             try:
-                _use(bank, base, trust)
-                customers = [Customer(number, base, bank.token, trust) for number in range(SENDERS)]
+                _check_pages_through_proxy(bank, base_url, tls_context)
+                customers = [
+                    Customer(number, base_url, bank.token, tls_context) for number in range(CUSTOMER_COUNT)
+                ]
                 for customer in customers:
                     customer.start()
 
-                def progress(what: str) -> None:
-                    """Each customer gets five more answers."""
-                    goals = [customer.answered + 5 for customer in customers]
+                def wait_for_progress(phase: str) -> None:
+                    """Wait until each customer has received five more answers."""
+                    goals = [customer.answered_count + 5 for customer in customers]
                     until(
                         lambda: (
                             any(customer.error for customer in customers)
-                            or all(c.answered >= goal for c, goal in zip(customers, goals, strict=True))
+                            or all(c.answered_count >= goal for c, goal in zip(customers, goals, strict=True))
                         ),
-                        f"transfers go on {what}",
+                        f"transfers go on {phase}",
                     )
                     assert not [customer.error for customer in customers if customer.error]
 
-                progress("at first")
-                database.do("restart")
-                progress("after a restart of the database")
+                wait_for_progress("at first")
+                database.pg_ctl("restart")
+                wait_for_progress("after a restart of the database")
                 proxy.stop()
                 proxy.start()
-                progress("after a restart of the proxy")
-                killed = site_pid(bank)
-                assert killed is not None
-                os.kill(killed, signal.SIGKILL)
-                until(lambda: site_pid(bank) not in (None, killed), "the site is started again")
-                progress("after a restart of the site")
+                wait_for_progress("after a restart of the proxy")
+                killed_pid = site_pid(bank)
+                assert killed_pid is not None
+                os.kill(killed_pid, signal.SIGKILL)
+                until(lambda: site_pid(bank) not in (None, killed_pid), "the site is started again")
+                wait_for_progress("after a restart of the site")
                 for customer in customers:
-                    customer.is_over.set()
+                    customer.stop_requested.set()
                 for customer in customers:
                     customer.join(4 * WAIT_S)
                     assert not customer.is_alive() and customer.error is None
-                assert sum(customer.troubles for customer in customers) > 0, "nothing was interrupted"
-                expected = dict.fromkeys(range(1, 61), BALANCE)
+                assert sum(customer.retry_count for customer in customers) > 0, "nothing was interrupted"
+                expected_balances = dict.fromkeys(range(1, 61), BALANCE)
                 for customer in customers:
-                    for account, change in customer.expected.items():
-                        expected[account] += change
-                status, found = bank.rest("GET", "accounts/?limit=100")
+                    for account, change in customer.balance_changes.items():
+                        expected_balances[account] += change
+                status, page = bank.rest("GET", "accounts/?limit=100")
                 assert status == 200
-                assert {row["id"]: row["balance"] for row in found["results"]} == expected
+                assert {row["id"]: row["balance"] for row in page["results"]} == expected_balances
             finally:
                 proxy.stop()
 
 
-def test_the_site_does_not_start_while_the_checks_of_a_deployment_find_something(tmp_path: Path) -> None:
+def test_site_refuses_to_start_when_a_deployment_check_fails(tmp_path: Path) -> None:
     pytest.importorskip("psycopg", reason="the extra scaleout is not installed")
     environment = {
         **os.environ,
@@ -184,28 +192,30 @@ def test_the_site_does_not_start_while_the_checks_of_a_deployment_find_something
         "PAXOS_BANK_ORIGINS": "bank.example",
     }
     command = [sys.executable, "manage.py", "runsite"]
-    done = subprocess.run(
+    process = subprocess.run(
         command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False, timeout=WAIT_S
     )
-    assert done.returncode == 2, "runbank does not try again"
-    assert "must start with a scheme" in done.stderr
+    assert process.returncode == 2, "status 2 tells runbank not to restart the site"
+    assert "must start with a scheme" in process.stderr
 
 
-def _use(bank: Running, base: str, trust: ssl.SSLContext) -> None:
-    """Forms, static files and live pages work through the proxy."""
-    with urllib.request.urlopen(f"{base}/static/css/base.css", timeout=60, context=trust) as answer:
+def _check_pages_through_proxy(bank: Running, base_url: str, tls_context: ssl.SSLContext) -> None:
+    """Check that static files, forms and the live WebSocket work through the proxy."""
+    with urllib.request.urlopen(f"{base_url}/static/css/base.css", timeout=60, context=tls_context) as answer:
         assert answer.status == 200
     password = "abc-9-abc"
     fields = {"username": "ann", "usable_password": "true", "password1": password, "password2": password}
     request = urllib.request.Request(
-        f"{base}/admin/auth/user/add/",
+        f"{base_url}/admin/auth/user/add/",
         urlencode({**fields, "is_superuser": "on"}).encode(),
         {"Authorization": f"Token {bank.token}"},
     )
-    with urllib.request.urlopen(request, timeout=60, context=trust) as answer:
+    with urllib.request.urlopen(request, timeout=60, context=tls_context) as answer:
         assert "/change/" in answer.url
-    assert "signed in as ann, admin" in sign_in(base, trust, "ann", password)
+    assert "signed in as ann, admin" in sign_in(base_url, tls_context, "ann", password)
     headers = {"Authorization": f"Token {bank.token}"}
-    address = f"{base.replace('https', 'wss')}/ws/live/"
-    with connect(address, ssl=trust, additional_headers=headers, open_timeout=60, max_size=None) as socket:
+    address = f"{base_url.replace('https', 'wss')}/ws/live/"
+    with connect(
+        address, ssl=tls_context, additional_headers=headers, open_timeout=60, max_size=None
+    ) as socket:
         assert '"type":"key"' in str(socket.recv(60))
