@@ -1,4 +1,7 @@
-"""The process: exit statuses, one plain line for each reason, signals, kill and restart."""
+"""Tests of the node's process: exit statuses, one-line error messages, signals, and restart after a kill.
+
+The exit status is 0 after a clean stop, 2 for a configuration error, 3 for a disk error, and 1 otherwise.
+"""
 
 from __future__ import annotations
 
@@ -23,180 +26,196 @@ from consensus.supervisor import ports
 
 @pytest.fixture
 def config(tmp_path: Path) -> Path:
-    """A topology of one cluster of one node on a free port."""
+    """The path of a topology file that describes a single node on a free port."""
     topology = topology_file.with_ports(topology_file.generate(1, 1, 30, 100), ports.free_ports(1))
-    topology = msgspec.structs.replace(topology, limits=Limits(segment_bytes=1 << 20))  # zeroed at each start
+    # Journal segments are small, because the node fills one with zeros at each start.
+    topology = msgspec.structs.replace(topology, limits=Limits(segment_bytes=1 << 20))
     path = tmp_path / "nodes.yaml"
     path.write_text(topology_file.dump(topology))
     return path
 
 
 @pytest.fixture(autouse=True)
-def _secret(monkeypatch: pytest.MonkeyPatch) -> None:
+def _set_secret(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PAXOS_BANK_SECRET", "open sesame")
 
 
-def launch(config: Path, *more: str, node: int = 1) -> subprocess.Popen[str]:
+def launch_node(config: Path, *extra_arguments: str, node: int = 1) -> subprocess.Popen[str]:
     command = [sys.executable, "-m", "consensus.node", "--node", str(node), "--config", str(config)]
-    command += ["--data", str(config.parent / "data"), "--bootstrap", *more]
+    command += ["--data", str(config.parent / "data"), "--bootstrap", *extra_arguments]
     return subprocess.Popen(command, stderr=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
 
-def wait_for(process: subprocess.Popen[str], *texts: str) -> None:
-    """Read its log until each of ``texts`` came."""
+def wait_for_log(process: subprocess.Popen[str], *texts: str) -> None:
+    """Read the log of the process until each of ``texts`` has appeared."""
     assert process.stderr is not None
-    missing = set(texts)
+    missing_texts = set(texts)
     for line in process.stderr:
-        missing -= {text for text in missing if text in line}
-        if not missing:
+        missing_texts -= {text for text in missing_texts if text in line}
+        if not missing_texts:
             return
-    raise AssertionError(f"ended without a word of {missing}")
+    raise AssertionError(f"the process exited without logging {missing_texts}")
 
 
-def wait_serving(process: subprocess.Popen[str]) -> None:
-    wait_for(process, "serving on")
+def wait_until_serving(process: subprocess.Popen[str]) -> None:
+    wait_for_log(process, "serving on")
 
 
-def ends(process: subprocess.Popen[str], signal_number: int = 0) -> tuple[int, list[str]]:
-    """Its exit status and the lines on stderr."""
+def wait_for_exit(process: subprocess.Popen[str], signal_number: int = 0) -> tuple[int, list[str]]:
+    """Send the signal, if any, and wait for the exit. Returns the exit status and the lines on stderr."""
     if signal_number:
         process.send_signal(signal_number)
-    out, errors = process.communicate(timeout=30)
-    assert out == "", "nothing belongs on stdout"
-    return process.returncode, errors.splitlines()
+    stdout, stderr = process.communicate(timeout=30)
+    assert stdout == "", "nothing belongs on stdout"
+    return process.returncode, stderr.splitlines()
 
 
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_asked_to_stop_it_ends_with_0(config: Path, number: int) -> None:
-    process = launch(config)
-    wait_serving(process)
-    status, lines = ends(process, number)
+@pytest.mark.parametrize("signal_number", [signal.SIGTERM, signal.SIGINT])
+def test_stop_signal_gives_exit_status_0(config: Path, signal_number: int) -> None:
+    process = launch_node(config)
+    wait_until_serving(process)
+    status, stderr_lines = wait_for_exit(process, signal_number)
     assert status == 0
-    assert json.loads(lines[-1])["event"] == "stopped"
+    assert json.loads(stderr_lines[-1])["event"] == "stopped"
 
 
 @pytest.mark.long
-def test_killed_it_starts_again_from_what_it_had(config: Path) -> None:
-    process = launch(config)
-    wait_serving(process)
-    assert ends(process, signal.SIGKILL)[0] == -9
-    process = launch(config)
-    wait_serving(process)
-    assert ends(process, signal.SIGTERM)[0] == 0
+def test_killed_node_restarts_from_its_data_folder(config: Path) -> None:
+    process = launch_node(config)
+    wait_until_serving(process)
+    assert wait_for_exit(process, signal.SIGKILL)[0] == -9  # killed by signal 9
+    process = launch_node(config)
+    wait_until_serving(process)
+    assert wait_for_exit(process, signal.SIGTERM)[0] == 0
 
 
-def complain(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> tuple[int, str]:
-    """Exit status and the one line that ``main`` says."""
-    status = main(arguments)
-    lines = capsys.readouterr().err.splitlines()
-    assert len(lines) == 1
-    return status, lines[0]
+def run_main(argv: list[str], capsys: pytest.CaptureFixture[str]) -> tuple[int, str]:
+    """Run ``main`` in this process. Returns its exit status and the one line that it prints on stderr."""
+    status = main(argv)
+    stderr_lines = capsys.readouterr().err.splitlines()
+    assert len(stderr_lines) == 1
+    return status, stderr_lines[0]
 
 
-def arguments(config: Path, *more: str, node: int = 1) -> list[str]:
-    return ["--node", str(node), "--config", str(config), "--data", str(config.parent / "data"), *more]
+def node_arguments(config: Path, *extra_arguments: str, node: int = 1) -> list[str]:
+    return [
+        "--node",
+        str(node),
+        "--config",
+        str(config),
+        "--data",
+        str(config.parent / "data"),
+        *extra_arguments,
+    ]
 
 
-def test_configuration_errors_are_one_line_and_2(
+def test_configuration_error_prints_one_line_and_exits_with_2(
     config: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert complain(arguments(config, node=4), capsys) == (2, f"--node 4: {config} has the nodes 1")
-    status, line = complain(arguments(config.parent / "none.yaml"), capsys)
+    assert run_main(node_arguments(config, node=4), capsys) == (2, f"--node 4: {config} has the nodes 1")
+    status, line = run_main(node_arguments(config.parent / "none.yaml"), capsys)
     assert status == 2
     assert "none.yaml" in line
-    status, line = complain(arguments(config, "--control", "http://x"), capsys)
+    status, line = run_main(node_arguments(config, "--control", "http://x"), capsys)
     assert (status, line) == (2, "--control 'http://x': must look like ws://host:port/ws/worker/")
-    text = config.read_text()
-    config.write_text(text.replace("initial_balance", "initial_balanse"))
-    status, line = complain(arguments(config), capsys)
+    valid_text = config.read_text()
+    config.write_text(valid_text.replace("initial_balance", "initial_balanse"))
+    status, line = run_main(node_arguments(config), capsys)
     assert status == 2
     assert "initial_balanse" in line
-    config.write_text(text)
+    config.write_text(valid_text)
     monkeypatch.delenv("PAXOS_BANK_SECRET")
-    status, line = complain(arguments(config), capsys)
+    status, line = run_main(node_arguments(config), capsys)
     assert status == 2
     assert "PAXOS_BANK_SECRET" in line
 
 
 def test_missing_arguments_are_a_configuration_error(config: Path) -> None:
-    with pytest.raises(SystemExit) as ended:
+    with pytest.raises(SystemExit) as exit_info:
         main(["--node", "1"])
-    assert ended.value.code == 2
+    assert exit_info.value.code == 2
 
 
-def test_a_busy_port_is_said_plainly(config: Path) -> None:
+def test_busy_port_is_reported_clearly(config: Path) -> None:
     node = topology_file.load(config).nodes[1]
     with socket.create_server((node.host, node.port)):
-        status, lines = ends(launch(config))
+        status, stderr_lines = wait_for_exit(launch_node(config))
     assert status == 1
-    assert lines[-1] == f"node 1 cannot listen on 127.0.0.1:{node.port}: address already in use"
+    assert stderr_lines[-1] == f"node 1 cannot listen on 127.0.0.1:{node.port}: address already in use"
 
 
-def test_a_folder_in_use_is_said_plainly(config: Path) -> None:
+def test_data_folder_in_use_is_reported_clearly(config: Path) -> None:
     folder = NodeFolder(config.parent / "data", 1, Ballot(1, 1), 0)
-    status, lines = ends(launch(config))
+    status, stderr_lines = wait_for_exit(launch_node(config))
     folder.close()
     assert status == 1
-    assert lines[-1].endswith(f"is in use by another worker (process {os.getpid()}); stop it first")
+    assert stderr_lines[-1].endswith(f"is in use by another worker (process {os.getpid()}); stop it first")
 
 
-def test_an_unusable_folder_is_said_plainly(config: Path) -> None:
+def test_unusable_data_folder_is_reported_clearly(config: Path) -> None:
     (config.parent / "data").write_text("a file")
-    status, lines = ends(launch(config))
+    status, stderr_lines = wait_for_exit(launch_node(config))
     assert status == 3
-    assert "a part of the path is a file; choose another data folder" in lines[-1]
+    assert "a part of the path is a file; choose another data folder" in stderr_lines[-1]
 
 
-def test_a_log_on_a_full_disk_does_not_change_the_status(config: Path) -> None:
+def test_stderr_on_a_full_disk_does_not_change_the_exit_status(config: Path) -> None:
     command = [sys.executable, "-m", "consensus.node", "--config", str(config), "--data", str(config.parent)]
-    with Path("/dev/full").open("wb") as full:
-        assert subprocess.run([*command, "--node", "7"], stderr=full, check=False).returncode == 2
+    with Path("/dev/full").open("wb") as full_disk:
+        assert subprocess.run([*command, "--node", "7"], stderr=full_disk, check=False).returncode == 2
 
 
-def test_a_site_that_is_away_does_not_matter(config: Path) -> None:
-    with socket.socket() as away:
-        away.bind(("127.0.0.1", 0))  # it does not listen, so it refuses connections
-        process = launch(config, "--control", f"ws://127.0.0.1:{away.getsockname()[1]}/ws/worker/")
-        wait_for(process, "serving on", "no connection to the site")
-        assert ends(process, signal.SIGTERM)[0] == 0
+def test_node_serves_while_the_site_is_unreachable(config: Path) -> None:
+    with socket.socket() as closed_port:
+        closed_port.bind(("127.0.0.1", 0))  # it does not listen, so it refuses connections
+        process = launch_node(
+            config, "--control", f"ws://127.0.0.1:{closed_port.getsockname()[1]}/ws/worker/"
+        )
+        wait_for_log(process, "serving on", "no connection to the site")
+        assert wait_for_exit(process, signal.SIGTERM)[0] == 0
 
 
-def test_the_secret_may_be_in_the_file_beside_the_topology(
+def test_secret_can_come_from_a_file_next_to_the_topology(
     config: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("PAXOS_BANK_SECRET")
-    secret = config.parent / "secret"
-    secret.write_text("\n")
-    assert f"there is no {secret}" in complain(arguments(config), capsys)[1]
-    secret.write_text("open sesame\n")
-    process = launch(config)
-    wait_serving(process)
-    assert ends(process, signal.SIGTERM)[0] == 0
+    secret_file = config.parent / "secret"
+    secret_file.write_text("\n")
+    assert f"there is no {secret_file}" in run_main(node_arguments(config), capsys)[1]
+    secret_file.write_text("open sesame\n")
+    process = launch_node(config)
+    wait_until_serving(process)
+    assert wait_for_exit(process, signal.SIGTERM)[0] == 0
 
 
-def test_it_reports_to_each_site_that_is_named(config: Path) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as first, socket.create_server(("127.0.0.1", 0)) as second:
-        url = f"http://127.0.0.1:{second.getsockname()[1]}"
+def test_node_connects_to_the_sites_from_both_option_and_topology(config: Path) -> None:
+    with (
+        socket.create_server(("127.0.0.1", 0)) as site_from_option,
+        socket.create_server(("127.0.0.1", 0)) as site_from_topology,
+    ):
+        url = f"http://127.0.0.1:{site_from_topology.getsockname()[1]}"
         config.write_text(config.read_text() + f'\nsites: ["{url}"]\n')
-        process = launch(config, "--control", f"ws://127.0.0.1:{first.getsockname()[1]}/ws/worker/")
-        for server in (first, second):
+        process = launch_node(
+            config, "--control", f"ws://127.0.0.1:{site_from_option.getsockname()[1]}/ws/worker/"
+        )
+        for server in (site_from_option, site_from_topology):
             server.settimeout(30)
             connection, _ = server.accept()
             with connection:
                 assert connection.recv(17) == b"GET /ws/worker/ H"
-        ends(process, signal.SIGKILL)
+        wait_for_exit(process, signal.SIGKILL)
 
 
 @pytest.mark.long
-def test_the_bank_has_the_same_command(config: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """``manage.py node`` becomes that process, in any folder, and creates nothing but the node's data."""
+def test_manage_py_node_runs_a_node(config: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """``manage.py node`` works in any folder, and creates only the node's data there."""
     monkeypatch.delenv("PAXOS_BANK_DATA", raising=False)
     manage = Path(__file__).parents[2] / "manage.py"
     command = [sys.executable, str(manage), "node", "--topology", "nodes.yaml", "--node", "1", "--bootstrap"]
     process = subprocess.Popen(
         command, cwd=config.parent, stderr=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     )
-    wait_serving(process)
-    assert ends(process, signal.SIGTERM)[0] == 0
+    wait_until_serving(process)
+    assert wait_for_exit(process, signal.SIGTERM)[0] == 0
     assert sorted(path.name for path in config.parent.iterdir()) == ["nodes.yaml", "var"]
     assert [path.name for path in (config.parent / "var").iterdir()] == ["node-1"]

@@ -1,4 +1,7 @@
-"""A node whose name stands for a loopback address on its own machine."""
+"""Tests of the address that a node listens on, and of its warnings about that address.
+
+A node warns if other hosts cannot reach it, or if they can reach it without TLS.
+"""
 
 from __future__ import annotations
 
@@ -12,21 +15,22 @@ from consensus.node import reachability
 from consensus.protocol.topology import Cluster, Node, Topology
 from tests.net.nodes import SECRET, Owner
 
-DEBIAN = "127.0.1.1"
-ELSEWHERE = "192.0.2.7"
+DEBIAN_LOOPBACK = "127.0.1.1"
+"""The loopback address to which Debian resolves a machine's own name."""
+REMOTE_ADDRESS = "192.0.2.7"
 
 
-async def listening(me: Node) -> Server:
-    server = Server(me, Topology((Cluster(1, (me,), 1, 10),), 10), SECRET, Owner(), Counter(), 1 << 20)
+async def start_server(node: Node) -> Server:
+    server = Server(node, Topology((Cluster(1, (node,), 1, 10),), 10), SECRET, Owner(), Counter(), 1 << 20)
     await server.start()
     return server
 
 
-async def test_a_node_listens_where_it_is_told_to() -> None:
-    alone = await listening(Node(1, DEBIAN, 0))
-    assert alone.addresses == [DEBIAN]
-    await alone.stop()
-    server = await listening(Node(1, DEBIAN, 0, "0.0.0.0"))
+async def test_node_listens_on_its_host_unless_a_listen_address_is_given() -> None:
+    loopback_server = await start_server(Node(1, DEBIAN_LOOPBACK, 0))
+    assert loopback_server.addresses == [DEBIAN_LOOPBACK]
+    await loopback_server.stop()
+    server = await start_server(Node(1, DEBIAN_LOOPBACK, 0, listen="0.0.0.0"))
     assert server.addresses == ["0.0.0.0"]
     assert server._server is not None
     (await sockets.connect("127.0.0.1", server._server.sockets[0].getsockname()[1])).close()
@@ -34,27 +38,29 @@ async def test_a_node_listens_where_it_is_told_to() -> None:
 
 
 @pytest.mark.parametrize(
-    ("listens_on", "hosts", "said"),
+    ("listens_on", "hosts", "should_warn"),
     [
-        ([DEBIAN], ["node-1", "127.0.0.1", ELSEWHERE], True),
-        (["::1", "127.0.0.1"], [ELSEWHERE], True),
-        ([DEBIAN], ["node-1", "127.0.0.1", "::1"], False),
-        (["0.0.0.0"], [ELSEWHERE], False),
-        (["192.0.2.1", "127.0.0.1"], [ELSEWHERE], False),
+        ([DEBIAN_LOOPBACK], ["node-1", "127.0.0.1", REMOTE_ADDRESS], True),
+        (["::1", "127.0.0.1"], [REMOTE_ADDRESS], True),
+        ([DEBIAN_LOOPBACK], ["node-1", "127.0.0.1", "::1"], False),
+        (["0.0.0.0"], [REMOTE_ADDRESS], False),
+        (["192.0.2.1", "127.0.0.1"], [REMOTE_ADDRESS], False),
     ],
 )
-async def test_a_node_that_others_cannot_reach_says_so(
-    caplog: pytest.LogCaptureFixture, listens_on: list[str], hosts: list[str], said: bool
+async def test_node_warns_if_remote_hosts_cannot_reach_it(
+    caplog: pytest.LogCaptureFixture, listens_on: list[str], hosts: list[str], should_warn: bool
 ) -> None:
     await reachability.warn_if_unreachable(Node(1, "node-1", 7101), listens_on, hosts)
-    assert ("node 1 listens on node-1, which is a loopback address" in caplog.text) is said
-    assert (ELSEWHERE in caplog.text) is said
+    assert ("node 1 listens on node-1, which is a loopback address" in caplog.text) is should_warn
+    assert (REMOTE_ADDRESS in caplog.text) is should_warn
 
 
-def test_a_plain_socket_beyond_this_machine_is_a_warning(caplog: pytest.LogCaptureFixture) -> None:
-    plain = Node(1, "bank1.example", 7101)
-    assert not reachability.is_exposed(plain, ["127.0.0.1", "::1"])
+def test_node_warns_if_it_is_reachable_from_other_machines_without_tls(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    node_without_tls = Node(1, "bank1.example", 7101)
+    assert not reachability.is_exposed(node_without_tls, ["127.0.0.1", "::1"])
     assert not reachability.is_exposed(Node(1, "bank1.example", 7101, tls="/tls"), ["0.0.0.0"])
     assert caplog.text == ""
-    assert reachability.is_exposed(plain, ["0.0.0.0"])
+    assert reachability.is_exposed(node_without_tls, ["0.0.0.0"])
     assert "node 1 listens on bank1.example without TLS: the shared secret" in caplog.text

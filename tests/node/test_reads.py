@@ -1,4 +1,4 @@
-"""Reads at real nodes: who answers which level, and a reply that comes after its lease."""
+"""Tests of reads on real nodes: which node answers at each consistency level, and when a lease expires."""
 
 from __future__ import annotations
 
@@ -21,7 +21,8 @@ from tests.waiting import until
 
 
 @pytest.fixture(params=[False, True], ids=["no leases", "leases"])
-async def leasing(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Bank]:
+async def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Bank]:
+    """A running cluster of three, once without and once with leader leases."""
     bank = Bank(msgspec.structs.replace(topology(), lease=request.param), tmp_path)
     bank.start()
     await bank.leader()
@@ -30,74 +31,86 @@ async def leasing(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterat
 
 
 @pytest.fixture
-async def client(leasing: Bank) -> AsyncIterator[BankClient]:
-    async with BankClient(leasing.topology, SECRET) as client:
+async def client(cluster: Bank) -> AsyncIterator[BankClient]:
+    async with BankClient(cluster.topology, SECRET) as client:
         assert await client.ready()
         await client.read([1], Level.EVENTUAL)
-        await until(lambda: all(client.link(node).up for node in leasing.nodes))
+        await until(lambda: all(client.link(node).up for node in cluster.nodes))
         yield client
 
 
-def answers(bank: Bank, monkeypatch: pytest.MonkeyPatch) -> list[int]:
-    """The nodes that answer reads from now on, in order."""
-    found: list[int] = []
-    for me, running in bank.nodes.items():
-        reply = running.node.reply
+def record_answering_nodes(bank: Bank, monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    """Returns a list to which a node's id is appended whenever that node answers a read."""
+    answering_nodes: list[int] = []
+    for node_id, running in bank.nodes.items():
+        real_reply = running.node.reply
 
-        def spy(replies: list[ReplyTo], now_us: int, me: int = me, reply: Any = reply) -> None:
-            found.extend(me for each in replies if isinstance(each.message, ReadReplies))
-            reply(replies, now_us)
+        def spy(
+            replies: list[ReplyTo], now_us: int, node_id: int = node_id, real_reply: Any = real_reply
+        ) -> None:
+            answering_nodes.extend(
+                node_id for reply_to in replies if isinstance(reply_to.message, ReadReplies)
+            )
+            real_reply(replies, now_us)
 
         monkeypatch.setattr(running.node, "reply", spy)
-    return found
+    return answering_nodes
 
 
-async def test_each_level_is_answered_by_whom_it_should_be(
-    leasing: Bank, client: BankClient, monkeypatch: pytest.MonkeyPatch
+async def test_each_consistency_level_is_served_by_the_expected_role(
+    cluster: Bank, client: BankClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    leader = await leasing.leader()
+    leader = await cluster.leader()
     result = await client.transfer(1, 2, 5)
     version = result.accounts[2]["version"]
-    fresh = [one.node.replica.reads.freshness for me, one in leasing.nodes.items() if me != leader]
-    await until(lambda: all(each.since_us is not None for each in fresh))
-    found = answers(leasing, monkeypatch)
-    for level, asked, at_follower in (
+    follower_freshness = [
+        running.node.replica.reads.freshness
+        for node_id, running in cluster.nodes.items()
+        if node_id != leader
+    ]
+    await until(lambda: all(freshness.since_us is not None for freshness in follower_freshness))
+    answering_nodes = record_answering_nodes(cluster, monkeypatch)
+    for level, options, is_served_by_follower in (
         (Level.LINEARIZABLE, {}, False),
         (Level.LEASE, {}, False),
         (Level.BOUNDED, {"bound_ms": 30_000}, True),
         (Level.RYW, {"versions": [version]}, True),
         (Level.EVENTUAL, {}, True),
     ):
-        found.clear()
-        seen = [(await client.read([2], level, **asked)).values[2] for _ in range(2)]  # type: ignore[arg-type]
+        answering_nodes.clear()
+        rows = [(await client.read([2], level, **options)).values[2] for _ in range(2)]  # type: ignore[arg-type]
         if level in (Level.LINEARIZABLE, Level.LEASE, Level.RYW):
-            assert seen == [(version, 105)] * 2
-        if level != Level.RYW:  # which may wait for the version too long at a busy follower
-            assert {node == leader for node in found} == {not at_follower}
+            assert rows == [(version, 105)] * 2  # (version, balance)
+        # RYW (read your writes) is exempt, because a busy follower may take too long to reach the version.
+        if level != Level.RYW:
+            assert {node == leader for node in answering_nodes} == {not is_served_by_follower}
 
 
 async def test_a_follower_answers_a_linearizable_read(
-    leasing: Bank, client: BankClient, monkeypatch: pytest.MonkeyPatch
+    cluster: Bank, client: BankClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    leader = await leasing.leader()
+    leader = await cluster.leader()
     await client.transfer(1, 2, 5)
-    found = answers(leasing, monkeypatch)
+    answering_nodes = record_answering_nodes(cluster, monkeypatch)
     client._channels[1].leadership.leader = 0  # the client does not know the leader
-    values = await asyncio.gather(*(client.read([2]) for _ in range(6)))
-    assert {value.values[2] for value in values} == {(1, 105)}
-    assert set(found) - {leader}
+    results = await asyncio.gather(*(client.read([2]) for _ in range(6)))
+    assert {result.values[2] for result in results} == {(1, 105)}
+    assert set(answering_nodes) - {leader}
 
 
-async def test_a_reply_that_is_late_for_its_lease_is_discarded(
-    leasing: Bank, monkeypatch: pytest.MonkeyPatch
+async def test_reply_is_discarded_if_its_lease_has_expired(
+    cluster: Bank, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    node = leasing.nodes[1].node
+    node = cluster.nodes[1].node
 
-    sent: list[bytes] = []
-    monkeypatch.setitem(node._clients, 999, SimpleNamespace(send=sent.append))  # type: ignore[arg-type]
+    sent_data: list[bytes] = []
+    # Add a fake client connection with the id 999, and freeze the clock at 5,000 µs.
+    monkeypatch.setitem(node._clients, 999, SimpleNamespace(send=sent_data.append))  # type: ignore[arg-type]
     monkeypatch.setattr(runtime, "read_us", lambda: 5_000)
-    for request, until_us in ((1, 0), (2, 5_000), (3, 5_001), (4, 4_999)):
+    # An expiry time of 0 means that the reply does not rely on a lease.
+    for request, lease_expiry_us in ((1, 0), (2, 5_000), (3, 5_001), (4, 4_999)):
         reply = ReadReplies([ReadResult(request, 1, (0, 0))])
-        node.reply([ReplyTo(999, reply, until_us)], 1)
-    told = [decode_frame(frame(1, [data], 1))[1][0].results[0].request for data in sent]
-    assert told == [1, 3]
+        node.reply([ReplyTo(999, reply, lease_expiry_us)], 1)
+    sent_replies = [decode_frame(frame(1, [data], 1))[1][0] for data in sent_data]
+    answered_requests = [sent_reply.results[0].request for sent_reply in sent_replies]
+    assert answered_requests == [1, 3]

@@ -1,4 +1,7 @@
-"""A running bank whose nodes are restarted one by one, and one that gets a further cluster."""
+"""Tests of a rollout (restarting the nodes one by one), and of adding a cluster to a running bank.
+
+``form`` initialises the clusters that are new, and returns whether there were any.
+"""
 
 from __future__ import annotations
 
@@ -26,19 +29,19 @@ WAIT_S = 60
 
 
 @contextlib.asynccontextmanager
-async def service(bank: Bank, changed: Topology) -> AsyncIterator[None]:
-    """What a service manager does: a node that has stopped starts again, now with the changed topology."""
+async def service_manager(bank: Bank, new_topology: Topology) -> AsyncIterator[None]:
+    """Act like systemd: restart every node that stops, and give it the new topology."""
 
-    async def watch() -> None:
+    async def restart_stopped_nodes() -> None:
         while True:
-            for me, running in list(bank.nodes.items()):
+            for node_id, running in list(bank.nodes.items()):
                 if running.task.done():
                     running.folder.close()
-                    bank.topology = changed
-                    bank.start(me, bootstrap=False)
+                    bank.topology = new_topology
+                    bank.start(node_id, bootstrap=False)
             await asyncio.sleep(0.01)
 
-    task = asyncio.create_task(watch())
+    task = asyncio.create_task(restart_stopped_nodes())
     try:
         yield
     finally:
@@ -46,118 +49,130 @@ async def service(bank: Bank, changed: Topology) -> AsyncIterator[None]:
 
 
 @pytest.mark.long
-async def test_a_bank_grows_by_a_cluster_while_it_serves(tmp_path: Path) -> None:
-    small = msgspec.structs.replace(topology(), init=True, limits=Limits(segment_bytes=1 << 20))
-    large = with_new_cluster(small, ["127.0.0.1"] * 3)
-    large = with_ports(large, [*(node.port for node in small.nodes.values()), *ports.free_ports(3)])
-    assert large.clusters[1].members == (4, 5, 6) and large.accounts == small.accounts
-    bank, added = Bank(small, tmp_path / "old"), Bank(large, tmp_path / "new")
+async def test_bank_gains_a_cluster_while_it_serves_transfers(tmp_path: Path) -> None:
+    old_topology = msgspec.structs.replace(topology(), init=True, limits=Limits(segment_bytes=1 << 20))
+    grown_topology = with_new_cluster(old_topology, ["127.0.0.1"] * 3)
+    grown_topology = with_ports(
+        grown_topology, [*(node.port for node in old_topology.nodes.values()), *ports.free_ports(3)]
+    )
+    assert (
+        grown_topology.clusters[1].members == (4, 5, 6) and grown_topology.accounts == old_topology.accounts
+    )
+    bank, new_cluster = Bank(old_topology, tmp_path / "old"), Bank(grown_topology, tmp_path / "new")
     bank.start()
-    assert await form(small, SECRET)
+    assert await form(old_topology, SECRET)
     await bank.leader()
-    async with AdminClient(small, SECRET) as fleet:
-        await backup.save(fleet, tmp_path / "small.zip", lambda text: None)
-    added.start(4, 5, 6)
-    committed = 0
-    done = asyncio.Event()
+    async with AdminClient(old_topology, SECRET) as admin:
+        await backup.save(admin, tmp_path / "small.zip", lambda text: None)
+    new_cluster.start(4, 5, 6)
+    round_trips = 0
+    stop_load = asyncio.Event()
     try:
-        async with AdminClient(large, SECRET) as fleet, BankClient(small, SECRET) as client:
+        async with AdminClient(grown_topology, SECRET) as admin, BankClient(old_topology, SECRET) as client:
 
-            async def load() -> None:
-                nonlocal committed
-                while not done.is_set():
+            async def send_transfers() -> None:
+                nonlocal round_trips
+                while not stop_load.is_set():
                     result = await client.transfer(1, 2, 1, deadline_s=WAIT_S)
-                    back = await client.transfer(2, 1, 1, deadline_s=WAIT_S)
-                    assert (result.outcome, back.outcome) == ("committed", "committed")
-                    committed += 1
+                    return_result = await client.transfer(2, 1, 1, deadline_s=WAIT_S)
+                    assert (result.outcome, return_result.outcome) == ("committed", "committed")
+                    round_trips += 1
                     await asyncio.sleep(0.01)  # some load is enough; it need not take a whole core
 
-            assert await form(large, SECRET), "the new cluster is formed, and the old one stays"
-            await fleet.wait_leaders([2], large.nodes, WAIT_S)
-            async with asyncio.TaskGroup() as group, service(bank, large):
-                group.create_task(load())
+            assert await form(grown_topology, SECRET), "only the new cluster needs to be formed"
+            await admin.wait_leaders([2], grown_topology.nodes, WAIT_S)
+            async with asyncio.TaskGroup() as group, service_manager(bank, grown_topology):
+                group.create_task(send_transfers())
                 reports: list[str] = []
-                await rollout_of(bank, fleet, reports)
-                before = committed
-                await fleet.wait_leaders([1, 2], large.nodes, WAIT_S)
+                await restart_original_nodes(bank, admin, reports)
+                round_trips_after_rollout = round_trips
+                await admin.wait_leaders([1, 2], grown_topology.nodes, WAIT_S)
 
-                async def save(part: object) -> None:
-                    """A redistribution that nobody resumes."""
+                async def discard_progress(part: object) -> None:
+                    """Discard the mover's progress, because this test never resumes the move."""
 
-                mover = Mover(large, "ab" * 16, [AccountMove(7, 1, 2)], fleet.ask_one, save)
+                mover = Mover(
+                    grown_topology,
+                    "ab" * 16,
+                    [AccountMove(account=7, source=1, target=2)],
+                    admin.ask_one,
+                    discard_progress,
+                )
                 async with asyncio.timeout(WAIT_S):
                     assert await mover.run() == "done"
-                done.set()
-            assert before > 0 and reports[0].startswith("node ") and len(reports) == 3
-            paid = await client.transfer(7, 8, 30, deadline_s=WAIT_S)
-            assert (paid.outcome, paid.clusters) == ("committed", (2, 1)), (
-                "the running client finds the cluster"
+                stop_load.set()
+            assert round_trips_after_rollout > 0 and reports[0].startswith("node ") and len(reports) == 3
+            payment = await client.transfer(7, 8, 30, deadline_s=WAIT_S)
+            assert (payment.outcome, payment.clusters) == ("committed", (2, 1)), (
+                "a client with the old topology discovers the new cluster"
             )
+            # A consistent snapshot (a cut) cannot be taken with the old topology.
             with pytest.raises(CutError, match="has grown to 2 clusters, and this topology has 1"):
-                await take_cut(small, fleet.ask_one, lambda cluster: cluster.members, timeout_s=WAIT_S)
-            assert not await form(large, SECRET)
+                await take_cut(old_topology, admin.ask_one, lambda cluster: cluster.members, timeout_s=WAIT_S)
+            assert not await form(grown_topology, SECRET)
 
-            await added.close()
-            added = Bank(large, tmp_path / "lost")
-            added.start(4, 5, 6)
+            # The new cluster loses its disks. The backup from before the bank grew can still be restored.
+            await new_cluster.close()
+            new_cluster = Bank(grown_topology, tmp_path / "lost")
+            new_cluster.start(4, 5, 6)
             with pytest.raises(FormationError, match="cluster 2 have no data, but the bank exists"):
-                await form(large, SECRET)
-            await backup.restore(fleet, tmp_path / "small.zip", reports.append)
+                await form(grown_topology, SECRET)
+            await backup.restore(admin, tmp_path / "small.zip", reports.append)
             assert (await client.transfer(7, 8, 30, deadline_s=WAIT_S)).outcome == "committed"
             assert client.owner_of(7) == 1
     finally:
         await bank.close()
-        await added.close()
+        await new_cluster.close()
 
 
-async def rollout_of(bank: Bank, fleet: AdminClient, reports: list[str]) -> None:
-    """Restart the nodes that the bank had before."""
+async def restart_original_nodes(bank: Bank, admin: AdminClient, reports: list[str]) -> None:
+    """Restart the nodes of the original cluster one by one."""
     async with AdminClient(
-        msgspec.structs.replace(fleet.topology, clusters=fleet.topology.clusters[:1]), SECRET
-    ) as old:
-        await rollout(old, reports.append, restart_timeout_s=WAIT_S)
+        msgspec.structs.replace(admin.topology, clusters=admin.topology.clusters[:1]), SECRET
+    ) as old_cluster_admin:
+        await rollout(old_cluster_admin, reports.append, restart_timeout_s=WAIT_S)
 
 
 @pytest.mark.long
-async def test_a_node_that_does_not_come_back_ends_the_rollout(
+async def test_rollout_stops_if_a_node_does_not_come_back(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     bank = Bank(topology(), tmp_path)
     bank.start()
     try:
         await bank.leader()
-        async with AdminClient(bank.topology, SECRET) as fleet:
+        async with AdminClient(bank.topology, SECRET) as admin:
             reports: list[str] = []
             with pytest.raises(RolloutError, match=r"has not come back within 0\.5 s, and no further node"):
-                await rollout(fleet, reports.append, restart_timeout_s=0.5)
+                await rollout(admin, reports.append, restart_timeout_s=0.5)
             assert len(reports) == 1
             monkeypatch.setattr("consensus.client.rollout.STATUS_TIMEOUT_S", 1.0)
             with pytest.raises(RolloutError, match=r"nodes \[\d\] do not vote"):
-                await rollout(fleet, reports.append)
+                await rollout(admin, reports.append)
             assert len(reports) == 1
     finally:
         await bank.close()
 
 
-async def test_a_cluster_that_lost_all_its_disks_is_not_formed_anew(tmp_path: Path) -> None:
-    whole = msgspec.structs.replace(topology(clusters=2), init=True)
-    bank = Bank(whole, tmp_path)
+async def test_cluster_that_lost_all_its_disks_is_not_formed_again(tmp_path: Path) -> None:
+    two_clusters = msgspec.structs.replace(topology(clusters=2), init=True)
+    bank = Bank(two_clusters, tmp_path)
     bank.start()
     try:
-        assert await form(whole, SECRET)
-        await bank.wait_status(lambda found: all(status["formed"] for status in found.values()))
+        assert await form(two_clusters, SECRET)
+        await bank.wait_status(lambda statuses: all(status["formed"] for status in statuses.values()))
         await bank.stop(4, 5, 6)
-        lost = Bank(whole, tmp_path / "empty")
-        lost.start(4, 5, 6)
+        wiped_cluster = Bank(two_clusters, tmp_path / "empty")
+        wiped_cluster.start(4, 5, 6)
         try:
             with pytest.raises(FormationError, match="cluster 2 have no data, but the bank exists: restore"):
-                await form(whole, SECRET)
+                await form(two_clusters, SECRET)
         finally:
-            await lost.close()
+            await wiped_cluster.close()
     finally:
         await bank.close()
 
 
-def test_init_forms_the_added_cluster_of_a_bank_that_began_with_bootstrap() -> None:
-    before = msgspec.structs.replace(topology(), limits=Limits())
-    assert not before.init and with_new_cluster(before, ["127.0.0.1"]).init
+def test_adding_a_cluster_to_a_bootstrapped_bank_turns_on_init() -> None:
+    bootstrap_topology = msgspec.structs.replace(topology(), limits=Limits())
+    assert not bootstrap_topology.init and with_new_cluster(bootstrap_topology, ["127.0.0.1"]).init

@@ -1,4 +1,8 @@
-"""Nodes that serve, fail, recover, are reset, lose their disk: three of them in this process."""
+"""Three nodes run in this process, and go through restarts, failures, resets and disk faults.
+
+Every account starts with a balance of 100. The command ``fail`` makes a node act as if it had crashed, until
+``recover``. The command ``reset`` returns the bank to its initial state, and starts a new *incarnation*.
+"""
 
 from __future__ import annotations
 
@@ -37,41 +41,42 @@ async def transfer(bank: Bank, amount: int = 1, deadline_s: float = 15.0) -> str
         await client.close()
 
 
-def balances(bank: Bank) -> dict[int, list[int]]:
+def balances_by_node(bank: Bank) -> dict[int, list[int]]:
     """Balance of accounts 1 and 2 on every running node."""
     return {
-        me: [one.node.replica.machine.state.accounts[account].balance for account in (1, 2)]
-        for me, one in bank.nodes.items()
+        node_id: [running.node.replica.machine.state.accounts[account].balance for account in (1, 2)]
+        for node_id, running in bank.nodes.items()
     }
 
 
-async def everywhere(bank: Bank, first: int, second: int) -> None:
-    await until(lambda: all(pair == [first, second] for pair in balances(bank).values()))
+async def wait_for_balances(bank: Bank, balance_1: int, balance_2: int) -> None:
+    """Wait until accounts 1 and 2 have these balances on every running node."""
+    await until(lambda: all(pair == [balance_1, balance_2] for pair in balances_by_node(bank).values()))
 
 
-async def test_a_transfer_reaches_every_node_and_survives_a_restart_of_all(bank: Bank) -> None:
+async def test_transfer_reaches_every_node_and_survives_a_restart_of_all_nodes(bank: Bank) -> None:
     assert await transfer(bank, 30) == "committed"
     assert await transfer(bank, 71) == "aborted"
-    await everywhere(bank, 70, 130)
-    assert await bank.stop() == {1: 0, 2: 0, 3: 0}
+    await wait_for_balances(bank, 70, 130)
+    assert await bank.stop() == {1: 0, 2: 0, 3: 0}  # exit status by node
     bank.start(bootstrap=False)
-    await everywhere(bank, 70, 130)
+    await wait_for_balances(bank, 70, 130)
     assert await transfer(bank, 5) == "committed"
-    await everywhere(bank, 65, 135)
+    await wait_for_balances(bank, 65, 135)
 
 
-async def test_a_restart_after_checkpoints_and_dropped_segments(tmp_path: Path) -> None:
+async def test_state_survives_a_restart_after_checkpoints_and_dropped_segments(tmp_path: Path) -> None:
     bank = Bank(topology(checkpoint_slots=5, retain_slots=10), tmp_path)
     bank.start()
     for _ in range(12):
         assert await transfer(bank) == "committed"
-    await everywhere(bank, 88, 112)
-    await bank.wait_status(lambda all_: all(s["checkpoint"] >= 5 for s in all_.values()))
+    await wait_for_balances(bank, 88, 112)
+    await bank.wait_status(lambda statuses: all(status["checkpoint"] >= 5 for status in statuses.values()))
     await bank.stop()
     bank.start(bootstrap=False)
-    await everywhere(bank, 88, 112)
+    await wait_for_balances(bank, 88, 112)
     assert await transfer(bank) == "committed"
-    await everywhere(bank, 87, 113)
+    await wait_for_balances(bank, 87, 113)
     await bank.close()
 
 
@@ -80,132 +85,134 @@ async def test_a_failed_leader_is_replaced_and_follows_when_it_recovers(bank: Ba
     leader = await bank.leader()
     await bank.call(leader, "fail")
     assert (await bank.call(leader, "status"))["state"] == "failed"
-    other = await bank.leader(besides=leader)
+    new_leader = await bank.leader(besides=leader)
     assert await transfer(bank, 10) == "committed"
-    assert balances(bank)[leader] == [100, 100]
+    assert balances_by_node(bank)[leader] == [100, 100]
     await bank.call(leader, "recover")
-    await everywhere(bank, 90, 110)
+    await wait_for_balances(bank, 90, 110)
     status = await bank.call(leader, "status")
-    assert (status["state"], status["leader"]) == ("up", other)
+    assert (status["state"], status["leader"]) == ("up", new_leader)
 
 
-async def test_a_failed_node_neither_hears_nor_answers_clients_until_it_recovers(bank: Bank) -> None:
+async def test_failed_node_ignores_clients_until_it_recovers(bank: Bank) -> None:
     address = bank.topology.nodes[2]
-    heard: list[Any] = []
+    welcome = Welcome(PROTOCOL_VERSION, node=2, cluster=1, incarnation=1, takes_pongs=True)
+    received: list[Any] = []
     wire = await dial(
-        address.host, address.port, SECRET, lambda _, messages: heard.extend(messages), lambda _: None
+        address.host, address.port, SECRET, lambda _, messages: received.extend(messages), lambda _: None
     )
     wire.send(codec.encode(Hello(PROTOCOL_VERSION, Role.CLIENT, 0, 0)))
     wire.flush()
-    await until(lambda: heard == [Welcome(PROTOCOL_VERSION, 2, 1, 1, True)])
+    await until(lambda: received == [welcome])
     await bank.call(2, "fail")
     wire.send(codec.encode(WhoLeads()))
     wire.flush()
-    wire.incarnation = 9  # not even this is answered
+    wire.incarnation = 9  # even a frame of a wrong incarnation gets no answer
     wire.send(codec.encode(WhoLeads()))
     wire.flush()
     wire.incarnation = 1
-    late = await dial(
-        address.host, address.port, SECRET, lambda _, messages: heard.extend(messages), lambda _: None
+    late_wire = await dial(
+        address.host, address.port, SECRET, lambda _, messages: received.extend(messages), lambda _: None
     )
-    late.send(codec.encode(Hello(PROTOCOL_VERSION, Role.CLIENT, 0, 0)))
-    late.flush()
+    late_wire.send(codec.encode(Hello(PROTOCOL_VERSION, Role.CLIENT, 0, 0)))
+    late_wire.flush()
     assert (await bank.call(2, "status"))["state"] == "failed"
-    assert len(heard) == 1
+    assert len(received) == 1
     await bank.call(2, "recover")
-    await until(lambda: heard[1:] == [Welcome(PROTOCOL_VERSION, 2, 1, 1, True)])
+    await until(lambda: received[1:] == [welcome])
     wire.send(codec.encode(WhoLeads()))
-    await until(lambda: isinstance(heard[-1], Leads))
+    await until(lambda: isinstance(received[-1], Leads))
     wire.close()
-    late.close()
+    late_wire.close()
 
 
 @pytest.mark.usefixtures("short_startup_grace")
-async def test_nothing_leaves_a_failed_node_for_its_peers(bank: Bank) -> None:
+async def test_failed_node_sends_nothing_to_its_peers(bank: Bank) -> None:
     leader = await bank.leader()
     node = bank.nodes[leader].node
     await until(lambda: len(node._peers.wires) == 2)
     await bank.call(leader, "fail")
-    sent = [wire.sent for wire in node._peers.wires.values()]
+    sent_before = [wire.sent for wire in node._peers.wires.values()]
     node.transmit(tuple(bank.nodes), codec.encode(WhoLeads()))
     node._transmit_delayed(2 if leader != 2 else 3, codec.encode(WhoLeads()), 1)
     await bank.leader(besides=leader)
-    assert [wire.sent for wire in node._peers.wires.values()] == sent
+    assert [wire.sent for wire in node._peers.wires.values()] == sent_before
 
 
 @pytest.mark.usefixtures("short_startup_grace")
-async def test_a_cut_leader_cannot_commit_until_the_links_heal(bank: Bank) -> None:
+async def test_leader_with_cut_links_is_replaced_and_catches_up_after_healing(bank: Bank) -> None:
     leader = await bank.leader()
-    followers = [me for me in bank.nodes if me != leader]
+    followers = [node_id for node_id in bank.nodes if node_id != leader]
     for follower in followers:
         await bank.call(leader, "link", to=follower, cut=True)
     assert sorted((await bank.call(leader, "status"))["links"]) == sorted(map(str, followers))
     await bank.leader(besides=leader)
     assert await transfer(bank, 10) == "committed"
     await bank.call(leader, "heal")
-    await everywhere(bank, 90, 110)
+    await wait_for_balances(bank, 90, 110)
 
 
-async def test_slow_and_lossy_links_only_slow_things_down(bank: Bank) -> None:
+async def test_transfer_commits_over_slow_and_lossy_links(bank: Bank) -> None:
     leader = await bank.leader()
-    for me in bank.nodes:
-        if me != leader:
-            await bank.call(leader, "link", to=me, delay_ms=10, loss=0.2)
-            await bank.call(me, "link", to=leader, delay_ms=10, loss=0.2)
+    for node_id in bank.nodes:
+        if node_id != leader:
+            await bank.call(leader, "link", to=node_id, delay_ms=10, loss=0.2)
+            await bank.call(node_id, "link", to=leader, delay_ms=10, loss=0.2)
     assert await transfer(bank, 10) == "committed"
     assert bank.nodes[leader].node.faults.delayed_bytes >= 0
-    for me in bank.nodes:
-        await bank.call(me, "heal")
-    await everywhere(bank, 90, 110)
-    await until(lambda: all(one.node.faults.delayed_bytes == 0 for one in bank.nodes.values()))
+    for node_id in bank.nodes:
+        await bank.call(node_id, "heal")
+    await wait_for_balances(bank, 90, 110)
+    await until(lambda: all(running.node.faults.delayed_bytes == 0 for running in bank.nodes.values()))
 
 
 # --- incarnations -----------------------------------------------------------------------------------
 
 
-async def test_a_reset_of_one_node_reaches_all_and_clients(bank: Bank) -> None:
+async def test_reset_of_one_node_reaches_all_nodes_and_clients(bank: Bank) -> None:
     client = BankClient(bank.topology, SECRET)
     await client.start()
     assert (await client.transfer(1, 2, 10)).outcome == "committed"
     await bank.call(2, "reset", incarnation=7)
-    await bank.wait_status(lambda all_: {s["incarnation"] for s in all_.values()} == {7})
-    await everywhere(bank, 100, 100)
-    # The client may have sent this before it received the new incarnation.
-    first = (await client.transfer(1, 2, 3, deadline_s=15.0)).outcome
-    assert first in ("unknown", "committed")
-    left = 94 if first == "committed" else 97
+    await bank.wait_status(lambda statuses: {status["incarnation"] for status in statuses.values()} == {7})
+    await wait_for_balances(bank, 100, 100)
+    # The client may send this transfer before it learns of the new incarnation.
+    first_outcome = (await client.transfer(1, 2, 3, deadline_s=15.0)).outcome
+    assert first_outcome in ("unknown", "committed")
+    payer_balance = 94 if first_outcome == "committed" else 97
     assert (await client.transfer(1, 2, 3, deadline_s=15.0)).outcome == "committed"
     await client.close()
-    await everywhere(bank, left, 200 - left)
+    await wait_for_balances(bank, payer_balance, 200 - payer_balance)
     assert (await bank.call(1, "reset", incarnation=7)) == {}
     await bank.stop()
     bank.start(bootstrap=False)
-    await everywhere(bank, left, 200 - left)
-    assert {one.node.incarnation for one in bank.nodes.values()} == {7}
+    await wait_for_balances(bank, payer_balance, 200 - payer_balance)
+    assert {running.node.incarnation for running in bank.nodes.values()} == {7}
 
 
-async def test_a_node_that_was_away_joins_the_new_incarnation(bank: Bank) -> None:
+async def test_node_that_was_down_during_a_reset_joins_the_new_incarnation(bank: Bank) -> None:
     await bank.stop(3)
     await bank.call(1, "reset", incarnation=2)
-    await bank.wait_status(lambda all_: {s["incarnation"] for s in all_.values()} == {2})
+    await bank.wait_status(lambda statuses: {status["incarnation"] for status in statuses.values()} == {2})
     assert await transfer(bank, 10) == "committed"
     bank.start(3, bootstrap=False)
-    await everywhere(bank, 90, 110)
+    await wait_for_balances(bank, 90, 110)
     assert bank.nodes[3].node.status()["role"] == "follower"
 
 
-async def test_frames_of_an_earlier_incarnation_do_nothing(bank: Bank) -> None:
+async def test_frames_of_an_earlier_incarnation_have_no_effect(bank: Bank) -> None:
     await bank.call(1, "reset", incarnation=2)
-    await bank.wait_status(lambda all_: {s["incarnation"] for s in all_.values()} == {2})
-    heard: list[tuple[int, Any]] = []
+    await bank.wait_status(lambda statuses: {status["incarnation"] for status in statuses.values()} == {2})
+    received: list[tuple[int, Any]] = []  # (incarnation of the frame, message)
 
-    async def speak(role: Role, node: int, message: Any) -> Wire:
+    async def send_stale_message(role: Role, node: int, message: Any) -> Wire:
+        """Connect to node 1 in the outdated incarnation 1, and send a Hello and then ``message``."""
         address = bank.topology.nodes[1]
         wire = await dial(
             address.host,
             address.port,
             SECRET,
-            lambda incarnation, messages: heard.extend((incarnation, one) for one in messages),
+            lambda incarnation, messages: received.extend((incarnation, reply) for reply in messages),
             lambda _: None,
         )
         wire.incarnation = 1
@@ -215,78 +222,84 @@ async def test_frames_of_an_earlier_incarnation_do_nothing(bank: Bank) -> None:
         return wire
 
     ballot = bank.nodes[1].node.status()["ballot"]
-    peer = await speak(Role.PEER, 2, Heartbeat(Ballot(99, 2), 1, 0, 0, 0))
-    client = await speak(Role.CLIENT, 0, WhoLeads())
-    await bank.wait_status(lambda all_: all_[1]["counters"].get("frames_stale") == 2)
-    await until(lambda: len(heard) == 3)
-    assert heard == [(2, Welcome(PROTOCOL_VERSION, 1, 1, 2, True))] * 3, (
-        "two greetings, one more to the client"
+    peer = await send_stale_message(Role.PEER, 2, Heartbeat(Ballot(99, 2), 1, 0, 0, 0))
+    client = await send_stale_message(Role.CLIENT, 0, WhoLeads())
+    await bank.wait_status(lambda statuses: statuses[1]["counters"].get("frames_stale") == 2)
+    await until(lambda: len(received) == 3)
+    welcome = Welcome(PROTOCOL_VERSION, node=1, cluster=1, incarnation=2, takes_pongs=True)
+    assert received == [(2, welcome)] * 3, (
+        "each Hello gets a Welcome, and the client gets another for its stale request"
     )
     assert bank.nodes[1].node.status()["ballot"] == ballot
     peer.close()
     client.close()
 
 
-async def test_a_node_without_its_folder_learns_and_votes_again(bank: Bank) -> None:
+async def test_node_that_lost_its_folder_becomes_a_learner_and_then_votes_again(bank: Bank) -> None:
     assert await transfer(bank, 10) == "committed"
     await bank.call(1, "reset", incarnation=4)
-    await bank.wait_status(lambda all_: {s["incarnation"] for s in all_.values()} == {4})
+    await bank.wait_status(lambda statuses: {status["incarnation"] for status in statuses.values()} == {4})
     assert await transfer(bank, 20) == "committed"
     await bank.stop(3)
     for path in sorted((bank.data / "node-3").rglob("*"), reverse=True):
         path.rmdir() if path.is_dir() else path.unlink()
     bank.start(3, bootstrap=False)
     assert bank.nodes[3].node.status()["role"] == "learner"
-    await bank.wait_status(lambda all_: all_[3]["role"] == "follower" and all_[3]["incarnation"] == 4)
+    await bank.wait_status(
+        lambda statuses: statuses[3]["role"] == "follower" and statuses[3]["incarnation"] == 4
+    )
     journal = bank.data / "node-3" / "incarnation-4" / "journal" / "00000001.segment"
-    first = scan_segment(journal.read_bytes()).records[0]
-    assert first == SegmentHead(4, BALLOT_NONE, 0, True), "it may have voted there, so it promised nothing"
-    await everywhere(bank, 80, 120)
+    first_record = scan_segment(journal.read_bytes()).records[0]
+    assert first_record == SegmentHead(incarnation=4, promised=BALLOT_NONE, watermark=0, learner=True), (
+        "the node may have voted in this incarnation already, so it starts as a learner without a promise"
+    )
+    await wait_for_balances(bank, 80, 120)
     await bank.stop(await bank.leader())
-    assert await transfer(bank, 1) == "committed", "the former learner makes the majority"
+    assert await transfer(bank, 1) == "committed", "the majority now depends on the former learner"
 
 
-async def test_a_node_with_a_damaged_journal_learns_and_votes_again(bank: Bank) -> None:
+async def test_node_with_a_damaged_journal_becomes_a_learner_and_then_a_follower(bank: Bank) -> None:
     assert await transfer(bank, 10) == "committed"
-    await everywhere(bank, 90, 110)
+    await wait_for_balances(bank, 90, 110)
     follower = 3 if await bank.leader() != 3 else 2
     await bank.stop(follower)
-    flip(bank.data / f"node-{follower}" / "incarnation-1" / "journal" / "00000001.segment", 80)
+    flip(bank.data / f"node-{follower}" / "incarnation-1" / "journal" / "00000001.segment", byte=80)
     bank.start(follower, bootstrap=False)
     assert bank.nodes[follower].node.status()["role"] == "learner"
-    await bank.wait_status(lambda all_: all_[follower]["role"] == "follower")
-    await everywhere(bank, 90, 110)
+    await bank.wait_status(lambda statuses: statuses[follower]["role"] == "follower")
+    await wait_for_balances(bank, 90, 110)
 
 
 # --- the disk ---------------------------------------------------------------------------------------
 
 
 async def test_a_failing_disk_ends_the_node_and_nothing_more_is_promised(bank: Bank) -> None:
+    """A follower exits after a write error, and catches up when it is restarted."""
     leader = await bank.leader()
-    victim = next(me for me in bank.nodes if me != leader)
+    victim = next(node_id for node_id in bank.nodes if node_id != leader)
     running = bank.nodes.pop(victim)
     running.files.error = errno.EIO
     assert await transfer(bank, 10) == "committed"
     async with asyncio.timeout(20):
-        assert await running.task == 3
+        assert await running.task == 3  # the exit status for a disk error
     running.folder.close()
     bank.start(victim, bootstrap=False)
-    await everywhere(bank, 90, 110)
+    await wait_for_balances(bank, 90, 110)
 
 
-async def test_a_replica_that_fails_ends_its_node_and_the_others_go_on(
+async def test_exception_in_a_replica_stops_only_its_node(
     bank: Bank, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     leader = await bank.leader()
-    victim = next(me for me in bank.nodes if me != leader)
+    victim = next(node_id for node_id in bank.nodes if node_id != leader)
     running = bank.nodes.pop(victim)
 
-    def broken(now_us: int, input: object) -> None:
+    def failing_step(now_us: int, input: object) -> None:
         raise AssertionError("a thing that cannot be")
 
-    monkeypatch.setattr(running.node.replica, "step", broken)
+    monkeypatch.setattr(running.node.replica, "step", failing_step)
     async with asyncio.timeout(20):
-        assert await running.task == 1
+        assert await running.task == 1  # the exit status for a failed replica
     assert "a thing that cannot be" in caplog.text
     running.folder.close()
     assert await transfer(bank, 10) == "committed"
@@ -295,51 +308,59 @@ async def test_a_replica_that_fails_ends_its_node_and_the_others_go_on(
 async def test_a_stalled_disk_costs_the_leader_its_office(bank: Bank) -> None:
     leader = await bank.leader()
     running = bank.nodes[leader]
-    running.files.gate.clear()
+    running.files.gate.clear()  # blocks disk writes until the gate is set
     assert await transfer(bank, 10) == "committed"
-    await bank.wait_status(lambda all_: all_[leader]["disk_wait_ms"] > 0)
+    await bank.wait_status(lambda statuses: statuses[leader]["disk_wait_ms"] > 0)
     await bank.leader(besides=leader)
     running.files.gate.set()
-    await everywhere(bank, 90, 110)
+    await wait_for_balances(bank, 90, 110)
 
 
-async def test_nothing_that_depends_on_the_disk_leaves_before_it_is_synced(
+async def test_transfer_does_not_commit_until_a_majority_has_synced_it(
     bank: Bank, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # Once they have written, these disks count as slow: no loop waits for them, and all nodes share one here.
+    # Make every disk count as slow after its first write, so that later writes run on a thread.
+    # Otherwise a blocked write would block the event loop, which all nodes share here.
     monkeypatch.setattr(writer, "SLOW_NS", -1)
     monkeypatch.setattr(writer, "SLOW_FOR_NS", 1 << 60)
     leader = await bank.leader()
-    followers = [me for me in bank.nodes if me != leader]
+    followers = [node_id for node_id in bank.nodes if node_id != leader]
     client = BankClient(bank.topology, SECRET)
     await client.start()
     assert (await client.transfer(1, 2, 10, deadline_s=15.0)).outcome == "committed"
-    await everywhere(bank, 90, 110)
-    for me in followers:
-        bank.nodes[me].files.gate.clear()
-    late = asyncio.create_task(client.transfer(1, 2, 10, deadline_s=20.0))
-    await bank.wait_status(lambda all_: all(all_[me]["disk_wait_ms"] > 0 for me in followers))
+    await wait_for_balances(bank, 90, 110)
+    for node_id in followers:
+        bank.nodes[node_id].files.gate.clear()  # blocks disk writes until the gate is set
+    pending_transfer = asyncio.create_task(client.transfer(1, 2, 10, deadline_s=20.0))
+    await bank.wait_status(
+        lambda statuses: all(statuses[node_id]["disk_wait_ms"] > 0 for node_id in followers)
+    )
     status = bank.nodes[leader].node.status()
-    assert status["proposed"] > status["watermark"], "proposed, and synced by the leader only"
-    assert not late.done()
-    for me in followers:
-        bank.nodes[me].files.gate.set()
-    assert (await late).outcome == "committed"
+    assert status["proposed"] > status["watermark"], (
+        "the transfer is proposed, but only the leader has synced it"
+    )
+    assert not pending_transfer.done()
+    for node_id in followers:
+        bank.nodes[node_id].files.gate.set()
+    assert (await pending_transfer).outcome == "committed"
     await client.close()
 
 
 @pytest.mark.long
-async def test_idle_heartbeats_alone_keep_a_leader(bank: Bank, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Followers process them only when their election timers fire."""
+async def test_idle_heartbeats_alone_prevent_elections(bank: Bank, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Followers process idle heartbeats only when their election timers fire."""
+    # This patch and ``_ask_us`` below keep the leader from asking for acknowledgements.
     monkeypatch.setattr(Leader, "_majority_seen_within", lambda *_: True)
-    number = await bank.leader()
-    leader = bank.nodes[number].node.replica.leader
+    leader_id = await bank.leader()
+    leader = bank.nodes[leader_id].node.replica.leader
     assert leader is not None
     leader._ask_us = FAR_US
     await asyncio.sleep(0.1)
-    before = leader.round
+    round_before = leader.round
     await asyncio.sleep(3 * bank.topology.timings.election_max_ms / 1e3)
-    assert leader.round > before + 20
-    assert bank.nodes[number].node.replica.leader is leader
-    started = [running.node.replica.ctx.counters["elections_started"] for running in bank.nodes.values()]
-    assert started == [0, 0, 0]
+    assert leader.round > round_before + 20
+    assert bank.nodes[leader_id].node.replica.leader is leader
+    election_counts = [
+        running.node.replica.ctx.counters["elections_started"] for running in bank.nodes.values()
+    ]
+    assert election_counts == [0, 0, 0]

@@ -1,4 +1,15 @@
-"""Watchers receive the status at their rate and events of their level, up to the limits."""
+"""Tests of the telemetry that a node sends to *watchers*, the operators that have called ``watch``.
+
+A watcher chooses how often it gets the node's status (``hz``), and how detailed the trace events are
+(``level``, from 0 to 2). An ``agg`` event holds the counts of one time *window*.
+
+Events have short keys, which docs/trace.md describes. The most common ones here are:
+
+* ``k``: the kind of event.
+* ``n`` and ``ns``: the node, and its sequence number for the event. In a message event, ``n`` is the sender.
+* ``m`` and ``mid``: the type and the id of a message.
+* ``s`` and ``b``: the slot, and the ballot as [round, node].
+"""
 
 from __future__ import annotations
 
@@ -14,7 +25,7 @@ from consensus.client.operator import Operator
 from consensus.node import telemetry as telemetry_module
 from consensus.protocol.messages.control import Telemetry
 from consensus.trace import events
-from consensus.trace.electiontrace import KINDS
+from consensus.trace.electiontrace import KINDS as ELECTION_KINDS
 from tests.node.cluster import SECRET, Bank
 from tests.waiting import until
 
@@ -23,16 +34,16 @@ class Watcher:
     """An operator that watches a node and stores its telemetry."""
 
     def __init__(self, bank: Bank, node: int) -> None:
-        self.told: list[Telemetry] = []
+        self.messages: list[Telemetry] = []
         address = bank.topology.nodes[node]
-        self.operator = Operator(address.host, address.port, SECRET, on_telemetry=self._hear)
+        self.operator = Operator(address.host, address.port, SECRET, on_telemetry=self._store_message)
 
-    def _hear(self, message: Telemetry) -> None:
-        self.told.append(message)
+    def _store_message(self, message: Telemetry) -> None:
+        self.messages.append(message)
 
     @property
     def events(self) -> list[dict[str, Any]]:
-        return [event for message in self.told for event in message.events]
+        return [event for message in self.messages for event in message.events]
 
     def kinds(self) -> Counter[str]:
         return Counter(event["k"] for event in self.events)
@@ -52,30 +63,32 @@ async def run_transfers(bank: Bank, count: int) -> None:
 ELECTION_MESSAGES = {"prevote", "prepare", "promise", "newview", "nack"}
 
 
-async def test_level_0_is_told_status_windows_and_elections_only(bank: Bank) -> None:
+async def test_level_0_reports_only_status_counts_and_elections(bank: Bank) -> None:
     leader = await bank.leader()
     watcher = Watcher(bank, leader)
     await watcher.operator.call("watch", hz=50.0, level=0)
     await run_transfers(bank, 3)
-    await until(lambda: len(watcher.told) >= 5)
+    await until(lambda: len(watcher.messages) >= 5)
     async with asyncio.timeout(20):
         while "agg" not in watcher.kinds():
             await run_transfers(bank, 20)
-    of_elections = [e for e in watcher.events if e["k"] in KINDS or e.get("m") in ELECTION_MESSAGES]
-    assert {event["k"] for event in watcher.events if event not in of_elections} == {"agg"}
+    election_events = [
+        e for e in watcher.events if e["k"] in ELECTION_KINDS or e.get("m") in ELECTION_MESSAGES
+    ]
+    assert {event["k"] for event in watcher.events if event not in election_events} == {"agg"}
     assert all("links" not in event for event in watcher.events)
-    assert [message.seq for message in watcher.told] == list(range(1, len(watcher.told) + 1))
-    assert watcher.told[-1].status["node"] == leader
+    assert [message.seq for message in watcher.messages] == list(range(1, len(watcher.messages) + 1))
+    assert watcher.messages[-1].status["node"] == leader
     assert bank.nodes[leader].node.replica.trace_level == 0
     await watcher.operator.call("watch", hz=0.0, level=0)
-    count = len(watcher.told)
+    count = len(watcher.messages)
     await asyncio.sleep(0.1)
-    assert len(watcher.told) == count
+    assert len(watcher.messages) == count
     await watcher.operator.close()
 
 
 @pytest.mark.usefixtures("short_startup_grace")
-async def test_level_0_is_told_of_elections(bank: Bank) -> None:
+async def test_follower_reports_an_election_at_level_0(bank: Bank) -> None:
     leader = await bank.leader()
     watcher = Watcher(bank, next(node for node in bank.nodes if node != leader))
     await watcher.operator.call("watch", hz=50.0, level=0)
@@ -85,14 +98,14 @@ async def test_level_0_is_told_of_elections(bank: Bank) -> None:
     await watcher.operator.close()
 
 
-async def test_an_idle_node_closes_no_windows(bank: Bank) -> None:
+async def test_idle_node_runs_no_window_timer(bank: Bank) -> None:
     leader = await bank.leader()
     watcher = Watcher(bank, leader)
     await watcher.operator.call("watch", hz=50.0, level=0)
     telemetry = bank.nodes[leader].node._telemetry
     await until(lambda: telemetry._window_timer is None)
-    telemetry.count_latency(3)
-    assert telemetry._window_timer is not None, "an answer begins one"
+    telemetry.count_latency(bucket=3)
+    assert telemetry._window_timer is not None, "a reply starts a window"
     await watcher.until_kinds("agg")
     await until(lambda: telemetry._window_timer is None)
     await watcher.operator.close()
@@ -106,23 +119,25 @@ async def test_heartbeats_alone_are_counted_over_longer_windows(bank: Bank) -> N
     await watcher.operator.close()
 
 
-async def test_a_second_watcher_takes_no_counts_away(bank: Bank) -> None:
+async def test_second_watcher_does_not_restart_the_window(bank: Bank) -> None:
     leader = await bank.leader()
-    watcher, other = Watcher(bank, leader), Watcher(bank, leader)
+    watcher, second_watcher = Watcher(bank, leader), Watcher(bank, leader)
     await watcher.operator.call("watch", hz=50.0, level=0)
     telemetry = bank.nodes[leader].node._telemetry
     await until(lambda: telemetry._window_timer is None)
-    counted = telemetry._totals_at_window_start
-    await other.operator.call("watch", hz=50.0, level=0)
-    assert telemetry._totals_at_window_start is counted
-    await other.operator.call("watch", hz=0.0, level=0)
+    totals_at_start = telemetry._totals_at_window_start
+    await second_watcher.operator.call("watch", hz=50.0, level=0)
+    assert telemetry._totals_at_window_start is totals_at_start
+    await second_watcher.operator.call("watch", hz=0.0, level=0)
     await watcher.operator.call("watch", hz=20.0, level=1)
-    assert telemetry._totals_at_window_start is counted, "nor does a change of what the first wants"
+    assert telemetry._totals_at_window_start is totals_at_start, (
+        "changing the first watcher's rate and level does not restart the window either"
+    )
     await watcher.operator.close()
-    await other.operator.close()
+    await second_watcher.operator.close()
 
 
-async def test_counters_that_begin_again_are_no_negative_count(bank: Bank) -> None:
+async def test_counter_reset_gives_no_negative_count(bank: Bank) -> None:
     leader = await bank.leader()
     await run_transfers(bank, 3)
     watcher = Watcher(bank, leader)
@@ -130,15 +145,15 @@ async def test_counters_that_begin_again_are_no_negative_count(bank: Bank) -> No
     await bank.call(leader, "counters", reset=True)
     await run_transfers(bank, 1)
 
-    def counted() -> list[int]:
+    def committed_per_window() -> list[int]:
         return [event["tx"]["committed"] for event in watcher.events if "tx" in event and event["k"] == "agg"]
 
-    await until(lambda: 1 in counted())
-    assert min(counted()) >= 0
+    await until(lambda: 1 in committed_per_window())
+    assert min(committed_per_window()) >= 0
     await watcher.operator.close()
 
 
-async def test_level_1_is_told_of_slots_transactions_and_windows(bank: Bank) -> None:
+async def test_level_1_reports_slots_transactions_and_windows(bank: Bank) -> None:
     leader = await bank.leader()
     watcher = Watcher(bank, leader)
     await watcher.operator.call("watch", hz=20.0, level=1)
@@ -146,93 +161,109 @@ async def test_level_1_is_told_of_slots_transactions_and_windows(bank: Bank) -> 
     await watcher.until_kinds("paxos.accepted", "paxos.chosen", "paxos.applied", "tx.apply", "agg")
     await watcher.until_kinds("tx.submit", "tx.reply")
     await until(lambda: sum(event["tx"]["committed"] for event in watcher.events if "hist" in event) >= 5)
-    told = {event["m"] for event in watcher.events if event["k"].startswith("msg.")}
-    assert told <= {"accept", "accepted", "commit", "heartbeat"}, "of messages only those of slots"
+    message_types = {event["m"] for event in watcher.events if event["k"].startswith("msg.")}
+    assert message_types <= {"accept", "accepted", "commit", "heartbeat"}, (
+        "level 1 traces only the messages that concern slots"
+    )
     for event in watcher.events:
         assert events.problems(event) == [], event
-        told_by = event["to"] if event["k"] == "msg.recv" else event["n"]
-        assert (told_by, event["cl"], event["inc"]) == (leader, 1, 1)
-    numbers = [event["ns"] for event in watcher.events]
-    assert numbers == sorted(set(numbers))
+        reporting_node = event["to"] if event["k"] == "msg.recv" else event["n"]
+        assert (reporting_node, event["cl"], event["inc"]) == (leader, 1, 1)
+    sequence_numbers = [event["ns"] for event in watcher.events]
+    assert sequence_numbers == sorted(set(sequence_numbers))
     windows = [event for event in watcher.events if "hist" in event]
-    others = {f"{leader}>{me}" for me in bank.nodes if me != leader}
-    assert set().union(*(window["links"] for window in windows)) == others
-    assert sum(window["links"].get(min(others), {}).get("accept", 0) for window in windows) >= 5
+    leader_links = {f"{leader}>{node}" for node in bank.nodes if node != leader}
+    # In a window, "links" counts messages per link, "hist" latencies, and "heat" account accesses.
+    assert set().union(*(window["links"] for window in windows)) == leader_links
+    assert sum(window["links"].get(min(leader_links), {}).get("accept", 0) for window in windows) >= 5
     assert sum(sum(window["hist"].values()) for window in windows) == 5
     await until(lambda: sum(sum(event.get("heat", {}).values()) for event in watcher.events) >= 10)
     await watcher.operator.close()
-    await until(lambda: bank.nodes[leader].node.replica.trace_level == -1)
+    await until(lambda: bank.nodes[leader].node.replica.trace_level == -1)  # tracing is off
     assert all(wire.on_sent is None for _, wire in bank.nodes[leader].node._peers.connections.values())
 
 
-def in_order(told: list[str], *wanted: str) -> bool:
-    """Whether ``wanted`` happened for the first time in this order."""
-    places = [told.index(what) for what in wanted if what in told]
-    return len(places) == len(wanted) and places == sorted(places)
+def occur_in_order(steps: list[str], *expected_steps: str) -> bool:
+    """Whether all of ``expected_steps`` occur in ``steps``, with their first occurrences in this order."""
+    first_positions = [steps.index(step) for step in expected_steps if step in steps]
+    return len(first_positions) == len(expected_steps) and first_positions == sorted(first_positions)
 
 
 def has_applied(watcher: Watcher, slot: int) -> bool:
     return any(event["k"] == "tx.apply" and event["s"] == slot for event in watcher.events)
 
 
-def has_sent(watcher: Watcher, mids: set[str]) -> bool:
-    return mids <= {event["mid"] for event in watcher.events if event["k"] == "msg.send"}
+def has_sent(watcher: Watcher, message_ids: set[str]) -> bool:
+    return message_ids <= {event["mid"] for event in watcher.events if event["k"] == "msg.send"}
 
 
-async def test_all_nodes_tell_of_a_slot_and_of_each_of_its_messages(bank: Bank) -> None:
+async def test_every_node_reports_the_steps_and_messages_of_a_slot(bank: Bank) -> None:
     leader = await bank.leader()
     watchers = {node: Watcher(bank, node) for node in bank.nodes}
     for watcher in watchers.values():
         await watcher.operator.call("watch", hz=20.0, level=1)
     await run_transfers(bank, 1)
 
-    def of_slot(node: int, slot: int) -> list[str]:
-        told = [event for event in watchers[node].events if event.get("s") == slot]
-        return [event.get("m") or event["k"] for event in sorted(told, key=lambda e: (e["ts"], e["ns"]))]
+    def slot_steps(node: int, slot: int) -> list[str]:
+        """A node's events for a slot, in order. Each is given by its message type, or else by its kind."""
+        slot_events = [event for event in watchers[node].events if event.get("s") == slot]
+        return [
+            event.get("m") or event["k"] for event in sorted(slot_events, key=lambda e: (e["ts"], e["ns"]))
+        ]
 
     slot = bank.nodes[leader].node.replica.machine.state.slot
     for watcher in watchers.values():
         await until(partial(has_applied, watcher, slot))
-    # On a busy machine Accepts are sent again, and a slot may be chosen before the slower disk is done.
-    assert in_order(of_slot(leader, slot), "paxos.accepted", "accept", "accepted", "paxos.chosen", "tx.apply")
-    acknowledged = 0
+    # Only first occurrences are compared, because a busy machine may send an Accept again.
+    # The slot may also be chosen before the slower follower has written it to disk.
+    assert occur_in_order(
+        slot_steps(leader, slot), "paxos.accepted", "accept", "accepted", "paxos.chosen", "tx.apply"
+    )
+    acknowledging_followers = 0
     for node in bank.nodes.keys() - {leader}:
-        told = ["commit" if what == "heartbeat" else what for what in of_slot(node, slot)]
-        assert in_order(told, "accept", "paxos.accepted")
+        # A heartbeat can announce the commit too.
+        steps = ["commit" if step == "heartbeat" else step for step in slot_steps(node, slot)]
+        assert occur_in_order(steps, "accept", "paxos.accepted")
         # The trace of a slot ends when it is applied. A slow disk may finish after that.
-        acknowledged += in_order(told, "paxos.accepted", "accepted")
-        assert in_order(told, "paxos.accepted", "commit", "paxos.chosen", "paxos.applied", "tx.apply")
-    assert acknowledged, "a majority has accepted the slot before it was chosen"
-    applied = next(e for e in watchers[leader].events if e["k"] == "paxos.applied" and e["s"] == slot)
-    assert (applied["has"], applied["count"]) == (["transfer"], 1)
-    got = [e for w in watchers.values() for e in w.events if e["k"] == "msg.recv" and e["s"] == slot]
-    assert got
+        acknowledging_followers += occur_in_order(steps, "paxos.accepted", "accepted")
+        assert occur_in_order(steps, "paxos.accepted", "commit", "paxos.chosen", "paxos.applied", "tx.apply")
+    assert acknowledging_followers, "a majority has accepted the slot before it was chosen"
+    applied_event = next(e for e in watchers[leader].events if e["k"] == "paxos.applied" and e["s"] == slot)
+    assert (applied_event["has"], applied_event["count"]) == (["transfer"], 1)
+    receive_events = [
+        e for watcher in watchers.values() for e in watcher.events if e["k"] == "msg.recv" and e["s"] == slot
+    ]
+    assert receive_events
     for node, watcher in watchers.items():
         # The sender of a message may report it after the receiver has.
-        await until(partial(has_sent, watcher, {event["mid"] for event in got if event["n"] == node}))
+        await until(
+            partial(has_sent, watcher, {event["mid"] for event in receive_events if event["n"] == node})
+        )
     for watcher in watchers.values():
         await watcher.operator.close()
 
 
-async def test_an_election_is_told_at_level_0_with_its_reasons(bank: Bank) -> None:
+async def test_election_at_level_0_shows_reason_quorum_and_cause(bank: Bank) -> None:
     leader = await bank.leader()
     watchers = {node: Watcher(bank, node) for node in bank.nodes}
     for watcher in watchers.values():
         await watcher.operator.call("watch", hz=20.0, level=0)
     await run_transfers(bank, 1)
     await bank.call(leader, "fail")
-    after = await bank.leader(besides=leader)
-    await watchers[after].until_kinds("timer.fire", "paxos.ballot", "paxos.leader", "msg.recv")
-    own = [event for event in watchers[after].events if event.get("b", [0, 0])[1] == after]
-    stood = next(event for event in own if event["k"] == "paxos.ballot")
-    assert (stood["why"], stood["silent"]) == ("heartbeat_timeout", leader)
-    assert stood["since_ms"] >= bank.topology.timings.election_min_ms
-    leads = next(event for event in own if event["k"] == "paxos.leader")
-    assert (leads["b"], leads["leader"]) == (stood["b"], after)
-    assert len(leads["quorum"]) == 2 and after in leads["quorum"]
-    by_number = {event["ns"]: event for event in watchers[after].events}
-    assert by_number[leads["by"]]["m"] == "promise"
-    assert {e["m"] for e in watchers[after].events if e["k"] == "msg.send"} >= {
+    new_leader = await bank.leader(besides=leader)
+    await watchers[new_leader].until_kinds("timer.fire", "paxos.ballot", "paxos.leader", "msg.recv")
+    own_ballot_events = [
+        event for event in watchers[new_leader].events if event.get("b", [0, 0])[1] == new_leader
+    ]
+    candidacy = next(event for event in own_ballot_events if event["k"] == "paxos.ballot")
+    assert (candidacy["why"], candidacy["silent"]) == ("heartbeat_timeout", leader)
+    assert candidacy["since_ms"] >= bank.topology.timings.election_min_ms
+    victory = next(event for event in own_ballot_events if event["k"] == "paxos.leader")
+    assert (victory["b"], victory["leader"]) == (candidacy["b"], new_leader)
+    assert len(victory["quorum"]) == 2 and new_leader in victory["quorum"]
+    event_by_number = {event["ns"]: event for event in watchers[new_leader].events}
+    assert event_by_number[victory["by"]]["m"] == "promise"  # "by" is the event that caused this one
+    assert {e["m"] for e in watchers[new_leader].events if e["k"] == "msg.send"} >= {
         "prevote",
         "prepare",
         "newview",
@@ -242,36 +273,41 @@ async def test_an_election_is_told_at_level_0_with_its_reasons(bank: Bank) -> No
         await watcher.operator.close()
 
 
-async def test_level_2_pairs_what_is_sent_with_what_is_received(bank: Bank) -> None:
+async def test_level_2_send_and_receive_events_match(bank: Bank) -> None:
     leader = await bank.leader()
-    follower = next(me for me in bank.nodes if me != leader)
-    near, far = Watcher(bank, leader), Watcher(bank, follower)
-    await far.operator.call("watch", hz=20.0, level=2)
-    await near.operator.call("watch", hz=20.0, level=2)
+    follower = next(node for node in bank.nodes if node != leader)
+    leader_watcher, follower_watcher = Watcher(bank, leader), Watcher(bank, follower)
+    await follower_watcher.operator.call("watch", hz=20.0, level=2)
+    await leader_watcher.operator.call("watch", hz=20.0, level=2)
     await run_transfers(bank, 3)
 
-    def pairs() -> set[str]:
-        sent = {e["mid"]: e for e in near.events if e["k"] == "msg.send" and e["to"] == follower}
-        got = {e["mid"]: e for e in far.events if e["k"] == "msg.recv" and e["n"] == leader}
-        common = sent.keys() & got.keys()
-        for mid in common:
+    def check_message_pairs() -> set[str]:
+        """Check that both nodes describe each message alike. Returns the types of the checked messages."""
+        sent_by_id = {
+            e["mid"]: e for e in leader_watcher.events if e["k"] == "msg.send" and e["to"] == follower
+        }
+        received_by_id = {
+            e["mid"]: e for e in follower_watcher.events if e["k"] == "msg.recv" and e["n"] == leader
+        }
+        common_ids = sent_by_id.keys() & received_by_id.keys()
+        for message_id in common_ids:
             for field in ("n", "to", "m", "bytes"):
-                assert sent[mid][field] == got[mid][field]
-            assert sent[mid]["lc"] < got[mid]["lc"]
-        return {sent[mid]["m"] for mid in common}
+                assert sent_by_id[message_id][field] == received_by_id[message_id][field]
+            assert sent_by_id[message_id]["lc"] < received_by_id[message_id]["lc"]  # Lamport clocks
+        return {sent_by_id[message_id]["m"] for message_id in common_ids}
 
-    await until(lambda: {"accept", "heartbeat"} <= pairs())
-    for event in [*near.events, *far.events]:
+    await until(lambda: {"accept", "heartbeat"} <= check_message_pairs())
+    for event in [*leader_watcher.events, *follower_watcher.events]:
         assert events.problems(event) == [], event
     await bank.call(leader, "link", to=follower, cut=True)
-    await near.until_kinds("link.cut", "msg.drop")
+    await leader_watcher.until_kinds("link.cut", "msg.drop")
     await bank.call(leader, "heal")
-    await near.until_kinds("link.heal")
-    await near.operator.close()
-    await far.operator.close()
+    await leader_watcher.until_kinds("link.heal")
+    await leader_watcher.operator.close()
+    await follower_watcher.operator.close()
 
 
-async def test_fail_and_recover_are_told_of(bank: Bank) -> None:
+async def test_fail_and_recover_are_reported(bank: Bank) -> None:
     watcher = Watcher(bank, 2)
     await watcher.operator.call("watch", hz=20.0, level=1)
     await bank.call(2, "fail")
@@ -280,7 +316,9 @@ async def test_fail_and_recover_are_told_of(bank: Bank) -> None:
     await watcher.operator.close()
 
 
-async def test_what_does_not_fit_is_counted(bank: Bank, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_events_beyond_the_buffer_limit_are_counted_as_dropped(
+    bank: Bank, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(telemetry_module, "BUFFER_EVENTS_MAX", 10)
     monkeypatch.setattr(telemetry_module, "MESSAGE_EVENTS_MAX", 4)
     watcher = Watcher(bank, 1)
@@ -288,20 +326,20 @@ async def test_what_does_not_fit_is_counted(bank: Bank, monkeypatch: pytest.Monk
     node = bank.nodes[1].node
     for number in range(25):
         node._telemetry.note("mark", text=str(number))
-    await until(lambda: sum(message.dropped for message in watcher.told) >= 15)
-    assert max(len(message.events) for message in watcher.told) == 4
+    await until(lambda: sum(message.dropped for message in watcher.messages) >= 15)
+    assert max(len(message.events) for message in watcher.messages) == 4
     marks = [event["text"] for event in watcher.events if event["k"] == "mark"]
     assert marks == [str(number) for number in range(len(marks))]
     assert len(marks) <= 10
     await watcher.operator.close()
 
 
-async def test_two_watchers_get_what_each_asked_for(bank: Bank) -> None:
-    modest, curious = Watcher(bank, 1), Watcher(bank, 1)
-    await modest.operator.call("watch", hz=20.0, level=0)
-    await curious.operator.call("watch", hz=20.0, level=2)
-    await curious.until_kinds("msg.send")
-    assert {event["k"] for event in modest.events} <= {"agg"}, "every watcher gets the counters"
-    await curious.operator.close()
+async def test_two_watchers_each_get_their_own_level(bank: Bank) -> None:
+    level_0_watcher, level_2_watcher = Watcher(bank, 1), Watcher(bank, 1)
+    await level_0_watcher.operator.call("watch", hz=20.0, level=0)
+    await level_2_watcher.operator.call("watch", hz=20.0, level=2)
+    await level_2_watcher.until_kinds("msg.send")
+    assert {event["k"] for event in level_0_watcher.events} <= {"agg"}, "every watcher gets the counters"
+    await level_2_watcher.operator.close()
     await until(lambda: bank.nodes[1].node._telemetry.level == 0)
-    await modest.operator.close()
+    await level_0_watcher.operator.close()

@@ -1,7 +1,9 @@
-"""``python -m tests.process.checked_load TOPOLOGY RESULT``: the load of ``verify`` on any new bank.
+"""Runs transfers and reads against a new bank, and checks their history as the ``verify`` command does.
 
-One client runs until SIGTERM, with the topology that it started with. Then it reads every account, and writes
-the checker's verdict and the times without an answer into RESULT.
+Usage: ``python -m tests.process.checked_load TOPOLOGY RESULT``
+
+One client sends the load until SIGTERM, and never reloads the topology file. Then the program reads every
+account. Finally, it writes the checker's verdict and the gaps between commits to the JSON file RESULT.
 """
 
 from __future__ import annotations
@@ -21,11 +23,11 @@ from consensus.verification.checker.judge import judge
 from consensus.verification.nemesis.probe import Probe
 from consensus.verification.nemesis.recorder import Recorder
 
-CLIENTS = 8
+CONCURRENT_TASKS = 8
 PAUSE_S = 0.02
 
 
-async def load(recorder: Recorder, accounts: range, random: Random, stop: asyncio.Event) -> None:
+async def send_transfers(recorder: Recorder, accounts: range, random: Random, stop: asyncio.Event) -> None:
     while not stop.is_set():
         sender, receiver = random.sample(accounts, 2)
         await recorder.transfer(sender, receiver, random.randint(1, 3))
@@ -33,31 +35,39 @@ async def load(recorder: Recorder, accounts: range, random: Random, stop: asynci
         await asyncio.sleep(PAUSE_S)
 
 
-async def main(path: Path, result: Path) -> None:
-    topology = topology_file.load(path)
-    everybody = range(1, topology.accounts + 1)
+async def main(topology_path: Path, result_path: Path) -> None:
+    topology = topology_file.load(topology_path)
+    all_accounts = range(1, topology.accounts + 1)
     stop = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
-    async with BankClient(topology, shared_secret(path)) as client:
+    async with BankClient(topology, shared_secret(topology_path)) as client:
         assert await client.ready(60)
-        recorder = Recorder(client, dict.fromkeys(everybody, topology.initial_balance))
-        probes = [Probe(c.id, recorder, (c.first_account, c.first_account + 1)) for c in topology.clusters]
+        recorder = Recorder(client, dict.fromkeys(all_accounts, topology.initial_balance))
+        # A probe keeps sending transfers within one cluster, and records the gaps between its commits.
+        probes = [
+            Probe(cluster.id, recorder, (cluster.first_account, cluster.first_account + 1))
+            for cluster in topology.clusters
+        ]
+        every_tenth_account = all_accounts[9::10]
         print("the load runs", flush=True)
         await asyncio.gather(
             *(probe.run(stop) for probe in probes),
-            *(load(recorder, everybody[9::10], Random(seed), stop) for seed in range(CLIENTS)),
+            *(
+                send_transfers(recorder, every_tenth_account, Random(seed), stop)
+                for seed in range(CONCURRENT_TASKS)
+            ),
         )
-        for account in everybody:
+        for account in all_accounts:
             assert await recorder.read([account]), f"account {account} cannot be read"
-        owners = [client.owner_of(account) for account in everybody]
+        owners = [client.owner_of(account) for account in all_accounts]
     verdict = judge(collect(enumerate(recorder.events)))
-    found = {
+    report = {
         "outcomes": verdict.outcomes,
         "anomalies": [str(anomaly) for anomaly in verdict.anomalies],
         "gaps": [gap for probe in probes for gap in probe.gaps],
         "accounts": {owner: owners.count(owner) for owner in set(owners)},
     }
-    result.write_text(json.dumps(found))
+    result_path.write_text(json.dumps(report))
     print("the history is judged", flush=True)
 
 

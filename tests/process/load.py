@@ -1,4 +1,4 @@
-"""Transfers in the background, and the proof afterwards that each acknowledged one happened exactly once."""
+"""Sends transfers in the background, then checks that each acknowledged one happened exactly once."""
 
 from __future__ import annotations
 
@@ -16,22 +16,23 @@ from consensus.protocol.types import AccountId, ClusterId, NodeId
 from consensus.supervisor.launcher import LocalBank
 
 SETTLE_S = 40.0
-"""Longest wait for something that must come about; ordinary runs take a fraction of it."""
-BURST = 60
-"""Commits that a cluster makes at full speed after those that a test has waited for."""
+"""The timeout for waits that must succeed. Ordinary runs need only a fraction of it."""
+BURST_COMMITS = 60
+"""How many more transfers a cluster commits at full speed, beyond those that a test has waited for."""
 PAUSE_S = 0.25
-"""A client's pause between two transfers after a burst."""
+"""A client's pause between two transfers, once a burst is over."""
 
 
 class Load:
-    """``clients`` transfers in flight over all clusters, until :meth:`stop`.
+    """Keeps transfers in flight on all clusters, until :meth:`stop` is called.
 
-    ``paced``: a cluster gets the full load only while :meth:`progress` waits for it, and for a ``BURST``
-    afterwards, so that a fault that follows meets transfers in flight. The rest of the time, as during
-    elections and restarts elsewhere, its clients pause between transfers.
-
-    ``deadline_s``: when a transfer is given up; None for the topology's, which an outage of the whole bank
-    may well outlast.
+    Args:
+        clients: the number of tasks that send transfers, each one transfer at a time.
+        deadline_s: how long a client waits for a transfer. None means the topology's deadline, which may be
+            shorter than an outage of the whole bank.
+        paced: whether clients pause between transfers. If so, they run at full speed only
+            while :meth:`progress` waits, and for a *burst* of ``BURST_COMMITS`` commits afterwards. The burst
+            ensures that transfers are in flight when the test injects its next fault.
     """
 
     def __init__(
@@ -48,21 +49,21 @@ class Load:
         self.results: list[TxResult] = []
         self.committed: Counter[ClusterId] = Counter()
         self._random = random.Random(seed)
-        self._clients = clients
+        self._client_count = clients
         self._deadline_s = deadline_s
         self._paced = paced
         self._tasks: list[asyncio.Task[None]] = []
         self._stopping = False
-        self._news = asyncio.Event()
-        self._burst_ends: Counter[ClusterId] = Counter()
-        self._burst_begins = asyncio.Event()
+        self._commit_event = asyncio.Event()
+        self._burst_end_counts: Counter[ClusterId] = Counter()
+        self._burst_event = asyncio.Event()
 
     async def __aenter__(self) -> Self:
         await self.client.start()
         clusters = self.bank.topology.clusters
         self._tasks = [
             asyncio.create_task(self._run(clusters[number % len(clusters)].id))
-            for number in range(self._clients)
+            for number in range(self._client_count)
         ]
         return self
 
@@ -82,14 +83,15 @@ class Load:
             await self._pace(cluster_id)
 
     async def _pace(self, cluster_id: ClusterId) -> None:
-        if self._paced and not self._stopping and self.committed[cluster_id] >= self._burst_ends[cluster_id]:
+        is_burst_over = self.committed[cluster_id] >= self._burst_end_counts[cluster_id]
+        if self._paced and not self._stopping and is_burst_over:
             with suppress(TimeoutError):
                 async with asyncio.timeout(PAUSE_S):
-                    await self._burst_begins.wait()
+                    await self._burst_event.wait()
 
     def _wake_clients(self) -> None:
-        self._burst_begins.set()
-        self._burst_begins.clear()
+        self._burst_event.set()
+        self._burst_event.clear()
 
     async def _pay(self, cluster_id: ClusterId, sender: AccountId, receiver: AccountId) -> None:
         amount = self._random.randint(1, 3)
@@ -97,32 +99,37 @@ class Load:
         self.results.append(result)
         if result.outcome == COMMITTED:
             self.committed[cluster_id] += 1
-            self._news.set()
+            self._commit_event.set()
 
     async def progress(self, count: int, clusters: set[ClusterId] | None = None) -> None:
-        """Wait until each of ``clusters`` (default: all) has committed ``count`` more."""
-        wanted = set(self.bank.topology.cluster_by_id) if clusters is None else clusters
-        await self._commit(count, wanted)
-        await self._commit(1, wanted)  # a new burst for the clusters that had to wait for the others
+        """Wait until each of ``clusters`` (default: all) has committed ``count`` more transfers."""
+        awaited_clusters = set(self.bank.topology.cluster_by_id) if clusters is None else clusters
+        await self._run_until_commits(count, awaited_clusters)
+        # Clusters that finished early may have used up their burst, so start a new one.
+        await self._run_until_commits(1, awaited_clusters)
 
-    async def _commit(self, count: int, clusters: set[ClusterId]) -> None:
-        goal = {cluster: self.committed[cluster] + count for cluster in clusters}
+    async def _run_until_commits(self, count: int, clusters: set[ClusterId]) -> None:
+        target_counts = {cluster: self.committed[cluster] + count for cluster in clusters}
         for cluster in self.bank.topology.cluster_by_id:
-            self._burst_ends[cluster] = goal.get(cluster, self.committed[cluster]) + BURST
+            self._burst_end_counts[cluster] = (
+                target_counts.get(cluster, self.committed[cluster]) + BURST_COMMITS
+            )
         self._wake_clients()
         deadline = time.monotonic() + SETTLE_S
-        while any(self.committed[cluster] < least for cluster, least in goal.items()):
+        while any(self.committed[cluster] < target for cluster, target in target_counts.items()):
             for task in self._tasks:
                 if task.done():
-                    task.result()  # raises what ended it
-            left = deadline - time.monotonic()
-            assert left > 0, f"no progress to {goal}: {dict(self.committed)}; {await self.bank.statuses()}"
-            self._news.clear()
+                    task.result()  # re-raises the task's exception
+            remaining_s = deadline - time.monotonic()
+            assert remaining_s > 0, (
+                f"no progress to {target_counts}: {dict(self.committed)}; {await self.bank.statuses()}"
+            )
+            self._commit_event.clear()
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._news.wait(), min(left, 1.0))
+                await asyncio.wait_for(self._commit_event.wait(), min(remaining_s, 1.0))
 
     async def stop(self) -> None:
-        """Let every transfer in flight come to its end, and make the unknown ones final."""
+        """Wait for the transfers in flight, and then resolve every unknown outcome."""
         self._stopping = True
         self._wake_clients()
         await asyncio.gather(*self._tasks)
@@ -140,86 +147,99 @@ class Load:
         rows = dict.fromkeys(range(1, self.bank.topology.accounts + 1), (initial, 0))
         for result in self.results:
             if result.outcome == COMMITTED:
+                # The legs are a flat sequence: account, change of balance, account, change of balance.
                 for account, delta in zip(result.legs[::2], result.legs[1::2], strict=True):
                     balance, version = rows[account]
                     rows[account] = (balance + delta, version + 1)
         return rows
 
 
-def with_legs(resolved: TxResult, first: TxResult) -> TxResult:
-    """A resolved result knows its outcome only; the legs are those that were submitted."""
+def with_legs(resolved: TxResult, original: TxResult) -> TxResult:
+    """Complete a result from ``resolve`` with the original legs (the accounts and their changes)."""
     return TxResult(
-        first.id, resolved.outcome, resolved.reason, first.clusters, first.legs, resolved.stored, 0, 0.0
+        original.id,
+        resolved.outcome,
+        resolved.reason,
+        original.clusters,
+        original.legs,
+        resolved.stored,
+        epoch=0,
+        latency_ms=0.0,
     )
 
 
 async def verify(load: Load) -> None:
-    """Stop the load and check everything that must hold of it and of all replicas."""
+    """Stop the load, and check that every replica reflects exactly the committed transfers."""
     await load.stop()
     bank = load.bank
     assert {result.outcome for result in load.results} <= {COMMITTED, ABORTED, REFUSED}
-    places = [
-        (place["cluster"], place["slot"], place["index"])
+    log_positions = [
+        (position["cluster"], position["slot"], position["index"])
         for result in load.results
         if result.outcome == COMMITTED
-        for place in result.positions
+        for position in result.positions
     ]
-    assert len(set(places)) == len(places), "two transfers were told the same place in the log"
+    assert len(set(log_positions)) == len(log_positions), "two transfers got the same position in the log"
     expected = load.expected()
-    total = bank.topology.initial_balance * bank.topology.accounts
-    assert sum(balance for balance, _ in expected.values()) == total
+    total_money = bank.topology.initial_balance * bank.topology.accounts
+    assert sum(balance for balance, _ in expected.values()) == total_money
     for cluster in bank.topology.clusters:
         await agree(bank, cluster.members)
-        held = {
+        cluster_rows = {
             account: row
             for account, row in expected.items()
             if cluster.first_account <= account <= cluster.last_account
         }
         for node in cluster.members:
-            rows = await operate(bank, node, "accounts", after=0, limit=10_000)
-            actual = {row[0]: (row[1], row[2]) for row in rows["accounts"]}
-            wrong = {
+            reply = await operate(bank, node, "accounts", after=0, limit=10_000)
+            actual = {account: (balance, version) for account, balance, version, *_ in reply["accounts"]}
+            mismatches = {
                 account: (actual.get(account), row)
-                for account, row in held.items()
+                for account, row in cluster_rows.items()
                 if actual.get(account) != row
             }
-            assert not wrong, f"node {node}: account: ((balance, version) it has, it should have): {wrong}"
-            assert set(actual) == set(held)
-        values = await load.client.read(list(held))
-        assert values.outcome == "ok", values.reason
-        assert {account: (row[1], row[0]) for account, row in values.values.items()} == held
+            assert not mismatches, (
+                f"node {node}: actual and expected (balance, version) by account: {mismatches}"
+            )
+            assert set(actual) == set(cluster_rows)
+        read_result = await load.client.read(list(cluster_rows))
+        assert read_result.outcome == "ok", read_result.reason
+        read_rows = {
+            account: (balance, version) for account, (version, balance) in read_result.values.items()
+        }
+        assert read_rows == cluster_rows
 
 
 async def agree(bank: LocalBank, members: tuple[NodeId, ...]) -> None:
-    """Wait until the nodes are at rest at one slot, none a learner, and compare their state hashes."""
+    """Wait until the nodes have settled, and then check that their state hashes are equal.
+
+    They have settled when one leads, the others follow, and all have applied the same chosen slots.
+    """
     deadline = time.monotonic() + SETTLE_S
     while True:
         statuses = await bank.statuses(members)
-        places = {(status["watermark"], status["applied"]) for status in statuses.values()}
+        slot_pairs = {(status["watermark"], status["applied"]) for status in statuses.values()}
         roles = sorted(str(status["role"]) for status in statuses.values())
-        at_rest = len(places) == 1 and all(watermark == applied for watermark, applied in places)
-        if (
-            at_rest
-            and len(statuses) == len(members)
-            and roles == ["follower"] * (len(members) - 1) + ["leader"]
-        ):
+        is_caught_up = len(slot_pairs) == 1 and all(watermark == applied for watermark, applied in slot_pairs)
+        expected_roles = ["follower"] * (len(members) - 1) + ["leader"]
+        if is_caught_up and len(statuses) == len(members) and roles == expected_roles:
             hashes = [await operate(bank, node, "hash", slot=0) for node in members]
             if len({row["slot"] for row in hashes}) == 1:
                 assert len({row["hash"] for row in hashes}) == 1, f"replicas differ: {hashes}"
                 return
-        assert time.monotonic() < deadline, f"nodes {members} do not come to rest: {statuses}"
+        assert time.monotonic() < deadline, f"nodes {members} did not settle: {statuses}"
         await asyncio.sleep(0.05)
 
 
 async def operate(bank: LocalBank, node: NodeId, name: str, **arguments: Any) -> Any:
-    """One operator command to one node."""
+    """Send an operator command to a node, and return its reply."""
     address = bank.topology.nodes[node]
     async with Operator(address.host, address.port, bank.secret) as operator:
         return await operator.call(name, **arguments)
 
 
 async def leader_of(bank: LocalBank, cluster: ClusterId) -> NodeId:
-    """The node that leads the cluster now."""
+    """Wait until the cluster has exactly one established leader, and return it."""
     deadline = time.monotonic() + SETTLE_S
     while True:
         statuses = await bank.statuses(bank.topology.cluster_by_id[cluster].members)
