@@ -1,9 +1,12 @@
-"""A crash at every point of two-phase commit: before and after each message, about each write to a disk.
+"""Crashes leaders at every point of two-phase commit: around each message and each disk write.
 
-The coordinator's leader, the participant's, or all of them, which come back at once, under a new leader, or
-when all is over. Every time the client is answered, all clusters end the transaction in the same way, locks
-and undo records drain, the money is all there, and nobody is blocked for longer than an election and two
-deadlines (``crashing``; the invariants of the simulation look on at every step).
+The victim is the coordinator's leader, a participant's leader, or all leaders. A victim restarts immediately,
+after a new leader is elected, or after the transactions have finished.
+
+In every run, the client must get an answer and all clusters must reach the same decision. No lock or undo
+record may remain, and no money may be lost. Nobody may be blocked for longer than one election plus twice
+the timeout of two-phase commit. ``crashing.py`` runs the scenarios, and the simulation checks its invariants
+at every step.
 """
 
 from __future__ import annotations
@@ -21,31 +24,49 @@ from tests.simulation.crashing import BALANCE, RETURNS, Crash, Play, Wish
 pytestmark = pytest.mark.long
 
 Nodes = tuple[int, ...]
-LEADERS: dict[int, tuple[Nodes, ...]] = {2: ((1,), (4,), (1, 4)), 3: ((1,), (4,), (1, 4, 7))}
-"""Who crashes, with so many clusters: leaders of cluster 1 (which coordinates), 2, and all."""
+LEADERS_TO_CRASH: dict[int, tuple[Nodes, ...]] = {2: ((1,), (4,), (1, 4)), 3: ((1,), (4,), (1, 4, 7))}
+"""By number of clusters, the choices of nodes to crash.
+
+They are the leader of cluster 1 (the coordinator), the leader of cluster 2 (a participant), and all leaders.
+"""
 
 
 class Scenario(NamedTuple):
-    """What clients want, how it ends when nothing crashes, and how it may end when something does."""
+    """Transactions, and the statuses that they may get without and with a crash.
+
+    Each of the ``wishes`` is a transaction: the cluster that it is sent to, and a flat tuple of (account,
+    amount) pairs. ``other_allowed_statuses`` are allowed only after a crash. ``restart_times`` says when
+    crashed nodes restart; see ``RETURNS``.
+    """
 
     wishes: tuple[Wish, ...]
-    quiet: tuple[int, ...]
+    crash_free_statuses: tuple[int, ...]
     clusters: int = 2
     seed: int = 1
-    may_end: frozenset[int] = frozenset()
-    returns: tuple[str, ...] = RETURNS[:2]
+    other_allowed_statuses: frozenset[int] = frozenset()
+    restart_times: tuple[str, ...] = RETURNS[:2]
 
     def play(self, crash: Crash | None = None) -> Play:
         return Play(self.wishes, self.clusters, crash, self.seed)
 
 
 COMMITTED = Status.COMMITTED
-GIVEN_UP = frozenset({Status.COORDINATOR_TIMEOUT, Status.PARTICIPANT_UNAVAILABLE, Status.LOCK_TIMEOUT})
-"""Reasons that a crash may give to a transaction that could have committed."""
+CRASH_ABORT_STATUSES = frozenset(
+    {Status.COORDINATOR_TIMEOUT, Status.PARTICIPANT_UNAVAILABLE, Status.LOCK_TIMEOUT}
+)
+"""Statuses with which a crash may abort a transaction that would otherwise commit."""
 SCENARIOS = {
-    "transfer": Scenario((Wish(1, (1, -5, 5, 5)),), (COMMITTED,), may_end=GIVEN_UP, returns=RETURNS),
+    "transfer": Scenario(
+        (Wish(1, (1, -5, 5, 5)),),
+        (COMMITTED,),
+        other_allowed_statuses=CRASH_ABORT_STATUSES,
+        restart_times=RETURNS,
+    ),
     "three clusters": Scenario(
-        (Wish(1, (1, -6, 5, 1, 6, 1, 9, 4)),), (COMMITTED,), clusters=3, may_end=GIVEN_UP
+        (Wish(1, (1, -6, 5, 1, 6, 1, 9, 4)),),
+        (COMMITTED,),
+        clusters=3,
+        other_allowed_statuses=CRASH_ABORT_STATUSES,
     ),
     "participant has not the money": Scenario(
         (Wish(1, (1, -5, 6, -1_000, 2, 1_005)),), (Status.INSUFFICIENT_FUNDS,)
@@ -55,62 +76,80 @@ SCENARIOS = {
         (Wish(1, (1, -5, 5, 5)), Wish(2, (5, -7, 1, 7))),
         (Status.LOCK_CONFLICT, COMMITTED),
         seed=5,
-        may_end=GIVEN_UP | {COMMITTED, Status.LOCK_CONFLICT},
-        returns=("led",),
+        other_allowed_statuses=CRASH_ABORT_STATUSES | {COMMITTED, Status.LOCK_CONFLICT},
+        restart_times=("led",),
     ),
 }
 
 
 @cache
-def points(name: str) -> tuple[Point, ...]:
+def crash_points_of(name: str) -> tuple[Point, ...]:
     """Every point of the scenario's run without a crash."""
     play = SCENARIOS[name].play()
-    found = tuple(play.quiet())
-    assert play.status == SCENARIOS[name].quiet
-    return found
+    points = tuple(play.quiet())
+    assert play.status == SCENARIOS[name].crash_free_statuses
+    return points
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_the_list_of_points_is_complete(name: str) -> None:
-    """Each message is sent and received, each write begins and ends; each kind of them is there."""
-    found = Counter((p.act, p.phase, p.label) for p in points(name))
-    assert len(set(points(name))) == len(points(name))
-    for (act, phase, label), count in found.items():
+def test_crash_points_cover_every_message_and_write(name: str) -> None:
+    """Every sent message is received, every write that starts finishes, and every expected kind occurs."""
+    point_counts = Counter((point.act, point.phase, point.label) for point in crash_points_of(name))
+    assert len(set(crash_points_of(name))) == len(crash_points_of(name))
+    for (act, phase, label), count in point_counts.items():
         if act == "send":
-            assert found["receive", phase, label] == count, "nothing is lost"
+            assert point_counts["receive", phase, label] == count, "no message is lost"
         if phase == "after":
             # One write may hold what several steps appended.
-            assert found[act, "during" if act == "persist" else "before", label] == count
-    labels = {label for act, _, label in found if act == "send"}
-    assert labels >= {"TxPrepare", "TxVote", "TxDecision", "TxAck"}
-    assert labels >= {f"{message} {entry}" for message in ("Accept", "Accepted") for entry in ("P", "CA")}
-    phases = {(p.phase, p.label, p.node) for p in points(name) if p.act == "persist"}
+            assert point_counts[act, "during" if act == "persist" else "before", label] == count
+    sent_labels = {label for act, _, label in point_counts if act == "send"}
+    assert sent_labels >= {"TxPrepare", "TxVote", "TxDecision", "TxAck"}
+    # "P" labels a prepare entry of the log, and "CA" a commit or abort entry.
+    assert sent_labels >= {
+        f"{message} {entry}" for message in ("Accept", "Accepted") for entry in ("P", "CA")
+    }
+    writes = {
+        (point.phase, point.label, point.node) for point in crash_points_of(name) if point.act == "persist"
+    }
     nodes = range(1, 3 * SCENARIOS[name].clusters + 1)
-    if SCENARIOS[name].quiet == (COMMITTED,):
-        wanted = {
-            (at, entry, n) for at in ("before", "during", "after") for entry in ("P", "CA") for n in nodes
+    if SCENARIOS[name].crash_free_statuses == (COMMITTED,):
+        expected_writes = {
+            (phase, entry, node)
+            for phase in ("before", "during", "after")
+            for entry in ("P", "CA")
+            for node in nodes
         }
-        assert phases >= wanted
+        assert writes >= expected_writes
 
 
-@pytest.mark.parametrize("every", [pytest.param(1, marks=pytest.mark.deep), 17], ids=["each", "some"])
-@pytest.mark.parametrize("victims", range(3), ids=["coordinator", "participant", "all"])
+@pytest.mark.parametrize("stride", [pytest.param(1, marks=pytest.mark.deep), 17], ids=["each", "some"])
+@pytest.mark.parametrize("victim_index", range(3), ids=["coordinator", "participant", "all"])
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_a_crash_at_every_point_leaves_one_end(name: str, victims: int, every: int) -> None:
-    """``make deep`` crashes at each point, ``make test`` at every 17th, others for each victim."""
+def test_a_crash_at_every_point_leaves_one_end(name: str, victim_index: int, stride: int) -> None:
+    """Wherever a crash happens, the balances match the statuses that the clients received.
+
+    ``make deep`` crashes at each point. ``make test`` crashes at every 17th point, with a different offset
+    for each victim.
+    """
     scenario = SCENARIOS[name]
-    for point in points(name)[victims * every // 3 :: every]:
-        for back in scenario.returns:
-            crash = Crash(point, LEADERS[scenario.clusters][victims], back)
+    for point in crash_points_of(name)[victim_index * stride // 3 :: stride]:
+        for restart_time in scenario.restart_times:
+            crash = Crash(point, LEADERS_TO_CRASH[scenario.clusters][victim_index], restart_time)
             play = scenario.play(crash)
             try:
                 play.run()
             except AssertionError as error:
                 raise AssertionError(f"{crash}: {error}") from error
             assert len(play.status) == len(scenario.wishes)
-            moved: Counter[int] = Counter()
-            for wish, status, quiet in zip(scenario.wishes, play.status, scenario.quiet, strict=True):
-                assert status == quiet or status in scenario.may_end, f"{crash}: {status!r}"
+            change_by_account: Counter[int] = Counter()
+            for wish, status, crash_free_status in zip(
+                scenario.wishes, play.status, scenario.crash_free_statuses, strict=True
+            ):
+                assert status == crash_free_status or status in scenario.other_allowed_statuses, (
+                    f"{crash}: {status!r}"
+                )
                 if status == COMMITTED:
-                    moved.update(dict(zip(wish.legs[::2], wish.legs[1::2], strict=True)))
-            assert play.balances() == {a: BALANCE + moved[a] for a in play.balances()}, str(crash)
+                    change_by_account.update(dict(zip(wish.legs[::2], wish.legs[1::2], strict=True)))
+            assert play.balances() == {
+                account: BALANCE + change_by_account[account] for account in play.balances()
+            }, str(crash)

@@ -1,7 +1,7 @@
-"""Defects seen in systems of this kind, by their number in docs/testing.md: one small scenario each.
+"""One small single-cluster scenario per known defect. The numbers are those of docs/testing.md.
 
-Those of one cluster. 37 (a node that lost its disk) is in tests/core/paxos/test_learner.py. The checker of
-the cluster looks at every step besides what is asserted here.
+Defect 37 (a node that lost its disk votes) is in tests/core/paxos/test_learner.py. In addition to the
+assertions here, the cluster checks its invariants at every step. Accounts start with a balance of 100.
 """
 
 from __future__ import annotations
@@ -39,21 +39,21 @@ from consensus.protocol.types import Ballot
 from consensus.simulation.manual_cluster import Flight, ManualCluster
 from tests.simulation.bank import SESSION, ManualClient
 
-FIRST = Ballot(1, 1)
-SECOND = Ballot(2, 2)
+FIRST_BALLOT = Ballot(1, 1)
+SECOND_BALLOT = Ballot(2, 2)
 
 
-def sent(cluster: ManualCluster, kind: type, source: int) -> list[Flight]:
+def in_flight_from(cluster: ManualCluster, kind: type, source: int) -> list[Flight]:
     return [f for f in cluster.in_flight if type(f.message) is kind and f.source == source]
 
 
-def read(cluster: ManualCluster, node: int, request: int, account: int = 2, connection: int = 9) -> None:
+def send_read(cluster: ManualCluster, node: int, request: int, account: int = 2, connection: int = 9) -> None:
     item = ReadItem(request, (account,), Level.LINEARIZABLE)
     cluster.request(node, Read([item]), connection=connection)
 
 
-def values(cluster: ManualCluster, connection: int = 9) -> dict[int, tuple[int, ...]]:
-    """(version, balance) by request, of all reads answered on ``connection``."""
+def read_results(cluster: ManualCluster, connection: int = 9) -> dict[int, tuple[int, ...]]:
+    """The (version, balance) of every read answered on ``connection``, by request id."""
     return {r.request: r.values for m in cluster.replies(connection, ReadReplies) for r in m.results}
 
 
@@ -67,27 +67,27 @@ def elect(cluster: ManualCluster, node: int) -> None:
 # --- promises ----------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("way", ["crash", "fail"])
-def test_01_02_promise_survives(way: str) -> None:
-    """A promised acceptor is killed, or failed and recovered; then the old leader proposes."""
+@pytest.mark.parametrize("failure", ["crash", "fail"])
+def test_01_02_promise_survives(failure: str) -> None:
+    """An acceptor promises, then crashes or freezes ("fail"). Once back, it rejects the old leader."""
     cluster = ManualCluster()
     ManualClient(cluster).open(1)
-    cluster.hold(1, 3)
+    cluster.hold(1, 3)  # delays the messages from node 1 to node 3
     ManualClient(cluster, session=b"s" * 16, connection=2).open(1)
-    cluster.arrive(Flight(2, 3, Prepare(SECOND, 0)))
+    cluster.arrive(Flight(2, 3, Prepare(SECOND_BALLOT, 0)))
     cluster.sync(3)
-    assert sent(cluster, Promise, 3)
-    if way == "crash":
+    assert in_flight_from(cluster, Promise, 3)
+    if failure == "crash":
         cluster.crash(3)
         cluster.restart(3)
     else:
         cluster.fail(3)
         cluster.recover(3)
-    assert cluster.replica(3).acceptor.promised == SECOND
+    assert cluster.replica(3).acceptor.promised == SECOND_BALLOT
     cluster.deliver(1, 3)
     cluster.sync(3)
-    assert not sent(cluster, Accepted, 3)
-    assert sent(cluster, Nack, 3)
+    assert not in_flight_from(cluster, Accepted, 3)
+    assert in_flight_from(cluster, Nack, 3)
 
 
 def test_03_no_accept_slips_in_while_the_promise_is_being_stored() -> None:
@@ -96,14 +96,14 @@ def test_03_no_accept_slips_in_while_the_promise_is_being_stored() -> None:
     cluster.hold(1, 3)
     client.send(1)
     cluster.run_due_events()
-    cluster.stuck.add(3)
-    cluster.arrive(Flight(2, 3, Prepare(SECOND, 0)))
-    assert not sent(cluster, Promise, 3), "not before it is on the disk"
+    cluster.stuck.add(3)  # its disk stops syncing
+    cluster.arrive(Flight(2, 3, Prepare(SECOND_BALLOT, 0)))
+    assert not in_flight_from(cluster, Promise, 3), "the promise is not on disk yet"
     cluster.deliver(1, 3)
     cluster.stuck.clear()
     cluster.sync(3)
-    assert not sent(cluster, Accepted, 3)
-    promise = sent(cluster, Promise, 3)[0].message
+    assert not in_flight_from(cluster, Accepted, 3)
+    promise = in_flight_from(cluster, Promise, 3)[0].message
     assert [value.slot for value in promise.entries] == [1], "slot 2 came after the promise"
 
 
@@ -145,7 +145,7 @@ def test_05_values_of_a_new_view_are_not_chosen_before_a_majority_accepts_them()
 
 
 def test_06_commit_does_not_make_a_value_of_another_ballot_chosen() -> None:
-    """Node 3 accepted v1 for slot 2; the chosen value is v2; its Accept got lost; then comes the Commit."""
+    """Node 3 accepted v1 for slot 2, but v2 is chosen. It misses the Accept for v2 and gets the Commit."""
     cluster = ManualCluster()
     client = ManualClient(cluster).open(1)
     cluster.cut(1, 2)
@@ -156,17 +156,17 @@ def test_06_commit_does_not_make_a_value_of_another_ballot_chosen() -> None:
     cluster.crash(1)
     cluster.heal()
     cluster.restart(1)
-    assert cluster.replica(3).acceptor.log.get(2).ballot == FIRST
+    assert cluster.replica(3).acceptor.log.get(2).ballot == FIRST_BALLOT
     cluster.isolate(3)
     elect(cluster, 2)
     cluster.run(60)
-    other = client.send(2, amount=7)
+    second_number = client.send(2, amount=7)
     cluster.run(30)
-    assert client.done[other] == Status.COMMITTED
+    assert client.done[second_number] == Status.COMMITTED
     cluster.heal()
     cluster.intercept = lambda f: f.target != 3 or type(f.message) in (Commit, Heartbeat)
     cluster.run(60)
-    assert cluster.replica(3).acceptor.log.watermark == 1, "it has to ask for slot 2"
+    assert cluster.replica(3).acceptor.log.watermark == 1, "node 3 must fetch slot 2"
     cluster.intercept = lambda flight: True
     cluster.run(200)
     assert cluster.replica(3).machine.state.accounts[2].balance == 107
@@ -181,9 +181,9 @@ def test_07_gap_repair_tells_chosen_values_only() -> None:
     cluster.run_due_events()
     assert cluster.replica(2).acceptor.log.last == 2
     cluster.arrive(Flight(3, 2, Fetch(1, 2)))
-    answer = sent(cluster, Chosen, 2)
-    answer = [f for f in cluster.in_flight if type(f.message) is Chosen] or answer
-    assert [value.slot for value in answer[-1].message.entries] == [1]
+    answers = in_flight_from(cluster, Chosen, 2)
+    answers = [f for f in cluster.in_flight if type(f.message) is Chosen] or answers
+    assert [value.slot for value in answers[-1].message.entries] == [1]
 
 
 def test_08_gaps_of_followers_are_filled() -> None:
@@ -207,15 +207,15 @@ def test_09_10_restart_of_all_after_a_checkpoint_loses_nothing() -> None:
     client = ManualClient(cluster).open(1)
     client.transfers(1, 12)
     cluster.run(20)
-    last = cluster.checker.chosen_to
-    assert all(0 < cluster.replica(n).checkpoint < last for n in cluster.nodes)
+    last_chosen_slot = cluster.checker.chosen_to
+    assert all(0 < cluster.replica(n).checkpoint < last_chosen_slot for n in cluster.nodes)
     for node in cluster.nodes:
         cluster.crash(node)
     for node in cluster.nodes:
         cluster.restart(node)
     cluster.run_until(lambda: bool(cluster.leaders))
     client.transfers(cluster.leaders[0], 2)
-    assert cluster.checker.chosen_to > last
+    assert cluster.checker.chosen_to > last_chosen_slot
     cluster.run(100)
     assert [cluster.replica(n).machine.state.accounts[1].balance for n in cluster.nodes] == [86] * 3
 
@@ -226,20 +226,20 @@ def test_11_no_slot_is_used_again_in_another_ballot() -> None:
     client = ManualClient(cluster).open(1)
     cluster.cut(1, 2)
     cluster.cut(1, 3)
-    first = client.send(1, amount=5)
+    in_flight_number = client.send(1, amount=5)
     cluster.run_due_events()
-    waiting = client.send(1, amount=6)
+    queued_number = client.send(1, amount=6)
     cluster.run_due_events()
     assert cluster.replica(1).queue.pending
-    cluster.arrive(Flight(2, 1, Prepare(SECOND, 1)))
+    cluster.arrive(Flight(2, 1, Prepare(SECOND_BALLOT, 1)))
     cluster.run_due_events()
     cluster.run(30)
-    proposed = [f.message for f in cluster.dropped if type(f.message) is Accept]
-    assert {m.ballot for m in proposed} == {FIRST}
-    assert [m.numbers for m in cluster.refusals(1)] == [[waiting]], (
-        "the one in flight is left to the next leader"
+    accepts = [f.message for f in cluster.dropped if type(f.message) is Accept]
+    assert {m.ballot for m in accepts} == {FIRST_BALLOT}
+    assert [m.numbers for m in cluster.refusals(1)] == [[queued_number]], (
+        "only the queued transfer is refused; the one in flight is left to the next leader"
     )
-    assert first not in client.done
+    assert in_flight_number not in client.done
 
 
 # --- reads ---------------------------------------------------------------------------------
@@ -255,29 +255,29 @@ def test_12_partitioned_leader_serves_no_stale_read() -> None:
     number = client.send(2, amount=9)
     cluster.run(10)
     assert client.done[number] == Status.COMMITTED
-    assert cluster.leaders == [1, 2], "the old one does not know yet"
-    read(cluster, 1, request=1)
-    read(cluster, 2, request=2)
+    assert cluster.leaders == [1, 2], "node 1 does not know yet that it is deposed"
+    send_read(cluster, 1, request=1)
+    send_read(cluster, 2, request=2)
     cluster.run(20)
-    assert values(cluster) == {2: (1, 109)}
+    assert read_results(cluster) == {2: (1, 109)}
     cluster.run(1_000)
-    assert 1 not in values(cluster)
+    assert 1 not in read_results(cluster)
     assert [m.reason for m in cluster.replies(9, ReadRefused)] == [Refusal.NOT_LEADER]
 
 
 def test_13_dead_leader_is_replaced_under_reads_alone() -> None:
     cluster = ManualCluster()
     ManualClient(cluster).open(1)
-    read(cluster, 1, request=1)
+    send_read(cluster, 1, request=1)
     cluster.run_due_events()
-    assert 1 in values(cluster)
+    assert 1 in read_results(cluster)
     cluster.crash(1)
     for request in range(2, 60):
         for node in (2, 3):
-            read(cluster, node, request)
+            send_read(cluster, node, request)
         cluster.run(10)
     assert cluster.leaders in ([2], [3])
-    assert 59 in values(cluster)
+    assert 59 in read_results(cluster)
 
 
 def test_33_acknowledgements_of_earlier_rounds_confirm_no_later_read() -> None:
@@ -292,12 +292,12 @@ def test_33_acknowledgements_of_earlier_rounds_confirm_no_later_read() -> None:
     cluster.run(5)
     client.send(3)
     cluster.run_due_events()
-    read(cluster, 1, request=1)
+    send_read(cluster, 1, request=1)
     cluster.run_due_events()
     for flight in acks:
         cluster.arrive(flight)
     cluster.run_due_events()
-    assert values(cluster) == {}
+    assert read_results(cluster) == {}
 
 
 # --- sessions ------------------------------------------------------------------------------
@@ -325,7 +325,7 @@ def test_14_retry_after_failover_runs_once() -> None:
 def test_15_later_number_that_ends_first_does_not_swallow_an_earlier_one() -> None:
     cluster = ManualCluster()
     client = ManualClient(cluster).open(1)
-    client.items = {1: Item(1, (1, -5, 2, 5)), 2: Item(2, (1, -7, 2, 7))}
+    client.items = {1: Item(1, (1, -5, 2, 5)), 2: Item(2, (1, -7, 2, 7))}  # (account, amount) pairs
     client.number = 2
     client.again(1, 2)
     cluster.run_due_events()
@@ -349,7 +349,7 @@ def test_16_replicas_agree_however_late_they_apply() -> None:
 
 
 def test_17_unknown_is_made_final_and_stays_what_it_was() -> None:
-    """The client gave up; the slot commits all the same; resolve tells how it ended, time and again."""
+    """The client gives up, but its transfer still commits. Every later resolve reports that outcome."""
     cluster = ManualCluster()
     client = ManualClient(cluster).open(1)
     cluster.hold(2, 1)
@@ -395,8 +395,8 @@ def test_36_refusal_is_not_remembered() -> None:
     cluster.hold(3, 1)
     numbers = [client.send(1) for _ in range(4)]
     cluster.run_due_events()
-    refused = {n for m in cluster.replies(1, Refused) if m.reason == Refusal.OVERLOADED for n in m.numbers}
-    assert refused
+    overloaded = {n for m in cluster.replies(1, Refused) if m.reason == Refusal.OVERLOADED for n in m.numbers}
+    assert overloaded
     cluster.heal()
     for _ in range(4):
         cluster.run(60)
@@ -426,21 +426,21 @@ def test_30_torn_write_is_cut_and_the_node_goes_on() -> None:
     cluster = ManualCluster()
     client = ManualClient(cluster).open(1)
     client.transfers(1, 3)
-    torn = 0
+    torn_count = 0
     for _ in range(12):
         cluster.stuck.add(3)
         for _ in range(6):
             client.transfers(1, 1)
-        before = cluster.nodes[3].disk.crashes_torn
+        torn_before = cluster.nodes[3].disk.crashes_torn
         cluster.nodes[3].disk.start_write()
         cluster.crash(3)
-        torn += cluster.nodes[3].disk.crashes_torn - before
+        torn_count += cluster.nodes[3].disk.crashes_torn - torn_before
         cluster.heal()
         cluster.restart(3)
         assert not cluster.replica(3).acceptor.learner
         cluster.run(100)
         assert cluster.replica(3).machine.state.slot == cluster.checker.chosen_to
-    assert torn
+    assert torn_count
 
 
 def test_31_leader_with_a_stuck_disk_makes_room() -> None:
@@ -458,20 +458,20 @@ def test_31_leader_with_a_stuck_disk_makes_room() -> None:
 def test_32_node_that_hears_nothing_deposes_nobody() -> None:
     cluster = ManualCluster()
     client = ManualClient(cluster).open(1)
-    for other in (1, 2):
-        cluster.cut(other, 3, both=False)
+    for other_node in (1, 2):
+        cluster.cut(other_node, 3, both=False)
     for _ in range(20):
         client.transfers(1, 1)
         cluster.run(100)
     assert cluster.leaders == [1]
-    assert cluster.replica(1).leader.ballot == FIRST
+    assert cluster.replica(1).leader.ballot == FIRST_BALLOT
 
 
 # --- views and truncation --------------------------------------------------------------------
 
 
 def test_34_candidate_that_is_behind_fills_no_chosen_slot() -> None:
-    """The others have truncated what it misses; it leads only after it took their state."""
+    """The other nodes have truncated the slots that node 3 lacks. It leads only after a state transfer."""
     cluster = ManualCluster(limits=Limits(checkpoint_slots=4, retain_slots=0))
     client = ManualClient(cluster).open(1)
     cluster.isolate(3)
@@ -480,14 +480,14 @@ def test_34_candidate_that_is_behind_fills_no_chosen_slot() -> None:
     floor = cluster.replica(2).acceptor.log.floor
     cluster.heal()
     cluster.intercept = lambda f: f.source != 1
-    notices: list[tuple[int, int]] = []
+    notices: list[tuple[int, int]] = []  # (sender, watermark)
 
-    def note(flight: Flight) -> bool:
+    def record_notice(flight: Flight) -> bool:
         if type(flight.message) is NewViewNotice:
             notices.append((flight.source, flight.message.watermark))
         return flight.source != 1
 
-    cluster.intercept = note
+    cluster.intercept = record_notice
     cluster.campaign(3)
     cluster.run_due_events()
     cluster.run_until(lambda: bool(notices))
@@ -520,13 +520,13 @@ def test_40_truncation_keeps_the_promise_and_slots_that_are_not_chosen() -> None
         cluster.run(4)
     cluster.stuck_checkpoints.clear()
     cluster.run(4)
-    promised = {n: cluster.replica(n).acceptor.promised for n in cluster.nodes}
-    held = {n: cluster.replica(n).acceptor.log.last for n in cluster.nodes}
-    assert set(held.values()) == {cluster.checker.chosen_to}
-    assert all(cluster.replica(n).acceptor.log.watermark < held[n] - 4 for n in cluster.nodes)
+    promises = {n: cluster.replica(n).acceptor.promised for n in cluster.nodes}
+    last_slots = {n: cluster.replica(n).acceptor.log.last for n in cluster.nodes}
+    assert set(last_slots.values()) == {cluster.checker.chosen_to}
+    assert all(cluster.replica(n).acceptor.log.watermark < last_slots[n] - 4 for n in cluster.nodes)
     for node in cluster.nodes:
         cluster.crash(node)
         cluster.restart(node)
         acceptor = cluster.replica(node).acceptor
         assert not acceptor.learner
-        assert (acceptor.promised, acceptor.log.last) == (promised[node], held[node])
+        assert (acceptor.promised, acceptor.log.last) == (promises[node], last_slots[node])

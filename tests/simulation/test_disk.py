@@ -1,4 +1,4 @@
-"""The simulated disk: what a crash leaves of the write in flight is what the next start finds."""
+"""After a crash during a write, the simulated disk recovers exactly the records that it said survived."""
 
 from __future__ import annotations
 
@@ -14,19 +14,22 @@ RECORDS = [AcceptedValue(BALLOT, slot, bytes([slot]) * 300, 0) for slot in range
 
 
 @pytest.mark.parametrize("segment_bytes", [1 << 16, 2_048])
-def test_what_survives_a_crash_is_what_a_start_finds(segment_bytes: int) -> None:
-    """The invariants count a survivor as synced (seed 1771: a part of a write did, and was not counted)."""
-    lengths = set()
+def test_recovery_finds_exactly_the_records_that_survived_a_crash(segment_bytes: int) -> None:
+    """The invariant checker counts surviving records as synced, so ``crash`` must report all of them.
+
+    In seed 1771, a part of a write survived but was not counted.
+    """
+    survivor_counts = set()
     for seed in range(200):
         disk = Disk(seed, 1, segment_bytes)
         disk.format(BALLOT)
-        disk.recover(True)
+        disk.recover(bootstrap=True)
         disk.append([Append(record, record.slot) for record in RECORDS])
         disk.start_write()
-        written = disk.writing.records if disk.writing is not None else []
-        survived = disk.crash()
-        recovered, loss = disk.recover(False)
-        found = [record for record in recovered.records if isinstance(record, AcceptedValue)]
-        assert found == survived == written[: len(survived)] and not loss
-        lengths.add(len(survived))
-    assert len(lengths) > 3, "nothing, something, or all of it"
+        records_in_flight = disk.writing.records if disk.writing is not None else []
+        survivors = disk.crash()
+        recovered, data_loss = disk.recover(bootstrap=False)
+        recovered_records = [record for record in recovered.records if isinstance(record, AcceptedValue)]
+        assert recovered_records == survivors == records_in_flight[: len(survivors)] and not data_loss
+        survivor_counts.add(len(survivors))
+    assert len(survivor_counts) > 3, "crashes should keep varying parts of the write"

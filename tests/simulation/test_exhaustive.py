@@ -1,4 +1,7 @@
-"""Every interleaving of a small world; rules of the core taken away are found, by the shortest way."""
+"""The exhaustive search, which tries every order of events in a small cluster.
+
+It must find no violation in the real code, and a shortest counterexample when a mutation disables a rule.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,7 @@ from tests.mutations import cluster as mutations
 from tests.mutations.cluster import Mutation
 from tests.simulation.counterexamples import check_counterexample
 
-FOUND_IN: list[tuple[Mutation, str]] = [
+MUTATIONS_AND_SCOPES: list[tuple[Mutation, str]] = [
     (mutations.minority_decides, "quick"),
     (mutations.merged_values_are_chosen, "quick"),
     (mutations.values_of_the_quorum_ignored, "quick"),
@@ -25,55 +28,63 @@ FOUND_IN: list[tuple[Mutation, str]] = [
 ]
 
 
-def test_states_that_differ_in_two_bits_61_apart_are_told_apart() -> None:
+def test_state_hash_distinguishes_bits_that_are_61_positions_apart() -> None:
+    """Python hashes an int modulo 2**61 - 1, so the built-in hash confuses these two states."""
     assert hash_of_state((1, 2, 3, 1 << 70 | 1 << 3, 0)) != hash_of_state((1, 2, 3, 1 << 9 | 1 << 64, 0))
-    assert hash((1, 2, 3, 1 << 70 | 1 << 3, 0)) == hash((1, 2, 3, 1 << 9 | 1 << 64, 0)), "else it need not be"
+    assert hash((1, 2, 3, 1 << 70 | 1 << 3, 0)) == hash((1, 2, 3, 1 << 9 | 1 << 64, 0)), (
+        "no longer a collision"
+    )
 
 
 @pytest.mark.long
 def test_nothing_that_can_happen_breaks_an_invariant() -> None:
-    found = Search(SCOPES["quick"]).run()
-    assert found.violation == "", found.way
-    assert found.states > 5_000
-    assert found.chosen > 0, "in no state had two ballots chosen a value for one slot"
+    result = Search(SCOPES["quick"]).run()
+    assert result.violation == "", result.way
+    assert result.states > 5_000
+    assert result.chosen > 0, "in no state had two ballots chosen a value for one slot"
 
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("mutation", "scope"), FOUND_IN, ids=[f"{scope}-{mutation.__name__}" for mutation, scope in FOUND_IN]
+    ("mutation", "scope"),
+    MUTATIONS_AND_SCOPES,
+    ids=[f"{scope}-{mutation.__name__}" for mutation, scope in MUTATIONS_AND_SCOPES],
 )
 def test_a_rule_taken_away_is_found(mutation: Mutation, scope: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The way to it can also be opened one step before its end."""
+    """The search finds a counterexample, which can be replayed up to the step before the violation."""
     mutation(monkeypatch)
     check_counterexample(scope)
 
 
-class Seeing(Search):
+class RecordingSearch(Search):
     """Remembers which states of the three nodes occur together."""
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
-        self.together: set[tuple[object, ...]] = set()
+        self.node_state_combinations: set[tuple[object, ...]] = set()
 
     def _check(self, state: State, node: int) -> None:
         super()._check(state, node)
-        self.together.add(tuple(self._node_states[number].key for number in state[:3]))
+        self.node_state_combinations.add(
+            tuple(self._node_states[local_state_id].key for local_state_id in state[:3])
+        )
 
 
 @pytest.mark.long
 @pytest.mark.parametrize(
     "scope",
     [
-        Scope("an election", 0, (2,)),
-        Scope("two slots", 2, ()),
-        Scope("a slot and a restart", 1, (), 1),
-        Scope("an election and a restart", 0, (2,), 1),
+        # ``asks`` is the number of slots that the first leader proposes.
+        Scope("an election", asks=0, candidates=(2,)),
+        Scope("two slots", asks=2, candidates=()),
+        Scope("a slot and a restart", asks=1, candidates=(), restarts=1),
+        Scope("an election and a restart", asks=0, candidates=(2,), restarts=1),
     ],
     ids=lambda scope: scope.name,
 )
-def test_what_is_left_out_of_states_makes_no_difference(scope: Scope) -> None:
-    """Messages that are spent, and votes that decide nothing any more."""
-    few, many = Seeing(scope), Seeing(scope, forgetful=False)
-    assert few.run().violation == many.run().violation == ""
-    assert few.together == many.together
-    assert few.found.states < many.found.states
+def test_state_reduction_reaches_the_same_node_states(scope: Scope) -> None:
+    """A ``forgetful`` search omits the messages and votes that can have no further effect."""
+    reduced_search, full_search = RecordingSearch(scope), RecordingSearch(scope, forgetful=False)
+    assert reduced_search.run().violation == full_search.run().violation == ""
+    assert reduced_search.node_state_combinations == full_search.node_state_combinations
+    assert reduced_search.found.states < full_search.found.states

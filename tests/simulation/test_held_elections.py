@@ -1,4 +1,8 @@
-"""Elections held back: before the first command of a test set no late heartbeat changes the leader."""
+"""The ``Hold`` input suspends elections on a node.
+
+Elections are suspended until the first command of a test set (a scripted list of transactions and failures),
+so that a late heartbeat cannot change the leader before then.
+"""
 
 from __future__ import annotations
 
@@ -13,41 +17,42 @@ from tests.simulation.bank import SESSION
 SECOND_US = 1_000_000
 
 
-def late(cluster: ManualCluster) -> None:
-    """Whatever node 1 sends and is sent waits on the links."""
+def delay_messages_of_node_1(cluster: ManualCluster) -> None:
+    """Keep all messages to and from node 1 waiting on their links."""
     for other in (2, 3):
         cluster.hold(1, other)
         cluster.hold(other, 1)
 
 
-def hold(cluster: ManualCluster, span_us: int, *nodes: int) -> None:
+def suspend_elections(cluster: ManualCluster, span_us: int, *nodes: int) -> None:
+    """Suspend elections on ``nodes``, by default on all. A span of 0 resumes them."""
     for node in nodes or (1, 2, 3):
         cluster.step(node, Hold(span_us))
 
 
 @pytest.mark.parametrize("span_s", [0, 10])
-def test_late_heartbeats_change_the_leader_unless_elections_are_held_back(span_s: int) -> None:
+def test_late_heartbeats_change_the_leader_unless_elections_are_suspended(span_s: int) -> None:
     cluster = ManualCluster()
     cluster.run(50)
-    hold(cluster, span_s * SECOND_US)
-    late(cluster)
+    suspend_elections(cluster, span_s * SECOND_US)
+    delay_messages_of_node_1(cluster)
     cluster.run(5_000)
     assert (cluster.leaders == [1]) is (span_s > 0)
 
 
-def test_the_leader_is_the_first_one_even_if_it_was_never_heard() -> None:
+def test_first_leader_stays_even_if_no_follower_ever_heard_from_it() -> None:
     cluster = ManualCluster()
-    hold(cluster, 10 * SECOND_US)
-    late(cluster)
+    suspend_elections(cluster, 10 * SECOND_US)
+    delay_messages_of_node_1(cluster)
     cluster.run(9_000)
     assert cluster.leaders == [1]
 
 
-def test_from_the_first_command_on_timeouts_are_those_configured() -> None:
+def test_configured_timeouts_apply_once_elections_resume() -> None:
     cluster = ManualCluster()
-    hold(cluster, 60 * SECOND_US)
+    suspend_elections(cluster, 60 * SECOND_US)
     cluster.run(2_000)
-    hold(cluster, 0)
+    suspend_elections(cluster, 0)
     cluster.request(1, Submit(SESSION, 0, [Item(1, (1, -1, 2, 1))]))
     cluster.run(20)
     cluster.fail(1)
@@ -55,23 +60,23 @@ def test_from_the_first_command_on_timeouts_are_those_configured() -> None:
     assert cluster.leaders[-1] in (2, 3)
 
 
-def test_who_is_not_held_leads_instead_of_a_failed_first_node() -> None:
-    """However often its own election fails, no other node comes first."""
+def test_only_the_node_that_may_campaign_replaces_a_failed_leader() -> None:
+    """Node 3 must not take over, however often the election of node 2 fails."""
     cluster = ManualCluster()
     cluster.run(50)
-    hold(cluster, 60 * SECOND_US)
+    suspend_elections(cluster, 60 * SECOND_US)
     cluster.fail(1)
-    hold(cluster, 0, 2)
-    cluster.hold(2, 3)
+    suspend_elections(cluster, 0, 2)
+    cluster.hold(2, 3)  # delays the messages from node 2 to node 3
     cluster.run(5_000)
     assert 3 not in cluster.leaders and not cluster.replica(2).leads
     cluster.heal()
     cluster.run_until(lambda: cluster.replica(2).leads)
 
 
-def test_a_hold_ends_by_itself() -> None:
+def test_elections_resume_when_the_suspension_expires() -> None:
     cluster = ManualCluster()
-    hold(cluster, SECOND_US)
+    suspend_elections(cluster, SECOND_US)
     cluster.run(10)
     cluster.fail(1)
     cluster.run(900)

@@ -1,4 +1,4 @@
-"""A hundred clients on four accounts in two clusters: everybody gets on, and soon."""
+"""A hundred clients compete for four accounts in two clusters. Every client must make timely progress."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ HABITS = Habits(
     insists=1,
     back_off_us=150_000,
 )
-"""One transfer at a time, always to the other cluster; who loses its locks tries again with its old age."""
+"""Each client has one transfer open at a time, always to the other cluster.
+
+A transfer that loses a lock conflict is always retried (``insists``), and keeps the age of its first attempt.
+"""
 
 
 def test_hot_accounts_commit_and_nobody_starves() -> None:
@@ -33,11 +36,13 @@ def test_hot_accounts_commit_and_nobody_starves() -> None:
     world.run_for(10_000_000)
     clients = list(world.clients.values())
     assert len(clients) == 100
-    committed = sum(client.committed for client in clients)
-    attempts = committed + sum(client.aborted for client in clients)
-    assert committed >= 0.3 * attempts, f"{committed} of {attempts} attempts"
-    assert min(client.cross_cluster_commits for client in clients) >= 10, "each client's own transfers"
-    waiting = [world.now_us - item.age_us for client in clients for item in client.unfinished_items]
-    slowest_us = max([*waiting, *(client.slowest_us for client in clients)])
-    assert slowest_us <= HABITS.deadline_us, "with every further attempt, and those that still try"
+    commit_count = sum(client.committed for client in clients)
+    attempt_count = commit_count + sum(client.aborted for client in clients)
+    assert commit_count >= 0.3 * attempt_count, f"{commit_count} of {attempt_count} attempts"
+    assert min(client.cross_cluster_commits for client in clients) >= 10, "a client starved"
+    unfinished_waits_us = [
+        world.now_us - item.age_us for client in clients for item in client.unfinished_items
+    ]
+    slowest_us = max([*unfinished_waits_us, *(client.slowest_us for client in clients)])
+    assert slowest_us <= HABITS.deadline_us, "a transfer took too long, counting all of its retries"
     settle(world)

@@ -1,4 +1,7 @@
-"""Idle heartbeats wait at a simulated node until it has other work, as they do at a real one."""
+"""A simulated node defers idle heartbeats until it has other work, as a real node does.
+
+An idle heartbeat only shows that its sender is alive. ``Config.lazy`` turns the deferral on.
+"""
 
 from __future__ import annotations
 
@@ -13,39 +16,46 @@ from consensus.simulation.config import Config, draw_config, topology_of
 from consensus.simulation.node import SimNode
 from consensus.simulation.world import World
 
-QUIET_US = 1_000_000
+WARM_UP_US = 1_000_000
 
 
-def heartbeats(lazy: bool, monkeypatch: pytest.MonkeyPatch) -> list[tuple[int, list[int]]]:
-    """Of each step of a follower in an idle second: the number of heartbeats, and how long each waited."""
-    seen: list[tuple[int, list[int]]] = []
-    step = SimNode.step
+def record_heartbeat_steps(lazy: bool, monkeypatch: pytest.MonkeyPatch) -> list[tuple[int, list[int]]]:
+    """Run an idle cluster, and watch a follower for one second after the warm-up.
 
-    def watched(self: SimNode, now_us: int, input: Any) -> Any:
+    For each step that handles heartbeats, returns their number and how many microseconds each one waited.
+    """
+    heartbeat_steps: list[tuple[int, list[int]]] = []
+    original_step = SimNode.step
+
+    def recording_step(self: SimNode, now_us: int, input: Any) -> Any:
         inputs = [*self.inbox, *(input.inputs if isinstance(input, InputGroup) else [input])]
-        beats = [one for one in inputs if isinstance(one, Receive) and isinstance(one.messages[0], Heartbeat)]
-        if self.id == 2 and beats and now_us > QUIET_US:
-            now = self.clock.local(now_us)
-            seen.append((len(beats), [now - beat.arrived_us if beat.arrived_us else 0 for beat in beats]))
-        return step(self, now_us, input)
+        heartbeats = [
+            item for item in inputs if isinstance(item, Receive) and isinstance(item.messages[0], Heartbeat)
+        ]
+        if self.id == 2 and heartbeats and now_us > WARM_UP_US:
+            local_now_us = self.clock.local(now_us)
+            waits_us = [local_now_us - beat.arrived_us if beat.arrived_us else 0 for beat in heartbeats]
+            heartbeat_steps.append((len(heartbeats), waits_us))
+        return original_step(self, now_us, input)
 
-    monkeypatch.setattr(SimNode, "step", watched)
-    habits = Habits(tick_min_us=1 << 40, tick_max_us=1 << 41)
+    monkeypatch.setattr(SimNode, "step", recording_step)
+    habits = Habits(tick_min_us=1 << 40, tick_max_us=1 << 41)  # the client never acts
     world = World(Config(seed=1, topology=topology_of(3, 10, 100), clients=1, habits=habits, lazy=lazy))
-    world.run_for(2 * QUIET_US)
-    assert [n for n, node in world.nodes.items() if node.replica is not None and node.replica.leads] == [1]
-    return seen
+    world.run_for(2 * WARM_UP_US)
+    leaders = [n for n, node in world.nodes.items() if node.replica is not None and node.replica.leads]
+    assert leaders == [1]
+    return heartbeat_steps
 
 
-def test_a_follower_processes_idle_heartbeats_late_and_together(monkeypatch: pytest.MonkeyPatch) -> None:
-    at_once = heartbeats(False, monkeypatch)
+def test_lazy_follower_processes_idle_heartbeats_late_and_in_groups(monkeypatch: pytest.MonkeyPatch) -> None:
+    eager_steps = record_heartbeat_steps(lazy=False, monkeypatch=monkeypatch)
     monkeypatch.undo()
-    late = heartbeats(True, monkeypatch)
-    assert all(found == (1, [0]) for found in at_once)
-    assert len(late) < len(at_once) / 2
-    assert any(count > 1 and max(waited) > 20_000 for count, waited in late)
-    assert sum(count for count, _ in late) > len(at_once) / 2
+    lazy_steps = record_heartbeat_steps(lazy=True, monkeypatch=monkeypatch)
+    assert all(step == (1, [0]) for step in eager_steps)
+    assert len(lazy_steps) < len(eager_steps) / 2
+    assert any(count > 1 and max(waits_us) > 20_000 for count, waits_us in lazy_steps)
+    assert sum(count for count, _ in lazy_steps) > len(eager_steps) / 2
 
 
-def test_seeds_draw_both() -> None:
+def test_random_configurations_include_lazy_and_eager_nodes() -> None:
     assert {draw_config(seed).lazy for seed in range(1, 20)} == {False, True}

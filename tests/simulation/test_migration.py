@@ -1,4 +1,7 @@
-"""Batches of accounts that move between clusters, simulated: the way of one, and every crash on it."""
+"""Simulated migration of a batch of accounts to another cluster: the normal case, then crashes.
+
+The destination reserves and installs the accounts. The source then *flips* their ownership, or rolls back.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,7 @@ import pytest
 
 from consensus.core.migration.source import CHUNKS_PER_BATCH_MAX
 from consensus.core.step_io import Move, Receive
-from consensus.protocol.messages.client import Open, Outcome, Refusal, Refused, Replies, Submit
+from consensus.protocol.messages.client import Open, Outcome, Refusal, Refused, Replies, Status, Submit
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.messages.migration import (
     MapNews,
@@ -32,38 +35,40 @@ from tests.simulation.bank import SESSION, ManualClient
 pytestmark = pytest.mark.long
 
 PLAN = b"plan of the test"
-SOURCE, DESTINATION = 1, 4
-"""First leaders of clusters 1 (accounts 1–10) and 2 (accounts 11–20); 7 leads cluster 3."""
+SOURCE, DESTINATION, THIRD_LEADER = 1, 4, 7
+"""The first leaders of clusters 1 (accounts 1–10), 2 (accounts 11–20) and 3 (accounts 21–30)."""
 
 
-def stage_of() -> ManualCluster:
+def create_three_clusters() -> ManualCluster:
     clusters = ManualCluster(topology=topology_of(3, accounts=10, balance=100, clusters=3))
     clusters.run_due_events()
-    for node in (SOURCE, DESTINATION, 7):
+    for node in (SOURCE, DESTINATION, THIRD_LEADER):
         clusters.request(node, Open(SESSION), connection=node)
     clusters.run_due_events()
     return clusters
 
 
-def move(clusters: ManualCluster, *accounts: int, part: int = 0, node: NodeId = SOURCE, to: int = 2) -> None:
+def start_move(
+    clusters: ManualCluster, *accounts: int, part: int = 0, node: NodeId = SOURCE, to: int = 2
+) -> None:
     clusters.step(node, Move(PLAN, part, to, accounts))
 
 
-def owners(clusters: ManualCluster, account: int) -> list[int]:
-    """Clusters of which some replica that is up owns the account."""
-    found = set()
+def owners_of(clusters: ManualCluster, account: int) -> list[int]:
+    """The ids of the clusters in which at least one running replica holds the account."""
+    cluster_ids = set()
     for node in clusters.nodes.values():
         if node.replica is not None and account in node.replica.machine.state.accounts:
-            found.add(clusters.topology.cluster_by_node[node.id].id)
-    return sorted(found)
+            cluster_ids.add(clusters.topology.cluster_by_node[node.id].id)
+    return sorted(cluster_ids)
 
 
-def at_rest(clusters: ManualCluster) -> None:
-    """Let everything come to its end, and judge it."""
+def settle_and_check(clusters: ManualCluster) -> None:
+    """Repair all faults, let pending work finish, and check the invariants of an idle bank."""
     clusters.heal()
-    for number, node in clusters.nodes.items():
+    for node_id, node in clusters.nodes.items():
         if not node.up:
-            clusters.restart(number)
+            clusters.restart(node_id)
     clusters.run(3_000)
     for cluster in clusters.topology.clusters:
         replicas = {node: clusters.replica(node) for node in cluster.members}
@@ -72,367 +77,371 @@ def at_rest(clusters: ManualCluster) -> None:
 
 
 def outcome_of(clusters: ManualCluster, connection: int, number: int) -> Outcome:
-    replies = [r for r in clusters.replies(connection, Replies) if number in r.numbers]
+    replies = [reply for reply in clusters.replies(connection, Replies) if number in reply.numbers]
     return dict(zip(replies[-1].numbers, replies[-1].outcomes, strict=True))[number]  # type: ignore[no-any-return]
 
 
-# --- the way of a batch --------------------------------------------------------------------
+# --- moving a batch ------------------------------------------------------------------------
 
 
 def test_a_batch_moves_and_its_accounts_are_served_by_the_new_owner() -> None:
-    clusters = stage_of()
+    clusters = create_three_clusters()
     client = ManualClient(clusters, connection=SOURCE)
-    paid = client.send(SOURCE, 1, 2, 30)
+    early_tx = client.send(SOURCE, 1, 2, 30)
     clusters.run_due_events()
-    move(clusters, 1, 2)
+    start_move(clusters, 1, 2)
     clusters.run_due_events()
-    assert (owners(clusters, 1), owners(clusters, 2), owners(clusters, 3)) == ([2], [2], [1])
-    late = client.send(SOURCE, 1, 3, 1)
+    assert (owners_of(clusters, 1), owners_of(clusters, 2), owners_of(clusters, 3)) == ([2], [2], [1])
+    late_tx = client.send(SOURCE, 1, 3, 1)
     clusters.run_due_events()
-    refused = clusters.refusals(SOURCE)[-1]
-    assert (refused.numbers, refused.reason, refused.owners[:3]) == ([late], Refusal.WRONG_OWNER, (1, 2, 1))
-    assert refused.owners[3:] == (1, 2, 1, 2, 2, 1), "and where others went, in turn"
-    before = outcome_of(clusters, SOURCE, paid)
-    new = ManualClient(clusters, connection=DESTINATION)
-    new.items, new.number = client.items, client.number
-    new.again(DESTINATION, paid)
+    refusal = clusters.refusals(SOURCE)[-1]  # ``owners`` holds (account, cluster, epoch) triples
+    payer_owner, moved_accounts = refusal.owners[:3], refusal.owners[3:]
+    assert (refusal.numbers, refusal.reason, payer_owner) == ([late_tx], Refusal.WRONG_OWNER, (1, 2, 1))
+    assert moved_accounts == (1, 2, 1, 2, 2, 1), "the refusal goes on to list the accounts that have moved"
+    first_outcome = outcome_of(clusters, SOURCE, early_tx)
+    new_client = ManualClient(clusters, connection=DESTINATION)
+    new_client.items, new_client.number = client.items, client.number
+    new_client.again(DESTINATION, early_tx)
     clusters.run_due_events()
-    assert outcome_of(clusters, DESTINATION, paid) == before, "a retry finds what the old owner told"
-    new.send(DESTINATION, 1, 2, 5)
+    assert outcome_of(clusters, DESTINATION, early_tx) == first_outcome, "the outcome moved too"
+    new_client.send(DESTINATION, 1, 2, 5)
     clusters.run_due_events()
-    assert outcome_of(clusters, DESTINATION, new.number).legs == (2, 65, 2, 135)
-    new.again(DESTINATION, late)
-    at_rest(clusters)
-    assert outcome_of(clusters, DESTINATION, late).status == 0, (
-        "across clusters now, coordinated by the new owner"
+    assert outcome_of(clusters, DESTINATION, new_client.number).legs == (2, 65, 2, 135)  # version, balance
+    new_client.again(DESTINATION, late_tx)
+    settle_and_check(clusters)
+    assert outcome_of(clusters, DESTINATION, late_tx).status == Status.COMMITTED, (
+        "the transfer now spans two clusters, and the new owner coordinates it"
     )
 
 
 def test_everybody_learns_where_the_accounts_went() -> None:
-    clusters = stage_of()
-    move(clusters, 1, 2)
+    clusters = create_three_clusters()
+    start_move(clusters, 1, 2)
     clusters.run_due_events()
     for node in (1, 4, 5, 6, 7, 8, 9):
         assert clusters.replica(node).shards.owner(1) == 2, node
-    third = ManualClient(clusters, connection=7)
-    number = third.send(7, 21, 1, 10)
-    at_rest(clusters)
-    assert outcome_of(clusters, 7, number).status == 0
+    client = ManualClient(clusters, connection=THIRD_LEADER)
+    number = client.send(THIRD_LEADER, 21, 1, 10)
+    settle_and_check(clusters)
+    assert outcome_of(clusters, THIRD_LEADER, number).status == Status.COMMITTED
 
 
 def test_a_coordinator_that_was_not_told_learns_from_the_vote() -> None:
-    clusters = stage_of()
+    clusters = create_three_clusters()
     clusters.intercept = lambda flight: not isinstance(flight.message, MapNews)
-    move(clusters, 1)
+    start_move(clusters, 1)
     clusters.run_due_events()
-    assert clusters.replica(7).shards.owner(1) == 1
-    third = ManualClient(clusters, connection=7)
-    number = third.send(7, 21, 1, 10)
+    assert clusters.replica(THIRD_LEADER).shards.owner(1) == 1
+    client = ManualClient(clusters, connection=THIRD_LEADER)
+    number = client.send(THIRD_LEADER, 21, 1, 10)
     clusters.run_due_events()
-    assert [r.reason for r in clusters.refusals(7)] == [Refusal.MIGRATING], "the attempt is taken back"
-    assert clusters.replica(7).shards.owner(1) == 2
+    assert [r.reason for r in clusters.refusals(THIRD_LEADER)] == [Refusal.MIGRATING], "attempt undone"
+    assert clusters.replica(THIRD_LEADER).shards.owner(1) == 2
     clusters.run(100)
-    third.again(7, number)
-    at_rest(clusters)
-    assert outcome_of(clusters, 7, number).status == 0
+    client.again(THIRD_LEADER, number)
+    settle_and_check(clusters)
+    assert outcome_of(clusters, THIRD_LEADER, number).status == Status.COMMITTED
 
 
 def test_taken_accounts_refuse_transactions_until_the_batch_is_over() -> None:
-    clusters = stage_of()
+    clusters = create_three_clusters()
     clusters.cut(SOURCE, DESTINATION)
-    move(clusters, 1)
+    start_move(clusters, 1)
     clusters.run_due_events()
     client = ManualClient(clusters, connection=SOURCE)
     number = client.send(SOURCE, 1, 3, 1)
     clusters.run_due_events()
-    refused: Refused = clusters.refusals(SOURCE)[-1]
-    assert (refused.numbers, refused.reason) == ([number], Refusal.MIGRATING)
+    refusal: Refused = clusters.refusals(SOURCE)[-1]
+    assert (refusal.numbers, refusal.reason) == ([number], Refusal.MIGRATING)
     clusters.run(400)
     client.again(SOURCE, number)
     clusters.run_due_events()
-    assert client.done[number] == 0, "rolled back after 300 ms without a flip"
-    at_rest(clusters)
-    assert owners(clusters, 1) == [1]
+    assert client.done[number] == Status.COMMITTED, "rolled back after 300 ms without a flip"
+    settle_and_check(clusters)
+    assert owners_of(clusters, 1) == [1]
 
 
-def test_nobody_is_asked_to_prepare_for_a_payer_that_is_taken() -> None:
-    clusters = stage_of()
+def test_no_prepare_is_sent_for_a_payer_that_is_migrating() -> None:
+    clusters = create_three_clusters()
     clusters.cut(SOURCE, DESTINATION)
-    move(clusters, 1)
+    start_move(clusters, 1)
     clusters.run_due_events()
-    asked: list[Flight] = []
+    prepares: list[Flight] = []
 
-    def note(flight: Flight) -> bool:
+    def record(flight: Flight) -> bool:
         if isinstance(flight.message, TxPrepare):
-            asked.append(flight)
+            prepares.append(flight)
         return True
 
-    clusters.intercept = note
+    clusters.intercept = record
     client = ManualClient(clusters, connection=SOURCE)
     number = client.send(SOURCE, 1, 21, 1)
     clusters.run_due_events()
     assert [(r.numbers, r.reason) for r in clusters.refusals(SOURCE)] == [([number], Refusal.MIGRATING)]
-    assert not asked
-    at_rest(clusters)
+    assert not prepares
+    settle_and_check(clusters)
 
 
-def test_outcomes_go_ahead_in_chunks() -> None:
-    clusters = stage_of()
+def test_stored_outcomes_move_with_their_payer_in_chunks() -> None:
+    clusters = create_three_clusters()
     submit = Submit(SESSION, 0, [Item(number, (1, -1, 2, 1)) for number in range(60)])
     clusters.request(SOURCE, submit, connection=SOURCE)
     clusters.run_due_events()
-    seen: list[int] = []
+    chunk_numbers: list[int] = []
 
-    def note(flight: Flight) -> bool:
+    def record(flight: Flight) -> bool:
         if isinstance(flight.message, MoveInstall):
-            seen.append(flight.message.chunk)
+            chunk_numbers.append(flight.message.chunk)
         return True
 
-    clusters.intercept = note
+    clusters.intercept = record
     clusters.replica(SOURCE).ctx.limits = Limits(batch_bytes=4_096)
-    move(clusters, 1)
+    start_move(clusters, 1)
     clusters.run_due_events()
-    assert seen == list(range(seen[0], seen[0] + len(seen))) and len(seen) > 3
+    first_chunk, chunk_count = chunk_numbers[0], len(chunk_numbers)
+    assert chunk_numbers == list(range(first_chunk, first_chunk + chunk_count)) and chunk_count > 3
     clusters.request(DESTINATION, submit, connection=DESTINATION)
-    at_rest(clusters)
+    settle_and_check(clusters)
     assert clusters.outcomes(DESTINATION, SESSION) == clusters.outcomes(SOURCE, SESSION)
     assert clusters.replica(DESTINATION).machine.state.accounts[1].balance == 40
 
 
-def test_an_answer_to_an_earlier_leader_stands_for_no_chunk_of_this_one() -> None:
-    """Their chunks may have been cut elsewhere: one of this leader's would be passed over."""
-    clusters = stage_of()
+def test_reply_to_an_earlier_leader_acknowledges_no_chunk_of_the_current_leader() -> None:
+    """The earlier leader may have split the data differently, so its reply could make this one skip data."""
+    clusters = create_three_clusters()
     submit = Submit(SESSION, 0, [Item(number, (1, -1, 2, 1)) for number in range(60)])
     clusters.request(SOURCE, submit, connection=SOURCE)
     clusters.run_due_events()
-    sent: list[int] = []
+    chunk_numbers: list[int] = []
 
-    def first_only(flight: Flight) -> bool:
+    def record_and_drop_chunks(flight: Flight) -> bool:
         if isinstance(flight.message, MoveInstall):
-            sent.append(flight.message.chunk)
+            chunk_numbers.append(flight.message.chunk)
             return False
         return True
 
-    clusters.intercept = first_only
+    clusters.intercept = record_and_drop_chunks
     clusters.replica(SOURCE).ctx.limits = Limits(batch_bytes=4_096)
-    move(clusters, 1)
+    start_move(clusters, 1)
     clusters.run(20)
-    (chunk,) = set(sent)
-    for answered in (0, chunk - CHUNKS_PER_BATCH_MAX, chunk):
-        told = MoveReply(2, 1, 1, Step.RESERVED, 0, answered)
-        clusters.step(SOURCE, Receive(DESTINATION, [told]))
+    (chunk,) = set(chunk_numbers)
+    for answered_chunk in (0, chunk - CHUNKS_PER_BATCH_MAX, chunk):
+        reply = MoveReply(destination=2, source=1, number=1, step=Step.RESERVED, chunk=answered_chunk)
+        clusters.step(SOURCE, Receive(DESTINATION, [reply]))
         clusters.run(1)
-        assert set(sent) == {chunk} | ({chunk + 1} if answered == chunk else set())
+        assert set(chunk_numbers) == {chunk} | ({chunk + 1} if answered_chunk == chunk else set())
 
 
-def test_contents_come_right_behind_the_reserve() -> None:
-    clusters = stage_of()
+def test_contents_are_installed_right_after_the_reservation() -> None:
+    clusters = create_three_clusters()
     ManualClient(clusters, connection=SOURCE).transfers(SOURCE, 2)
     clusters.run_due_events()
-    slots: list[int] = []
-    applied = clusters.replica(DESTINATION).machine
+    slots_at_flip: list[int] = []
+    destination_machine = clusters.replica(DESTINATION).machine
 
-    def note(flight: Flight) -> bool:
+    def record(flight: Flight) -> bool:
         if isinstance(flight.message, MoveFlip):
-            slots.append(applied.state.slot)
+            slots_at_flip.append(destination_machine.state.slot)
         return True
 
-    before = applied.state.slot
-    clusters.intercept = note
-    move(clusters, 1, 2)
+    slot_before = destination_machine.state.slot
+    clusters.intercept = record
+    start_move(clusters, 1, 2)
     clusters.run_due_events()
-    assert slots[0] <= before + 2, "one slot, or two in a row, for the reserve and all of the contents"
-    assert owners(clusters, 1) == [2]
+    assert slots_at_flip[0] <= slot_before + 2, "reservation and contents need at most two slots"
+    assert owners_of(clusters, 1) == [2]
 
 
-def test_a_batch_goes_there_and_back() -> None:
-    clusters = stage_of()
-    move(clusters, 1)
+def test_batch_can_move_back_to_its_first_owner() -> None:
+    clusters = create_three_clusters()
+    start_move(clusters, 1)
     clusters.run_due_events()
-    move(clusters, 1, node=DESTINATION, to=1)
+    start_move(clusters, 1, node=DESTINATION, to=1)
     clusters.run_due_events()
-    assert owners(clusters, 1) == [1]
-    assert clusters.replica(7).shards.epoch(1) == 2
-    at_rest(clusters)
+    assert owners_of(clusters, 1) == [1]
+    assert clusters.replica(THIRD_LEADER).shards.epoch(1) == 2
+    settle_and_check(clusters)
 
 
 # --- crashes ---------------------------------------------------------------------------------
 
 
-class Points:
-    """Moments at which a message of the migration leaves or arrives, and syncs of the two leaders.
+class PointStepper:
+    """Steps through the crash points: a migration message leaves or arrives, or a leader syncs its disk.
 
-    ``stop`` is asked after each; True ends the run there.
+    ``should_stop`` is called with the number and the name of each point. If it returns True, the run stops.
     """
 
-    def __init__(self, clusters: ManualCluster, stop: Callable[[int, str], bool]) -> None:
+    def __init__(self, clusters: ManualCluster, should_stop: Callable[[int, str], bool]) -> None:
         self.clusters = clusters
         self.count = 0
         self.names: list[str] = []
-        self.stop = stop
+        self.should_stop = should_stop
 
     def run(self) -> None:
-        """Do what is due, one thing at a time, until nothing is, or the point was reached."""
+        """Run due events one at a time, until none is left or ``should_stop`` returns True."""
         clusters = self.clusters
-        moving = MigrationMessage.__args__  # type: ignore[attr-defined]
+        migration_types = MigrationMessage.__args__  # type: ignore[attr-defined]
         while True:
-            before = list(clusters.in_flight)
-            synced = {node: clusters.replica(node).ctx.synced for node in (SOURCE, DESTINATION)}
+            flights_before = list(clusters.in_flight)
+            synced_before = {node: clusters.replica(node).ctx.synced for node in (SOURCE, DESTINATION)}
             if not clusters._run_one_event():
                 return
-            names = [f"sync {n}" for n in synced if clusters.replica(n).ctx.synced != synced[n]]
-            came = [f.message for f in before if f not in clusters.in_flight]
-            went = [f.message for f in clusters.in_flight if f not in before]
-            names += [f"{type(m).__name__} arrives" for m in came if isinstance(m, moving)]
-            names += [f"{type(m).__name__} leaves" for m in went if isinstance(m, moving)]
+            names = [f"sync {n}" for n in synced_before if clusters.replica(n).ctx.synced != synced_before[n]]
+            arrived = [f.message for f in flights_before if f not in clusters.in_flight]
+            departed = [f.message for f in clusters.in_flight if f not in flights_before]
+            names += [f"{type(m).__name__} arrives" for m in arrived if isinstance(m, migration_types)]
+            names += [f"{type(m).__name__} leaves" for m in departed if isinstance(m, migration_types)]
             for name in names:
                 self.names.append(name)
                 self.count += 1
-                if self.stop(self.count, name):
+                if self.should_stop(self.count, name):
                     return
 
 
-def points_of_a_move() -> list[str]:
-    clusters = stage_of()
-    move(clusters, 1, 2)
-    points = Points(clusters, lambda count, name: False)
-    points.run()
-    return points.names
+def list_crash_points() -> list[str]:
+    clusters = create_three_clusters()
+    start_move(clusters, 1, 2)
+    stepper = PointStepper(clusters, lambda count, name: False)
+    stepper.run()
+    return stepper.names
 
 
-NAMES = points_of_a_move()
+POINT_NAMES = list_crash_points()
 
 
-def test_the_points_cover_every_message_and_both_disks() -> None:
+def test_crash_points_cover_every_message_and_both_disks() -> None:
     for kind in (MoveReserve, MoveInstall, MoveFlip, MoveActivate, MoveReply):
-        assert f"{kind.__name__} leaves" in NAMES and f"{kind.__name__} arrives" in NAMES
-    assert {"sync 1", "sync 4"} <= set(NAMES)
-    assert len(NAMES) > 20
+        assert f"{kind.__name__} leaves" in POINT_NAMES and f"{kind.__name__} arrives" in POINT_NAMES
+    assert {"sync 1", "sync 4"} <= set(POINT_NAMES)
+    assert len(POINT_NAMES) > 20
 
 
-MAJORITY = (DESTINATION, 5)
-VICTIMS = ((SOURCE,), (DESTINATION,), (SOURCE, DESTINATION), MAJORITY)
+DESTINATION_MAJORITY = (DESTINATION, 5)
+VICTIMS = ((SOURCE,), (DESTINATION,), (SOURCE, DESTINATION), DESTINATION_MAJORITY)
 
 
-@pytest.mark.parametrize("every", [pytest.param(1, marks=pytest.mark.deep), 7], ids=["each", "some"])
+@pytest.mark.parametrize("stride", [pytest.param(1, marks=pytest.mark.deep), 7], ids=["each", "some"])
 @pytest.mark.parametrize("victims", VICTIMS, ids=str)
-@pytest.mark.parametrize("back_after_ms", [0, 1_500])
+@pytest.mark.parametrize("downtime_ms", [0, 1_500])
 def test_a_crash_at_any_point_leaves_each_account_with_one_owner(
-    victims: tuple[NodeId, ...], back_after_ms: int, every: int
+    victims: tuple[NodeId, ...], downtime_ms: int, stride: int
 ) -> None:
-    """``make deep`` crashes at each point, ``make test`` at every seventh, others for each victim."""
-    ends = set()
-    for point in range(1 + VICTIMS.index(victims) % every, len(NAMES) + 1, every):
-        clusters = stage_of()
+    """``make deep`` crashes at each point, ``make test`` at every seventh, with an offset by victim."""
+    final_owners = set()
+    for point in range(1 + VICTIMS.index(victims) % stride, len(POINT_NAMES) + 1, stride):
+        clusters = create_three_clusters()
         ManualClient(clusters, connection=SOURCE).transfers(SOURCE, 2)
-        move(clusters, 1, 2)
-        Points(clusters, lambda count, name, at=point: count == at).run()  # type: ignore[misc]
+        start_move(clusters, 1, 2)
+        PointStepper(clusters, lambda count, name, at=point: count == at).run()  # type: ignore[misc]
         for victim in victims:
             clusters.crash(victim)
-        if back_after_ms:
-            clusters.run(back_after_ms)
-        at_rest(clusters)
-        owner = owners(clusters, 1)
-        assert len(owner) == 1 and owners(clusters, 2) == owner, NAMES[point - 1]
-        ends.add(owner[0])
+        if downtime_ms:
+            clusters.run(downtime_ms)
+        settle_and_check(clusters)
+        owner_ids = owners_of(clusters, 1)
+        assert len(owner_ids) == 1 and owners_of(clusters, 2) == owner_ids, POINT_NAMES[point - 1]
+        final_owners.add(owner_ids[0])
         leader = next(
-            node for node in clusters.leaders if clusters.topology.cluster_by_node[node].id == owner[0]
+            node for node in clusters.leaders if clusters.topology.cluster_by_node[node].id == owner_ids[0]
         )
         client = ManualClient(clusters, session=b"after the crash!", connection=99).open(leader)
         number = client.send(leader, 1, 2, 1)
         clusters.run_due_events()
-        assert client.done[number] == 0, f"served again after a crash at: {NAMES[point - 1]}"
-    if victims == MAJORITY and back_after_ms:
-        assert ends == {1, 2}, "before the flip it is rolled back, after it it waits"
+        assert client.done[number] == Status.COMMITTED, f"no commit after {POINT_NAMES[point - 1]}"
+    if victims == DESTINATION_MAJORITY and downtime_ms:
+        assert final_owners == {1, 2}, "the batch rolls back before the flip, and waits after the flip"
     else:
-        assert ends == {2}, "a new leader takes it up in time"
+        assert final_owners == {2}, "a new leader resumes the batch in time"
 
 
-@pytest.mark.parametrize("lost", [MoveReserve, MoveInstall, MoveFlip, MoveActivate, MoveReply, MoveRollback])
-def test_any_message_may_be_lost_once(lost: type) -> None:
-    clusters = stage_of()
-    gone: list[Flight] = []
+@pytest.mark.parametrize(
+    "lost_type", [MoveReserve, MoveInstall, MoveFlip, MoveActivate, MoveReply, MoveRollback]
+)
+def test_any_message_may_be_lost_once(lost_type: type) -> None:
+    clusters = create_three_clusters()
+    dropped: list[Flight] = []
 
-    def lose(flight: Flight) -> bool:
-        if type(flight.message) is lost and not gone:
-            gone.append(flight)
+    def drop_first(flight: Flight) -> bool:
+        if type(flight.message) is lost_type and not dropped:
+            dropped.append(flight)
             return False
         return True
 
-    clusters.intercept = lose
-    if lost is MoveRollback:
+    clusters.intercept = drop_first
+    if lost_type is MoveRollback:
         clusters.cut(SOURCE, DESTINATION)
-    move(clusters, 1, 2)
+    start_move(clusters, 1, 2)
     clusters.run(400)
-    at_rest(clusters)
-    assert gone
-    assert owners(clusters, 1) == ([1] if lost is MoveRollback else [2])
+    settle_and_check(clusters)
+    assert dropped
+    assert owners_of(clusters, 1) == ([1] if lost_type is MoveRollback else [2])
 
 
-def test_late_copies_of_everything_change_nothing() -> None:
-    clusters = stage_of()
+def test_late_duplicates_of_all_migration_messages_change_nothing() -> None:
+    clusters = create_three_clusters()
     copies: list[Flight] = []
 
-    def keep(flight: Flight) -> bool:
+    def record(flight: Flight) -> bool:
         if isinstance(flight.message, MigrationMessage):
             copies.append(flight)
         return True
 
-    clusters.intercept = keep
-    move(clusters, 1)
+    clusters.intercept = record
+    start_move(clusters, 1)
     clusters.run_due_events()
-    move(clusters, 1, node=DESTINATION, to=1)
+    start_move(clusters, 1, node=DESTINATION, to=1)
     clusters.run_due_events()
-    move(clusters, 2, part=1)
+    start_move(clusters, 2, part=1)
     clusters.run_due_events()
     clusters.intercept = lambda flight: True
     for flight in copies:
         clusters.arrive(flight)
         clusters.run_due_events()
-    at_rest(clusters)
-    assert (owners(clusters, 1), owners(clusters, 2)) == ([1], [2])
+    settle_and_check(clusters)
+    assert (owners_of(clusters, 1), owners_of(clusters, 2)) == ([1], [2])
 
 
 def test_a_deposed_leader_gives_up_no_batch_it_has_not_heard_of() -> None:
-    """It was taken, and flipped, under the next one: a rollback would leave the accounts without an owner."""
-    clusters = stage_of()
+    """The next leader started and flipped the batch. A rollback would leave its accounts unowned."""
+    clusters = create_three_clusters()
     for follower in (2, 3):
         clusters.cut(SOURCE, follower)
     clusters.campaign(2)
     clusters.run_due_events()
     assert {SOURCE, 2} <= set(clusters.leaders)
     clusters.intercept = lambda flight: not isinstance(flight.message, MoveFlip)
-    move(clusters, 1, node=2)
+    start_move(clusters, 1, node=2)
     clusters.run_due_events()
-    assert owners(clusters, 1) == [1], "the deposed leader still believes that it has the account"
-    clusters.step(SOURCE, Receive(DESTINATION, [MoveResolve(2, 1, [1], 0)]))
+    assert owners_of(clusters, 1) == [1], "the deposed leader still believes that it has the account"
+    clusters.step(SOURCE, Receive(DESTINATION, [MoveResolve(destination=2, source=1, numbers=[1])]))
     clusters.run_due_events()
     clusters.intercept = lambda flight: True
-    at_rest(clusters)
-    assert owners(clusters, 1) == [2]
+    settle_and_check(clusters)
+    assert owners_of(clusters, 1) == [2]
 
 
 def test_a_destination_without_majority_costs_nothing_but_time() -> None:
-    clusters = stage_of()
+    clusters = create_three_clusters()
     for node in (5, 6):
         clusters.crash(node)
-    move(clusters, 1)
+    start_move(clusters, 1)
     clusters.run(400)
     assert not clusters.replica(SOURCE).machine.state.moves.migrating
-    at_rest(clusters)
-    assert owners(clusters, 1) == [1]
+    settle_and_check(clusters)
+    assert owners_of(clusters, 1) == [1]
 
 
-def test_a_replica_that_lost_its_disk_learns_of_batches_and_forwards() -> None:
-    clusters = stage_of()
+def test_replica_that_lost_its_disk_learns_where_accounts_moved() -> None:
+    clusters = create_three_clusters()
     clusters.crash(2)
-    move(clusters, 1)
+    start_move(clusters, 1)
     clusters.run_due_events()
     clusters.cut(SOURCE, DESTINATION)
-    move(clusters, 2, part=1)
+    start_move(clusters, 2, part=1)
     clusters.run_due_events()
     clusters.lose_disk(2)
     clusters.restart(2)
     clusters.run(100)
-    at_rest(clusters)
+    settle_and_check(clusters)
     assert clusters.replica(2).machine.state.moves.forwards.keys() == {1, 2}

@@ -1,4 +1,7 @@
-"""The tests can fail: with a rule taken away the simulation finds it, and so does the rule's scenario."""
+"""Shows that the simulation tests can fail.
+
+Each mutation disables one protocol rule. Random runs, or the scenario written for that rule, must then fail.
+"""
 
 from __future__ import annotations
 
@@ -60,24 +63,27 @@ FOUND_BY_SCENARIO: list[tuple[Mutation, Callable[[], None]]] = [
 @pytest.mark.parametrize(
     "mutation",
     [
-        pytest.param(mutation, id=mutation.__name__, marks=[pytest.mark.deep] * (mutation in SLOWLY_FOUND))
+        pytest.param(
+            mutation, id=mutation.__name__, marks=[pytest.mark.deep] if mutation in SLOWLY_FOUND else []
+        )
         for mutation in FOUND_BY_SEEDS
     ],
 )
-def test_simulation_finds_it(mutation: Mutation, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_random_runs_detect_mutation(mutation: Mutation, monkeypatch: pytest.MonkeyPatch) -> None:
     mutation(monkeypatch)
-    first = FIRST_SEED.get(mutation, 1)
-    for seed in range(first, first + FOUND_BY_SEEDS[mutation]):
+    first_seed = FIRST_SEED.get(mutation, 1)
+    seed_count = FOUND_BY_SEEDS[mutation]
+    for seed in range(first_seed, first_seed + seed_count):
         _, violation = play(draw_config(seed), STEPS)
         if violation is not None:
             return
-    pytest.fail(f"{FOUND_BY_SEEDS[mutation]} seeds did not find: {mutation.__doc__}")
+    pytest.fail(f"{seed_count} seeds did not find: {mutation.__doc__}")
 
 
 @pytest.mark.parametrize(
     ("mutation", "scenario"), FOUND_BY_SCENARIO, ids=[mutation.__name__ for mutation, _ in FOUND_BY_SCENARIO]
 )
-def test_scenario_finds_it(
+def test_scenario_detects_mutation(
     mutation: Mutation, scenario: Callable[[], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     scenario()

@@ -1,4 +1,7 @@
-"""Reads at each level while links are cut and leaders change: what each promises, and the rules for it."""
+"""Checks what each read consistency level guarantees while links are cut and leaders change.
+
+All scenarios read account 2. Its balance is 101 after the setup, and 102 after one more transfer.
+"""
 
 from __future__ import annotations
 
@@ -16,39 +19,42 @@ from consensus.simulation.run import play
 from tests.mutations import cluster as mutations
 from tests.simulation.bank import ManualClient
 
-READER = 9
-"""The connection that reads."""
+READ_CONNECTION = 9
 
 
 class Reader:
+    """Reads account 2. ``bound_ms`` is the maximum age for BOUNDED, ``versions`` the minimum for RYW."""
+
     def __init__(self, cluster: ManualCluster) -> None:
         self.cluster = cluster
-        self.requests = 0
+        self.last_request = 0
 
-    def ask(self, node: int, level: Level, bound: int = 0, versions: tuple[int, ...] = ()) -> int:
-        """Ask ``node`` for account 2; returns the number of the question."""
-        self.requests += 1
-        item = ReadItem(self.requests, (2,), level, bound, versions)
-        self.cluster.request(node, Read([item]), connection=READER)
-        return self.requests
+    def send_read(self, node: int, level: Level, bound_ms: int = 0, versions: tuple[int, ...] = ()) -> int:
+        """Send a read to ``node``, and return its request id."""
+        self.last_request += 1
+        item = ReadItem(self.last_request, (2,), level, bound_ms, versions)
+        self.cluster.request(node, Read([item]), connection=READ_CONNECTION)
+        return self.last_request
 
-    def read(self, node: int, level: Level, bound: int = 0, versions: tuple[int, ...] = ()) -> int | None:
-        """The balance, None if there is no answer at this moment."""
-        request = self.ask(node, level, bound, versions)
+    def read(self, node: int, level: Level, bound_ms: int = 0, versions: tuple[int, ...] = ()) -> int | None:
+        """Send a read and return the balance, or None if no answer comes without time passing."""
+        request = self.send_read(node, level, bound_ms, versions)
         self.cluster.run_due_events()
         return self.balance(request)
 
     def balance(self, request: int) -> int | None:
-        replies = self.cluster.replies(READER, ReadReplies)
-        return {r.request: r.values[1] for reply in replies for r in reply.results}.get(request)
+        replies = self.cluster.replies(READ_CONNECTION, ReadReplies)
+        # ``values`` is (version, balance).
+        balances = {result.request: result.values[1] for reply in replies for result in reply.results}
+        return balances.get(request)
 
     def refusal(self, request: int) -> int | None:
-        replies = self.cluster.replies(READER, ReadRefused)
+        replies = self.cluster.replies(READ_CONNECTION, ReadRefused)
         return {number: reply.reason for reply in replies for number in reply.requests}.get(request)
 
 
-def started(nodes: int = 3, lease: bool = False) -> tuple[ManualCluster, ManualClient, Reader]:
-    """A bank with one transfer to account 2, known everywhere, and heartbeats for a while."""
+def start_cluster(nodes: int = 3, lease: bool = False) -> tuple[ManualCluster, ManualClient, Reader]:
+    """Start a cluster, replicate one transfer to account 2, and let heartbeats run for 200 ms."""
     cluster = ManualCluster(topology=topology_of(nodes, accounts=10, balance=100, lease=lease))
     cluster.run_due_events()
     client = ManualClient(cluster).open(1)
@@ -57,15 +63,16 @@ def started(nodes: int = 3, lease: bool = False) -> tuple[ManualCluster, ManualC
     return cluster, client, Reader(cluster)
 
 
-def apart(cluster: ManualCluster, left: tuple[int, ...]) -> None:
-    for node in left:
+def partition(cluster: ManualCluster, side: tuple[int, ...]) -> None:
+    """Cut all links between the nodes in ``side`` and the other nodes."""
+    for node in side:
         for other in cluster.nodes:
-            if other not in left:
+            if other not in side:
                 cluster.cut(node, other)
 
 
-def other_side_moves_on(cluster: ManualCluster, leader: int) -> None:
-    """The nodes that ``leader`` reaches elect it and run a transfer; nobody else hears of it."""
+def elect_and_transfer(cluster: ManualCluster, leader: int) -> None:
+    """Elect ``leader`` on its side of the partition, and commit one transfer there."""
     cluster.campaign(leader)
     cluster.run_due_events()
     assert leader in cluster.leaders
@@ -74,7 +81,7 @@ def other_side_moves_on(cluster: ManualCluster, leader: int) -> None:
 
 
 def test_every_level_is_answered_by_a_follower() -> None:
-    _, _, reader = started()
+    _, _, reader = start_cluster()
     assert [reader.read(2, level, 1_000, (1,)) for level in Level] == [101] * 5
 
 
@@ -82,45 +89,47 @@ def test_every_level_is_answered_by_a_follower() -> None:
 
 
 def test_a_follower_beside_a_leader_of_the_past_answers_no_linearizable_read() -> None:
-    cluster, _, reader = started(nodes=5)
-    apart(cluster, (1, 2))
-    other_side_moves_on(cluster, 3)
+    """Node 2 is partitioned off together with node 1, a deposed leader."""
+    cluster, _, reader = start_cluster(nodes=5)
+    partition(cluster, (1, 2))
+    elect_and_transfer(cluster, 3)
     assert reader.read(3, Level.LINEARIZABLE) == 102
-    asked = reader.ask(2, Level.LINEARIZABLE)
+    request = reader.send_read(2, Level.LINEARIZABLE)
     cluster.run_due_events()
-    assert 1 in cluster.leaders, "n1 does not know yet"
-    assert reader.balance(asked) is None
+    assert 1 in cluster.leaders, "node 1 does not know yet that it is deposed"
+    assert reader.balance(request) is None
     cluster.heal()
     cluster.run(300)
-    assert reader.balance(asked) == 102
+    assert reader.balance(request) == 102
 
 
 def test_a_follower_that_was_told_the_index_waits_until_it_has_applied_it() -> None:
-    cluster, client, reader = started()
+    """The follower receives the read index, but not yet the log entries up to that index."""
+    cluster, client, reader = start_cluster()
     cluster.hold(1, 2)
     client.send(1)
     cluster.run_due_events()
-    asked = reader.ask(2, Level.LINEARIZABLE)
+    request = reader.send_read(2, Level.LINEARIZABLE)
     cluster.run_due_events()
     for flight in [f for f in cluster.in_flight if isinstance(f.message, IndexReply)]:
         cluster.in_flight.remove(flight)
         cluster.arrive(flight)
-    assert reader.balance(asked) is None
+    assert reader.balance(request) is None
     cluster.heal()
     cluster.run(100)
-    assert reader.balance(asked) == 102
+    assert reader.balance(request) == 102
 
 
-def test_a_question_is_asked_again_and_given_up_in_the_end() -> None:
-    cluster, _, reader = started()
+def test_follower_retries_its_read_index_request_and_finally_refuses_the_read() -> None:
+    cluster, _, reader = start_cluster()
     cluster.cut(2, 1)
-    lost = reader.ask(2, Level.LINEARIZABLE)
+    dropped_request = reader.send_read(2, Level.LINEARIZABLE)
     cluster.run_due_events()
     cluster.heal()
     cluster.run(60)
-    assert reader.balance(lost) == 101
+    assert reader.balance(dropped_request) == 101
     cluster.cut(2, 1)
-    request = reader.ask(2, Level.LINEARIZABLE)
+    request = reader.send_read(2, Level.LINEARIZABLE)
     cluster.run(499)
     assert reader.refusal(request) is None
     cluster.run(1)
@@ -132,78 +141,80 @@ def test_a_question_is_asked_again_and_given_up_in_the_end() -> None:
 
 
 def test_a_follower_cut_off_answers_bounded_reads_until_it_may_be_too_old() -> None:
-    cluster, _, reader = started(nodes=5)
-    apart(cluster, (2,))
-    other_side_moves_on(cluster, 3)
-    assert reader.read(2, Level.BOUNDED, 300) == 101, "heard less than 300 ms ago"
+    cluster, _, reader = start_cluster(nodes=5)
+    partition(cluster, (2,))
+    elect_and_transfer(cluster, 3)
+    assert reader.read(2, Level.BOUNDED, 300) == 101, "it heard from the leader less than 300 ms ago"
     cluster.run(301)
-    request = reader.ask(2, Level.BOUNDED, 300)
+    request = reader.send_read(2, Level.BOUNDED, 300)
     assert reader.balance(request) is None and reader.refusal(request) == Refusal.NOT_LEADER
 
 
 def test_heartbeats_that_were_under_way_for_long_do_not_make_a_state_new() -> None:
-    cluster, _, reader = started(nodes=5)
+    """The age of a follower's state counts from when a heartbeat was sent, not from when it arrived."""
+    cluster, _, reader = start_cluster(nodes=5)
     for source in (1, 3, 4, 5):
         cluster.hold(source, 2)
     cluster.run(100)
     cluster.cut(2, 1)
-    apart(cluster, (1,))
-    other_side_moves_on(cluster, 3)
+    partition(cluster, (1,))
+    elect_and_transfer(cluster, 3)
     cluster.pass_time(400)
-    cluster.deliver(1, 2)  # all that n1 sent while it led, now
+    cluster.deliver(1, 2)  # everything that node 1 sent as leader arrives only now
     assert reader.read(2, Level.BOUNDED, 200) is None
 
 
 def test_a_leader_cut_off_answers_no_bounded_read_that_may_be_too_old() -> None:
-    cluster, _, reader = started()
-    apart(cluster, (1,))
-    other_side_moves_on(cluster, 2)
+    cluster, _, reader = start_cluster()
+    partition(cluster, (1,))
+    elect_and_transfer(cluster, 2)
     cluster.pass_time(110)
     assert 1 in cluster.leaders
     assert reader.read(1, Level.BOUNDED, 100) is None
 
 
-# --- ryw ---------------------------------------------------------------------------------
+# --- read your writes (RYW) --------------------------------------------------------------
 
 
 def test_a_follower_that_lacks_the_version_waits_a_moment_for_it() -> None:
-    cluster, client, reader = started()
+    cluster, client, reader = start_cluster()
     cluster.hold(1, 2)
     client.send(1)
     cluster.run_due_events()
-    request = reader.ask(2, Level.RYW, versions=(2,))
+    request = reader.send_read(2, Level.RYW, versions=(2,))
     assert (reader.balance(request), reader.refusal(request)) == (None, None)
     cluster.deliver(1, 2)
     cluster.heal()
     cluster.run(10)
     assert reader.balance(request) == 102
-    late = reader.ask(2, Level.RYW, versions=(9,))
+    future_version_request = reader.send_read(2, Level.RYW, versions=(9,))
     cluster.run(25)
-    assert reader.refusal(late) == Refusal.NOT_LEADER
+    assert reader.refusal(future_version_request) == Refusal.NOT_LEADER
 
 
 # --- lease -------------------------------------------------------------------------------
 
 
 def test_a_lease_needs_no_round_and_ends_before_another_can_lead() -> None:
-    cluster, _, reader = started(lease=True)
-    apart(cluster, (1,))
+    """A lease read needs no heartbeat round, and the lease expires before another node can lead."""
+    cluster, _, reader = start_cluster(lease=True)
+    partition(cluster, (1,))
     assert reader.read(1, Level.LEASE) == 101
     cluster.campaign(2)
     cluster.run(40)
-    assert 2 not in cluster.leaders, "n3 has acknowledged n1's round less than 100 ms ago"
+    assert 2 not in cluster.leaders, "node 3 acknowledged a heartbeat of node 1 less than 100 ms ago"
     cluster.stopped.add(1)
     cluster.run(400)
     (leader,) = [node for node in cluster.leaders if node != 1]
     ManualClient(cluster, b"another session2", connection=2).open(leader).transfers(leader, 1)
-    assert 1 in cluster.leaders, "its process stood still"
-    assert reader.balance(reader.ask(1, Level.LEASE)) is None, "its clock says that the lease is over"
+    assert 1 in cluster.leaders, "node 1 was paused, so it has not stepped down"
+    assert reader.balance(reader.send_read(1, Level.LEASE)) is None, "its clock says that the lease is over"
 
 
 @pytest.mark.parametrize("restarted", [False, True])
 def test_nobody_promises_while_a_lease_may_hold(restarted: bool) -> None:
-    cluster, _, reader = started(lease=True)
-    apart(cluster, (1,))
+    cluster, _, reader = start_cluster(lease=True)
+    partition(cluster, (1,))
     if restarted:
         for node in (2, 3):
             cluster.crash(node)
@@ -217,49 +228,52 @@ def test_nobody_promises_while_a_lease_may_hold(restarted: bool) -> None:
     assert balance == (102 if 2 in cluster.leaders else 101)
 
 
-def test_without_leases_a_lease_read_takes_a_round() -> None:
-    cluster, _, reader = started()
-    apart(cluster, (1,))
-    other_side_moves_on(cluster, 2)
+def test_lease_read_needs_a_heartbeat_round_when_leases_are_disabled() -> None:
+    cluster, _, reader = start_cluster()
+    partition(cluster, (1,))
+    elect_and_transfer(cluster, 2)
     assert reader.read(1, Level.LEASE) is None
 
 
 # --- across clusters, under faults ---------------------------------------------------------
 
 
-def many_reads(seed: int) -> Config:
-    """Two clusters, most transfers between them, reads of every level anywhere, leases, clocks that drift."""
-    drawn = draw_config(seed)
-    of_three = len(drawn.topology.clusters[0].members) == 3
+def read_heavy_config(seed: int) -> Config:
+    """Two clusters with cross-cluster transfers, leases, clock drift, and many reads at all levels."""
+    random_config = draw_config(seed)
+    has_three_nodes = len(random_config.topology.clusters[0].members) == 3
     return Config(
         seed=seed,
         topology=topology_of(3, accounts=6, balance=1_000, clusters=2, lease=True),
-        profile=drawn.profile,
+        profile=random_config.profile,
         habits=Habits(
             window=6, reads=0.8, cross=0.5, hot_accounts=4, stray_reads=0.5, retry_us=60_000, odd=0.0
         ),
-        schedule=drawn.schedule if of_three else [],
+        schedule=random_config.schedule if has_three_nodes else [],
         drift_ppm=5_000,
-        sync_us=drawn.sync_us,
+        sync_us=random_config.sync_us,
     )
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [1, 2, 3, *(pytest.param(n, marks=pytest.mark.deep) for n in (4, 5, 6))])
-def test_every_level_keeps_its_promise_across_clusters(seed: int) -> None:
-    _, violation = play(many_reads(seed), 4_000)
+@pytest.mark.parametrize(
+    "seed", [1, 2, 3, *(pytest.param(seed, marks=pytest.mark.deep) for seed in (4, 5, 6))]
+)
+def test_every_level_keeps_its_guarantee_across_clusters(seed: int) -> None:
+    _, violation = play(read_heavy_config(seed), 4_000)
     assert violation is None
 
 
-def test_reads_that_do_not_wait_for_decisions_are_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_random_runs_detect_reads_that_ignore_pending_decisions(monkeypatch: pytest.MonkeyPatch) -> None:
     mutations.decisions_are_not_waited_for(monkeypatch)
-    assert any(play(many_reads(seed), 4_000)[1] is not None for seed in range(1, 13))
+    assert any(play(read_heavy_config(seed), 4_000)[1] is not None for seed in range(1, 13))
 
 
-# --- the tests can fail --------------------------------------------------------------------
+# --- mutations -----------------------------------------------------------------------------
 
 
 def no_binding(patch: pytest.MonkeyPatch) -> None:
+    """Mutation: an acceptor promises a new ballot although the old leader's lease may still hold."""
     patch.setattr(Acceptor, "defer_promises", lambda self: None)
 
 
@@ -289,7 +303,7 @@ def no_binding(patch: pytest.MonkeyPatch) -> None:
     ],
     ids=lambda value: getattr(value, "__name__", ""),
 )
-def test_without_its_rule_the_scenario_fails(
+def test_scenario_detects_mutation(
     mutation: Callable[[pytest.MonkeyPatch], None],
     scenario: Callable[[], None],
     monkeypatch: pytest.MonkeyPatch,

@@ -1,4 +1,7 @@
-"""Runs that once showed a defect: they pass, and fail again when the rule that mends it is taken away."""
+"""Replays stored runs that once exposed a defect.
+
+Each run must pass now, and must fail again under the mutation that brings its defect back.
+"""
 
 from __future__ import annotations
 
@@ -14,24 +17,26 @@ from tests.simulation.find_regression import FOLDER, MUTATIONS
 pytestmark = pytest.mark.long
 
 QUICKLY_FOUND = {mutation.__name__ for mutation in FOUND_BY_SEEDS if mutation not in SLOWLY_FOUND}
-"""The first seeds find these again, so their runs are for ``make deep``."""
+"""Random runs detect these mutations within a few seeds, so only ``make deep`` replays their stored runs."""
 FILES = sorted(FOLDER.glob("*.json"))
-RUNS = {str((replay.seed, replay.steps, replay.schedule)): path for path in FILES if (replay := load(path))}
-"""One file of each run: several defects show in the same one."""
+FILE_BY_RUN = {
+    str((replay.seed, replay.steps, replay.schedule)): path for path in FILES if (replay := load(path))
+}
+"""One file per distinct run. Several files hold the same run if it exposes several defects."""
 
 
-def test_there_are_some() -> None:
+def test_regression_files_exist() -> None:
     assert len(FILES) >= 8
 
 
 @pytest.mark.parametrize(
     "path",
     [
-        pytest.param(path, id=path.stem, marks=[pytest.mark.deep] * (path.stem in QUICKLY_FOUND))
-        for path in RUNS.values()
+        pytest.param(path, id=path.stem, marks=[pytest.mark.deep] if path.stem in QUICKLY_FOUND else [])
+        for path in FILE_BY_RUN.values()
     ],
 )
-def test_it_stays_mended(path: Path) -> None:
+def test_stored_run_passes(path: Path) -> None:
     replay = load(path)
     assert replay.seed is not None
     assert run_seed(replay.seed, replay.steps or STEPS, replay.schedule, small=False).failure is None
@@ -39,7 +44,7 @@ def test_it_stays_mended(path: Path) -> None:
 
 @pytest.mark.deep
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
-def test_it_shows_the_defect_when_the_rule_is_gone(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_stored_run_fails_under_its_mutation(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     replay = load(path)
     assert replay.seed is not None
     MUTATIONS[replay.finds](monkeypatch)

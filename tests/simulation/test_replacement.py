@@ -1,4 +1,4 @@
-"""A member is replaced under load, with a crash at every point, and with its old process still running."""
+"""Replaces a cluster member under load while its old process keeps running, with a crash at every point."""
 
 from __future__ import annotations
 
@@ -13,60 +13,67 @@ from tests.simulation.replacing import ReplacingWorld
 LEADER, FOLLOWER = 1, 3
 
 
-def run_replacement(member: int, nodes: int = 3, crash_at: int = 0, seed: int = 1) -> int:
-    """Replace ``member``, then offer its old process a majority. Returns the number of crash points.
+def run_replacement(member: int, node_count: int = 3, crash_at: int = 0, seed: int = 1) -> int:
+    """Replace ``member``, then give its old process the chance to form a majority.
 
-    The points lie around every message and write until the replacement votes. At number ``crash_at``, the
-    process that acts there crashes and restarts.
+    There is a crash point before and after every message and write, until the replacement may vote. At point
+    number ``crash_at``, the process that is acting crashes and restarts; 0 means no crash. Returns the number
+    of crash points.
     """
-    world = ReplacingWorld(seed, nodes)
+    world = ReplacingWorld(seed, node_count)
     world.run_for(100_000)
-    points = 0
+    point_count = 0
 
-    def at_point(moment: Moment) -> None:
-        nonlocal points
-        points += 1
-        if points == crash_at:
+    def count_point_and_maybe_crash(moment: Moment) -> None:
+        nonlocal point_count
+        point_count += 1
+        if point_count == crash_at:
             world.acting.crash()
             world.push(world.now_us + 10_000, world.boot, world.acting)
 
-    world.hook = at_point
-    new = world.replace(member)
-    assert world.run_until(lambda: not world.checkers[1].damaged(), 10_000_000, 1_000), "it stays a learner"
+    world.hook = count_point_and_maybe_crash
+    new_process = world.replace(member)
+    is_rebuilt = world.run_until(lambda: not world.checkers[1].damaged(), 10_000_000, 1_000)
+    assert is_rebuilt, "the replacement is still a learner"
     world.hook = None
-    assert points >= crash_at
+    assert point_count >= crash_at
 
-    # These members would be a majority with the old process. They restart, so only their disks know better.
-    partners = [node for node in world.nodes.values() if node is not new][: nodes // 2]
+    # Partition off the old process with enough partners for a majority. The partners restart, so they
+    # know about the replacement only from their disks.
+    partners = [node for node in world.nodes.values() if node is not new_process][: node_count // 2]
     world.apart = (world.old, *partners)
     for node in partners:
         if node.up:
             node.crash()
         world.boot(node)
-    before = world.committed
-    assert world.run_until(lambda: world.committed > before + 10, 10_000_000), "its vote does not count"
+    commits_before = world.committed
+    assert world.run_until(lambda: world.committed > commits_before + 10, 10_000_000), (
+        "the replacement's side of the partition does not commit"
+    )
     world.apart = ()
     world.run_for(50_000)
     world.old.crash()
     settle(world)
-    return points
+    return point_count
 
 
 @pytest.mark.parametrize(
-    "every", [pytest.param(23, marks=pytest.mark.long), pytest.param(1, marks=pytest.mark.deep)]
+    "stride", [pytest.param(23, marks=pytest.mark.long), pytest.param(1, marks=pytest.mark.deep)]
 )
-@pytest.mark.parametrize("nodes", [3, pytest.param(5, marks=pytest.mark.deep)])
+@pytest.mark.parametrize("node_count", [3, pytest.param(5, marks=pytest.mark.deep)])
 @pytest.mark.parametrize("member", [LEADER, FOLLOWER])
 @pytest.mark.timeout(600)
-def test_the_old_process_never_counts_wherever_a_node_crashes(member: int, nodes: int, every: int) -> None:
-    points = run_replacement(member, nodes)
-    assert points > 50
-    for point in range(1, points + 1, every):
-        run_replacement(member, nodes, crash_at=point)
+def test_the_old_process_never_counts_wherever_a_node_crashes(
+    member: int, node_count: int, stride: int
+) -> None:
+    point_count = run_replacement(member, node_count)
+    assert point_count > 50
+    for point in range(1, point_count + 1, stride):
+        run_replacement(member, node_count, crash_at=point)
 
 
 @pytest.mark.parametrize("mutation", [mutations.old_lives_count, mutations.lives_only_in_memory])
-def test_without_the_rule_there_are_two_majorities(
+def test_counting_the_old_process_creates_two_majorities(
     mutation: mutations.Mutation, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     mutation(monkeypatch)

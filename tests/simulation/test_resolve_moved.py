@@ -1,4 +1,8 @@
-"""A transaction is made final by the cluster that owns its payer, wherever it was submitted."""
+"""Resolving a transaction whose payer has moved to another cluster.
+
+A ``ResolveRequest`` asks for the final outcome of transactions, and aborts those that have not run. Only the
+cluster that now owns the payer may answer it, wherever the transaction was submitted.
+"""
 
 from __future__ import annotations
 
@@ -11,83 +15,100 @@ from consensus.simulation.run import COMMITS, play
 from consensus.simulation.scenarios import scenario_config
 from tests.mutations.migration import former_owners_end_it
 from tests.simulation.bank import SESSION, ManualClient
-from tests.simulation.test_migration import DESTINATION, SOURCE, at_rest, move, outcome_of, stage_of
+from tests.simulation.test_migration import (
+    DESTINATION,
+    SOURCE,
+    THIRD_LEADER,
+    create_three_clusters,
+    outcome_of,
+    settle_and_check,
+    start_move,
+)
 
 pytestmark = pytest.mark.long
 
 STEPS = 3_000
-STRANGER = 99
-"""Connection of another client, which has the transaction's id and payer only."""
+RESOLVER = 99
+"""The connection id of a second client, which knows only the id and the payer of a transaction."""
 
 
 def test_a_former_owner_names_the_new_one_and_ends_nothing() -> None:
-    cluster = stage_of()
-    move(cluster, 1, 2)
-    cluster.run_due_events()
-    cluster.request(SOURCE, ResolveRequest(SESSION, [5, 6], (1, 2)), connection=STRANGER)
-    cluster.run_due_events()
-    refused = cluster.refusals(STRANGER)
-    assert [(r.numbers, r.reason) for r in refused] == [
+    """The former owner refuses to resolve transactions 5 and 6, whose payers 1 and 2 have moved away."""
+    clusters = create_three_clusters()
+    start_move(clusters, 1, 2)
+    clusters.run_due_events()
+    clusters.request(SOURCE, ResolveRequest(SESSION, [5, 6], (1, 2)), connection=RESOLVER)
+    clusters.run_due_events()
+    refusals = clusters.refusals(RESOLVER)
+    assert [(refusal.numbers, refusal.reason) for refusal in refusals] == [
         ([5], Refusal.WRONG_OWNER),
         ([6], Refusal.WRONG_OWNER),
     ]
-    assert [r.owners for r in refused] == [(1, 2, 1), (2, 2, 1)]
-    late = ManualClient(cluster, connection=DESTINATION)
-    late.number = 4
-    assert late.send(DESTINATION, 1, 3, 30) == 5
-    at_rest(cluster)
-    assert outcome_of(cluster, DESTINATION, 5).status == Status.COMMITTED, "a copy that comes late still runs"
-    cluster.request(DESTINATION, ResolveRequest(SESSION, [5, 6], (1, 2)), connection=STRANGER)
-    cluster.run_due_events()
-    assert outcome_of(cluster, STRANGER, 5).status == Status.COMMITTED
-    assert outcome_of(cluster, STRANGER, 6).status == Status.COORDINATOR_TIMEOUT
+    assert [refusal.owners for refusal in refusals] == [(1, 2, 1), (2, 2, 1)]  # account, cluster, epoch
+    late_client = ManualClient(clusters, connection=DESTINATION)
+    late_client.number = 4
+    assert late_client.send(DESTINATION, 1, 3, 30) == 5
+    settle_and_check(clusters)
+    assert outcome_of(clusters, DESTINATION, 5).status == Status.COMMITTED, (
+        "the former owner did not abort it, so a late submission still runs"
+    )
+    clusters.request(DESTINATION, ResolveRequest(SESSION, [5, 6], (1, 2)), connection=RESOLVER)
+    clusters.run_due_events()
+    assert outcome_of(clusters, RESOLVER, 5).status == Status.COMMITTED
+    assert outcome_of(clusters, RESOLVER, 6).status == Status.COORDINATOR_TIMEOUT
 
 
-def test_an_outcome_goes_with_a_payer_that_moves_twice_and_comes_back() -> None:
-    cluster = stage_of()
-    paid = ManualClient(cluster, connection=SOURCE).send(SOURCE, 1, 3, 30)
-    cluster.run_due_events()
-    for part, (node, to) in enumerate([(SOURCE, 2), (DESTINATION, 3), (7, 1)]):
-        move(cluster, 1, part=part, node=node, to=to)
-        cluster.run_due_events()
-        leader = cluster.topology.cluster_by_id[to].first_leader
-        cluster.request(leader, ResolveRequest(SESSION, [paid], (1,)), connection=STRANGER + part)
-        cluster.run_due_events()
-        assert outcome_of(cluster, STRANGER + part, paid).status == Status.COMMITTED, to
+def test_outcome_follows_a_payer_that_moves_twice_and_then_returns() -> None:
+    clusters = create_three_clusters()
+    number = ManualClient(clusters, connection=SOURCE).send(SOURCE, 1, 3, 30)
+    clusters.run_due_events()
+    hops = [(SOURCE, 2), (DESTINATION, 3), (THIRD_LEADER, 1)]
+    for part, (source_leader, target_cluster) in enumerate(hops):
+        start_move(clusters, 1, part=part, node=source_leader, to=target_cluster)
+        clusters.run_due_events()
+        target_leader = clusters.topology.cluster_by_id[target_cluster].first_leader
+        clusters.request(target_leader, ResolveRequest(SESSION, [number], (1,)), connection=RESOLVER + part)
+        clusters.run_due_events()
+        assert outcome_of(clusters, RESOLVER + part, number).status == Status.COMMITTED, target_cluster
 
 
-def test_a_payer_that_is_moving_is_asked_about_again_later() -> None:
-    cluster = stage_of()
-    cluster.cut(SOURCE, DESTINATION)
-    move(cluster, 1)
-    cluster.run_due_events()
-    cluster.request(SOURCE, ResolveRequest(SESSION, [5], (1,)), connection=STRANGER)
-    cluster.run_due_events()
-    assert [(r.numbers, r.reason) for r in cluster.refusals(STRANGER)] == [([5], Refusal.MIGRATING)]
-    at_rest(cluster)
+def test_resolve_is_refused_while_the_payer_is_moving() -> None:
+    clusters = create_three_clusters()
+    clusters.cut(SOURCE, DESTINATION)
+    start_move(clusters, 1)
+    clusters.run_due_events()
+    clusters.request(SOURCE, ResolveRequest(SESSION, [5], (1,)), connection=RESOLVER)
+    clusters.run_due_events()
+    assert [(refusal.numbers, refusal.reason) for refusal in clusters.refusals(RESOLVER)] == [
+        ([5], Refusal.MIGRATING)
+    ]
+    settle_and_check(clusters)
 
 
 # --- random runs ---------------------------------------------------------------------------------
 
 
-def restarts(seeds: range) -> Counter[str]:
-    """Runs in which clients end and others ask about what they left open, while accounts move."""
-    seen: Counter[str] = Counter()
+def run_with_client_restarts(seeds: range) -> Counter[str]:
+    """Run seeds in which clients restart and resolve their open transactions while accounts move."""
+    event_counts: Counter[str] = Counter()
     for seed in seeds:
         world, violation = play(scenario_config("client-restarts", seed), STEPS, commits=COMMITS)
         assert violation is None, f"seed {seed}: {violation}"
-        seen["moved"] += world.whole.moved
-        seen["crashes"] += world.injector.crashes
+        event_counts["moved"] += world.whole.moved
+        event_counts["crashes"] += world.injector.crashes
         for client in world.clients.values():
-            seen["restarts"] += client.restarts
-            seen["resolved"] += client.resolved
-    return seen
+            event_counts["restarts"] += client.restarts
+            event_counts["resolved"] += client.resolved
+    return event_counts
 
 
-@pytest.mark.parametrize("seeds", [2, pytest.param(4, marks=pytest.mark.deep)])
-def test_clients_that_start_anew_are_told_what_happened(seeds: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    seen = restarts(range(1, 1 + seeds))
-    assert len(seen) == 4 and all(seen.values()), seen
+@pytest.mark.parametrize("seed_count", [2, pytest.param(4, marks=pytest.mark.deep)])
+def test_clients_that_start_anew_are_told_what_happened(
+    seed_count: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Restarted clients learn the true outcomes. If a former owner may abort transactions, the runs fail."""
+    event_counts = run_with_client_restarts(range(1, 1 + seed_count))
+    assert len(event_counts) == 4 and all(event_counts.values()), event_counts
     former_owners_end_it(monkeypatch)
     with pytest.raises(AssertionError, match="a client received"):
-        restarts(range(1, 5))
+        run_with_client_restarts(range(1, 5))

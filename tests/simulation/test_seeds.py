@@ -1,4 +1,4 @@
-"""Seed after seed: clusters of one, three and five nodes under faults, checked after every step."""
+"""Random runs of clusters with one, three and five nodes under faults, checked after every step."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from consensus.simulation.schedule import KINDS
 pytestmark = pytest.mark.long
 
 STEPS = 3_000
-MOST = ("cross", "migrated", "elections", "crashes", "faults")
-"""What most runs see."""
-HAPPENS = (
+COMMON_EVENTS = ("cross", "migrated", "elections", "crashes", "faults")
+"""Events that should occur in most runs."""
+EXPECTED_EVENTS = (
     "committed",
     "aborted",
     "resolved",
@@ -30,32 +30,33 @@ HAPPENS = (
     "messages_lost",
     "messages_doubled",
 )
+"""Events that should occur at least once in a hundred runs."""
 
 
-@pytest.mark.parametrize("first", [1, *(pytest.param(seed, marks=pytest.mark.deep) for seed in (5, 9))])
-def test_invariants_hold_while_accounts_move(first: int) -> None:
-    seen: Counter[str] = Counter()
-    for seed in range(first, first + 4):
+@pytest.mark.parametrize("first_seed", [1, *(pytest.param(seed, marks=pytest.mark.deep) for seed in (5, 9))])
+def test_invariants_hold_while_accounts_move(first_seed: int) -> None:
+    runs_with_event: Counter[str] = Counter()
+    for seed in range(first_seed, first_seed + 4):
         run = run_seed(seed, STEPS)
         assert run.failure is None, run.failure
         assert run.coverage["committed"] >= COMMITS
-        seen.update(name for name in MOST if run.coverage[name])
-    assert all(seen[name] >= 2 for name in MOST), seen
+        runs_with_event.update(name for name in COMMON_EVENTS if run.coverage[name])
+    assert all(runs_with_event[name] >= 2 for name in COMMON_EVENTS), runs_with_event
 
 
 @pytest.mark.deep
 @pytest.mark.timeout(600)
-def test_in_a_hundred_seeds_everything_happens_and_most_of_it_mostly() -> None:
-    seen: Counter[str] = Counter()
-    most: Counter[str] = Counter()
-    faults: Counter[str] = Counter()
+def test_a_hundred_seeds_cover_every_event_and_every_kind_of_fault() -> None:
+    event_totals: Counter[str] = Counter()
+    runs_with_event: Counter[str] = Counter()
+    fault_totals: Counter[str] = Counter()
     for run in run_seeds(range(1, 101), jobs=2):
         assert run.failure is None, run.failure
         assert run.coverage["committed"] >= COMMITS
-        happened = {**run.coverage, **run.seen}
-        most.update(name for name in MOST if run.coverage[name])
-        seen.update({name: happened[name] for name in HAPPENS})
-        faults.update(run.coverage["faults"])
-    assert not [name for name in HAPPENS if not seen[name]], seen
-    assert not [kind for kind in KINDS if not faults[kind]], faults
-    assert all(most[name] >= 80 for name in MOST), most
+        event_counts = {**run.coverage, **run.seen}
+        runs_with_event.update(name for name in COMMON_EVENTS if run.coverage[name])
+        event_totals.update({name: event_counts[name] for name in EXPECTED_EVENTS})
+        fault_totals.update(run.coverage["faults"])
+    assert not [name for name in EXPECTED_EVENTS if not event_totals[name]], event_totals
+    assert not [kind for kind in KINDS if not fault_totals[kind]], fault_totals
+    assert all(runs_with_event[name] >= 80 for name in COMMON_EVENTS), runs_with_event

@@ -1,4 +1,7 @@
-"""A state taken over from another node: chunks, losses, dead and useless sources."""
+"""State transfer: a node that is too far behind fetches a snapshot from another node, in chunks.
+
+The tests lose, duplicate and damage chunks, and use sources that crash or have no state to offer.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +15,11 @@ from consensus.protocol.topology import Limits
 from consensus.simulation.manual_cluster import Flight, ManualCluster
 from tests.simulation.bank import ManualClient
 
-SMALL = Limits(checkpoint_slots=5, retain_slots=0)
+SHORT_LOG_LIMITS = Limits(checkpoint_slots=5, retain_slots=0)
 
 
-def left_behind(cluster: ManualCluster, node: int, transfers: int = 12) -> ManualClient:
-    """A cluster that went on without ``node`` and truncated what it misses."""
+def leave_node_behind(cluster: ManualCluster, node: int, transfers: int = 12) -> ManualClient:
+    """Isolate ``node``, and commit transfers until the leader has truncated slots that ``node`` lacks."""
     client = ManualClient(cluster).open(1)
     cluster.isolate(node)
     client.transfers(1, transfers)
@@ -25,24 +28,25 @@ def left_behind(cluster: ManualCluster, node: int, transfers: int = 12) -> Manua
     return client
 
 
-def no_more_than(count: int, kind: type) -> Callable[[Flight], bool]:
-    seen: list[Flight] = []
+def drop_all_after(count: int, kind: type) -> Callable[[Flight], bool]:
+    """An intercept that drops every message once more than ``count`` messages of type ``kind`` were sent."""
+    counted_flights: list[Flight] = []
 
-    def look(flight: Flight) -> bool:
+    def should_deliver(flight: Flight) -> bool:
         if type(flight.message) is kind:
-            seen.append(flight)
-        return len(seen) <= count
+            counted_flights.append(flight)
+        return len(counted_flights) <= count
 
-    return look
+    return should_deliver
 
 
-def test_node_that_is_too_far_behind_takes_a_state(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_node_that_is_too_far_behind_installs_a_snapshot(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(transfer, "CHUNK_STREAM_BYTES", 100)
     monkeypatch.setattr(transfer, "BLOCK_ROWS", 3)
-    cluster = ManualCluster(limits=SMALL)
-    left_behind(cluster, 3)
+    cluster = ManualCluster(limits=SHORT_LOG_LIMITS)
+    leave_node_behind(cluster, 3)
     chunks: list[Flight] = []
-    cluster.intercept = lambda f: type(f.message) is not StateChunk or chunks.append(f) is None
+    cluster.intercept = lambda flight: type(flight.message) is not StateChunk or chunks.append(flight) is None
     cluster.heal()
     cluster.run_until(lambda: cluster.replica(3).machine.state.slot == cluster.checker.chosen_to)
     assert len(chunks) > 3
@@ -50,37 +54,39 @@ def test_node_that_is_too_far_behind_takes_a_state(monkeypatch: pytest.MonkeyPat
     assert cluster.replica(3).checkpoint >= chunks[-1].message.slot
 
 
-def test_lost_and_doubled_chunks_are_asked_for_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_transfer_survives_lost_and_duplicated_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(transfer, "CHUNK_STREAM_BYTES", 100)
     monkeypatch.setattr(transfer, "BLOCK_ROWS", 3)
-    cluster = ManualCluster(limits=SMALL)
-    left_behind(cluster, 3)
-    count = [0]
+    cluster = ManualCluster(limits=SHORT_LOG_LIMITS)
+    leave_node_behind(cluster, 3)
+    chunk_count = 0
 
-    def every_third(flight: Flight) -> bool:
+    def duplicate_or_drop(flight: Flight) -> bool:
+        """Of every three chunks, duplicate the first and drop the third."""
+        nonlocal chunk_count
         if type(flight.message) is StateChunk:
-            count[0] += 1
-            if count[0] % 3 == 1:
+            chunk_count += 1
+            if chunk_count % 3 == 1:
                 cluster.in_flight.append(flight)
-            return count[0] % 3 != 0
+            return chunk_count % 3 != 0
         return True
 
-    cluster.intercept = every_third
+    cluster.intercept = duplicate_or_drop
     cluster.heal()
     cluster.run_until(lambda: cluster.replica(3).machine.state.slot == cluster.checker.chosen_to)
-    assert count[0] > 4
+    assert chunk_count > 4
 
 
 @pytest.mark.parametrize("chunks", [0, 1, 3])
 def test_source_that_dies_is_replaced(monkeypatch: pytest.MonkeyPatch, chunks: int) -> None:
-    """Before its first chunk or in the middle: the others go on with it."""
+    """The source crashes before its first chunk or in mid-transfer. The node catches up without it."""
     monkeypatch.setattr(transfer, "CHUNK_STREAM_BYTES", 100)
     monkeypatch.setattr(transfer, "BLOCK_ROWS", 3)
-    cluster = ManualCluster(limits=SMALL)
-    left_behind(cluster, 3)
+    cluster = ManualCluster(limits=SHORT_LOG_LIMITS)
+    leave_node_behind(cluster, 3)
     cluster.heal()
     cluster.cut(2, 3)
-    cluster.intercept = no_more_than(chunks, StateChunk)
+    cluster.intercept = drop_all_after(chunks, StateChunk)
     cluster.run(30)
     assert cluster.replica(3).transfer.active
     cluster.crash(1)
@@ -92,9 +98,9 @@ def test_source_that_dies_is_replaced(monkeypatch: pytest.MonkeyPatch, chunks: i
     cluster.run_until(lambda: cluster.replica(3).machine.state.slot == cluster.checker.chosen_to)
 
 
-def test_two_nodes_with_nothing_do_not_ask_each_other_without_end() -> None:
-    cluster = ManualCluster(nodes=5, limits=SMALL)
-    left_behind(cluster, 4)
+def test_two_empty_nodes_do_not_flood_each_other_with_snapshot_requests() -> None:
+    cluster = ManualCluster(nodes=5, limits=SHORT_LOG_LIMITS)
+    leave_node_behind(cluster, 4)
     for node in (4, 5):
         cluster.lose_disk(node)
         cluster.restart(node)
@@ -102,22 +108,25 @@ def test_two_nodes_with_nothing_do_not_ask_each_other_without_end() -> None:
     for node in (4, 5):
         for other in (1, 2, 3):
             cluster.cut(other, node)
-    asked: list[Flight] = []
-    cluster.intercept = lambda f: type(f.message) is not StateRequest or asked.append(f) is None
+    state_requests: list[Flight] = []
+    cluster.intercept = lambda flight: (
+        type(flight.message) is not StateRequest or state_requests.append(flight) is None
+    )
     for node, other in ((4, 5), (5, 4)):
-        cluster.arrive(Flight(other, node, Chosen(12, 12, [])))
+        # Make ``node`` believe that ``other`` has a snapshot to offer.
+        cluster.arrive(Flight(other, node, Chosen(watermark=12, checkpoint=12, entries=[])))
     cluster.run(1_000)
-    assert 2 <= len(asked) <= 2 * 11 * 4
+    assert 2 <= len(state_requests) <= 2 * 11 * 4
     cluster.heal()
-    cluster.run_until(lambda: not any(cluster.replica(n).acceptor.learner for n in (4, 5)))
+    cluster.run_until(lambda: not any(cluster.replica(node).acceptor.learner for node in (4, 5)))
 
 
-def test_state_that_arrives_at_a_new_leader_is_ignored() -> None:
-    """Node 1 is ahead and gone; its state reaches node 3 when that already proposes those slots again."""
-    cluster = ManualCluster(limits=SMALL)
+def test_snapshot_that_arrives_at_a_new_leader_is_ignored() -> None:
+    """Node 1 sends a snapshot and crashes. Node 3 gets it while, as leader, it proposes the same slots."""
+    cluster = ManualCluster(limits=SHORT_LOG_LIMITS)
     client = ManualClient(cluster).open(1)
     client.transfers(1, 2)
-    cluster.intercept = lambda f: type(f.message) not in (Commit, Heartbeat) and f.target != 3
+    cluster.intercept = lambda flight: type(flight.message) not in (Commit, Heartbeat) and flight.target != 3
     cluster.hold(2, 1)
     for _ in range(3):
         client.send(1)
@@ -127,18 +136,22 @@ def test_state_that_arrives_at_a_new_leader_is_ignored() -> None:
     assert cluster.replica(1).acceptor.log.floor > cluster.replica(3).acceptor.log.watermark
     floor = cluster.replica(1).acceptor.log.floor
     cluster.hold(1, 3)
-    cluster.intercept = lambda f: type(f.message) is not Accept
-    cluster.arrive(Flight(1, 3, Chosen(floor, floor, [])))
+    cluster.intercept = lambda flight: type(flight.message) is not Accept
+    cluster.arrive(Flight(1, 3, Chosen(watermark=floor, checkpoint=floor, entries=[])))
     cluster.run_due_events()
-    state = [f for f in cluster.in_flight if type(f.message) is StateChunk]
-    assert len(state) == 1 and state[0].message.last and state[0].message.slot >= floor
+    snapshot_flights = [flight for flight in cluster.in_flight if type(flight.message) is StateChunk]
+    assert (
+        len(snapshot_flights) == 1
+        and snapshot_flights[0].message.last
+        and snapshot_flights[0].message.slot >= floor
+    )
     cluster.crash(1)
     cluster.campaign(3)
-    cluster.intercept = lambda f: type(f.message) is not Accept
+    cluster.intercept = lambda flight: type(flight.message) is not Accept
     cluster.run_due_events()
     assert cluster.replica(3).leader is not None and cluster.replica(3).leader.in_flight
     assert cluster.replica(3).acceptor.log.watermark < floor
-    cluster.arrive(state[0])
+    cluster.arrive(snapshot_flights[0])
     cluster.intercept = lambda flight: True
     cluster.heal()
     cluster.run_until(lambda: cluster.leaders == [3])
@@ -146,25 +159,25 @@ def test_state_that_arrives_at_a_new_leader_is_ignored() -> None:
 
 
 def test_leader_does_not_begin_a_transfer() -> None:
-    cluster = ManualCluster(limits=SMALL)
+    cluster = ManualCluster(limits=SHORT_LOG_LIMITS)
     ManualClient(cluster).open(1)
-    cluster.arrive(Flight(2, 1, Chosen(50, 50, [])))
+    cluster.arrive(Flight(2, 1, Chosen(watermark=50, checkpoint=50, entries=[])))
     assert not cluster.replica(1).transfer.active
 
 
-def test_promise_is_not_lowered_by_a_state() -> None:
-    cluster = ManualCluster(limits=SMALL)
-    left_behind(cluster, 3)
+def test_snapshot_does_not_lower_the_promise() -> None:
+    cluster = ManualCluster(limits=SHORT_LOG_LIMITS)
+    leave_node_behind(cluster, 3)
     cluster.run(400)
-    before = cluster.replica(3).acceptor.promised
+    promise_before = cluster.replica(3).acceptor.promised
     cluster.heal()
     cluster.run_until(lambda: cluster.replica(3).machine.state.slot == cluster.checker.chosen_to)
-    assert cluster.replica(3).acceptor.promised >= before
+    assert cluster.replica(3).acceptor.promised >= promise_before
 
 
-def test_crash_between_state_and_its_checkpoint_starts_over() -> None:
-    cluster = ManualCluster(limits=SMALL)
-    client = left_behind(cluster, 3)
+def test_crash_before_the_snapshot_is_checkpointed_restarts_the_transfer() -> None:
+    cluster = ManualCluster(limits=SHORT_LOG_LIMITS)
+    client = leave_node_behind(cluster, 3)
     cluster.heal()
     cluster.stuck_checkpoints.add(3)
     cluster.run_until(lambda: cluster.replica(3).acceptor.installing)
@@ -175,21 +188,22 @@ def test_crash_between_state_and_its_checkpoint_starts_over() -> None:
     cluster.crash(3)
     cluster.restart(3)
     assert cluster.replica(3).acceptor.log.watermark < watermark, (
-        "nothing durable proves the slots in between"
+        "the snapshot never reached the disk, so the slots that it covered are missing again"
     )
     cluster.heal()
     cluster.run_until(lambda: cluster.replica(3).machine.state.slot == cluster.checker.chosen_to)
 
 
-def test_damaged_chunk_is_not_believed() -> None:
-    cluster = ManualCluster(limits=SMALL)
-    left_behind(cluster, 3)
-    spoilt = [0]
+def test_damaged_chunk_is_rejected() -> None:
+    cluster = ManualCluster(limits=SHORT_LOG_LIMITS)
+    leave_node_behind(cluster, 3)
+    damaged_count = 0
 
-    def spoil(flight: Flight) -> bool:
+    def damage_first_chunk(flight: Flight) -> bool:
+        nonlocal damaged_count
         message = flight.message
-        if type(message) is StateChunk and not spoilt[0]:
-            spoilt[0] += 1
+        if type(message) is StateChunk and not damaged_count:
+            damaged_count += 1
             rows = bytearray(message.rows)
             rows[-3] ^= 1
             cluster.in_flight.append(
@@ -198,15 +212,15 @@ def test_damaged_chunk_is_not_believed() -> None:
             return False
         return True
 
-    cluster.intercept = spoil
+    cluster.intercept = damage_first_chunk
     cluster.heal()
     cluster.run_until(lambda: cluster.replica(3).machine.state.slot == cluster.checker.chosen_to)
-    assert spoilt[0]
+    assert damaged_count
 
 
 def test_chunk_that_the_source_no_longer_holds_is_refused() -> None:
-    cluster = ManualCluster(limits=SMALL)
+    cluster = ManualCluster(limits=SHORT_LOG_LIMITS)
     ManualClient(cluster).open(1).transfers(1, 3)
-    cluster.arrive(Flight(2, 1, StateRequest(3, 4)))
-    answer = next(f.message for f in cluster.in_flight if type(f.message) is StateChunk)
-    assert (answer.slot, answer.index, answer.last) == (0, 4, False)
+    cluster.arrive(Flight(2, 1, StateRequest(slot=3, index=4)))
+    answer = next(flight.message for flight in cluster.in_flight if type(flight.message) is StateChunk)
+    assert (answer.slot, answer.index, answer.last) == (0, 4, False)  # slot 0 marks a refusal

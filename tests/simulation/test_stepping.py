@@ -1,4 +1,8 @@
-"""A cluster stepped by hand: without a rule, it breaks in as many moves as the exhaustive search needs."""
+"""A cluster that a visitor of the site steps through by hand, one move at a time.
+
+With a safety rule switched off, the visitor can break the bank. The advertised ``fewest_moves`` of each rule
+must equal the length of the shortest counterexample.
+"""
 
 from __future__ import annotations
 
@@ -16,105 +20,116 @@ from consensus.simulation.stepping.rules import RULES, switched_off
 from consensus.simulation.stepping.words import move_in_words
 from consensus.trace.checking import validate_recording
 
-SCOPE = {"promise-on-disk": "restarts", "accepted-on-disk": "restarts", "highest-ballot": "ballots"}
+SCOPE_BY_RULE = {"promise-on-disk": "restarts", "accepted-on-disk": "restarts", "highest-ballot": "ballots"}
 
 
-class ForTwoValues(Search):
-    """Looks for two nodes that take different values for chosen, as a visitor does."""
+class DisagreementSearch(Search):
+    """Searches only for the violation that a visitor looks for: two values chosen for one slot."""
 
     @staticmethod
     def _check_node(local: NodeSnapshot, done: EventEffect, restarted: bool) -> None:
         pass
 
     def _check(self, state: State, node: int) -> None:
-        seen: dict[int, bytes] = {}
-        for number in state[:3]:
-            for slot, value in self._node_states[number].chosen.items():
-                if seen.setdefault(slot, value) != value:
+        value_by_slot: dict[int, bytes] = {}
+        for local_state_id in state[:3]:
+            for slot, value in self._node_states[local_state_id].chosen.items():
+                if value_by_slot.setdefault(slot, value) != value:
                     raise ViolationError(f"two values in slot {slot}")
 
 
 STATES_MAX = 20_000
-BY_HAND = {
+HAND_WRITTEN_MOVES = {
     "once": "deliver 1-2 Accept, deliver 2-1 Accepted, retry 1, deliver 1-2 Accept 2, deliver 2-1 Accepted 2",
     "vote-on-disk": "deliver 1-2 TxPrepare, deliver 2-1 TxVote",
     "decision-is-awaited": "deliver 1-2 TxPrepare, deliver 2-1 TxVote, wait 2",
     "decision-on-disk": "deliver 1-2 TxPrepare, deliver 2-1 TxVote crash, deliver 1-2 TxDecision, wait 1",
 }
-"""The exhaustive search has neither clients nor two clusters; the last test shows that nothing is shorter."""
+"""Shortest counterexamples that the search cannot find, as it has neither clients nor two clusters.
+
+``test_hand_written_counterexamples_are_shortest`` checks them.
+"""
 
 
-def bounded(found):
-    """End a search that does not find a way."""
-    assert found.states < STATES_MAX, f"{STATES_MAX} states show no way"
+def check_state_limit(progress):
+    """Fail a search that visits too many states without finding a counterexample."""
+    assert progress.states < STATES_MAX, f"{STATES_MAX} states contain no counterexample"
 
 
 def shortest(rule: str) -> list[str]:
     """The fewest moves that break the bank without ``rule``."""
-    return BY_HAND[rule].split(", ") if rule in BY_HAND else list(_searched(rule))
+    if rule in HAND_WRITTEN_MOVES:
+        return HAND_WRITTEN_MOVES[rule].split(", ")
+    return list(_search_shortest_moves(rule))
 
 
 @cache
-def _searched(rule: str) -> tuple[str, ...]:
+def _search_shortest_moves(rule: str) -> tuple[str, ...]:
     with switched_off(rule):
-        search = ForTwoValues(SCOPES[SCOPE.get(rule, "quick")], bounded, forgetful=False)
+        search = DisagreementSearch(
+            SCOPES[SCOPE_BY_RULE.get(rule, "quick")], check_state_limit, forgetful=False
+        )
         search.run()
         return tuple(moves_of(search.way))
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("rule", RULES)
-def test_each_rule_is_broken_at_par_and_holds_when_it_is_on(rule):
+def test_fewest_moves_break_the_bank_only_with_the_rule_off(rule):
     moves = shortest(rule)
     assert len(moves) == RULES[rule].fewest_moves, moves
-    broken = play(moves, rule)
-    assert broken.end == "broken", (moves, broken.turns)
-    assert len(broken.turns) == len(moves)
-    kept = play_with_rule_on(moves, rule)
-    assert kept.end == "kept"
+    view_rule_off = play(moves, rule)
+    assert view_rule_off.end == "broken", (moves, view_rule_off.turns)
+    assert len(view_rule_off.turns) == len(moves)
+    view_rule_on = play_with_rule_on(moves, rule)
+    assert view_rule_on.end == "kept"  # the replay stopped where the rule made a difference
     assert play(moves, commit=RULES[rule].is_two_phase_commit).end in ("", "impossible")
 
 
-def test_a_filmed_play_is_a_recording_with_a_caption_for_each_move():
+def test_traced_play_is_a_valid_recording_with_a_caption_for_each_move():
     moves = shortest("earlier-values")
-    filmed = play(moves, "earlier-values", filmed=True)
-    events = list(validate_recording(BytesIO(b"".join(bytes(line) + b"\n" for line in filmed.trace))))
+    traced_view = play(moves, "earlier-values", filmed=True)
+    events = list(validate_recording(BytesIO(b"".join(bytes(line) + b"\n" for line in traced_view.trace))))
+    # In a trace event, "k" is the kind and "mid" the message id.
     assert [event["text"] for event in events[1:] if event["k"] == "mark"] == [
         move_in_words(move) for move in moves
     ]
-    arrived = [event["mid"] for event in events[1:] if event["k"] == "msg.recv"]
-    assert set(arrived) <= {event["mid"] for event in events[1:] if event["k"] == "msg.send"}
+    received_ids = [event["mid"] for event in events[1:] if event["k"] == "msg.recv"]
+    assert set(received_ids) <= {event["mid"] for event in events[1:] if event["k"] == "msg.send"}
     assert events[-1]["k"] == "check"
-    assert filmed.hash == play(moves, "earlier-values").hash
+    assert traced_view.hash == play(moves, "earlier-values").hash
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize("rule", BY_HAND)
-def test_fewer_moves_do_not_break_it(rule):
-    """Tries every list of moves, one of each that lead to the same state."""
-    ways: list[list[str]] = [[]]
-    seen = set()
+@pytest.mark.parametrize("rule", HAND_WRITTEN_MOVES)
+def test_hand_written_counterexamples_are_shortest(rule):
+    """Tries all shorter sequences of moves. Of those that lead to the same state, only one is extended."""
+    paths: list[list[str]] = [[]]
+    visited_states = set()
     for _ in range(RULES[rule].fewest_moves - 1):
-        following = []
-        for way in ways:
-            for move in _possible(play(way, rule)):
-                view = play([*way, move], rule)
-                assert view.end != "broken", [*way, move]
-                key = msgspec.json.encode((view.nodes, sorted(message.name for message in view.messages)))
-                if view.end == "" and key not in seen:
-                    seen.add(key)
-                    following.append([*way, move])
-        ways = following
-    assert ways
+        longer_paths = []
+        for path in paths:
+            for move in _possible_moves(play(path, rule)):
+                view = play([*path, move], rule)
+                assert view.end != "broken", [*path, move]
+                state_key = msgspec.json.encode(
+                    (view.nodes, sorted(message.name for message in view.messages))
+                )
+                if view.end == "" and state_key not in visited_states:
+                    visited_states.add(state_key)
+                    longer_paths.append([*path, move])
+        paths = longer_paths
+    assert paths
 
 
-def _possible(view: View) -> list[str]:
-    acts = [move for node in view.nodes for move in node.moves]
-    arrivals = [f"deliver {message.name}{crash}" for message in view.messages for crash in ("", " crash")]
-    return acts + arrivals
+def _possible_moves(view: View) -> list[str]:
+    node_moves = [move for node in view.nodes for move in node.moves]
+    deliveries = [f"deliver {message.name}{crash}" for message in view.messages for crash in ("", " crash")]
+    return node_moves + deliveries
 
 
 def test_an_impossible_move_ends_the_play_with_the_reason():
+    # "stand N" makes node N campaign. The payment is sent to node 3, which is not the leader.
     view = play(["stand 2", "pay 3 1-2 5", "stand 3"])
     assert (view.end, len(view.turns)) == ("impossible", 2)
     assert view.reason == "n3 does not lead: a client would ask another node."
