@@ -1,4 +1,7 @@
-"""The whole thing as a person starts it: runbank, REST, kill -9 of everything, start again, nothing lost."""
+"""An end-to-end test of the bank and its site, started as a user starts them.
+
+The test makes transfers over REST, kills the bank with SIGKILL, restarts it, and checks that nothing is lost.
+"""
 
 from __future__ import annotations
 
@@ -16,10 +19,11 @@ from consensus.supervisor.folder import DataFolder
 from tests.process.served import ROOT, WAIT_S, Running, until
 from tests.supervisor.conftest import lives
 
-KEYS = [f"key-{number}" for number in range(5)]
+IDEMPOTENCY_KEYS = [f"key-{number}" for number in range(5)]
 
 
-def background(command: str, folder: DataFolder, *options: str) -> tuple[int, str]:
+def run_background_script(command: str, folder: DataFolder, *options: str) -> tuple[int, str]:
+    """Run ``scripts/background.py``, and return its exit status and output."""
     result = subprocess.run(
         [sys.executable, "scripts/background.py", command, str(folder.path), *options],
         cwd=ROOT,
@@ -31,7 +35,7 @@ def background(command: str, folder: DataFolder, *options: str) -> tuple[int, st
     return result.returncode, result.stdout + result.stderr
 
 
-def running(folder: DataFolder) -> Running:
+def running_bank(folder: DataFolder) -> Running:
     pid = folder.running_pid()
     assert pid is not None
     return Running(pid, folder)
@@ -45,51 +49,58 @@ def pay(bank: Running, key: str) -> Any:
 
 
 @pytest.mark.timeout(240)
-def test_nothing_is_lost_when_everything_is_killed(tmp_path: Path) -> None:
-    """With start, status and stop in the background. The second start finds a stale pid on the disk."""
+def test_committed_transfers_survive_sigkill_and_restart(tmp_path: Path) -> None:
+    """Also covers the script's start, status and stop commands. The restart finds a stale pid file."""
     folder = DataFolder(tmp_path / "the bank")
     (port,) = ports.free_ports(1)
     options = ("--no-ambient", "--port", str(port))
-    assert background("status", folder) == (3, "not running\n")
-    status, said = background("start", folder, *options, "--clusters", "1")
-    assert (status, said.startswith("started (process ")) == (0, True), said
+    assert run_background_script("status", folder) == (3, "not running\n")
+    status, start_output = run_background_script("start", folder, *options, "--clusters", "1")
+    assert (status, start_output.startswith("started (process ")) == (0, True), start_output
     try:
-        bank = running(folder)
+        bank = running_bank(folder)
         assert bank.url.startswith(f"http://127.0.0.1:{port}/?token=")
-        assert said.endswith(f": {bank.url}\n")
-        assert background("start", folder, *options) == (0, said.replace("started (", "already running ("))
-        status, told = background("status", folder)
-        assert (status, [line.split()[:3] for line in told.splitlines()[1:]]) == (
+        assert start_output.endswith(f": {bank.url}\n")
+        assert run_background_script("start", folder, *options) == (
+            0,
+            start_output.replace("started (", "already running ("),
+        )
+        status, status_output = run_background_script("status", folder)
+        assert (status, [line.split()[:3] for line in status_output.splitlines()[1:]]) == (
             0,
             [*(["node", node, "running"] for node in "123"), ["site", "running", "pid"]],
         )
-        paid = {key: pay(bank, key) for key in KEYS}
+        response_by_key = {key: pay(bank, key) for key in IDEMPOTENCY_KEYS}
         status, body = bank.rest("POST", "transactions/", {"sender": 21, "receiver": 700, "amount": 6})
         assert (status, body["outcome"], body["reason"]) == (200, "aborted", "insufficient_funds")
 
-        pids = bank.children()
-        assert len(pids) == 5
+        child_pids = bank.children()
+        assert len(child_pids) == 5  # three nodes, their fork server and the site
         os.kill(bank.pid, signal.SIGKILL)
         until(lambda: not lives(bank.pid), "the supervisor is gone")
-        until(lambda: not any(lives(pid) for pid in pids), "workers and site end with the supervisor")
-        assert background("status", folder) == (3, "not running\n")
+        until(
+            lambda: not any(lives(pid) for pid in child_pids),
+            "the nodes and the site exit with the supervisor",
+        )
+        assert run_background_script("status", folder) == (3, "not running\n")
 
-        status, said = background("start", folder, *options)
-        assert status == 0, said
-        check_nothing_is_lost(running(folder), paid)
+        status, start_output = run_background_script("start", folder, *options)
+        assert status == 0, start_output
+        check_nothing_is_lost(running_bank(folder), response_by_key)
     finally:
-        assert background("stop", folder) == (0, "stopped\n")
-    assert background("stop", folder) == (0, "not running\n")
+        assert run_background_script("stop", folder) == (0, "stopped\n")
+    assert run_background_script("stop", folder) == (0, "not running\n")
 
 
-def check_nothing_is_lost(bank: Running, paid: dict[str, Any]) -> None:
+def check_nothing_is_lost(bank: Running, response_by_key: dict[str, Any]) -> None:
     until(lambda: bank.rest("GET", "health/ready/")[0] == 200, "each cluster has a leader again")
+    # Both accounts started with 10, and five transfers of 1 have committed.
     for account, balance in ((21, 5), (700, 15)):
         status, body = bank.rest("GET", f"accounts/{account}/")
         assert status == 200, body
         assert (body["balance"], body["version"]) == (balance, 5)
-    for key, before in paid.items():
+    for key, first_response in response_by_key.items():
         body = pay(bank, key)
-        assert (body["id"], body["positions"]) == (before["id"], before["positions"])
+        assert (body["id"], body["positions"]) == (first_response["id"], first_response["positions"])
     status, body = bank.rest("GET", "accounts/21/")
-    assert body["balance"] == 5, "a repeated key ran again"
+    assert body["balance"] == 5, "a transfer with a repeated idempotency key was executed again"

@@ -1,4 +1,4 @@
-"""Two methods at once are heard of one after the other."""
+"""Tests ``Parallel``, which runs two searches concurrently but reports their events one search at a time."""
 
 from __future__ import annotations
 
@@ -11,37 +11,41 @@ from consensus.redistribution.partitioner.parallel import Parallel
 from consensus.redistribution.partitioner.refine import Observer
 
 
-def test_the_second_is_told_after_the_first_however_fast_it_is() -> None:
-    told: list[Any] = []
-    go = threading.Event()
+def test_events_of_second_search_are_reported_after_those_of_the_first() -> None:
+    reported: list[Any] = []
+    may_finish = threading.Event()
 
-    def work(tell: Observer | None) -> str:
-        go.wait()
-        assert tell is not None
-        tell({"first": 1})
+    def first_search(report_event: Observer | None) -> str:
+        may_finish.wait()
+        assert report_event is not None
+        report_event({"first": 1})
         return "done"
 
-    with Parallel(work, told.append, told.append) as both:
-        assert both.second is not None
-        both.second({"second": 1})
-        assert told == []
-        go.set()
-        both.join()
-        both.second({"second": 2})
-    assert told == [{"first": 1}, "done", {"second": 1}, {"second": 2}]
+    with Parallel(first_search, ended=reported.append, observer=reported.append) as parallel:
+        # ``parallel.second`` is the callback through which the second search reports its events.
+        assert parallel.second is not None
+        parallel.second({"second": 1})
+        assert reported == []
+        may_finish.set()
+        parallel.join()
+        parallel.second({"second": 2})
+    assert reported == [{"first": 1}, "done", {"second": 1}, {"second": 2}]
 
 
-def test_nobody_asks_and_nobody_is_told() -> None:
-    ended: list[bool] = []
-    with Parallel(lambda tell: tell is None, ended.append, None) as both:
-        assert both.second is None
-        both.join()
-    assert ended == [True]
+def test_without_observer_the_searches_get_no_event_callback() -> None:
+    results: list[bool] = []
+    with Parallel(lambda report_event: report_event is None, ended=results.append, observer=None) as parallel:
+        assert parallel.second is None
+        parallel.join()
+    assert results == [True]
 
 
-def test_what_goes_wrong_in_the_thread_is_raised() -> None:
-    def work(_tell: Observer | None) -> None:
+def test_exception_in_the_thread_is_raised_to_the_caller() -> None:
+    def first_search(_report_event: Observer | None) -> None:
         raise ValueError("no")
 
-    with pytest.raises(ValueError, match="no"), Parallel(work, lambda _: None, None) as both:
-        both.join()
+    with (
+        pytest.raises(ValueError, match="no"),
+        Parallel(first_search, ended=lambda _: None, observer=None) as parallel,
+    ):
+        parallel.join()

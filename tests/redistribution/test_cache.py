@@ -1,4 +1,8 @@
-"""Whether the partitioner is compiled is told by a mark, and looked at without loading Numba."""
+"""Tests the cache of the partitioner's compiled code.
+
+The cache is *warm* once everything is compiled. A marker records this, so that it can be checked without
+importing Numba.
+"""
 
 from __future__ import annotations
 
@@ -14,29 +18,31 @@ from consensus.redistribution.partitioner.traffic import Sample
 from consensus.supervisor.temporary_bank import topology_of
 
 
-async def test_what_is_warm_is_not_warmed_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    begun: list[tuple[str, ...]] = []
+async def test_warm_cache_is_not_compiled_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    started_commands: list[tuple[str, ...]] = []
 
-    class Over:
+    class FinishedProcess:
         returncode = 0
 
         async def communicate(self) -> tuple[None, bytes]:
             return None, b""
 
-    async def begin(*command: str, **options: object) -> Over:
-        begun.append(command[1:])
-        return Over()
+    async def start_process(*command: str, **options: object) -> FinishedProcess:
+        started_commands.append(command[1:])
+        return FinishedProcess()
 
     monkeypatch.setattr(cache, "folder", lambda: tmp_path)
-    monkeypatch.setattr(asyncio, "create_subprocess_exec", begin)
+    monkeypatch.setattr(asyncio, "create_subprocess_exec", start_process)
     await plans.warm()
-    assert begun == [("-m", "consensus.redistribution.partitioner.planning", "--warm")]
+    assert started_commands == [("-m", "consensus.redistribution.partitioner.planning", "--warm")]
     cache.mark_warm()
     await plans.warm()
-    assert len(begun) == 1
+    assert len(started_commands) == 1
 
 
-def test_a_copied_folder_is_not_warm(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cache_is_not_warm_for_a_copy_of_the_source_folder(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(cache, "folder", lambda: tmp_path)
     cache.mark_warm()
     assert cache.is_warm()
@@ -44,60 +50,60 @@ def test_a_copied_folder_is_not_warm(tmp_path: Path, monkeypatch: pytest.MonkeyP
     assert not cache.is_warm()
 
 
-async def test_that_it_could_not_be_compiled_is_said(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    class Failed:
+async def test_compilation_failure_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    class FailedProcess:
         returncode = 1
 
         async def communicate(self) -> tuple[None, bytes]:
             return None, b"no room"
 
-    async def begin(*command: str, **options: object) -> Failed:
-        return Failed()
+    async def start_process(*command: str, **options: object) -> FailedProcess:
+        return FailedProcess()
 
     monkeypatch.setattr(cache, "folder", lambda: tmp_path)
-    monkeypatch.setattr(asyncio, "create_subprocess_exec", begin)
+    monkeypatch.setattr(asyncio, "create_subprocess_exec", start_process)
     with pytest.raises(plans.PlanError, match="no room"):
         await plans.warm()
 
 
-async def test_a_plan_does_not_wait_for_what_is_compiled_at_leisure(
+async def test_plan_kills_background_compilation_instead_of_waiting(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    class Leisure:
+    class CompilingProcess:
         """Compiles until it is killed."""
 
         returncode: int | None = None
 
         def __init__(self) -> None:
-            self.ended = asyncio.Event()
+            self.exited = asyncio.Event()
 
         async def communicate(self) -> tuple[None, bytes]:
-            await self.ended.wait()
+            await self.exited.wait()
             return None, b""
 
         def kill(self) -> None:
             self.returncode = -9
-            self.ended.set()
+            self.exited.set()
 
-    at_leisure, asked = Leisure(), asyncio.Event()
+    compiler, compiler_started = CompilingProcess(), asyncio.Event()
 
-    async def begin(*command: str, **options: object) -> Leisure:
+    async def start_process(*command: str, **options: object) -> CompilingProcess:
         if command[-1] != "--warm":
-            raise ConnectionError("the plan's own process is not what this is about")
-        asked.set()
-        return at_leisure
+            raise ConnectionError("this test stops before the planning process starts")
+        compiler_started.set()
+        return compiler
 
     monkeypatch.setattr(cache, "folder", lambda: tmp_path)
-    monkeypatch.setattr(asyncio, "create_subprocess_exec", begin)
+    monkeypatch.setattr(asyncio, "create_subprocess_exec", start_process)
     warming = asyncio.create_task(plans.warm())
-    await asked.wait()
+    await compiler_started.wait()
     zeros = np.zeros(9, dtype=np.int64)
-    empty = Sample(9, np.zeros(1, dtype=np.int64), np.zeros(0, dtype=np.int32), zeros)
+    empty_sample = Sample(9, np.zeros(1, dtype=np.int64), np.zeros(0, dtype=np.int32), zeros)
     with pytest.raises(ConnectionError):
-        await plans.make_plan(empty, plans.Placement(topology_of(3, 1, 9, 1)), {})
+        await plans.make_plan(empty_sample, plans.Placement(topology_of(3, 1, 9, 1)), {})
     await warming
-    assert at_leisure.returncode == -9
+    assert compiler.returncode == -9
 
 
-def test_arrays_of_a_request_are_of_the_kind_that_is_compiled() -> None:
+def test_request_arrays_are_writable_as_the_compiled_code_expects() -> None:
     assert planning._array(b"\1\0\0\0", "<i4").flags.writeable

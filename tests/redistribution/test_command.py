@@ -1,4 +1,7 @@
-"""manage.py partition: its JSON, its files, its errors; the portfolio behind it."""
+"""Tests ``manage.py partition``: its JSON output, its files and its errors.
+
+Also tests the portfolio of searches that the command runs. ``km1`` is the cost that the searches minimize.
+"""
 
 from __future__ import annotations
 
@@ -20,63 +23,67 @@ from tests.redistribution.graphs import communities, graph_of, least_km1
 pytestmark = pytest.mark.long
 
 
-def run(*words: str) -> int:
+def run_partition(*arguments: str) -> int:
     parser = argparse.ArgumentParser()
     partition_command.add_arguments(parser)
-    return partition_command.main(vars(parser.parse_args(words)))
+    return partition_command.main(vars(parser.parse_args(arguments)))
 
 
 @pytest.fixture
-def file(tmp_path: Path) -> Path:
-    vertices, nets = communities(12, 20, 80, 60, seed=4)
+def graph_file(tmp_path: Path) -> Path:
+    vertices, nets = communities(groups=12, size=20, inside=80, across=60, seed=4)
     hmetis.write(tmp_path / "a.hgr", graph_of(vertices, nets))
     return tmp_path / "a.hgr"
 
 
-def test_json_and_file_agree_and_a_seed_repeats(file: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    out = file.with_suffix(".part")
+def test_json_matches_output_file_and_same_seed_repeats_result(
+    graph_file: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    output_file = graph_file.with_suffix(".part")
     documents: list[Any] = []
     for _ in range(2):
-        assert run(str(file), "--k", "3", "--seed", "7", "--output", str(out), "--json") == 0
+        assert (
+            run_partition(str(graph_file), "--k", "3", "--seed", "7", "--output", str(output_file), "--json")
+            == 0
+        )
         documents.append(json.loads(capsys.readouterr().out))
-    graph = hmetis.read(file)
-    part = hmetis.read_partition(out, graph.vertices, 3)
-    first = documents[0]
-    assert (first["km1"], first["cut"]) == costs(graph, part, 3)
-    assert first["sizes"] == np.bincount(part, minlength=3).tolist()
-    assert first["imbalance"] <= 0.03
-    assert {key: first[key] for key in ("km1", "sizes")} == {
+    graph = hmetis.read(graph_file)
+    part = hmetis.read_partition(output_file, graph.vertices, 3)
+    first_document = documents[0]
+    assert (first_document["km1"], first_document["cut"]) == costs(graph, part, 3)
+    assert first_document["sizes"] == np.bincount(part, minlength=3).tolist()
+    assert first_document["imbalance"] <= 0.03
+    assert {key: first_document[key] for key in ("km1", "sizes")} == {
         key: documents[1][key] for key in ("km1", "sizes")
     }
-    assert first["km1"] <= 60
+    assert first_document["km1"] <= 60  # at most the 60 nets across communities are cut
 
 
-@pytest.mark.parametrize("improves", [False, True])
-def test_progress_ends_once_all_searches_are_done(
-    file: Path, capsys: pytest.CaptureFixture[str], improves: bool
+@pytest.mark.parametrize("has_initial_partition", [False, True])
+def test_progress_counts_every_search_and_ends_with_the_final_cost(
+    graph_file: Path, capsys: pytest.CaptureFixture[str], has_initial_partition: bool
 ) -> None:
-    start = file.with_suffix(".start")
-    hmetis.write_partition(start, (np.arange(hmetis.read(file).vertices) % 3).astype(np.int32))
-    assert (
-        run(str(file), "--k", "3", "--json", "--progress", *(["--from", str(start)] if improves else [])) == 0
-    )
-    said = capsys.readouterr()
-    progress = [json.loads(line)["progress"] for line in said.err.splitlines()]
-    assert [each["done"] for each in progress] == list(range(progress[0]["of"] + 1))
-    assert (progress[0]["km1"], progress[-1]["km1"]) == (None, json.loads(said.out)["km1"])
+    start_file = graph_file.with_suffix(".start")
+    hmetis.write_partition(start_file, (np.arange(hmetis.read(graph_file).vertices) % 3).astype(np.int32))
+    from_option = ["--from", str(start_file)] if has_initial_partition else []
+    assert run_partition(str(graph_file), "--k", "3", "--json", "--progress", *from_option) == 0
+    captured = capsys.readouterr()
+    progress = [json.loads(line)["progress"] for line in captured.err.splitlines()]
+    assert [report["done"] for report in progress] == list(range(progress[0]["of"] + 1))
+    assert (progress[0]["km1"], progress[-1]["km1"]) == (None, json.loads(captured.out)["km1"])
 
 
-def test_a_start_is_never_worsened(file: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    graph = hmetis.read(file)
-    start = file.with_suffix(".start")
-    hmetis.write_partition(start, (np.arange(graph.vertices) % 4).astype(np.int32))
-    assert run(str(file), "--k", "4", "--from", str(start), "--json") == 0
-    before = costs(graph, hmetis.read_partition(start, graph.vertices, 4), 4)[0]
-    assert json.loads(capsys.readouterr().out)["km1"] < before
+def test_initial_partition_is_improved(graph_file: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    graph = hmetis.read(graph_file)
+    start_file = graph_file.with_suffix(".start")
+    hmetis.write_partition(start_file, (np.arange(graph.vertices) % 4).astype(np.int32))
+    assert run_partition(str(graph_file), "--k", "4", "--from", str(start_file), "--json") == 0
+    initial_km1 = costs(graph, hmetis.read_partition(start_file, graph.vertices, 4), 4)[0]
+    assert json.loads(capsys.readouterr().out)["km1"] < initial_km1
 
 
 @pytest.mark.parametrize(
-    ("words", "message"),
+    ("arguments", "message"),
     [
         (["--k", "1"], "--k: must be"),
         (["--k", "3", "--epsilon", "-1"], "--epsilon: must be"),
@@ -84,53 +91,64 @@ def test_a_start_is_never_worsened(file: Path, capsys: pytest.CaptureFixture[str
         (["--k", "3", "--from", "/nowhere"], "/nowhere: No such file"),
     ],
 )
-def test_usage_errors(file: Path, words: list[str], message: str, capsys: pytest.CaptureFixture[str]) -> None:
-    assert run(str(file), *words) == 2
-    printed = capsys.readouterr()
-    assert message in printed.err
-    assert printed.out == ""
+def test_usage_errors(
+    graph_file: Path, arguments: list[str], message: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert run_partition(str(graph_file), *arguments) == 2
+    captured = capsys.readouterr()
+    assert message in captured.err
+    assert captured.out == ""
 
 
-def test_the_portfolio_finds_the_least_cost_of_tiny_graphs() -> None:
-    found, least = [], []
+def test_portfolio_is_within_two_percent_of_optimum_on_tiny_graphs() -> None:
+    portfolio_costs, optimal_costs = [], []
     for seed in range(12):
         rng = np.random.default_rng(seed)
         nets = [(int(rng.integers(1, 9)), tuple(rng.integers(0, 8, 3).tolist())) for _ in range(14)]
         graph = graph_of(8, nets)
-        limit = limits(graph, 2, 0.25)
-        best = least_km1(8, nets, 2, (int(limit[0]), 8), [1] * 8)
+        limit = limits(graph, k=2, epsilon=0.25)
+        optimal_km1 = least_km1(8, nets, k=2, limit=(int(limit[0]), 8), load=[1] * 8)
         result = partition(graph, 2, limit, seed)
-        assert best is not None
+        assert optimal_km1 is not None
         assert result.overload == 0
-        assert result.km1 >= best
-        found.append(result.km1)
-        least.append(best)
-    assert sum(found) <= 1.02 * sum(least)
+        assert result.km1 >= optimal_km1
+        portfolio_costs.append(result.km1)
+        optimal_costs.append(optimal_km1)
+    assert sum(portfolio_costs) <= 1.02 * sum(optimal_costs)
 
 
-def test_labels_keep_most_accounts_in_place() -> None:
+def test_renumbering_blocks_keeps_most_accounts_in_place() -> None:
     graph = graph_of(6, [(1, (0, 1))])
     current = np.array([0, 0, 1, 1, 2, 2], dtype=np.int32)
     part = np.array([2, 2, 0, 0, 1, 0], dtype=np.int32)
     assert renumber_blocks(graph, part, current, 3).tolist() == [0, 0, 1, 1, 2, 1]
+    # The renumbering solves an assignment problem. No swap of two rows' columns may lower the total cost.
     rng = np.random.default_rng(3)
     cost = rng.integers(-50, 50, (6, 6))
-    chosen = assignment(cost)
-    assert sorted(chosen) == list(range(6))
+    column_by_row = assignment(cost)
+    assert sorted(column_by_row) == list(range(6))
     swaps = [(a, b) for a in range(6) for b in range(a)]
     for a, b in swaps:
-        assert cost[a, chosen[a]] + cost[b, chosen[b]] <= cost[a, chosen[b]] + cost[b, chosen[a]]
+        assert (
+            cost[a, column_by_row[a]] + cost[b, column_by_row[b]]
+            <= cost[a, column_by_row[b]] + cost[b, column_by_row[a]]
+        )
 
 
-def test_options_that_mtkahypar_ignores_are_named(
+def test_warns_about_options_that_mtkahypar_ignores(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    graph, start = tmp_path / "a.hgr", tmp_path / "a.part"
-    graph.write_text("1 2\n1 2\n")
-    start.write_text("0\n1\n")
+    graph_path, start_file = tmp_path / "a.hgr", tmp_path / "a.part"
+    graph_path.write_text("1 2\n1 2\n")
+    start_file.write_text("0\n1\n")
     monkeypatch.setattr(mtkahypar_engine, "partition", lambda *_: np.array([0, 1], dtype=np.int32))
     monkeypatch.setattr(partition_command, "_print_result", lambda *_: 0)
-    assert run(str(graph), "--k", "2", "--engine", "mtkahypar", "--from", str(start), "--progress") == 0
+    assert (
+        run_partition(
+            str(graph_path), "--k", "2", "--engine", "mtkahypar", "--from", str(start_file), "--progress"
+        )
+        == 0
+    )
     warnings = capsys.readouterr().err
     assert "--from has no effect" in warnings
     assert "--progress has no effect" in warnings

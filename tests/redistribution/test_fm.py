@@ -1,4 +1,9 @@
-"""FM: gains are exact, passes never worsen, limits, budget and locks hold, rollback restores everything."""
+"""Tests Fiduccia-Mattheyses (FM) refinement, which improves a partition by moving one vertex at a time.
+
+A move's *gain* is the cost that it saves. A *pass* makes a series of moves, and then rolls back those after
+the best partition that it reached. The *overload* measures how far the blocks exceed their size and load
+limits. ``part`` holds the block of each vertex, and ``k`` is the number of blocks.
+"""
 
 from __future__ import annotations
 
@@ -26,39 +31,40 @@ from tests.redistribution.graphs import Net, communities, graph_of, small
 pytestmark = pytest.mark.long
 
 Case = tuple[int, list[Net], list[int], int]
+"""The vertex count, the nets, the vertex loads and k."""
 
 
 @st.composite
-def started(draw: st.DrawFn) -> tuple[Case, list[int], int]:
-    """A small case, a start for it, a seed."""
+def refinement_inputs(draw: st.DrawFn) -> tuple[Case, list[int], int]:
+    """Draw a small case, an initial block for each of its vertices, and a seed."""
     case = draw(small())
     vertices, _nets, _loads, k = case
-    start = draw(st.lists(st.integers(0, k - 1), min_size=vertices, max_size=vertices))
-    return case, start, draw(st.integers(0, 9))
+    initial_blocks = draw(st.lists(st.integers(0, k - 1), min_size=vertices, max_size=vertices))
+    return case, initial_blocks, draw(st.integers(0, 9))
 
 
-@sampled(started(), st.integers(0, 3))
-def test_the_kept_prefix_gains_what_it_says_and_leaves_exact_gains(
-    drawn: tuple[Case, list[int], int], price: int
+@sampled(refinement_inputs(), st.integers(0, 3))
+def test_pass_reports_exact_gain_and_leaves_consistent_state(
+    inputs: tuple[Case, list[int], int], move_price: int
 ) -> None:
-    (vertices, nets, loads, k), start, seed = drawn
+    (vertices, nets, loads, k), initial_blocks, seed = inputs
     graph = graph_of(vertices, nets, loads)
-    part = np.array(start, dtype=np.int32)
+    part = np.array(initial_blocks, dtype=np.int32)
     pull = np.zeros((vertices, k), dtype=np.int64)
-    pull[np.arange(vertices), part] = price
-    term = make_terms(limits(graph, k, 1.0, 1.0), k, pull=pull)
-    state = compute_state(to_graph_arrays(graph), term, part.copy(), k)
-    before, above = costs(graph, part, k)[0], overload(state, term)
-    moves, gain = fm_pass(to_graph_arrays(graph), state, term, seed_state(seed), 1000)
-    away = int((state.part != part).sum())
-    assert costs(graph, state.part, k)[0] + price * away == before - gain
-    assert gain == moves[:, 3].sum()
-    assert overload(state, term) <= above
-    if above == 0:
+    pull[np.arange(vertices), part] = move_price  # the reward for leaving a vertex in its initial block
+    terms = make_terms(limits(graph, k, 1.0, 1.0), k, pull=pull)
+    state = compute_state(to_graph_arrays(graph), terms, part.copy(), k)
+    initial_km1, initial_overload = costs(graph, part, k)[0], overload(state, terms)
+    moves, gain = fm_pass(to_graph_arrays(graph), state, terms, seed_state(seed), stall=1000)
+    moved_count = int((state.part != part).sum())
+    assert costs(graph, state.part, k)[0] + move_price * moved_count == initial_km1 - gain
+    assert gain == moves[:, 3].sum()  # a move is (vertex, source, target, gain)
+    assert overload(state, terms) <= initial_overload
+    if initial_overload == 0:
         assert gain >= 0
-    again = compute_state(to_graph_arrays(graph), term, state.part.copy(), k)
+    recomputed_state = compute_state(to_graph_arrays(graph), terms, state.part.copy(), k)
     for name in ("pins_in", "sums", "block"):
-        assert np.array_equal(getattr(state, name), getattr(again, name)), name
+        assert np.array_equal(getattr(state, name), getattr(recomputed_state, name)), name
     replayed = part.copy()
     for vertex, source, target, _gain in moves.tolist():
         assert replayed[vertex] == source
@@ -66,125 +72,127 @@ def test_the_kept_prefix_gains_what_it_says_and_leaves_exact_gains(
     assert np.array_equal(replayed, state.part)
 
 
-@sampled(started())
-def test_a_gain_is_the_difference_of_costs(drawn: tuple[Case, list[int], int]) -> None:
-    (vertices, nets, loads, k), start, _seed = drawn
+@sampled(refinement_inputs())
+def test_gain_equals_the_difference_in_cost(inputs: tuple[Case, list[int], int]) -> None:
+    (vertices, nets, loads, k), initial_blocks, _seed = inputs
     graph = graph_of(vertices, nets, loads)
-    part = np.array(start, dtype=np.int32)
-    term = make_terms(limits(graph, k, 1.0), k)
-    state = compute_state(to_graph_arrays(graph), term, part.copy(), k)
+    part = np.array(initial_blocks, dtype=np.int32)
+    terms = make_terms(limits(graph, k, 1.0), k)
+    state = compute_state(to_graph_arrays(graph), terms, part.copy(), k)
     for vertex in range(vertices):
         for target in range(k):
             if target != part[vertex]:
-                other = part.copy()
-                other[vertex] = target
-                saved = costs(graph, part, k)[0] - costs(graph, other, k)[0]
-                assert gain_of(state, term, vertex, target) == saved
+                part_after_move = part.copy()
+                part_after_move[vertex] = target
+                saved_cost = costs(graph, part, k)[0] - costs(graph, part_after_move, k)[0]
+                assert gain_of(state, terms, vertex, target) == saved_cost
 
 
-@sampled(started(), st.integers(0, 6), st.data())
-def test_budget_locks_and_limits_hold(
-    drawn: tuple[Case, list[int], int], budget: int, data: st.DataObject
+@sampled(refinement_inputs(), st.integers(0, 6), st.data())
+def test_refinement_respects_move_budget_locks_and_limits(
+    inputs: tuple[Case, list[int], int], budget: int, data: st.DataObject
 ) -> None:
-    (vertices, nets, loads, k), start, seed = drawn
+    (vertices, nets, loads, k), initial_blocks, seed = inputs
     graph = graph_of(vertices, nets, loads)
-    part = np.array(start, dtype=np.int32)
+    part = np.array(initial_blocks, dtype=np.int32)
     locked = np.array(data.draw(st.lists(st.booleans(), min_size=vertices, max_size=vertices)))
     limit = limits(graph, k, 0.5, 0.5)
-    term = make_terms(limit, k, home=part.copy(), budget=budget, locked=locked)
-    result, _gain, above = refine(to_graph_arrays(graph), part, k, term, seed_state(seed))
-    assert (result != part).sum() <= budget
-    assert np.array_equal(result[locked], part[locked])
-    start_above = np.maximum(block_weights(graph, part, k) - limit, 0)
-    result_above = np.maximum(block_weights(graph, result, k) - limit, 0)
-    assert (result_above / limit.clip(1)).sum() == pytest.approx(above)
-    assert above <= (start_above / limit.clip(1)).sum() + 1e-12
+    terms = make_terms(limit, k, home=part.copy(), budget=budget, locked=locked)
+    refined_part, _gain, final_overload = refine(to_graph_arrays(graph), part, k, terms, seed_state(seed))
+    assert (refined_part != part).sum() <= budget
+    assert np.array_equal(refined_part[locked], part[locked])
+    initial_excess = np.maximum(block_weights(graph, part, k) - limit, 0)
+    final_excess = np.maximum(block_weights(graph, refined_part, k) - limit, 0)
+    assert (final_excess / limit.clip(1)).sum() == pytest.approx(final_overload)
+    assert final_overload <= (initial_excess / limit.clip(1)).sum() + 1e-12
 
 
-def test_an_overloaded_start_is_brought_below_both_limits() -> None:
-    vertices, nets = communities(12, 10, 40, 60, seed=1)
+def test_rebalance_brings_overloaded_partition_within_both_limits() -> None:
+    vertices, nets = communities(groups=12, size=10, inside=40, across=60, seed=1)
     loads = [1 + vertex % 7 for vertex in range(vertices)]
     graph = graph_of(vertices, nets, loads)
     part = np.zeros(vertices, dtype=np.int32)
-    term = make_terms(limits(graph, 3, 0.05, 0.05), 3)
-    state = compute_state(to_graph_arrays(graph), term, part, 3)
-    assert overload(state, term) > 0
-    moves = rebalance(to_graph_arrays(graph), state, term, seed_state(0))
-    assert overload(state, term) == 0
+    terms = make_terms(limits(graph, 3, 0.05, 0.05), 3)
+    state = compute_state(to_graph_arrays(graph), terms, part, 3)
+    assert overload(state, terms) > 0
+    moves = rebalance(to_graph_arrays(graph), state, terms, seed_state(0))
+    assert overload(state, terms) == 0
     assert len(moves) < 2 * vertices
 
 
-def test_the_same_seed_gives_the_same_partition_and_another_seed_another() -> None:
-    vertices, nets = communities(20, 10, 30, 200, seed=2)
+def test_partition_is_determined_by_the_seed() -> None:
+    vertices, nets = communities(groups=20, size=10, inside=30, across=200, seed=2)
     graph = graph_of(vertices, nets)
     part = np.arange(vertices, dtype=np.int32) % 4
-    term = make_terms(limits(graph, 4, 0.03), 4)
+    terms = make_terms(limits(graph, 4, 0.03), 4)
     results = [
-        refine(to_graph_arrays(graph), part, 4, term, seed_state(seed))[0].tolist() for seed in (5, 5, 6)
+        refine(to_graph_arrays(graph), part, 4, terms, seed_state(seed))[0].tolist() for seed in (5, 5, 6)
     ]
     assert results[0] == results[1]
     assert results[0] != results[2]
 
 
-def passes_of(stall: Stall) -> list[dict[str, Any]]:
-    """What is told of the passes over 1,200 vertices in communities that lie across three blocks."""
-    vertices, nets = communities(40, 30, 90, 900, 3)
+def refinement_events(stall: Stall) -> list[dict[str, Any]]:
+    """Refine 1,200 vertices whose communities are spread over three blocks. Returns the observed events."""
+    vertices, nets = communities(groups=40, size=30, inside=90, across=900, seed=3)
     graph, part = graph_of(vertices, nets), np.arange(vertices, dtype=np.int32) % 3
-    term = make_terms(limits(graph, 3, 0.05, 0.05), 3)
-    told: list[dict[str, Any]] = []
-    refine(to_graph_arrays(graph), part, 3, term, seed_state(1), stall=stall, observer=told.append)
-    return told
+    terms = make_terms(limits(graph, 3, 0.05, 0.05), 3)
+    events: list[dict[str, Any]] = []
+    refine(to_graph_arrays(graph), part, 3, terms, seed_state(1), stall=stall, observer=events.append)
+    return events
 
 
-def test_passes_end_when_one_wins_little_of_what_the_first_won() -> None:
-    def gains(least: float) -> list[int]:
-        return [event["gain"] for event in passes_of(Stall(least=least))]
+def test_refinement_stops_after_a_pass_with_little_gain() -> None:
+    def gains_per_pass(gain_fraction: float) -> list[int]:
+        """Refine until a pass gains at most this fraction of the first pass's gain."""
+        return [event["gain"] for event in refinement_events(Stall(least=gain_fraction))]
 
-    patient = gains(0.0)
-    assert len(patient) > 2 and patient[-1] > 0
-    cut = max(patient[1:]) / patient[0]
-    assert gains(cut) == patient[:2]
+    all_gains = gains_per_pass(0.0)
+    assert len(all_gains) > 2 and all_gains[-1] > 0
+    threshold = max(all_gains[1:]) / all_gains[0]
+    assert gains_per_pass(threshold) == all_gains[:2]
 
 
-def test_a_pass_that_moves_few_is_the_last() -> None:
-    def moved(few: float) -> list[int]:
-        told = passes_of(Stall(few=few))
-        by_pass = {event["pass"]: 0 for event in told}
-        for event in told:
-            by_pass[event["pass"]] += len(event["moves"])
-        return list(by_pass.values())
+def test_refinement_stops_after_a_pass_with_few_moves() -> None:
+    def moves_per_pass(vertex_fraction: float) -> list[int]:
+        """Refine until a pass moves at most this fraction of the vertices."""
+        events = refinement_events(Stall(few=vertex_fraction))
+        move_count_by_pass = {event["pass"]: 0 for event in events}
+        for event in events:
+            move_count_by_pass[event["pass"]] += len(event["moves"])
+        return list(move_count_by_pass.values())
 
-    patient = moved(0.0)
-    assert len(patient) > 2 and patient[1] < patient[0]
-    assert moved(patient[1] / 1_200) == patient[:2]
+    all_move_counts = moves_per_pass(0.0)
+    assert len(all_move_counts) > 2 and all_move_counts[1] < all_move_counts[0]
+    assert moves_per_pass(all_move_counts[1] / 1_200) == all_move_counts[:2]
 
 
 def test_the_observer_sees_every_move_and_changes_nothing() -> None:
-    vertices, nets = communities(20, 10, 30, 200, seed=3)
+    vertices, nets = communities(groups=20, size=10, inside=30, across=200, seed=3)
     graph = graph_of(vertices, nets)
     part = np.arange(vertices, dtype=np.int32) % 4
-    term = make_terms(limits(graph, 4, 0.03), 4)
+    terms = make_terms(limits(graph, 4, 0.03), 4)
     events: list[dict[str, Any]] = []
-    watched, gain, _above = refine(
-        to_graph_arrays(graph), part, 4, term, seed_state(5), observer=events.append
+    observed_part, gain, _overload = refine(
+        to_graph_arrays(graph), part, 4, terms, seed_state(5), observer=events.append
     )
-    alone, _gain, _above = refine(to_graph_arrays(graph), part, 4, term, seed_state(5))
-    assert watched.tolist() == alone.tolist()
-    replayed, total = part.copy(), 0
+    unobserved_part, _gain, _overload = refine(to_graph_arrays(graph), part, 4, terms, seed_state(5))
+    assert observed_part.tolist() == unobserved_part.tolist()
+    replayed, gain_sum = part.copy(), 0
     for event in events:
-        for vertex, source, target, won in event["moves"]:
+        for vertex, source, target, move_gain in event["moves"]:
             assert replayed[vertex] == source
             replayed[vertex] = target
-            total += won
-    assert replayed.tolist() == watched.tolist()
-    assert total == gain
+            gain_sum += move_gain
+    assert replayed.tolist() == observed_part.tolist()
+    assert gain_sum == gain
 
 
 @sampled(st.integers(-(2**62), 2**62), st.integers(-(2**62), 2**62), few=100, many=300)
-def test_buckets_keep_the_order_of_gains(a: int, b: int) -> None:
+def test_buckets_preserve_the_order_of_gains(a: int, b: int) -> None:
     low, high = sorted((a, b))
     assert 0 <= bucket_of(low) <= bucket_of(high) < BUCKETS
 
 
-def test_small_gains_have_buckets_of_their_own() -> None:
+def test_each_small_gain_has_a_separate_bucket() -> None:
     assert len({bucket_of(gain) for gain in range(-1000, 1001)}) == 2001

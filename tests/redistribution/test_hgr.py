@@ -1,4 +1,4 @@
-"""hMETIS files as people save them, and broken ones."""
+"""Tests the parser of hMETIS hypergraph files, with various encodings, line endings and bad input."""
 
 from __future__ import annotations
 
@@ -14,14 +14,15 @@ from consensus.redistribution.partitioner import hgr
 from consensus.redistribution.partitioner.hgr import HmetisError, parse
 from tests.hypothesis_samples import sampled
 
-FORMS = {
+TEXT_BY_FORMAT = {
     "": "4 5\n1 2\n1 3 4\n2 5\n4 5\n",
     "0": "4 5 0\n1 2\n1 3 4\n2 5\n4 5\n",
     "1": "4 5 1\n7 1 2\n1 1 3 4\n2 2 5\n1 4 5\n",
     "10": "4 5 10\n1 2\n1 3 4\n2 5\n4 5\n3\n1\n0\n1\n9\n",
     "11": "4 5 11\n7 1 2\n1 1 3 4\n2 2 5\n1 4 5\n3\n1\n0\n1\n9\n",
 }
-SAVED: dict[str, Callable[[str], bytes]] = {
+"""One hypergraph in each format. Format 1 adds net weights, 10 adds vertex weights, and 11 adds both."""
+ENCODERS: dict[str, Callable[[str], bytes]] = {
     "plain": str.encode,
     "Windows": lambda text: text.replace("\n", "\r\n").encode(),
     "old Mac": lambda text: text.replace("\n", "\r").encode(),
@@ -34,16 +35,17 @@ SAVED: dict[str, Callable[[str], bytes]] = {
 }
 
 
-@pytest.mark.parametrize("saved", SAVED)
-@pytest.mark.parametrize("form", FORMS)
-def test_every_format_in_every_form_in_which_files_are_saved(form: str, saved: str) -> None:
-    found = parse(SAVED[saved](FORMS[form]), "a.hgr")
-    assert found.vertices == 5
-    assert found.net_start.tolist() == [0, 2, 5, 7, 9]
-    assert found.pins.tolist() == [0, 1, 0, 2, 3, 1, 4, 3, 4]
-    weight, load = found.net_weight, found.vertex_weight
-    assert (None if weight is None else weight.tolist()) == ([7, 1, 2, 1] if form in ("1", "11") else None)
-    assert (None if load is None else load.tolist()) == ([3, 1, 0, 1, 9] if form in ("10", "11") else None)
+@pytest.mark.parametrize("encoding", ENCODERS)
+@pytest.mark.parametrize("format_code", TEXT_BY_FORMAT)
+def test_every_format_is_parsed_in_every_encoding(format_code: str, encoding: str) -> None:
+    graph = parse(ENCODERS[encoding](TEXT_BY_FORMAT[format_code]), "a.hgr")
+    assert graph.vertices == 5
+    assert graph.net_start.tolist() == [0, 2, 5, 7, 9]
+    assert graph.pins.tolist() == [0, 1, 0, 2, 3, 1, 4, 3, 4]
+    net_weights = None if graph.net_weight is None else graph.net_weight.tolist()
+    vertex_weights = None if graph.vertex_weight is None else graph.vertex_weight.tolist()
+    assert net_weights == ([7, 1, 2, 1] if format_code in ("1", "11") else None)
+    assert vertex_weights == ([3, 1, 0, 1, 9] if format_code in ("10", "11") else None)
 
 
 @pytest.mark.parametrize(
@@ -60,26 +62,26 @@ def test_every_format_in_every_form_in_which_files_are_saved(form: str, saved: s
         (b"PK\x03\x04", 1, "expected a number"),
     ],
 )
-def test_a_broken_file_is_refused_with_its_line(data: bytes, line: int, cause: str) -> None:
-    with pytest.raises(HmetisError) as refused:
+def test_broken_file_is_refused_with_line_number_and_cause(data: bytes, line: int, cause: str) -> None:
+    with pytest.raises(HmetisError) as raised:
         parse(data, "a.hgr")
-    assert (refused.value.line, refused.value.cause[: len(cause)]) == (line, cause)
+    assert (raised.value.line, raised.value.cause[: len(cause)]) == (line, cause)
 
 
-def test_a_small_file_does_not_unpack_to_a_large_one() -> None:
-    packed = gzip.compress(b"1 2\n1 2\n" + b"\n" * (4 << 20))
+def test_size_limit_applies_to_the_decompressed_text() -> None:
+    compressed = gzip.compress(b"1 2\n1 2\n" + b"\n" * (4 << 20))
     with pytest.raises(HmetisError, match="more than 1 MB of text"):
-        parse(packed, "a.hgr", bytes_max=1 << 20)
-    assert parse(packed, "a.hgr").vertices == 2
+        parse(compressed, "a.hgr", bytes_max=1 << 20)
+    assert parse(compressed, "a.hgr").vertices == 2
 
 
 @sampled(st.data())
-def test_where_a_piece_of_the_text_ends_makes_no_difference(data: st.DataObject) -> None:
+def test_chunk_size_does_not_affect_the_result(data: st.DataObject) -> None:
     nets = data.draw(st.lists(st.lists(st.integers(1, 20), min_size=1, max_size=5), min_size=1, max_size=30))
     text = "\n".join([f"{len(nets)} 20", *(" ".join(map(str, net)) for net in nets)]).encode()
-    whole = parse(text, "a.hgr")
+    parsed_whole = parse(text, "a.hgr")
     with mock.patch.object(hgr, "CHUNK", data.draw(st.integers(1, 60))):
-        pieces = parse(text, "a.hgr")
-    assert np.array_equal(whole.pins, pieces.pins)
-    assert np.array_equal(whole.net_start, pieces.net_start)
-    assert whole.pins.tolist() == [pin - 1 for net in nets for pin in net]
+        parsed_in_chunks = parse(text, "a.hgr")
+    assert np.array_equal(parsed_whole.pins, parsed_in_chunks.pins)
+    assert np.array_equal(parsed_whole.net_start, parsed_in_chunks.net_start)
+    assert parsed_whole.pins.tolist() == [pin - 1 for net in nets for pin in net]

@@ -1,4 +1,8 @@
-"""Plans: what is promised, refused, bounded, explained, and the order of the moves."""
+"""Tests the planner, which proposes moves of accounts so that fewer transactions cross clusters.
+
+A *window* is the sample of traffic that a plan is based on. In "planted" traffic, accounts trade mostly
+within communities. ``part`` holds the cluster of each account.
+"""
 
 from __future__ import annotations
 
@@ -16,169 +20,186 @@ pytestmark = pytest.mark.long
 ACCOUNTS = 900
 
 
-def seen(kind: str, count: int, seed: int = 1) -> Window:
-    drawn = Traffic(kind, ACCOUNTS, seed).transfers(count)
-    return window(ACCOUNTS, drawn.start, drawn.accounts)
+def generate_window(kind: str, count: int, seed: int = 1) -> Window:
+    transfers = Traffic(kind, ACCOUNTS, seed).transfers(count)
+    return window(ACCOUNTS, transfers.start, transfers.accounts)
 
 
-def ranges(k: int = 3) -> np.ndarray:
+def range_partition(k: int = 3) -> np.ndarray:
+    """Assign the accounts to ``k`` clusters in equal, consecutive ranges."""
     return (np.arange(ACCOUNTS) * k // ACCOUNTS).astype(np.int32)
 
 
 @pytest.fixture(scope="module")
-def planted() -> tuple[Window, Plan]:
-    traffic = seen("planted", 9_000)
-    return traffic, plan(traffic, ranges(), Options(3))
+def window_and_plan() -> tuple[Window, Plan]:
+    traffic = generate_window("planted", 9_000)
+    return traffic, plan(traffic, range_partition(), Options(k=3))
 
 
-def test_a_plan_keeps_its_promise_on_traffic_it_has_not_seen(planted: tuple[Window, Plan]) -> None:
-    _traffic, made = planted
-    assert made.status == "planned"
-    assert made.before.cross_shard_pct > 60
-    fresh = Traffic("planted", ACCOUNTS, 1)
-    fresh.transfers(9_000)
-    later = fresh.transfers(9_000)
-    part = ranges()
-    for move in made.moves:
+def test_prediction_holds_on_traffic_that_the_planner_has_not_seen(
+    window_and_plan: tuple[Window, Plan],
+) -> None:
+    _traffic, new_plan = window_and_plan
+    assert new_plan.status == "planned"
+    assert new_plan.before.cross_shard_pct > 60
+    generator = Traffic("planted", ACCOUNTS, 1)
+    generator.transfers(9_000)  # skip the transfers that the plan is based on
+    later_transfers = generator.transfers(9_000)
+    part = range_partition()
+    for move in new_plan.moves:
         part[move.account] = move.target
-    observed = cross_shard_pct(window(ACCOUNTS, later.start, later.accounts), part)
-    assert abs(observed - made.predicted.cross_shard_pct) < 1.5
-    assert observed < 12
+    observed_pct = cross_shard_pct(window(ACCOUNTS, later_transfers.start, later_transfers.accounts), part)
+    assert abs(observed_pct - new_plan.predicted.cross_shard_pct) < 1.5
+    assert observed_pct < 12
 
 
-def test_moves_start_where_accounts_are_and_keep_both_limits(planted: tuple[Window, Plan]) -> None:
-    traffic, made = planted
-    part = ranges()
-    assert len({move.account for move in made.moves}) == len(made.moves)
-    for move in made.moves:
+def test_moves_start_at_current_cluster_and_respect_both_limits(window_and_plan: tuple[Window, Plan]) -> None:
+    traffic, new_plan = window_and_plan
+    part = range_partition()
+    assert len({move.account for move in new_plan.moves}) == len(new_plan.moves)
+    for move in new_plan.moves:
         assert part[move.account] == move.source != move.target
         part[move.account] = move.target
-    assert made.predicted.account_imbalance_pct <= 3.01
-    assert made.predicted.load_imbalance_pct <= 3.01
+    assert new_plan.predicted.account_imbalance_pct <= 3.01
+    assert new_plan.predicted.load_imbalance_pct <= 3.01
     graph = hypergraph(traffic)
-    bound = limits(graph, 3, 0.03, 0.03)
+    block_limits = limits(graph, k=3, epsilon=0.03, load_epsilon=0.03)
     for block in range(3):
-        assert (graph.vertex_weight[part == block].sum(axis=0) <= bound).all()
+        assert (graph.vertex_weight[part == block].sum(axis=0) <= block_limits).all()
 
 
-def test_each_move_says_what_it_saves(planted: tuple[Window, Plan]) -> None:
-    traffic, made = planted
-    part = ranges()
-    pairs = [traffic.accounts[at : at + 2] for at in range(0, len(traffic.accounts), 2)]
-    for move in made.moves[:40]:
-        partners = [int(part[b if a == move.account else a]) for a, b in pairs if move.account in (a, b)]
-        assert (move.here, move.there) == (partners.count(move.source), partners.count(move.target))
+def test_each_move_reports_what_it_saves(window_and_plan: tuple[Window, Plan]) -> None:
+    traffic, new_plan = window_and_plan
+    part = range_partition()
+    pairs = [traffic.accounts[start : start + 2] for start in range(0, len(traffic.accounts), 2)]
+    for move in new_plan.moves[:40]:
+        partner_clusters = [
+            int(part[b if a == move.account else a]) for a, b in pairs if move.account in (a, b)
+        ]
+        # ``here`` and ``there`` count the transactions shared with the old and with the new cluster.
+        assert (move.here, move.there) == (
+            partner_clusters.count(move.source),
+            partner_clusters.count(move.target),
+        )
         assert move.saved == move.there - move.here
-        assert move.load == len(partners)
+        assert move.load == len(partner_clusters)
         part[move.account] = move.target
 
 
-def test_half_of_a_plan_is_worth_more_than_in_the_order_of_ids(planted: tuple[Window, Plan]) -> None:
-    traffic, made = planted
-    half = len(made.moves) // 2
+def test_planned_order_of_moves_saves_more_at_halfway_than_account_order(
+    window_and_plan: tuple[Window, Plan],
+) -> None:
+    traffic, new_plan = window_and_plan
+    half = len(new_plan.moves) // 2
 
-    def after(moves: list) -> float:
-        part = ranges()
+    def cross_shard_pct_after(moves: list) -> float:
+        part = range_partition()
         for move in moves:
             part[move.account] = move.target
         return cross_shard_pct(traffic, part)
 
-    assert after(made.moves[:half]) < after(sorted(made.moves)[:half]) - 3
-    assert [row.moves for row in made.table][-1] == len(made.moves)
-    assert made.table[-1].cross_shard_pct == pytest.approx(after(made.moves), abs=0.001)
+    assert (
+        cross_shard_pct_after(new_plan.moves[:half])
+        < cross_shard_pct_after(sorted(new_plan.moves)[:half]) - 3
+    )
+    assert [row.moves for row in new_plan.table][-1] == len(new_plan.moves)
+    assert new_plan.table[-1].cross_shard_pct == pytest.approx(
+        cross_shard_pct_after(new_plan.moves), abs=0.001
+    )
 
 
-def test_the_same_window_gives_the_same_plan(planted: tuple[Window, Plan]) -> None:
-    traffic, made = planted
-    assert plan(traffic, ranges(), Options(3)) == made
+def test_the_same_window_gives_the_same_plan(window_and_plan: tuple[Window, Plan]) -> None:
+    traffic, new_plan = window_and_plan
+    assert plan(traffic, range_partition(), Options(k=3)) == new_plan
 
 
-def test_uniform_traffic_is_refused_though_it_looks_better_on_itself() -> None:
-    made = plan(seen("uniform", 5_000), ranges(), Options(3))
-    assert (made.status, made.moves) == ("refused", [])
-    assert made.reason.startswith("no structure")
-    assert made.before.cross_shard_pct - made.predicted.cross_shard_pct < GAIN_MIN_POINTS
+def test_uniform_traffic_is_refused_for_lack_of_structure() -> None:
+    new_plan = plan(generate_window("uniform", 5_000), range_partition(), Options(k=3))
+    assert (new_plan.status, new_plan.moves) == ("refused", [])
+    assert new_plan.reason.startswith("no structure")
+    assert new_plan.before.cross_shard_pct - new_plan.predicted.cross_shard_pct < GAIN_MIN_POINTS
 
 
-def test_a_thin_window_is_refused_with_its_figures() -> None:
-    made = plan(seen("planted", 500), ranges(), Options(3))
-    assert (made.status, made.moves) == ("refused", [])
-    assert made.reason.startswith("window too thin: 500 transactions over ")
-    empty = window(ACCOUNTS, np.zeros(1, dtype=np.int64), np.zeros(0, dtype=np.int32))
-    assert plan(empty, ranges(), Options(3)).status == "refused"
+def test_too_small_window_is_refused_with_its_transaction_count() -> None:
+    new_plan = plan(generate_window("planted", 500), range_partition(), Options(k=3))
+    assert (new_plan.status, new_plan.moves) == ("refused", [])
+    assert new_plan.reason.startswith("window too thin: 500 transactions over ")
+    empty_window = window(ACCOUNTS, np.zeros(1, dtype=np.int64), np.zeros(0, dtype=np.int32))
+    assert plan(empty_window, range_partition(), Options(k=3)).status == "refused"
 
 
-def test_the_planner_refuses_as_too_thin_just_what_is_not_enough() -> None:
-    """Pages ask the same before they offer a plan."""
+def test_planner_refuses_as_too_thin_exactly_when_coverage_is_not_enough() -> None:
+    """The site's pages use ``coverage`` to decide whether to offer a plan, so the planner must agree."""
     verdicts = set()
     for count in (1_200, 1_600, 1_800, 1_850, 2_500):
-        traffic = seen("planted", count)
-        enough = coverage(traffic.count, np.bincount(traffic.accounts, minlength=ACCOUNTS)).is_enough
-        made = plan(traffic, ranges(), Options(3))
-        assert made.reason.startswith(TOO_THIN) is not enough, count
-        verdicts.add(enough)
+        traffic = generate_window("planted", count)
+        is_enough = coverage(traffic.count, np.bincount(traffic.accounts, minlength=ACCOUNTS)).is_enough
+        new_plan = plan(traffic, range_partition(), Options(k=3))
+        assert new_plan.reason.startswith(TOO_THIN) is not is_enough, count
+        verdicts.add(is_enough)
     assert verdicts == {True, False}
 
 
 @pytest.mark.parametrize("accounts", [240, ACCOUNTS])
-def test_what_is_just_enough_leads_to_a_plan_where_accounts_trade_in_communities(accounts: int) -> None:
+def test_barely_enough_coverage_yields_a_plan_for_planted_traffic(accounts: int) -> None:
     for seed in range(3):
-        drawn = Traffic("planted", accounts, seed).transfers(int(2.1 * accounts))
-        traffic = window(accounts, drawn.start, drawn.accounts)
+        transfers = Traffic("planted", accounts, seed).transfers(int(2.1 * accounts))
+        traffic = window(accounts, transfers.start, transfers.accounts)
         assert coverage(traffic.count, np.bincount(traffic.accounts, minlength=accounts)).is_enough
-        made = plan(traffic, (np.arange(accounts) * 3 // accounts).astype(np.int32), Options(3))
-        assert made.status == "planned", made.reason
-        assert made.predicted.cross_shard_pct < made.before.cross_shard_pct - 20
+        new_plan = plan(traffic, (np.arange(accounts) * 3 // accounts).astype(np.int32), Options(k=3))
+        assert new_plan.status == "planned", new_plan.reason
+        assert new_plan.predicted.cross_shard_pct < new_plan.before.cross_shard_pct - 20
 
 
-def test_a_few_busy_accounts_do_not_make_up_for_all_that_have_hardly_been_seen() -> None:
-    uses = np.zeros(ACCOUNTS, dtype=np.int64)
-    uses[:8] = 200
-    assert coverage(800, uses).is_enough
-    uses[100:300] = 1
-    begun = coverage(900, uses)
-    assert (begun.is_enough, begun.needed) == (False, 2 * ACCOUNTS)
+def test_few_busy_accounts_do_not_compensate_for_many_rarely_seen_ones() -> None:
+    transactions_per_account = np.zeros(ACCOUNTS, dtype=np.int64)
+    transactions_per_account[:8] = 200
+    assert coverage(800, transactions_per_account).is_enough
+    transactions_per_account[100:300] = 1
+    sparse_coverage = coverage(900, transactions_per_account)
+    assert (sparse_coverage.is_enough, sparse_coverage.needed) == (False, 2 * ACCOUNTS)
 
 
-def test_a_budget_is_never_exceeded_and_more_of_it_brings_more() -> None:
-    traffic = seen("planted", 9_000)
-    shares = []
+def test_move_budget_is_respected_and_a_larger_one_saves_more() -> None:
+    traffic = generate_window("planted", 9_000)
+    cross_shard_pcts = []
     for budget in (0, 100, 300):
-        made = plan(traffic, ranges(), Options(3, max_moves=budget, load_epsilon=None))
-        assert len(made.moves) <= budget
-        part = ranges()
-        for move in made.moves:
+        new_plan = plan(traffic, range_partition(), Options(k=3, max_moves=budget, load_epsilon=None))
+        assert len(new_plan.moves) <= budget
+        part = range_partition()
+        for move in new_plan.moves:
             part[move.account] = move.target
-        shares.append(cross_shard_pct(traffic, part))
-    assert shares[0] > shares[1] > shares[2]
+        cross_shard_pcts.append(cross_shard_pct(traffic, part))
+    assert cross_shard_pcts[0] > cross_shard_pcts[1] > cross_shard_pcts[2]
 
 
-def test_locked_accounts_stay() -> None:
+def test_locked_accounts_are_not_moved() -> None:
     locked = np.arange(ACCOUNTS) % 3 == 0
-    made = plan(seen("planted", 9_000), ranges(), Options(3), locked=locked)
-    assert made.moves
-    assert not any(locked[move.account] for move in made.moves)
+    new_plan = plan(generate_window("planted", 9_000), range_partition(), Options(k=3), locked=locked)
+    assert new_plan.moves
+    assert not any(locked[move.account] for move in new_plan.moves)
 
 
-def test_a_bank_that_was_just_partitioned_is_left_alone(planted: tuple[Window, Plan]) -> None:
-    _traffic, made = planted
-    part = ranges()
-    for move in made.moves:
+def test_a_bank_that_was_just_partitioned_is_left_alone(window_and_plan: tuple[Window, Plan]) -> None:
+    _traffic, new_plan = window_and_plan
+    part = range_partition()
+    for move in new_plan.moves:
         part[move.account] = move.target
-    again = plan(seen("planted", 9_000), part, Options(3, flat_only=True))
-    assert again.status == "refused"
+    second_plan = plan(generate_window("planted", 9_000), part, Options(k=3, flat_only=True))
+    assert second_plan.status == "refused"
 
 
-def test_the_parts_of_a_window_are_the_whole() -> None:
-    traffic = seen("multi", 3_000)
+def test_splitting_a_window_preserves_transactions_and_load() -> None:
+    traffic = generate_window("multi", 3_000)
     first, second = split(traffic, 0.5, 4)
     assert first.count + second.count == traffic.count
     assert 0.4 < first.count / traffic.count < 0.6
-    together = hypergraph(first).vertex_weight[:, 1] + hypergraph(second).vertex_weight[:, 1]
-    assert together.tolist() == hypergraph(traffic).vertex_weight[:, 1].tolist()
+    # Column 1 of the vertex weights is the load.
+    combined_load = hypergraph(first).vertex_weight[:, 1] + hypergraph(second).vertex_weight[:, 1]
+    assert combined_load.tolist() == hypergraph(traffic).vertex_weight[:, 1].tolist()
 
 
-def test_a_window_that_disagrees_with_itself_is_refused() -> None:
+def test_inconsistent_window_is_refused() -> None:
     with pytest.raises(ValueError, match="lengths"):
         window(3, np.array([0, 2]), np.array([0], dtype=np.int32))
     with pytest.raises(ValueError, match="from 0 to 2"):

@@ -1,5 +1,7 @@
-"""Plans made in a process of their own: the same as in this one, events first, what is shown of it
-bounded.
+"""Tests the subprocess that makes redistribution plans.
+
+It must make the same plan as a direct call of the planner, and print its progress events before the plan.
+The data that it adds for display must be limited in size.
 """
 
 from __future__ import annotations
@@ -27,8 +29,11 @@ ACCOUNTS = 120
 
 
 @cache
-def scattered() -> tuple[Sample, Any]:
-    """Groups of four that trade among themselves, each scattered over three blocks."""
+def scattered_groups() -> tuple[Sample, Any]:
+    """Return a traffic sample and the current block (cluster) of each account.
+
+    The accounts trade within groups of four, whose members are scattered at random over three blocks.
+    """
     rng = np.random.default_rng(5)
     groups = rng.permutation(ACCOUNTS).reshape(-1, 4)
     pairs = np.array([rng.choice(groups[rng.integers(len(groups))], 2, replace=False) for _ in range(6_000)])
@@ -38,59 +43,69 @@ def scattered() -> tuple[Sample, Any]:
 
 
 @pytest.mark.long
-def test_the_process_makes_the_plan_that_the_planner_makes() -> None:
-    sample, current = scattered()
-    request = request_of(sample, current, 3, seed=7)
-    done = subprocess.run(
+def test_subprocess_makes_the_same_plan_as_the_planner() -> None:
+    sample, current_blocks = scattered_groups()
+    request = request_of(sample, current_blocks, 3, seed=7)
+    process = subprocess.run(
         [sys.executable, "-m", "consensus.redistribution.partitioner.planning"],
         input=msgspec.msgpack.encode(request),
         capture_output=True,
         check=True,
     )
-    lines = [msgspec.json.decode(line) for line in done.stdout.splitlines()]
+    lines = [msgspec.json.decode(line) for line in process.stdout.splitlines()]
     assert all(line.keys() == {"event"} for line in lines[:-1])
     assert {line["event"]["k"] for line in lines[:-1]} >= {"hg.moves", "hg.quality"}
-    made = lines[-1]["plan"]
-    expected = plan(window(ACCOUNTS, sample.start, sample.accounts), current, Options(k=3, seed=7))
-    assert (made["id"], made["status"]) == (expected.id, "planned")
-    assert made["moves"] == [list(move) for move in expected.moves]
-    assert made["predicted"]["cross_shard_pct"] < 10 < made["before"]["cross_shard_pct"]
+    plan_document = lines[-1]["plan"]
+    expected = plan(window(ACCOUNTS, sample.start, sample.accounts), current_blocks, Options(k=3, seed=7))
+    assert (plan_document["id"], plan_document["status"]) == (expected.id, "planned")
+    assert plan_document["moves"] == [list(move) for move in expected.moves]
+    assert plan_document["predicted"]["cross_shard_pct"] < 10 < plan_document["before"]["cross_shard_pct"]
 
 
-def test_what_is_shown_is_bounded_and_holds_the_movers(monkeypatch: Any) -> None:
+def test_snapshot_is_limited_in_size_and_includes_moved_accounts(monkeypatch: Any) -> None:
     monkeypatch.setattr(planning, "VERTICES_SHOWN", 20)
     monkeypatch.setattr(planning, "NETS_SHOWN", 15)
-    sample, current = scattered()
+    sample, current_blocks = scattered_groups()
     events: list[dict[str, Any]] = []
-    made = planning.answer(request_of(sample, current, 3), events.append)
-    shown = made["snapshot"]
-    assert len(shown["vertices"]) == 20 and 0 < len(shown["nets"]) <= 15
-    assert {move[0] for move in made["moves"][:10]} <= {row[0] for row in shown["vertices"]}
-    for _weight, *ends in shown["nets"]:
-        assert len(ends) > 1 and all(0 <= end < 20 for end in ends)
-    assert shown["vertices_total"] == ACCOUNTS
+    plan_document = planning.answer(request_of(sample, current_blocks, 3), events.append)
+    snapshot = plan_document["snapshot"]
+    assert len(snapshot["vertices"]) == 20 and 0 < len(snapshot["nets"]) <= 15
+    # Both a move and a row of vertices begin with the account.
+    assert {move[0] for move in plan_document["moves"][:10]} <= {row[0] for row in snapshot["vertices"]}
+    for _weight, *pins in snapshot["nets"]:
+        assert len(pins) > 1 and all(0 <= pin < 20 for pin in pins)
+    assert snapshot["vertices_total"] == ACCOUNTS
 
 
-def test_the_course_begins_with_what_is_and_ends_with_what_is_promised() -> None:
-    sample, current = scattered()
+def test_cost_curve_runs_from_current_to_predicted_figures() -> None:
+    sample, current_blocks = scattered_groups()
     reads = np.arange(ACCOUNTS, dtype=np.int64)
-    made = planning.answer(request_of(replace(sample, reads=reads), current, 3), lambda event: None)
-    course = made["course"]
-    moves = [row[0] for row in course]
-    assert moves == sorted(set(moves)) and 2 < len(moves) <= planning.CURVE_POINTS + 1
-    for row, told, figures in ((course[0], 0, "before"), (course[-1], len(made["moves"]), "predicted")):
-        assert row[0] == told
-        assert row[2:] == [made[figures]["load_imbalance_pct"], made[figures]["account_imbalance_pct"]]
-    by_moves = {row[0]: row[1] for row in course}
-    compared = [line for line in made["table"] if line["moves"] in by_moves]
-    assert len(compared) > 2 and all(by_moves[line["moves"]] == line["km1"] for line in compared)
+    plan_document = planning.answer(
+        request_of(replace(sample, reads=reads), current_blocks, 3), lambda event: None
+    )
+    # Each row of the curve is (moves done, cost km1, load imbalance, account imbalance).
+    curve = plan_document["course"]
+    move_counts = [row[0] for row in curve]
+    assert move_counts == sorted(set(move_counts)) and 2 < len(move_counts) <= planning.CURVE_POINTS + 1
+    for row, move_count, figures_key in (
+        (curve[0], 0, "before"),
+        (curve[-1], len(plan_document["moves"]), "predicted"),
+    ):
+        assert row[0] == move_count
+        assert row[2:] == [
+            plan_document[figures_key]["load_imbalance_pct"],
+            plan_document[figures_key]["account_imbalance_pct"],
+        ]
+    km1_by_move_count = {row[0]: row[1] for row in curve}
+    table_rows = [row for row in plan_document["table"] if row["moves"] in km1_by_move_count]
+    assert len(table_rows) > 2 and all(km1_by_move_count[row["moves"]] == row["km1"] for row in table_rows)
 
 
-def test_a_request_that_makes_no_sense_is_told(
+def test_invalid_request_is_reported_as_an_error(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    sample, current = scattered()
-    request = msgspec.msgpack.encode(request_of(sample, current, 3, max_moves=-1))
+    sample, current_blocks = scattered_groups()
+    request = msgspec.msgpack.encode(request_of(sample, current_blocks, 3, max_moves=-1))
     monkeypatch.setattr(sys, "argv", ["planning"])
     monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(request)))
     monkeypatch.setattr("os.nice", lambda by: 0)  # the tests' process keeps its priority
@@ -98,24 +113,27 @@ def test_a_request_that_makes_no_sense_is_told(
     assert "max_moves" in msgspec.json.decode(capsys.readouterr().out.splitlines()[-1])["error"]
 
 
-def test_movers_have_their_partners_where_they_are_at_their_turn() -> None:
-    sample, current = scattered()
-    made = planning.answer(request_of(sample, current, 3), lambda event: None)
-    assert len(made["partners"]) == len(made["moves"])
-    part = current.copy()
-    for (account, source, target, *_), partners in zip(made["moves"], made["partners"], strict=True):
+def test_partners_of_a_move_reflect_all_earlier_moves() -> None:
+    sample, current_blocks = scattered_groups()
+    plan_document = planning.answer(request_of(sample, current_blocks, 3), lambda event: None)
+    assert len(plan_document["partners"]) == len(plan_document["moves"])
+    part = current_blocks.copy()
+    for (account, source, target, *_), partners in zip(
+        plan_document["moves"], plan_document["partners"], strict=True
+    ):
         assert part[account] == source
         assert 0 < len(partners) <= planning.PARTNERS_SHOWN
         weights = [weight for _, weight, _ in partners]
         assert weights == sorted(weights, reverse=True)
-        assert all(part[other] == block for other, _, block in partners)
+        assert all(part[partner] == block for partner, _, block in partners)
         part[account] = target
 
 
-def test_events_tell_the_trial_from_the_plan() -> None:
-    sample, current = scattered()
+def test_trial_events_are_flagged_and_come_first() -> None:
+    """Before it makes the real plan, the planner makes a trial plan from a part of the traffic."""
+    sample, current_blocks = scattered_groups()
     events: list[dict[str, Any]] = []
-    planning.answer(request_of(sample, current, 3), events.append)
-    trials = [event.get("trial", False) for event in events]
-    assert trials == sorted(trials, reverse=True), "the trial comes first"
-    assert True in trials and False in trials
+    planning.answer(request_of(sample, current_blocks, 3), events.append)
+    trial_flags = [event.get("trial", False) for event in events]
+    assert trial_flags == sorted(trial_flags, reverse=True), "the trial comes first"
+    assert True in trial_flags and False in trial_flags

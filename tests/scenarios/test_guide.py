@@ -1,4 +1,7 @@
-"""A scenario step by step from a shell: lines of input run its steps, and its end lets the rest run."""
+"""Tests stepping through a scenario in a terminal.
+
+Each line of input runs one step. Once the input is closed, the remaining steps run without waiting.
+"""
 
 from __future__ import annotations
 
@@ -17,47 +20,49 @@ CHOICES = [Choice("n2", "n2"), Choice("none", "no node")]
 
 @pytest.fixture
 def pipe() -> Iterator[tuple[int, int]]:
-    """A file descriptor to read from, and one to write to, which tests close themselves."""
-    source, target = os.pipe()
-    yield source, target
-    os.close(source)
+    """The read end and the write end of a pipe. Each test must close the write end itself."""
+    read_fd, write_fd = os.pipe()
+    yield read_fd, write_fd
+    os.close(read_fd)
 
 
-async def test_each_line_is_a_step_until_the_input_ends(pipe: tuple[int, int]) -> None:
-    source, target = pipe
-    lines = LineReader(None, source=source)
-    os.write(target, b"n2\n\n")
-    assert [await lines.next(), await lines.next()] == ["n2", ""]
-    waiting = asyncio.ensure_future(lines.next())
+async def test_reader_waits_for_each_line_until_the_input_is_closed(pipe: tuple[int, int]) -> None:
+    read_fd, write_fd = pipe
+    reader = LineReader(None, source=read_fd)
+    os.write(write_fd, b"n2\n\n")
+    assert [await reader.next(), await reader.next()] == ["n2", ""]
+    pending_line = asyncio.ensure_future(reader.next())
     await asyncio.sleep(0.01)
-    assert not waiting.done(), "nothing was typed yet"
-    os.write(target, "größer\n".encode())
-    assert await waiting == "größer"
-    os.close(target)
-    assert [await lines.next(), await lines.next()] == ["", ""]
+    assert not pending_line.done(), "nothing was typed yet"
+    os.write(write_fd, "größer\n".encode())
+    assert await pending_line == "größer"
+    os.close(write_fd)
+    assert [await reader.next(), await reader.next()] == ["", ""]
 
 
-async def test_who_does_not_type_in_time_is_not_waited_for_again(pipe: tuple[int, int]) -> None:
-    source, target = pipe
-    lines = LineReader(0.01, source=source)
+async def test_reader_stops_waiting_for_input_after_one_timeout(pipe: tuple[int, int]) -> None:
+    read_fd, write_fd = pipe
+    reader = LineReader(0.01, source=read_fd)
     async with asyncio.timeout(5):
-        assert [await lines.next() for _ in range(3)] == ["", "", ""]
-    os.write(target, b"late\n")
-    assert await lines.next() == ""
-    os.close(target)
+        assert [await reader.next() for _ in range(3)] == ["", "", ""]
+    os.write(write_fd, b"late\n")
+    assert await reader.next() == ""
+    os.close(write_fd)
 
 
-async def test_an_answer_is_marked(pipe: tuple[int, int], capsys: pytest.CaptureFixture[str]) -> None:
-    source, target = pipe
-    guide = TerminalGuide(LineReader(None, source=source))
-    os.write(target, b"N2\nnone\n")
-    os.close(target)
+async def test_guess_is_marked_right_or_wrong(
+    pipe: tuple[int, int], capsys: pytest.CaptureFixture[str]
+) -> None:
+    read_fd, write_fd = pipe
+    guide = TerminalGuide(LineReader(None, source=read_fd))
+    os.write(write_fd, b"N2\nnone\n")  # a right guess, a wrong guess, and no guess for the third question
+    os.close(write_fd)
     for _ in range(3):
         await guide.wait(WaitingStep(0, 1, "The leader dies.", PreparedQuestion("Who leads?", CHOICES)))
         guide.show_answer(Answer(0, 0, "Who leads?", CHOICES, "n2", "n2", "It won."))
-    said = capsys.readouterr().err
-    assert "none: no node" in said
-    assert [line.strip() for line in said.splitlines() if "It won." in line] == [
+    stderr = capsys.readouterr().err
+    assert "none: no node" in stderr
+    assert [line.strip() for line in stderr.splitlines() if "It won." in line] == [
         "Right: n2. It won.",
         "No: n2. It won.",
         "Who leads? n2. It won.",

@@ -1,4 +1,7 @@
-"""Questions: the facts that an answer needs stand in the question, and chance decides no answer."""
+"""Tests the questions that scenarios ask the user.
+
+A question must state the facts that are needed to answer it, and its right answer must not depend on chance.
+"""
 
 from __future__ import annotations
 
@@ -19,15 +22,15 @@ from consensus.scenarios.questions import Questions
 TOPOLOGY = topology_file.generate(clusters=3, nodes=3, accounts=90, balance=10)
 
 
-class Fleet:
-    """Operator connections to nodes that say who leads, and which accounts each cluster has."""
+class FakeFleet:
+    """Fake operator connections to the nodes. They report each cluster's leader and accounts."""
 
     def __init__(self) -> None:
-        self.leader = {1: 1, 2: 4, 3: 7}
-        self.home = {7: 1, 37: 2, 38: 2, 67: 3}
+        self.leader_by_cluster = {1: 1, 2: 4, 3: 7}
+        self.cluster_by_account = {7: 1, 37: 2, 38: 2, 67: 3}
 
     async def statuses(self, nodes: Iterable[int] = ()) -> dict[int, dict[str, Any]]:
-        leaders = {node: cluster for cluster, node in self.leader.items() if node in set(nodes)}
+        leaders = {node: cluster for cluster, node in self.leader_by_cluster.items() if node in set(nodes)}
         return {
             node: {"state": "up", "role": "leader", "cluster": cluster, "ballot": [1, node]}
             for node, cluster in leaders.items()
@@ -37,14 +40,16 @@ class Fleet:
         assert name == "accounts"
         clusters = {node: TOPOLOGY.cluster_by_node[node].id for node in nodes}
         return {
-            node: {"accounts": [[account] for account in ids if self.home.get(account) == cluster]}
+            node: {
+                "accounts": [[account] for account in ids if self.cluster_by_account.get(account) == cluster]
+            }
             for node, cluster in clusters.items()
         }
 
 
 @pytest.fixture
-def fleet() -> Fleet:
-    return Fleet()
+def fleet() -> FakeFleet:
+    return FakeFleet()
 
 
 @pytest.fixture
@@ -60,74 +65,79 @@ def questions(fleet: Any, actions: Actions) -> Questions:
 
 @pytest.mark.long
 async def test_either_follower_is_the_right_answer_after_an_election(
-    questions: Questions, fleet: Fleet
+    questions: Questions, fleet: FakeFleet
 ) -> None:
-    ask = spec.Question("Who leads afterwards?", leader=spec.NewLeader(1))
-    asked = await questions.ask(ask)
-    labels = {choice.value: choice.label for choice in asked.choices}
+    question = spec.Question("Who leads afterwards?", leader=spec.NewLeader(1))
+    prepared = await questions.ask(question)
+    labels = {choice.value: choice.label for choice in prepared.choices}
     assert labels == {"same": "n1, as now", "another": "n2 or n3", "none": "no node"}
-    step = spec.Step("The leader dies.", ask=ask)
+    step = spec.Step("The leader dies.", ask=question)
     for leader, truth in ((3, "another"), (2, "another"), (1, "same")):
-        fleet.leader[1] = leader
-        assert (await questions.answer([0], step, asked, 0)).truth == truth
+        fleet.leader_by_cluster[1] = leader
+        assert (await questions.answer([0], step, prepared, since_us=0)).truth == truth
 
 
 async def test_a_question_about_a_move_says_where_the_partners_are(
-    questions: Questions, actions: Actions, fleet: Fleet
+    questions: Questions, actions: Actions, fleet: FakeFleet
 ) -> None:
     actions.partners[7] = {37, 38, 67}
-    ask = spec.Question("Where is account 7 afterwards?", together=spec.AccountArgument(7))
-    asked = await questions.ask(ask)
-    assert asked.question == (
+    question = spec.Question("Where is account 7 afterwards?", together=spec.AccountArgument(7))
+    prepared = await questions.ask(question)
+    assert prepared.question == (
         "Account 7 is in cluster 1. It trades with 37 and 38 in cluster 2, 67 in cluster 3. "
         "Where is account 7 afterwards?"
     )
-    step = spec.Step("Accounts move.", ask=ask)
-    assert (await questions.answer([0], step, asked, 0)).truth == "apart"
-    fleet.home[7] = 2
-    answer = await questions.answer([0], step, asked, 0)
+    step = spec.Step("Accounts move.", ask=question)
+    assert (await questions.answer([0], step, prepared, since_us=0)).truth == "apart"
+    fleet.cluster_by_account[7] = 2
+    answer = await questions.answer([0], step, prepared, since_us=0)
     assert (answer.truth, answer.label) == ("together", "in one cluster with most of them")
     assert answer.reason.startswith("Account 7 is in cluster 2.")
 
 
-async def test_the_answer_says_that_a_refusal_is_no_decision(
+async def test_answer_explains_that_refused_and_unknown_outcomes_are_not_final(
     questions: Questions, actions: Actions, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("consensus.scenarios.questions.REPORT_TIMEOUT_S", 0.0)
-    ask = spec.Question(
+    question = spec.Question(
         "What does the client know?", choices={"committed": "final", "open": "nothing"}, outcome="it"
     )
-    step = spec.Step("One node is left.", ask=ask)
-    asked = await questions.ask(ask)
-    for outcome, words in (
+    step = spec.Step("One node is left.", ask=question)
+    prepared = await questions.ask(question)
+    for outcome, expected_phrase in (
         ("refused", "is not final"),
         ("unknown", "may still commit or abort"),
     ):
+        # The question's ``outcome="it"`` refers to the latest transfer, which is stored under the empty name.
         actions.transfers_by_name[""] = TxResult(
             TxId(bytes(16), 1), outcome, "unavailable", (2,), (), None, 0, 1502.6
         )
-        answer = await questions.answer([0], step, asked, 0)
+        answer = await questions.answer([0], step, prepared, since_us=0)
         assert (answer.truth, answer.label) == ("open", "nothing")
-        assert words in answer.reason
+        assert expected_phrase in answer.reason
 
 
 async def test_a_balance_has_no_answer_while_no_node_of_its_cluster_runs(
     questions: Questions, actions: Actions, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def held_by_no_node(accounts: list[int]) -> dict[int, dict[int, int]]:
+    async def no_balances(accounts: list[int]) -> dict[int, dict[int, int]]:
         return {account: {} for account in accounts}
 
-    monkeypatch.setattr(actions, "balances_by_node", held_by_no_node)
-    ask = spec.Question("What does account 7 hold?", balance=spec.BalanceArgument(7))
-    answer = await questions.answer([0], spec.Step("All nodes die.", ask=ask), await questions.ask(ask), 0)
+    monkeypatch.setattr(actions, "balances_by_node", no_balances)
+    question = spec.Question("What does account 7 hold?", balance=spec.BalanceArgument(7))
+    answer = await questions.answer(
+        [0], spec.Step("All nodes die.", ask=question), await questions.ask(question), since_us=0
+    )
     assert (answer.truth, answer.reason) == ("", "No node that holds account 7 is running.")
 
 
 async def test_half_of_the_partners_are_not_most_of_them(
-    questions: Questions, actions: Actions, fleet: Fleet
+    questions: Questions, actions: Actions, fleet: FakeFleet
 ) -> None:
     actions.partners[7] = {37, 67}
-    fleet.home[7] = 2
-    ask = spec.Question("Where is account 7 afterwards?", together=spec.AccountArgument(7))
-    answer = await questions.answer([0], spec.Step("Accounts move.", ask=ask), await questions.ask(ask), 0)
+    fleet.cluster_by_account[7] = 2
+    question = spec.Question("Where is account 7 afterwards?", together=spec.AccountArgument(7))
+    answer = await questions.answer(
+        [0], spec.Step("Accounts move.", ask=question), await questions.ask(question), since_us=0
+    )
     assert (answer.truth, answer.label) == ("apart", "apart from at least half of them")

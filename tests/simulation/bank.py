@@ -1,4 +1,4 @@
-"""What scenario tests share: a session on a cluster, transfers in it, and what became of them."""
+"""A client that tests drive by hand: it opens a session, submits transfers and looks up their outcomes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ SESSION = b"one session 0001"
 
 
 class ManualClient:
-    """A client of one connection. ``send`` does not wait; ``done`` knows what was answered so far."""
+    """A client with one connection and one session. It numbers its transfers from 1."""
 
     def __init__(self, cluster: ManualCluster, session: bytes = SESSION, connection: int = 1) -> None:
         self.cluster = cluster
@@ -23,41 +23,41 @@ class ManualClient:
     def open(self, node: NodeId) -> ManualClient:
         self.cluster.request(node, Open(self.session), connection=self.connection)
         self.cluster.run_due_events()
-        assert any(m.session == self.session for m in self.cluster.replies(self.connection, Opened))
+        assert any(reply.session == self.session for reply in self.cluster.replies(self.connection, Opened))
         return self
 
     def send(self, node: NodeId, sender: int = 1, receiver: int = 2, amount: int = 1) -> int:
-        """Submit a transfer to ``node``; returns its number."""
+        """Submit a transfer to ``node`` without waiting for the outcome. Returns the transfer's number."""
         self.number += 1
         self.items[self.number] = Item(self.number, (sender, -amount, receiver, amount))
         self.again(node, self.number)
         return self.number
 
     def again(self, node: NodeId, number: int) -> None:
-        """Submit a number (once more) to ``node``, under the same TxId."""
-        settled = min((n for n in self.items if n not in self.done), default=self.number)
-        message = Submit(self.session, min(settled, number), [self.items[number]])
+        """Submit or resubmit the transfer ``number`` to ``node``. Its transaction id stays the same."""
+        first_unanswered = min((n for n in self.items if n not in self.done), default=self.number)
+        message = Submit(self.session, min(first_unanswered, number), [self.items[number]])
         self.cluster.request(node, message, connection=self.connection)
 
     def transfers(self, node: NodeId, count: int) -> None:
-        """So many transfers, one after the other, each in a slot of its own."""
+        """Commit ``count`` transfers one after the other, so that each takes a separate log slot."""
         for _ in range(count):
             number = self.send(node)
             self.cluster.run_due_events()
-            assert self.done.get(number) == 0
+            assert self.done.get(number) == 0  # committed
 
     @property
     def done(self) -> dict[int, int]:
-        """Status by number."""
+        """The status of each transfer that has been answered so far, by transfer number."""
         return self.cluster.outcomes(self.connection, self.session)
 
     def outcome(self, number: int) -> Outcome:
-        """The one outcome that was ever answered for ``number``."""
-        found = {
+        """Return the outcome of the transfer ``number``, and check that all replies agree on it."""
+        outcomes = {
             outcome
             for reply in self.cluster.replies(self.connection, Replies)
-            for n, outcome in zip(reply.numbers, reply.outcomes, strict=True)
-            if n == number and reply.session == self.session
+            for reply_number, outcome in zip(reply.numbers, reply.outcomes, strict=True)
+            if reply_number == number and reply.session == self.session
         }
-        assert len(found) == 1
-        return found.pop()
+        assert len(outcomes) == 1
+        return outcomes.pop()

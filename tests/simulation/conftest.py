@@ -10,9 +10,10 @@ import pytest
 
 @pytest.fixture(scope="module", autouse=True)
 def _older_objects_stay_frozen() -> Iterator[None]:
-    """``run_seed`` begins with a full collection, which takes longer than the run if it visits all modules.
+    """Freeze all existing objects, so that the garbage collector skips them.
 
-    So whatever exists by now is frozen, and ``run_seeds`` is kept from thawing it when it ends.
+    ``run_seed`` begins with a full collection. If that visited the objects of all imported modules, it would
+    take longer than the run itself. ``gc.unfreeze`` is disabled because ``run_seeds`` calls it at its end.
     """
     gc.collect()
     gc.freeze()

@@ -1,4 +1,4 @@
-"""Checks that an exhaustive search finds a violation, and that the site can open the step before it."""
+"""Checks that an exhaustive search finds a violation, and that the site can replay it."""
 
 from __future__ import annotations
 
@@ -10,22 +10,29 @@ from consensus.simulation.stepping.rules import switched_off
 STATES_MAX = 60_000
 
 
-def bounded(found: Found) -> None:
-    assert found.states < STATES_MAX, f"{STATES_MAX} states show nothing"
+def assert_within_state_limit(result: Found) -> None:
+    assert result.states < STATES_MAX, f"no violation was found in {STATES_MAX} states"
 
 
 def check_counterexample(scope: str, rule: str = "") -> None:
-    """Search, open the step before the violation as the site does, and make the last move."""
-    search = create_search(scope, bounded)
+    """Search ``scope`` with the protocol rule ``rule`` switched off, and replay the violation.
+
+    As on the site, the replay first stops one move before the violation. The last move must be available
+    there, and must cause the violation.
+    """
+    search = create_search(scope, assert_within_state_limit)
     with switched_off(rule):
-        found = search.run()
-    assert found.violation
-    assert found.way
+        result = search.run()
+    assert result.violation
+    assert result.way  # the path to the violation
     step = step_before(search, rule)
-    assert len(step.moves) == len(found.way) - 1
-    before = play(step.moves, rule, commit=step.commit, searched=step.searched)
-    assert (before.end, before.hash) == ("", step.hash), before.reason
-    offered = [f"deliver {message.name}{crash}" for message in before.messages for crash in ("", " crash")]
-    assert step.last in [*offered, *(move for node in before.nodes for move in node.moves)]
-    after = play([*step.moves, step.last], rule, commit=step.commit, searched=step.searched)
-    assert after.end == "broken", found.violation
+    assert len(step.moves) == len(result.way) - 1
+    view_before = play(step.moves, rule, commit=step.commit, searched=step.searched)
+    assert (view_before.end, view_before.hash) == ("", step.hash), view_before.reason
+    delivery_moves = [
+        f"deliver {message.name}{crash}" for message in view_before.messages for crash in ("", " crash")
+    ]
+    node_moves = [move for node in view_before.nodes for move in node.moves]
+    assert step.last in [*delivery_moves, *node_moves]
+    view_after = play([*step.moves, step.last], rule, commit=step.commit, searched=step.searched)
+    assert view_after.end == "broken", result.violation

@@ -1,6 +1,7 @@
-"""Find a run that shows a defect, shrink its schedule and keep it.
+"""Creates regression runs: ``python -m tests.simulation.find_regression MUTATION...``.
 
-``python -m tests.simulation.find_regression MUTATION...``
+A *mutation* is a deliberate defect. For each mutation, the script finds a simulated run that fails, shrinks
+the run's schedule of faults, and saves the run in ``regressions/``. Without arguments, it uses all mutations.
 """
 
 from __future__ import annotations
@@ -19,10 +20,10 @@ from tests.mutations.cluster import Mutation
 
 FOLDER = Path(__file__).parent / "regressions"
 SEEDS_MAX = 2_000
-STEPS_TRIED = (500, 1_000, 1_500, 2_000, 3_000)
+STEP_COUNTS_TO_TRY = (500, 1_000, 1_500, 2_000, 3_000)
 MUTATIONS: dict[str, Mutation] = {
     mutation.__name__: mutation
-    for found in (
+    for mutation_group in (
         cluster.FOUND_BY_SEEDS,
         cluster.RARE,
         two_phase.FOUND_BY_SEEDS,
@@ -30,12 +31,12 @@ MUTATIONS: dict[str, Mutation] = {
         migration.FOUND_BY_MOVES,
         migration.RARE,
     )
-    for mutation in found
+    for mutation in mutation_group
 }
 
 
-def find(name: str) -> Path:
-    """Write the first run that fails under mutation ``name`` to its file, as short as still shows it.
+def find_and_save_regression(name: str) -> Path:
+    """Find the first seed that fails under mutation ``name``, shorten its run, and save it to a file.
 
     Raises:
         LookupError: none of the first ``SEEDS_MAX`` seeds fails.
@@ -45,7 +46,7 @@ def find(name: str) -> Path:
         for seed in range(1, SEEDS_MAX + 1):
             failure = run_seed(seed).failure
             if failure is not None:
-                steps = fewest_steps(failure)
+                steps = fewest_steps_to_reproduce(failure)
                 document = {
                     "finds": name,
                     "invariant": failure.invariant,
@@ -59,16 +60,16 @@ def find(name: str) -> Path:
     raise LookupError(f"no seed up to {SEEDS_MAX} finds {name}")
 
 
-def fewest_steps(failure: Failure) -> int:
-    """How many steps with faults a run needs to fail in the same way."""
+def fewest_steps_to_reproduce(failure: Failure) -> int:
+    """Find a small number of steps with faults after which the run still violates the same invariant."""
     schedule = msgspec.convert(failure.schedule, list[Fault])
-    for steps in STEPS_TRIED:
-        again = run_seed(failure.seed, steps, schedule, small=False).failure
-        if again is not None and again.invariant == failure.invariant:
+    for steps in STEP_COUNTS_TO_TRY:
+        rerun_failure = run_seed(failure.seed, steps, schedule, small=False).failure
+        if rerun_failure is not None and rerun_failure.invariant == failure.invariant:
             return steps
     return failure.steps
 
 
 if __name__ == "__main__":
-    for wanted in sys.argv[1:] or MUTATIONS:
-        sys.stdout.write(f"{find(wanted)}\n")
+    for mutation_name in sys.argv[1:] or MUTATIONS:
+        sys.stdout.write(f"{find_and_save_regression(mutation_name)}\n")

@@ -1,7 +1,8 @@
 """A simulated run in which a member is replaced while its old process keeps running.
 
 This is worse than a real network: both processes receive everything that is sent to their id, the old one is
-never told to stop, and some clients keep using it.
+never told to stop, and some clients keep using it. The two processes differ in their *life*, a number that
+increases with each replacement of the member.
 """
 
 from __future__ import annotations
@@ -26,10 +27,14 @@ HABITS = Habits(window=1, tick_min_us=15_000, tick_max_us=30_000, retry_us=60_00
 
 
 class OldProcessChecker:
-    """Checks the old process beside its replacement, under the negative id."""
+    """Passes the old process's events to the cluster's invariant checker, under the negated node id.
+
+    The checker can thus track the old process and its replacement separately.
+    """
 
     def __init__(self, world: World, checker: Checker, node: NodeId) -> None:
         self._world, self._checker = world, checker
+        # Move what the checker knows about the node to the negated id, and start afresh for the replacement.
         checker._watched[-node], checker._watched[node] = checker._watched[node], Watched()
         checker._synced_accepts[-node], checker._synced_accepts[node] = checker._synced_accepts[node], {}
         checker._watched[node].sent_promise = checker._watched[-node].sent_promise
@@ -46,7 +51,7 @@ class OldProcessChecker:
         self._checker.leaving(-node, replica, message)
 
     def synced(self, node: NodeId, records: list[Record]) -> None:
-        """An acceptance of the old process is a vote, unless its proposer knows of the replacement."""
+        """A value that the old process accepts counts as a vote, unless the proposer ignores that process."""
         for record in records:
             if isinstance(record, AcceptedValue) and self._is_ignored(node, record):
                 self._checker._synced_accepts[-node][record.slot] = record
@@ -54,34 +59,46 @@ class OldProcessChecker:
                 self._checker.synced(-node, [record])
 
     def _is_ignored(self, node: NodeId, record: AcceptedValue) -> bool:
+        """Whether the proposer is another node that is down or knows that ``node`` was replaced."""
         proposer = self._world.nodes[record.ballot.node].replica
         return record.ballot.node != node and (proposer is None or node in proposer.lives.known)
 
 
 class ReplacingWorld(World):
-    """``old``: the replaced process. ``apart``: processes that reach only each other."""
+    """A simulated cluster in which one member can be replaced.
+
+    Attributes:
+        old: the replaced process, which keeps running.
+        apart: the processes on one side of a network partition. They can reach only each other.
+    """
 
     old: SimNode | None = None
     apart: tuple[SimNode, ...] = ()
     _stepping: SimNode
 
     def __init__(self, seed: int, nodes: int = 3) -> None:
-        super().__init__(Config(seed, topology_of(nodes, 12, 100), habits=HABITS, clients=2, hash_every=50))
+        super().__init__(
+            Config(
+                seed, topology_of(nodes, accounts=12, balance=100), habits=HABITS, clients=2, hash_every=50
+            )
+        )
 
     def replace(self, member: NodeId) -> SimNode:
-        """Start a process with an empty disk and the next life."""
+        """Start and return a new process for ``member``, with an empty disk and the next life number."""
         config, checker = self.config, self.checkers[1]
         self.old = self.nodes[member]
         self.old.checker = OldProcessChecker(self, checker, member)
         disk = Disk(config.seed + 1, member, config.segment_bytes)
         disk.wipe(life=1)
-        new = self.nodes[member] = SimNode(config.seed + 1, member, config.topology, disk, Clock(), checker)
-        self.boot(new)
-        return new
+        new_process = self.nodes[member] = SimNode(
+            config.seed + 1, member, config.topology, disk, Clock(), checker
+        )
+        self.boot(new_process)
+        return new_process
 
     @property
     def acting(self) -> SimNode:
-        """The process that a hook is called for."""
+        """The process for which the hook is being called. A node id alone may match two processes."""
         return self._stepping
 
     def _crashed_by_hook(self, act: str, phase: str, node: SimNode, about: Any, other: NodeId = 0) -> bool:
@@ -93,21 +110,23 @@ class ReplacingWorld(World):
         super().step(node, input)
 
     def push(self, at_us: int, act: Callable[[Any], None], argument: Any) -> None:
+        """Schedule an event. Message deliveries are redirected to :meth:`_deliver_to_both_processes`."""
         if act == self._deliver:
             _, target, message, _ = argument
-            act, argument = (
-                self._arrive,
-                (self._stepping, self._stepping.replica.lives.own_life, target, message),
-            )
+            sender = self._stepping
+            act = self._deliver_to_both_processes
+            argument = (sender, sender.replica.lives.own_life, target, message)
         super().push(at_us, act, argument)
 
-    def _arrive(self, argument: tuple[SimNode, int, NodeId, Message]) -> None:
+    def _deliver_to_both_processes(self, argument: tuple[SimNode, int, NodeId, Message]) -> None:
         sender, life, target, message = argument
         for node in (self.nodes[target], self.old):
-            if node and node.id == target and node.up and (node in self.apart) == (sender in self.apart):
+            is_on_same_side = (node in self.apart) == (sender in self.apart)
+            if node and node.id == target and node.up and is_on_same_side:
                 self.step(node, Receive(sender.id, [message], life=life))
 
     def _request(self, argument: tuple[NodeId, int, list[Message]]) -> None:
+        """Deliver a client's requests. Client 1 keeps using the old process while that process is up."""
         target, connection, messages = argument
         if self.old and self.old.up and self.old.id == target and self.client_of(connection) == 1:
             self.step(self.old, Requests(connection, messages))
