@@ -1,4 +1,8 @@
-"""A simulated run's trace: of schema v1, the same every time, and watching changes nothing."""
+"""The trace of a simulated run follows schema v1, is reproducible, and does not affect the run.
+
+Trace events have short keys: ``k`` kind, ``q`` sequence number, ``ts`` timestamp, ``n`` node, ``m`` message
+type, ``mid`` message id. ``cause`` is the sequence number of the event that led to this one.
+"""
 
 from __future__ import annotations
 
@@ -18,90 +22,112 @@ pytestmark = pytest.mark.long
 
 SEED = 30
 STEPS = 2_000
-FOLDED = 5_000
-Events = tuple[dict[str, Any], list[dict[str, Any]]]
+EVENTS_TO_FOLD = 5_000
+HeadAndEvents = tuple[dict[str, Any], list[dict[str, Any]]]
 
 
-def read(path: Path) -> list[dict[str, Any]]:
+def read_trace(path: Path) -> list[dict[str, Any]]:
     with path.open("rb") as file:
         return list(validate_recording(file))
 
 
 @pytest.fixture(scope="module")
-def trace(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Of one run."""
+def trace_path(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The trace file of one simulated run."""
     path = tmp_path_factory.mktemp("trace") / "run.gz"
     assert record(SEED, path, STEPS) is None
     return path
 
 
 @pytest.fixture(scope="module")
-def told(trace: Path) -> Events:
-    """The head of that trace, and its events without the key frames among them."""
-    head, *lines = read(trace)
+def head_and_events(trace_path: Path) -> HeadAndEvents:
+    """The header line of the trace, and its events. Keyframes (snapshots of the state) are left out."""
+    head, *lines = read_trace(trace_path)
     return head, [line for line in lines if "state" not in line]
 
 
 @pytest.fixture(scope="module")
-def world() -> World:
-    """The same run, watched by nobody."""
+def untraced_world() -> World:
+    """The simulated world after the same run, played without a tracer."""
     return play(draw_run(SEED), STEPS, commits=COMMITS)[0]
 
 
-def test_a_trace_is_valid_repeats_and_changes_nothing(
-    trace: Path, told: Events, world: World, tmp_path: Path
+def test_trace_is_valid_reproducible_and_does_not_affect_the_run(
+    trace_path: Path, head_and_events: HeadAndEvents, untraced_world: World, tmp_path: Path
 ) -> None:
-    again = tmp_path / "again.gz"
-    assert record(SEED, again, STEPS) is None
-    assert trace.read_bytes() == again.read_bytes()
-    head, events = told
+    second_path = tmp_path / "again.gz"
+    assert record(SEED, second_path, STEPS) is None
+    assert trace_path.read_bytes() == second_path.read_bytes()
+    head, events = head_and_events
     assert (head["src"], head["run"], head["seed"]) == ("sim", f"sim-{SEED}", SEED)
     kinds = {event["k"] for event in events}
     assert kinds >= {"node.up", "paxos.leader", "paxos.applied", "agg"}
-    ups = sum(event["k"] == "node.up" for event in events)
-    downs = sum(event["k"] == "node.down" for event in events)
-    assert downs == world.injector.crashes and ups == len(world.nodes) + downs
+    start_count = sum(event["k"] == "node.up" for event in events)
+    crash_count = sum(event["k"] == "node.down" for event in events)
+    assert (
+        crash_count == untraced_world.injector.crashes
+        and start_count == len(untraced_world.nodes) + crash_count
+    )
 
 
-def test_messages_are_told_with_what_they_led_to(told: Events) -> None:
-    _, events = told
-    by_number = {event["q"]: event for event in events}
-    sends = {event["mid"]: event for event in events if event["k"] == "msg.send"}
-    seen: set[str] = set()
-    linked = 0
+def test_received_messages_are_linked_to_their_sends(head_and_events: HeadAndEvents) -> None:
+    _, events = head_and_events
+    event_by_number = {event["q"]: event for event in events}
+    send_by_message_id = {event["mid"]: event for event in events if event["k"] == "msg.send"}
+    message_types: set[str] = set()
+    linked_count = 0
     for event in events:
         if event["k"] not in ("msg.recv", "msg.drop"):
             continue
-        seen.add(event["m"])
-        sent = sends.get(event["mid"])
-        if event["k"] == "msg.drop" or sent is None:
+        message_types.add(event["m"])
+        send_event = send_by_message_id.get(event["mid"])
+        if event["k"] == "msg.drop" or send_event is None:
             continue
-        assert (sent["n"], sent["to"], sent["m"]) == (event["n"], event["to"], event["m"])
-        assert sent["ts"] <= event["ts"]
-        if sent["q"] > event["q"]:
-            # In heavy traffic a slot is told of once it is applied, by each node for itself (ADR 61).
+        assert (send_event["n"], send_event["to"], send_event["m"]) == (event["n"], event["to"], event["m"])
+        assert send_event["ts"] <= event["ts"]
+        if send_event["q"] > event["q"]:
+            # Under heavy load, each node traces a slot only after applying it (ADR 61). A receipt can
+            # therefore appear in the trace before its send, and then has no cause.
             assert "cause" not in event
             continue
-        assert by_number[event["cause"]]["mid"] == event["mid"]
-        linked += 1
-    assert seen >= {"accept", "accepted", "commit", "prevote", "prepare", "promise", "tx.prepare", "tx.vote"}
-    assert linked > 500
-    accepted = [event for event in events if event["k"] == "msg.send" and event["m"] == "accepted"]
-    assert any(by_number[event["cause"]]["k"] == "paxos.accepted" for event in accepted if "cause" in event)
-    assert any(event["k"] == "msg.drop" for event in events), "nothing was lost in this run"
+        assert event_by_number[event["cause"]]["mid"] == event["mid"]
+        linked_count += 1
+    assert message_types >= {
+        "accept",
+        "accepted",
+        "commit",
+        "prevote",
+        "prepare",
+        "promise",
+        "tx.prepare",
+        "tx.vote",
+    }
+    assert linked_count > 500
+    accepted_sends = [event for event in events if event["k"] == "msg.send" and event["m"] == "accepted"]
+    assert any(
+        event_by_number[event["cause"]]["k"] == "paxos.accepted"
+        for event in accepted_sends
+        if "cause" in event
+    )
+    assert any(event["k"] == "msg.drop" for event in events), "the run should have dropped a message"
 
 
-def test_the_viewer_has_slots_and_messages_of_it(told: Events) -> None:
-    head, events = told
+def test_folded_trace_gives_the_viewer_slots_messages_and_elections(head_and_events: HeadAndEvents) -> None:
+    head, events = head_and_events
     state = begin(head)
-    for event in events[:FOLDED]:
+    for event in events[:EVENTS_TO_FOLD]:
         state = fold(state, event)
-    group = state["paxos"]["1"]
-    assert group["slots"] and group["messages"] and group["views"] and group["elections"]
-    assert any(message["sent"] and message["got"] for message in group["messages"])
+    cluster_view = state["paxos"]["1"]
+    assert (
+        cluster_view["slots"]
+        and cluster_view["messages"]
+        and cluster_view["views"]
+        and cluster_view["elections"]
+    )
+    assert any(message["sent"] and message["got"] for message in cluster_view["messages"])
 
 
-def test_a_failing_run_ends_with_what_was_broken(tmp_path: Path, monkeypatch: object) -> None:
+def test_trace_of_a_failing_run_ends_with_the_violated_invariant(tmp_path: Path, monkeypatch: object) -> None:
     from tests.mutations import cluster as mutations
 
     mutations.retries_run_again(monkeypatch)  # type: ignore[arg-type]
@@ -109,50 +135,64 @@ def test_a_failing_run_ends_with_what_was_broken(tmp_path: Path, monkeypatch: ob
         path = tmp_path / f"{seed}.gz"
         violation = record(seed, path, STEPS)
         if violation is not None:
-            last = read(path)[-1]
-            assert (last["k"], last["name"], last["ok"]) == ("check", violation.invariant, False)
+            last_event = read_trace(path)[-1]
+            assert (last_event["k"], last_event["name"], last_event["ok"]) == (
+                "check",
+                violation.invariant,
+                False,
+            )
             return
     raise AssertionError("no seed failed")
 
 
-def test_transactions_of_a_run_are_told_from_the_question_to_the_answer(told: Events) -> None:
-    head, events = told
+def test_transactions_are_traced_from_submission_to_reply(head_and_events: HeadAndEvents) -> None:
+    head, events = head_and_events
     rows = Rows(clusters_of(head))
     rows.add_events(event for event in events if event["k"] in KINDS)
-    found = rows.since(0)
-    answered = [row for row in found if row.json_fields["ms"] is not None]
-    assert len(answered) > len(found) // 4
+    all_rows = rows.since(0)
+    answered_rows = [row for row in all_rows if row.json_fields["ms"] is not None]
+    assert len(answered_rows) > len(all_rows) // 4
     assert all(
         row.json_fields["outcome"] in ("committed", "aborted") and row.json_fields["ms"] >= 0
-        for row in answered
+        for row in answered_rows
     )
-    assert any(len(row.clusters) > 1 for row in answered)
-    # A leader answers what it was asked, once.
-    asked = {(event["n"], event["tx"]) for event in events if event["k"] == "tx.submit"}
+    assert any(len(row.clusters) > 1 for row in answered_rows)
+    # A node replies only to transactions that were submitted to it.
+    submissions = {(event["n"], event["tx"]) for event in events if event["k"] == "tx.submit"}
     replies = [(event["n"], event["tx"]) for event in events if event["k"] == "tx.reply"]
-    assert set(replies) <= asked and len(replies) >= len(answered)
+    assert set(replies) <= submissions and len(replies) >= len(answered_rows)
     assert not [event for event in events if event["k"] == "tx.reply" and event["outcome"] == "aborted"
                 and "why" not in event]  # fmt: skip
 
 
-def test_owners_at_the_end_of_a_run_are_those_that_the_machines_know(told: Events, world: World) -> None:
-    head, events = told
+def test_traced_account_owners_match_the_state_machines(
+    head_and_events: HeadAndEvents, untraced_world: World
+) -> None:
+    head, events = head_and_events
     state = fold_all(begin(head), events)
-    furthest: dict[int, Any] = {}
-    for node in world.nodes.values():
+    newest_states: dict[int, Any] = {}
+    for node in untraced_world.nodes.values():
         if node.replica is None:
             continue
-        machine, cluster = node.replica.machine.state, node.replica.ctx.cluster.id
-        if cluster not in furthest or machine.slot > furthest[cluster].slot:
-            furthest[cluster] = machine
-    truth = {account: cluster for cluster, machine in furthest.items() for account in machine.accounts}
-    home = {
+        machine_state, cluster = node.replica.machine.state, node.replica.ctx.cluster.id
+        if cluster not in newest_states or machine_state.slot > newest_states[cluster].slot:
+            newest_states[cluster] = machine_state
+    actual_owners = {
+        account: cluster
+        for cluster, machine_state in newest_states.items()
+        for account in machine_state.accounts
+    }
+    initial_owners = {
         account: cluster["id"]
         for cluster in head["topology"]["clusters"]
         for account in range(cluster["first"], cluster["last"] + 1)
     }
-    assert set(truth) <= set(home)
-    owners = {account: state["owners"].get(str(account), [home[account]])[0] for account in truth}
-    assert owners == truth
-    moved = [account for account in truth if truth[account] != home[account]]
-    assert moved, "a run that moves nothing proves nothing"
+    assert set(actual_owners) <= set(initial_owners)
+    traced_owners = {
+        account: state["owners"].get(str(account), [initial_owners[account]])[0] for account in actual_owners
+    }
+    assert traced_owners == actual_owners
+    moved_accounts = [
+        account for account in actual_owners if actual_owners[account] != initial_owners[account]
+    ]
+    assert moved_accounts, "the test needs a run that moves at least one account"

@@ -1,4 +1,7 @@
-"""The scenario of a deposed leader finds that the rule about batches it has not heard of is gone."""
+"""Mutation test: a leader must not roll back a batch of migrating accounts that is unknown to it.
+
+The deposed-leader test in ``test_migration.py`` has to fail when this rule is removed.
+"""
 
 from __future__ import annotations
 
@@ -10,9 +13,9 @@ from tests.simulation import test_migration
 pytestmark = pytest.mark.long
 
 
-def test_a_scenario_finds_that_unknown_batches_are_rolled_back(monkeypatch: pytest.MonkeyPatch) -> None:
-    scenario = test_migration.test_a_deposed_leader_gives_up_no_batch_it_has_not_heard_of
-    scenario()
+def test_rollback_of_unknown_batches_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
+    deposed_leader_test = test_migration.test_a_deposed_leader_gives_up_no_batch_it_has_not_heard_of
+    deposed_leader_test()
     unknown_batches_are_rolled_back(monkeypatch)
     with pytest.raises(AssertionError):
-        scenario()
+        deposed_leader_test()

@@ -1,4 +1,4 @@
-"""The simulator itself: a run is a function of its seed, faults are data, and what fails gets small."""
+"""Tests of the simulator itself: determinism, the command, fault schedules, and shrinking of failures."""
 
 from __future__ import annotations
 
@@ -27,38 +27,38 @@ from consensus.simulation.world import World
 from tests.mutations import cluster as mutations
 
 ROOT = Path(__file__).parents[2]
-SHRUNK_STEPS = 1_100
+SHRINK_TEST_STEPS = 1_100
 
 
 @pytest.mark.long
 @pytest.mark.parametrize(
     "seed", [201, 203, *(pytest.param(seed, marks=pytest.mark.deep) for seed in (202, 204, 205))]
 )
-def test_few_seeds(seed: int) -> None:
+def test_sample_seeds_pass_and_decide_transactions(seed: int) -> None:
     run = run_seed(seed, steps=1_500)
     assert run.failure is None, run.failure
     assert run.coverage["committed"] + run.seen["aborted"] > 0
 
 
 @pytest.mark.long
-def test_same_seed_same_run_whatever_the_hash_seed(capsys: pytest.CaptureFixture[str]) -> None:
-    """Iteration over an unordered set would show here. This process has a hash seed of its own."""
+def test_run_does_not_depend_on_the_python_hash_seed(capsys: pytest.CaptureFixture[str]) -> None:
+    """Detects iteration over an unordered set, by comparing two processes with different hash seeds."""
     options = ("--seeds", "1..3", "--steps", "600", "--jobs", "1")
-    _type(*options)
+    _simulate_in_process(*options)
     runs = json.loads(capsys.readouterr().out)["runs"]
-    other_seed = "1" if os.environ.get("PYTHONHASHSEED") == "77" else "77"
-    assert _simulate(*options, hash_seed=other_seed)["runs"] == runs
+    other_hash_seed = "1" if os.environ.get("PYTHONHASHSEED") == "77" else "77"
+    assert _simulate_in_subprocess(*options, hash_seed=other_hash_seed)["runs"] == runs
     assert len({run["trace_hash"] for run in runs}) == 3
 
 
-def _simulate(*options: str, hash_seed: str) -> dict[str, list[dict[str, object]]]:
-    """The command in a process of its own."""
+def _simulate_in_subprocess(*options: str, hash_seed: str) -> dict[str, list[dict[str, object]]]:
+    """Run ``manage.py simulate --json`` in a subprocess, and return its parsed output."""
     environment = {
         **os.environ,
         "PYTHONHASHSEED": hash_seed,
         "DJANGO_SETTINGS_MODULE": "bankweb.settings.local",
     }
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, "manage.py", "simulate", "--json", *options],
         cwd=ROOT,
         env=environment,
@@ -67,23 +67,23 @@ def _simulate(*options: str, hash_seed: str) -> dict[str, list[dict[str, object]
         timeout=100,
         check=False,
     )
-    assert done.returncode == 0, done.stderr
-    document: dict[str, list[dict[str, object]]] = json.loads(done.stdout)
+    assert process.returncode == 0, process.stderr
+    document: dict[str, list[dict[str, object]]] = json.loads(process.stdout)
     return document
 
 
-def _type(*options: str) -> None:
-    """What ``manage.py simulate`` does when this is typed behind it, in this process."""
+def _simulate_in_process(*options: str) -> None:
+    """Run ``manage.py simulate --json`` in this process. It prints its result to stdout."""
     Command().run_from_argv(["manage.py", "simulate", "--json", *options])
 
 
 @pytest.mark.long
-def test_command_prints_the_document_of_the_contract(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    faults = tmp_path / "faults.json"
-    faults.write_text(json.dumps([{"at_us": 100_000, "kind": "crash_leader", "node": 1, "for_us": 300_000}]))
-    _type("--seed", "7", "--steps", "3000", "--schedule", str(faults))
+def test_command_prints_the_expected_json_fields(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    schedule_path = tmp_path / "faults.json"
+    schedule_path.write_text(
+        json.dumps([{"at_us": 100_000, "kind": "crash_leader", "node": 1, "for_us": 300_000}])
+    )
+    _simulate_in_process("--seed", "7", "--steps", "3000", "--schedule", str(schedule_path))
     document = json.loads(capsys.readouterr().out)
     assert (document["seeds"], document["passed"], document["failures"]) == (1, 1, [])
     (run,) = document["runs"]
@@ -98,7 +98,7 @@ def test_command_prints_the_document_of_the_contract(
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_a_scenario_is_the_trouble_it_names_and_nothing_else(name: str) -> None:
+def test_scenario_injects_only_its_declared_faults(name: str) -> None:
     run = run_seed(1, 3_000, scenario=name)
     assert run.failure is None, run.failure
     assert run.coverage["committed"] >= COMMITS and run.coverage["cross"]
@@ -107,18 +107,18 @@ def test_a_scenario_is_the_trouble_it_names_and_nothing_else(name: str) -> None:
 
 
 @pytest.mark.long
-def test_a_kept_run_says_its_own_seed_steps_and_scenario(
+def test_saved_run_supplies_its_seed_steps_and_scenario(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    kept = tmp_path / "kept.json"
-    kept.write_text(json.dumps({"seed": 3, "steps": 700, "scenario": "calm", "schedule": []}))
-    _type("--schedule", str(kept))
+    saved_run_path = tmp_path / "kept.json"
+    saved_run_path.write_text(json.dumps({"seed": 3, "steps": 700, "scenario": "calm", "schedule": []}))
+    _simulate_in_process("--schedule", str(saved_run_path))
     (run,) = json.loads(capsys.readouterr().out)["runs"]
     assert run["seed"] == 3 and run["trace_hash"] == run_seed(3, 700, [], scenario="calm").trace_hash
 
 
 @pytest.mark.parametrize(
-    ("options", "said"),
+    ("options", "expected_error"),
     [
         (("--scenario", "flood"), "invalid choice: 'flood'"),
         (("--seeds", "3..1"), "'3..1' holds no seed"),
@@ -127,72 +127,76 @@ def test_a_kept_run_says_its_own_seed_steps_and_scenario(
         (("--steps", "0"), "--steps has to be at least 1"),
     ],
 )
-def test_command_says_what_is_wrong_with_its_options(
-    options: tuple[str, ...], said: str, capsys: pytest.CaptureFixture[str]
+def test_command_explains_invalid_options(
+    options: tuple[str, ...], expected_error: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    with pytest.raises(SystemExit) as ended:
-        _type(*options)
-    assert ended.value.code == 2
-    assert said in capsys.readouterr().err
+    with pytest.raises(SystemExit) as exit_info:
+        _simulate_in_process(*options)
+    assert exit_info.value.code == 2
+    assert expected_error in capsys.readouterr().err
 
 
 @pytest.mark.long
-def test_wire_and_objects_give_the_same_run() -> None:
-    """Nothing but bytes passes between nodes: encoding every message changes nothing."""
+def test_encoding_messages_does_not_change_the_run() -> None:
+    """Nodes share no state through message objects, so encoding every message changes nothing."""
     config = draw_config(11)
-    plain, coded = (play(msgspec.structs.replace(config, wire=wire), 1_000)[0] for wire in (False, True))
-    assert plain.trace_hash == coded.trace_hash
+    object_world, wire_world = (
+        play(msgspec.structs.replace(config, wire=wire), 1_000)[0] for wire in (False, True)
+    )
+    assert object_world.trace_hash == wire_world.trace_hash
 
 
 @pytest.mark.long
-def test_jobs_do_not_change_results() -> None:
-    seeds = range(2, 5)  # small banks; one of the two processes runs several
-    alone = [run.trace_hash for run in run_seeds(seeds, 300, jobs=1)]
-    assert [run.trace_hash for run in run_seeds(seeds, 300, jobs=2)] == alone
+def test_parallel_jobs_do_not_change_results() -> None:
+    seeds = range(2, 5)  # these seeds give small banks; one of the two processes has to run several
+    single_process_hashes = [run.trace_hash for run in run_seeds(seeds, 300, jobs=1)]
+    assert [run.trace_hash for run in run_seeds(seeds, 300, jobs=2)] == single_process_hashes
 
 
 @pytest.mark.long
-def test_failing_schedule_gets_smaller_and_still_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failing_schedule_is_shrunk_and_still_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     mutations.promise_forgotten_at_restart(monkeypatch)
-    # The defect shows while faults go on, so a schedule that passes need not run on for more commits.
+    # The defect appears while faults are being injected, so skip the fault-free phase that waits for commits.
     monkeypatch.setattr("consensus.simulation.run.COMMITS", 0)
     # Seed 35 fails early and is quick to shrink.
-    runs = (run_seed(seed, SHRUNK_STEPS) for seed in range(35, 100))
+    runs = (run_seed(seed, SHRINK_TEST_STEPS) for seed in range(35, 100))
     run = next(run for run in runs if run.failure is not None)
     failure = run.failure
     assert failure is not None
     assert failure.invariant == "promise never goes back"
-    drawn = [fault for fault in draw_config(run.seed).schedule if fault.at_us < 10_000_000]
-    assert 0 < len(failure.schedule) < len(drawn)
-    again = run_seed(run.seed, SHRUNK_STEPS, msgspec.convert(failure.schedule, list[Fault]), small=False)
-    assert again.failure is not None and again.failure.invariant == failure.invariant
+    original_faults = [fault for fault in draw_config(run.seed).schedule if fault.at_us < 10_000_000]
+    assert 0 < len(failure.schedule) < len(original_faults)
+    replayed_run = run_seed(
+        run.seed, SHRINK_TEST_STEPS, msgspec.convert(failure.schedule, list[Fault]), small=False
+    )
+    assert replayed_run.failure is not None and replayed_run.failure.invariant == failure.invariant
 
 
-def test_shrink_keeps_what_is_needed() -> None:
-    faults = [Fault(at, "crash") for at in range(40)]
-    needed = {7, 23}
-    small = shrink(faults, lambda tried: needed <= {fault.at_us for fault in tried})
-    assert {fault.at_us for fault in small} == needed
-    assert shrink(faults, lambda tried: False) == faults
-    assert shrink(faults, lambda tried: True) == []
+def test_shrink_keeps_only_the_faults_that_cause_the_failure() -> None:
+    faults = [Fault(at_us, "crash") for at_us in range(40)]
+    needed_times = {7, 23}
+    shrunk_faults = shrink(faults, lambda candidate: needed_times <= {fault.at_us for fault in candidate})
+    assert {fault.at_us for fault in shrunk_faults} == needed_times
+    assert shrink(faults, lambda candidate: False) == faults
+    assert shrink(faults, lambda candidate: True) == []
 
 
-# --- parts ---------------------------------------------------------------------------------
+# --- components ----------------------------------------------------------------------------
 
 
-def test_draws_of_a_link_depend_on_that_link_alone() -> None:
+def test_delays_on_a_link_do_not_depend_on_other_links() -> None:
     profile = Profile(loss=0.2, duplicate=0.2, tail=0.2)
-    alone, busy = Network(5, profile), Network(5, profile)
-    got = []
+    quiet_network, busy_network = Network(5, profile), Network(5, profile)
+    delays_per_message = []
     for i in range(200):
         if i % 3:
-            busy.delays(2, 1)
-        got.append(busy.delays(1, 2))
-    assert got == [alone.delays(1, 2) for _ in range(200)]
-    assert {len(delays) for delays in got} == {0, 1, 2}
+            busy_network.delays(2, 1)
+        delays_per_message.append(busy_network.delays(1, 2))
+    assert delays_per_message == [quiet_network.delays(1, 2) for _ in range(200)]
+    assert {len(delays) for delays in delays_per_message} == {0, 1, 2}  # lost, delivered, duplicated
 
 
-def test_cut_link_loses_one_direction() -> None:
+def test_cut_link_drops_messages_in_one_direction_only() -> None:
     network = Network(1, Profile())
     network.cut(1, 2)
     assert network.delays(1, 2) == () and network.delays(2, 1)
@@ -200,54 +204,56 @@ def test_cut_link_loses_one_direction() -> None:
     assert network.delays(1, 2)
 
 
-def test_profile_probabilities_are_about_right() -> None:
+def test_loss_and_duplication_rates_match_the_profile() -> None:
     network = Network(3, Profile(loss=0.1, duplicate=0.3))
-    counts = [len(network.delays(1, 2)) for _ in range(5_000)]
-    assert 400 < counts.count(0) < 600
-    assert 1_350 < counts.count(2) < 1_650
+    copies_per_message = [len(network.delays(1, 2)) for _ in range(5_000)]
+    assert 400 < copies_per_message.count(0) < 600
+    assert 1_350 < copies_per_message.count(2) < 1_650
 
 
 @pytest.mark.parametrize("drift_ppm", [-5_000, 0, 37, 5_000])
-def test_clock_finds_the_first_moment_that_shows_a_time(drift_ppm: int) -> None:
+def test_clock_converts_local_time_to_the_earliest_world_time(drift_ppm: int) -> None:
     clock = Clock(offset_us=12_345, drift_ppm=drift_ppm)
-    for local in (20_000, 1_000_000, 123_456_789):
-        world = clock.world(local)
-        assert clock.local(world) >= local > clock.local(world - 1)
+    for local_us in (20_000, 1_000_000, 123_456_789):
+        world_us = clock.world(local_us)
+        assert clock.local(world_us) >= local_us > clock.local(world_us - 1)
 
 
-def test_draws_repeat_and_differ_by_name() -> None:
+def test_random_streams_are_reproducible_and_differ_by_name() -> None:
     first, second, other = SeededRandom(1, "a"), SeededRandom(1, "a"), SeededRandom(1, "b")
-    row = [first.below(1_000) for _ in range(5)]
-    assert row == [second.below(1_000) for _ in range(5)] != [other.below(1_000) for _ in range(5)]
+    first_draws = [first.below(1_000) for _ in range(5)]
+    assert first_draws == [second.below(1_000) for _ in range(5)] != [other.below(1_000) for _ in range(5)]
     assert {first.between(3, 5) for _ in range(100)} == {3, 4, 5}
     assert len(first.raw(11)) == 11
 
 
-def test_tight_constants_are_put_back() -> None:
+def test_lowered_limits_are_restored() -> None:
     from consensus.core.paxos import catchup
 
-    before = catchup.FETCH_SLOTS_MAX
+    production_value = catchup.FETCH_SLOTS_MAX
     with tightened({"consensus.core.paxos.catchup:FETCH_SLOTS_MAX": 3}):
         assert catchup.FETCH_SLOTS_MAX == 3
-    assert before == catchup.FETCH_SLOTS_MAX
+    assert production_value == catchup.FETCH_SLOTS_MAX
     with tightened({name: choices[-1] for name, choices in CHOICES.items()}):
-        assert before == catchup.FETCH_SLOTS_MAX, "the last choice is the real value"
+        assert production_value == catchup.FETCH_SLOTS_MAX, "the last choice is the production value"
 
 
-def test_schedule_files(tmp_path: Path) -> None:
-    faults = schedule.draw(4, (1, 2, 3), schedule.KINDS, 50_000, 3_000_000)
-    assert faults == schedule.draw(4, (1, 2, 3), schedule.KINDS, 50_000, 3_000_000)
+def test_schedule_files_load_in_every_format_and_invalid_ones_are_rejected(tmp_path: Path) -> None:
+    faults = schedule.draw(4, (1, 2, 3), schedule.KINDS, gap_us=50_000, until_us=3_000_000)
+    assert faults == schedule.draw(4, (1, 2, 3), schedule.KINDS, gap_us=50_000, until_us=3_000_000)
     assert [fault.at_us for fault in faults] == sorted(fault.at_us for fault in faults)
     path = tmp_path / "schedule.json"
-    plain = schedule.to_plain(faults)
-    path.write_text(json.dumps(plain))
+    faults_as_json = schedule.to_plain(faults)
+    path.write_text(json.dumps(faults_as_json))
     assert schedule.load(path) == schedule.Replay(faults)
-    path.write_text(json.dumps({"failures": [{"seed": 7, "step": 99, "steps": 800, "schedule": plain}]}))
+    path.write_text(
+        json.dumps({"failures": [{"seed": 7, "step": 99, "steps": 800, "schedule": faults_as_json}]})
+    )
     assert schedule.load(path) == schedule.Replay(faults, 7, 800)
-    path.write_text(json.dumps({"seed": 7, "schedule": plain, "invariant": "agreement"}))
+    path.write_text(json.dumps({"seed": 7, "schedule": faults_as_json, "invariant": "agreement"}))
     assert schedule.load(path) == schedule.Replay(faults, 7, invariant="agreement")
-    for text in ("", "[{}]", '[{"at_us":1,"kind":"flood"}]', '{"failures":[]}', "7", "{}"):
-        path.write_text(text)
+    for invalid_text in ("", "[{}]", '[{"at_us":1,"kind":"flood"}]', '{"failures":[]}', "7", "{}"):
+        path.write_text(invalid_text)
         with pytest.raises(ScheduleError):
             schedule.load(path)
 

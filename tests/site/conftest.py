@@ -1,4 +1,4 @@
-"""The site under test: a small topology, fakes for the bank and its workers."""
+"""Fixtures that run the site with a small topology, a fake bank and fake workers (node processes)."""
 
 from __future__ import annotations
 
@@ -16,13 +16,15 @@ from tests.site.fake_bench import FakeBench
 from tests.site.fakes import FakeBank, FakeWorker, Site
 from tests.site.restart import drain_store
 
-TOPOLOGY_FILES = SimpleNamespace(load=cache(topology_file.load), TopologyError=topology_file.TopologyError)
-"""Hundreds of tests read the same file."""
+CACHED_TOPOLOGY_MODULE = SimpleNamespace(
+    load=cache(topology_file.load), TopologyError=topology_file.TopologyError
+)
+"""Replaces the module ``topology_file``, because hundreds of tests would otherwise parse the same file."""
 
 
 @pytest.fixture(scope="session")
 def django_db_modify_db_settings(django_db_modify_db_settings: None) -> None:
-    """Commits do not wait for the disk: only a power cut could tell the difference."""
+    """Let SQLite commit without waiting for the disk. This would matter only in a power cut."""
     from django.conf import settings
 
     settings.DATABASES["default"]["OPTIONS"]["init_command"] += "; PRAGMA synchronous=OFF"
@@ -30,24 +32,26 @@ def django_db_modify_db_settings(django_db_modify_db_settings: None) -> None:
 
 @pytest.fixture(scope="session")
 def django_db_setup(django_db_setup: None) -> None:
-    """Tables are emptied after each test by what takes a tenth of the time of Django's flush."""
+    """Replace Django's flush after each test by one that is ten times as fast: it skips empty tables."""
     from django.db import connection, transaction
     from django.test import TransactionTestCase
 
-    names = connection.introspection.django_table_names()
-    # The groups of the roles come from a migration.
-    tables = [connection.ops.quote_name(name) for name in names if name != "auth_group"]
-    used = " UNION ALL ".join(f"SELECT '{name}' WHERE EXISTS (SELECT 1 FROM {name})" for name in tables)
+    table_names = connection.introspection.django_table_names()
+    # Keep auth_group: a migration fills it with the groups that represent the roles.
+    quoted_names = [connection.ops.quote_name(name) for name in table_names if name != "auth_group"]
+    nonempty_tables_sql = " UNION ALL ".join(
+        f"SELECT '{name}' WHERE EXISTS (SELECT 1 FROM {name})" for name in quoted_names
+    )
 
-    def empty(_: TransactionTestCase) -> None:
+    def empty_tables(_: TransactionTestCase) -> None:
         with connection.cursor() as cursor:
-            names = [name for (name,) in cursor.execute(used).fetchall()]
-            if names:
+            nonempty_tables = [name for (name,) in cursor.execute(nonempty_tables_sql).fetchall()]
+            if nonempty_tables:
                 with transaction.atomic():
-                    for name in names:
+                    for name in nonempty_tables:
                         cursor.execute(f"DELETE FROM {name}")
 
-    TransactionTestCase._fixture_teardown = empty
+    TransactionTestCase._fixture_teardown = empty_tables
 
 
 @pytest.fixture
@@ -67,10 +71,10 @@ def topology_path(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def small_topology(
     topology_path: Path, settings: Any, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[None]:
-    """Two clusters of three nodes, accounts 1..60 with 10 each."""
+    """Two clusters of three nodes, and accounts 1..60 with a balance of 10 each."""
     from bankweb.orchestration import bank
 
-    monkeypatch.setattr(bank, "topology_file", TOPOLOGY_FILES)
+    monkeypatch.setattr(bank, "topology_file", CACHED_TOPOLOGY_MODULE)
     settings.BANK_TOPOLOGY = str(topology_path)
     settings.BANK_SECRET = "the-secret"
     settings.BANK_TOKEN = "the-token"
@@ -87,7 +91,7 @@ async def site(
     settings: Any,
     monkeypatch: pytest.MonkeyPatch,
 ) -> AsyncIterator[Site]:
-    """The whole ASGI application on an empty database, its bank a fake."""
+    """A client for the whole ASGI application, which runs with an empty database and a fake bank."""
     from bankweb.benchmarks.service import benchmarks
     from bankweb.lab.service import lab
     from bankweb.ledger import ambient, gateway, resolver, steps, unstored
@@ -124,18 +128,20 @@ async def site(
 
 @pytest.fixture
 def database(site: Site) -> Iterator[database_faults.DatabaseFaults]:
-    """The site's database, to be made to fail: see :mod:`tests.site.database_faults`."""
+    """Injects faults into the site's database; see :mod:`tests.site.database_faults`."""
     with database_faults.installed() as faults:
         yield faults
 
 
 @pytest.fixture
 async def workers(site: Site) -> AsyncIterator[dict[int, FakeWorker]]:
-    """Six workers, all connected and heard; 1 and 4 lead."""
-    found = {node: FakeWorker(site.application, node, leader=1 if node < 4 else 4) for node in range(1, 7)}
-    for worker in found.values():
+    """Six workers that have connected and sent a first status report. Nodes 1 and 4 are the leaders."""
+    worker_by_node = {
+        node: FakeWorker(site.application, node, leader=1 if node < 4 else 4) for node in range(1, 7)
+    }
+    for worker in worker_by_node.values():
         await worker.connect()
         await worker.report()
-    yield found
-    for worker in found.values():
+    yield worker_by_node
+    for worker in worker_by_node.values():
         await worker.close()

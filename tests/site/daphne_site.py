@@ -1,7 +1,10 @@
-"""The site under a real Daphne: ``python -m tests.site.daphne_site FD``, a socket that listens.
+"""Serves the site with a real Daphne: ``python -m tests.site.daphne_site FD``.
 
-``/test/stream?pieces=N`` streams N pieces of 64 KiB, ``/test/sent`` says how many have been sent in all, and
-``/test/patience?s=N`` sets how long a client may leave them unread.
+``FD`` is the file descriptor of a listening socket. Three URLs are added for the tests:
+
+* ``/test/stream?pieces=N`` streams N chunks of 64 KiB.
+* ``/test/sent`` returns the total number of chunks sent so far.
+* ``/test/patience?s=N`` sets how many seconds a client may leave a response unread.
 """
 
 from __future__ import annotations
@@ -12,8 +15,8 @@ from typing import Any
 
 from daphne.cli import CommandLineInterface
 
-PIECE = b"x" * (64 << 10)
-sent = [0]
+CHUNK = b"x" * (64 << 10)
+counters = {"chunks_sent": 0}
 
 
 async def application(scope: Any, receive: Any, send: Any) -> None:
@@ -23,17 +26,17 @@ async def application(scope: Any, receive: Any, send: Any) -> None:
     if scope["type"] != "http" or not scope["path"].startswith("/test/"):
         await site(scope, receive, send)
         return
-    number = float(scope["query_string"].partition(b"=")[2] or 0)
+    query_value = float(scope["query_string"].partition(b"=")[2] or 0)
     body = b""
     await send({"type": "http.response.start", "status": 200, "headers": []})
     if scope["path"] == "/test/stream":
-        for _ in range(int(number)):
-            await send({"type": "http.response.body", "body": PIECE, "more_body": True})
-            sent[0] += 1
+        for _ in range(int(query_value)):
+            await send({"type": "http.response.body", "body": CHUNK, "more_body": True})
+            counters["chunks_sent"] += 1
     elif scope["path"] == "/test/patience":
-        daphne_http.STALLED_S = number
+        daphne_http.STALLED_S = query_value
     else:
-        body = str(sent[0]).encode()
+        body = str(counters["chunks_sent"]).encode()
     await send({"type": "http.response.body", "body": body})
 
 

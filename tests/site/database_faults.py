@@ -1,18 +1,20 @@
-"""The site's database, made to fail at any of its uses: locked, full, gone, restarted.
+"""Makes the site's database fail at a chosen moment, as if it were locked, full, gone or restarted.
 
-The fixture ``database`` (``conftest.py``) is a :class:`DatabaseFaults`; use it beside ``site`` and ``bank``::
+The moment is given as the number of a *use*. A use is one write (``Writer.put``) or one read (``store.read``)
+through :mod:`bankweb.store`. Uses are numbered in the order in which the site makes them.
+
+From the chosen use until :meth:`DatabaseFaults.heal`, SQL statements raise Django's ``OperationalError``.
+This includes statements that bypass the store, such as those for sessions and users.
+
+The fixture ``database`` in ``conftest.py`` provides a :class:`DatabaseFaults`::
 
     async def test_nothing_is_lost(site, bank, database):
-        await site.post(URL, TRANSFER)          # once without a fault, to see the uses
+        await site.post(URL, TRANSFER)          # once without a fault, to count the uses
         for use in range(1, len(database.uses) + 1):
-            database.fail("gone", use)          # counted from here on
+            database.fail("gone", use)          # the numbering restarts here
             answer = await site.post(URL, TRANSFER)
             database.heal()
-            ...                                 # compare what `answer` says with bank.balances
-
-A *use* is one await of the store: a write (``Writer.put``) or a read (``store.read``), in the order in
-which the site asks. From the chosen use on every statement of the whole site fails as Django raises it, those
-that go past the store (sessions, users) included, until :meth:`DatabaseFaults.heal`.
+            ...                                 # compare `answer` with bank.balances
 """
 
 from __future__ import annotations
@@ -36,79 +38,82 @@ MESSAGES: Final = {
     "gone": "unable to open database file",
     "restarted": "server closed the connection unexpectedly",
 }
-_CODES: Final = {"locked": "SQLITE_BUSY", "full": "SQLITE_FULL", "gone": "SQLITE_CANTOPEN"}
+_SQLITE_ERROR_NAMES: Final = {"locked": "SQLITE_BUSY", "full": "SQLITE_FULL", "gone": "SQLITE_CANTOPEN"}
 KINDS: Final = tuple(MESSAGES)
-"""``locked`` and ``full`` refuse writes only. ``restarted`` refuses one use, the following ones work."""
-_READS: Final = ("SELECT", "PRAGMA", "EXPLAIN", "ROLLBACK")
+"""With ``locked`` and ``full``, only writes fail. With ``restarted``, one use fails and later uses work."""
+_READ_ONLY_STATEMENTS: Final = ("SELECT", "PRAGMA", "EXPLAIN", "ROLLBACK")
 
 
 class DatabaseFaults:
-    """What fails, and from when on.
+    """Records the uses of the database, and decides which of them fail.
 
     Attributes:
-        uses: names of the uses since the last :meth:`fail`, :meth:`heal` or the beginning, such as
-            ``"write claim"`` or ``"read find"``.
+        uses: the names of the uses so far, such as ``"write claim"`` or ``"read find"``. :meth:`fail` and
+            :meth:`heal` clear the list.
     """
 
     def __init__(self) -> None:
         self.uses: list[str] = []
-        self._planned = ("", 0, False)
-        self._now = ""
+        self._planned_fault = ("", 0, False)  # the arguments of fail(): kind, use, after
+        self._active_kind = ""
         self._lock = threading.Lock()
 
     def fail(self, kind: str, use: int = 1, *, after: bool = False) -> None:
-        """Fail from the ``use``-th use on, counted from now (1: the next one).
+        """Plan a fault of the database.
 
         Args:
             kind: one of :data:`KINDS`.
-            use: the first use that fails.
-            after: that use is committed, and the connection breaks before the site learns of it. Of a read
-                this makes no difference.
+            use: the number of the first use that fails; 1 is the next use.
+            after: commit that use, but break the connection before the site gets the acknowledgement.
+                Ignored if the use is a read.
         """
         assert kind in KINDS
         with self._lock:
-            self.uses, self._now, self._planned = [], "", (kind, use, after)
+            self.uses, self._active_kind, self._planned_fault = [], "", (kind, use, after)
 
     def heal(self) -> None:
-        """The database works again."""
+        """Make the database work again."""
         with self._lock:
-            self.uses, self._now, self._planned = [], "", ("", 0, False)
+            self.uses, self._active_kind, self._planned_fault = [], "", ("", 0, False)
 
-    # --- called by what is patched -----------------------------------------------------
+    # --- called by the patches below ---------------------------------------------------
 
-    def _begins(self, name: str) -> bool:
-        """Note a use; returns whether its acknowledgement gets lost."""
+    def _record_use(self, name: str) -> bool:
+        """Record a use, and start the fault if it is due. Return whether to lose the acknowledgement."""
         with self._lock:
             self.uses.append(name)
-            kind, use, after = self._planned
-            count = len(self.uses)
-            if self._now == "restarted":
-                self._now = ""
-            if not kind or count != use:
+            kind, failing_use, after = self._planned_fault
+            if self._active_kind == "restarted":
+                self._active_kind = ""
+            if not kind or len(self.uses) != failing_use:
                 return False
             if not after or name.startswith("read"):
-                self._now = kind
+                self._active_kind = kind
                 return False
             return True
 
-    def _lose(self) -> None:
+    def _lose_acknowledgement(self) -> None:
         with self._lock:
-            kind = self._planned[0]
-            self._now = "" if kind == "restarted" else kind
+            kind = self._planned_fault[0]
+            self._active_kind = "" if kind == "restarted" else kind
         raise OperationalError(MESSAGES["restarted"])
 
-    def _check(self, sql: Any) -> None:
+    def _raise_if_failing(self, sql: Any) -> None:
         with self._lock:
-            kind = self._now
-        if kind and (kind not in ("locked", "full") or not str(sql).lstrip().upper().startswith(_READS)):
+            kind = self._active_kind
+        if not kind:
+            return
+        is_read = str(sql).lstrip().upper().startswith(_READ_ONLY_STATEMENTS)
+        allows_reads = kind in ("locked", "full")
+        if not (is_read and allows_reads):
             cause = sqlite3.OperationalError(MESSAGES[kind])
-            if kind in _CODES:
-                cause.sqlite_errorname = _CODES[kind]
+            if kind in _SQLITE_ERROR_NAMES:
+                cause.sqlite_errorname = _SQLITE_ERROR_NAMES[kind]
             raise OperationalError(MESSAGES[kind]) from cause
 
 
-class _Lost:
-    """A handler whose write is committed without an acknowledgement."""
+class _UnacknowledgedHandler:
+    """Wraps a write handler, to mark its write as one that is committed but not acknowledged."""
 
     def __init__(self, handler: Callable[[list[Any]], list[Any]]) -> None:
         functools.update_wrapper(self, handler)
@@ -120,38 +125,38 @@ class _Lost:
 
 @contextmanager
 def installed() -> Iterator[DatabaseFaults]:
-    """The faults, between the site and its database."""
+    """Patch the store and Django's cursors, and yield the object that controls the faults."""
     faults = DatabaseFaults()
-    put, apply, ask = store.Writer.put, store._apply, store._run_query
+    real_put, real_apply, real_run_query = store.Writer.put, store._apply, store._run_query
     execute, execute_many = CursorWrapper._execute, CursorWrapper._executemany
 
-    def noted_put(self: Any, handler: Any, item: Any) -> Any:
-        if faults._begins(f"write {handler.__name__.strip('_')}"):
-            handler = _Lost(handler)
-        return put(self, handler, item)
+    def recording_put(self: Any, handler: Any, item: Any) -> Any:
+        if faults._record_use(f"write {handler.__name__.strip('_')}"):
+            handler = _UnacknowledgedHandler(handler)
+        return real_put(self, handler, item)
 
-    def lossy_apply(group: list[Any]) -> list[Any]:
-        results = apply(group)
-        if any(isinstance(one.handler, _Lost) for one in group):
-            faults._lose()
+    def apply_and_lose_acknowledgement(group: list[Any]) -> list[Any]:
+        results = real_apply(group)
+        if any(isinstance(write.handler, _UnacknowledgedHandler) for write in group):
+            faults._lose_acknowledgement()
         return results
 
-    def noted_ask(query: Any, *args: Any) -> Any:
-        faults._begins(f"read {getattr(query, '__name__', 'query')}")
-        return ask(query, *args)
+    def recording_query(query: Any, *args: Any) -> Any:
+        faults._record_use(f"read {getattr(query, '__name__', 'query')}")
+        return real_run_query(query, *args)
 
-    def checked(original: Any) -> Any:
-        def run(self: Any, sql: Any, *args: Any) -> Any:
-            faults._check(sql)
+    def with_fault_check(original: Any) -> Any:
+        def checked_execute(self: Any, sql: Any, *args: Any) -> Any:
+            faults._raise_if_failing(sql)
             return original(self, sql, *args)
 
-        return run
+        return checked_execute
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(store.Writer, "put", noted_put)
-        patch.setattr(store, "_apply", lossy_apply)
-        patch.setattr(store, "_run_query", noted_ask)
-        patch.setattr(CursorWrapper, "_execute", checked(execute))
-        patch.setattr(CursorWrapper, "_executemany", checked(execute_many))
+        patch.setattr(store.Writer, "put", recording_put)
+        patch.setattr(store, "_apply", apply_and_lose_acknowledgement)
+        patch.setattr(store, "_run_query", recording_query)
+        patch.setattr(CursorWrapper, "_execute", with_fault_check(execute))
+        patch.setattr(CursorWrapper, "_executemany", with_fault_check(execute_many))
         yield faults
         faults.heal()

@@ -1,6 +1,7 @@
-"""An application that sends as much as a websocket takes: 512 messages of 64 KiB, and says how far it came.
+"""An ASGI application that sends 512 messages of 64 KiB as fast as a websocket accepts them.
 
-Served by ``test_paced.py`` with Daphne, as the site is.
+Any HTTP request returns the progress: the sender's state and the number of messages sent.
+``test_paced.py`` serves this application with Daphne, the server that the site uses.
 """
 
 from __future__ import annotations
@@ -12,21 +13,22 @@ from bankweb.sockets import Paced
 
 MESSAGES = 512
 PIECE = b"x" * (64 << 10)
-WAITS_S = 0.5
+BLOCKED_AFTER_S = 0.5
+"""If a send takes longer than this, the state changes from ``sends`` to ``waits``."""
 
-told = {"sent": 0, "state": "idle"}
+progress = {"sent": 0, "state": "idle"}
 
 
 async def _send_all(scope: dict[str, Any], receive: Any, send: Any) -> None:
     await receive()
     await send({"type": "websocket.accept"})
     for _ in range(MESSAGES):
-        sending = asyncio.ensure_future(send({"type": "websocket.send", "bytes": PIECE}))
-        done, _ = await asyncio.wait((sending,), timeout=WAITS_S)
-        told["state"] = "sends" if done else "waits"
-        await sending
-        told["sent"] += 1
-    told["state"] = "done"
+        send_task = asyncio.ensure_future(send({"type": "websocket.send", "bytes": PIECE}))
+        finished_tasks, _ = await asyncio.wait((send_task,), timeout=BLOCKED_AFTER_S)
+        progress["state"] = "sends" if finished_tasks else "waits"
+        await send_task
+        progress["sent"] += 1
+    progress["state"] = "done"
     await send({"type": "websocket.close"})
 
 
@@ -34,6 +36,6 @@ async def application(scope: dict[str, Any], receive: Any, send: Any) -> None:
     if scope["type"] == "websocket":
         await Paced(_send_all)(scope, receive, send)
         return
-    body = f"{told['state']} {told['sent']}".encode()
+    body = f"{progress['state']} {progress['sent']}".encode()
     await send({"type": "http.response.start", "status": 200, "headers": []})
     await send({"type": "http.response.body", "body": body})

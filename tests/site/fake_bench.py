@@ -1,4 +1,4 @@
-"""A private bank that answers at once, or when it is let; and its backend."""
+"""A fake of the private bank on which the site runs test sets, and a fake of its shell backend."""
 
 from __future__ import annotations
 
@@ -14,7 +14,9 @@ from consensus.redistribution.reshard import Reshard
 from consensus.supervisor.launcher import StartError
 
 
-class FakeTeller:
+class FakeBackend:
+    """Returns fixed answers. If ``unplannable`` is set, :meth:`reshard` fails with that message."""
+
     title = "fake"
     unplannable = ""
 
@@ -41,7 +43,14 @@ class FakeTeller:
 
 
 class FakeBench:
-    """Sets wait for ``gate`` while there is one; ``opened``: all, in order; ``refuses``: why none starts."""
+    """A private bank that reports success for every command of a test set.
+
+    Attributes:
+        gate: if not None, test sets and reshards wait for this event.
+        opened: all instances that :meth:`open` has returned, in order.
+        refuses: if not empty, :meth:`open` fails with this message.
+        ran: the numbers of the test sets that this instance has run.
+    """
 
     gate: ClassVar[asyncio.Event | None] = None
     opened: ClassVar[list[FakeBench]] = []
@@ -49,7 +58,7 @@ class FakeBench:
 
     def __init__(self, topology: Topology) -> None:
         self.topology = topology
-        self.backend: Any = FakeTeller()
+        self.backend: Any = FakeBackend()
         self.ran: list[int] = []
         self.closed = False
 
@@ -61,27 +70,33 @@ class FakeBench:
         cls.opened.append(bench)
         return bench
 
-    async def run(self, test_set: TestSet, told: Callable[[int], None]) -> SetReport:
-        told(1)
+    async def run(self, test_set: TestSet, on_progress: Callable[[int], None]) -> SetReport:
+        on_progress(1)
         if self.gate is not None:
             await self.gate.wait()
         self.ran.append(test_set.number)
-        rows = [
+        command_results = [
             CommandResult(
-                each.text,
+                command.text,
                 "linearizable",
-                each.kind,
-                "committed" if each.kind == "transfer" else "ok",
+                command.kind,
+                "committed" if command.kind == "transfer" else "ok",
                 latency_ms=2.0,
                 answered=True,
-                accounts=each.accounts,
+                accounts=command.accounts,
             )
-            for each in test_set.commands
+            for command in test_set.commands
         ]
-        figures = {"throughput_tps": 5.0, "latency_ms": {"mean": 2.0, "p50": 2.0, "p99": 2.0}}
+        performance = {"throughput_tps": 5.0, "latency_ms": {"mean": 2.0, "p50": 2.0, "p99": 2.0}}
         views = [{"cluster": 1, "ballot": [2, 2], "leader": 2, "slots": 5, "checkpoint": 0}]
         return SetReport(
-            test_set.number, list(test_set.live), rows, {"1": {"1": 7}}, views, figures, ["a note of it"]
+            test_set.number,
+            list(test_set.live),
+            command_results,
+            {"1": {"1": 7}},
+            views,
+            performance,
+            ["a note of it"],
         )
 
     async def close(self) -> None:

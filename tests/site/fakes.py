@@ -1,4 +1,8 @@
-"""Stand-ins at the site's two edges: the bank's client, and workers that dial in; and a browser of sorts."""
+"""Fakes for testing the site without running a bank.
+
+:class:`Site` sends requests as a browser would. :class:`FakeBank` replaces the client through which the site
+uses the bank. :class:`FakeWorker` replaces a node process that connects to the site.
+"""
 
 from __future__ import annotations
 
@@ -14,30 +18,24 @@ from django.conf import settings
 from consensus.client.errors import ClientError
 from consensus.client.results import ReadValues, TxResult, from_outcome
 from consensus.protocol import codec
+from consensus.protocol.messages import control
 from consensus.protocol.messages.client import Level, Outcome
-from consensus.protocol.messages.control import (
-    FEATURE_LEVEL,
-    PROTOCOL_VERSION,
-    Command,
-    CommandReply,
-    Hello,
-    Role,
-    Telemetry,
-    Welcome,
-)
+from consensus.protocol.messages.control import Command, CommandReply, Hello, Role, Telemetry, Welcome
 from consensus.protocol.types import AMBIENT_PREFIX, Ballot, TxId, payer_of
 
 TIMEOUT_S = 10
+_OnDone = Callable[[TxResult], None]
 
 
 class Answer:
-    """An HTTP answer."""
+    """An HTTP response."""
 
-    def __init__(self, raw: dict[str, Any]) -> None:
-        self.status: int = raw["status"]
-        self.headers = {name.decode().lower(): value.decode("latin-1") for name, value in raw["headers"]}
-        self.cookies = [value.decode() for name, value in raw["headers"] if name.lower() == b"set-cookie"]
-        self.body: bytes = raw["body"]
+    def __init__(self, response: dict[str, Any]) -> None:
+        self.status: int = response["status"]
+        raw_headers = response["headers"]
+        self.headers = {name.decode().lower(): value.decode("latin-1") for name, value in raw_headers}
+        self.cookies = [value.decode() for name, value in raw_headers if name.lower() == b"set-cookie"]
+        self.body: bytes = response["body"]
 
     @property
     def json(self) -> Any:
@@ -48,14 +46,14 @@ class Answer:
         return self.body.decode()
 
 
-class _Http(HttpCommunicator):
+class _StreamingCommunicator(HttpCommunicator):
     async def receive_output(self, timeout: float = 1) -> Any:
-        """A last piece without a body is allowed, and Django sends one after a streamed answer."""
+        """Default ``body`` to empty: Django omits it in the last message of a streamed response."""
         return {"body": b"", **(await super().receive_output(timeout))}
 
 
 class Site:
-    """Requests through the whole ASGI stack. ``cookies`` are kept between requests, as a browser does."""
+    """A test client for the whole ASGI stack. Like a browser, it keeps cookies between requests."""
 
     def __init__(self, application: Any) -> None:
         self.application = application
@@ -69,15 +67,15 @@ class Site:
         headers: dict[str, str] | None = None,
         token: str | None = "the-token",
     ) -> Answer:
-        sent = {"host": "localhost"} | {name.lower(): value for name, value in (headers or {}).items()}
+        all_headers = {"host": "localhost"} | {name.lower(): value for name, value in (headers or {}).items()}
         if token is not None:
-            sent["authorization"] = f"Token {token}"
+            all_headers["authorization"] = f"Token {token}"
         if self.cookies:
-            sent["cookie"] = "; ".join(f"{name}={value}" for name, value in self.cookies.items())
+            all_headers["cookie"] = "; ".join(f"{name}={value}" for name, value in self.cookies.items())
         if body:
-            sent.setdefault("content-length", str(len(body)))
-        raw_headers = [(name.encode(), value.encode("latin-1")) for name, value in sent.items()]
-        communicator = _Http(self.application, method, path, body, raw_headers)
+            all_headers.setdefault("content-length", str(len(body)))
+        raw_headers = [(name.encode(), value.encode("latin-1")) for name, value in all_headers.items()]
+        communicator = _StreamingCommunicator(self.application, method, path, body, raw_headers)
         answer = Answer(await communicator.get_response(TIMEOUT_S))
         await communicator.wait(TIMEOUT_S)
         for cookie in answer.cookies:
@@ -89,22 +87,22 @@ class Site:
         return await self.request("GET", path, **kwargs)
 
     async def post(self, path: str, data: Any = None, **kwargs: Any) -> Answer:
-        """POST ``data`` as JSON (bytes go as they are)."""
+        """POST ``data`` as JSON. Bytes are sent unchanged."""
         headers = {"content-type": "application/json"} | kwargs.pop("headers", {})
         body = data if isinstance(data, bytes) else b"" if data is None else json.dumps(data).encode()
         return await self.request("POST", path, body, headers, **kwargs)
 
     async def form(self, path: str, headers: dict[str, str] | None = None, **fields: Any) -> Answer:
-        """POST a form as the signed-in browser, with the CSRF token of its cookie: that needs no page."""
+        """POST a form as the signed-in browser. The CSRF token comes from the cookie, not from a page."""
         if settings.CSRF_COOKIE_NAME not in self.cookies:
-            await self.get("/reset/", token=None)
-        secret = self.cookies[settings.CSRF_COOKIE_NAME]
-        self.cookies.pop("messages", None)  # the page with the form has shown them
+            await self.get("/reset/", token=None)  # this page has a form, so it sets the CSRF cookie
+        csrf_token = self.cookies[settings.CSRF_COOKIE_NAME]
+        self.cookies.pop("messages", None)  # in a browser, the form's page would have consumed them
         body = "&".join(
-            f"{name}={value}" for name, value in {**fields, "csrfmiddlewaretoken": secret}.items()
+            f"{name}={value}" for name, value in {**fields, "csrfmiddlewaretoken": csrf_token}.items()
         )
-        sent = {"content-type": "application/x-www-form-urlencoded", **(headers or {})}
-        return await self.request("POST", path, body.encode(), sent, token=None)
+        all_headers = {"content-type": "application/x-www-form-urlencoded", **(headers or {})}
+        return await self.request("POST", path, body.encode(), all_headers, token=None)
 
     async def sign_in(self) -> None:
         answer = await self.get("/?token=the-token", token=None)
@@ -112,24 +110,33 @@ class Site:
 
     def live(self, **headers: str) -> WebsocketCommunicator:
         """A connection to the live socket, as the signed-in browser opens it."""
-        sent = {"host": "localhost", "origin": "http://localhost", **headers}
+        all_headers = {"host": "localhost", "origin": "http://localhost", **headers}
         if self.cookies:
-            sent["cookie"] = "; ".join(f"{name}={value}" for name, value in self.cookies.items())
-        raw_headers = [(name.encode(), value.encode()) for name, value in sent.items() if value]
+            all_headers["cookie"] = "; ".join(f"{name}={value}" for name, value in self.cookies.items())
+        raw_headers = [(name.encode(), value.encode()) for name, value in all_headers.items() if value]
         return WebsocketCommunicator(self.application, "/ws/live/", raw_headers)
 
 
 class FakeBank:
-    """Keeps balances and outcomes like the real client and its bank, in one dict each.
+    """Replaces the bank's client, and keeps balances and outcomes in memory.
 
-    ``verdicts``: taken from the front by each submission: ``commit`` (the default when empty),
-    ``unknown`` (it commits, nobody hears of it), ``lost`` (it never arrives, nobody hears of it),
-    ``refused:<reason>``. ``gate``: while set, submissions wait for it. ``moved``: the new cluster of accounts
-    that moved.
+    Like the real nodes, it forgets outcomes. A transaction number is *open* from :meth:`new_tx_id` until the
+    id is dropped or its outcome is delivered. Outcomes below the lowest open number of a session can no
+    longer be resolved.
 
-    It forgets as nodes do: of each session the client says below which number it holds every outcome, and
-    what lies below cannot be resolved any more. A number is open from :meth:`new_tx_id` until it is dropped,
-    or its outcome was handed over.
+    Each submission takes the first item of ``verdicts``, which decides what happens to it:
+
+    * ``commit`` (the default): the transaction is applied, and its outcome is delivered.
+    * ``unknown``: the transaction is applied, but the answer is lost.
+    * ``lost``: the transaction never reaches the bank, and there is no answer.
+    * ``refused:<reason>``: the bank refuses the transaction.
+
+    Attributes:
+        gate: if not None, submissions wait for this event.
+        moved: the new cluster of each account that has moved.
+        stored: all outcomes, including those that count as forgotten.
+        kept: for each call of :meth:`submit`, whether the transaction was to be traced in full.
+        closed: the clusters that refuse to open a session.
     """
 
     def __init__(self, accounts: int, balance: int) -> None:
@@ -139,26 +146,24 @@ class FakeBank:
         self.gate: asyncio.Event | None = None
         self.moved: dict[int, int] = {}
         self.stored: dict[TxId, Outcome] = {}
-        """Every outcome there ever was."""
         self.submitted: list[tuple[TxId, tuple[int, ...]]] = []
         self.reserved: set[TxId] = set()
         self.kept: list[bool] = []
-        """Of each transaction that was awaited: whether it was to be recorded in full."""
         self.read_refusal = ""
         self.reads: list[tuple[Any, ...]] = []
         self.starts = self.closes = 0
         self.closed: set[int] = set()
-        self._number = 0
+        self._last_number = 0
         self.session = bytes(range(16))
-        self._open: dict[bytes, dict[int, None]] = {}
-        """Of each session the numbers whose outcomes the client does not hold, in ascending order."""
-        self._running: dict[TxId, tuple[int, ...]] = {}
-        self._own: set[bytes] = set()
-        """Sessions of the client that runs; the numbers of an earlier one stay as it left them."""
+        self._open_numbers_by_session: dict[bytes, dict[int, None]] = {}
+        """The inner dicts serve as ordered sets, with the numbers in ascending order."""
+        self._legs_in_flight: dict[TxId, tuple[int, ...]] = {}
+        self._current_sessions: set[bytes] = set()
+        """The sessions used since the last start. Open numbers of earlier sessions stay open."""
 
     async def start(self) -> None:
         if self.starts:
-            self._own.clear()
+            self._current_sessions.clear()
             self.session = self.session[:4] + secrets.token_bytes(12)
         self.starts += 1
 
@@ -169,57 +174,57 @@ class FakeBank:
         return self.moved.get(account, 1 if account <= len(self.balances) // 2 else 2)
 
     def clusters_of(self, legs: tuple[int, ...]) -> tuple[int, ...]:
-        """The payer's first, as the real client has it."""
+        """The clusters of a transaction. As in the real client, the payer's cluster comes first."""
         accounts = [payer_of(legs), *legs[::2]]
         return tuple(dict.fromkeys(map(self.cluster_of, accounts)))
 
     def new_tx_id(self, *, keep: bool = False, ambient: bool = False) -> TxId:
-        self._number += 1
-        tx_id = TxId(AMBIENT_PREFIX + self.session[4:] if ambient else self.session, self._number)
+        self._last_number += 1
+        tx_id = TxId(AMBIENT_PREFIX + self.session[4:] if ambient else self.session, self._last_number)
         self.reserved.add(tx_id)
-        self._own.add(tx_id.session)
-        self._open.setdefault(tx_id.session, {})[tx_id.number] = None
+        self._current_sessions.add(tx_id.session)
+        self._open_numbers_by_session.setdefault(tx_id.session, {})[tx_id.number] = None
         return tx_id
 
     async def wait_open(self, tx_id: TxId, payers: Any, *, timeout_s: float | None = None) -> bool:
-        """Clusters in ``closed`` open no session."""
+        """Return whether the session is open in all of the payers' clusters."""
         return not self.closed & {self.cluster_of(payer) for payer in payers}
 
     def drop_tx_id(self, tx_id: TxId) -> None:
         if tx_id not in self.reserved:
             raise ClientError(f"{tx_id} is not an unused id of this client")
         self.reserved.remove(tx_id)
-        self._settle(tx_id)
+        self._close_number(tx_id)
 
-    def _settle(self, tx_id: TxId) -> None:
-        if tx_id.session in self._own:
-            self._open[tx_id.session].pop(tx_id.number, None)
+    def _close_number(self, tx_id: TxId) -> None:
+        if tx_id.session in self._current_sessions:
+            self._open_numbers_by_session[tx_id.session].pop(tx_id.number, None)
 
     def has_forgotten(self, tx_id: TxId) -> bool:
-        """Whether the client said that it holds this outcome and all before it."""
-        numbers = self._open.get(tx_id.session)
-        return numbers is not None and tx_id.number < next(iter(numbers), self._number + 1)
+        """Whether this id and all earlier ids of its session are no longer open."""
+        open_numbers = self._open_numbers_by_session.get(tx_id.session)
+        return open_numbers is not None and tx_id.number < next(iter(open_numbers), self._last_number + 1)
 
     def _apply(self, tx_id: TxId, legs: tuple[int, ...]) -> Outcome:
-        pairs = list(zip(legs[::2], legs[1::2], strict=True))
-        short = any(self.balances[account] + delta < 0 for account, delta in pairs)
-        for account, delta in () if short else pairs:
+        deltas = list(zip(legs[::2], legs[1::2], strict=True))
+        is_overdraft = any(self.balances[account] + delta < 0 for account, delta in deltas)
+        for account, delta in () if is_overdraft else deltas:
             self.balances[account] += delta
             self.versions[account] += 1
-        seen = tuple(
-            value for account, _ in pairs for value in (self.versions[account], self.balances[account])
+        leg_states = tuple(
+            value for account, _ in deltas for value in (self.versions[account], self.balances[account])
         )
-        parts = tuple(
-            value for home in self.clusters_of(legs)[1:] if not short for value in (home, 7, 0, 1, 4)
-        )
-        outcome = Outcome(int(short), len(self.stored) + 1, 0, Ballot(1, 1), seen, parts, payer_of(legs))
-        self.stored[tx_id] = outcome
-        return outcome
+        participants = () if is_overdraft else self.clusters_of(legs)[1:]
+        # Each participant has five numbers: cluster, slot, index, ballot round and ballot node.
+        parts = tuple(value for cluster in participants for value in (cluster, 7, 0, 1, 4))
+        status, slot = int(is_overdraft), len(self.stored) + 1  # status 1 is INSUFFICIENT_FUNDS
+        self.stored[tx_id] = Outcome(status, slot, 0, Ballot(1, 1), leg_states, parts, payer_of(legs))
+        return self.stored[tx_id]
 
     def submit_nowait(
         self,
         legs: tuple[int, ...],
-        on_done: Callable[[TxResult], None],
+        on_done: _OnDone,
         conditions: tuple[int, ...] = (),
         deadline_s: float | None = None,
         tx_id: TxId | None = None,
@@ -229,31 +234,27 @@ class FakeBank:
         tx_id = tx_id or self.new_tx_id()
         self.reserved.discard(tx_id)
         self.submitted.append((tx_id, legs))
-        self._running[tx_id] = legs
+        self._legs_in_flight[tx_id] = legs
         verdict = self.verdicts.pop(0) if self.verdicts else "commit"
-        answering = self._answer(tx_id, legs, self.clusters_of(legs), verdict, on_done)
-        asyncio.get_running_loop().create_task(answering)
+        answer_coroutine = self._answer(tx_id, legs, self.clusters_of(legs), verdict, on_done)
+        asyncio.get_running_loop().create_task(answer_coroutine)
         return tx_id
 
     async def _answer(
-        self,
-        tx_id: TxId,
-        legs: tuple[int, ...],
-        clusters: tuple[int, ...],
-        verdict: str,
-        on_done: Callable[[TxResult], None],
+        self, tx_id: TxId, legs: tuple[int, ...], clusters: tuple[int, ...], verdict: str, on_done: _OnDone
     ) -> None:
         if self.gate is not None:
             await self.gate.wait()
-        del self._running[tx_id]
+        del self._legs_in_flight[tx_id]
         if verdict.startswith("refused:"):
-            self._settle(tx_id)
-            on_done(TxResult(tx_id, "refused", verdict[8:], clusters, legs, None, 0, 1.5))
+            self._close_number(tx_id)
+            reason = verdict.removeprefix("refused:")
+            on_done(TxResult(tx_id, "refused", reason, clusters, legs, None, 0, 1.5))
             return
         if verdict != "lost":
             outcome = self._apply(tx_id, legs)
         if verdict == "commit":
-            self._settle(tx_id)
+            self._close_number(tx_id)
             on_done(from_outcome(tx_id, clusters, legs, outcome, 0, 1.5))
         else:
             on_done(TxResult(tx_id, "unknown", "no_answer", clusters, legs, None, 0, 1.5))
@@ -279,20 +280,24 @@ class FakeBank:
         payer: int | None = None,
         deadline_s: float | None = None,
     ) -> TxResult:
-        """Without the payer a former owner is asked like any other, and stores an abort of its own."""
-        asked = cluster if payer is None else self.cluster_of(payer)
-        assert asked is not None, "the real client raises UnknownTransactionError"
-        if tx_id in self._running or self.has_forgotten(tx_id):
-            reason = "in_doubt" if tx_id in self._running else "session_expired"
-            return TxResult(tx_id, "unknown", reason, (asked,), (), None, 0, 2.0)
-        aborted = Outcome(6, len(self.stored) + 1, 0, Ballot(1, 1), (), (), payer or 0)
+        """Ask the payer's current cluster for the outcome, or ``cluster`` if no payer is given.
+
+        A cluster that no longer owns the payer does not have the outcome, and reports an abort.
+        """
+        queried_cluster = cluster if payer is None else self.cluster_of(payer)
+        assert queried_cluster is not None, "the real client raises UnknownTransactionError"
+        if tx_id in self._legs_in_flight or self.has_forgotten(tx_id):
+            reason = "in_doubt" if tx_id in self._legs_in_flight else "session_expired"
+            return TxResult(tx_id, "unknown", reason, (queried_cluster,), (), None, 0, 2.0)
+        # Status 6 is COORDINATOR_TIMEOUT.
+        timeout_abort = Outcome(6, len(self.stored) + 1, 0, Ballot(1, 1), (), (), payer or 0)
         outcome = self.stored.get(tx_id)
-        if outcome is not None and outcome.payer and self.cluster_of(outcome.payer) != asked:
-            outcome = aborted
+        if outcome is not None and outcome.payer and self.cluster_of(outcome.payer) != queried_cluster:
+            outcome = timeout_abort
         elif outcome is None:
-            outcome = self.stored[tx_id] = aborted
-        self._settle(tx_id)
-        return from_outcome(tx_id, (asked,), (), outcome, 0, 2.0)
+            outcome = self.stored[tx_id] = timeout_abort
+        self._close_number(tx_id)
+        return from_outcome(tx_id, (queried_cluster,), (), outcome, 0, 2.0)
 
     async def read(
         self, accounts: tuple[int, ...], level: Level, *, bound_ms: int = 0, versions: tuple[int, ...] = ()
@@ -305,7 +310,13 @@ class FakeBank:
 
 
 class FakeWorker:
-    """A worker's end of the control connection. ``answers``: command name to body or callable."""
+    """A node process, as the site sees it through the control connection.
+
+    Attributes:
+        answers: the reply body for each command name, or a function that computes it from the arguments.
+        silent: the names of the commands that get no reply.
+        closed_with: the websocket close code, once the site has closed the connection.
+    """
 
     def __init__(self, application: Any, node: int, leader: int, secret: str = "the-secret") -> None:
         self.node = node
@@ -318,7 +329,7 @@ class FakeWorker:
         self.closed_with: int | None = None
         headers = [(b"host", b"localhost"), (b"authorization", f"Bearer {secret}".encode())]
         self.socket = WebsocketCommunicator(application, "/ws/worker/", headers)
-        self._serving: asyncio.Task[None] | None = None
+        self._serve_task: asyncio.Task[None] | None = None
         self.seq = 0
         self.last_cut = 0
         self.state = "up"
@@ -348,49 +359,40 @@ class FakeWorker:
             "hash": {"slot": 0, "hash": "ab"},
         }
 
-    def hold(self, balances: int, rows: list[list[Any]] | None = None, **parts: Any) -> None:
-        """Make audit cuts of a cluster that holds ``balances``, ``rows`` as ``cut_accounts`` tells them."""
+    def hold(self, balances: int, rows: list[list[Any]] | None = None, **report_fields: Any) -> None:
+        """Set up the replies to the audit commands. A *cut* is the snapshot that an audit examines.
+
+        ``balances`` is the sum of all balances in the cluster. ``rows`` are what ``cut_accounts`` returns:
+        ``[account, balance, version, delta, key]``. ``report_fields`` override fields of the audit report.
+        """
         cluster = self.status["cluster"]
-        report = {"cluster": cluster, "slot": 7, "accounts": 30, "balances": balances} | {
-            "prepared": [],
-            "committed": [],
-            "leaving": [],
-            "arrived": [],
-            **parts,
-        }
+        report = {"cluster": cluster, "slot": 7, "accounts": 30, "balances": balances}
+        report |= {"prepared": [], "committed": [], "leaving": [], "arrived": [], **report_fields}
 
         def cut(number: int) -> dict[str, Any]:
             self.last_cut = max(number, self.last_cut)
             return {}
 
         def audit(number: int) -> dict[str, Any]:
-            made = number == self.last_cut
-            told = {**report, "number": number} if made else None
-            return {"incarnation": 1, "last": self.last_cut, "report": told}
+            cut_report = {**report, "number": number} if number == self.last_cut else None
+            return {"incarnation": 1, "last": self.last_cut, "report": cut_report}
 
         def cut_accounts(number: int, after: int, limit: int) -> dict[str, Any]:
             page = [row for row in rows or [] if row[0] > after][:limit]
-            more = rows and page and page[-1] != rows[-1]
-            return {"incarnation": 1, "accounts": page, "next": page[-1][0] if more else None, "arriving": []}
+            has_more = rows and page and page[-1] != rows[-1]
+            next_after = page[-1][0] if has_more else None
+            return {"incarnation": 1, "accounts": page, "next": next_after, "arriving": []}
 
         self.answers |= {"cut": cut, "audit": audit, "cut_accounts": cut_accounts}
 
     async def connect(self) -> None:
         connected, _ = await self.socket.connect(TIMEOUT_S)
         assert connected
-        await self.send(
-            Hello(
-                PROTOCOL_VERSION,
-                Role.OPERATOR,
-                self.node,
-                1,
-                f"node {self.node}",
-                feature_level=FEATURE_LEVEL,
-            )
-        )
+        version, level = control.PROTOCOL_VERSION, control.FEATURE_LEVEL
+        await self.send(Hello(version, Role.OPERATOR, self.node, 1, f"node {self.node}", feature_level=level))
         _, [welcome] = codec.decode_frame(await self.socket.receive_from(TIMEOUT_S))
         assert isinstance(welcome, Welcome)
-        self._serving = asyncio.create_task(self._serve())
+        self._serve_task = asyncio.create_task(self._serve())
 
     async def send(self, message: Any) -> None:
         await self.socket.send_to(bytes_data=codec.frame(1, [codec.encode(message)], 1))
@@ -409,9 +411,8 @@ class FakeWorker:
             for command in messages:
                 assert isinstance(command, Command)
                 self.commands.append(command)
-                if command.name in self.silent:
-                    continue
-                await self._answer(command)
+                if command.name not in self.silent:
+                    await self._answer(command)
 
     async def _answer(self, command: Command) -> None:
         if command.name == "status" and "status" not in self.answers:
@@ -423,20 +424,20 @@ class FakeWorker:
             await self.send(CommandReply(command.id, False, {"error": f"unknown command {command.name}"}))
 
     def received(self, name: str) -> list[dict[str, Any]]:
-        """Arguments of the commands of one name."""
+        """The arguments of each command named ``name`` that this worker has received."""
         return [command.args for command in self.commands if command.name == name]
 
     async def close(self) -> None:
-        if self._serving is not None:
-            self._serving.cancel()
+        if self._serve_task is not None:
+            self._serve_task.cancel()
         await self.socket.disconnect(timeout=TIMEOUT_S)
 
 
 async def until(condition: Callable[[], Any], what: str = "") -> None:
-    """Wait until ``condition`` holds; fails after ten seconds."""
+    """Wait until ``condition`` holds. Fail after ten seconds, with ``what`` in the message."""
     try:
         async with asyncio.timeout(TIMEOUT_S):
-            while not condition():  # noqa: ASYNC110  (conditions here are of many kinds)
+            while not condition():  # noqa: ASYNC110  (an arbitrary condition has no event to await)
                 await asyncio.sleep(0.005)
     except TimeoutError:
         raise AssertionError(f"did not happen: {what or condition}") from None

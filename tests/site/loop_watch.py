@@ -1,4 +1,4 @@
-"""Finds what holds the event loop up: the processor time of each piece of work that runs on it."""
+"""Detects code that blocks the event loop, by measuring the CPU time of each callback."""
 
 from __future__ import annotations
 
@@ -10,43 +10,43 @@ from contextlib import contextmanager
 from typing import Any
 
 LONGEST_S = 0.05
-"""While the loop does not turn, nobody else is answered."""
+"""The limit for one callback. While a callback runs, the site cannot serve any other request."""
 
 
 class LoopWatch:
-    """The longest time during which the loop did not turn, and what ran.
+    """Records the slowest callback: ``longest_s`` is its duration, and ``slowest_callback`` describes it.
 
-    Time of the processor, not of the clock: a busy machine makes no difference. Work of the task that
-    watches, the test itself, does not count. Collections of garbage are left to the pauses between:
-    the heap of a test process is not that of a site.
+    It measures CPU time, so a busy machine does not affect the result. The test's own task is not measured.
+    Garbage collection is disabled while measuring, because the heap of a test process is not typical of a
+    real site.
     """
 
     def __init__(self) -> None:
         self.longest_s = 0.0
-        self.work = ""
+        self.slowest_callback = ""
 
     @contextmanager
-    def watching(self, what: str = "") -> Iterator[None]:
-        """Raises AssertionError at the end if something took longer than :data:`LONGEST_S`."""
-        own = asyncio.current_task()
-        run = asyncio.events.Handle._run
-        self.longest_s, self.work = 0.0, ""
+    def watching(self, label: str = "") -> Iterator[None]:
+        """Measure within the block. On exit, fail if a callback took longer than :data:`LONGEST_S`."""
+        test_task = asyncio.current_task()
+        real_run = asyncio.events.Handle._run
+        self.longest_s, self.slowest_callback = 0.0, ""
 
-        def timed(handle: Any) -> None:
+        def timed_run(handle: Any) -> None:
             task = getattr(handle._callback, "__self__", None)
-            before = time.thread_time()
-            run(handle)
-            took = time.thread_time() - before
-            if task is not own and took > self.longest_s:
-                self.longest_s, self.work = took, repr(task or handle)
+            started_s = time.thread_time()
+            real_run(handle)
+            duration_s = time.thread_time() - started_s
+            if task is not test_task and duration_s > self.longest_s:
+                self.longest_s, self.slowest_callback = duration_s, repr(task or handle)
 
         gc.disable()
-        asyncio.events.Handle._run = timed  # type: ignore[method-assign]
+        asyncio.events.Handle._run = timed_run  # type: ignore[method-assign]
         try:
             yield
         finally:
-            asyncio.events.Handle._run = run  # type: ignore[method-assign]
+            asyncio.events.Handle._run = real_run  # type: ignore[method-assign]
             gc.enable()
         assert self.longest_s < LONGEST_S, (
-            f"{what}: the loop stood still for {self.longest_s:.3f} s: {self.work}"
+            f"{label}: the event loop was blocked for {self.longest_s:.3f} s: {self.slowest_callback}"
         )

@@ -1,4 +1,4 @@
-"""A site on which something of everything is there, so that each address has something to show."""
+"""Fills the site with one object of every kind, so that every URL has something to show."""
 
 from __future__ import annotations
 
@@ -11,44 +11,48 @@ TRANSFER = {"sender": 1, "receiver": 2, "amount": 3}
 
 
 class Populated(NamedTuple):
-    """``examples``: a value for each parameter of an address, by name."""
+    """The result of :func:`populate`."""
 
     examples: dict[str, Any]
-    sent: Answer
-    """The answer to a transfer."""
+    """A valid value for each URL parameter, by parameter name."""
+    transfer_answer: Answer
+    """The response to posting :data:`TRANSFER`."""
 
 
 async def populate(site: Site, workers: dict[int, FakeWorker]) -> Populated:
-    """Fill ``site``."""
+    """Create a transfer, a run of test sets, a recording and finished jobs."""
     from bankweb.orchestration.node_connections import connections
     from bankweb.testsets import runs
 
     await until(lambda: all(view.reports for view in connections().nodes.values()))
     for worker in workers.values():
-        _answer_all(worker)
-    sent = await site.post("/api/transactions/", TRANSFER)
-    run = (await site.post("/api/testsets/", {"file": "one-node.csv"})).json["id"]
-    await site.post(f"/api/testsets/{run}/next/")
-    await until(lambda: runs.runs().get(run).state == "ready")
+        _set_up_replies(worker)
+    transfer_answer = await site.post("/api/transactions/", TRANSFER)
+    run_id = (await site.post("/api/testsets/", {"file": "one-node.csv"})).json["id"]
+    await site.post(f"/api/testsets/{run_id}/next/")
+    await until(lambda: runs.runs().get(run_id).state == "ready")
     trace = (
         b'{"v":1,"run":"r","src":"sim","sha":"","seed":1,"topology":{"clusters":[]},"t0":1,"truncated":false}\n'
         b'{"q":1,"ts":2,"k":"tx.apply","n":1,"tx":"%b","s":1,"outcome":"committed"}\n'
-        % sent.json["id"].encode()
+        % transfer_answer.json["id"].encode()
     )
-    kept = await site.post("/api/recordings/", trace, headers={"content-type": "application/x-ndjson"})
+    recording_answer = await site.post(
+        "/api/recordings/", trace, headers={"content-type": "application/x-ndjson"}
+    )
     examples = {
         "account": 1,
         "node": 1,
         "cluster": 1,
-        "run": run,
-        "tx_id": sent.json["id"],
-        "recording": kept.json["id"],
-        **await _rows(),
+        "run": run_id,
+        "tx_id": transfer_answer.json["id"],
+        "recording": recording_answer.json["id"],
+        **await _create_finished_jobs(),
     }
-    return Populated(examples, sent)
+    return Populated(examples, transfer_answer)
 
 
-def _answer_all(worker: FakeWorker) -> None:
+def _set_up_replies(worker: FakeWorker) -> None:
+    """Give the worker a reply to each command with which the site inspects a node."""
     from consensus.node.access_stats import AccessRecords
 
     worker.hold(300, [[worker.node, 10, 1, 0, ""]])
@@ -72,8 +76,8 @@ def _answer_all(worker: FakeWorker) -> None:
     }
 
 
-async def _rows() -> dict[str, Any]:
-    """A redistribution, a verdict, a benchmark and a partition that are over."""
+async def _create_finished_jobs() -> dict[str, Any]:
+    """Store a finished redistribution, lab verdict, benchmark and partition. Return their ids."""
     from bankweb.benchmarks.models import Benchmark
     from bankweb.benchmarks.records import records as benchmarks
     from bankweb.lab.models import Verdict
@@ -85,7 +89,7 @@ async def _rows() -> dict[str, Any]:
 
     figures = {"cross_shard_pct": 60.0, "load_imbalance_pct": 1.0, "account_imbalance_pct": 0.0, "window": 9}
     plan = {"moves": [[1, 1, 2, 5, 0, 5, 6]], "table": [], "method": "flat", "snapshot": {"nets": []}}
-    moved = Redistribution(
+    redistribution = Redistribution(
         key="ab" * 16,
         status="done",
         origin="hand",
@@ -96,15 +100,20 @@ async def _rows() -> dict[str, Any]:
         events=redistributions.packed([{"k": "hg.level", "level": 1}]),
         series=[[1.0, 60.0, 1, 20.0, None]],
     )
-    await redistributions.add(moved)
-    over = {"created": now(), "actor": "somebody", "name": "x", "status": "done"}
-    asked = {"seed": 1, "last": 1, "steps": 5_000, "scenario": ""}
-    judged = Verdict(**over, kind="simulation", parameters=asked, result={"failures": [], "runs": []})
-    await verdicts.add(judged)
+    await redistributions.add(redistribution)
+    finished_job_fields = {"created": now(), "actor": "somebody", "name": "x", "status": "done"}
+    simulation_parameters = {"seed": 1, "last": 1, "steps": 5_000, "scenario": ""}
+    verdict = Verdict(
+        **finished_job_fields,
+        kind="simulation",
+        parameters=simulation_parameters,
+        result={"failures": [], "runs": []},
+    )
+    await verdicts.add(verdict)
     result = {**RunMetrics().report(1.0), "parameters": {}, "conserved": True, "replicas_agree": True}
-    measured = Benchmark(**over, bank="private", parameters={}, result=result)
-    await benchmarks.add(measured)
-    asked = {
+    benchmark = Benchmark(**finished_job_fields, bank="private", parameters={}, result=result)
+    await benchmarks.add(benchmark)
+    partition_parameters = {
         "parts": 2,
         "imbalance_pct": 3,
         "seed": 0,
@@ -113,11 +122,13 @@ async def _rows() -> dict[str, Any]:
         "pins": 2,
         "file": "gone.hgr",
     }
-    divided = Partition(**over, parameters=asked, result={"cut": 1, "km1": 1, "sizes": [1, 1]})
-    await partitions.add(divided)
+    partition = Partition(
+        **finished_job_fields, parameters=partition_parameters, result={"cut": 1, "km1": 1, "sizes": [1, 1]}
+    )
+    await partitions.add(partition)
     return {
-        "redistribution": moved.key,
-        "verdict": judged.pk,
-        "benchmark": measured.pk,
-        "partition": divided.pk,
+        "redistribution": redistribution.key,
+        "verdict": verdict.pk,
+        "benchmark": benchmark.pk,
+        "partition": partition.pk,
     }

@@ -1,4 +1,4 @@
-"""Ends the site's process as ``kill -9`` does, as far as transactions go: a test goes on in the next one."""
+"""Simulates ``kill -9`` and a restart for the part of the site that handles transactions."""
 
 from __future__ import annotations
 
@@ -7,41 +7,44 @@ from contextlib import suppress
 
 from bankweb import store
 
-_PUT = store.Writer.put
-"""A write that tests neither count nor break."""
+_UNPATCHED_PUT = store.Writer.put
+"""The original method, saved before tests patch it to count writes or to make them fail."""
 
 
 async def drain_store() -> None:
-    """Wait until the store has done all that it was given.
+    """Wait until the store has finished all queued writes and reads.
 
-    It holds nothing else, so it is then as good as a new one, which would need two threads and connections.
+    The store has no other state, so it is then equivalent to a new store. Reusing it saves starting two
+    threads and their database connections.
     """
+    # ``list`` serves as a job that does nothing. When it has finished, so have all jobs before it.
     if store.writer.cache_info().currsize:
-        with suppress(store.StoreError):  # a fault of the database may still hit this commit
-            await _PUT(store.writer(), list, None)
+        with suppress(store.StoreError):  # an injected database fault may still hit this commit
+            await _UNPATCHED_PUT(store.writer(), list, None)
     if store._reader.cache_info().currsize:
         await asyncio.wrap_future(store._reader().submit(list))
 
 
 async def kill_site() -> None:
-    """Forget all that the site holds in memory about transactions.
+    """Discard all of the site's in-memory state about transactions.
 
-    What runs is cut off and no connection is closed in an orderly way. The database, the file of answers
-    that it has not taken, and the bank stay as they are. The next request finds a site that was started anew,
-    with another session at the bank.
+    Running tasks are cancelled, and no connection is closed cleanly. The database and the bank stay
+    unchanged, and so does the file of answers that could not yet be stored in the database. The next request
+    finds a freshly started site, which opens a new session with the bank.
     """
     from bankweb import tasks
     from bankweb.ledger import gateway, resolver, sending, unstored
 
-    running = [*tasks._tasks, *resolver._tasks, *(task for _, task in sending._running.values())]
-    for task in running:
+    running_tasks = [*tasks._tasks, *resolver._tasks, *(task for _, task in sending._running.values())]
+    for task in running_tasks:
         task.cancel()
-    await asyncio.gather(*running, return_exceptions=True)
+    await asyncio.gather(*running_tasks, return_exceptions=True)
     sending._running.clear()
     resolver.outcome_resolver.cache_clear()
     if unstored.unstored.cache_info().currsize:
-        before = unstored.unstored()
-        before._held.clear()  # What is being written ends as in a process that is no more.
-        before.retry()
+        old_unstored = unstored.unstored()
+        # With no items left, retry() cancels the retry timer and writes nothing.
+        old_unstored._held.clear()
+        old_unstored.retry()
         unstored.unstored.cache_clear()
     gateway._gateway = None

@@ -1,9 +1,10 @@
-"""The outside of the site's process, which a test breaks at any point where the site meets it.
+"""Injects faults wherever the site changes something outside its own process.
 
-A *point* is an await at which the site changes something outside of its memory: a write to its database, a
-transaction at the bank, a command to a node, an operation of the supervisor. Before or after it the process
-ends (``killed``), or the connection to the other side does (``cut``). Faults of the database itself are those
-of :mod:`tests.site.database_faults`.
+Each such place is called a *point*: a database write, a transaction at the bank, a command to a node, or an
+operation of the supervisor. A fault strikes just before or just after a point. Either the site's process is
+killed (``killed``), or its connection to the other party breaks (``cut``).
+
+For faults of the database itself, see :mod:`tests.site.database_faults`.
 """
 
 from __future__ import annotations
@@ -30,127 +31,139 @@ KILLED, CUT = "killed", "cut"
 
 
 class Outside:
-    """Names the points that the site meets, and breaks one of them.
+    """Records the points that the site reaches, and injects a fault at one of them.
 
     Attributes:
-        met: names of the points since the last :meth:`plan`; a name that comes again has a number.
-        died: set once the process was killed; nothing that it still does has an effect.
-        is_asked: a request has no answer yet.
+        met: the names of the points reached since the last :meth:`plan`. A repeated name gets a suffix,
+            as in ``submit#2``.
+        site_killed: set once the site's process counts as killed. From then on, its actions have no effect.
+        is_asked: whether a request to the site is waiting for its response.
     """
 
     def __init__(self) -> None:
         self.is_asked = False
-        self.died = asyncio.Event()
+        self.site_killed = asyncio.Event()
         self.plan()
 
     def plan(self, fault: str = "", point: str = "", *, after: bool = False) -> None:
-        """Break ``point`` when it is met next; without arguments nothing."""
+        """Inject ``fault`` when ``point`` is next reached. Without arguments, cancel the planned fault."""
         self.met: list[str] = []
-        self._planned = (fault, point, after)
+        self._planned_fault = (fault, point, after)
 
     def meet(self, name: str) -> tuple[str, str]:
-        """What happens before and after a point: "", :data:`KILLED` or :data:`CUT`."""
-        if self.died.is_set():
+        """Record a point. Return the faults before and after it, each "", :data:`KILLED` or :data:`CUT`."""
+        if self.site_killed.is_set():
             raise asyncio.CancelledError
-        count = sum(one.split("#")[0] == name for one in self.met)
-        self.met.append(f"{name}#{count + 1}" if count else name)
-        fault, point, after = self._planned
+        earlier_visits = sum(point_name.split("#")[0] == name for point_name in self.met)
+        self.met.append(f"{name}#{earlier_visits + 1}" if earlier_visits else name)
+        fault, point, after = self._planned_fault
         if self.met[-1] != point:
             return "", ""
         return ("", fault) if after else (fault, "")
 
-    async def die(self) -> None:
-        """The process ends here: whoever awaits this waits until the next one begins."""
-        self.died.set()
+    async def kill_and_hang(self) -> None:
+        """Mark the site as killed, and block the calling task until :func:`end_process` cancels it."""
+        self.site_killed.set()
         await asyncio.get_running_loop().create_future()
 
 
 class Bank(FakeBank):
-    """A bank whose client can be cut off, or end with its process."""
+    """A fake bank in which every submit and every resolve is a point for faults."""
 
     outside: Outside
 
-    def submit_nowait(self, legs: Any, on_done: Any, *args: Any, **named: Any) -> TxId:
-        before, after = self.outside.meet("submit")
-        if before == KILLED:
-            self.outside.died.set()
+    def submit_nowait(self, legs: Any, on_done: Any, *args: Any, **kwargs: Any) -> TxId:
+        fault_before, fault_after = self.outside.meet("submit")
+        if fault_before == KILLED:
+            self.outside.site_killed.set()
             return TxId(b"", 0)
-        if after == KILLED:
-            died = self.outside.died
-            return super().submit_nowait(legs, lambda _: died.set(), *args, **named)
-        self.verdicts = ["lost" if before else "unknown"] if before or after else []
-        return super().submit_nowait(legs, on_done, *args, **named)
+        if fault_after == KILLED:
+            site_killed = self.outside.site_killed
+            return super().submit_nowait(legs, lambda _: site_killed.set(), *args, **kwargs)
+        if fault_before:
+            self.verdicts = ["lost"]
+        elif fault_after:
+            self.verdicts = ["unknown"]
+        else:
+            self.verdicts = []
+        return super().submit_nowait(legs, on_done, *args, **kwargs)
 
-    async def resolve(self, tx_id: TxId, **named: Any) -> TxResult:
-        before, after = self.outside.meet("resolve")
-        if before == KILLED:
-            await self.outside.die()
-        if not before:
-            result = await super().resolve(tx_id, **named)
-        if after == KILLED:
-            await self.outside.die()
-        return TxResult(tx_id, "unknown", "no_answer", (1,), (), None, 0, 1.0) if before or after else result
+    async def resolve(self, tx_id: TxId, **kwargs: Any) -> TxResult:
+        fault_before, fault_after = self.outside.meet("resolve")
+        if fault_before == KILLED:
+            await self.outside.kill_and_hang()
+        if not fault_before:
+            result = await super().resolve(tx_id, **kwargs)
+        if fault_after == KILLED:
+            await self.outside.kill_and_hang()
+        if fault_before or fault_after:
+            return TxResult(tx_id, "unknown", "no_answer", (1,), (), None, 0, 1.0)
+        return result
 
 
 class Machines:
-    """Six nodes and their supervisor: what the site made of them, whatever becomes of the site."""
+    """Six fake nodes and their supervisor. Their state survives a restart of the site."""
 
-    ACTS = ("fail", "recover", "reset", "link", "heal", "counters")
+    MUTATING_COMMANDS = ("fail", "recover", "reset", "link", "heal", "counters")
 
     def __init__(self, outside: Outside) -> None:
         self.outside = outside
         self.begin()
 
     def begin(self) -> None:
+        """Put all nodes into their initial state."""
         self.incarnation = 1
         self.states: dict[int, Any] = dict.fromkeys(range(1, 7), "up")
-        self.processes = dict.fromkeys(range(1, 7), ("running", "up"))
-        self.links: set[tuple[int, int]] = set()
-        self.counted: dict[int, int] = dict.fromkeys(range(1, 7), 5)
+        self.processes = dict.fromkeys(range(1, 7), ("running", "up"))  # (actual state, wanted state)
+        self.links: set[tuple[int, int]] = set()  # faulty links, as (from node, to node)
+        self.counter_by_node: dict[int, int] = dict.fromkeys(range(1, 7), 5)
 
-    def seen(self) -> dict[str, Any]:
-        """By node; and whether the bank began anew, however often."""
-        found: dict[str, Any] = {"anew": self.incarnation > 1}
+    def snapshot(self) -> dict[str, Any]:
+        """Return the state of each node. The key ``anew`` says whether the bank was reset at least once."""
+        state_snapshot: dict[str, Any] = {"anew": self.incarnation > 1}
         for node, state in self.states.items():
             links = {link for link in self.links if link[0] == node}
-            found[f"node {node}"] = (state, self.processes[node], links, self.counted[node])
-        return found
+            state_snapshot[f"node {node}"] = (state, self.processes[node], links, self.counter_by_node[node])
+        return state_snapshot
 
     def connect(self) -> None:
-        """Dial in at the site's process, as nodes do when there is another."""
+        """Connect every disconnected node to the site, as real nodes do after the site restarts."""
         from bankweb.orchestration.node_connections import Connection, connections
 
         for node, state in self.states.items():
             if connections().nodes[node].connection is not None:
                 continue
-            connection = Connection(node, 1, partial(self._serve, node), self._closed)
+            connection = Connection(node, 1, partial(self._serve, node), self._ignore_close)
             connections().attach(connection)
             status = {"node": node, "state": state, "incarnation": self.incarnation}
             connections().handle_message(connection, Telemetry(1, status, [], 0))
 
-    async def _closed(self, code: int) -> None: ...
+    async def _ignore_close(self, code: int) -> None: ...
 
     async def _serve(self, node: int, frame: bytes) -> None:
         from bankweb.orchestration.node_connections import connections
 
         _, [command] = codec.decode_frame(frame)
-        is_act = command.name in self.ACTS and (command.name != "counters" or "reset" in command.args)
-        before, after = self.outside.meet(f"{command.name} {node}") if is_act else ("", "")
-        if before == KILLED:
-            await self.outside.die()
-        if is_act and not before:
-            self._act(node, command.name, command.args)
-        if after == KILLED:
-            await self.outside.die()
+        # The command "counters" only reads, unless it has the argument "reset".
+        is_mutating = command.name in self.MUTATING_COMMANDS and (
+            command.name != "counters" or "reset" in command.args
+        )
+        fault_before, fault_after = self.outside.meet(f"{command.name} {node}") if is_mutating else ("", "")
+        if fault_before == KILLED:
+            await self.outside.kill_and_hang()
+        if is_mutating and not fault_before:
+            self._apply_command(node, command.name, command.args)
+        if fault_after == KILLED:
+            await self.outside.kill_and_hang()
         connection = connections().nodes[node].connection
         assert connection is not None
-        if before or after:
+        if fault_before or fault_after:
             connections().detach(connection)
         else:
-            is_known = is_act or command.name == "watch"
-            connections().handle_message(connection, CommandReply(command.id, is_known, {}))
+            is_supported = is_mutating or command.name == "watch"
+            connections().handle_message(connection, CommandReply(command.id, is_supported, {}))
 
-    def _act(self, node: int, name: str, args: dict[str, Any]) -> None:
+    def _apply_command(self, node: int, name: str, args: dict[str, Any]) -> None:
         match name:
             case "fail" | "recover":
                 self.states[node] = "failed" if name == "fail" else "up"
@@ -161,21 +174,21 @@ class Machines:
             case "heal":
                 self.links = {link for link in self.links if link[0] != node}
             case "counters":
-                self.counted[node] = 0
+                self.counter_by_node[node] = 0
 
     async def steer(self, path: Path, op: str, node: int = 0, **_: Any) -> Any:
-        """In place of :func:`consensus.supervisor.control_socket.ask`."""
+        """Replaces :func:`consensus.supervisor.control_socket.ask`."""
         if op == "status":
-            return {"nodes": {str(one): self._status(one) for one in self.processes}}
-        before, after = self.outside.meet(f"{op} {node}")
-        if before == KILLED:
-            await self.outside.die()
-        if not before:
-            states = {"kill": ("down", "down"), "pause": ("paused", "up")}
-            self.processes[node] = states.get(op, ("running", "up"))
-        if after == KILLED:
-            await self.outside.die()
-        if before or after:
+            return {"nodes": {str(node_id): self._status(node_id) for node_id in self.processes}}
+        fault_before, fault_after = self.outside.meet(f"{op} {node}")
+        if fault_before == KILLED:
+            await self.outside.kill_and_hang()
+        if not fault_before:
+            state_by_operation = {"kill": ("down", "down"), "pause": ("paused", "up")}
+            self.processes[node] = state_by_operation.get(op, ("running", "up"))
+        if fault_after == KILLED:
+            await self.outside.kill_and_hang()
+        if fault_before or fault_after:
             raise control_socket.NoResponseError("the supervisor gives no answer")
         return self._status(node)
 
@@ -185,30 +198,32 @@ class Machines:
 
 
 def watch_writes(patch: pytest.MonkeyPatch, outside: Outside) -> None:
-    """Make each write to the site's database a point."""
-    put = store.Writer.put
+    """Make each write to the site's database a point for faults."""
+    real_put = store.Writer.put
 
-    def met(self: Any, handler: Callable[..., Any], item: Any) -> asyncio.Future[Any]:
-        never: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-        if outside.died.is_set():
-            never.cancel()
-            return never
-        before, after = outside.meet(f"write {handler.__module__.rpartition('.')[2]}.{handler.__name__}")
-        if before == KILLED:
-            outside.died.set()
-            return never
-        written = put(self, handler, item)
-        if after != KILLED:
-            return written
-        died = outside.died  # of this process, not of one that has begun by then
-        written.add_done_callback(lambda _: died.set())
-        return never
+    def put_with_faults(self: Any, handler: Callable[..., Any], item: Any) -> asyncio.Future[Any]:
+        never_done: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+        if outside.site_killed.is_set():
+            never_done.cancel()
+            return never_done
+        fault_before, fault_after = outside.meet(
+            f"write {handler.__module__.rpartition('.')[2]}.{handler.__name__}"
+        )
+        if fault_before == KILLED:
+            outside.site_killed.set()
+            return never_done
+        write_future = real_put(self, handler, item)
+        if fault_after != KILLED:
+            return write_future
+        site_killed = outside.site_killed  # a restart may replace the event before the callback runs
+        write_future.add_done_callback(lambda _: site_killed.set())
+        return never_done
 
-    patch.setattr(store.Writer, "put", met)
+    patch.setattr(store.Writer, "put", put_with_faults)
 
 
 async def next_process(outside: Outside, machines: Machines) -> None:
-    """End the site's process as ``kill -9`` does, and begin the next one on the same database and bank."""
+    """Simulate ``kill -9`` of the site, and start it again with the same database and bank."""
     from bankweb.benchmarks.records import records as benchmark_records
     from bankweb.lab.records import records as lab_records
     from bankweb.ledger import resolver
@@ -222,19 +237,23 @@ async def next_process(outside: Outside, machines: Machines) -> None:
 
 
 async def begin_process(machines: Machines, *recoveries: Callable[[], Awaitable[Any]]) -> None:
-    """``recoveries`` take up what earlier processes left in the database; an empty one needs none."""
+    """Simulate the start of the site's process.
+
+    ``recoveries`` handle the unfinished work that earlier processes left in the database. An empty database
+    needs no recovery.
+    """
     from bankweb.ledger.ambient import ambient
     from bankweb.redistribution.trigger import trigger
     from bankweb.runs import records
 
     records.PROCESS_STARTED = datetime.datetime.now(datetime.UTC)  # type: ignore[misc]
     machines.connect()
-    for begin in (*recoveries, trigger().start_if_enabled, ambient().begin):
-        await begin()
+    for start_service in (*recoveries, trigger().start_if_enabled, ambient().begin):
+        await start_service()
 
 
 async def end_process(outside: Outside) -> None:
-    """Cut off all that the site does, and forget all that it holds in memory."""
+    """Simulate ``kill -9``: cancel all of the site's tasks, and discard its in-memory state."""
     from bankweb.benchmarks.service import benchmarks
     from bankweb.lab.service import lab
     from bankweb.ledger import ambient
@@ -244,7 +263,7 @@ async def end_process(outside: Outside) -> None:
     from bankweb.testsets import runs
 
     outside.plan()
-    outside.died.set()
+    outside.site_killed.set()
     while tasks := asyncio.all_tasks() - {asyncio.current_task()}:
         for task in tasks:
             task.cancel()
@@ -252,14 +271,14 @@ async def end_process(outside: Outside) -> None:
     await kill_site()
     await drain_store()
     for claim in experiments.experiments()._claims.values():
-        claim.release()  # the kernel does
+        claim.release()  # the kernel would release it when a real process exits
     for module in (node_connections, processes, live):
         module.forget()
     faults.forget_links()
     runs._runs = None
-    for held in (
+    for cached_factory in (
         experiments.experiments, ambient.ambient, benchmarks, lab, latency.watch, traffic.gatherer,
         service.redistributions, trigger.trigger,
     ):  # fmt: skip
-        held.cache_clear()
-    outside.died = asyncio.Event()
+        cached_factory.cache_clear()
+    outside.site_killed = asyncio.Event()

@@ -1,4 +1,7 @@
-"""The site among all that it changes, and a client that does what the answers permit."""
+"""The environment for ``test_route_faults.py``: the site, its database, fake nodes and a fake bank.
+
+It includes a client that retries a request only when that is allowed.
+"""
 
 from __future__ import annotations
 
@@ -16,13 +19,22 @@ from tests.site.fake_bench import FakeBench
 from tests.site.fakes import Answer, Site, until
 from tests.site.route_faults import Bank, Machines, begin_process, end_process, next_process
 
-OUTAGE_S: Final = 0.3
-"""The database works again after so long at the latest: some answers wait for that."""
+OUTAGE_MAX_S: Final = 0.3
+"""A database fault is healed after this time at the latest, because some responses wait for the database."""
 ID: Final = "the id that the preparation gave"
+"""A placeholder in URL arguments, for the id of the object that the test created beforehand."""
 
 
 class Door(NamedTuple):
-    """A way to ask for something: the name of a URL, and the JSON or the fields of the form."""
+    """Describes a request to the REST API or to an HTML form.
+
+    Attributes:
+        name: the name of the URL pattern.
+        body: the JSON body, or the fields of the form.
+        args: the arguments of the URL pattern.
+        method: the HTTP method. A form is always sent with POST.
+        key: the prefix of the idempotency key, or "" to send no key.
+    """
 
     name: str
     body: Any = None
@@ -32,37 +44,37 @@ class Door(NamedTuple):
 
 
 class World:
-    """The site, what is around it, and a client."""
+    """The site with its database, bank and nodes, and a client that sends requests to the site."""
 
     def __init__(self, site: Site, bank: Bank, database: DatabaseFaults, machines: Machines) -> None:
         self.site, self.bank, self.database, self.machines = site, bank, database, machines
         self.outside = bank.outside
-        self.number = 0
-        """Of worlds that have begun: no key is used in two of them."""
+        self.run_number = 0
+        """Counts the calls of :meth:`begin`. It is part of each idempotency key, so runs share no key."""
         self.uses = 0
-        """Of the database by the first request of :meth:`obey`."""
+        """The number of database reads and writes during the first attempt of :meth:`obey`."""
 
     async def begin(self) -> None:
-        """An empty database, all accounts and nodes as they were, and a new process of the site."""
+        """Start a new run: empty the database, reset all accounts and nodes, and restart the site."""
         from bankweb import store
 
-        self.number += 1
+        self.run_number += 1
         await end_process(self.outside)
-        await store.writer().write(_emptied, None)
+        await store.writer().write(_empty_tables, None)
         self.bank.balances = dict.fromkeys(self.bank.balances, 10)
         self.machines.begin()
         FakeBench.opened, FakeBench.gate = [], None
         await begin_process(self.machines)
 
     async def seen(self) -> dict[str, Any]:
-        """What there is outside of the site's memory."""
+        """Return the state that survives a restart of the site: the bank, the nodes and the database."""
         from bankweb import store
 
-        about = {"money": dict(self.bank.balances), **self.machines.seen()}
-        return {**about, "benches": len(FakeBench.opened), **await store.read(_stored)}
+        bank_and_nodes = {"money": dict(self.bank.balances), **self.machines.snapshot()}
+        return {**bank_and_nodes, "benches": len(FakeBench.opened), **await store.read(_read_stored_state)}
 
     async def memory(self) -> Any:
-        """What the process itself shows once it is at rest; None if it has ended."""
+        """Wait until the site is idle, and return its in-memory state. Return None if it was killed."""
         from bankweb import tasks
         from bankweb.benchmarks.service import benchmarks
         from bankweb.lab.service import lab
@@ -73,29 +85,31 @@ class World:
 
         def is_settled() -> bool:
             is_busy = FakeBench.gate is None and any(run.busy for run in runs().newest_first())
-            is_ending = any(each.running is not None and each._cancelled for each in (benchmarks(), lab()))
-            is_at_rest = not (
-                tasks._tasks or unstored() or redistributions().planning or is_busy or is_ending
+            is_cancelling = any(
+                queue.running is not None and queue._cancelled for queue in (benchmarks(), lab())
             )
-            return is_at_rest or self.outside.died.is_set()
+            is_idle = not (
+                tasks._tasks or unstored() or redistributions().planning or is_busy or is_cancelling
+            )
+            return is_idle or self.outside.site_killed.is_set()
 
-        await until(is_settled, "the site is at rest")
-        if self.outside.died.is_set():
+        await until(is_settled, "the site is idle")
+        if self.outside.site_killed.is_set():
             return None
-        shown = [(run.state, run.next_index, run.bank is not None) for run in runs().newest_first()]
-        carrying = redistributions().execution
-        return shown, ambient().switched_on, carrying and carrying.mover.state
+        run_states = [(run.state, run.next_index, run.bank is not None) for run in runs().newest_first()]
+        execution = redistributions().execution
+        return run_states, ambient().switched_on, execution and execution.mover.state
 
-    async def ask(self, door: Door, found: Any) -> Answer | None:
-        """One request; None when the process ended before its answer."""
-        address = reverse(door.name, args=[found if each is ID else each for each in door.args])
-        key = f"{door.key}{self.number}" if door.key else ""
-        headers = {"Idempotency-Key": key} if key and address.startswith("/api/") else {}
+    async def ask(self, door: Door, prepared_id: Any) -> Answer | None:
+        """Send one request. If the site is killed before it responds, restart it and return None."""
+        url = reverse(door.name, args=[prepared_id if arg is ID else arg for arg in door.args])
+        key = f"{door.key}{self.run_number}" if door.key else ""
+        headers = {"Idempotency-Key": key} if key and url.startswith("/api/") else {}
         self.site.cookies.pop("messages", None)
-        if address.startswith("/api/"):
+        if url.startswith("/api/"):
             body = b"" if door.body is None else json.dumps(door.body).encode()
             headers |= {"content-type": "application/json"}
-            asked = self.site.request(door.method, address, body, headers)
+            request_coroutine = self.site.request(door.method, url, body, headers)
         else:
             fields = {
                 **(door.body or {}),
@@ -103,62 +117,76 @@ class World:
                 "csrfmiddlewaretoken": self.site.cookies[settings.CSRF_COOKIE_NAME],
             }
             headers = {"content-type": "application/x-www-form-urlencoded"}
-            asked = self.site.request("POST", address, urlencode(fields).encode(), headers, token=None)
+            request_coroutine = self.site.request(
+                "POST", url, urlencode(fields).encode(), headers, token=None
+            )
         self.outside.is_asked = True
-        request = asyncio.create_task(asked)
-        death = asyncio.create_task(self.outside.died.wait())
-        outage = asyncio.get_running_loop().call_later(OUTAGE_S, self.database.heal)
-        await asyncio.wait((request, death), return_when=asyncio.FIRST_COMPLETED)
-        outage.cancel()
+        request_task = asyncio.create_task(request_coroutine)
+        kill_task = asyncio.create_task(self.outside.site_killed.wait())
+        heal_timer = asyncio.get_running_loop().call_later(OUTAGE_MAX_S, self.database.heal)
+        await asyncio.wait((request_task, kill_task), return_when=asyncio.FIRST_COMPLETED)
+        heal_timer.cancel()
         self.outside.is_asked = False
-        if self.outside.died.is_set():
+        if self.outside.site_killed.is_set():
             await next_process(self.outside, self.machines)
             return None
-        death.cancel()
-        return await request
+        kill_task.cancel()
+        return await request_task
 
-    async def obey(self, door: Door, found: Any) -> Answer | None:
-        """Ask, and do what the answers permit, until there is a last one."""
-        self.uses, told = 0, ""
+    async def obey(self, door: Door, prepared_id: Any) -> Answer | None:
+        """Send a request, retry it as a well-behaved client would, and return the final response.
+
+        The client retries after a server error, a redirect to the sign-in page, or a refusal that differs
+        from the previous one. If the site is killed, the client retries only a request that has an
+        idempotency key. For other requests, the result is then None.
+        """
+        self.uses, previous_refusal = 0, ""
         for _ in range(20):
-            answer = await self.ask(door, found)
+            answer = await self.ask(door, prepared_id)
             self.uses = self.uses or len(self.database.uses)
             self.database.heal()
             self.machines.connect()
             if answer is None:
                 if not door.key:
                     return None
-            elif answer.status < 500 and not is_sign_in(answer) and refusal(answer) in ("", told):
+            elif (
+                answer.status < 500
+                and not redirects_to_sign_in(answer)
+                and refusal(answer) in ("", previous_refusal)
+            ):
                 return answer
             else:
-                told = refusal(answer)
-        raise AssertionError(f"no end of it: {answer and answer.text}")
+                previous_refusal = refusal(answer)
+        raise AssertionError(f"no final response after 20 attempts: {answer and answer.text}")
 
     async def ended(self, answer: Answer) -> list[str]:
-        """How the transfers that an answer speaks of ended, once their ids were followed."""
+        """Return the outcome of each transfer in a response. Unknown outcomes are looked up by id."""
         if "location" in answer.headers and answer.status == 302:
-            told = [{"id": answer.headers["location"].partition("tx=")[2], "outcome": "unknown"}]
+            transfers = [{"id": answer.headers["location"].partition("tx=")[2], "outcome": "unknown"}]
         else:
-            told = answer.json.get("results", [answer.json])
-        ended = []
-        for one in told:
-            outcome = one["outcome"]
+            transfers = answer.json.get("results", [answer.json])
+        outcomes = []
+        for transfer in transfers:
+            outcome = transfer["outcome"]
             for _ in range(20):
                 if outcome != "unknown":
                     break
-                found = await self.site.get(f"/api/transactions/{one['id']}/")
-                outcome = found.json["outcome"] if found.status == 200 else f"{found.status}"
-            ended.append(outcome)
-        return ended
+                lookup = await self.site.get(f"/api/transactions/{transfer['id']}/")
+                outcome = lookup.json["outcome"] if lookup.status == 200 else f"{lookup.status}"
+            outcomes.append(outcome)
+        return outcomes
 
 
-def is_sign_in(answer: Answer) -> bool:
-    """Whether a page could not see who asks."""
+def redirects_to_sign_in(answer: Answer) -> bool:
+    """Whether the site failed to identify the user, and so redirects to the sign-in page."""
     return answer.headers.get("location", "").startswith("/sign-in/")
 
 
 def refusal(answer: Answer) -> str:
-    """Why it was not done, as the client is told; "" if it was. People try again what a page refuses."""
+    """Return the reason that a response gives for refusing the request, or "" if the request succeeded.
+
+    An HTML page may give its reason as a flash message. That counts too, since a user would then try again.
+    """
     from django.contrib.messages.storage.cookie import CookieStorage
 
     if answer.status >= 400:
@@ -166,12 +194,12 @@ def refusal(answer: Answer) -> str:
     cookies = SimpleCookie("; ".join(answer.cookies))
     if "messages" not in cookies or not cookies["messages"].value:
         return ""
-    found = CookieStorage(None)._decode(cookies["messages"].value)  # type: ignore[arg-type]
-    return "; ".join(str(one) for one in found if one.level_tag == "error")
+    flash_messages = CookieStorage(None)._decode(cookies["messages"].value)  # type: ignore[arg-type]
+    return "; ".join(str(message) for message in flash_messages if message.level_tag == "error")
 
 
-def _emptied(calls: list[None]) -> list[None]:
-    """Forget all that the site has stored, but for who is signed in."""
+def _empty_tables(calls: list[None]) -> list[None]:
+    """A write handler that empties the site's tables. Django's tables stay, so users remain signed in."""
     from django.apps import apps
     from django.db import connection
 
@@ -182,8 +210,8 @@ def _emptied(calls: list[None]) -> list[None]:
     return [None] * len(calls)
 
 
-def _stored() -> dict[str, Any]:
-    """Jobs and switches as the site's database has them, and the results in the action log by command."""
+def _read_stored_state() -> dict[str, Any]:
+    """Read the jobs, the on/off settings and the action log's results (by command) from the database."""
     from bankweb.benchmarks.models import Benchmark
     from bankweb.identity.models import Action
     from bankweb.lab.models import Verdict
@@ -193,14 +221,19 @@ def _stored() -> dict[str, Any]:
     log: dict[str, list[str]] = {}
     for command, result in Action.objects.order_by("id").values_list("command", "result"):
         log.setdefault(command, []).append(result)
-    begun = Redistribution.objects.exclude(started=None).order_by("id").values_list("status", flat=True)
+    started_statuses = (
+        Redistribution.objects.exclude(started=None).order_by("id").values_list("status", flat=True)
+    )
     return {
         "log": log,
         "switches": dict(Switch.objects.values_list("name", "on")),
         "automatic": any(Trigger.objects.values_list("on", flat=True)),
         "plans": Redistribution.objects.exists(),
-        "redistributions": [status if status in ("paused", "aborted") else "begun" for status in begun],
+        "redistributions": [
+            status if status in ("paused", "aborted") else "begun" for status in started_statuses
+        ],
         "jobs": [
-            list(m.objects.order_by("id").values_list("status", flat=True)) for m in (Benchmark, Verdict)
+            list(model.objects.order_by("id").values_list("status", flat=True))
+            for model in (Benchmark, Verdict)
         ],
     }

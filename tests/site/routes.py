@@ -1,4 +1,4 @@
-"""The URL table of the site, so that a new address cannot be left out of a test."""
+"""Lists all URL routes of the site, so that tests cover a new route automatically."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ import re
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-UNSAFE = ("post", "put", "patch", "delete")
+UNSAFE_METHODS = ("post", "put", "patch", "delete")
 
 
 class Route(NamedTuple):
-    """An address with an example for each parameter, its name, and what answers there."""
+    """A URL route. In ``path``, each parameter is replaced by an example value."""
 
     path: str
     name: str
@@ -22,20 +22,22 @@ class Route(NamedTuple):
 
     @property
     def unsafe_methods(self) -> list[str]:
-        """Those that a REST view has; a page is taken to have a form."""
-        view = getattr(self.view, "cls", None)
-        return [name.upper() for name in UNSAFE if hasattr(view, name)] if view else ["POST"]
+        """The unsafe HTTP methods that a REST view implements. An HTML page is assumed to accept POST."""
+        rest_view_class = getattr(self.view, "cls", None)
+        if not rest_view_class:
+            return ["POST"]
+        return [name.upper() for name in UNSAFE_METHODS if hasattr(rest_view_class, name)]
 
 
 def routes(examples: Mapping[str, Any] = {}) -> list[Route]:
-    """Every route but those of the admin.
+    """Return all routes except those of the Django admin.
 
     Args:
-        examples: values of parameters by name; 1 if left out.
+        examples: the value for each URL parameter, by name. The default value is 1.
     """
     from django.urls import get_resolver
 
-    found: list[Route] = []
+    all_routes: list[Route] = []
 
     def walk(patterns: list[Any], prefix: str) -> None:
         for pattern in patterns:
@@ -44,8 +46,8 @@ def routes(examples: Mapping[str, Any] = {}) -> list[Route]:
                 if path != "admin/":
                     walk(pattern.url_patterns, path)
                 continue
-            example = re.sub(r"<\w+:(\w+)>", lambda match: str(examples.get(match[1], 1)), path)
-            found.append(Route("/" + example, pattern.name, pattern.callback))
+            example_path = re.sub(r"<\w+:(\w+)>", lambda match: str(examples.get(match[1], 1)), path)
+            all_routes.append(Route("/" + example_path, pattern.name, pattern.callback))
 
     walk(get_resolver().url_patterns, "")
-    return found
+    return all_routes

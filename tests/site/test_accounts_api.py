@@ -1,4 +1,4 @@
-"""Accounts through the ASGI stack."""
+"""The REST API for accounts: reads at each consistency level, listings, summaries and replicas."""
 
 from __future__ import annotations
 
@@ -14,35 +14,42 @@ Workers = dict[int, FakeWorker]
 
 
 @pytest.fixture
-async def stocked(site: Site, workers: Workers) -> Workers:
-    """Workers that hold accounts; n10 of cluster 1 is version 3."""
+async def nodes(site: Site, workers: Workers) -> Workers:
+    """Workers whose accounts all have balance 10. Account 10 has version 3, and the others version 0."""
     from bankweb.orchestration.node_connections import connections
 
-    def serve(first: int, last: int) -> Any:
+    def make_accounts_handler(first: int, last: int) -> Any:
         def accounts(
             ids: list[int] | None = None, after: int = 0, limit: int = 0, changed: bool = False
         ) -> dict[str, Any]:
-            wanted = ids if ids is not None else range(max(first, after + 1), last + 1)
-            rows = [[n, 10, 3 if n == 10 else 0, 0] for n in wanted if first <= n <= last]
-            more = ids is None and len(rows) > limit
+            requested_ids = ids if ids is not None else range(max(first, after + 1), last + 1)
+            # A row holds the account, its balance, its version and its epoch.
+            rows = [
+                [account, 10, 3 if account == 10 else 0, 0]
+                for account in requested_ids
+                if first <= account <= last
+            ]
+            has_more = ids is None and len(rows) > limit
             rows = rows if ids is not None else rows[:limit]
-            return {"applied": 7, "accounts": rows, "next": rows[-1][0] if more else None}
+            return {"applied": 7, "accounts": rows, "next": rows[-1][0] if has_more else None}
 
         return accounts
 
     for node, worker in workers.items():
-        worker.answers["accounts"] = serve(1, 30) if node < 4 else serve(31, 60)
-        worker.answers["summary"] = lambda **given: {
-            "count": given["to"] - given["from"] + 1,
-            "min": given["from"],
-            "max": given["to"],
-            "total": 10 * (given["to"] - given["from"] + 1),
+        worker.answers["accounts"] = (
+            make_accounts_handler(1, 30) if node < 4 else make_accounts_handler(31, 60)
+        )
+        worker.answers["summary"] = lambda **bounds: {
+            "count": bounds["to"] - bounds["from"] + 1,
+            "min": bounds["from"],
+            "max": bounds["to"],
+            "total": 10 * (bounds["to"] - bounds["from"] + 1),
         }
     await until(lambda: all(view.reports for view in connections().nodes.values()))
     return workers
 
 
-async def test_a_read_tells_value_version_and_position(site: Site, bank: FakeBank) -> None:
+async def test_read_returns_value_version_and_position(site: Site, bank: FakeBank) -> None:
     await site.post("/api/transactions/", {"sender": 1, "receiver": 2, "amount": 3})
     answer = await site.get("/api/accounts/1/")
     assert answer.status == 200
@@ -51,38 +58,43 @@ async def test_a_read_tells_value_version_and_position(site: Site, bank: FakeBan
     assert body["position"] == {"cluster": 1, "slot": 1}
     assert (body["consistency"], body["cluster"]) == ("linearizable", 1)
     assert answer.headers["session-position"] == "1=1"
+    # Each read is recorded as (accounts, level, staleness bound in ms, minimum versions).
     assert bank.reads == [((1,), Level.LINEARIZABLE, 0, ())]
 
 
-async def test_read_your_writes_asks_for_the_version_seen(site: Site, bank: FakeBank) -> None:
-    sent = await site.post("/api/transactions/", {"sender": 1, "receiver": 2, "amount": 3})
-    headers = {"Session-Position": sent.headers["session-position"]}
+async def test_read_your_writes_requires_the_version_in_the_session_position(
+    site: Site, bank: FakeBank
+) -> None:
+    transfer_answer = await site.post("/api/transactions/", {"sender": 1, "receiver": 2, "amount": 3})
+    headers = {"Session-Position": transfer_answer.headers["session-position"]}
     await site.get("/api/accounts/2/?consistency=ryw", headers=headers)
     await site.get("/api/accounts/3/?consistency=ryw", headers=headers)
     assert bank.reads == [((2,), Level.RYW, 0, (1,)), ((3,), Level.RYW, 0, (0,))]
 
 
-async def test_bounded_reads(site: Site, bank: FakeBank) -> None:
+async def test_bounded_read_uses_the_given_or_default_max_age(site: Site, bank: FakeBank) -> None:
     await site.get("/api/accounts/1/?consistency=bounded&max_age_ms=40")
     await site.get("/api/accounts/1/?consistency=bounded")
-    assert [read[2] for read in bank.reads] == [40, 1_000]
+    assert [bound_ms for _, _, bound_ms, _ in bank.reads] == [40, 1_000]
 
 
 @pytest.mark.parametrize("level", list(Level))
-async def test_every_level_is_passed_on(site: Site, bank: FakeBank, level: Level) -> None:
+async def test_every_consistency_level_is_passed_to_the_bank(
+    site: Site, bank: FakeBank, level: Level
+) -> None:
     answer = await site.get(f"/api/accounts/1/?consistency={level.name.lower()}")
     assert (answer.status, answer.json["consistency"]) == (200, level.name.lower())
-    assert [read[1] for read in bank.reads] == [level]
+    assert [read_level for _, read_level, _, _ in bank.reads] == [level]
 
 
-async def test_a_read_in_doubt_says_why(site: Site, bank: FakeBank) -> None:
+async def test_read_refused_as_in_doubt_gives_503_with_the_reason(site: Site, bank: FakeBank) -> None:
     bank.read_refusal = "in_doubt"
     answer = await site.get("/api/accounts/1/")
     assert (answer.status, answer.json["reason"]) == (503, "in_doubt")
 
 
-async def test_a_version_that_the_bank_does_not_have_is_a_conflict(site: Site, bank: FakeBank) -> None:
-    """The bank was reset, or has an older state: to ask again would never help."""
+async def test_version_unknown_to_the_bank_gives_409(site: Site, bank: FakeBank) -> None:
+    """This happens if the bank was reset or has an older state, so a retry would never help."""
     bank.read_refusal = "version_unknown"
     headers = {"Session-Position": "1=9"}
     answer = await site.get("/api/accounts/1/?consistency=ryw", headers=headers)
@@ -101,7 +113,9 @@ async def test_a_version_that_the_bank_does_not_have_is_a_conflict(site: Site, b
         ("level=eventual", "level"),
     ],
 )
-async def test_bad_read_queries(site: Site, bank: FakeBank, query: str, field: str) -> None:
+async def test_invalid_read_query_gives_400_and_names_the_field(
+    site: Site, bank: FakeBank, query: str, field: str
+) -> None:
     answer = await site.get(f"/api/accounts/1/?{query}")
     assert (answer.status, answer.json["field"]) == (400, field)
     assert not bank.reads
@@ -110,85 +124,87 @@ async def test_bad_read_queries(site: Site, bank: FakeBank, query: str, field: s
 @pytest.mark.parametrize(
     "header", ["x", "1=", "1=2,,3=4", "1=2;3=4", "1=-2", "1=" + "9" * 30, "1=1," * 2_000]
 )
-async def test_bad_positions(site: Site, header: str) -> None:
+async def test_invalid_session_position_gives_400(site: Site, header: str) -> None:
     answer = await site.get("/api/accounts/1/?consistency=ryw", headers={"Session-Position": header})
     assert (answer.status, answer.json["field"]) == (400, "Session-Position")
 
 
 @pytest.mark.parametrize("account", ["0", "61", "999999999999999999999999", "x", "-1", "1.0"])
-@pytest.mark.parametrize("part", ["", "replicas/"])
-async def test_there_is_no_such_account(site: Site, bank: FakeBank, account: str, part: str) -> None:
-    answer = await site.get(f"/api/accounts/{account}/{part}")
+@pytest.mark.parametrize("url_suffix", ["", "replicas/"])
+async def test_unknown_account_gives_404(site: Site, bank: FakeBank, account: str, url_suffix: str) -> None:
+    answer = await site.get(f"/api/accounts/{account}/{url_suffix}")
     assert (answer.status, answer.json["code"]) == (404, "not_found")
     assert not bank.reads
 
 
-async def test_accounts_page_across_clusters(site: Site, stocked: Workers) -> None:
-    seen: list[tuple[int, int]] = []
+async def test_listing_is_paginated_across_clusters(site: Site, nodes: Workers) -> None:
+    listed_accounts: list[tuple[int, int]] = []
     url = "/api/accounts/?from=25&to=44&limit=7"
-    pages = 0
+    page_count = 0
     while url:
         body = (await site.get(url)).json
-        seen += [(row["id"], row["cluster"]) for row in body["results"]]
+        listed_accounts += [(row["id"], row["cluster"]) for row in body["results"]]
         url = body["next"]
-        pages += 1
-    assert seen == [(n, 1 if n <= 30 else 2) for n in range(25, 45)]
-    assert pages == 3
+        page_count += 1
+    assert listed_accounts == [(account, 1 if account <= 30 else 2) for account in range(25, 45)]
+    assert page_count == 3
 
 
-async def test_the_last_page_has_no_next(site: Site, stocked: Workers) -> None:
+async def test_last_page_has_no_next_link(site: Site, nodes: Workers) -> None:
     body = (await site.get("/api/accounts/?from=51&limit=10")).json
     assert (len(body["results"]), body["next"]) == (10, None)
     assert (await site.get("/api/accounts/?from=70")).json == {"results": [], "next": None}
     assert (await site.get("/api/accounts/?from=9&to=3")).json == {"results": [], "next": None}
 
 
-async def test_summary_adds_clusters_up(site: Site, stocked: Workers) -> None:
+async def test_summary_combines_all_clusters(site: Site, nodes: Workers) -> None:
     body = (await site.get("/api/accounts/summary/?from=21&to=40")).json
     assert body == {"count": 20, "min": 21, "max": 40, "total": 200}
-    assert stocked[1].received("summary") == [{"from": 21, "to": 30}]
-    assert stocked[4].received("summary") == [{"from": 31, "to": 40}]
-    empty = (await site.get("/api/accounts/summary/?from=9&to=3")).json
-    assert empty == {"count": 0, "min": None, "max": None, "total": 0}
+    assert nodes[1].received("summary") == [{"from": 21, "to": 30}]
+    assert nodes[4].received("summary") == [{"from": 31, "to": 40}]
+    empty_summary = (await site.get("/api/accounts/summary/?from=9&to=3")).json
+    assert empty_summary == {"count": 0, "min": None, "max": None, "total": 0}
 
 
-async def test_moved_accounts_are_listed_and_counted_where_they_are(site: Site, stocked: Workers) -> None:
-    """Account 5 has gone to cluster 2, account 40 to cluster 1."""
+async def test_moved_accounts_are_listed_and_counted_in_their_new_cluster(site: Site, nodes: Workers) -> None:
+    """Account 5 has moved to cluster 2, and account 40 to cluster 1."""
     from bankweb.orchestration.node_connections import connections
 
-    def hold(held: list[int]) -> dict[str, Any]:
+    def make_handlers(owned_ids: list[int]) -> dict[str, Any]:
         def accounts(after: int, limit: int) -> dict[str, Any]:
-            rows = [[n, 10, 0, int(n in (5, 40))] for n in held if n > after]
+            rows = [[account, 10, 0, int(account in (5, 40))] for account in owned_ids if account > after]
             return {
                 "applied": 7,
                 "accounts": rows[:limit],
                 "next": rows[limit - 1][0] if rows[limit:] else None,
             }
 
-        def summary(**given: int) -> dict[str, Any]:
-            count = sum(given["from"] <= n <= given["to"] for n in held)
+        def summary(**bounds: int) -> dict[str, Any]:
+            count = sum(bounds["from"] <= account <= bounds["to"] for account in owned_ids)
             return {"count": count, "min": 10, "max": 10, "total": 10 * count}
 
         return {"accounts": accounts, "summary": summary}
 
-    first, second = {*range(1, 31), 40} - {5}, {*range(31, 61), 5} - {40}
-    for node, worker in stocked.items():
-        worker.answers |= hold(sorted(first if node < 4 else second))
+    cluster_1_accounts, cluster_2_accounts = {*range(1, 31), 40} - {5}, {*range(31, 61), 5} - {40}
+    for node, worker in nodes.items():
+        worker.answers |= make_handlers(sorted(cluster_1_accounts if node < 4 else cluster_2_accounts))
         await worker.send(Telemetry(9, {**worker.status, "epoch": 2}, [], 0))
     await until(lambda: all(view.status.get("epoch") for view in connections().nodes.values()))
-    seen: list[tuple[int, int]] = []
+    listed_accounts: list[tuple[int, int]] = []
     url = "/api/accounts/?limit=7"
     while url:
         body = (await site.get(url)).json
-        seen += [(row["id"], row["cluster"]) for row in body["results"]]
+        listed_accounts += [(row["id"], row["cluster"]) for row in body["results"]]
         url = body["next"]
-    assert seen == [(n, 1 if n in first else 2) for n in range(1, 61)]
+    assert listed_accounts == [
+        (account, 1 if account in cluster_1_accounts else 2) for account in range(1, 61)
+    ]
     assert (await site.get("/api/accounts/summary/?to=10")).json["count"] == 10
 
 
-async def test_replicas_tell_failed_and_missing_nodes_apart(site: Site, stocked: Workers) -> None:
+async def test_replicas_distinguish_failed_from_unreachable_nodes(site: Site, nodes: Workers) -> None:
     await site.post("/api/nodes/2/fail/")
-    await stocked[3].close()
+    await nodes[3].close()
     body = (await site.get("/api/accounts/10/replicas/")).json
     assert (body["account"], body["cluster"]) == (10, 1)
     rows = [
@@ -198,12 +214,12 @@ async def test_replicas_tell_failed_and_missing_nodes_apart(site: Site, stocked:
     assert rows == [(1, "up", True, 10, 3), (2, "failed", True, 10, 3), (3, "down", False, None, None)]
 
 
-async def test_accounts_come_from_the_leader_in_the_highest_ballot(site: Site, stocked: Workers) -> None:
+async def test_listing_comes_from_the_leader_with_the_highest_ballot(site: Site, nodes: Workers) -> None:
     from bankweb.orchestration.node_connections import connections
 
-    promoted = {**stocked[2].status, "role": "leader", "ballot": [2, 2]}
-    await stocked[2].send(Telemetry(2, promoted, [], 0))
+    leader_status = {**nodes[2].status, "role": "leader", "ballot": [2, 2]}
+    await nodes[2].send(Telemetry(2, leader_status, [], 0))
     await until(lambda: connections().nodes[2].status["role"] == "leader")
     await site.get("/api/accounts/?to=3")
-    assert stocked[2].received("accounts")
-    assert not stocked[1].received("accounts")
+    assert nodes[2].received("accounts")
+    assert not nodes[1].received("accounts")
