@@ -1,4 +1,4 @@
-"""The action log never decides an answer: what it lacks is counted."""
+"""A failure to write the action log does not change the response, and lost entries are counted."""
 
 from __future__ import annotations
 
@@ -11,23 +11,24 @@ from tests.site.fakes import FakeWorker, Site
 
 
 @pytest.mark.parametrize("kind", KINDS)
-async def test_what_was_done_is_not_denied_because_the_log_failed(
+async def test_action_succeeds_even_if_it_cannot_be_logged(
     site: Site, workers: dict[int, FakeWorker], database: DatabaseFaults, kind: str
 ) -> None:
     from bankweb.identity import action_log
     from bankweb.identity.models import Action
 
-    before = action_log.lost_entry_count()
+    lost_before = action_log.lost_entry_count()
     database.fail(kind)
-    answer = await site.post("/api/nodes/2/fail/")
-    assert (answer.status, workers[2].received("fail")) == (200, [{}])
+    response = await site.post("/api/nodes/2/fail/")
+    assert (response.status, workers[2].received("fail")) == (200, [{}])
     database.heal()
-    # A database that was restarted takes the whole entry when the action is over.
-    missing = 0 if kind == "restarted" else 1
-    assert action_log.lost_entry_count() == before + missing
-    assert await Action.objects.acount() == 1 - missing
+    # "restarted" fails only the first write, so the entry is still stored when the action finishes.
+    lost_count = 0 if kind == "restarted" else 1
+    assert action_log.lost_entry_count() == lost_before + lost_count
+    stored_count = 1 - lost_count
+    assert await Action.objects.acount() == stored_count
     assert (await site.post("/api/nodes/2/recover/")).status == 200
-    assert [row.command async for row in Action.objects.order_by("id")][1 - missing :] == ["recover"]
+    assert [row.command async for row in Action.objects.order_by("id")][stored_count:] == ["recover"]
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""The alert rules use figures that the site serves, and labels that these have."""
+"""The Prometheus alert rules use only metrics that the site exports, and only labels of those metrics."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from bankweb.orchestration.health import _BankCollector
 from consensus import project
 from tests.site.fakes import Site
 
-FUNCTIONS = {"sum", "count", "by", "increase"}
+PROMQL_KEYWORDS = {"sum", "count", "by", "increase"}
 
 
-async def test_every_figure_of_the_alerts_exists(site: Site) -> None:
-    served = {
+async def test_alert_rules_use_only_exported_metrics_and_labels(site: Site) -> None:
+    exported_metrics = {
         family.name + ("_total" if family.type == "counter" else "") for family in _BankCollector().collect()
     }
-    rules = yaml.safe_load((project.folder() / "config" / "alerts.yaml").read_text("utf-8"))["groups"][0][
-        "rules"
-    ]
+    alerts_file = project.folder() / "config" / "alerts.yaml"
+    rules = yaml.safe_load(alerts_file.read_text("utf-8"))["groups"][0]["rules"]
     assert len(rules) == len({rule["alert"] for rule in rules}) >= 6
     for rule in rules:
-        used = set(re.findall(r"[a-z_]{3,}", re.sub(r"\[.*?\]", "", rule["expr"]))) - FUNCTIONS - {"cluster"}
-        assert used and used <= served, rule["alert"]
+        expression = re.sub(r"\[.*?\]", "", rule["expr"])  # without time ranges such as [5m]
+        used_metrics = set(re.findall(r"[a-z_]{3,}", expression)) - PROMQL_KEYWORDS - {"cluster"}
+        assert used_metrics and used_metrics <= exported_metrics, rule["alert"]
         assert set(re.findall(r"\$labels\.(\w+)", rule["annotations"]["summary"])) <= {"node", "cluster"}

@@ -1,4 +1,9 @@
-"""Ambient traffic: money goes back and forth, its switch lasts, experiments and others come first."""
+"""Ambient traffic: the background transfers that the site sends so that its pages show activity.
+
+The traffic pauses during experiments and while other traffic is heavy. Its on/off switch survives a restart.
+With the setting ``BANK_AMBIENT = "fresh"``, the traffic runs unless a user has switched it off. With
+``"on"``, it is switched on at every start.
+"""
 
 from __future__ import annotations
 
@@ -12,139 +17,143 @@ from consensus.protocol.types import AMBIENT_PREFIX
 from tests.site.database_faults import KINDS, DatabaseFaults
 from tests.site.fakes import FakeBank, FakeWorker, Site, until
 
-STORY = Experiment(SCENARIO, "Kill the leader", "/lab/7/")
+EXPERIMENT = Experiment(SCENARIO, "Kill the leader", "/lab/7/")
 
 
 @pytest.fixture
-def quick(monkeypatch: pytest.MonkeyPatch) -> None:
+def high_rate(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("bankweb.ledger.ambient.RATE_TPS", 2_000.0)
 
 
-async def test_it_is_off_unless_somebody_asks(site: Site, bank: FakeBank) -> None:
+async def test_traffic_is_off_by_default(site: Site, bank: FakeBank) -> None:
     await ambient().begin()
     assert (await site.get("/api/ambient/")).json["mode"] == "off"
     assert bank.submitted == []
 
 
-async def test_money_goes_back_and_forth_among_few_accounts(
-    site: Site, bank: FakeBank, quick: None, settings: Any
+async def test_transfers_circulate_money_among_a_few_accounts(
+    site: Site, bank: FakeBank, high_rate: None, settings: Any
 ) -> None:
     settings.BANK_AMBIENT = "fresh"
     await ambient().begin()
     await until(lambda: len(bank.submitted) > 600, "600 transfers")
-    took_part = {account for one in ranges() for account in range(one.first, one.last + 1)}
-    touched = {account for _, legs in bank.submitted for account in legs[::2]}
-    assert touched <= took_part
-    assert len(took_part) <= ACCOUNTS_PER_CLUSTER * len(ranges())
+    eligible_accounts = {account for span in ranges() for account in range(span.first, span.last + 1)}
+    # The legs of a transfer are a flat tuple: (account, delta, account, delta).
+    used_accounts = {account for _, legs in bank.submitted for account in legs[::2]}
+    assert used_accounts <= eligible_accounts
+    assert len(eligible_accounts) <= ACCOUNTS_PER_CLUSTER * len(ranges())
     assert len({bank.cluster_of(legs[0]) for _, legs in bank.submitted}) == 2
     assert any(bank.cluster_of(legs[0]) != bank.cluster_of(legs[2]) for _, legs in bank.submitted)
     assert {tx.session[:4] for tx, _ in bank.submitted} == {AMBIENT_PREFIX}
-    assert min(bank.balances[account] for account in touched) >= 4
+    assert min(bank.balances[account] for account in used_accounts) >= 4
     assert sum(bank.balances.values()) == 600
-    aborted = [outcome for outcome in bank.stored.values() if outcome.status]
-    assert aborted == []
+    aborted_outcomes = [outcome for outcome in bank.stored.values() if outcome.status]
+    assert aborted_outcomes == []
 
 
-async def test_the_switch_lasts_over_sites_by_rest_and_by_form(
+async def test_switch_works_by_rest_and_by_form_and_survives_a_restart(
     site: Site, bank: FakeBank, settings: Any
 ) -> None:
     settings.BANK_AMBIENT = "fresh"
     await ambient().begin()
     assert (await site.post("/api/ambient/", {"on": False})).json["mode"] == "off"
-    next_site = Ambient()
-    await next_site.begin()
-    assert not next_site.switched_on
+    after_restart = Ambient()
+    await after_restart.begin()
+    assert not after_restart.switched_on
     await site.sign_in()
-    answer = await site.form("/ambient/", on="1", headers={"hx-request": "true"})
-    assert 'aria-checked="true"' in answer.text
+    response = await site.form("/ambient/", on="1", headers={"hx-request": "true"})
+    assert 'aria-checked="true"' in response.text
     assert ambient().switched_on
-    answer = await site.form("/ambient/", on="0")
-    assert (answer.status, answer.headers["location"]) == (302, "/")
+    response = await site.form("/ambient/", on="0")
+    assert (response.status, response.headers["location"]) == (302, "/")
     assert not ambient().switched_on
     settings.BANK_AMBIENT = "on"
-    await next_site.begin()
-    assert next_site.switched_on
-    await next_site.close()
+    await after_restart.begin()
+    assert after_restart.switched_on
+    await after_restart.close()
 
 
-async def test_a_form_without_its_token_switches_nothing(site: Site) -> None:
+async def test_form_without_csrf_token_does_not_change_the_switch(site: Site) -> None:
     await site.sign_in()
     headers = {"content-type": "application/x-www-form-urlencoded"}
-    answer = await site.request("POST", "/ambient/", b"on=1", headers, token=None)
-    assert answer.status == 403
+    response = await site.request("POST", "/ambient/", b"on=1", headers, token=None)
+    assert response.status == 403
     assert not ambient().switched_on
 
 
 @pytest.mark.parametrize("body", [{}, {"on": 1}, {"on": True, "rate": 5}])
-async def test_rest_refuses_what_is_no_switch(site: Site, body: dict[str, Any]) -> None:
+async def test_rest_rejects_an_invalid_switch_body(site: Site, body: dict[str, Any]) -> None:
     assert (await site.post("/api/ambient/", body)).status == 400
 
 
-async def test_an_experiment_silences_it(site: Site, bank: FakeBank, quick: None, settings: Any) -> None:
+async def test_traffic_pauses_during_an_experiment(
+    site: Site, bank: FakeBank, high_rate: None, settings: Any
+) -> None:
     settings.BANK_AMBIENT = "on"
-    experiments().reserve_or_refuse(STORY)
+    experiments().reserve_or_refuse(EXPERIMENT)
     await ambient().begin()
     await until(lambda: ambient().mode == "silent")
     assert bank.submitted == []
     assert ambient().why == "Kill the leader"
-    experiments().release_bank(STORY)
+    experiments().release_bank(EXPERIMENT)
     await until(lambda: bank.submitted)
 
 
-async def test_it_makes_way_for_others(
-    site: Site, workers: dict[int, FakeWorker], bank: FakeBank, quick: None, settings: Any
+async def test_traffic_pauses_while_other_traffic_is_heavy(
+    site: Site, workers: dict[int, FakeWorker], bank: FakeBank, high_rate: None, settings: Any
 ) -> None:
     settings.BANK_AMBIENT = "on"
-    ambient()  # hears from now on
-    window = {"k": "agg", "ts": 1, "window": 100, "tx": {"committed": 5_000}}
-    await workers[1].report(window)
+    ambient()  # the first call subscribes it to the nodes' reports
+    busy_window_event = {"k": "agg", "ts": 1, "window": 100, "tx": {"committed": 5_000}}
+    await workers[1].report(busy_window_event)
     await until(lambda: ambient().others_tps() > 0)
     await ambient().begin()
     await until(lambda: ambient().mode == "yielding")
     assert bank.submitted == []
 
 
-async def test_it_leaves_a_bank_alone_that_does_not_answer(
-    site: Site, bank: FakeBank, quick: None, settings: Any
+async def test_traffic_pauses_while_the_bank_does_not_answer(
+    site: Site, bank: FakeBank, high_rate: None, settings: Any
 ) -> None:
     settings.BANK_AMBIENT = "on"
     bank.verdicts = ["refused:unavailable", "unknown", *["refused:no_majority"] * 100]
     await ambient().begin()
     await until(lambda: ambient().mode == "waiting")
     assert len(bank.submitted) < 100
-    told = (await site.get("/api/ambient/")).json
-    assert (told["on"], told["mode"], told["why"]) == (True, "waiting", "no cluster answers")
+    state = (await site.get("/api/ambient/")).json
+    assert (state["on"], state["mode"], state["why"]) == (True, "waiting", "no cluster answers")
 
 
-async def logged() -> list[dict[str, Any]]:
+async def logged_switch_changes() -> list[dict[str, Any]]:
     from bankweb.identity.models import Action
 
     return [row.arguments async for row in Action.objects.filter(command="ambient").order_by("id")]
 
 
 @pytest.mark.parametrize("kind", KINDS)
-async def test_switch_log_and_effect_change_together_or_not_at_all(
+async def test_failed_switch_changes_neither_traffic_nor_database_nor_action_log(
     site: Site, database: DatabaseFaults, kind: str
 ) -> None:
-    """Whatever fails, the next site finds the switch as this one has it, and the action log agrees."""
+    """Whichever database access fails, the switch stays on, also after a restart, and no change is logged."""
     assert (await site.post("/api/ambient/", {"on": True})).status == 200
-    assert await logged() == [{"on": True}]
-    uses = len(database.uses)
-    for use in range(1, uses + 1):
-        database.fail(kind, use)
+    assert await logged_switch_changes() == [{"on": True}]
+    access_count = len(database.uses)
+    for failing_access in range(1, access_count + 1):
+        database.fail(kind, failing_access)
         assert (await site.post("/api/ambient/", {"on": False})).status == 503
         assert ambient().switched_on
         database.heal()
-    next_site = Ambient()
-    await next_site.begin()
-    assert next_site.switched_on
-    await next_site.close()
-    assert await logged() == [{"on": True}]
+    after_restart = Ambient()
+    await after_restart.begin()
+    assert after_restart.switched_on
+    await after_restart.close()
+    assert await logged_switch_changes() == [{"on": True}]
 
 
-async def test_a_switch_that_was_stored_without_an_acknowledgement_takes_effect(
+async def test_stored_switch_takes_effect_even_if_the_acknowledgement_is_lost(
     site: Site, database: DatabaseFaults
 ) -> None:
+    # With after=True the write is committed, but the connection breaks before the site gets the confirmation.
     database.fail("restarted", after=True)
     assert (await site.post("/api/ambient/", {"on": True})).json["on"] is True
     assert ambient().switched_on
@@ -152,4 +161,4 @@ async def test_a_switch_that_was_stored_without_an_acknowledgement_takes_effect(
     assert (await site.post("/api/ambient/", {"on": False})).status == 503
     database.heal()
     await until(lambda: not ambient().switched_on)
-    assert await logged() == [{"on": True}, {"on": False}]
+    assert await logged_switch_changes() == [{"on": True}, {"on": False}]

@@ -1,4 +1,4 @@
-"""Runs beside each other: names that differ, and words in place of the names of parameters."""
+"""Comparing benchmark runs: each run has a distinct title, and parameters appear under readable labels."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from consensus.benchmark.words import LABELS
 from tests.site.fakes import Site
 
 
-def row(
+def make_run(
     number: int, tps: float, engine: str = "paxos", name: str = "mine", **parameters: Any
 ) -> dict[str, Any]:
     latency = {"p50": 1.0, "p99": 2.0}
@@ -20,30 +20,27 @@ def row(
     return {"id": number, "name": name, "parameters": {"engine": engine}, "result": result}
 
 
-def test_the_same_load_on_two_systems_has_two_names() -> None:
+def test_title_names_the_engine_unless_it_is_paxos_or_already_in_the_name() -> None:
     from bankweb.benchmarks.comparing import title
 
-    assert title(row(4, 1.0)) == "4: mine"
-    assert title(row(5, 1.0, "postgres")) == "5: mine on PostgreSQL"
-    assert title(row(5, 1.0, "postgres", "PostgreSQL, default")) == "5: PostgreSQL, default"
+    assert title(make_run(4, 1.0)) == "4: mine"
+    assert title(make_run(5, 1.0, "postgres")) == "5: mine on PostgreSQL"
+    assert title(make_run(5, 1.0, "postgres", "PostgreSQL, default")) == "5: PostgreSQL, default"
 
 
-def test_every_parameter_has_words() -> None:
-    assert {field.name for field in msgspec.structs.fields(BenchOptions)} | {
-        *DEFAULT_BANK_SIZES,
-        "engine",
-        "preset",
-    } == LABELS.keys()
+def test_every_parameter_has_a_label() -> None:
+    option_names = {field.name for field in msgspec.structs.fields(BenchOptions)}
+    assert option_names | {*DEFAULT_BANK_SIZES, "engine", "preset"} == LABELS.keys()
 
 
-def test_what_differs_is_in_words() -> None:
+def test_differing_parameters_have_readable_labels_and_values() -> None:
     from bankweb.benchmarks.comparing import differing_parameters
 
-    rows = [
-        row(1, 1.0, cross_pct=20.0, rate=1_000.0, seed=1, preset=None),
-        row(2, 1.0, "postgres", cross_pct=0.0, rate=0.0, seed=1, preset="default"),
+    runs = [
+        make_run(1, 1.0, cross_pct=20.0, rate=1_000.0, seed=1, preset=None),
+        make_run(2, 1.0, "postgres", cross_pct=0.0, rate=0.0, seed=1, preset="default"),
     ]
-    assert differing_parameters(rows) == [
+    assert differing_parameters(runs) == [
         ("Preset", ["–", "default"]),
         ("System", ["Paxos Bank", "PostgreSQL"]),
         ("Rate per second", ["1,000", "as fast as it goes"]),
@@ -52,7 +49,7 @@ def test_what_differs_is_in_words() -> None:
 
 
 @pytest.mark.parametrize(
-    ("figures", "words"),
+    ("throughputs", "sentence"),
     [
         ([100.0], ""),
         ([100.0, 103.0], "All did about 103 operations a second."),
@@ -63,25 +60,28 @@ def test_what_differs_is_in_words() -> None:
         ([0.0, 9.0], "“2: mine” did most: 9 operations a second."),
     ],
 )
-def test_the_comparison_says_what_it_shows(figures: list[float], words: str) -> None:
+def test_comparison_sentence_summarizes_the_throughputs(throughputs: list[float], sentence: str) -> None:
     from bankweb.benchmarks.comparing import comparison_sentence
 
-    assert comparison_sentence([row(number, tps) for number, tps in enumerate(figures, 1)]) == words
+    assert (
+        comparison_sentence([make_run(number, tps) for number, tps in enumerate(throughputs, 1)]) == sentence
+    )
 
 
-async def test_the_page_has_the_names(site: Site) -> None:
+async def test_comparison_page_shows_titles_and_labels(site: Site) -> None:
     from bankweb.benchmarks.models import Benchmark
     from bankweb.benchmarks.records import records
     from bankweb.runs.records import DONE, now
 
-    keys = []
+    run_ids = []
     for engine in ("paxos", "postgres"):
-        made = row(1, 5.0, engine, cross_pct=float(len(engine)))
-        over = {"created": now(), "actor": "a", "name": "mine", "bank": "private", "status": DONE}
-        stored = Benchmark(**over, parameters=made["parameters"], result=made["result"])
-        await records.add(stored)
-        keys.append(stored.pk)
+        cross_pct = float(len(engine))  # any value that differs between the runs
+        run = make_run(1, 5.0, engine, cross_pct=cross_pct)
+        common_fields = {"created": now(), "actor": "a", "name": "mine", "bank": "private", "status": DONE}
+        row = Benchmark(**common_fields, parameters=run["parameters"], result=run["result"])
+        await records.add(row)
+        run_ids.append(row.pk)
     await site.sign_in()
-    page = (await site.get(f"/benchmarks/compare/?run={keys[0]}&run={keys[1]}", token=None)).text
-    assert f'<a href="/benchmarks/{keys[1]}/">{keys[1]}: mine on PostgreSQL</a>' in page
+    page = (await site.get(f"/benchmarks/compare/?run={run_ids[0]}&run={run_ids[1]}", token=None)).text
+    assert f'<a href="/benchmarks/{run_ids[1]}/">{run_ids[1]}: mine on PostgreSQL</a>' in page
     assert "Across clusters, %" in page and "cross_pct" not in page

@@ -1,4 +1,8 @@
-"""A throughput that is far from the predicted one is explained by what was recorded with both."""
+"""Explaining why the throughput after a redistribution of accounts is far from the prediction.
+
+The explanation uses the conditions that are recorded with each measurement: the workload that was running,
+and how busy the machine was.
+"""
 
 from __future__ import annotations
 
@@ -7,37 +11,48 @@ from typing import Any
 from bankweb.redistribution.conditions import conditions, why_not_as_predicted
 
 LOAD = "communities, from the redistribution page"
+"""The name of a workload."""
 BEFORE = {"cross_shard_pct": 66.0, "throughput_tps": 287.0, "load": LOAD, "processes_per_cpu": 0.8}
 PREDICTED = {"cross_shard_pct": 14.3, "throughput_tps": 579.0}
 
 
-def told(left: int = 0, **observed: Any) -> str:
-    figures = {"cross_shard_pct": 15.0, "throughput_tps": 97.0, "load": LOAD, "processes_per_cpu": 0.9}
-    return " ".join(why_not_as_predicted(BEFORE, PREDICTED, {**figures, **observed}, left))
+def explanation(not_moved: int = 0, **overrides: Any) -> str:
+    """The explanation for an observed throughput far below the prediction.
+
+    ``overrides`` replace observed values. ``not_moved`` counts the accounts of the plan that did not move.
+    """
+    metrics = {"cross_shard_pct": 15.0, "throughput_tps": 97.0, "load": LOAD, "processes_per_cpu": 0.9}
+    return " ".join(why_not_as_predicted(BEFORE, PREDICTED, {**metrics, **overrides}, not_moved))
 
 
-def test_a_throughput_near_the_prediction_needs_no_words() -> None:
-    assert told(throughput_tps=520.0) == ""
+def test_no_explanation_if_throughput_is_near_the_prediction_or_unknown() -> None:
+    assert explanation(throughput_tps=520.0) == ""
     assert why_not_as_predicted(BEFORE, PREDICTED, None, 0) == []
     assert why_not_as_predicted(BEFORE, {**PREDICTED, "throughput_tps": None}, BEFORE, 0) == []
 
 
 def test_each_cause_is_named_with_its_figures() -> None:
-    assert "97 transactions a second were measured and 579 predicted" in told()
-    assert "busy" not in told() and "had ended" not in told()
-    assert "load average per CPU was 13.2, compared with 0.8 before the plan" in told(processes_per_cpu=13.2)
-    assert f"The load “{LOAD}” had ended by then" in told(load="")
-    assert "The placement is not the cause: 15.0 % of the transactions cross clusters, 14.3 %" in told()
-    assert "40.0 % of the transactions cross clusters, not 14.3 % as predicted" in told(cross_shard_pct=40.0)
-    assert "12 accounts of the plan did not move" in told(left=12)
+    assert "97 transactions a second were measured and 579 predicted" in explanation()
+    assert "busy" not in explanation() and "had ended" not in explanation()
+    assert "load average per CPU was 13.2, compared with 0.8 before the plan" in explanation(
+        processes_per_cpu=13.2
+    )
+    assert f"The load “{LOAD}” had ended by then" in explanation(load="")
+    assert (
+        "The placement is not the cause: 15.0 % of the transactions cross clusters, 14.3 %" in explanation()
+    )
+    assert "40.0 % of the transactions cross clusters, not 14.3 % as predicted" in explanation(
+        cross_shard_pct=40.0
+    )
+    assert "12 accounts of the plan did not move" in explanation(not_moved=12)
 
 
-def test_plans_of_earlier_releases_have_no_conditions() -> None:
-    old = {"cross_shard_pct": 66.0, "throughput_tps": 287.0}
+def test_plans_of_earlier_releases_are_explained_without_conditions() -> None:
+    before_without_conditions = {"cross_shard_pct": 66.0, "throughput_tps": 287.0}
     observed = {"cross_shard_pct": 15.0, "throughput_tps": 97.0}
-    assert len(why_not_as_predicted(old, PREDICTED, observed, 0)) == 2
+    assert len(why_not_as_predicted(before_without_conditions, PREDICTED, observed, 0)) == 2
 
 
 def test_conditions_are_recorded_without_a_load() -> None:
-    found = conditions()
-    assert found["load"] == "" and found["processes_per_cpu"] >= 0
+    current_conditions = conditions()
+    assert current_conditions["load"] == "" and current_conditions["processes_per_cpu"] >= 0

@@ -1,4 +1,4 @@
-"""The page of one Paxos group: live, and of a recording."""
+"""The consensus page, which shows one cluster's Paxos group, either live or from a recording."""
 
 from __future__ import annotations
 
@@ -14,65 +14,67 @@ TRACE = (Path(__file__).parent.parent / "data" / "traces" / "consensus.ndjson").
 
 
 @pytest.fixture
-async def browser(site: Site) -> Site:
+async def signed_in_site(site: Site) -> Site:
     await site.sign_in()
     return site
 
 
-async def test_the_page_of_a_cluster_is_live(browser: Site) -> None:
-    page = await browser.get("/consensus/2/", token=None)
+async def test_the_page_of_a_cluster_is_live(signed_in_site: Site) -> None:
+    page = await signed_in_site.get("/consensus/2/", token=None)
     assert page.status == 200
     assert 'data-page="consensus"' in page.text
     assert 'data-consensus="2"' in page.text
     assert 'data-live="/ws/live/"' in page.text
     assert "data-replay=" not in page.text
-    assert "data-replays" in page.text, "it shows moments of recordings, too"
+    assert "data-replays" in page.text, "the live page can also show moments from recordings"
     assert 'data-moment="/consensus/2/"' in page.text
 
 
-async def test_without_a_script_it_says_what_needs_one_and_what_nodes_had_reported(browser: Site) -> None:
-    page = (await browser.get("/consensus/2/", token=None)).text
-    scriptless = " ".join(re.findall(r"<noscript>(.*?)</noscript>", page, re.DOTALL))
-    assert "needs JavaScript" in scriptless
-    assert re.findall(r'<th scope="row">(n\d)</th>', scriptless) == ["n4", "n5", "n6"]
-    assert "css/scriptless.css" in scriptless
-    assert 'class="stack needs-script"' in page, "nothing else waits for ever"
+async def test_without_javascript_page_shows_a_notice_and_a_table_of_nodes(signed_in_site: Site) -> None:
+    page = (await signed_in_site.get("/consensus/2/", token=None)).text
+    noscript_html = " ".join(re.findall(r"<noscript>(.*?)</noscript>", page, re.DOTALL))
+    assert "needs JavaScript" in noscript_html
+    assert re.findall(r'<th scope="row">(n\d)</th>', noscript_html) == ["n4", "n5", "n6"]
+    assert "css/scriptless.css" in noscript_html
+    assert 'class="stack needs-script"' in page, (
+        "parts that need JavaScript must be marked, or they would seem to load forever"
+    )
 
 
 @pytest.mark.parametrize("path", ["/consensus/99/", "/consensus/0/", "/consensus/x/"])
-async def test_there_is_no_page_of_a_cluster_that_is_not_there(browser: Site, path: str) -> None:
-    assert (await browser.get(path, token=None)).status == 404
+async def test_unknown_cluster_is_not_found(signed_in_site: Site, path: str) -> None:
+    assert (await signed_in_site.get(path, token=None)).status == 404
 
 
-async def test_without_a_number_it_is_the_first_cluster(browser: Site) -> None:
-    answer = await browser.get("/consensus/", token=None)
-    assert (answer.status, answer.headers["location"]) == (302, "/consensus/1/")
+async def test_url_without_a_cluster_redirects_to_the_first_cluster(signed_in_site: Site) -> None:
+    response = await signed_in_site.get("/consensus/", token=None)
+    assert (response.status, response.headers["location"]) == (302, "/consensus/1/")
 
 
-async def test_it_is_linked_from_the_navigation_and_from_each_cluster(browser: Site) -> None:
-    page = (await browser.get("/", token=None)).text
+async def test_page_is_linked_from_the_navigation_and_from_each_cluster(signed_in_site: Site) -> None:
+    page = (await signed_in_site.get("/", token=None)).text
     assert 'href="/consensus/"' in page
     assert 'href="/consensus/1/"' in page
     assert 'href="/consensus/2/"' in page
     assert "Go to Consensus" in page
 
 
-async def test_a_recording_is_shown_in_place_of_the_bank(
-    browser: Site, tmp_path: Path, settings: Any
+async def test_page_shows_a_recording_instead_of_the_live_bank(
+    signed_in_site: Site, tmp_path: Path, settings: Any
 ) -> None:
     settings.BANK_DATA = tmp_path / "data"
-    kind = {"content-type": "application/x-ndjson"}
-    told = (await browser.post("/api/recordings/", TRACE, headers=kind)).json
-    address = f"/consensus/3/?recording={told['id']}&t={told['end']}&slot=41"
-    page = await browser.get(address, token=None)
+    headers = {"content-type": "application/x-ndjson"}
+    recording = (await signed_in_site.post("/api/recordings/", TRACE, headers=headers)).json
+    url = f"/consensus/3/?recording={recording['id']}&t={recording['end']}&slot=41"
+    page = await signed_in_site.get(url, token=None)
     assert page.status == 200
-    assert f'data-replay="/api/recordings/{told["id"]}/"' in page.text
+    assert f'data-replay="/api/recordings/{recording["id"]}/"' in page.text
     assert 'data-live="/ws/live/"' not in page.text
-    assert f'href="/consensus/1/?recording={told["id"]}"' in page.text
-    assert (await browser.get("/consensus/1/?recording=nothing", token=None)).status == 404
-    assert (await browser.get(f"/consensus/4/?recording={told['id']}", token=None)).status == 404
+    assert f'href="/consensus/1/?recording={recording["id"]}"' in page.text
+    assert (await signed_in_site.get("/consensus/1/?recording=nothing", token=None)).status == 404
+    assert (await signed_in_site.get(f"/consensus/4/?recording={recording['id']}", token=None)).status == 404
 
 
-async def test_who_is_not_signed_in_is_sent_away(site: Site) -> None:
-    answer = await site.get("/consensus/1/", token=None)
-    assert answer.status in (302, 401, 403)
+async def test_page_requires_sign_in(site: Site) -> None:
+    response = await site.get("/consensus/1/", token=None)
+    assert response.status in (302, 401, 403)

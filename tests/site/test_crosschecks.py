@@ -1,4 +1,4 @@
-"""Checks across clusters: what is reported as broken, and what is not."""
+"""The live checks of two-phase commit: what they report as a violation, and what they allow."""
 
 from __future__ import annotations
 
@@ -10,45 +10,60 @@ Workers = dict[int, FakeWorker]
 TX = f"{'ab' * 16}-7"
 
 
-def ended(workers: Workers, participant: dict[str, Any], coordinator: dict[str, Any] | None) -> None:
-    """Cluster 2 took part in a transaction that cluster 1 coordinates."""
-    row = {"tx": TX, "coordinator": 1, **participant}
-    known = [] if coordinator is None else [{"tx": TX, **coordinator}]
-    workers[4].answers["ends"] = {"applied": 1, "finished": [row], "known": []}
-    workers[1].answers["ends"] = lambda txs=(): {"applied": 1, "finished": [], "known": known if txs else []}
+def set_outcomes(workers: Workers, participant: dict[str, Any], coordinator: dict[str, Any] | None) -> None:
+    """Set the outcome of ``TX`` in its participant (cluster 2) and in its coordinator (cluster 1).
+
+    In an outcome, ``number`` identifies the attempt. The coordinator's ``number`` is None once all
+    participants have acknowledged its decision. Pass ``coordinator=None`` if it has forgotten ``TX``.
+    """
+    participant_outcome = {"tx": TX, "coordinator": 1, **participant}
+    decisions = [] if coordinator is None else [{"tx": TX, **coordinator}]
+    # Nodes 4 and 1 lead the two clusters. The query "ends" asks a node for the outcomes of transactions.
+    workers[4].answers["ends"] = {"applied": 1, "finished": [participant_outcome], "known": []}
+    workers[1].answers["ends"] = lambda txs=(): {
+        "applied": 1,
+        "finished": [],
+        "known": decisions if txs else [],
+    }
 
 
-async def twice(check: Any) -> Any:
+async def run_twice(check: Any) -> Any:
+    """Return the second verdict, because a mismatch counts only if two runs in a row find it."""
     await check.run_check()
     return await check.run_check()
 
 
-async def test_ends_that_differ_are_told_once_they_last(site: Site, workers: Workers) -> None:
+async def test_differing_outcomes_are_reported_only_if_they_persist(site: Site, workers: Workers) -> None:
     from bankweb.observatory.crosschecks import Atomic
 
-    ended(workers, {"number": 3, "commit": False}, {"number": None, "commit": True})
+    set_outcomes(workers, {"number": 3, "commit": False}, {"number": None, "commit": True})
     check = Atomic()
-    assert (await check.run_check())["ok"], "the participant may have applied it meanwhile"
+    assert (await check.run_check())["ok"], "a mismatch that was seen only once may be temporary"
     verdict = await check.run_check()
     assert (verdict["name"], verdict["ok"]) == ("2PC atomic", False)
     assert verdict["detail"] == f"{TX} aborted in cluster 2, committed in cluster 1"
-    ended(workers, {"number": 3, "commit": True}, {"number": 3, "commit": False})
-    assert not (await twice(Atomic()))["ok"]
+    set_outcomes(workers, {"number": 3, "commit": True}, {"number": 3, "commit": False})
+    assert not (await run_twice(Atomic()))["ok"]
 
 
-async def test_ends_that_agree_and_what_cannot_be_compared(site: Site, workers: Workers) -> None:
+async def test_matching_or_incomparable_outcomes_are_not_violations(site: Site, workers: Workers) -> None:
     from bankweb.observatory.crosschecks import Atomic
 
-    assert await twice(Atomic()) is None, "nobody answered"
-    ended(workers, {"number": 3, "commit": True}, None)
-    assert await twice(Atomic()) is None, "its client has settled it: the coordinator forgot"
-    ended(workers, {"number": 3, "commit": True}, {"number": None, "commit": True})
-    assert (await twice(Atomic()))["detail"] == "1 transactions had the same outcome in all their clusters"
-    ended(workers, {"number": 3, "commit": False}, {"number": 5, "commit": True})
-    assert (await twice(Atomic()))["ok"], "a later attempt is under way"
+    assert await run_twice(Atomic()) is None, "no node has answered the query yet"
+    set_outcomes(workers, {"number": 3, "commit": True}, None)
+    assert await run_twice(Atomic()) is None, (
+        "the coordinator forgot the transaction once its client had the outcome"
+    )
+    set_outcomes(workers, {"number": 3, "commit": True}, {"number": None, "commit": True})
+    verdict = await run_twice(Atomic())
+    assert verdict["detail"] == "1 transactions had the same outcome in all their clusters"
+    set_outcomes(workers, {"number": 3, "commit": False}, {"number": 5, "commit": True})
+    assert (await run_twice(Atomic()))["ok"], "a later attempt is under way"
 
 
-async def test_locks_that_stay_are_told_unless_a_cluster_has_no_leader(site: Site, workers: Workers) -> None:
+async def test_long_held_locks_are_reported_unless_the_coordinator_has_no_leader(
+    site: Site, workers: Workers
+) -> None:
     from bankweb.observatory.crosschecks import LOCK_TIME_MAX_S, Locks
 
     now = 0.0

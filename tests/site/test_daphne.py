@@ -1,4 +1,11 @@
-"""Bodies and answers under a real Daphne: neither fills the site's disk or memory, whoever sends or reads."""
+"""Request and response bodies under a real Daphne server: no client can fill the site's disk or memory.
+
+The server is :mod:`tests.site.daphne_site`, which adds three URLs to the site:
+
+* ``/test/stream?pieces=N`` streams N pieces of 64 KiB.
+* ``/test/sent`` returns the number of pieces that have been sent so far.
+* ``/test/patience?s=N`` sets the stall timeout: how many seconds a client may leave a response unread.
+"""
 
 from __future__ import annotations
 
@@ -18,16 +25,18 @@ import pytest
 pytestmark = pytest.mark.process
 TIMEOUT_S = 20
 MIB = 1 << 20
-TOKEN = "Authorization: Token the-token"
-PIECE = 64 << 10
+TOKEN_HEADER = "Authorization: Token the-token"
+PIECE_BYTES = 64 << 10
+LAST_CHUNK = b"\r\n0\r\n\r\n"
+"""The end of a response with chunked encoding."""
 Address = tuple[str, int]
 
 
 @pytest.fixture(scope="module")
-def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Address]:
-    """Where a site without a bank listens."""
-    data = tmp_path_factory.mktemp("data")
-    environment = {**os.environ, "PAXOS_BANK_DATA": str(data), "PAXOS_BANK_TOKEN": "the-token"}
+def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Address]:
+    """Start a site that has no bank behind it, and yield its address."""
+    data_folder = tmp_path_factory.mktemp("data")
+    environment = {**os.environ, "PAXOS_BANK_DATA": str(data_folder), "PAXOS_BANK_TOKEN": "the-token"}
     with socket.create_server(("127.0.0.1", 0)) as listener:
         command = [sys.executable, "-m", "tests.site.daphne_site", str(listener.fileno())]
         root = Path(__file__).parents[2]
@@ -47,8 +56,8 @@ def get(address: Address, path: str, **headers: str) -> http.client.HTTPResponse
     return connection.getresponse()
 
 
-def begin(address: Address, path: str, *headers: str, method: str = "POST") -> socket.socket:
-    """A connection on which the head of a request was sent, and nothing of its body."""
+def send_head(address: Address, path: str, *headers: str, method: str = "POST") -> socket.socket:
+    """Open a connection with a small receive buffer, and send a request's line and headers but no body."""
     client = socket.socket()
     client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4_096)
     client.settimeout(TIMEOUT_S)
@@ -57,35 +66,37 @@ def begin(address: Address, path: str, *headers: str, method: str = "POST") -> s
     return client
 
 
-def answer_of(client: socket.socket) -> tuple[int, bytes]:
-    """The answer to a request whose body the site refuses."""
-    answer = http.client.HTTPResponse(client)
-    answer.begin()
-    assert answer.getheader("connection") == "close"
-    return answer.status, answer.read()
+def read_refusal(client: socket.socket) -> tuple[int, bytes]:
+    """Read the status and body of the response to a request whose body the site refuses."""
+    response = http.client.HTTPResponse(client)
+    response.begin()
+    assert response.getheader("connection") == "close"
+    return response.status, response.read()
 
 
-def signed_in(address: Address) -> str:
+def session_cookie_header(address: Address) -> str:
     cookie = get(address, "/?token=the-token").getheader("set-cookie") or ""
     return f"Cookie: {cookie.partition(';')[0]}"
 
 
-@pytest.mark.parametrize("expects", [(), ("Expect: 100-continue",)])
+@pytest.mark.parametrize("expect_headers", [(), ("Expect: 100-continue",)])
 def test_a_body_over_the_limit_is_refused_before_it_is_sent(
-    served: Address, expects: tuple[str, ...]
+    address: Address, expect_headers: tuple[str, ...]
 ) -> None:
-    length = f"Content-Length: {300 * MIB}"
-    for path, most in (("/api/transactions/", 4 * MIB), ("/api/recordings/", 96 * MIB)):
-        with closing(begin(served, path, TOKEN, length, *expects)) as client:
-            status, body = answer_of(client)
-            assert (status, str(most).encode() in body) == (413, True)
-    with closing(begin(served, "/testsets/", signed_in(served), length, *expects)) as client:
-        status, body = answer_of(client)
+    length_header = f"Content-Length: {300 * MIB}"
+    for path, limit_bytes in (("/api/transactions/", 4 * MIB), ("/api/recordings/", 96 * MIB)):
+        with closing(send_head(address, path, TOKEN_HEADER, length_header, *expect_headers)) as client:
+            status, body = read_refusal(client)
+            assert (status, str(limit_bytes).encode() in body) == (413, True)
+    with closing(
+        send_head(address, "/testsets/", session_cookie_header(address), length_header, *expect_headers)
+    ) as client:
+        status, body = read_refusal(client)
         assert (status, b"takes 4.0\xc2\xa0MB at most" in body) == (413, True)
 
 
-def test_a_stranger_sends_no_file(served: Address) -> None:
-    for path, length, expected in (
+def test_unauthenticated_upload_is_refused_before_it_is_sent(address: Address) -> None:
+    for path, length, expected_status in (
         ("/api/recordings/", 10, 401),
         ("/api/recordings", 10, 401),
         ("/api/transactions/", 100_000, 401),
@@ -93,92 +104,103 @@ def test_a_stranger_sends_no_file(served: Address) -> None:
         ("/sign-in/", 100_000, 413),
     ):
         for headers in ((), ("Cookie: bank_session=none",), ("Authorization: Token wrong",)):
-            with closing(begin(served, path, f"Content-Length: {length}", *headers)) as client:
-                assert answer_of(client)[0] == expected, path
+            with closing(send_head(address, path, f"Content-Length: {length}", *headers)) as client:
+                assert read_refusal(client)[0] == expected_status, path
 
 
-def test_a_body_in_chunks_is_cut_where_it_passes_the_limit(served: Address) -> None:
-    chunk = b"%x\r\n%s\r\n" % (PIECE, b" " * PIECE)
-    for headers, most, expected in (((), 12 * MIB, 401), ((TOKEN,), 20 * MIB, 413)):
-        with closing(begin(served, "/api/transactions/", "Transfer-Encoding: chunked", *headers)) as client:
+def test_chunked_body_is_refused_once_it_exceeds_the_limit(address: Address) -> None:
+    chunk = b"%x\r\n%s\r\n" % (PIECE_BYTES, b" " * PIECE_BYTES)
+    for headers, max_bytes, expected_status in (((), 12 * MIB, 401), ((TOKEN_HEADER,), 20 * MIB, 413)):
+        with closing(
+            send_head(address, "/api/transactions/", "Transfer-Encoding: chunked", *headers)
+        ) as client:
             client.settimeout(0)
-            sent = 0
-            while not (ready := select.select([client], [client], [], TIMEOUT_S))[0] and sent < most:
-                assert ready[1], "the site neither reads nor answers"
-                sent += client.send(chunk[sent % len(chunk) :])
-            assert sent < most
+            sent_bytes = 0
+            # Send chunks until the response arrives, which must happen before max_bytes are sent.
+            while True:
+                readable, writable, _ = select.select([client], [client], [], TIMEOUT_S)
+                if readable or sent_bytes >= max_bytes:
+                    break
+                assert writable, "the site neither reads nor answers"
+                sent_bytes += client.send(chunk[sent_bytes % len(chunk) :])
+            assert sent_bytes < max_bytes
             client.settimeout(TIMEOUT_S)
-            answer = http.client.HTTPResponse(client)
-            answer.begin()
-            assert answer.status == expected
+            response = http.client.HTTPResponse(client)
+            response.begin()
+            assert response.status == expected_status
 
 
-def test_who_has_signed_in_sends_as_before(served: Address) -> None:
-    connection = http.client.HTTPConnection(*served, timeout=TIMEOUT_S)
-    name, _, value = signed_in(served).partition(": ")
-    for headers in ({"Authorization": "Token the-token"}, {name: value}):
+def test_authenticated_client_may_send_a_large_body(address: Address) -> None:
+    connection = http.client.HTTPConnection(*address, timeout=TIMEOUT_S)
+    header_name, _, cookie = session_cookie_header(address).partition(": ")
+    for headers in ({"Authorization": "Token the-token"}, {header_name: cookie}):
         for body in (b"x" * 3 * MIB, iter([b"x" * MIB] * 3)):
             connection.request(
                 "POST", "/api/recordings/", body, {"Content-Type": "application/gzip", **headers}
             )
-            answer = connection.getresponse()
-            text = answer.read()
-            if name in headers:
-                # Only a page has the token that guards against forged requests.
-                assert (answer.status, b"The form is older" in text) == (403, True), text
+            response = connection.getresponse()
+            text = response.read()
+            if header_name in headers:
+                # A request with a session cookie also needs a CSRF token, which this one lacks.
+                assert (response.status, b"The form is older" in text) == (403, True), text
             else:
-                assert (answer.status, b"line 1" in text) == (400, True), text
+                # The body reached the view, which finds that it is not a valid recording.
+                assert (response.status, b"line 1" in text) == (400, True), text
 
 
-def test_a_stream_waits_for_a_client_that_does_not_read(served: Address) -> None:
-    pieces = 16 * MIB // PIECE
-    with closing(begin(served, f"/test/stream?pieces={pieces}", method="GET")) as slow:
-        assert slow.recv(1) == b"H"
-        # A client that reads gets the same meanwhile, so there was time for both.
-        assert len(get(served, f"/test/stream?pieces={pieces}").read()) == 16 * MIB
-        assert int(get(served, "/test/sent").read()) < 1.5 * pieces
-        assert slow.recv(11).startswith(b"TTP/1.1 200")
-        slow.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, MIB)
-        rest = b""
-        while not rest.endswith(b"\r\n0\r\n\r\n"):
-            rest = rest[-8:] + slow.recv(MIB)
-    assert int(get(served, "/test/sent").read()) == 2 * pieces
+def test_a_stream_waits_for_a_client_that_does_not_read(address: Address) -> None:
+    piece_count = 16 * MIB // PIECE_BYTES
+    with closing(send_head(address, f"/test/stream?pieces={piece_count}", method="GET")) as idle_client:
+        assert idle_client.recv(1) == b"H"
+        # Meanwhile a second client reads a whole stream, so the site had time to send the first one too.
+        # Yet less than half of the first stream may have been sent.
+        assert len(get(address, f"/test/stream?pieces={piece_count}").read()) == 16 * MIB
+        assert int(get(address, "/test/sent").read()) < 1.5 * piece_count
+        assert idle_client.recv(11).startswith(b"TTP/1.1 200")
+        idle_client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, MIB)
+        tail = b""
+        while not tail.endswith(LAST_CHUNK):
+            tail = tail[-8:] + idle_client.recv(MIB)
+    assert int(get(address, "/test/sent").read()) == 2 * piece_count
 
 
-def test_a_refused_client_that_sends_on_is_let_go(served: Address) -> None:
-    with closing(begin(served, "/api/recordings/", f"Content-Length: {90 * MIB}")) as client:
-        assert answer_of(client)[0] == 401
-        assert sent_until_closed(client, b" " * MIB) < 30 * MIB
+def test_refused_client_that_keeps_sending_is_disconnected(address: Address) -> None:
+    with closing(send_head(address, "/api/recordings/", f"Content-Length: {90 * MIB}")) as client:
+        assert read_refusal(client)[0] == 401
+        assert send_until_closed(client, b" " * MIB) < 30 * MIB
 
 
-def test_a_client_that_never_reads_is_let_go(served: Address) -> None:
-    get(served, "/test/patience?s=0.2").read()
+def test_client_that_never_reads_is_disconnected(address: Address) -> None:
+    get(address, "/test/patience?s=0.2").read()
     try:
-        with closing(begin(served, "/test/stream?pieces=1000", method="GET")) as stuck:
-            assert sent_until_closed(stuck, b"\r\n") > 0
+        with closing(send_head(address, "/test/stream?pieces=1000", method="GET")) as stuck_client:
+            assert send_until_closed(stuck_client, b"\r\n") > 0
     finally:
-        get(served, "/test/patience?s=60").read()
+        get(address, "/test/patience?s=60").read()
 
 
-def test_a_client_that_reads_slowly_is_not(served: Address) -> None:
-    get(served, "/test/patience?s=0.5").read()
+def test_client_that_reads_slowly_stays_connected(address: Address) -> None:
+    get(address, "/test/patience?s=0.5").read()
     try:
-        with closing(begin(served, "/test/stream?pieces=400", method="GET")) as slow:
+        with closing(send_head(address, "/test/stream?pieces=400", method="GET")) as slow_client:
             for _ in range(40):
-                assert slow.recv(PIECE)
-                time.sleep(0.05)  # it is slow: in all this takes longer than the site's patience
-            rest = b""
-            while not rest.endswith(b"\r\n0\r\n\r\n"):
-                rest = rest[-8:] + slow.recv(MIB)
+                assert slow_client.recv(PIECE_BYTES)
+                time.sleep(0.05)  # in total, these pauses exceed the stall timeout
+            tail = b""
+            while not tail.endswith(LAST_CHUNK):
+                tail = tail[-8:] + slow_client.recv(MIB)
     finally:
-        get(served, "/test/patience?s=60").read()
+        get(address, "/test/patience?s=60").read()
 
 
-def sent_until_closed(client: socket.socket, data: bytes) -> int:
-    """How much the site, or the system for it, takes before the connection is gone."""
-    sent = 0
+def send_until_closed(client: socket.socket, data: bytes) -> int:
+    """Send ``data`` repeatedly until the connection breaks.
+
+    Returns the number of bytes sent, including those that only reached the kernel's buffers.
+    """
+    sent_bytes = 0
     try:
         while True:
-            sent += client.send(data)
+            sent_bytes += client.send(data)
     except ConnectionError:
-        return sent
+        return sent_bytes

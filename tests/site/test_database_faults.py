@@ -1,4 +1,7 @@
-"""The fault layer itself: what it counts, and that what it breaks is broken."""
+"""Tests of the helper :mod:`tests.site.database_faults`, which makes the site's database fail.
+
+The helper records each read and write of the database as a "use", and can inject a fault at any of them.
+"""
 
 from __future__ import annotations
 
@@ -9,29 +12,31 @@ from tests.site.fakes import FakeBank, Site
 
 URL = "/api/transactions/"
 TRANSFER = {"sender": 1, "receiver": 2, "amount": 3}
-KEY = {"Idempotency-Key": "k"}
+KEY_HEADER = {"Idempotency-Key": "k"}
 
 
-async def test_uses_are_told_by_name_in_order(site: Site, database: DatabaseFaults) -> None:
-    answer = await site.post(URL, TRANSFER, headers=KEY)
+async def test_uses_are_recorded_by_name_and_in_order(site: Site, database: DatabaseFaults) -> None:
+    response = await site.post(URL, TRANSFER, headers=KEY_HEADER)
     assert database.uses == ["write claim", "write store_transactions"]
-    await site.get(f"{URL}{answer.json['id']}/")
+    await site.get(f"{URL}{response.json['id']}/")
     assert database.uses[2:] == ["read find"]
 
 
 @pytest.mark.parametrize("kind", KINDS)
-async def test_a_write_that_fails_leaves_nothing(
+async def test_failed_write_leaves_nothing_behind(
     site: Site, bank: FakeBank, database: DatabaseFaults, kind: str
 ) -> None:
     database.fail(kind)
-    assert (await site.post(URL, TRANSFER, headers=KEY)).status == 503
+    assert (await site.post(URL, TRANSFER, headers=KEY_HEADER)).status == 503
     assert not bank.submitted
     database.heal()
-    assert (await site.post(URL, TRANSFER, headers=KEY)).status == 200
+    assert (await site.post(URL, TRANSFER, headers=KEY_HEADER)).status == 200
     assert len(bank.submitted) == 1
 
 
-async def test_reads_go_on_unless_the_database_is_gone(site: Site, database: DatabaseFaults) -> None:
+async def test_reads_fail_only_while_the_database_is_unreachable(
+    site: Site, database: DatabaseFaults
+) -> None:
     statuses = {}
     for kind in KINDS:
         database.fail(kind)
@@ -39,7 +44,7 @@ async def test_reads_go_on_unless_the_database_is_gone(site: Site, database: Dat
     assert statuses == {"locked": [200, 200], "full": [200, 200], "gone": [503, 503], "restarted": [503, 200]}
 
 
-async def test_a_lost_acknowledgement_is_one_of_a_write_that_was_done(
+async def test_write_with_a_lost_acknowledgement_is_still_committed(
     site: Site, database: DatabaseFaults
 ) -> None:
     from bankweb.ledger import records

@@ -1,4 +1,4 @@
-"""A full disk is said where people and programs look, with its folder and what to do."""
+"""Pages and the REST API report a full disk, and name the folder and the remedy."""
 
 from __future__ import annotations
 
@@ -13,16 +13,22 @@ from consensus.supervisor import control_socket
 from tests.site.fakes import FakeWorker, Site, until
 
 Workers = dict[int, FakeWorker]
-DIED = {"state": "down", "wanted": "up", "exit": 3, "uptime_s": 0.0, "reason": "stopped with status 3"}
-RUNS = {"state": "running", "wanted": "up", "exit": None, "uptime_s": 99.0, "reason": ""}
+CRASHED_STATUS = {
+    "state": "down",
+    "wanted": "up",
+    "exit": 3,
+    "uptime_s": 0.0,
+    "reason": "stopped with status 3",
+}
+RUNNING_STATUS = {"state": "running", "wanted": "up", "exit": None, "uptime_s": 99.0, "reason": ""}
 
 
 @pytest.fixture
-async def processes(site: Site, settings: Any, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Any]:
-    """Status of the six node processes, as their supervisor tells it; asked for each time."""
+async def process_statuses(site: Site, settings: Any, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Any]:
+    """The status of the six node processes, as a fake supervisor reports it. The site's cache is disabled."""
     from bankweb.orchestration import processes
 
-    statuses = {str(node): dict(RUNS) for node in range(1, 7)}
+    statuses = {str(node): dict(RUNNING_STATUS) for node in range(1, 7)}
     path = Path(settings.BANK_DATA) / "supervisor.sock"
     server = await control_socket.serve(path, lambda request: {"nodes": statuses, "site": None})
     monkeypatch.setattr(processes, "FRESH_S", 0.0)
@@ -37,16 +43,16 @@ async def processes(site: Site, settings: Any, monkeypatch: pytest.MonkeyPatch) 
 
 
 @pytest.fixture
-def free(monkeypatch: pytest.MonkeyPatch) -> dict[str, int]:
-    """Free bytes of all disks, under ``bytes``."""
+def free_space(monkeypatch: pytest.MonkeyPatch) -> dict[str, int]:
+    """A dict whose entry ``bytes`` sets the free space of all disks."""
     from bankweb.orchestration import disks
 
-    room = {"bytes": 1 << 40}
-    monkeypatch.setattr(disks, "_free_bytes", lambda folder: room["bytes"])
-    return room
+    space = {"bytes": 1 << 40}
+    monkeypatch.setattr(disks, "_free_bytes", lambda folder: space["bytes"])
+    return space
 
 
-async def _ready(site: Site, workers: Workers) -> None:
+async def _wait_until_ready(site: Site, workers: Workers) -> None:
     from bankweb.orchestration.node_connections import connections
 
     await until(lambda: all(view.reports for view in connections().nodes.values()))
@@ -54,76 +60,81 @@ async def _ready(site: Site, workers: Workers) -> None:
 
 
 async def test_a_node_on_a_full_disk_says_why_it_is_down(
-    site: Site, workers: Workers, processes: Any, free: dict[str, int], settings: Any
+    site: Site, workers: Workers, process_statuses: Any, free_space: dict[str, int], settings: Any
 ) -> None:
-    await _ready(site, workers)
-    free["bytes"] = 5 << 20
+    await _wait_until_ready(site, workers)
+    free_space["bytes"] = 5 << 20
     await workers[3].close()
-    processes["3"] = DIED
+    process_statuses["3"] = CRASHED_STATUS
     node = (await site.get("/api/nodes/3/")).json
     assert (node["state"], node["reason"]) == ("down", "stopped with status 3")
     assert (await site.get("/api/nodes/2/")).json["reason"] == ""
-    ready = await site.get("/api/health/ready/")
-    assert ready.status == 200, "the other two are a majority, and the site has room for its database"
-    [said] = ready.json["disks"]
-    assert said.startswith(
+    readiness = await site.get("/api/health/ready/")
+    assert readiness.status == 200, "two of three nodes are up, and the site's database still has room"
+    [warning] = readiness.json["disks"]
+    assert warning.startswith(
         f"The disk of {settings.BANK_DATA} is full: there is no room for node 3. Free 9 MiB or more"
     )
-    stranger = await site.get("/api/health/ready/", token=None)
-    assert stranger.json["disks"] == ["no room for node 3"]
-    assert str(settings.BANK_DATA) not in stranger.text
+    anonymous_response = await site.get("/api/health/ready/", token=None)
+    assert anonymous_response.json["disks"] == ["no room for node 3"]
+    assert str(settings.BANK_DATA) not in anonymous_response.text
 
 
-async def test_a_disk_that_fails_with_room_on_it_is_told_by_how_the_node_ended(
-    site: Site, workers: Workers, processes: Any, free: dict[str, int], settings: Any
+async def test_write_failure_with_free_space_is_detected_from_the_exit_status(
+    site: Site, workers: Workers, process_statuses: Any, free_space: dict[str, int], settings: Any
 ) -> None:
-    """A quota, a limit of file sizes, a device with errors. It is over when the node takes part again."""
-    await _ready(site, workers)
+    """The cause may be a quota, a file size limit or a faulty device.
+
+    The warning stays after the process has restarted, until the node has reconnected to the site.
+    """
+    await _wait_until_ready(site, workers)
     await workers[3].close()
-    processes["3"] = DIED
-    expected = [f"Node 3 cannot write to {settings.BANK_DATA}/node-3: stopped with status 3."]
-    assert (await site.get("/api/health/ready/")).json["disks"] == expected
-    processes["3"] = RUNS | {"uptime_s": 0.5}
-    assert (await site.get("/api/health/ready/")).json["disks"] == expected
-    again = FakeWorker(site.application, 3, leader=1)
-    await again.connect()
+    process_statuses["3"] = CRASHED_STATUS
+    expected_warnings = [f"Node 3 cannot write to {settings.BANK_DATA}/node-3: stopped with status 3."]
+    assert (await site.get("/api/health/ready/")).json["disks"] == expected_warnings
+    process_statuses["3"] = RUNNING_STATUS | {"uptime_s": 0.5}
+    assert (await site.get("/api/health/ready/")).json["disks"] == expected_warnings
+    restarted_worker = FakeWorker(site.application, 3, leader=1)
+    await restarted_worker.connect()
     assert (await site.get("/api/health/ready/")).json["disks"] == []
-    await again.close()
+    await restarted_worker.close()
 
 
-async def test_a_full_disk_under_the_site_is_on_every_page_and_goes_away(
-    site: Site, workers: Workers, processes: Any, free: dict[str, int], settings: Any
+async def test_full_site_disk_is_shown_on_every_page_until_space_is_freed(
+    site: Site, workers: Workers, process_statuses: Any, free_space: dict[str, int], settings: Any
 ) -> None:
-    await _ready(site, workers)
+    await _wait_until_ready(site, workers)
     await site.sign_in()
     page = await site.get("/help/", token=None)
     assert "is full" not in page.text
     socket = site.live()
     assert (await socket.connect())[0]
 
-    async def told(*, ok: bool) -> dict[str, Any]:
+    async def next_disk_check(*, ok: bool) -> dict[str, Any]:
         while True:
             message = json.loads(await socket.receive_from(10))
             for event in message.get("events", ()):
                 if event["k"] == "check" and event["name"] == "disks have room" and event["ok"] is ok:
                     return dict(event)
 
-    free["bytes"] = 0
-    said = (
+    free_space["bytes"] = 0
+    warning = (
         f"The disk of {settings.BANK_DATA} is full: there is no room for the site and nodes 1, 2, 3, 4, 5, 6."
     )
-    assert (await told(ok=False))["detail"].startswith(said)
+    assert (await next_disk_check(ok=False))["detail"].startswith(warning)
     for path in ("/", "/help/", "/transactions/", "/nowhere/"):
-        assert said in (await site.get(path, token=None)).text, path
-    ready = await site.get("/api/health/ready/", token=None)
-    assert (ready.status, ready.json["detail"]) == (503, "the disk of the site is full")
-    free["bytes"] = 1 << 30
-    await told(ok=True)
+        assert warning in (await site.get(path, token=None)).text, path
+    readiness = await site.get("/api/health/ready/", token=None)
+    assert (readiness.status, readiness.json["detail"]) == (503, "the disk of the site is full")
+    free_space["bytes"] = 1 << 30
+    await next_disk_check(ok=True)
     assert "is full" not in (await site.get("/", token=None)).text
     assert (await site.get("/api/health/ready/", token=None)).status == 200
     await socket.disconnect()
 
 
-async def test_a_node_elsewhere_is_down_for_what_the_site_has_seen(site: Site, workers: Workers) -> None:
+async def test_node_without_a_local_supervisor_reports_the_lost_connection(
+    site: Site, workers: Workers
+) -> None:
     await workers[5].close()
     assert (await site.get("/api/nodes/5/")).json["reason"] == "its control connection ended"

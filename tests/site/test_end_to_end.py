@@ -1,4 +1,4 @@
-"""The site with a real bank of one cluster behind it: live stream, batches, faults, reset."""
+"""The site with a real bank of one cluster behind it: live stream, batches, faults and reset."""
 
 from __future__ import annotations
 
@@ -20,53 +20,65 @@ WAIT_S = 60
 
 
 @pytest.fixture(scope="module")
-def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
-    """One bank for all tests here. Nothing may have gone wrong in the site when it ends."""
-    data = tmp_path_factory.mktemp("end-to-end") / "bank"
-    config = data.with_suffix(".yaml")
+def shared_bank(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
+    """One bank for all tests of this module. At teardown, the site's log must show no unexpected error."""
+    data_folder = tmp_path_factory.mktemp("end-to-end") / "bank"
+    config = data_folder.with_suffix(".yaml")
+    # One cluster of three nodes, and 90 accounts with a balance of 10 each.
     config.write_text(topology_file.dump(small_topology(1, 3, 90, 10)), encoding="utf-8")
-    with runbank(data, "--config", str(config)) as bank:
+    with runbank(data_folder, "--config", str(config)) as bank:
         yield bank
-    log = (data / "logs" / "site.log").read_text(encoding="utf-8")
+    log = (data_folder / "logs" / "site.log").read_text(encoding="utf-8")
     assert "Traceback" not in log, log
     assert "unforeseen" not in log, log
 
 
 @pytest.fixture
-async def bank(running: Running) -> Running:
-    """The bank, every node up, all accounts as at first."""
+async def bank(shared_bank: Running) -> Running:
+    """The shared bank, with every node up and all accounts reset to their initial balances."""
 
-    async def nodes() -> list[dict[str, Any]]:
-        told: list[dict[str, Any]] = (await rest(running, "GET", "nodes/"))[1]["results"]
-        return told
+    async def fetch_nodes() -> list[dict[str, Any]]:
+        nodes: list[dict[str, Any]] = (await call_api(shared_bank, "GET", "nodes/"))[1]["results"]
+        return nodes
 
-    await until(nodes, lambda rows: all(row["state"] == "up" for row in rows))
-    assert (await rest(running, "POST", "reset/"))[0] == 200
-    await until(lambda: rest(running, "GET", "health/ready/"), lambda told: told[0] == 200)
-    return running
+    await poll_until(fetch_nodes, lambda rows: all(row["state"] == "up" for row in rows))
+    assert (await call_api(shared_bank, "POST", "reset/"))[0] == 200
+    await poll_until(lambda: call_api(shared_bank, "GET", "health/ready/"), is_ok)
+    return shared_bank
 
 
-async def rest(bank: Running, method: str, path: str, body: Any = None, **headers: str) -> tuple[int, Any]:
+async def call_api(
+    bank: Running, method: str, path: str, body: Any = None, **headers: str
+) -> tuple[int, Any]:
+    """Send a request to the REST API, and return the status and the JSON body."""
     return await asyncio.to_thread(bank.rest, method, path, body, **headers)
 
 
-async def until(ask: Any, holds: Any) -> Any:
-    """Ask until the answer is as wanted, and return it."""
+def is_ok(response: tuple[int, Any]) -> bool:
+    status, _ = response
+    return status == 200
+
+
+async def poll_until(fetch: Any, condition: Any) -> Any:
+    """Await ``fetch()`` repeatedly until its result meets ``condition``, and return that result."""
     async with asyncio.timeout(WAIT_S):
-        while not holds(told := await ask()):  # noqa: ASYNC110  (another process is asked)
+        while not condition(result := await fetch()):  # noqa: ASYNC110  (polls another process)
             await asyncio.sleep(0.05)
-    return told
+    return result
 
 
-def live(bank: Running) -> Any:
+def connect_live_stream(bank: Running) -> Any:
     url = f"{bank.base.replace('http', 'ws')}/ws/live/"
     return websockets.connect(url, additional_headers={"Authorization": f"Token {bank.token}"})
 
 
-async def _follow(socket: Any, state: dict[str, Any], holds: Any) -> dict[str, Any]:
-    """Fold frames until ``holds(state)``."""
+async def _follow_until(socket: Any, state: dict[str, Any], condition: Any) -> dict[str, Any]:
+    """Apply the live stream's messages to ``state`` until it meets ``condition``, and return the new state.
+
+    A ``key`` message holds a complete state. A ``frame`` holds events, and must be acknowledged by number.
+    """
     async with asyncio.timeout(WAIT_S):
-        while not holds(state):
+        while not condition(state):
             message = json.loads(await socket.recv())
             assert message["type"] in ("frame", "key"), message
             if message["type"] == "key":
@@ -78,87 +90,100 @@ async def _follow(socket: Any, state: dict[str, Any], holds: Any) -> dict[str, A
 
 
 async def test_the_live_stream_shows_transfers_failures_and_elections(bank: Running) -> None:
-    async with live(bank) as socket:
-        state = await _follow(socket, fold.empty(), lambda s: s["clusters"])
-        state = await _follow(socket, state, lambda s: s["clusters"]["1"]["leader"] == 1)
-        status, sent = await rest(bank, "POST", "transactions/", {"sender": 1, "receiver": 2, "amount": 3})
-        assert (status, sent["outcome"]) == (200, "committed")
-        slot = sent["positions"][0]["slot"]
-        state = await _follow(
+    async with connect_live_stream(bank) as socket:
+        state = await _follow_until(socket, fold.empty(), lambda s: s["clusters"])
+        state = await _follow_until(socket, state, lambda s: s["clusters"]["1"]["leader"] == 1)
+        status, transfer = await call_api(
+            bank, "POST", "transactions/", {"sender": 1, "receiver": 2, "amount": 3}
+        )
+        assert (status, transfer["outcome"]) == (200, "committed")
+        slot = transfer["positions"][0]["slot"]
+        state = await _follow_until(
             socket, state, lambda s: all(node["applied"] >= slot for node in s["nodes"].values())
         )
-        state = await _follow(
-            socket, state, lambda s: any(tx["id"] == sent["id"] and tx["outcome"] for tx in s["tx"])
+        state = await _follow_until(
+            socket, state, lambda s: any(tx["id"] == transfer["id"] and tx["outcome"] for tx in s["tx"])
         )
-        state = await _follow(socket, state, lambda s: all(check["ok"] for check in s["checks"].values()))
-        assert (await rest(bank, "POST", "nodes/1/fail/"))[0] == 200
-        state = await _follow(socket, state, lambda s: s["nodes"]["1"]["up"] == "failed")
-        state = await _follow(socket, state, lambda s: s["clusters"]["1"]["leader"] in (2, 3))
+        state = await _follow_until(
+            socket, state, lambda s: all(check["ok"] for check in s["checks"].values())
+        )
+        assert (await call_api(bank, "POST", "nodes/1/fail/"))[0] == 200
+        state = await _follow_until(socket, state, lambda s: s["nodes"]["1"]["up"] == "failed")
+        state = await _follow_until(socket, state, lambda s: s["clusters"]["1"]["leader"] in (2, 3))
         assert state["clusters"]["1"]["elections"] >= 1
-        _, sent = await rest(bank, "POST", "transactions/", {"sender": 1, "receiver": 2, "amount": 3})
-        assert sent["outcome"] == "committed"
-        assert sent["positions"][0]["ballot"][1] == state["clusters"]["1"]["leader"]
-        _, told = await rest(bank, "GET", "accounts/1/replicas/")
-        assert [(row["node"], row["balance"]) for row in told["replicas"] if row["node"] == 1] == [(1, 7)]
-        assert (await rest(bank, "POST", "nodes/1/recover/"))[0] == 200
-        await _follow(socket, state, lambda s: s["nodes"]["1"]["up"] == "up" and s["nodes"]["1"]["lag"] == 0)
-    views = (await rest(bank, "GET", "views/"))[1]["results"][0]
-    assert views["views"][-1]["leader"] in (2, 3)
+        _, transfer = await call_api(bank, "POST", "transactions/", {"sender": 1, "receiver": 2, "amount": 3})
+        assert transfer["outcome"] == "committed"
+        # The second element of a ballot is the node that leads it.
+        assert transfer["positions"][0]["ballot"][1] == state["clusters"]["1"]["leader"]
+        _, account = await call_api(bank, "GET", "accounts/1/replicas/")
+        assert [(row["node"], row["balance"]) for row in account["replicas"] if row["node"] == 1] == [(1, 7)]
+        assert (await call_api(bank, "POST", "nodes/1/recover/"))[0] == 200
+        await _follow_until(
+            socket, state, lambda s: s["nodes"]["1"]["up"] == "up" and s["nodes"]["1"]["lag"] == 0
+        )
+    view_history = (await call_api(bank, "GET", "views/"))[1]["results"][0]
+    assert view_history["views"][-1]["leader"] in (2, 3)
 
 
 async def test_batches_keep_the_total_and_the_replicas_equal(bank: Running) -> None:
     items = [{"sender": 1 + n % 45, "receiver": 46 + n % 45, "amount": 1 + n % 2} for n in range(500)]
-    status, told = await rest(bank, "POST", "transactions/batch/", items, **{"Idempotency-Key": "batch"})
+    status, batch = await call_api(bank, "POST", "transactions/batch/", items, **{"Idempotency-Key": "batch"})
     assert status == 200
-    outcomes = [result["outcome"] for result in told["results"]]
+    outcomes = [result["outcome"] for result in batch["results"]]
     assert set(outcomes) == {"committed", "aborted"}
-    again = (await rest(bank, "POST", "transactions/batch/", items, **{"Idempotency-Key": "batch"}))[1]
-    assert again == told
-    one = (await rest(bank, "GET", f"transactions/{told['results'][77]['id']}/"))[1]
-    assert (one["outcome"], one["positions"]) == (outcomes[77], told["results"][77]["positions"])
-    assert (await rest(bank, "GET", "accounts/summary/"))[1]["total"] == 900
+    retried_batch = (
+        await call_api(bank, "POST", "transactions/batch/", items, **{"Idempotency-Key": "batch"})
+    )[1]
+    assert retried_batch == batch
+    item = (await call_api(bank, "GET", f"transactions/{batch['results'][77]['id']}/"))[1]
+    assert (item["outcome"], item["positions"]) == (outcomes[77], batch["results"][77]["positions"])
+    assert (await call_api(bank, "GET", "accounts/summary/"))[1]["total"] == 900
 
-    async def nodes() -> list[dict[str, Any]]:
-        return [(await rest(bank, "GET", f"nodes/{node}/"))[1] for node in (1, 2, 3)]
+    async def fetch_nodes() -> list[dict[str, Any]]:
+        return [(await call_api(bank, "GET", f"nodes/{node}/"))[1] for node in (1, 2, 3)]
 
-    await until(nodes, lambda rows: len({row["applied"] for row in rows}) == 1)
-    exports = [(await rest(bank, "GET", f"nodes/{node}/export/"))[1]["accounts"] for node in (1, 2, 3)]
+    await poll_until(fetch_nodes, lambda rows: len({row["applied"] for row in rows}) == 1)
+    exports = [(await call_api(bank, "GET", f"nodes/{node}/export/"))[1]["accounts"] for node in (1, 2, 3)]
     assert exports[0] == exports[1] == exports[2]
     assert sum(row["balance"] for row in exports[0]) == 900
 
 
-async def test_a_cut_majority_refuses_until_it_is_healed(bank: Running) -> None:
+async def test_cluster_without_a_majority_commits_nothing_until_it_is_healed(bank: Running) -> None:
     transfer = {"sender": 1, "receiver": 2, "amount": 1}
     for node in (2, 3):
-        status, told = await rest(bank, "POST", f"nodes/{node}/fail/")
-        assert status == 200, told
-    status, told = await rest(bank, "POST", "transactions/", transfer, **{"Idempotency-Key": "cut"})
-    assert status in (202, 503), told
-    assert (await rest(bank, "GET", "health/ready/"))[0] == 503
-    assert (await rest(bank, "POST", "faults/heal/"))[0] == 200
-    await until(lambda: rest(bank, "GET", "health/ready/"), lambda told: told[0] == 200)
-    status, told = await until(
-        lambda: rest(bank, "POST", "transactions/", transfer, **{"Idempotency-Key": "cut"}),
-        lambda told: told[0] == 200,
+        status, body = await call_api(bank, "POST", f"nodes/{node}/fail/")
+        assert status == 200, body
+    status, body = await call_api(bank, "POST", "transactions/", transfer, **{"Idempotency-Key": "cut"})
+    assert status in (202, 503), body
+    assert (await call_api(bank, "GET", "health/ready/"))[0] == 503
+    assert (await call_api(bank, "POST", "faults/heal/"))[0] == 200
+    await poll_until(lambda: call_api(bank, "GET", "health/ready/"), is_ok)
+    status, body = await poll_until(
+        lambda: call_api(bank, "POST", "transactions/", transfer, **{"Idempotency-Key": "cut"}),
+        is_ok,
     )
-    assert told["outcome"] in ("committed", "aborted")
-    again = (await rest(bank, "POST", "transactions/", transfer, **{"Idempotency-Key": "cut"}))[1]
-    assert again == told
-    balance = (await rest(bank, "GET", "accounts/1/"))[1]["balance"]
-    assert balance == (9 if told["outcome"] == "committed" else 10)
+    assert body["outcome"] in ("committed", "aborted")
+    retry_body = (await call_api(bank, "POST", "transactions/", transfer, **{"Idempotency-Key": "cut"}))[1]
+    assert retry_body == body
+    balance = (await call_api(bank, "GET", "accounts/1/"))[1]["balance"]
+    assert balance == (9 if body["outcome"] == "committed" else 10)
 
 
-async def test_reset_begins_anew(bank: Running) -> None:
+async def test_reset_restores_the_accounts_and_keeps_the_transaction_history(bank: Running) -> None:
     transfer = {"sender": 1, "receiver": 2, "amount": 4}
-    before = (await rest(bank, "POST", "transactions/", transfer))[1]
-    incarnation = (await rest(bank, "GET", "nodes/1/"))[1]["incarnation"]
-    status, told = await rest(bank, "POST", "reset/")
-    assert (status, told["incarnation"]) == (200, incarnation + 1), told
-    _, account = await until(lambda: rest(bank, "GET", "accounts/1/"), lambda told: told[0] == 200)
+    transfer_before = (await call_api(bank, "POST", "transactions/", transfer))[1]
+    # Every reset starts a new incarnation of the bank.
+    incarnation = (await call_api(bank, "GET", "nodes/1/"))[1]["incarnation"]
+    status, body = await call_api(bank, "POST", "reset/")
+    assert (status, body["incarnation"]) == (200, incarnation + 1), body
+    _, account = await poll_until(lambda: call_api(bank, "GET", "accounts/1/"), is_ok)
     assert (account["balance"], account["version"]) == (10, 0)
-    assert (await rest(bank, "GET", "nodes/2/db/"))[1]["results"] == []
-    after = (await rest(bank, "POST", "transactions/", transfer))[1]
-    assert (after["outcome"], after["accounts"]["1"]) == ("committed", {"version": 1, "balance": 6})
-    assert after["id"] != before["id"]
-    rows = (await rest(bank, "GET", "transactions/"))[1]["results"]
-    assert [row["id"] for row in rows[:2]] == [after["id"], before["id"]]
+    assert (await call_api(bank, "GET", "nodes/2/db/"))[1]["results"] == []
+    transfer_after = (await call_api(bank, "POST", "transactions/", transfer))[1]
+    assert (transfer_after["outcome"], transfer_after["accounts"]["1"]) == (
+        "committed",
+        {"version": 1, "balance": 6},
+    )
+    assert transfer_after["id"] != transfer_before["id"]
+    rows = (await call_api(bank, "GET", "transactions/"))[1]["results"]
+    assert [row["id"] for row in rows[:2]] == [transfer_after["id"], transfer_before["id"]]
