@@ -1,4 +1,4 @@
-"""The map of accounts that needs no script: each cell is drawn once, in its owner's colour."""
+"""The account map that works without JavaScript draws each cell once, in its owning cluster's colour."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from consensus.protocol.topology_file import generate
 from consensus.redistribution.plans import Placement
 
 
-def drawn(path: str) -> set[tuple[int, int]]:
-    """Cells, as column and row, that a path fills."""
-    rectangles = [tuple(map(int, found)) for found in re.findall(r"M(\d+) (\d+)h(\d+)v1h-\3z", path)]
-    return {(left + at, top) for left, top, width in rectangles for at in range(width)}
+def filled_cells(path: str) -> set[tuple[int, int]]:
+    """The (column, row) of each cell that an SVG path fills. The path consists of one-row rectangles."""
+    rectangles = [tuple(map(int, match)) for match in re.findall(r"M(\d+) (\d+)h(\d+)v1h-\3z", path)]
+    return {(left + offset, top) for left, top, width in rectangles for offset in range(width)}
 
 
 @pytest.mark.parametrize("accounts", [9, 2_000, 9_000])
@@ -24,15 +24,17 @@ def test_every_cell_has_the_colour_of_its_owner(accounts: int) -> None:
     rng = np.random.default_rng(1)
     for epoch, account in enumerate(rng.integers(1, accounts + 1, accounts // 3).tolist(), 1):
         placement.moved(account, int(rng.integers(1, 4)), epoch)
-    made = picture(placement)
-    per_cell = -(-accounts // CELLS_MAX)
-    found: dict[tuple[int, int], int] = {}
-    for cluster, path in made["paths"]:
-        assert f" {(placement.blocks == placement.block_of[cluster]).sum():,} in C{cluster}" in made["text"]
-        cells = drawn(path)
-        assert not cells & found.keys()
-        found |= dict.fromkeys(cells, cluster)
-    assert len(found) == -(-accounts // per_cell)
-    for (column, row), cluster in found.items():
-        assert placement.owner((row * made["columns"] + column) * per_cell + 1) == cluster
-        assert row < made["rows"]
+    map_picture = picture(placement)
+    accounts_per_cell = -(-accounts // CELLS_MAX)  # rounded up
+    cluster_by_cell: dict[tuple[int, int], int] = {}
+    for cluster, path in map_picture["paths"]:
+        owned_count = (placement.blocks == placement.block_of[cluster]).sum()
+        assert f" {owned_count:,} in C{cluster}" in map_picture["text"]
+        cells = filled_cells(path)
+        assert not cells & cluster_by_cell.keys()
+        cluster_by_cell |= dict.fromkeys(cells, cluster)
+    assert len(cluster_by_cell) == -(-accounts // accounts_per_cell)
+    for (column, row), cluster in cluster_by_cell.items():
+        first_account = (row * map_picture["columns"] + column) * accounts_per_cell + 1
+        assert placement.owner(first_account) == cluster
+        assert row < map_picture["rows"]

@@ -1,4 +1,7 @@
-"""Nodes, clusters, faults, health and metrics through the ASGI stack."""
+"""The REST API for nodes, clusters, faults, health and metrics, tested through the ASGI stack.
+
+The ``workers`` fixture connects six fake nodes. Nodes 1 to 3 form cluster 1, and nodes 4 to 6 form cluster 2.
+"""
 
 from __future__ import annotations
 
@@ -17,25 +20,26 @@ Workers = dict[int, FakeWorker]
 
 
 class FakeSupervisor:
-    """Answers on the data folder's steering socket."""
+    """Stands in for the process supervisor. It refuses to act on node 6, as if that node ran elsewhere."""
 
     def __init__(self) -> None:
-        self.asked: list[dict[str, Any]] = []
+        self.requests: list[dict[str, Any]] = []
+        # For each node: the actual state of its process, and the wanted state.
         self.states = dict.fromkeys(range(1, 7), ("running", "up"))
 
     def handle(self, request: dict[str, Any]) -> Any:
-        self.asked.append(request)
+        self.requests.append(request)
         if request["op"] == "status":
             return {"nodes": {str(node): self.status(node) for node in self.states}, "site": None}
         if request["node"] == 6:
             raise LookupError("node 6 is not on this machine")
-        after = {
+        state_after_operation = {
             "kill": ("down", "down"),
             "restart": ("running", "up"),
             "pause": ("paused", "up"),
             "resume": ("running", "up"),
         }
-        self.states[request["node"]] = after[request["op"]]
+        self.states[request["node"]] = state_after_operation[request["op"]]
         return self.status(request["node"])
 
     def status(self, node: int) -> dict[str, Any]:
@@ -53,20 +57,25 @@ async def supervisor(site: Site, settings: Any) -> AsyncIterator[FakeSupervisor]
     path.unlink()
 
 
-async def _settled(workers: Workers) -> None:
+async def _wait_for_reports(workers: Workers) -> None:
     from bankweb.orchestration.node_connections import connections
 
     await until(lambda: all(view.reports for view in connections().nodes.values()))
 
 
-async def test_nodes_and_clusters(site: Site, workers: Workers) -> None:
-    await _settled(workers)
+async def test_nodes_and_clusters_are_listed_with_their_state(site: Site, workers: Workers) -> None:
+    await _wait_for_reports(workers)
     nodes = (await site.get("/api/nodes/")).json
     assert nodes["next"] is None
     assert [node["id"] for node in nodes["results"]] == [1, 2, 3, 4, 5, 6]
-    first = nodes["results"][0]
-    assert (first["role"], first["ballot"], first["applied"], first["state"]) == ("leader", [1, 1], 7, "up")
-    assert first["actions"] == ["fail", "kill", "restart", "pause"]
+    leader = nodes["results"][0]
+    assert (leader["role"], leader["ballot"], leader["applied"], leader["state"]) == (
+        "leader",
+        [1, 1],
+        7,
+        "up",
+    )
+    assert leader["actions"] == ["fail", "kill", "restart", "pause"]
     clusters = (await site.get("/api/clusters/")).json["results"]
     assert [(cluster["id"], cluster["leader"], cluster["ballot"]) for cluster in clusters] == [
         (1, 1, [1, 1]),
@@ -75,7 +84,7 @@ async def test_nodes_and_clusters(site: Site, workers: Workers) -> None:
     assert (clusters[1]["first_account"], clusters[1]["last_account"]) == (31, 60)
 
 
-async def test_without_workers_everything_is_down_and_nothing_breaks(site: Site) -> None:
+async def test_without_workers_nodes_are_down_and_endpoints_still_answer(site: Site) -> None:
     nodes = (await site.get("/api/nodes/")).json["results"]
     assert {node["state"] for node in nodes} == {"down"}
     assert nodes[0]["ballot"] is None
@@ -89,41 +98,43 @@ async def test_without_workers_everything_is_down_and_nothing_breaks(site: Site)
     assert (await site.post("/api/faults/heal/")).status == 200
 
 
-async def test_one_node_with_its_hash(site: Site, workers: Workers) -> None:
+async def test_node_detail_has_the_state_hash_of_the_requested_slot(site: Site, workers: Workers) -> None:
     workers[2].answers["hash"] = lambda slot: {"slot": slot, "hash": "cd" if slot else "ab"}
-    plain = (await site.get("/api/nodes/2/")).json
-    assert (plain["hash_slot"], plain["state_hash"]) == (0, "ab")
-    assert plain["counters"]["elections_won"] == 1
-    assert plain["slots"] == {"watermark": 7, "applied": 7, "proposed": 7, "checkpoint": 0}
-    at = (await site.get("/api/nodes/2/?slot=5")).json
-    assert (at["hash_slot"], at["state_hash"], at["applied"]) == (5, "cd", 7)
+    detail = (await site.get("/api/nodes/2/")).json
+    assert (detail["hash_slot"], detail["state_hash"]) == (0, "ab")
+    assert detail["counters"]["elections_won"] == 1
+    assert detail["slots"] == {"watermark": 7, "applied": 7, "proposed": 7, "checkpoint": 0}
+    at_slot_5 = (await site.get("/api/nodes/2/?slot=5")).json
+    assert (at_slot_5["hash_slot"], at_slot_5["state_hash"], at_slot_5["applied"]) == (5, "cd", 7)
 
 
 @pytest.mark.parametrize("path", ["7/", "0/", "99999999999999999999/", "x/", "7/db/", "7/log/", "7/export/"])
-async def test_there_is_no_such_node(site: Site, workers: Workers, path: str) -> None:
+async def test_unknown_node_is_not_found(site: Site, workers: Workers, path: str) -> None:
     answer = await site.get(f"/api/nodes/{path}")
     assert (answer.status, answer.json["code"]) == (404, "not_found")
 
 
-async def test_changed_accounts_of_a_node(site: Site, workers: Workers) -> None:
+async def test_changed_accounts_of_a_node_are_paged_and_filtered(site: Site, workers: Workers) -> None:
+    # Each row is [account, balance, version, epoch]. Odd accounts have a balance of 9, even ones of 0.
     rows = [[n, n % 2 * 9, 1, 0] for n in range(1, 8)]
 
     def accounts(after: int, limit: int, changed: bool) -> dict[str, Any]:
         assert changed
-        found = [row for row in rows if row[0] > after][:limit]
-        return {"applied": 7, "accounts": found, "next": found[-1][0] if found[-1][0] < 7 else None}
+        page_rows = [row for row in rows if row[0] > after][:limit]
+        last_account = page_rows[-1][0]
+        return {"applied": 7, "accounts": page_rows, "next": last_account if last_account < 7 else None}
 
     workers[3].answers["accounts"] = accounts
-    first = (await site.get("/api/nodes/3/db/?limit=4")).json
-    assert [row["id"] for row in first["results"]] == [1, 2, 3, 4]
-    second = (await site.get(first["next"])).json
-    assert ([row["id"] for row in second["results"]], second["next"]) == ([5, 6, 7], None)
-    some = (await site.get("/api/nodes/3/db/?nonzero=true")).json
-    assert [row["id"] for row in some["results"]] == [1, 3, 5, 7]
-    assert some["results"][0] == {"id": 1, "balance": 9, "version": 1, "epoch": 0}
+    first_page = (await site.get("/api/nodes/3/db/?limit=4")).json
+    assert [row["id"] for row in first_page["results"]] == [1, 2, 3, 4]
+    second_page = (await site.get(first_page["next"])).json
+    assert ([row["id"] for row in second_page["results"]], second_page["next"]) == ([5, 6, 7], None)
+    nonzero_page = (await site.get("/api/nodes/3/db/?nonzero=true")).json
+    assert [row["id"] for row in nonzero_page["results"]] == [1, 3, 5, 7]
+    assert nonzero_page["results"][0] == {"id": 1, "balance": 9, "version": 1, "epoch": 0}
 
 
-async def test_log_and_export(site: Site, workers: Workers) -> None:
+async def test_log_is_paged_and_export_joins_all_pages_of_accounts(site: Site, workers: Workers) -> None:
     entry = {"slot": 3, "ballot": [1, 1], "state": "applied", "stamp_us": 5, "entries": []}
     workers[1].answers["log"] = lambda after, limit: {
         "entries": [{**entry, "slot": after + 1}],
@@ -143,13 +154,13 @@ async def test_log_and_export(site: Site, workers: Workers) -> None:
     assert "node-1.json" in answer.headers["content-disposition"]
 
 
-# --- acting ---------------------------------------------------------------------------------------
+# --- actions --------------------------------------------------------------------------------------
 
 
 async def test_fail_and_recover_go_to_the_worker_and_are_logged(site: Site, workers: Workers) -> None:
     from bankweb.identity.models import Action
 
-    await _settled(workers)
+    await _wait_for_reports(workers)
     answer = await site.post("/api/nodes/2/fail/")
     assert (answer.status, answer.json["result"]) == (
         200,
@@ -166,9 +177,7 @@ async def test_fail_and_recover_go_to_the_worker_and_are_logged(site: Site, work
     ]
 
 
-async def test_an_action_that_does_not_succeed_is_logged_with_its_reason(
-    site: Site, workers: Workers
-) -> None:
+async def test_failed_action_is_logged_with_its_reason(site: Site, workers: Workers) -> None:
     from bankweb.identity.models import Action
 
     await workers[2].close()
@@ -178,19 +187,19 @@ async def test_an_action_that_does_not_succeed_is_logged_with_its_reason(
     assert "not connected" in row.result
 
 
-async def test_processes_are_steered_by_the_supervisor(
+async def test_process_actions_are_forwarded_to_the_supervisor(
     site: Site, workers: Workers, supervisor: FakeSupervisor
 ) -> None:
     for action, state in (("pause", "paused"), ("resume", "up"), ("kill", "killed"), ("restart", "up")):
         answer = await site.post(f"/api/nodes/3/{action}/")
         assert answer.status == 200, answer.text
-        assert {"op": action, "node": 3} in supervisor.asked
+        assert {"op": action, "node": 3} in supervisor.requests
         assert (await site.get("/api/nodes/3/")).json["state"] == state
-    refused = await site.post("/api/nodes/6/kill/")
-    assert (refused.status, refused.json["detail"]) == (409, "node 6 is not on this machine")
+    refusal = await site.post("/api/nodes/6/kill/")
+    assert (refusal.status, refusal.json["detail"]) == (409, "node 6 is not on this machine")
 
 
-async def test_without_a_supervisor_processes_cannot_be_steered(site: Site, workers: Workers) -> None:
+async def test_process_actions_are_unavailable_without_a_supervisor(site: Site, workers: Workers) -> None:
     answer = await site.post("/api/nodes/3/kill/")
     assert answer.status == 503
     assert "no supervisor" in answer.json["detail"]
@@ -201,13 +210,13 @@ async def test_actions_refuse_bodies_other_methods_and_unknown_nodes(
     site: Site, workers: Workers, action: str
 ) -> None:
     assert (await site.post(f"/api/nodes/2/{action}/", {"now": True})).json["field"] == "body"
-    wrong = await site.get(f"/api/nodes/2/{action}/")
-    assert (wrong.status, wrong.headers["allow"]) == (405, "POST")
+    get_answer = await site.get(f"/api/nodes/2/{action}/")
+    assert (get_answer.status, get_answer.headers["allow"]) == (405, "POST")
     assert (await site.post(f"/api/nodes/9/{action}/")).status == 404
     assert not workers[2].received(action)
 
 
-async def test_links(site: Site, workers: Workers) -> None:
+async def test_links_can_be_cut_degraded_and_healed(site: Site, workers: Workers) -> None:
     answer = await site.post("/api/links/", {"from": 1, "to": 2, "both": True, "cut": True})
     assert answer.json["result"] == "Link 1 → 2 cut; link 2 → 1 cut."
     assert workers[1].received("link") == [{"to": 2, "cut": True}]
@@ -221,8 +230,8 @@ async def test_links(site: Site, workers: Workers) -> None:
         "link 2 → 1 cut",
         "link 3 → 1 delayed by 20 ms, loses 25 % of messages",
     ]
-    healed = await site.post("/api/links/", {"from": 3, "to": 1})
-    assert healed.json["result"] == "Link 3 → 1 healed."
+    heal_answer = await site.post("/api/links/", {"from": 3, "to": 1})
+    assert heal_answer.json["result"] == "Link 3 → 1 healed."
     assert len(faults.active()) == 2
 
 
@@ -244,22 +253,24 @@ async def test_links(site: Site, workers: Workers) -> None:
         ({"from": 1, "to": 2, "speed": 1}, "speed"),
     ],
 )
-async def test_bad_links(site: Site, workers: Workers, body: Any, field: str) -> None:
+async def test_invalid_link_request_is_refused_and_names_the_field(
+    site: Site, workers: Workers, body: Any, field: str
+) -> None:
     answer = await site.post("/api/links/", body)
     assert (answer.status, answer.json["field"]) == (400, field)
     assert not any(worker.received("link") for worker in workers.values())
 
 
-async def test_heal_ends_everything(site: Site, workers: Workers, supervisor: FakeSupervisor) -> None:
+async def test_heal_removes_all_faults(site: Site, workers: Workers, supervisor: FakeSupervisor) -> None:
     from bankweb.orchestration import faults, processes
 
-    await _settled(workers)
+    await _wait_for_reports(workers)
     await site.post("/api/links/", {"from": 1, "to": 2, "cut": True})
     await site.post("/api/nodes/2/fail/")
     await site.post("/api/nodes/3/pause/")
     await site.post("/api/nodes/5/kill/")
     assert len(faults.active()) == 4
-    processes.forget()
+    processes.forget()  # drops the cached process states
     answer = await site.post("/api/faults/heal/")
     assert answer.status == 200, answer.text
     assert all(workers[node].received("heal") for node in (1, 2, 4, 6))
@@ -269,36 +280,37 @@ async def test_heal_ends_everything(site: Site, workers: Workers, supervisor: Fa
     assert faults.active() == []
 
 
-async def test_reset_is_done_when_every_running_node_confirmed(
+async def test_reset_succeeds_only_if_every_running_node_confirms(
     site: Site, workers: Workers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.orchestration import actions
 
-    await _settled(workers)
+    await _wait_for_reports(workers)
     answer = await site.post("/api/reset/")
     assert (answer.status, answer.json["incarnation"]) == (200, 2)
     assert all(worker.received("reset") == [{"incarnation": 2}] for worker in workers.values())
     monkeypatch.setattr(actions, "RESET_DEADLINE_S", 0.05)
-    workers[5].silent.add("reset")
-    again = await site.post("/api/reset/")
-    assert again.status == 503
-    assert "node 5 did not answer" in again.json["detail"]
+    workers[5].silent.add("reset")  # node 5 will not answer this command
+    second_answer = await site.post("/api/reset/")
+    assert second_answer.status == 503
+    assert "node 5 did not answer" in second_answer.json["detail"]
 
 
-async def test_what_people_do_is_told_to_the_pages(site: Site, workers: Workers) -> None:
+async def test_user_action_and_its_effect_appear_in_the_live_feed(site: Site, workers: Workers) -> None:
     from bankweb.observatory.live import live_feed
 
     await site.post("/api/links/", {"from": 1, "to": 2, "cut": True})
-    done, asked = live_feed().state["feed"][-2:]
-    assert (done["k"], asked["k"]) == ("link.cut", "ctl")
-    assert asked["ts"] < done["ts"], "the request stands before what came of it"
+    cut_event, request_event = live_feed().state["feed"][-2:]
+    # "k" is the kind of event. A "ctl" event records what a user requested.
+    assert (cut_event["k"], request_event["k"]) == ("link.cut", "ctl")
+    assert request_event["ts"] < cut_event["ts"], "the request has an earlier timestamp than its effect"
     assert live_feed().state["cuts"]["1>2"]["loss"] == 1.0
 
 
-async def test_heal_does_not_forget_the_links_of_a_node_that_is_away(site: Site, workers: Workers) -> None:
+async def test_heal_keeps_the_link_faults_of_a_disconnected_node(site: Site, workers: Workers) -> None:
     from bankweb.orchestration import faults
 
-    await _settled(workers)
+    await _wait_for_reports(workers)
     for source in (2, 3):
         assert (await site.post("/api/links/", {"from": source, "to": 1, "cut": True})).status == 200
     await workers[3].close()
@@ -310,7 +322,7 @@ async def test_heal_does_not_forget_the_links_of_a_node_that_is_away(site: Site,
 # --- views, performance, health ---------------------------------------------------------------------
 
 
-async def test_views(site: Site, workers: Workers) -> None:
+async def test_views_endpoint_lists_views_and_nodes_per_cluster(site: Site, workers: Workers) -> None:
     view = {
         "number": 1,
         "slot": 4,
@@ -322,53 +334,54 @@ async def test_views(site: Site, workers: Workers) -> None:
     }
     workers[1].answers["views"] = {"views": [view]}
     workers[4].answers["views"] = {"views": []}
-    await _settled(workers)
-    first, second = (await site.get("/api/views/")).json["results"]
-    assert (first["cluster"], first["leader"], first["views"]) == (1, 1, [view])
-    assert first["nodes"][2] == {
+    await _wait_for_reports(workers)
+    first_cluster, second_cluster = (await site.get("/api/views/")).json["results"]
+    assert (first_cluster["cluster"], first_cluster["leader"], first_cluster["views"]) == (1, 1, [view])
+    assert first_cluster["nodes"][2] == {
         "node": 3,
         "state": "up",
         "role": "follower",
         "ballot": [1, 1],
         "next_slot": 8,
     }
-    assert second["views"] == []
+    assert second_cluster["views"] == []
 
 
-async def test_performance_adds_counters_up(site: Site, workers: Workers) -> None:
+async def test_performance_sums_the_counters_of_reachable_nodes(site: Site, workers: Workers) -> None:
     for worker in workers.values():
         worker.answers["counters"] = {"transactions_total": 5, "note": "no number"}
         worker.answers["latency"] = {"latency_ms": {"p50": 1.0}}
     del workers[6].answers["counters"]
-    await _settled(workers)
+    await _wait_for_reports(workers)
     body = (await site.get("/api/performance/")).json
     assert body["counters"]["transactions_total"] == 25
     assert body["unreachable"] == [6]
     assert body["clusters"][1] == {"cluster": 2, "leader": 4, "latency_ms": {"p50": 1.0}}
     assert (await site.post("/api/performance/reset/")).status == 409  # node 6 does not know the command
     workers[6].answers["counters"] = {}
-    assert (await site.post("/api/performance/reset/")).json[
-        "result"
-    ] == "The counters of 6 nodes are at zero."
+    reset_answer = await site.post("/api/performance/reset/")
+    assert reset_answer.json["result"] == "The counters of 6 nodes are at zero."
     assert workers[1].received("counters") == [{}, {"reset": True}, {"reset": True}]
 
 
-async def test_ready_means_a_leader_and_a_majority_everywhere(site: Site, workers: Workers) -> None:
-    await _settled(workers)
-    ready = await site.get("/api/health/ready/", token=None)
-    assert (ready.status, ready.json["status"]) == (200, "ready")
+async def test_readiness_requires_a_leader_and_a_majority_in_every_cluster(
+    site: Site, workers: Workers
+) -> None:
+    await _wait_for_reports(workers)
+    ready_answer = await site.get("/api/health/ready/", token=None)
+    assert (ready_answer.status, ready_answer.json["status"]) == (200, "ready")
     await workers[5].close()
     assert (await site.get("/api/health/ready/", token=None)).status == 200
     await workers[6].close()
-    short = await site.get("/api/health/ready/", token=None)
-    assert (short.status, short.json["detail"]) == (503, "no leader with a majority in cluster 2")
+    not_ready = await site.get("/api/health/ready/", token=None)
+    assert (not_ready.status, not_ready.json["detail"]) == (503, "no leader with a majority in cluster 2")
     assert (await site.get("/api/health/live/", token=None)).json == {"status": "ok"}
 
 
 async def test_metrics_are_prometheus_text(site: Site, workers: Workers) -> None:
     from prometheus_client.parser import text_string_to_metric_families
 
-    await _settled(workers)
+    await _wait_for_reports(workers)
     answer = await site.get("/api/metrics/")
     assert answer.headers["content-type"].startswith("text/plain")
     samples = {
@@ -382,20 +395,23 @@ async def test_metrics_are_prometheus_text(site: Site, workers: Workers) -> None
     assert samples["bank_transactions_total", "4"] == 5
 
 
-async def test_an_action_goes_on_when_the_browser_leaves(site: Site, workers: Workers) -> None:
-    """Django cancels a view then; some nodes would be reset and others not, and the log would say "ok"."""
+async def test_action_continues_when_the_browser_disconnects(site: Site, workers: Workers) -> None:
+    """Django cancels a view when its client disconnects.
+
+    If that cancelled the action too, only some nodes would be reset, and the action log would still say "ok".
+    """
     from bankweb import tasks
     from bankweb.identity.models import Action
     from bankweb.orchestration import actions
 
-    workers[5].silent.add("reset")
-    asked = asyncio.create_task(actions.reset("local"))
+    workers[5].silent.add("reset")  # node 5 will not answer this command
+    reset_task = asyncio.create_task(actions.reset("local"))
     await until(lambda: workers[5].received("reset"))
-    asked.cancel()
-    await asyncio.gather(asked, return_exceptions=True)
+    reset_task.cancel()
+    await asyncio.gather(reset_task, return_exceptions=True)
     assert [action.result async for action in Action.objects.filter(command="reset")] == ["begun"]
     [command] = [command for command in workers[5].commands if command.name == "reset"]
     await workers[5].send(CommandReply(command.id, False, {"error": "its disk is full"}))
     await asyncio.gather(*tasks._tasks, return_exceptions=True)
-    logged = [action.result async for action in Action.objects.filter(command="reset")]
-    assert logged == ["the reset is not complete: node 5 refused reset: its disk is full"]
+    logged_results = [action.result async for action in Action.objects.filter(command="reset")]
+    assert logged_results == ["the reset is not complete: node 5 refused reset: its disk is full"]

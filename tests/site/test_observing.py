@@ -1,4 +1,8 @@
-"""When a window of traffic will be one that a plan can be made of, and who waits for it."""
+"""Estimating when there will be enough traffic for a redistribution plan, and waiting for that traffic.
+
+The *window* is the sample of recent transactions from which a plan is computed. An ``Outlook`` says how full
+the window is and when it will be large enough. A *load* is a benchmark that runs on the live bank.
+"""
 
 from __future__ import annotations
 
@@ -21,148 +25,160 @@ from tests.site.fakes import Site, until
 from tests.site.test_redistributions import remembered
 
 ACCOUNTS = 3_000
-THIN = Outlook(500, 6_000, 12.5, False)
-HOPELESS = Outlook(500, 6_000, None, False)
-ENOUGH = Outlook(6_100, 6_000, 0.0, True)
+ENOUGH_SOON = Outlook(transactions=500, needed=6_000, eta_s=12.5, enough=False)
+NEVER_ENOUGH = Outlook(transactions=500, needed=6_000, eta_s=None, enough=False)
+ENOUGH = Outlook(transactions=6_100, needed=6_000, eta_s=0.0, enough=True)
 
 
-def window(transactions: int, seed: int = 1, accounts: int = ACCOUNTS) -> Sample:
-    """Of transfers between accounts drawn alike."""
-    ends = np.random.default_rng(seed).integers(0, accounts, 2 * transactions).astype(np.int32)
-    return Sample(accounts, np.arange(transactions + 1) * 2, ends, np.zeros(accounts, dtype=np.int64))
+def random_window(transactions: int, seed: int = 1, accounts: int = ACCOUNTS) -> Sample:
+    """A window of transfers whose senders and receivers are drawn uniformly at random."""
+    account_ids = np.random.default_rng(seed).integers(0, accounts, 2 * transactions).astype(np.int32)
+    return Sample(accounts, np.arange(transactions + 1) * 2, account_ids, np.zeros(accounts, dtype=np.int64))
 
 
 @pytest.mark.parametrize("transactions", [300, 1_000, 3_000, 5_000])
-def test_accounts_that_were_not_seen_yet_are_counted_in(transactions: int) -> None:
-    found = outlook(window(transactions), 1_000.0)
-    assert not found.enough
-    assert 0.9 * 2 * ACCOUNTS < found.needed <= 2 * ACCOUNTS
+def test_needed_transactions_allow_for_accounts_not_yet_seen(transactions: int) -> None:
+    estimate = outlook(random_window(transactions), rate=1_000.0)
+    assert not estimate.enough
+    # A plan needs about two transactions per account.
+    assert 0.9 * 2 * ACCOUNTS < estimate.needed <= 2 * ACCOUNTS
 
 
-def test_the_time_left_is_that_of_a_window_that_forgets() -> None:
-    found = outlook(window(3_000), 2.0)
-    assert found.eta_s is not None
-    # 3,000 more would come in 1,500 s; meanwhile some of what there is has faded
-    assert 1_700 < found.eta_s < 2_300
-    life_s = 6_000 / np.log(2)
-    then = 2 * life_s - (2 * life_s - 3_000) * np.exp(-found.eta_s / life_s)
-    assert then == pytest.approx(found.needed, rel=0.01)
+def test_eta_allows_for_old_transactions_leaving_the_window() -> None:
+    estimate = outlook(random_window(3_000), rate=2.0)
+    assert estimate.eta_s is not None
+    # The missing 3,000 transactions would arrive in 1,500 s, but meanwhile older ones leave the window.
+    assert 1_700 < estimate.eta_s < 2_300
+    mean_lifetime_s = 6_000 / np.log(2)  # the longest half-life of a window is 6,000 s
+    steady_size = 2 * mean_lifetime_s  # the size that the window approaches at 2 transactions per second
+    size_at_eta = steady_size - (steady_size - 3_000) * np.exp(-estimate.eta_s / mean_lifetime_s)
+    assert size_at_eta == pytest.approx(estimate.needed, rel=0.01)
 
 
-def test_traffic_that_is_too_slow_never_gets_there() -> None:
-    assert outlook(window(500), 0.6).eta_s is None
-    assert outlook(window(0), 0.0) == Outlook(0, 0, None, False)
+def test_too_slow_traffic_has_no_eta() -> None:
+    assert outlook(random_window(500), rate=0.6).eta_s is None
+    assert outlook(random_window(0), rate=0.0) == Outlook(transactions=0, needed=0, eta_s=None, enough=False)
 
 
-def test_a_window_that_has_only_begun_is_not_enough() -> None:
-    few = np.repeat(np.arange(8, dtype=np.int32), 16)  # somebody's few accounts, then the first of many
-    ends = np.concatenate((few, np.arange(100, 140, dtype=np.int32)))
+def test_window_is_not_enough_once_many_new_accounts_start_to_appear() -> None:
+    regular_ids = np.repeat(np.arange(8, dtype=np.int32), 16)  # eight accounts, each used 16 times
+    account_ids = np.concatenate((regular_ids, np.arange(100, 140, dtype=np.int32)))  # plus 40 new accounts
     zeros = np.zeros(ACCOUNTS, dtype=np.int64)
-    assert not outlook(Sample(ACCOUNTS, np.arange(len(ends) // 2 + 1) * 2, ends, zeros), 500.0).enough
-    assert outlook(Sample(ACCOUNTS, np.arange(len(few) // 2 + 1) * 2, few, zeros), 500.0).enough
+    mixed_window = Sample(ACCOUNTS, np.arange(len(account_ids) // 2 + 1) * 2, account_ids, zeros)
+    assert not outlook(mixed_window, rate=500.0).enough
+    regular_window = Sample(ACCOUNTS, np.arange(len(regular_ids) // 2 + 1) * 2, regular_ids, zeros)
+    assert outlook(regular_window, rate=500.0).enough
 
 
 @pytest.mark.parametrize("transactions", [5_500, 5_800, 6_200])
-def test_enough_is_what_the_planner_takes_for_enough(transactions: int) -> None:
-    sample = window(transactions)
-    made = plan(
+def test_outlook_and_planner_agree_on_what_is_enough(transactions: int) -> None:
+    sample = random_window(transactions)
+    plan_result = plan(
         planner_window(ACCOUNTS, sample.start, sample.accounts),
-        (np.arange(ACCOUNTS) % 3).astype(np.int32),
-        Options(3),
+        (np.arange(ACCOUNTS) % 3).astype(np.int32),  # the current owner of each account
+        Options(3),  # three clusters
     )
-    found = outlook(sample, 1_000.0)
-    assert found.enough is not made.reason.startswith(TOO_THIN)
-    assert (found.eta_s == 0.0) is found.enough
+    estimate = outlook(sample, rate=1_000.0)
+    planner_lacks_traffic = plan_result.reason.startswith(TOO_THIN)
+    assert estimate.enough is not planner_lacks_traffic
+    assert (estimate.eta_s == 0.0) is estimate.enough
 
 
 @pytest.mark.parametrize(
     ("seconds", "words"),
     [(0.4, "1 s"), (99, "99 s"), (101, "2 min"), (3_599, "1 h 0 min"), (7_800, "2 h 10 min")],
 )
-def test_a_stretch_of_time_in_words(seconds: float, words: str) -> None:
+def test_duration_is_formatted_in_seconds_minutes_or_hours(seconds: float, words: str) -> None:
     assert in_words(seconds) == words
 
 
-async def test_who_traded_before_a_load_says_nothing_about_it(site: Site) -> None:
-    """The site's own few transfers would be enough for a plan of their accounts, and hide the load's."""
+async def test_window_excludes_transactions_from_before_a_load(site: Site) -> None:
+    """Earlier transfers among a few accounts would count as enough, so the plan would miss the load."""
     from bankweb.orchestration.node_connections import connections
     from bankweb.redistribution.traffic import Gatherer, loads, now_ms
 
     loads.cache_clear()
-    here, own = Gatherer(), [[1, 2], [2, 3], [1, 3]] * 40
-    loads()
-    here.traffic.add(1, remembered(own, now_ms() - 60_000))
-    assert coverage_of(await here.window()).is_enough
+    local_gatherer = Gatherer()
+    earlier_transfers = [[1, 2], [2, 3], [1, 3]] * 40
+    loads()  # starts listening for the event that announces a load
+    local_gatherer.traffic.add(1, remembered(earlier_transfers, now_ms() - 60_000))
+    assert coverage_of(await local_gatherer.window()).is_enough
     connections().on_event(
         {"k": "experiment", "n": 0, "phase": "begin", "what": "benchmark", "title": "", "path": ""}
     )
-    assert (await here.window()).count == 0
-    here.traffic.add(2, remembered([[5, 6], [7, 8]], now_ms() + 1))
-    seen = await here.window()
-    assert (seen.count, coverage_of(seen).is_enough) == (2, False)
+    assert (await local_gatherer.window()).count == 0
+    local_gatherer.traffic.add(2, remembered([[5, 6], [7, 8]], now_ms() + 1))
+    load_window = await local_gatherer.window()
+    assert (load_window.count, coverage_of(load_window).is_enough) == (2, False)
     connections().on_event(
         {"k": "experiment", "n": 0, "phase": "begin", "what": "redistribution", "title": "", "path": ""}
     )
-    assert (await here.window()).count == 2, "a redistribution is about the load it runs under"
+    assert (await local_gatherer.window()).count == 2, "unlike a benchmark, a redistribution keeps the window"
 
 
-async def test_a_slow_bank_is_given_more_time_to_show_its_habits(site: Site) -> None:
+async def test_light_traffic_gets_a_window_with_a_longer_half_life(site: Site) -> None:
     from bankweb.redistribution.traffic import HALF_LIFE_S, Gatherer, loads, now_ms
 
     loads.cache_clear()
-    here, pairs = Gatherer(), np.random.default_rng(1).integers(1, 101, (400, 2)).tolist()
+    local_gatherer = Gatherer()
+    pairs = np.random.default_rng(1).integers(1, 101, (400, 2)).tolist()
     at_ms = now_ms()
+    # Four transfers every 10 s, over the last 1,000 s. A different node reports each group of four.
     for node, ago_s in enumerate(range(0, 1_000, 10)):
-        here.traffic.add(node, remembered(pairs[4 * node : 4 * node + 4], at_ms - 1_000 * ago_s))
-    assert not coverage_of(here.traffic.window(at_ms, HALF_LIFE_S)).is_enough
-    assert coverage_of(await here.window()).is_enough
-    assert (await here.stats())["half_life_s"] > HALF_LIFE_S, "that of the window, not the shortest"
+        report = remembered(pairs[4 * node : 4 * node + 4], at_ms - 1_000 * ago_s)
+        local_gatherer.traffic.add(node, report)
+    assert not coverage_of(local_gatherer.traffic.window(at_ms, HALF_LIFE_S)).is_enough
+    assert coverage_of(await local_gatherer.window()).is_enough
+    assert (await local_gatherer.stats())["half_life_s"] > HALF_LIFE_S, (
+        "the stats report the half-life in use"
+    )
 
 
-class Traffic:
-    """Says ``now`` whenever somebody looks."""
+class FakeTraffic:
+    """Replaces ``outlook_now``: returns the outlook that the test has set, and counts the polls."""
 
     def __init__(self) -> None:
-        self.now = THIN
-        self.looks = 0
+        self.outlook = ENOUGH_SOON
+        self.poll_count = 0
 
-    async def look(self, seed: int = 0) -> tuple[Outlook, Sample]:
-        self.looks += 1
-        return self.now, window(1, accounts=60)
+    async def poll(self, seed: int = 0) -> tuple[Outlook, Sample]:
+        self.poll_count += 1
+        return self.outlook, random_window(1, accounts=60)
 
 
 @pytest.fixture
-async def traffic(site: Site, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Traffic]:
+async def traffic(site: Site, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[FakeTraffic]:
+    """Fake traffic, and a planner that refuses every plan. The status "refused" thus means that it ran."""
     from bankweb.redistribution import service
 
-    async def plan(*_: Any) -> tuple[dict[str, Any], list[Any]]:
+    async def make_refused_plan(*_: Any) -> tuple[dict[str, Any], list[Any]]:
         figures = {
             "cross_shard_pct": 1.0,
             "load_imbalance_pct": 0.0,
             "account_imbalance_pct": 0.0,
             "window": 1,
         }
-        made = {"status": "refused", "reason": "no structure", "id": "", "moves": [], "table": []}
-        return {**made, "before": figures, "predicted": figures}, []
+        refused_plan = {"status": "refused", "reason": "no structure", "id": "", "moves": [], "table": []}
+        return {**refused_plan, "before": figures, "predicted": figures}, []
 
-    async def warm() -> bool:
+    async def is_warm() -> bool:
         return True
 
-    standing = Traffic()
+    fake_traffic = FakeTraffic()
     monkeypatch.setattr(observing, "POLL_S", 0.001)
-    monkeypatch.setattr(observing, "outlook_now", standing.look)
-    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", plan)
-    monkeypatch.setattr("bankweb.redistribution.planning.is_warm", warm)
+    monkeypatch.setattr(observing, "outlook_now", fake_traffic.poll)
+    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", make_refused_plan)
+    monkeypatch.setattr("bankweb.redistribution.planning.is_warm", is_warm)
     monkeypatch.setattr("bankweb.redistribution.planning.refusal_of", lambda _: "")
     service.redistributions.cache_clear()
-    yield standing
+    yield fake_traffic
     await service.redistributions().close()
     service.redistributions.cache_clear()
 
 
-async def test_a_plan_waits_for_a_window_that_can_tell(site: Site, traffic: Traffic) -> None:
-    asked = asyncio.create_task(site.post("/api/redistributions/", {"wait_s": 60}))
-    await until(lambda: traffic.looks > 2)
+async def test_planning_waits_until_the_window_is_large_enough(site: Site, traffic: FakeTraffic) -> None:
+    plan_request = asyncio.create_task(site.post("/api/redistributions/", {"wait_s": 60}))
+    await until(lambda: traffic.poll_count > 2)
     (row,) = (await site.get("/api/redistributions/")).json["results"]
     assert row["status"] == "planning"
     assert row["observing"] == {"transactions": 500, "needed": 6_000, "eta_s": 12.5}
@@ -170,51 +186,53 @@ async def test_a_plan_waits_for_a_window_that_can_tell(site: Site, traffic: Traf
     assert "500 of about 6,000 transactions that a plan needs have been seen" in page.text
     assert "Stop here" in page.text
 
-    traffic.now = ENOUGH
-    answer = (await asked).json
+    traffic.outlook = ENOUGH
+    answer = (await plan_request).json
     assert (answer["status"], answer["reason"], answer["observing"]) == ("refused", "no structure", None)
 
 
-async def test_it_does_not_wait_for_what_will_not_come(site: Site, traffic: Traffic) -> None:
-    traffic.now = HOPELESS
+async def test_planning_does_not_wait_if_enough_traffic_will_never_come(
+    site: Site, traffic: FakeTraffic
+) -> None:
+    traffic.outlook = NEVER_ENOUGH
     assert (await site.post("/api/redistributions/", {"wait_s": 60})).json["status"] == "refused"
-    assert traffic.looks == 1
+    assert traffic.poll_count == 1
 
 
-async def test_a_load_that_has_ended_nothing_yet_is_waited_for(
-    site: Site, traffic: Traffic, monkeypatch: pytest.MonkeyPatch
+async def test_planning_waits_while_a_load_is_starting_or_running(
+    site: Site, traffic: FakeTraffic, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.benchmarks.models import Benchmark
     from bankweb.benchmarks.service import SHOWN, benchmarks
 
-    row = Benchmark(bank=SHOWN)
-    monkeypatch.setattr(benchmarks(), "running", row)
-    traffic.now = ENOUGH  # of what was there before
-    asked = asyncio.create_task(site.post("/api/redistributions/", {"wait_s": 60}))
-    await until(lambda: traffic.looks > 2)
-    assert not asked.done()
-    (told,) = (await site.get("/api/redistributions/")).json["results"]
-    assert told["observing"]["eta_s"] is None, "the rate of before says nothing"
-    row.progress = {"ended": 3}
-    traffic.now = HOPELESS  # so far, by the rate
-    seen = traffic.looks
-    await until(lambda: traffic.looks > seen + 2)
-    assert not asked.done()
-    traffic.now = ENOUGH
-    assert (await asked).json["status"] == "refused"
+    benchmark = Benchmark(bank=SHOWN)  # a benchmark on the live bank
+    monkeypatch.setattr(benchmarks(), "running", benchmark)
+    traffic.outlook = ENOUGH  # but only of traffic from before the load
+    plan_request = asyncio.create_task(site.post("/api/redistributions/", {"wait_s": 60}))
+    await until(lambda: traffic.poll_count > 2)
+    assert not plan_request.done()
+    (redistribution,) = (await site.get("/api/redistributions/")).json["results"]
+    assert redistribution["observing"]["eta_s"] is None, "the rate from before the load must not be used"
+    benchmark.progress = {"ended": 3}  # the load has completed its first transactions
+    traffic.outlook = NEVER_ENOUGH  # judging by the rate so far
+    earlier_poll_count = traffic.poll_count
+    await until(lambda: traffic.poll_count > earlier_poll_count + 2)
+    assert not plan_request.done()
+    traffic.outlook = ENOUGH
+    assert (await plan_request).json["status"] == "refused"
 
 
-async def test_who_does_not_wait_is_answered_at_once(site: Site, traffic: Traffic) -> None:
+async def test_request_without_wait_s_does_not_poll_the_traffic(site: Site, traffic: FakeTraffic) -> None:
     assert (await site.post("/api/redistributions/", {})).json["status"] == "refused"
-    assert traffic.looks == 0
+    assert traffic.poll_count == 0
 
 
-async def test_waiting_can_be_stopped(site: Site, traffic: Traffic) -> None:
-    asked = asyncio.create_task(site.post("/api/redistributions/", {"wait_s": 60, "dry_run": False}))
-    await until(lambda: traffic.looks > 0)
+async def test_abort_stops_the_wait_for_traffic(site: Site, traffic: FakeTraffic) -> None:
+    plan_request = asyncio.create_task(site.post("/api/redistributions/", {"wait_s": 60, "dry_run": False}))
+    await until(lambda: traffic.poll_count > 0)
     (row,) = (await site.get("/api/redistributions/")).json["results"]
     assert (await site.post(f"/api/redistributions/{row['id']}/abort/")).status == 200
-    answer = (await asked).json
+    answer = (await plan_request).json
     assert answer["status"] == "aborted"
     assert "nothing moved" in answer["reason"]
     assert (await site.post(f"/api/redistributions/{row['id']}/abort/")).status == 409
@@ -222,10 +240,10 @@ async def test_waiting_can_be_stopped(site: Site, traffic: Traffic) -> None:
     assert "There is no plan" in page.text
 
 
-async def test_a_plan_that_waits_samples_with_its_seed(
-    site: Site, traffic: Traffic, monkeypatch: pytest.MonkeyPatch
+async def test_waiting_plan_samples_the_window_with_the_requested_seed(
+    site: Site, traffic: FakeTraffic, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    sample_window = AsyncMock(return_value=window(1, accounts=60))
+    sample_window = AsyncMock(return_value=random_window(1, accounts=60))
     monkeypatch.setattr(observing, "outlook_now", outlook_now)
     monkeypatch.setattr(gatherer(), "window", sample_window)
     await site.post("/api/redistributions/", {"wait_s": 60, "seed": 7})

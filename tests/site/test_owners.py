@@ -1,4 +1,11 @@
-"""Owners that no event told of reach the trace: what moved before the site began, what got lost."""
+"""The site adds account moves to the live feed if it missed their events.
+
+Events can get lost, and accounts may have moved before the site started. ``OwnersWatch`` therefore reads
+the shard map from the nodes and emits the missing moves.
+
+In the live feed's state, "owners" maps each moved account to [cluster, epoch], where the epoch counts moves.
+"q" is the sequence number of the last event.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +18,7 @@ import pytest
 from bankweb.redistribution import owners, traffic
 from tests.site.fakes import FakeWorker, until
 
-UP = {"incarnation": 1, "epoch": 2}
+STATUS_AFTER_MOVES = {"incarnation": 1, "epoch": 2}
 
 
 @pytest.fixture
@@ -21,17 +28,17 @@ async def watch(
     from bankweb.orchestration.node_connections import connections
 
     await until(lambda: all(view.reports for view in connections().nodes.values()))
-    here = traffic.Gatherer()
-    monkeypatch.setattr(owners, "gatherer", lambda: here)
+    local_gatherer = traffic.Gatherer()
+    monkeypatch.setattr(owners, "gatherer", lambda: local_gatherer)
     monkeypatch.setattr(owners, "QUIET_S", 0.01)
-    made = owners.OwnersWatch()
-    yield made
-    await made.close()
+    owners_watch = owners.OwnersWatch()
+    yield owners_watch
+    await owners_watch.close()
 
 
 @pytest.fixture
-def told(monkeypatch: pytest.MonkeyPatch) -> list[list[int]]:
-    """Rows as nodes tell them of the map; may be changed."""
+def shard_map_rows(monkeypatch: pytest.MonkeyPatch) -> list[list[int]]:
+    """The shard map that all nodes return, as rows of [account, cluster, epoch]. Tests add rows to it."""
     rows: list[list[int]] = []
 
     async def ask(node: int, name: str, **arguments: int) -> object:
@@ -42,68 +49,79 @@ def told(monkeypatch: pytest.MonkeyPatch) -> list[list[int]]:
     return rows
 
 
-def _statuses(**status: Any) -> None:
+def _update_all_statuses(**status: Any) -> None:
     from bankweb.orchestration.node_connections import connections
 
     for view in connections().nodes.values():
         view.status.update(status)
 
 
-async def test_what_moved_before_is_told_once(
-    watch: owners.OwnersWatch, told: list[list[int]], monkeypatch: pytest.MonkeyPatch
+async def test_earlier_moves_are_emitted_only_once(
+    watch: owners.OwnersWatch, shard_map_rows: list[list[int]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.observatory.live import live_feed
 
-    before = live_feed().state["q"]
-    watch.on_report(1, {"incarnation": 1, "epoch": 0}, [], 0)
+    sequence_before = live_feed().state["q"]
+    watch.on_report(1, {"incarnation": 1, "epoch": 0}, events=[], dropped=0)
     assert watch._task is None, "nothing has ever moved"
     monkeypatch.setattr(owners, "ROWS_MAX", 2)
-    told.extend([[7, 2, 1], [8, 2, 3], [11, 1, 2]])
-    _statuses(**UP)
-    watch.on_report(1, UP, [], 0)
-    watch.on_report(4, UP, [], 0)
+    shard_map_rows.extend([[7, 2, 1], [8, 2, 3], [11, 1, 2]])
+    _update_all_statuses(**STATUS_AFTER_MOVES)
+    watch.on_report(1, STATUS_AFTER_MOVES, events=[], dropped=0)
+    watch.on_report(4, STATUS_AFTER_MOVES, events=[], dropped=0)
     await until(lambda: live_feed().state["owners"] == {"7": [2, 1], "8": [2, 3], "11": [1, 2]})
-    assert live_feed().state["q"] == before + 2, "in pieces"
+    assert live_feed().state["q"] == sequence_before + 2, "three moves need two events of ROWS_MAX rows"
     await until(lambda: watch._task is not None and watch._task.done())
-    watch.on_report(1, UP, [], 0)
+    watch.on_report(1, STATUS_AFTER_MOVES, events=[], dropped=0)
     assert watch._task is not None and watch._task.done(), "nothing has moved since"
     owners.add_missing_moves()
-    assert live_feed().state["q"] == before + 2
+    assert live_feed().state["q"] == sequence_before + 2
 
 
-async def test_only_what_the_state_lacks_is_told_and_a_silent_cluster_is_asked_again(
+async def test_only_missing_moves_are_emitted_and_an_unanswered_query_is_retried(
     watch: owners.OwnersWatch, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.observatory.live import live_feed
 
-    tries: list[int] = []
+    queried_nodes: list[int] = []
 
     async def ask(node: int, name: str, **arguments: int) -> object:
         await asyncio.sleep(0)
-        tries.append(node)
-        return None if len(tries) < 3 else {"rows": [[7, 2, 1], [8, 2, 1]], "next": None}
+        queried_nodes.append(node)
+        return None if len(queried_nodes) < 3 else {"rows": [[7, 2, 1], [8, 2, 1]], "next": None}
 
     monkeypatch.setattr(traffic, "ask", ask)
-    flip = {"k": "mig.flip", "n": 1, "cl": 1, "inc": 1, "plan": "p", "batch": 1, "to": 2, "accounts": [7]}
-    live_feed().on_event({**flip, "epochs": [1]})
-    first = live_feed().state["q"]
-    heard = {**UP, "epoch": 3}
-    _statuses(**heard)
-    watch.on_report(1, heard, [], 0)
+    # The live feed already has the move of account 7 to cluster 2. It lacks only that of account 8.
+    move_event = {
+        "k": "mig.flip",
+        "n": 1,
+        "cl": 1,
+        "inc": 1,
+        "plan": "p",
+        "batch": 1,
+        "to": 2,
+        "accounts": [7],
+    }
+    live_feed().on_event({**move_event, "epochs": [1]})
+    sequence_before = live_feed().state["q"]
+    new_status = {**STATUS_AFTER_MOVES, "epoch": 3}
+    _update_all_statuses(**new_status)
+    watch.on_report(1, new_status, events=[], dropped=0)
     await until(lambda: "8" in live_feed().state["owners"])
-    assert len(tries) >= 4
-    assert live_feed().state["q"] == first + 1
+    assert len(queried_nodes) >= 4
+    assert live_feed().state["q"] == sequence_before + 1
 
 
-async def test_a_map_of_an_earlier_life_of_the_bank_is_not_told(
-    watch: owners.OwnersWatch, told: list[list[int]]
+async def test_shard_map_from_before_a_reset_is_not_emitted(
+    watch: owners.OwnersWatch, shard_map_rows: list[list[int]]
 ) -> None:
     from bankweb.observatory.live import live_feed
 
+    # Each reset starts a new incarnation ("inc"). The feed is at 9, while the shard map belongs to 1.
     live_feed().on_event({"k": "node.up", "n": 1, "inc": 9})
-    told.append([7, 2, 1])
-    _statuses(**UP)
-    watch.on_report(1, UP, [], 0)
+    shard_map_rows.append([7, 2, 1])
+    _update_all_statuses(**STATUS_AFTER_MOVES)
+    watch.on_report(1, STATUS_AFTER_MOVES, events=[], dropped=0)
     await until(lambda: watch._task is not None and watch._task.done())
     assert owners.gatherer().placement.owner(7) == 2
     assert live_feed().state["owners"] == {}

@@ -1,4 +1,7 @@
-"""A reader that does not read holds a bounded part of the site's memory, and loses nothing by being slow."""
+"""``Paced`` applies backpressure to websockets.
+
+A client that stops reading ties up only a bounded amount of the site's memory, and it loses no messages.
+"""
 
 from __future__ import annotations
 
@@ -25,49 +28,50 @@ TIMEOUT_S = 60
 
 @pytest.fixture
 def port(tmp_path: Path) -> Iterator[int]:
-    """Of a Daphne that serves ``endless.py``."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    """The port of a Daphne server that runs ``endless.py``, an application that floods its websocket."""
+    with socket.create_server(("127.0.0.1", 0)) as probe_socket:
+        port = probe_socket.getsockname()[1]
     command = [sys.executable, "-m", "daphne", "-b", "127.0.0.1", "-p", str(port)]
     with subprocess.Popen([*command, "tests.site.endless:application"], env=dict(os.environ)) as server:
         yield port
         server.kill()
 
 
-def _state(port: int) -> tuple[str, int]:
+def _fetch_progress(port: int) -> tuple[str, int]:
+    """The application's state and the number of messages sent. The state is "starts" until it answers."""
     try:
         with urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=TIMEOUT_S) as answer:
-            state, _, sent = answer.read().decode().partition(" ")
-            return state, int(sent)
+            state, _, sent_count = answer.read().decode().partition(" ")
+            return state, int(sent_count)
     except OSError:
         return "starts", 0
 
 
-def _wait(port: int, *states: str) -> tuple[str, int]:
+def _wait_for_state(port: int, *states: str) -> tuple[str, int]:
     deadline = time.monotonic() + TIMEOUT_S
-    while (told := _state(port))[0] not in states:
-        assert time.monotonic() < deadline, told
+    while (progress := _fetch_progress(port))[0] not in states:
+        assert time.monotonic() < deadline, progress
         time.sleep(0.05)
-    return told
+    return progress
 
 
 @pytest.mark.long
-def test_messages_wait_for_a_reader_that_does_not_read(port: int) -> None:
-    _wait(port, "idle")
+def test_sending_blocks_until_the_client_reads(port: int) -> None:
+    _wait_for_state(port, "idle")
     with connect(f"ws://127.0.0.1:{port}/", max_queue=1, compression=None) as client:
-        state, sent = _wait(port, "waits", "done")
-        assert (state, sent < MESSAGES) == ("waits", True), "what the system's buffers take, and no more"
-        received = sum(len(message) for message in client)
-    assert received == MESSAGES * len(PIECE)
+        state, sent_count = _wait_for_state(port, "waits", "done")
+        assert (state, sent_count < MESSAGES) == ("waits", True), "sending blocks once the buffers are full"
+        received_bytes = sum(len(message) for message in client)
+    assert received_bytes == MESSAGES * len(PIECE)
 
 
-async def test_a_message_to_a_closing_socket_is_dropped() -> None:
-    """Daphne raises between the peer's close frame and the disconnect message."""
-    daphne = AsyncMock(side_effect=Disconnected("Attempt to send on a closed protocol"))
+async def test_message_to_a_closing_socket_is_dropped() -> None:
+    """Daphne's ``send`` raises after the peer's close frame, even before the disconnect message arrives."""
+    daphne_send = AsyncMock(side_effect=Disconnected("Attempt to send on a closed protocol"))
 
     async def application(scope, receive, send) -> None:
         for _ in range(2):
             await send({"type": "websocket.send", "bytes": b"status"})
 
-    await Paced(application)({}, None, partial(daphne, Mock()))
-    assert daphne.await_count == 2
+    await Paced(application)({}, None, partial(daphne_send, Mock()))
+    assert daphne_send.await_count == 2

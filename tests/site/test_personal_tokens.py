@@ -1,4 +1,4 @@
-"""Tokens that people make for their programs."""
+"""Personal API tokens, which users create for their programs."""
 
 from __future__ import annotations
 
@@ -14,49 +14,49 @@ TRANSFER = {"sender": 1, "receiver": 2, "amount": 1}
 
 
 @pytest.fixture(autouse=True)
-def quick_passwords(settings: Any) -> None:
+def fast_password_hasher(settings: Any) -> None:
     settings.PASSWORD_HASHERS = ["django.contrib.auth.hashers.MD5PasswordHasher"]
 
 
-async def make(browser: Site, **fields: Any) -> str:
+async def create_token(browser: Site, **fields: Any) -> str:
     page = await browser.form("/tokens/", **{"name": "script", "days": 3, **fields})
     assert (page.status, page.headers["cache-control"]) == (200, "no-store")
     [token] = re.findall(r"<code>(person-\w+)</code>", page.text)
     return str(token)
 
 
-async def test_a_token_has_the_role_of_its_person_until_it_is_revoked(site: Site, bank: FakeBank) -> None:
+async def test_token_has_the_role_of_its_user_until_it_is_revoked(site: Site, bank: FakeBank) -> None:
     from bankweb.identity.models import Action, PersonalToken
     from bankweb.observatory.sessions import open_sockets
 
-    for name, role, status in (("ann", "viewer", 403), ("ben", "operator", 200)):
+    for name, role, transfer_status in (("ann", "viewer", 403), ("ben", "operator", 200)):
         await add(site, name, role)
         browser, _ = await enter(site, name)
-        token = await make(browser)
+        token = await create_token(browser)
         program = Site(site.application)
         assert (await program.get("/api/nodes/", token=token)).status == 200
-        assert (await program.post("/api/transactions/", TRANSFER, token=token)).status == status
+        assert (await program.post("/api/transactions/", TRANSFER, token=token)).status == transfer_status
         assert (await program.get("/admin/", token=token)).status == 403
         socket = program.live(origin="", authorization=f"Token {token}")
         assert (await socket.connect())[0]
-        assert '"type":"key"' in await socket.receive_from(10)
+        assert '"type":"key"' in await socket.receive_from(10)  # the live feed starts with a keyframe
 
         page = (await browser.get("/tokens/", token=None)).text
-        assert token not in page, "it is shown once"
-        row = await PersonalToken.objects.aget(user__username=name)
-        assert token not in (row.digest, row.token_key)
-        assert (await browser.form(f"/tokens/{row.digest}/revoke/")).status == 302
+        assert token not in page, "a token is shown only when it is created"
+        stored_token = await PersonalToken.objects.aget(user__username=name)
+        assert token not in (stored_token.digest, stored_token.token_key)
+        assert (await browser.form(f"/tokens/{stored_token.digest}/revoke/")).status == 302
         assert (await program.get("/api/nodes/", token=token)).status == 401
         await open_sockets().close_ended_sessions()
         while (output := await socket.receive_output(10))["type"] != "websocket.close":
             pass
-        assert output["code"] == 4401
+        assert output["code"] == 4401  # the websocket counterpart of HTTP 401
     assert len(bank.submitted) == 1
-    log = Action.objects.filter(actor="ben").values_list("command", flat=True)
-    assert {"token", "token-revoke"} <= {command async for command in log}
+    logged_commands = Action.objects.filter(actor="ben").values_list("command", flat=True)
+    assert {"token", "token-revoke"} <= {command async for command in logged_commands}
 
 
-async def test_a_token_ends_with_its_time_and_with_its_person(site: Site) -> None:
+async def test_token_stops_working_when_it_expires_or_its_user_is_deactivated(site: Site) -> None:
     from django.contrib.auth.models import User
     from django.utils import timezone
 
@@ -64,44 +64,44 @@ async def test_a_token_ends_with_its_time_and_with_its_person(site: Site) -> Non
 
     await add(site, "ann", "viewer")
     browser, _ = await enter(site, "ann")
-    first, second = await make(browser), await make(browser)
-    key = first[:15]
-    await PersonalToken.objects.filter(token_key=key).aupdate(expiry=timezone.now())
-    assert (await site.get("/api/nodes/", token=first)).status == 401
-    assert (await site.get("/api/nodes/", token=second)).status == 200
+    first_token, second_token = await create_token(browser), await create_token(browser)
+    token_key = first_token[:15]  # the database stores this prefix to look the token up
+    await PersonalToken.objects.filter(token_key=token_key).aupdate(expiry=timezone.now())
+    assert (await site.get("/api/nodes/", token=first_token)).status == 401
+    assert (await site.get("/api/nodes/", token=second_token)).status == 200
     await User.objects.filter(username="ann").aupdate(is_active=False)
-    assert (await site.get("/api/nodes/", token=second)).status == 401
+    assert (await site.get("/api/nodes/", token=second_token)).status == 401
 
 
-async def test_only_a_person_with_a_password_makes_tokens(site: Site) -> None:
+async def test_creating_a_token_requires_a_password_session_and_valid_fields(site: Site) -> None:
     from bankweb.identity.models import PersonalToken
 
     await add(site, "ann", "viewer")
     browser, _ = await enter(site, "ann")
-    token = await make(browser)
-    kind = {"content-type": "application/x-www-form-urlencoded"}
-    for other in (token, "the-token"):
-        answer = await site.request("POST", "/tokens/", b"name=x&days=1", kind, token=other)
+    token = await create_token(browser)
+    form_headers = {"content-type": "application/x-www-form-urlencoded"}
+    for api_token in (token, "the-token"):  # a personal token, and the bank's own token
+        answer = await site.request("POST", "/tokens/", b"name=x&days=1", form_headers, token=api_token)
         assert answer.status == 403
-    await site.sign_in()
+    await site.sign_in()  # with the bank's token, not with a password
     assert "You signed in with the bank" in (await site.get("/tokens/", token=None)).text
     assert (await site.form("/tokens/", name="x", days=1)).status == 403
     assert await PersonalToken.objects.acount() == 1
-    for wrong in ({"days": 0}, {"days": 366}, {"name": ""}):
-        page = await browser.form("/tokens/", **{"name": "x", "days": 1, **wrong})
+    for invalid_fields in ({"days": 0}, {"days": 366}, {"name": ""}):
+        page = await browser.form("/tokens/", **{"name": "x", "days": 1, **invalid_fields})
         assert 'class="errors"' in page.text
     assert await PersonalToken.objects.acount() == 1
 
 
-async def test_people_see_and_revoke_their_own_tokens_only(site: Site) -> None:
+async def test_users_see_and_revoke_only_their_own_tokens(site: Site) -> None:
     from bankweb.identity.models import PersonalToken
 
     await add(site, "ann", "viewer")
     await add(site, "ben", "operator")
-    ann, _ = await enter(site, "ann")
-    ben, _ = await enter(site, "ben")
-    token = await make(ann, name="of-ann")
-    assert "of-ann" not in (await ben.get("/tokens/", token=None)).text
-    row = await PersonalToken.objects.aget()
-    assert (await ben.form(f"/tokens/{row.digest}/revoke/")).status == 404
+    ann_browser, _ = await enter(site, "ann")
+    ben_browser, _ = await enter(site, "ben")
+    token = await create_token(ann_browser, name="of-ann")
+    assert "of-ann" not in (await ben_browser.get("/tokens/", token=None)).text
+    stored_token = await PersonalToken.objects.aget()
+    assert (await ben_browser.form(f"/tokens/{stored_token.digest}/revoke/")).status == 404
     assert (await site.get("/api/nodes/", token=token)).status == 200

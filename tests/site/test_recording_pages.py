@@ -1,4 +1,4 @@
-"""Pages of recordings: the list, one on view, a link to a moment."""
+"""The pages for recordings: the list, the replay of one recording, and links to a moment in it."""
 
 from __future__ import annotations
 
@@ -16,50 +16,52 @@ from tests.site.fakes import Site
 TRACE = (Path(__file__).parent.parent / "data" / "traces" / "failover.ndjson").read_bytes()
 
 
-async def test_a_recording_is_listed_and_played(site: Site, tmp_path: Path, settings: Any) -> None:
+async def test_uploaded_recording_is_listed_and_replayed(site: Site, tmp_path: Path, settings: Any) -> None:
     settings.BANK_DATA = tmp_path / "data"
-    empty = await site.get("/recordings/")
-    assert "as soon as a node connects" in empty.text
-    sent = await site.post("/api/recordings/", TRACE, headers={"content-type": "application/x-ndjson"})
-    told = sent.json
-    for label in (tmp_path / "data" / "recordings").glob("*.label"):
-        label.unlink()
-    nameless = (await site.get(f"/api/recordings/{told['id']}/")).json["name"]
-    assert nameless == "Run of a bank", "the list summarizes its contents again"
-    listed = await site.get("/recordings/")
-    assert f'href="/recordings/{told["id"]}/">1 fault, 1 election</a>' in listed.text
-    assert '<th scope="col">Actions</th>' in listed.text
-    page = await site.get(f"/recordings/{told['id']}/?t={told['end']}")
+    empty_list_page = await site.get("/recordings/")
+    assert "as soon as a node connects" in empty_list_page.text
+    upload = await site.post("/api/recordings/", TRACE, headers={"content-type": "application/x-ndjson"})
+    recording_info = upload.json
+    # Without the files that cache its label, the site has to summarize the recording again.
+    for label_file in (tmp_path / "data" / "recordings").glob("*.label"):
+        label_file.unlink()
+    default_name = (await site.get(f"/api/recordings/{recording_info['id']}/")).json["name"]
+    assert default_name == "Run of a bank", "a recording without a label gets the default name"
+    list_page = await site.get("/recordings/")
+    assert f'href="/recordings/{recording_info["id"]}/">1 fault, 1 election</a>' in list_page.text
+    assert '<th scope="col">Actions</th>' in list_page.text
+    page = await site.get(f"/recordings/{recording_info['id']}/?t={recording_info['end']}")
     assert page.status == 200
-    assert f'data-replay="/api/recordings/{told["id"]}/"' in page.text
-    assert "data-live=" not in page.text.split("</head>")[1].split(">")[0], "nothing live on it"
-    without_script = page.text.split("<main")[1].split("<noscript>")[1].split("</noscript>")[0]
-    assert f'href="/api/recordings/{told["id"]}/download/"' in without_script
+    assert f'data-replay="/api/recordings/{recording_info["id"]}/"' in page.text
+    body_tag = page.text.split("</head>")[1].split(">")[0]
+    assert "data-live=" not in body_tag, "a replay does not connect to the live feed"
+    noscript_html = page.text.split("<main")[1].split("<noscript>")[1].split("</noscript>")[0]
+    assert f'href="/api/recordings/{recording_info["id"]}/download/"' in noscript_html
     assert (await site.get("/recordings/nothing/")).status == 404
-    assert (await site.get(f"/recordings/{told['id']}/?t=x")).status == 200
+    assert (await site.get(f"/recordings/{recording_info['id']}/?t=x")).status == 200
 
 
-async def test_the_cluster_page_shows_a_recording_with_its_own_nodes(
+async def test_cluster_page_shows_the_nodes_of_the_recording_not_the_live_ones(
     site: Site, tmp_path: Path, settings: Any
 ) -> None:
     settings.BANK_DATA = tmp_path / "data"
     lines = TRACE.splitlines()
-    head = json.loads(lines[0])
-    head["src"] = "sim"
-    head["topology"]["clusters"] = [{"id": 1, "nodes": [1, 2, 3, 44], "first": 1, "last": 12}]
-    body = b"\n".join([json.dumps(head).encode(), *lines[1:], b""])
-    sent = await site.post("/api/recordings/", body, headers={"content-type": "application/x-ndjson"})
-    page = await site.get(f"/?recording={sent.json['id']}&t=1")
+    header = json.loads(lines[0])
+    header["src"] = "sim"
+    header["topology"]["clusters"] = [{"id": 1, "nodes": [1, 2, 3, 44], "first": 1, "last": 12}]
+    body = b"\n".join([json.dumps(header).encode(), *lines[1:], b""])
+    upload = await site.post("/api/recordings/", body, headers={"content-type": "application/x-ndjson"})
+    page = await site.get(f"/?recording={upload.json['id']}&t=1")
     assert page.status == 200, page.text
-    assert f'data-replay="/api/recordings/{sent.json["id"]}/"' in page.text
+    assert f'data-replay="/api/recordings/{upload.json["id"]}/"' in page.text
     assert 'data-node="44"' in page.text and 'data-node="5"' not in page.text
     assert "SIM" in page.text and "4 nodes in 1 cluster" in page.text
-    for live_only in ('data-live="/ws', "Send transfer", "Ambient traffic", "/nodes/44/fail/"):
-        assert live_only not in page.text, live_only
+    for live_only_text in ('data-live="/ws', "Send transfer", "Ambient traffic", "/nodes/44/fail/"):
+        assert live_only_text not in page.text, live_only_text
     assert (await site.get("/?recording=nothing")).status == 404
 
 
-async def test_a_run_is_saved_and_a_saved_one_deleted_from_the_list(
+async def test_list_page_saves_the_live_run_and_deletes_only_saved_recordings(
     site: Site, tmp_path: Path, settings: Any
 ) -> None:
     from bankweb.observatory.live import live_feed
@@ -68,22 +70,23 @@ async def test_a_run_is_saved_and_a_saved_one_deleted_from_the_list(
     await live_feed().record()
     await live_feed().close()
     await site.sign_in()
-    saved = await site.form(f"/recordings/{live_feed().run}/save/")
-    assert (saved.status, saved.headers["location"]) == (302, "/recordings/")
-    listed = await site.get("/recordings/", token=None)
-    assert "it stays until it is deleted" in listed.text
-    name = listed.text.split('data-row="')[1].split('"')[0]
-    assert f'action="/recordings/{live_feed().run}/save/"' in listed.text
-    await site.form(f"/recordings/{name}/delete/")
-    assert f'data-row="{name}"' not in (await site.get("/recordings/", token=None)).text
+    save_answer = await site.form(f"/recordings/{live_feed().run}/save/")
+    assert (save_answer.status, save_answer.headers["location"]) == (302, "/recordings/")
+    list_page = await site.get("/recordings/", token=None)
+    assert "it stays until it is deleted" in list_page.text
+    saved_id = list_page.text.split('data-row="')[1].split('"')[0]
+    assert f'action="/recordings/{live_feed().run}/save/"' in list_page.text
+    await site.form(f"/recordings/{saved_id}/delete/")
+    assert f'data-row="{saved_id}"' not in (await site.get("/recordings/", token=None)).text
     await site.form(f"/recordings/{live_feed().run}/delete/")
     assert "the site deletes old runs itself" in (await site.get("/recordings/", token=None)).text
-    assert (await site.get(f"/recordings/{name}/save/", token=None)).status == 405
+    assert (await site.get(f"/recordings/{saved_id}/save/", token=None)).status == 405
 
 
-async def test_a_judged_set_is_imported_without_what_its_nodes_do_not_report(
+async def test_recording_of_a_judged_test_set_is_imported_without_node_events(
     site: Site, tmp_path: Path, settings: Any
 ) -> None:
+    """The judge grades another bank program on a test set. This program reports no node events."""
     settings.BANK_DATA = tmp_path / "data"
     marks = SetMarks(3, "", 10, lost=[Lost("command 2", "(1, 2, 3)", "committed", "aborted")])
     recording = SetRecording("./my-bank", generate(3, 3), range(1, 10), marks)
@@ -92,30 +95,33 @@ async def test_a_judged_set_is_imported_without_what_its_nodes_do_not_report(
         "transfer", {"from": 1, "to": 9000, "amount": 3}, now_us(), Reply(TransferAnswer("aborted"))
     )
     recording.write(tmp_path / "set-3.ndjson.gz")
-    sent = await site.post(
+    upload = await site.post(
         "/api/recordings/",
         (tmp_path / "set-3.ndjson.gz").read_bytes(),
         headers={"content-type": "application/gzip"},
     )
-    assert (sent.status, sent.json["name"], sent.json["src"]) == (200, "Set 3 of my-bank", "judged")
-    page = await site.get(f"/recordings/{sent.json['id']}/")
+    assert (upload.status, upload.json["name"], upload.json["src"]) == (200, "Set 3 of my-bank", "judged")
+    page = await site.get(f"/recordings/{upload.json['id']}/")
     assert page.status == 200 and 'class="clusters is-judged"' in page.text
-    path = f"/api/recordings/{sent.json['id']}"
+    path = f"/api/recordings/{upload.json['id']}"
     (row,) = (await site.get(f"{path}/transactions")).json["transactions"]
     assert (row["from"], row["to"], row["amt"], row["outcome"]) == (1, 9000, 3, "aborted")
-    steps = await site.get(f"{path}/transactions/{row['id']}")
-    assert steps.status == 200, steps.text
-    assert (await site.get(f"/?recording={sent.json['id']}")).status == 200
-    for form in ("page", "chrome", "shiviz", "shell", "rest", "testset"):
-        assert (await site.get(f"{path}/export?format={form}")).status == 200, form
+    steps_answer = await site.get(f"{path}/transactions/{row['id']}")
+    assert steps_answer.status == 200, steps_answer.text
+    assert (await site.get(f"/?recording={upload.json['id']}")).status == 200
+    for export_format in ("page", "chrome", "shiviz", "shell", "rest", "testset"):
+        assert (await site.get(f"{path}/export?format={export_format}")).status == 200, export_format
 
 
-async def test_messages_of_another_program_are_imported(site: Site, tmp_path: Path, settings: Any) -> None:
+async def test_message_trace_of_another_program_is_imported(
+    site: Site, tmp_path: Path, settings: Any
+) -> None:
     settings.BANK_DATA = tmp_path / "data"
     trace = (Path(__file__).parent.parent / "data" / "traces" / "named.ndjson").read_bytes()
-    sent = await site.post("/api/recordings/", trace, headers={"content-type": "application/x-ndjson"})
-    assert sent.status == 200, sent.text
-    page = await site.get(f"/recordings/{sent.json['id']}/")
+    upload = await site.post("/api/recordings/", trace, headers={"content-type": "application/x-ndjson"})
+    assert upload.status == 200, upload.text
+    page = await site.get(f"/recordings/{upload.json['id']}/")
     assert page.status == 200 and 'data-panel="spacetime"' in page.text
-    for form in ("page", "chrome", "shiviz"):
-        assert (await site.get(f"/api/recordings/{sent.json['id']}/export?format={form}")).status == 200, form
+    path = f"/api/recordings/{upload.json['id']}"
+    for export_format in ("page", "chrome", "shiviz"):
+        assert (await site.get(f"{path}/export?format={export_format}")).status == 200, export_format

@@ -1,4 +1,9 @@
-"""Recordings over REST: always on, saved, uploaded; a seek gives what the pages folded live."""
+"""The REST API for recordings: the live recording that is always on, saved copies, and uploads.
+
+A recording is a header followed by events. The state that pages show is computed by *folding* the events, and
+a *keyframe* is a snapshot of that state. In an event, "k" is the kind, "n" the node, "ts" the timestamp and
+"q" the sequence number.
+"""
 
 from __future__ import annotations
 
@@ -18,8 +23,8 @@ Workers = dict[int, FakeWorker]
 
 
 @pytest.fixture
-async def recorded(site: Site, tmp_path: Path, settings: Any) -> AsyncIterator[str]:
-    """The id of the live recording of a site whose data folder is its own."""
+async def live_id(site: Site, tmp_path: Path, settings: Any) -> AsyncIterator[str]:
+    """Start the live recording in a temporary data folder, and yield its id."""
     from bankweb.observatory.live import live_feed
 
     settings.BANK_DATA = tmp_path / "data"
@@ -29,7 +34,7 @@ async def recorded(site: Site, tmp_path: Path, settings: Any) -> AsyncIterator[s
     await feed.close()
 
 
-async def test_what_was_folded_live_is_found_by_a_seek(site: Site, recorded: str) -> None:
+async def test_seek_returns_the_state_that_the_live_feed_had_at_that_time(site: Site, live_id: str) -> None:
     from bankweb.observatory.live import live_feed
 
     feed = live_feed()
@@ -39,18 +44,20 @@ async def test_what_was_folded_live_is_found_by_a_seek(site: Site, recorded: str
             {"k": "node.down" if number % 2 else "node.up", "n": 1 + number % 6, "ts": 10**16 + number}
         )
         states.append(feed.state)
-    await feed.close()
+    await feed.close()  # writes the queued events to disk
     for state in states:
-        told = (await site.get(f"/api/recordings/{recorded}/state?t={state['ts']}")).json
-        assert told["state"] == json.loads(json.dumps(state))
-    events = (await site.get(f"/api/recordings/{recorded}/events?kinds=node.down&limit=4")).json
-    assert [event["k"] for event in events["events"]] == ["node.down"] * 4
-    rest = (await site.get(f"/api/recordings/{recorded}/events?after={events['next']}&kinds=node.down")).json
-    assert len(rest["events"]) == 11 and rest["next"] is None
+        seek_result = (await site.get(f"/api/recordings/{live_id}/state?t={state['ts']}")).json
+        assert seek_result["state"] == json.loads(json.dumps(state))
+    first_page = (await site.get(f"/api/recordings/{live_id}/events?kinds=node.down&limit=4")).json
+    assert [event["k"] for event in first_page["events"]] == ["node.down"] * 4
+    second_page = (
+        await site.get(f"/api/recordings/{live_id}/events?after={first_page['next']}&kinds=node.down")
+    ).json
+    assert len(second_page["events"]) == 11 and second_page["next"] is None
 
 
-async def test_a_slow_disk_makes_a_gap_and_the_state_is_right_after_it(
-    site: Site, recorded: str, monkeypatch: pytest.MonkeyPatch
+async def test_slow_disk_causes_a_gap_but_the_state_after_it_is_correct(
+    site: Site, live_id: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.observatory import always_on
     from bankweb.observatory.live import live_feed
@@ -58,54 +65,57 @@ async def test_a_slow_disk_makes_a_gap_and_the_state_is_right_after_it(
     feed = live_feed()
     await feed.close()
     monkeypatch.setattr(always_on, "QUEUE_BATCHES_MAX", 3)
-    feed.recording = slow = always_on.AlwaysOn({**feed.header, "run": "live-slow"})
+    feed.recording = slow_recorder = always_on.AlwaysOn({**feed.header, "run": "live-slow"})
+    # The recorder has not begun to write, so its queue holds three events and drops the other four.
     for number in range(1, 8):
         feed.on_event({"k": "node.down", "n": 1 if number < 4 else 2, "ts": 10**16 + number})
-    first = feed.state["q"]
-    slow._queue.get_nowait(), slow._queue.get_nowait()
+    last_dropped_sequence = feed.state["q"]
+    slow_recorder._queue.get_nowait(), slow_recorder._queue.get_nowait()  # make room in the queue
     feed.on_event({"k": "node.up", "n": 1, "ts": 10**16 + 20})
-    slow.begin(feed.state)
+    slow_recorder.begin(feed.state)
     await feed.close()
-    told = (await site.get("/api/recordings/live-slow/events?kinds=gap")).json["events"]
-    assert [(gap["from"], gap["to"]) for gap in told] == [(first - 3, first)]
+    gaps = (await site.get("/api/recordings/live-slow/events?kinds=gap")).json["events"]
+    assert [(gap["from"], gap["to"]) for gap in gaps] == [(last_dropped_sequence - 3, last_dropped_sequence)]
     state = (await site.get("/api/recordings/live-slow/state")).json["state"]
-    assert state["nodes"]["2"]["up"] == "down", "that was lost, and the keyframe after the gap has it"
+    assert state["nodes"]["2"]["up"] == "down", "the keyframe after the gap covers the dropped events"
     assert state == json.loads(json.dumps(feed.state))
 
 
-async def test_a_recording_goes_down_and_up_again(site: Site, recorded: str) -> None:
-    sent = await site.post("/api/recordings/", TRACE, headers={"content-type": "application/x-ndjson"})
-    assert sent.status == 200, sent.text
-    name = sent.json["id"]
-    down = await site.get(f"/api/recordings/{name}/download/")
-    head, *events = [json.loads(line) for line in TRACE.splitlines()]
-    lines = [json.loads(line) for line in gzip.decompress(down.body).splitlines()]
-    assert lines == [head, *events]
-    again = await site.post("/api/recordings/", down.body, headers={"content-type": "application/gzip"})
-    assert again.json["id"] != name and again.json["last"] == events[-1]["q"]
-    state = (await site.get(f"/api/recordings/{name}/state")).json["state"]
-    assert state == fold_all(begin(head), events)
-    listed = (await site.get("/api/recordings/")).json["results"]
-    assert {name, again.json["id"]} <= {row["id"] for row in listed}
-    assert (await site.request("DELETE", f"/api/recordings/{name}/")).status == 200
-    assert (await site.get(f"/api/recordings/{name}/")).status == 404
+async def test_recording_is_uploaded_downloaded_uploaded_again_and_deleted(site: Site, live_id: str) -> None:
+    upload = await site.post("/api/recordings/", TRACE, headers={"content-type": "application/x-ndjson"})
+    assert upload.status == 200, upload.text
+    recording_id = upload.json["id"]
+    download = await site.get(f"/api/recordings/{recording_id}/download/")
+    header, *events = [json.loads(line) for line in TRACE.splitlines()]
+    lines = [json.loads(line) for line in gzip.decompress(download.body).splitlines()]
+    assert lines == [header, *events]
+    second_upload = await site.post(
+        "/api/recordings/", download.body, headers={"content-type": "application/gzip"}
+    )
+    assert second_upload.json["id"] != recording_id and second_upload.json["last"] == events[-1]["q"]
+    state = (await site.get(f"/api/recordings/{recording_id}/state")).json["state"]
+    assert state == fold_all(begin(header), events)
+    recordings = (await site.get("/api/recordings/")).json["results"]
+    assert {recording_id, second_upload.json["id"]} <= {row["id"] for row in recordings}
+    assert (await site.request("DELETE", f"/api/recordings/{recording_id}/")).status == 200
+    assert (await site.get(f"/api/recordings/{recording_id}/")).status == 404
 
 
-async def test_the_live_recording_is_saved_and_not_deleted(site: Site, recorded: str) -> None:
+async def test_live_recording_can_be_saved_but_not_deleted(site: Site, live_id: str) -> None:
     from bankweb.observatory.live import live_feed
 
     live_feed().on_event({"k": "mark", "text": "here"})
     await live_feed().close()
-    saved = (await site.post("/api/recordings/", {"id": recorded})).json
-    assert saved["saved"] and saved["run"] == recorded
-    found = (await site.get(f"/api/recordings/{saved['id']}/events")).json["events"]
-    assert [event["text"] for event in found if event["k"] == "mark"] == ["here"]
-    assert (await site.request("DELETE", f"/api/recordings/{recorded}/")).status == 409
+    saved_copy = (await site.post("/api/recordings/", {"id": live_id})).json
+    assert saved_copy["saved"] and saved_copy["run"] == live_id
+    events = (await site.get(f"/api/recordings/{saved_copy['id']}/events")).json["events"]
+    assert [event["text"] for event in events if event["k"] == "mark"] == ["here"]
+    assert (await site.request("DELETE", f"/api/recordings/{live_id}/")).status == 409
 
 
-async def test_an_upload_that_is_none_names_line_and_field(site: Site, recorded: str) -> None:
+async def test_invalid_upload_is_refused_with_line_and_field(site: Site, live_id: str) -> None:
     lines = TRACE.splitlines()
-    wrong = {
+    error_by_body = {
         b"": "the file is empty",
         b'{"v":2}': "line 1: v: must be 1",
         lines[0] + b"\n{": "line 2: not JSON",
@@ -113,150 +123,159 @@ async def test_an_upload_that_is_none_names_line_and_field(site: Site, recorded:
         lines[0] + b"\n" + lines[1] + b"\n" + lines[1]: "line 3: q: must be an integer above 1",
         gzip.compress(TRACE)[:-30]: "the gzip data ends too early",
     }
-    for body, sentence in wrong.items():
-        sent = await site.post("/api/recordings/", body, headers={"content-type": "application/gzip"})
-        assert (sent.status, sentence in sent.json["detail"]) == (400, True), sent.json
-    for name in ("..", "nothing", "a%2F..%2Fb"):
-        assert (await site.get(f"/api/recordings/{name}/state")).status == 404
+    for body, expected_error in error_by_body.items():
+        upload = await site.post("/api/recordings/", body, headers={"content-type": "application/gzip"})
+        assert (upload.status, expected_error in upload.json["detail"]) == (400, True), upload.json
+    for unknown_id in ("..", "nothing", "a%2F..%2Fb"):
+        assert (await site.get(f"/api/recordings/{unknown_id}/state")).status == 404
 
 
-async def test_an_upload_larger_than_other_bodies_goes_to_disk_and_down_again(
-    site: Site, recorded: str, settings: Any
+async def test_upload_may_exceed_the_normal_body_limit_but_not_the_upload_limit(
+    site: Site, live_id: str, settings: Any
 ) -> None:
     settings.BODY_BYTES_MAX = settings.FILE_UPLOAD_MAX_MEMORY_SIZE = 4_000
     settings.DATA_UPLOAD_MAX_MEMORY_SIZE = 4_000
     assert len(TRACE) > 4_000
-    kind = {"content-type": "application/x-ndjson"}
-    sent = await site.post("/api/recordings/", TRACE, headers=kind)
-    assert sent.status == 200, sent.text
-    down = await site.get(f"/api/recordings/{sent.json['id']}/download/")
-    assert [json.loads(line) for line in gzip.decompress(down.body).splitlines()][1:] == [
+    ndjson_headers = {"content-type": "application/x-ndjson"}
+    upload = await site.post("/api/recordings/", TRACE, headers=ndjson_headers)
+    assert upload.status == 200, upload.text
+    download = await site.get(f"/api/recordings/{upload.json['id']}/download/")
+    assert [json.loads(line) for line in gzip.decompress(download.body).splitlines()][1:] == [
         json.loads(line) for line in TRACE.splitlines()[1:]
     ]
-    other = await site.post("/api/transactions/batch/", b" " * 20_000)
-    assert other.status == 413
+    batch_answer = await site.post("/api/transactions/batch/", b" " * 20_000)
+    assert batch_answer.status == 413
     settings.UPLOAD_BYTES_MAX = 20_000
-    refused = await site.post("/api/recordings/", TRACE + b"\n" * 20_000, headers=kind)
-    assert (refused.status, refused.json["detail"]) == (413, "a body may have 20000 bytes")
+    oversized_upload = await site.post("/api/recordings/", TRACE + b"\n" * 20_000, headers=ndjson_headers)
+    assert (oversized_upload.status, oversized_upload.json["detail"]) == (413, "a body may have 20000 bytes")
 
 
-async def test_what_is_not_kept_leaves_nothing_behind(
-    site: Site, recorded: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+async def test_refused_upload_leaves_no_files_behind(
+    site: Site, live_id: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.observatory import recordings
 
-    kind = {"content-type": "application/x-ndjson"}
-    assert (await site.post("/api/recordings/", TRACE[:-40] + b"\n", headers=kind)).status == 400
+    ndjson_headers = {"content-type": "application/x-ndjson"}
+    assert (await site.post("/api/recordings/", TRACE[:-40] + b"\n", headers=ndjson_headers)).status == 400
     monkeypatch.setattr(recordings, "SAVED_BYTES_MAX", 100)
-    full = await site.post("/api/recordings/", TRACE, headers=kind)
-    assert (full.status, "delete some first" in full.json["detail"]) == (409, True)
-    assert [path.name for path in (tmp_path / "data" / "recordings").iterdir()] == [recorded]
+    over_quota_upload = await site.post("/api/recordings/", TRACE, headers=ndjson_headers)
+    assert (over_quota_upload.status, "delete some first" in over_quota_upload.json["detail"]) == (409, True)
+    assert [path.name for path in (tmp_path / "data" / "recordings").iterdir()] == [live_id]
 
 
-async def test_the_span_of_a_recording_is_read_anew_only_when_it_has_grown(
-    site: Site, recorded: str, monkeypatch: pytest.MonkeyPatch
+async def test_time_span_of_an_unchanged_recording_is_read_only_once(
+    site: Site, live_id: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.observatory.live import live_feed
     from consensus.trace.reader import Recording
 
-    read: list[int] = []
-    span = Recording.span
-    monkeypatch.setattr(Recording, "span", lambda self: read.append(1) or span(self))
+    span_reads: list[int] = []
+    original_span = Recording.span
+    monkeypatch.setattr(Recording, "span", lambda self: span_reads.append(1) or original_span(self))
     live_feed().on_event({"k": "mark", "text": "one"})
     await live_feed().close()
-    before = (await site.get(f"/api/recordings/{recorded}/")).json
-    assert (await site.get(f"/api/recordings/{recorded}/")).json == before
-    assert len(read) == 1
-    sent = await site.post("/api/recordings/", TRACE, headers={"content-type": "application/x-ndjson"})
+    first_description = (await site.get(f"/api/recordings/{live_id}/")).json
+    assert (await site.get(f"/api/recordings/{live_id}/")).json == first_description
+    assert len(span_reads) == 1
+    upload = await site.post("/api/recordings/", TRACE, headers={"content-type": "application/x-ndjson"})
     assert {row["id"] for row in (await site.get("/api/recordings/")).json["results"]} == {
-        recorded,
-        sent.json["id"],
+        live_id,
+        upload.json["id"],
     }
-    assert len(read) == 2
+    assert len(span_reads) == 2
 
 
-async def test_a_stretch_is_exported_in_the_forms_of_other_programs(site: Site, recorded: str) -> None:
-    kind = {"content-type": "application/x-ndjson"}
+async def test_time_range_is_exported_in_the_formats_of_other_programs(site: Site, live_id: str) -> None:
+    ndjson_headers = {"content-type": "application/x-ndjson"}
     lines = [json.loads(line) for line in TRACE.splitlines()]
-    kept = [{**line, "tx": f"6b656570-{line['tx']}"} if "tx" in line else line for line in lines]
-    name = (await site.post("/api/recordings/", b"\n".join(map(_encoded, kept)), headers=kind)).json["id"]
-    address = f"/api/recordings/{name}/export"
-    chrome = await site.get(address)
-    assert chrome.headers["content-disposition"] == f'attachment; filename="{name}.trace.json"'
-    whole = chrome.json["traceEvents"]
-    middle = (lines[1]["ts"] + lines[-1]["ts"]) // 2
-    part = (await site.get(f"{address}?from={middle}")).json["traceEvents"]
-    assert 0 < len(part) < len(whole)
-    leads = [row["name"] for row in part if row.get("cat") == "leader"]
-    assert leads, "who led before the stretch began is known"
-    shell = await site.get(f"{address}?format=shell&to={lines[-1]['ts']}")
-    sent = [line for line in lines if line.get("k") == "tx.submit"]
-    assert len([line for line in shell.text.splitlines() if line.startswith("send ")]) == len(sent) > 0
-    assert (await site.get(f"{address}?format=shiviz")).text.count("\n") > 10
-    assert (await site.get(f"{address}?format=testset")).text.startswith("Set Number,Transactions,Live Nodes")
-    nothing = await site.get(f"{address}?format=rest&to={lines[0]['t0'] - 1}")
-    assert (nothing.status, "nothing to copy" in nothing.json["detail"]) == (409, True)
-    assert (await site.get(f"{address}?format=pdf")).status == 400
+    # 6b656570 is "keep" in hex. This prefix marks the transactions that nodes trace in full.
+    prefixed_lines = [{**line, "tx": f"6b656570-{line['tx']}"} if "tx" in line else line for line in lines]
+    body = b"\n".join(map(_json_bytes, prefixed_lines))
+    recording_id = (await site.post("/api/recordings/", body, headers=ndjson_headers)).json["id"]
+    export_url = f"/api/recordings/{recording_id}/export"
+    chrome_export = await site.get(export_url)
+    assert chrome_export.headers["content-disposition"] == f'attachment; filename="{recording_id}.trace.json"'
+    all_events = chrome_export.json["traceEvents"]
+    middle_ts = (lines[1]["ts"] + lines[-1]["ts"]) // 2
+    later_events = (await site.get(f"{export_url}?from={middle_ts}")).json["traceEvents"]
+    assert 0 < len(later_events) < len(all_events)
+    leader_names = [row["name"] for row in later_events if row.get("cat") == "leader"]
+    assert leader_names, "the export includes a leader that was elected before the range began"
+    shell_export = await site.get(f"{export_url}?format=shell&to={lines[-1]['ts']}")
+    submit_events = [line for line in lines if line.get("k") == "tx.submit"]
+    send_commands = [line for line in shell_export.text.splitlines() if line.startswith("send ")]
+    assert len(send_commands) == len(submit_events) > 0
+    assert (await site.get(f"{export_url}?format=shiviz")).text.count("\n") > 10
+    assert (await site.get(f"{export_url}?format=testset")).text.startswith(
+        "Set Number,Transactions,Live Nodes"
+    )
+    empty_export = await site.get(f"{export_url}?format=rest&to={lines[0]['t0'] - 1}")
+    assert (empty_export.status, "nothing to copy" in empty_export.json["detail"]) == (409, True)
+    assert (await site.get(f"{export_url}?format=pdf")).status == 400
     assert (await site.get("/api/recordings/nothing/export")).status == 404
 
 
-def _encoded(value: object) -> bytes:
+def _json_bytes(value: object) -> bytes:
     return json.dumps(value).encode()
 
 
 @pytest.mark.parametrize(("name", "status"), [({}, 400), ([], 400), (0, 400), (False, 400), ("", 404)])
-async def test_an_id_that_is_none_saves_nothing(site: Site, name: object, status: int) -> None:
+async def test_saving_with_an_invalid_id_is_refused(site: Site, name: object, status: int) -> None:
     answer = await site.post("/api/recordings/", {"id": name})
     assert answer.status == status, answer.text
 
 
-async def test_transactions_of_a_recording_are_listed_filtered_and_followed(
-    site: Site, recorded: str
+async def test_transactions_of_a_recording_are_paged_filtered_and_shown_with_steps(
+    site: Site, live_id: str
 ) -> None:
-    sent = await site.post("/api/recordings/", TRACE, headers={"content-type": "application/x-ndjson"})
-    base = f"/api/recordings/{sent.json['id']}/transactions"
-    told = (await site.get(base)).json
-    assert [row["id"] for row in told["transactions"]] == ["aa-5", "aa-4", "aa-3", "aa-2", "aa-1"]
-    assert (told["next"], told["left_out"]) == (None, 0)
-    first = (await site.get(f"{base}?limit=2")).json
-    rest = (await site.get(f"{base}?limit=3&before={first['next']}")).json
-    assert [row["id"] for row in rest["transactions"]] == ["aa-3", "aa-2", "aa-1"] and rest["next"] is None
-    aborted = (await site.get(f"{base}?outcome=aborted")).json["transactions"]
-    assert [(row["id"], row["why"]) for row in aborted] == [("aa-4", "insufficient_funds")]
-    touching = (await site.get(f"{base}?account=1001&ambient=false")).json["transactions"]
-    assert [row["id"] for row in touching] == ["aa-4", "aa-1"]
-    assert (await site.get(f"{base}?outcome=lost")).status == 400
-    steps = (await site.get(f"{base}/aa-1")).json
-    assert steps["clusters"] == [{"id": 1, "nodes": [1, 2, 3]}]
-    assert [step["k"] for step in steps["steps"]] == ["tx.submit", *["tx.apply"] * 3, "tx.reply"]
-    assert (steps["from"], steps["to"], steps["outcome"]) == (1001, 1101, "committed")
-    # An id that begins another one is another transaction.
-    assert (await site.get(f"{base}/aa")).status == 404
+    upload = await site.post("/api/recordings/", TRACE, headers={"content-type": "application/x-ndjson"})
+    list_url = f"/api/recordings/{upload.json['id']}/transactions"
+    full_list = (await site.get(list_url)).json
+    assert [row["id"] for row in full_list["transactions"]] == ["aa-5", "aa-4", "aa-3", "aa-2", "aa-1"]
+    assert (full_list["next"], full_list["left_out"]) == (None, 0)
+    first_page = (await site.get(f"{list_url}?limit=2")).json
+    second_page = (await site.get(f"{list_url}?limit=3&before={first_page['next']}")).json
+    second_page_ids = [row["id"] for row in second_page["transactions"]]
+    assert second_page_ids == ["aa-3", "aa-2", "aa-1"] and second_page["next"] is None
+    aborted_rows = (await site.get(f"{list_url}?outcome=aborted")).json["transactions"]
+    assert [(row["id"], row["why"]) for row in aborted_rows] == [("aa-4", "insufficient_funds")]
+    account_rows = (await site.get(f"{list_url}?account=1001&ambient=false")).json["transactions"]
+    assert [row["id"] for row in account_rows] == ["aa-4", "aa-1"]
+    assert (await site.get(f"{list_url}?outcome=lost")).status == 400
+    detail = (await site.get(f"{list_url}/aa-1")).json
+    assert detail["clusters"] == [{"id": 1, "nodes": [1, 2, 3]}]
+    assert [step["k"] for step in detail["steps"]] == ["tx.submit", *["tx.apply"] * 3, "tx.reply"]
+    assert (detail["from"], detail["to"], detail["outcome"]) == (1001, 1101, "committed")
+    # A prefix of an id does not match that transaction.
+    assert (await site.get(f"{list_url}/aa")).status == 404
     assert (await site.get("/api/recordings/nothing/transactions")).status == 404
 
 
-async def test_the_list_of_a_run_that_goes_on_grows(site: Site, recorded: str) -> None:
+async def test_transaction_list_of_the_live_recording_grows(site: Site, live_id: str) -> None:
     from bankweb.observatory.live import live_feed
 
-    base = f"/api/recordings/{recorded}/transactions"
+    list_url = f"/api/recordings/{live_id}/transactions"
 
-    async def listed(count: int) -> list[dict[str, Any]]:
+    async def wait_for_rows(count: int) -> list[dict[str, Any]]:
         for _ in range(200):
-            found: list[dict[str, Any]] = (await site.get(base)).json["transactions"]
-            if len(found) == count:
-                return found
-        raise AssertionError(found)
+            rows: list[dict[str, Any]] = (await site.get(list_url)).json["transactions"]
+            if len(rows) == count:
+                return rows
+        raise AssertionError(rows)
 
-    asked = {"k": "tx.submit", "n": 1, "inc": 1, "from": 1, "to": 2, "amt": 3}
-    live_feed().on_event({**asked, "tx": "aa-1"})
-    # The recorder's thread begins its file in its own time.
+    submit_event = {"k": "tx.submit", "n": 1, "inc": 1, "from": 1, "to": 2, "amt": 3}
+    live_feed().on_event({**submit_event, "tx": "aa-1"})
+    # Poll until the recorder's thread has created its file.
     for _ in range(200):
-        if (await site.get(base)).status == 200:
+        if (await site.get(list_url)).status == 200:
             break
-    (first,) = await listed(1)
-    assert (first["id"], first["outcome"]) == ("aa-1", "unknown")
+    (first_row,) = await wait_for_rows(1)
+    assert (first_row["id"], first_row["outcome"]) == ("aa-1", "unknown")
     live_feed().on_event({"k": "tx.apply", "n": 1, "inc": 1, "tx": "aa-1", "s": 4, "outcome": "committed"})
-    live_feed().on_event({**asked, "tx": "aa-2"})
-    second, first = await listed(2)
-    assert (second["id"], first["outcome"]) == ("aa-2", "committed")
-    assert [step["k"] for step in (await site.get(f"{base}/aa-1")).json["steps"]] == ["tx.submit", "tx.apply"]
+    live_feed().on_event({**submit_event, "tx": "aa-2"})
+    second_row, first_row = await wait_for_rows(2)
+    assert (second_row["id"], first_row["outcome"]) == ("aa-2", "committed")
+    assert [step["k"] for step in (await site.get(f"{list_url}/aa-1")).json["steps"]] == [
+        "tx.submit",
+        "tx.apply",
+    ]
