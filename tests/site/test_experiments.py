@@ -1,4 +1,8 @@
-"""One experiment at a time on the live bank: turns, guests, and what pages are told."""
+"""Experiments, such as benchmarks and scenarios, take turns on the live bank.
+
+While the bank is in use, another experiment is refused or waits in a queue. The exception is that a
+redistribution may run together with a benchmark.
+"""
 
 from __future__ import annotations
 
@@ -21,121 +25,129 @@ from bankweb.rest.problems import Problem
 from consensus.supervisor.experiment_lock import ExperimentLock, claim
 from tests.site.fakes import FakeWorker, Site, until
 
-LOAD = Experiment(BENCHMARK, "communities", "/benchmarks/4/")
-OTHER_LOAD = Experiment(BENCHMARK, "stress", "/benchmarks/5/")
-MOVE = Experiment(REDISTRIBUTION, "Redistribution ab12", "/redistributions/ab12/")
-STORY = Experiment(SCENARIO, "Kill the leader", "/lab/7/")
-SET = Experiment(TESTSET, "course.csv", "/testsets/1/")
+A_BENCHMARK = Experiment(BENCHMARK, "communities", "/benchmarks/4/")
+ANOTHER_BENCHMARK = Experiment(BENCHMARK, "stress", "/benchmarks/5/")
+A_REDISTRIBUTION = Experiment(REDISTRIBUTION, "Redistribution ab12", "/redistributions/ab12/")
+A_SCENARIO = Experiment(SCENARIO, "Kill the leader", "/lab/7/")
+A_TEST_SET = Experiment(TESTSET, "course.csv", "/testsets/1/")
 
 
-async def test_who_takes_a_bank_that_is_taken_is_told_by_whom(site: Site) -> None:
-    here = Experiments()
-    here.reserve_or_refuse(STORY)
+async def test_refusal_names_the_experiment_that_holds_the_bank(site: Site) -> None:
+    scheduler = Experiments()
+    scheduler.reserve_or_refuse(A_SCENARIO)
     with pytest.raises(Problem, match=r"Kill the leader uses the live bank \(/lab/7/\)"):
-        here.reserve_or_refuse(SET)
-    here.release_bank(STORY)
-    here.reserve_or_refuse(SET)
-    assert here.holders == [SET]
+        scheduler.reserve_or_refuse(A_TEST_SET)
+    scheduler.release_bank(A_SCENARIO)
+    scheduler.reserve_or_refuse(A_TEST_SET)
+    assert scheduler.holders == [A_TEST_SET]
 
 
-async def test_a_redistribution_shares_the_bank_with_its_load_and_with_nothing_else(site: Site) -> None:
-    here = Experiments()
-    here.reserve_or_refuse(LOAD)
-    here.reserve_or_refuse(MOVE)
-    assert here.holders == [LOAD, MOVE]
-    for another in (OTHER_LOAD, MOVE._replace(path="/redistributions/cd/"), STORY):
+async def test_redistribution_shares_the_bank_with_one_benchmark_and_nothing_else(site: Site) -> None:
+    scheduler = Experiments()
+    scheduler.reserve_or_refuse(A_BENCHMARK)
+    scheduler.reserve_or_refuse(A_REDISTRIBUTION)
+    assert scheduler.holders == [A_BENCHMARK, A_REDISTRIBUTION]
+    for third_experiment in (
+        ANOTHER_BENCHMARK,
+        A_REDISTRIBUTION._replace(path="/redistributions/cd/"),
+        A_SCENARIO,
+    ):
         with pytest.raises(Problem):
-            here.reserve_or_refuse(another)
+            scheduler.reserve_or_refuse(third_experiment)
 
 
-async def test_turns_come_in_order_and_a_cancelled_one_leaves_the_queue(site: Site) -> None:
-    here, ran = Experiments(), []
+async def test_queued_experiments_run_in_order_and_a_cancelled_one_leaves_the_queue(site: Site) -> None:
+    scheduler, started_experiments = Experiments(), []
 
-    async def run(wanted: Experiment, over: asyncio.Event) -> None:
-        async with here.turn(wanted):
-            ran.append(wanted)
-            await over.wait()
+    async def run(experiment: Experiment, may_finish: asyncio.Event) -> None:
+        async with scheduler.turn(experiment):
+            started_experiments.append(experiment)
+            await may_finish.wait()
 
-    over = [asyncio.Event() for _ in range(3)]
+    finish_signals = [asyncio.Event() for _ in range(3)]
     first, second, third = (
-        asyncio.create_task(run(*one)) for one in zip((STORY, SET, OTHER_LOAD), over, strict=True)
+        asyncio.create_task(run(*arguments))
+        for arguments in zip((A_SCENARIO, A_TEST_SET, ANOTHER_BENCHMARK), finish_signals, strict=True)
     )
     await asyncio.sleep(0)
-    assert (ran, here.waiting) == ([STORY], [SET, OTHER_LOAD])
+    assert (started_experiments, scheduler.waiting) == ([A_SCENARIO], [A_TEST_SET, ANOTHER_BENCHMARK])
     second.cancel()
     await asyncio.gather(second, return_exceptions=True)
-    over[0].set()
+    finish_signals[0].set()
     await first
     await asyncio.sleep(0)
-    assert ran == [STORY, OTHER_LOAD]
-    over[2].set()
+    assert started_experiments == [A_SCENARIO, ANOTHER_BENCHMARK]
+    finish_signals[2].set()
     await third
-    assert here.row() == {"running": [], "waiting": []}
+    assert scheduler.row() == {"running": [], "waiting": []}
 
 
-async def test_one_whose_turn_comes_as_it_is_cancelled_gives_the_bank_on(site: Site) -> None:
-    here = Experiments()
-    here.reserve_or_refuse(STORY)
+async def test_experiment_cancelled_just_as_its_turn_comes_releases_the_bank(site: Site) -> None:
+    scheduler = Experiments()
+    scheduler.reserve_or_refuse(A_SCENARIO)
 
     async def run() -> None:
-        async with here.turn(SET):
-            raise AssertionError("it was cancelled")
+        async with scheduler.turn(A_TEST_SET):
+            raise AssertionError("a cancelled experiment must not run")
 
     task = asyncio.create_task(run())
     await asyncio.sleep(0)
-    here.release_bank(STORY)
-    assert here.holders == [SET]
+    scheduler.release_bank(A_SCENARIO)
+    assert scheduler.holders == [A_TEST_SET]
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
-    assert here.holders == []
+    assert scheduler.holders == []
 
 
-async def test_a_command_on_this_machine_has_the_bank(site: Site, settings: Any) -> None:
-    claimed = claim(
+async def test_site_and_shell_command_exclude_each_other_from_the_bank(site: Site, settings: Any) -> None:
+    shell_lock = claim(
         Path(settings.BANK_DATA), {"what": SCENARIO, "title": "A scenario in a shell", "path": ""}
     )
-    assert isinstance(claimed, ExperimentLock)
-    here = Experiments()
+    assert isinstance(shell_lock, ExperimentLock)
+    scheduler = Experiments()
     with pytest.raises(Problem, match="A scenario in a shell uses the live bank; one experiment at a time"):
-        here.reserve_or_refuse(LOAD)
-    waiting = asyncio.create_task(here.wait_and_reserve(LOAD))
-    await until(lambda: here.waiting)
-    claimed.release()
-    await asyncio.wait_for(waiting, 10)
-    assert here.holders == [LOAD]
-    assert isinstance(claim(Path(settings.BANK_DATA), {"what": SCENARIO}), dict), "and now the command waits"
-    here.release_bank(LOAD)
+        scheduler.reserve_or_refuse(A_BENCHMARK)
+    reserve_task = asyncio.create_task(scheduler.wait_and_reserve(A_BENCHMARK))
+    await until(lambda: scheduler.waiting)
+    shell_lock.release()
+    await asyncio.wait_for(reserve_task, 10)
+    assert scheduler.holders == [A_BENCHMARK]
+    # If the bank is in use, claim() returns a dict that describes the holder instead of a lock.
+    assert isinstance(claim(Path(settings.BANK_DATA), {"what": SCENARIO}), dict), "the command must wait"
+    scheduler.release_bank(A_BENCHMARK)
     assert isinstance(claim(Path(settings.BANK_DATA), {"what": SCENARIO}), ExperimentLock)
 
 
-async def test_a_reset_waits_for_the_experiment(site: Site) -> None:
-    here = Experiments()
-    here.require_reset_allowed()
-    here.reserve_or_refuse(STORY)
-    here.require_reset_allowed()  # the one that the scenario begins with
-    here.mark_started(STORY)
+async def test_reset_is_refused_during_an_experiment_except_before_a_scenario_starts(site: Site) -> None:
+    scheduler = Experiments()
+    scheduler.require_reset_allowed()
+    scheduler.reserve_or_refuse(A_SCENARIO)
+    scheduler.require_reset_allowed()  # a scenario may reset the bank before its first step
+    scheduler.mark_started(A_SCENARIO)
     with pytest.raises(Problem, match=r"Kill the leader uses the live bank; cancel it \(/lab/7/\)"):
-        here.require_reset_allowed()
-    here.release_bank(STORY)
-    here.reserve_or_refuse(SET)
+        scheduler.require_reset_allowed()
+    scheduler.release_bank(A_SCENARIO)
+    scheduler.reserve_or_refuse(A_TEST_SET)
     with pytest.raises(Problem, match=r"course\.csv"):
-        here.require_reset_allowed()
+        scheduler.require_reset_allowed()
 
 
-async def test_pages_have_a_banner_and_rest_says_who(site: Site) -> None:
+async def test_page_banner_and_rest_name_the_running_experiment(site: Site) -> None:
     await site.sign_in()
     assert 'id="experiments"' in (await site.get("/help/", token=None)).text
-    experiments().reserve_or_refuse(STORY)
+    experiments().reserve_or_refuse(A_SCENARIO)
     page = (await site.get("/help/", token=None)).text
     assert '<a href="/#story">Kill the leader</a>' in page
     answer = await site.get("/api/experiments/")
-    assert answer.json == {"running": [STORY._asdict()], "waiting": []}
+    assert answer.json == {"running": [A_SCENARIO._asdict()], "waiting": []}
 
 
-async def test_a_reset_waits_for_an_experiment_to_end(site: Site, workers: dict[int, FakeWorker]) -> None:
-    await experiments().wait_and_reserve(LOAD)
-    refused = await site.post("/api/reset/")
-    assert (refused.status, "uses the live bank" in refused.json["detail"]) == (409, True)
+async def test_rest_reset_is_refused_until_the_experiment_ends(
+    site: Site, workers: dict[int, FakeWorker]
+) -> None:
+    await experiments().wait_and_reserve(A_BENCHMARK)
+    refusal = await site.post("/api/reset/")
+    assert (refusal.status, "uses the live bank" in refusal.json["detail"]) == (409, True)
     assert not workers[1].received("reset")
-    experiments().release_bank(LOAD)
+    experiments().release_bank(A_BENCHMARK)
     assert (await site.post("/api/reset/")).status == 200

@@ -1,4 +1,7 @@
-"""Who gets in: closed by default, the token, sessions, CSRF, headers."""
+"""Access control of the site: the bank's token, sessions, CSRF protection and security headers.
+
+The test client ``site`` sends the valid token, "the-token", unless a call overrides it with ``token=``.
+"""
 
 from __future__ import annotations
 
@@ -11,16 +14,16 @@ import pytest
 from tests.site.fakes import FakeBank, FakeWorker, Site
 from tests.site.routes import routes
 
-OPEN = {"/api/health/live/", "/api/health/ready/", "/sign-in/"}
+PUBLIC_PATHS = {"/api/health/live/", "/api/health/ready/", "/sign-in/"}
 
 
-async def test_every_address_is_closed_unless_listed(site: Site) -> None:
-    addresses = [*(route.path for route in routes()), "/admin/"]
-    assert len(addresses) > 35
-    for path in addresses:
+async def test_every_path_requires_authentication_unless_listed_as_public(site: Site) -> None:
+    paths = [*(route.path for route in routes()), "/admin/"]
+    assert len(paths) > 35
+    for path in paths:
         for method in ("GET", "POST"):
             answer = await site.request(method, path, token=None)
-            if path in OPEN:
+            if path in PUBLIC_PATHS:
                 assert answer.status not in (401, 302), path
             elif path.startswith("/api/"):
                 assert answer.status == 401, path
@@ -31,58 +34,58 @@ async def test_every_address_is_closed_unless_listed(site: Site) -> None:
                 assert answer.headers["location"].startswith("/sign-in/?next="), path
 
 
-async def test_a_wrong_token_is_refused_even_with_a_session(site: Site) -> None:
+async def test_wrong_token_is_refused_even_with_a_session(site: Site) -> None:
     await site.sign_in()
     for token in ("wrong", "the-toke", "the-token2", "ä"):
         answer = await site.get("/api/nodes/", token=token)
         assert answer.status == 401
         assert "neither this bank's token" in answer.json["detail"]
-    other = await site.get("/api/nodes/", token=None, headers={"authorization": "Bearer the-token"})
-    assert other.status == 200  # not a token; the session counts
+    bearer_answer = await site.get("/api/nodes/", token=None, headers={"authorization": "Bearer the-token"})
+    assert bearer_answer.status == 200  # "Bearer" is not the "Token" scheme, so the session is used
 
 
-async def test_the_token_in_the_address_opens_a_session_and_goes_away(site: Site) -> None:
+async def test_token_in_the_url_opens_a_session_and_is_removed_by_a_redirect(site: Site) -> None:
     answer = await site.get("/transactions/?token=the-token&outcome=aborted", token=None)
     assert (answer.status, answer.headers["location"]) == (302, "/transactions/?outcome=aborted")
-    [session] = [cookie for cookie in answer.cookies if cookie.startswith("bank_session_")]
-    assert "HttpOnly" in session
-    assert "SameSite=Lax" in session
+    [session_cookie] = [cookie for cookie in answer.cookies if cookie.startswith("bank_session_")]
+    assert "HttpOnly" in session_cookie
+    assert "SameSite=Lax" in session_cookie
     page = await site.get("/transactions/?outcome=aborted", token=None)
     assert page.status == 200
 
 
 @pytest.mark.parametrize("path", ["/?token=wrong", "/?token="])
-async def test_a_wrong_token_in_the_address_opens_nothing(site: Site, path: str) -> None:
+async def test_wrong_token_in_the_url_opens_no_session(site: Site, path: str) -> None:
     answer = await site.get(path, token=None)
     assert answer.headers["location"].startswith("/sign-in/")
     assert not [cookie for cookie in answer.cookies if cookie.startswith("bank_session_")]
 
 
-async def test_a_token_in_an_api_address_is_no_credential(site: Site) -> None:
+async def test_token_in_an_api_url_is_not_accepted(site: Site) -> None:
     assert (await site.get("/api/nodes/?token=the-token", token=None)).status == 401
 
 
-async def test_the_redirect_after_the_token_stays_on_this_site(site: Site) -> None:
+async def test_redirect_that_removes_the_token_stays_on_this_site(site: Site) -> None:
     answer = await site.get("//evil.example/?token=the-token", token=None)
     assert not answer.headers.get("location", "/").startswith("//")
 
 
-async def test_sign_in_form(site: Site) -> None:
-    kind = {"content-type": "application/x-www-form-urlencoded"}
+async def test_sign_in_form_checks_the_token_and_redirects_only_within_the_site(site: Site) -> None:
+    form_headers = {"content-type": "application/x-www-form-urlencoded"}
 
-    async def send(token: str, target: str) -> Any:
+    async def submit_form(token: str, target: str) -> Any:
         page = await site.get("/sign-in/", token=None)
-        secret = page.text.split('name="csrfmiddlewaretoken" value="')[1].split('"')[0]
-        body = f"csrfmiddlewaretoken={secret}&token={token}&next={target}".encode()
-        return await site.request("POST", "/sign-in/", body, kind, token=None)
+        csrf_token = page.text.split('name="csrfmiddlewaretoken" value="')[1].split('"')[0]
+        body = f"csrfmiddlewaretoken={csrf_token}&token={token}&next={target}".encode()
+        return await site.request("POST", "/sign-in/", body, form_headers, token=None)
 
-    wrong = await send("nope", "/transactions/")
-    assert wrong.status == 403
-    assert "not the token" in wrong.text
-    away = await send("the-token", "https://evil.example/")
-    assert away.headers["location"] == "/"
-    right = await send("the-token", "/transactions/")
-    assert (right.status, right.headers["location"]) == (302, "/transactions/")
+    wrong_token_answer = await submit_form("nope", "/transactions/")
+    assert wrong_token_answer.status == 403
+    assert "not the token" in wrong_token_answer.text
+    foreign_target_answer = await submit_form("the-token", "https://evil.example/")
+    assert foreign_target_answer.headers["location"] == "/"
+    valid_answer = await submit_form("the-token", "/transactions/")
+    assert (valid_answer.status, valid_answer.headers["location"]) == (302, "/transactions/")
     assert (await site.get("/", token=None)).status == 200
 
 
@@ -93,24 +96,24 @@ async def test_sign_out_ends_the_session(site: Site) -> None:
     assert (await site.get("/", token=None)).status == 302
 
 
-async def test_a_session_needs_the_csrf_token_to_change_anything(site: Site, bank: FakeBank) -> None:
+async def test_session_needs_the_csrf_token_to_change_anything(site: Site, bank: FakeBank) -> None:
     await site.sign_in()
     transfer = {"sender": 1, "receiver": 2, "amount": 1}
-    refused = await site.post("/api/transactions/", transfer, token=None)
-    assert refused.status == 403
-    assert refused.headers["content-type"] == "application/problem+json"
+    refusal = await site.post("/api/transactions/", transfer, token=None)
+    assert refusal.status == 403
+    assert refusal.headers["content-type"] == "application/problem+json"
     body = b"sender=1&receiver=2&amount=1"
-    kind = {"content-type": "application/x-www-form-urlencoded"}
-    assert (await site.request("POST", "/transactions/", body, kind, token=None)).status == 403
-    assert (await site.request("POST", "/reset/", b"", kind, token=None)).status == 403
+    form_headers = {"content-type": "application/x-www-form-urlencoded"}
+    assert (await site.request("POST", "/transactions/", body, form_headers, token=None)).status == 403
+    assert (await site.request("POST", "/reset/", b"", form_headers, token=None)).status == 403
     assert not bank.submitted
     page = await site.get("/reset/", token=None)
-    secret = page.text.split('name="csrfmiddlewaretoken" value="')[1].split('"')[0]
-    taken = await site.post("/api/transactions/", transfer, token=None, headers={"X-CSRFToken": secret})
-    assert taken.status == 200
+    csrf_token = page.text.split('name="csrfmiddlewaretoken" value="')[1].split('"')[0]
+    answer = await site.post("/api/transactions/", transfer, token=None, headers={"X-CSRFToken": csrf_token})
+    assert answer.status == 200
 
 
-async def test_secure_headers_on_every_kind_of_answer(site: Site) -> None:
+async def test_every_kind_of_answer_has_security_headers(site: Site) -> None:
     await site.sign_in()
     for path in ("/", "/api/nodes/", "/api/nope/", "/nope/", "/static/css/base.css", "/api/transactions/x/"):
         answer = await site.get(path)
@@ -123,17 +126,17 @@ async def test_secure_headers_on_every_kind_of_answer(site: Site) -> None:
         assert answer.headers["referrer-policy"] == "same-origin"
 
 
-async def test_the_nonce_is_new_each_time_and_matches_the_page(site: Site) -> None:
-    seen = set()
+async def test_csp_nonce_is_new_each_time_and_matches_the_page(site: Site) -> None:
+    nonces = set()
     for _ in range(2):
         answer = await site.get("/help/")
         [nonce] = set(re.findall(r'nonce="([^"]+)"', answer.text))
         assert f"'nonce-{nonce}'" in answer.headers["content-security-policy"]
-        seen.add(nonce)
-    assert len(seen) == 2
+        nonces.add(nonce)
+    assert len(nonces) == 2
 
 
-async def test_a_foreign_host_name_is_refused(site: Site) -> None:
+async def test_foreign_host_name_is_refused(site: Site) -> None:
     for path in ("/", "/api/nodes/", "/api/health/live/"):
         answer = await site.get(path, headers={"host": "evil.example"})
         assert answer.status == 400, path
@@ -143,16 +146,16 @@ async def test_static_files_need_no_sign_in(site: Site) -> None:
     answer = await site.get("/static/css/base.css", token=None)
     assert answer.status == 200
     assert answer.headers["content-type"].startswith("text/css")
-    same = await site.get(
+    revalidation = await site.get(
         "/static/css/base.css", token=None, headers={"if-modified-since": answer.headers["last-modified"]}
     )
-    assert (same.status, same.body) == (304, b"")
+    assert (revalidation.status, revalidation.body) == (304, b"")
     assert (await site.get("/static/../manage.py", token=None)).status in (302, 404)
 
 
-async def test_a_fragment_asks_the_whole_page_to_sign_in(site: Site) -> None:
-    looked_at = {"HX-Request": "true", "HX-Current-URL": "http://localhost/lab/?seed=7"}
-    answer = await site.get("/", token=None, headers=looked_at)
+async def test_htmx_request_without_a_session_redirects_the_whole_page_to_sign_in(site: Site) -> None:
+    htmx_headers = {"HX-Request": "true", "HX-Current-URL": "http://localhost/lab/?seed=7"}
+    answer = await site.get("/", token=None, headers=htmx_headers)
     assert (answer.status, answer.headers["hx-redirect"]) == (401, "/sign-in/?next=%2Flab%2F%3Fseed%3D7")
 
 
@@ -165,26 +168,32 @@ async def test_a_fragment_asks_the_whole_page_to_sign_in(site: Site) -> None:
         ("", "/"),
     ],
 )
-async def test_a_form_that_was_refused_leads_back_to_its_page(site: Site, referer: str, back: str) -> None:
-    """Without a session by signing in; with one that is younger than the form by a link."""
+async def test_refused_form_leads_back_to_its_page(site: Site, referer: str, back: str) -> None:
+    """``back`` is the URL to which the user should return.
+
+    Without a session, the user returns there after signing in. If the session is newer than the form, the
+    CSRF check fails, and the error page links there.
+    """
     headers = {"content-type": "application/x-www-form-urlencoded", "referer": referer}
-    away = await site.request("POST", "/transactions/", b"sender=1", headers, token=None)
-    assert (away.status, away.headers["location"]) == (302, f"/sign-in/?{urlencode({'next': back})}")
+    redirect = await site.request("POST", "/transactions/", b"sender=1", headers, token=None)
+    assert (redirect.status, redirect.headers["location"]) == (302, f"/sign-in/?{urlencode({'next': back})}")
     await site.sign_in()
-    refused = await site.request("POST", "/transactions/", b"sender=1", headers, token=None)
-    assert refused.status == 403
-    assert f'href="{back}">Back to the form</a>' in refused.text
-    assert 'data-page="error"' in refused.text, "scripts of the page that was asked for would fail"
+    refusal = await site.request("POST", "/transactions/", b"sender=1", headers, token=None)
+    assert refusal.status == 403
+    assert f'href="{back}">Back to the form</a>' in refusal.text
+    assert 'data-page="error"' in refusal.text, "the requested page's scripts would fail on the error page"
 
 
-async def test_a_transfer_that_was_sent_without_a_session_comes_back_filled_in(site: Site) -> None:
-    kind = {"content-type": "application/x-www-form-urlencoded", "referer": "http://localhost/"}
-    sent = await site.request("POST", "/transactions/", b"sender=1&receiver=2&amount=3", kind, token=None)
-    back = "/transactions/?sender=1&receiver=2&amount=3"
-    assert sent.headers["location"] == f"/sign-in/?{urlencode({'next': back})}"
+async def test_transfer_form_sent_without_a_session_is_filled_in_again_after_sign_in(site: Site) -> None:
+    form_headers = {"content-type": "application/x-www-form-urlencoded", "referer": "http://localhost/"}
+    redirect = await site.request(
+        "POST", "/transactions/", b"sender=1&receiver=2&amount=3", form_headers, token=None
+    )
+    prefilled_form_url = "/transactions/?sender=1&receiver=2&amount=3"
+    assert redirect.headers["location"] == f"/sign-in/?{urlencode({'next': prefilled_form_url})}"
 
 
-async def test_the_audit_log_is_for_reading(site: Site, workers: dict[int, FakeWorker]) -> None:
+async def test_audit_log_is_read_only(site: Site, workers: dict[int, FakeWorker]) -> None:
     await site.post("/api/nodes/2/fail/")
     await site.sign_in()
     page = await site.get("/admin/identity/action/", token=None)
@@ -193,31 +202,38 @@ async def test_the_audit_log_is_for_reading(site: Site, workers: dict[int, FakeW
     assert (await site.get("/admin/identity/action/add/", token=None)).status == 403
 
 
-async def test_programs_pass_without_what_browsers_need(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Django's way makes two tasks and a thread's turn for each request; both ways end with a signal."""
+async def test_api_requests_with_a_token_bypass_djangos_handler(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Django's handler costs two tasks and a switch to a thread for each request.
+
+    Requests that bypass it must still send the ``request_finished`` signal.
+    """
     from django.core.handlers.asgi import ASGIHandler
     from django.core.signals import request_finished
 
-    ways: list[str] = []
-    ended: list[object] = []
-    handle = ASGIHandler.handle
+    paths_through_django: list[str] = []
+    finished_signals: list[object] = []
+    original_handle = ASGIHandler.handle
 
-    async def watched(self: ASGIHandler, scope: dict[str, object], receive: object, send: object) -> None:
-        ways.append(str(scope["path"]))
-        await handle(self, scope, receive, send)
+    async def spy_on_handle(
+        self: ASGIHandler, scope: dict[str, object], receive: object, send: object
+    ) -> None:
+        paths_through_django.append(str(scope["path"]))
+        await original_handle(self, scope, receive, send)
 
-    def finished(sender: object, **_: object) -> None:
-        ended.append(sender)
+    def on_request_finished(sender: object, **_: object) -> None:
+        finished_signals.append(sender)
 
-    monkeypatch.setattr(ASGIHandler, "handle", watched)
-    request_finished.connect(finished)
+    monkeypatch.setattr(ASGIHandler, "handle", spy_on_handle)
+    request_finished.connect(on_request_finished)
     try:
         assert (await site.get("/api/clusters/")).status == 200
         assert (await site.post("/api/transactions/", {})).status == 400
         assert (await site.get("/api/clusters/", token="wrong")).status == 401
-        assert (ways, len(ended)) == ([], 3)
+        assert (paths_through_django, len(finished_signals)) == ([], 3)
         await site.sign_in()
         assert (await site.get("/api/clusters/", token=None)).status == 200
-        assert ways == ["/", "/api/clusters/"]
+        assert paths_through_django == ["/", "/api/clusters/"]
     finally:
-        request_finished.disconnect(finished)
+        request_finished.disconnect(on_request_finished)

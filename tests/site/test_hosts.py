@@ -1,4 +1,4 @@
-"""What the Cluster page says of hosts that are gone, of a bank that is not formed, and of plain sockets."""
+"""The site reports problems of a deployment, such as lost hosts and unencrypted (plain) sockets."""
 
 from __future__ import annotations
 
@@ -12,35 +12,37 @@ from bankweb.rest.problems import Problem
 from consensus.protocol.topology_hosts import generate_hosts
 from tests.site.fakes import FakeWorker, Site, until
 
-THREE = generate_hosts(["10.20.0.1", "10.20.0.2", "10.20.0.3"], clusters=2, accounts=60)
+THREE_HOSTS = generate_hosts(["10.20.0.1", "10.20.0.2", "10.20.0.3"], clusters=2, accounts=60)
 
 
-def shown(page: str, nodes: str) -> bool:
-    """Whether the notice of the host with ``nodes`` is visible without a script."""
+def is_host_notice_visible(page: str, nodes: str) -> bool:
+    """Whether the notice of the host with ``nodes`` is visible without JavaScript."""
     return "hidden" not in page.partition(f'data-host="{nodes}"')[2].partition(">")[0]
 
 
-async def test_a_host_that_is_gone_is_named_with_the_way_back(
+async def test_cluster_page_names_a_lost_host_and_the_commands_to_recover_it(
     site: Site, workers: dict[int, FakeWorker], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await site.sign_in()
-    assert "data-host" not in (await site.get("/", token=None)).text  # one host, which runbank looks after
-    monkeypatch.setattr(hosts, "topology", lambda: THREE)
+    # A bank on a single host has no such notices, because runbank supervises its nodes.
+    assert "data-host" not in (await site.get("/", token=None)).text
+    monkeypatch.setattr(hosts, "topology", lambda: THREE_HOSTS)
     monkeypatch.setattr(NodeConnections, "_close_if_silent", lambda self, node: None)
+    # Backdate the last reports of both nodes of the first host (1 and 6), and of one node of the second (2).
     for node in (1, 6, 2):
         await until(lambda node=node: connections().nodes[node].reports)
         connections().nodes[node].pulse.restart_timeout(
             connections().silence_clock.seconds() - SLOW_NODE_TIMEOUT_S - 1
         )
     page = (await site.get("/", token=None)).text
-    assert shown(page, "1 6")
+    assert is_host_notice_visible(page, "1 6")
     assert "10.20.0.1 is gone" in page
     assert "systemctl restart paxos-bank-node@{1,6}" in page
     assert "paxos-bank replace 1 6 --topology" in page
-    assert not shown(page, "2 4")  # node 4 answers
+    assert not is_host_notice_visible(page, "2 4")  # node 4 still reports
 
 
-async def test_nodes_that_wait_or_use_plain_sockets_are_named(
+async def test_cluster_page_names_nodes_that_found_no_bank_or_use_plain_sockets(
     site: Site, workers: dict[int, FakeWorker]
 ) -> None:
     await site.sign_in()
@@ -54,7 +56,9 @@ async def test_nodes_that_wait_or_use_plain_sockets_are_named(
     assert "Other machines reach n2 over plain sockets" in page
 
 
-async def test_a_restarted_node_does_not_inherit_its_role(site: Site, workers: dict[int, FakeWorker]) -> None:
+async def test_restarted_node_does_not_inherit_its_previous_role(
+    site: Site, workers: dict[int, FakeWorker]
+) -> None:
     await until(lambda: node_row(1)["role"] == "leader")
     await workers[1].close()
     workers[1] = FakeWorker(site.application, 1, leader=2)
@@ -63,11 +67,13 @@ async def test_a_restarted_node_does_not_inherit_its_role(site: Site, workers: d
     await workers[1].connect()
     await until(lambda: node_row(1)["state"] == "up")
     assert node_row(1)["role"] == ""
-    asked = (await site.get("/api/nodes/1/")).json
-    assert (asked["role"], asked["note"]) == ("learner", "catching up to slot 9")
+    node_details = (await site.get("/api/nodes/1/")).json
+    assert (node_details["role"], node_details["note"]) == ("learner", "catching up to slot 9")
 
 
-async def test_a_node_of_an_earlier_release_is_named(site: Site, workers: dict[int, FakeWorker]) -> None:
+async def test_cluster_page_names_a_node_that_runs_an_earlier_release(
+    site: Site, workers: dict[int, FakeWorker]
+) -> None:
     await site.sign_in()
     assert "An earlier release" not in (await site.get("/", token=None)).text
     connections().nodes[2].feature_level = 1
@@ -77,30 +83,32 @@ async def test_a_node_of_an_earlier_release_is_named(site: Site, workers: dict[i
 @pytest.mark.parametrize(
     ("clusters", "remedy"), [(1, "topology of n2; copy the new file"), (3, "restart the site")]
 )
-async def test_no_accounts_move_until_site_and_nodes_have_the_same_clusters(
+async def test_redistribution_is_refused_if_site_and_node_disagree_on_the_clusters(
     site: Site, workers: dict[int, FakeWorker], clusters: int, remedy: str
 ) -> None:
     await site.sign_in()
     await until(lambda: connections().nodes[2].reports)
     connections().nodes[2].status |= {"clusters": clusters}
     assert remedy in (await site.get("/", token=None)).text
-    refused = await site.post("/api/redistributions/", {})
-    assert refused.status == 409 and remedy in refused.json["detail"]
+    refusal = await site.post("/api/redistributions/", {})
+    assert refusal.status == 409 and remedy in refusal.json["detail"]
 
 
-def test_while_a_page_is_open_silence_is_noticed_within_three_seconds(small_topology: None) -> None:
-    found = NodeConnections()
-    assert found._silent_s == SILENT_S
-    found.watch(LIVE_HZ, 0)
-    assert found._silent_s == WATCHED_SILENT_S
+def test_silent_node_is_noticed_within_three_seconds_while_a_page_is_open(small_topology: None) -> None:
+    node_connections = NodeConnections()
+    assert node_connections._silent_s == SILENT_S
+    node_connections.watch(LIVE_HZ, 0)  # a page is opened
+    assert node_connections._silent_s == WATCHED_SILENT_S
     pulse = Pulse()
     pulse.beat(100)
     assert pulse.is_silent(102.6, WATCHED_SILENT_S)
-    found.watch(IDLE_HZ, 0)
-    assert found._silent_s == SILENT_S
+    node_connections.watch(IDLE_HZ, 0)  # the last page is closed
+    assert node_connections._silent_s == SILENT_S
 
 
-async def test_a_node_elsewhere_is_restarted_there(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(processes, "topology", lambda: THREE)
+async def test_restart_of_a_remote_node_is_refused_with_the_command_for_its_host(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(processes, "topology", lambda: THREE_HOSTS)
     with pytest.raises(Problem, match=r"; on 10\.20\.0\.2: systemctl restart paxos-bank-node@4$"):
         await processes.act("restart", 4)

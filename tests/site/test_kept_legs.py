@@ -1,4 +1,4 @@
-"""The accounts of kept transactions, by which they are found."""
+"""Stored transactions (``Kept``) can be found by account, through one ``KeptLeg`` row per account."""
 
 from __future__ import annotations
 
@@ -13,36 +13,49 @@ from bankweb.ledger.records import Ended
 from tests.site.fakes import Site
 
 
-def _ended(number: int, *legs: int) -> Ended:
+def _committed_transaction(number: int, *legs: int) -> Ended:
+    """``legs`` alternates between an account and the change to its balance."""
     return Ended(f"{number:032x}-{number}", "committed", b'{"accounts":{}}', legs, "rest", "local")
 
 
-def test_an_older_database_finds_its_transactions_by_account(transactional_db: None) -> None:
+def test_transactions_of_an_older_database_are_found_by_account_after_migration(
+    transactional_db: None,
+) -> None:
     from django.db.migrations.executor import MigrationExecutor
 
     executor = MigrationExecutor(connection)
     executor.migrate([("ledger", "0003_switch")])
     try:
-        old = executor.loader.project_state([("ledger", "0003_switch")]).apps.get_model("ledger", "Kept")
+        old_model = executor.loader.project_state([("ledger", "0003_switch")]).apps.get_model(
+            "ledger", "Kept"
+        )
         now = datetime.datetime.now(datetime.UTC)
+        # The old schema lists a transaction's accounts in the text column "touched".
         for number, touched in enumerate((",7,21,", ",21,700,3,", ",70,2,")):
-            old.objects.create(
+            old_model.objects.create(
                 tx=str(number), outcome="committed", body=b"{}", legs="[]", touched=touched, created=now
             )
     finally:
         executor = MigrationExecutor(connection)
         executor.migrate(executor.loader.graph.leaf_nodes())
-    found = {account: [row.tx for row in records.page(99, 9, "", account)] for account in (21, 7, 700, 2, 1)}
-    assert found == {21: ["1", "0"], 7: ["0"], 700: ["1"], 2: ["2"], 1: []}
+    tx_ids_by_account = {
+        account: [row.tx for row in records.page(before=99, limit=9, outcome="", account=account)]
+        for account in (21, 7, 700, 2, 1)
+    }
+    assert tx_ids_by_account == {21: ["1", "0"], 7: ["0"], 700: ["1"], 2: ["2"], 1: []}
 
 
-async def test_what_is_dropped_leaves_no_accounts_behind(site: Site, settings: Any) -> None:
+async def test_pruning_transactions_also_deletes_their_legs(site: Site, settings: Any) -> None:
     from bankweb.ledger.models import KeptLeg
 
     settings.KEPT_TRANSACTIONS_MAX = 100
-    ended = [_ended(number, 1, -1, 2 + number % 5, 1) for number in range(records.PRUNE_EVERY)]
-    await sync_to_async(records.store_transactions)(ended[:-50])
-    await sync_to_async(records.store_transactions)(ended[-50:])
-    assert await KeptLeg.objects.acount() == 2 * 100
-    rows = await sync_to_async(records.page)(10**9, 1_000, "", 3)
-    assert [row.tx for row in rows] == [one.tx for one in reversed(ended[-100:]) if 3 in one.legs[::2]]
+    transactions = [
+        _committed_transaction(number, 1, -1, 2 + number % 5, 1) for number in range(records.PRUNE_EVERY)
+    ]
+    await sync_to_async(records.store_transactions)(transactions[:-50])
+    await sync_to_async(records.store_transactions)(transactions[-50:])
+    assert await KeptLeg.objects.acount() == 2 * 100  # two legs for each remaining transaction
+    rows = await sync_to_async(records.page)(before=10**9, limit=1_000, outcome="", account=3)
+    assert [row.tx for row in rows] == [
+        transaction.tx for transaction in reversed(transactions[-100:]) if 3 in transaction.legs[::2]
+    ]

@@ -1,4 +1,4 @@
-"""Runs of test sets outlive the process of the site."""
+"""Runs of test sets are stored in files, so they survive a restart of the site."""
 
 from __future__ import annotations
 
@@ -24,70 +24,72 @@ def folder(tmp_path: Path, settings: Any) -> Path:
     return tmp_path / "testsets"
 
 
-async def restart() -> None:
-    """What a restart of the site does to the runs."""
+async def restart_runs() -> None:
+    """Close the runs and restore them from their files, as a restart of the site does."""
     await runs_module.close()
     runs().restore()
 
 
-async def test_a_run_goes_on_after_a_restart(site: Site, bench: type[FakeBench]) -> None:
-    first = await added(site, name="mine.csv")
+async def test_run_continues_after_a_restart(site: Site, bench: type[FakeBench]) -> None:
+    run_id = await added(site, name="mine.csv")
     await site.sign_in()
-    await site.form(f"/testsets/{first}/next/", **{"commits-0": "no", "balance-1-1": "7"})
-    await runs().get(first).task  # type: ignore[misc]
-    await site.post(f"/api/testsets/{first}/skip/")
-    before = (await site.get(f"/api/testsets/{first}/")).json
-    page = (await site.get(f"/testsets/{first}/", token=None)).text
-    await restart()
-    assert (await site.get(f"/api/testsets/{first}/")).json == before | {"bank": False}
-    assert "Your prediction: 1 of 2 right" in page
-    assert "Your prediction: 1 of 2 right" in (await site.get(f"/testsets/{first}/", token=None)).text
-    assert (await run_next(site, first))["next"] is None
-    assert await added(site) == first + 1
+    await site.form(f"/testsets/{run_id}/next/", **{"commits-0": "no", "balance-1-1": "7"})
+    await runs().get(run_id).task  # type: ignore[misc]
+    await site.post(f"/api/testsets/{run_id}/skip/")
+    run_before_restart = (await site.get(f"/api/testsets/{run_id}/")).json
+    page_before_restart = (await site.get(f"/testsets/{run_id}/", token=None)).text
+    await restart_runs()
+    assert (await site.get(f"/api/testsets/{run_id}/")).json == run_before_restart | {"bank": False}
+    assert "Your prediction: 1 of 2 right" in page_before_restart
+    assert "Your prediction: 1 of 2 right" in (await site.get(f"/testsets/{run_id}/", token=None)).text
+    assert (await run_next(site, run_id))["next"] is None
+    assert await added(site) == run_id + 1
 
 
-async def test_a_run_that_was_forgotten_stays_forgotten(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_run_dropped_by_the_storage_limit_is_not_restored(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(runs_module, "STORED_RUNS_MAX", 1)
-    first, second = await added(site), await added(site)
-    await restart()
-    assert [run.id for run in runs().newest_first()] == [second]
-    assert (await site.get(f"/api/testsets/{first}/")).status == 404
+    first_id, second_id = await added(site), await added(site)
+    await restart_runs()
+    assert [run.id for run in runs().newest_first()] == [second_id]
+    assert (await site.get(f"/api/testsets/{first_id}/")).status == 404
 
 
-async def test_a_crash_within_a_record_costs_that_set(site: Site, folder: Path) -> None:
-    run = await added(site)
-    await run_next(site, run)
+async def test_crash_while_writing_a_record_loses_only_that_set(site: Site, folder: Path) -> None:
+    run_id = await added(site)
+    await run_next(site, run_id)
     await runs_module.close()
-    path = folder / f"{run}.run"
-    whole = path.read_bytes()
+    path = folder / f"{run_id}.run"
+    bytes_after_first_set = path.read_bytes()
     runs().restore()
-    await run_next(site, run)
+    await run_next(site, run_id)
     await runs_module.close()
-    path.write_bytes(path.read_bytes()[:-5])
+    path.write_bytes(path.read_bytes()[:-5])  # cut off the end of the second set's record
     runs().restore()
-    assert (runs().get(run).next_index, path.read_bytes()) == (1, whole)
-    assert (await run_next(site, run))["sets_over"] == 2
+    assert (runs().get(run_id).next_index, path.read_bytes()) == (1, bytes_after_first_set)
+    assert (await run_next(site, run_id))["sets_over"] == 2
 
 
-async def test_a_damaged_file_costs_one_run_and_a_full_disk_none(
+async def test_damaged_file_loses_only_its_run_and_a_full_disk_stops_no_run(
     site: Site, folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    first, second = await added(site), await added(site)
+    first_id, second_id = await added(site), await added(site)
     await runs_module.close()
-    (folder / f"{first}.run").write_bytes(b"half of what was there")
+    (folder / f"{first_id}.run").write_bytes(b"half of what was there")
     runs().restore()
-    assert [run.id for run in runs().newest_first()] == [second]
+    assert [run.id for run in runs().newest_first()] == [second_id]
 
-    def full(run: stored_runs.StoredRun, sets: list[TestSet]) -> None:
+    def raise_disk_full(run: stored_runs.StoredRun, sets: list[TestSet]) -> None:
         raise OSError(28, "No space left on device")
 
-    monkeypatch.setattr(stored_runs, "store_new_run", full)
+    monkeypatch.setattr(stored_runs, "store_new_run", raise_disk_full)
     assert (await run_next(site, await added(site)))["sets_over"] == 1
 
 
-async def test_what_a_crash_left_of_a_new_run_is_no_part_of_the_next_one(site: Site, folder: Path) -> None:
+async def test_partial_file_left_by_a_crash_does_not_corrupt_the_next_run(site: Site, folder: Path) -> None:
     folder.mkdir()
     (folder / "1.new").write_bytes(b"half of what was there")
-    run = await added(site)
-    await restart()
-    assert [each.id for each in runs().newest_first()] == [run] == [1]
+    run_id = await added(site)
+    await restart_runs()
+    assert [run.id for run in runs().newest_first()] == [run_id] == [1]

@@ -1,4 +1,9 @@
-"""Idempotency keys, refusals, and outcomes that are unknown at first."""
+"""Transactions over REST: idempotency keys, refusals, and outcomes that are unknown at first.
+
+``bank.verdicts`` sets what the fake bank does with the next submissions. With "unknown", the transaction
+commits but the reply is lost. With "lost", the request never arrives. If ``bank.gate`` holds an event,
+submissions wait for that event. ``bank.reserved`` holds the transaction ids that are reserved but unused.
+"""
 
 from __future__ import annotations
 
@@ -14,38 +19,38 @@ TRANSFER = {"sender": 1, "receiver": 2, "amount": 3}
 URL = "/api/transactions/"
 
 
-async def test_a_key_gives_the_same_answer_and_moves_money_once(site: Site, bank: FakeBank) -> None:
+async def test_repeated_key_gives_the_same_answer_and_moves_money_once(site: Site, bank: FakeBank) -> None:
     first = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
-    again = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
-    assert first.status == again.status == 200
-    assert first.body == again.body
-    assert first.headers["session-position"] == again.headers["session-position"]
+    retry = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
+    assert first.status == retry.status == 200
+    assert first.body == retry.body
+    assert first.headers["session-position"] == retry.headers["session-position"]
     assert bank.balances[1] == 7
     assert not bank.reserved
 
 
-async def test_the_same_legs_in_other_words_are_the_same_request(site: Site, bank: FakeBank) -> None:
+async def test_transfer_and_its_equivalent_legs_count_as_the_same_request(site: Site, bank: FakeBank) -> None:
     first = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
-    again = await site.post(URL, {"legs": [[1, -3], [2, 3]]}, headers={"Idempotency-Key": "k1"})
-    assert first.body == again.body
+    retry = await site.post(URL, {"legs": [[1, -3], [2, 3]]}, headers={"Idempotency-Key": "k1"})
+    assert first.body == retry.body
     assert len(bank.submitted) == 1
 
 
-async def test_a_key_with_another_body_is_refused(site: Site, bank: FakeBank) -> None:
+async def test_repeated_key_with_another_body_is_refused(site: Site, bank: FakeBank) -> None:
     await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
     answer = await site.post(URL, {**TRANSFER, "amount": 4}, headers={"Idempotency-Key": "k1"})
     assert (answer.status, answer.json["field"]) == (422, "Idempotency-Key")
     assert len(bank.submitted) == 1
 
 
-async def test_the_same_key_at_the_same_time_runs_once(site: Site, bank: FakeBank) -> None:
+async def test_concurrent_requests_with_the_same_key_run_once(site: Site, bank: FakeBank) -> None:
     bank.gate = asyncio.Event()
     requests = [
         asyncio.create_task(site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})) for _ in range(5)
     ]
     await until(lambda: bank.submitted)
-    other = await site.post(URL, {**TRANSFER, "amount": 4}, headers={"Idempotency-Key": "k1"})
-    assert other.status == 422
+    other_body_answer = await site.post(URL, {**TRANSFER, "amount": 4}, headers={"Idempotency-Key": "k1"})
+    assert other_body_answer.status == 422
     bank.gate.set()
     answers = await asyncio.gather(*requests)
     assert {answer.body for answer in answers} == {answers[0].body}
@@ -53,14 +58,15 @@ async def test_the_same_key_at_the_same_time_runs_once(site: Site, bank: FakeBan
 
 
 @pytest.mark.parametrize("is_batch", [False, True])
-async def test_a_key_is_stored_only_with_ids_that_the_next_process_could_resolve(
+async def test_new_key_is_refused_and_not_stored_while_no_session_can_be_opened(
     site: Site, bank: FakeBank, is_batch: bool
 ) -> None:
+    """A key may be stored only with transaction ids that the site could resolve after a restart."""
     url, body = (f"{URL}batch/", [TRANSFER]) if is_batch else (URL, TRANSFER)
     await site.post(url, body, headers={"Idempotency-Key": "before"})
-    bank.closed = {1}
-    refused = await site.post(url, body, headers={"Idempotency-Key": "k1"})
-    assert refused.status == 503 and "nothing was done" in refused.json["detail"]
+    bank.closed = {1}  # the site cannot open its session in cluster 1
+    refusal = await site.post(url, body, headers={"Idempotency-Key": "k1"})
+    assert refusal.status == 503 and "nothing was done" in refusal.json["detail"]
     assert (await site.post(url, body, headers={"Idempotency-Key": "before"})).status == 200
     assert len(bank.submitted) == 1 and not bank.reserved
     bank.closed = set()
@@ -69,23 +75,23 @@ async def test_a_key_is_stored_only_with_ids_that_the_next_process_could_resolve
 
 
 @pytest.mark.parametrize("key", ["", "x" * 201, "ä"])
-async def test_a_bad_key_is_refused(site: Site, bank: FakeBank, key: str) -> None:
+async def test_malformed_key_is_refused(site: Site, bank: FakeBank, key: str) -> None:
     answer = await site.post(URL, TRANSFER, headers={"Idempotency-Key": key})
     assert (answer.status, answer.json["field"]) == (400, "Idempotency-Key")
     assert not bank.submitted
 
 
-async def test_a_refusal_frees_the_key(site: Site, bank: FakeBank) -> None:
+async def test_refusal_frees_the_key(site: Site, bank: FakeBank) -> None:
     bank.verdicts = ["refused:unavailable"]
-    refused = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
-    assert (refused.status, refused.json["reason"]) == (503, "unavailable")
-    assert refused.headers["retry-after"] == "1"
-    again = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
-    assert (again.status, again.json["outcome"]) == (200, "committed")
-    assert again.json["id"] != refused.json["id"]
+    refusal = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
+    assert (refusal.status, refusal.json["reason"]) == (503, "unavailable")
+    assert refusal.headers["retry-after"] == "1"
+    retry = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
+    assert (retry.status, retry.json["outcome"]) == (200, "committed")
+    assert retry.json["id"] != refusal.json["id"]
 
 
-async def test_overload_says_when_to_come_back(site: Site, bank: FakeBank) -> None:
+async def test_overload_refusal_has_a_retry_after_header(site: Site, bank: FakeBank) -> None:
     bank.verdicts = ["refused:overloaded"]
     answer = await site.post(URL, TRANSFER)
     assert (answer.status, answer.json["code"]) == (503, "overloaded")
@@ -96,50 +102,54 @@ async def test_overload_says_when_to_come_back(site: Site, bank: FakeBank) -> No
     ("verdict", "outcome", "reason"),
     [("unknown", "committed", None), ("lost", "aborted", "coordinator_timeout")],
 )
-async def test_an_unknown_outcome_is_resolved_when_asked_for(
+async def test_unknown_outcome_is_resolved_when_its_location_is_fetched(
     site: Site, bank: FakeBank, verdict: str, outcome: str, reason: str | None
 ) -> None:
     bank.verdicts = [verdict]
     answer = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
     assert (answer.status, answer.json["outcome"]) == (202, "unknown")
-    asked = await site.get(answer.headers["location"])
-    assert (asked.json["outcome"], asked.json["reason"]) == (outcome, reason)
-    again = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
-    assert (again.status, again.json["outcome"], again.json["id"]) == (200, outcome, answer.json["id"])
+    lookup = await site.get(answer.headers["location"])
+    assert (lookup.json["outcome"], lookup.json["reason"]) == (outcome, reason)
+    retry = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
+    assert (retry.status, retry.json["outcome"], retry.json["id"]) == (200, outcome, answer.json["id"])
     assert len(bank.submitted) == 1
 
 
-async def test_a_repeated_key_resolves_what_was_unknown(site: Site, bank: FakeBank) -> None:
+async def test_repeated_key_resolves_an_unknown_outcome(site: Site, bank: FakeBank) -> None:
     bank.verdicts = ["unknown"]
     await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
-    again = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
-    assert again.json["outcome"] == "committed"
-    assert again.json["accounts"]["1"] == {"version": 1, "balance": 7}
-    third = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
-    assert third.body == again.body
+    retry = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
+    assert retry.json["outcome"] == "committed"
+    assert retry.json["accounts"]["1"] == {"version": 1, "balance": 7}
+    second_retry = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
+    assert second_retry.body == retry.body
     assert bank.balances[1] == 7
 
 
-async def test_the_bank_must_not_forget_an_outcome_before_it_is_stored(
+async def test_bank_must_not_forget_an_outcome_before_the_site_has_stored_it(
     site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A number below the transaction's stays open until its answer is on the disk."""
+    """The bank may forget an outcome once all lower transaction numbers of the session are settled.
+
+    So the site keeps a lower number reserved until the answer is on disk.
+    """
     from bankweb.ledger import records
 
-    held: list[set[int]] = []
-    end = records.store_transactions
+    reserved_numbers_at_store: list[set[int]] = []
+    original_store = records.store_transactions
 
-    def looking(ended: list[Any]) -> list[None]:
-        held.append({tx_id.number for tx_id in bank.reserved})
-        return end(ended)
+    def spy_on_store(transactions: list[Any]) -> list[None]:
+        reserved_numbers_at_store.append({tx_id.number for tx_id in bank.reserved})
+        return original_store(transactions)
 
-    monkeypatch.setattr(records, "store_transactions", looking)
+    monkeypatch.setattr(records, "store_transactions", spy_on_store)
     await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
-    assert min(held[0]) < bank.submitted[0][0].number
+    submitted_tx_id = bank.submitted[0][0]
+    assert min(reserved_numbers_at_store[0]) < submitted_tx_id.number
     assert not bank.reserved
 
 
-async def test_what_is_unknown_is_settled_without_being_asked(
+async def test_unknown_outcomes_are_resolved_in_the_background(
     site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.ledger import resolver
@@ -147,39 +157,39 @@ async def test_what_is_unknown_is_settled_without_being_asked(
 
     monkeypatch.setattr(resolver, "FIRST_WAIT_S", 0.0)
     bank.verdicts = ["unknown", "lost"]
-    first = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
+    single = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
     batch = await site.post("/api/transactions/batch/", [TRANSFER])
-    assert first.json["outcome"] == batch.json["results"][0]["outcome"] == "unknown"
+    assert single.json["outcome"] == batch.json["results"][0]["outcome"] == "unknown"
     await asyncio.wait_for(asyncio.gather(*resolver._tasks), 10)
-    rows = {row.tx: row.outcome async for row in Kept.objects.all()}
-    assert rows == {first.json["id"]: "committed", batch.json["results"][0]["id"]: "aborted"}
-    again = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
-    assert (again.status, again.json["outcome"]) == (200, "committed")
+    outcome_by_tx = {row.tx: row.outcome async for row in Kept.objects.all()}
+    assert outcome_by_tx == {single.json["id"]: "committed", batch.json["results"][0]["id"]: "aborted"}
+    retry = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
+    assert (retry.status, retry.json["outcome"]) == (200, "committed")
 
 
-async def test_a_claim_left_by_a_crash_is_settled_by_the_bank(
+async def test_key_left_without_an_answer_by_a_crash_is_resolved_by_the_bank(
     site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The site died between the submission and the answer: the transfer had been committed."""
+    """The site dies after the transfer has committed, but before it has stored the answer."""
     from bankweb.ledger import sending
     from bankweb.store import StoreError
 
-    async def dies(*args: Any) -> None:
+    async def crash(*args: Any) -> None:
         raise StoreError("the process was killed here")
 
     with monkeypatch.context() as patch:
-        patch.setattr(sending, "_conclude", dies)
+        patch.setattr(sending, "_conclude", crash)
         assert (await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})).status == 503
-    young = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
-    assert (young.status, young.headers["retry-after"]) == (409, "1")
-    monkeypatch.setattr(sending, "STILL_RUNNING_S", -60.0)
-    again = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
-    assert (again.status, again.json["outcome"]) == (200, "committed")
+    early_retry = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
+    assert (early_retry.status, early_retry.headers["retry-after"]) == (409, "1")
+    monkeypatch.setattr(sending, "STILL_RUNNING_S", -60.0)  # the first request now counts as abandoned
+    late_retry = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
+    assert (late_retry.status, late_retry.json["outcome"]) == (200, "committed")
     assert bank.balances[1] == 7
     assert len(bank.submitted) == 1
 
 
-async def test_a_caller_that_goes_away_does_not_stop_the_transfer(site: Site, bank: FakeBank) -> None:
+async def test_client_disconnect_does_not_stop_the_transfer(site: Site, bank: FakeBank) -> None:
     from channels.testing import HttpCommunicator
 
     bank.gate = asyncio.Event()
@@ -190,55 +200,55 @@ async def test_a_caller_that_goes_away_does_not_stop_the_transfer(site: Site, ba
         (b"idempotency-key", b"k1"),
     ]
     body = b'{"sender":1,"receiver":2,"amount":3}'
-    leaving = HttpCommunicator(site.application, "POST", URL, body, headers)
-    await leaving.send_input({"type": "http.request", "body": body})
+    client = HttpCommunicator(site.application, "POST", URL, body, headers)
+    await client.send_input({"type": "http.request", "body": body})
     await until(lambda: bank.submitted)
-    await leaving.send_input({"type": "http.disconnect"})
-    await leaving.wait(0)  # Daphne ends what goes on after its caller has left: so does this.
+    await client.send_input({"type": "http.disconnect"})
+    await client.wait(0)  # cancels the request's task, as Daphne does after a disconnect
     bank.gate.set()
-    again = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
-    assert (again.status, again.json["outcome"]) == (200, "committed")
+    retry = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
+    assert (retry.status, retry.json["outcome"]) == (200, "committed")
     assert len(bank.submitted) == 1
 
 
 @pytest.mark.parametrize("is_batch", [False, True])
-async def test_a_payer_that_moved_is_asked_about_at_its_new_cluster(
+async def test_retry_after_the_payer_moved_is_resolved_at_its_new_cluster(
     site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch, is_batch: bool
 ) -> None:
-    """The site died before it stored the answer. The payer's former cluster would store an abort."""
+    """The site dies before it stores the answer. Asking the payer's former cluster would yield an abort."""
     from bankweb.ledger import sending
 
-    async def dies(*args: Any) -> None:
+    async def crash(*args: Any) -> None:
         raise RuntimeError("the process was killed here")
 
     url, body = (f"{URL}batch/", [TRANSFER]) if is_batch else (URL, TRANSFER)
     with monkeypatch.context() as patch:
-        patch.setattr(sending, "_conclude_batch" if is_batch else "_conclude", dies)
+        patch.setattr(sending, "_conclude_batch" if is_batch else "_conclude", crash)
         assert (await site.post(url, body, headers={"Idempotency-Key": "k1"})).status == 500
     await kill_site()
-    bank.moved = {1: 2}
-    monkeypatch.setattr(sending, "STILL_RUNNING_S", -60.0)
-    again = (await site.post(url, body, headers={"Idempotency-Key": "k1"})).json
-    told = again["results"][0] if is_batch else again
-    assert (told["outcome"], told["clusters"][0], bank.balances[1]) == ("committed", 2, 7)
+    bank.moved = {1: 2}  # account 1 now belongs to cluster 2
+    monkeypatch.setattr(sending, "STILL_RUNNING_S", -60.0)  # the first request now counts as abandoned
+    retry_body = (await site.post(url, body, headers={"Idempotency-Key": "k1"})).json
+    result = retry_body["results"][0] if is_batch else retry_body
+    assert (result["outcome"], result["clusters"][0], bank.balances[1]) == ("committed", 2, 7)
 
 
 @pytest.mark.parametrize("by_key", [False, True])
-async def test_what_was_unknown_before_its_payer_moved_is_found(
+async def test_outcome_that_was_unknown_before_the_payer_moved_is_resolved(
     site: Site, bank: FakeBank, by_key: bool
 ) -> None:
     bank.verdicts = ["unknown"]
     first = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
     await kill_site()
-    bank.moved = {1: 2}
+    bank.moved = {1: 2}  # account 1 now belongs to cluster 2
     if by_key:
-        told = (await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})).json
+        result = (await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})).json
     else:
-        told = (await site.get(first.headers["location"])).json
-    assert (told["outcome"], told["id"]) == ("committed", first.json["id"])
+        result = (await site.get(first.headers["location"])).json
+    assert (result["outcome"], result["id"]) == ("committed", first.json["id"])
 
 
-async def test_what_an_earlier_process_left_in_doubt_is_settled(
+async def test_unknown_outcome_left_by_an_earlier_site_process_is_resolved(
     site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.ledger import resolver

@@ -1,4 +1,11 @@
-"""The lab over REST, with a stand-in for the commands: parameters, progress, verdicts, what is kept."""
+"""Runs of the lab, over REST and on its pages: their parameters, progress, verdicts and recordings.
+
+A run normally starts a command in a subprocess. Here, ``FAKE_COMMAND`` runs instead. It prints fixed progress
+lines and a result, and its simulation fails for seed 13. Most results list the command's arguments under the
+key "told". In a request, the bank "shown" means the live bank, and "private" means a temporary one.
+
+Each run is stored as a ``Verdict`` row, and REST serves the runs under /api/verdicts/.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +26,7 @@ from consensus.simulation.scenarios import SCENARIOS
 from tests.site.fakes import Site, until
 
 TRACES = Path(__file__).parents[1] / "data" / "traces"
-SCRIPT = """
+FAKE_COMMAND = """
 import json, os, sys
 from pathlib import Path
 told = sys.argv[1:]
@@ -63,73 +70,77 @@ else:
 
 @pytest.fixture
 def trace(tmp_path: Path) -> Path:
-    """A short recording: the site reads and checks all of it after each run."""
+    """The recording that the fake command delivers. It is short, as the site checks it after each run."""
     path = tmp_path / "run.ndjson.gz"
     path.write_bytes(gzip.compress((TRACES / "failover.ndjson").read_bytes()))
     return path
 
 
 @pytest.fixture(autouse=True)
-def commands(monkeypatch: pytest.MonkeyPatch, trace: Path) -> None:
-    """The process that a run starts says what it was told."""
+def fake_commands(monkeypatch: pytest.MonkeyPatch, trace: Path) -> None:
+    """Make every run start ``FAKE_COMMAND``, with the arguments that the real command would get."""
     from bankweb.lab.service import Lab
 
-    script = f"TRACE = {str(trace)!r}\n{SCRIPT}"
-    real = Lab.options
-    monkeypatch.setattr(Lab, "command", lambda self, row: [sys.executable, "-c", script, *real(self, row)])
+    script = f"TRACE = {str(trace)!r}\n{FAKE_COMMAND}"
+    real_options = Lab.options
+    monkeypatch.setattr(
+        Lab, "command", lambda self, row: [sys.executable, "-c", script, *real_options(self, row)]
+    )
 
 
-async def ended(site: Site, key: int) -> Any:
+async def wait_for_run(site: Site, run_id: int) -> Any:
+    """Wait until the lab is idle, and return the run as REST describes it."""
     from bankweb.lab.service import lab
 
     await until(lambda: lab().running is None and not lab().waiting)
-    return (await site.get(f"/api/verdicts/{key}/")).json
+    return (await site.get(f"/api/verdicts/{run_id}/")).json
 
 
 @pytest.mark.long
-async def test_a_single_simulated_run_is_recorded(site: Site, trace: Path) -> None:
+async def test_simulation_of_a_single_seed_is_recorded(site: Site, trace: Path) -> None:
     assert record(3, trace, steps=300, scenario="calm") is None
     answer = await site.post("/api/verdicts/", {"kind": "simulation", "seed": 3, "scenario": "calm"})
     assert answer.status == 200, answer.text
     assert answer.json["name"] == "calm, seed 3"
-    body = await ended(site, answer.json["id"])
-    assert (body["status"], body["verdict"], body["error"]) == ("done", "ok", None)
-    assert body["progress"] == {"done": 1, "of": 1, "failed": [], "committed": 100}
-    recording = (await site.get(f"/api/recordings/{body['recording']}/")).json
+    run = await wait_for_run(site, answer.json["id"])
+    assert (run["status"], run["verdict"], run["error"]) == ("done", "ok", None)
+    assert run["progress"] == {"done": 1, "of": 1, "failed": [], "committed": 100}
+    recording = (await site.get(f"/api/recordings/{run['recording']}/")).json
     assert (recording["src"], recording["saved"], recording["seed"]) == ("sim", True, 3)
-    listed = (await site.get("/api/verdicts/?limit=1")).json["results"]
-    assert [row["id"] for row in listed] == [body["id"]]
+    listed_runs = (await site.get("/api/verdicts/?limit=1")).json["results"]
+    assert [row["id"] for row in listed_runs] == [run["id"]]
 
 
-async def test_a_violation_is_a_verdict_and_no_failed_run(site: Site) -> None:
+async def test_violation_is_a_verdict_and_does_not_fail_the_run(site: Site) -> None:
     answer = await site.post("/api/verdicts/", {"kind": "simulation", "seed": 13, "last": 15})
-    body = await ended(site, answer.json["id"])
-    assert (body["status"], body["verdict"], body["recording"]) == ("done", "violation", None)
-    assert body["progress"]["failed"] == [13]
-    assert body["result"]["told"][:5] == ["simulate", "--seeds", "13..15", "--steps", "5000"]
+    run = await wait_for_run(site, answer.json["id"])
+    assert (run["status"], run["verdict"], run["recording"]) == ("done", "violation", None)
+    assert run["progress"]["failed"] == [13]
+    assert run["result"]["told"][:5] == ["simulate", "--seeds", "13..15", "--steps", "5000"]
 
 
-async def test_a_run_without_its_recording_says_so(site: Site) -> None:
+async def test_run_fails_if_its_recording_is_missing(site: Site) -> None:
+    """The fake command writes no recording for seed 13."""
     answer = await site.post("/api/verdicts/", {"kind": "simulation", "seed": 13})
-    body = await ended(site, answer.json["id"])
-    assert body["status"] == "failed" and body["error"].startswith("the run is over, but its recording")
+    run = await wait_for_run(site, answer.json["id"])
+    assert run["status"] == "failed" and run["error"].startswith("the run is over, but its recording")
 
 
-async def test_a_schedule_reaches_the_command_as_a_file(site: Site) -> None:
+async def test_fault_schedule_reaches_the_command_as_a_file(site: Site) -> None:
     fault = {"at_us": 100_000, "kind": "crash_leader", "node": 1, "for_us": 300_000}
     answer = await site.post("/api/verdicts/", {"kind": "simulation", "seed": 3, "schedule": [fault]})
-    body = await ended(site, answer.json["id"])
-    assert "--schedule" in body["result"]["told"]
-    assert body["parameters"]["schedule"] == [fault]
+    run = await wait_for_run(site, answer.json["id"])
+    assert "--schedule" in run["result"]["told"]
+    assert run["parameters"]["schedule"] == [fault]
 
 
-async def test_verify_tells_its_faults_while_it_runs(site: Site) -> None:
+async def test_verify_run_reports_its_faults_as_progress(site: Site) -> None:
     answer = await site.post("/api/verdicts/", {"kind": "verify", "duration": 9, "faults": ["kill"]})
-    body = await ended(site, answer.json["id"])
-    assert (body["verdict"], body["progress"]["operations"]) == ("ok", 70)
-    assert body["progress"]["faults"][0]["node"] == 4
-    told = body["result"]["told"]
-    assert told == [
+    run = await wait_for_run(site, answer.json["id"])
+    assert (run["verdict"], run["progress"]["operations"]) == ("ok", 70)
+    assert run["progress"]["faults"][0]["node"] == 4
+    arguments = run["result"]["told"]
+    assert arguments == [
         "verify",
         "--duration",
         "9",
@@ -139,9 +150,9 @@ async def test_verify_tells_its_faults_while_it_runs(site: Site) -> None:
         "12",
         "--seed",
         "1",
-        *told[9:],
+        *arguments[9:],
     ]
-    page = await site.get(f"/lab/{body['id']}/", token=None)
+    page = await site.get(f"/lab/{run['id']}/", token=None)
     assert page.status == 302, "nobody is signed in"
 
 
@@ -167,51 +178,56 @@ async def test_verify_tells_its_faults_while_it_runs(site: Site) -> None:
         ({"kind": "verify", "scenario": next(iter(SCENARIOS))}, "scenario"),
     ],
 )
-async def test_what_cannot_be_run(site: Site, body: dict[str, Any], field: str) -> None:
+async def test_invalid_parameters_are_refused_with_the_name_of_the_field(
+    site: Site, body: dict[str, Any], field: str
+) -> None:
     answer = await site.post("/api/verdicts/", body)
     assert (answer.status, answer.json["field"]) == (400, field)
 
 
-async def test_a_verdict_that_is_not_there(site: Site) -> None:
+async def test_missing_verdict_is_not_found(site: Site) -> None:
     assert (await site.get("/api/verdicts/99/")).status == 404
     assert (await site.request("DELETE", "/api/verdicts/99/")).status == 404
 
 
-async def test_a_scenario_is_run_and_listed_with_its_verdict(site: Site) -> None:
+async def test_scenario_is_run_and_listed_with_its_verdict(site: Site) -> None:
     answer = await site.post("/api/scenarios/", {"name": "kill-the-leader"})
     assert (answer.status, answer.json["kind"]) == (200, "scenario"), answer.text
-    body = await ended(site, answer.json["id"])
-    assert (body["status"], body["verdict"]) == ("done", "ok")
-    told = body["result"]["told"]
-    assert (told[:3], told[4:]) == (["scenario", "kill-the-leader", "--trace"], ["--json", "--progress"])
-    recording = (await site.get(f"/api/recordings/{body['recording']}/")).json
-    assert recording["name"] == "Kill the leader", "its film is kept, under the title"
-    assert [step["caption"] for step in body["progress"]["steps"]] == ["A step."]
-    listed = {row["name"]: row for row in (await site.get("/api/scenarios/")).json["results"]}
-    assert list(listed) == list(scenarios())
-    assert listed["kill-the-leader"]["last"]["id"] == body["id"]
-    assert listed["first-transfer"]["last"] is None
+    run = await wait_for_run(site, answer.json["id"])
+    assert (run["status"], run["verdict"]) == ("done", "ok")
+    arguments = run["result"]["told"]
+    assert (arguments[:3], arguments[4:]) == (
+        ["scenario", "kill-the-leader", "--trace"],
+        ["--json", "--progress"],
+    )
+    recording = (await site.get(f"/api/recordings/{run['recording']}/")).json
+    assert recording["name"] == "Kill the leader", "the recording is named after the scenario's title"
+    assert [step["caption"] for step in run["progress"]["steps"]] == ["A step."]
+    scenario_by_name = {row["name"]: row for row in (await site.get("/api/scenarios/")).json["results"]}
+    assert list(scenario_by_name) == list(scenarios())
+    assert scenario_by_name["kill-the-leader"]["last"]["id"] == run["id"]
+    assert scenario_by_name["first-transfer"]["last"] is None
 
 
 @pytest.mark.parametrize("name", [None, 5, "flood"])
-async def test_a_scenario_that_is_none(site: Site, name: Any) -> None:
+async def test_invalid_scenario_name_is_refused(site: Site, name: Any) -> None:
     answer = await site.post("/api/scenarios/", {"name": name})
     assert (answer.status, answer.json["field"]) == (400, "name")
 
 
-async def test_a_report_is_filled_in_and_comes_as_a_file(site: Site) -> None:
+async def test_report_run_can_be_downloaded_as_html(site: Site) -> None:
     answer = await site.post("/api/verdicts/", {"kind": "report"})
-    body = await ended(site, answer.json["id"])
-    assert (body["verdict"], body["progress"]["of"]) == ("ok", 15)
-    file = await site.get(f"/api/verdicts/{body['id']}/report.html")
-    assert file.status == 200 and "One &lt;case&gt;" in file.text
-    other = await site.post("/api/verdicts/", {"kind": "simulation", "seed": 3})
-    await ended(site, other.json["id"])
-    assert (await site.get(f"/api/verdicts/{other.json['id']}/report.html")).status == 409
+    run = await wait_for_run(site, answer.json["id"])
+    assert (run["verdict"], run["progress"]["of"]) == ("ok", 15)
+    download = await site.get(f"/api/verdicts/{run['id']}/report.html")
+    assert download.status == 200 and "One &lt;case&gt;" in download.text
+    simulation_answer = await site.post("/api/verdicts/", {"kind": "simulation", "seed": 3})
+    await wait_for_run(site, simulation_answer.json["id"])
+    assert (await site.get(f"/api/verdicts/{simulation_answer.json['id']}/report.html")).status == 409
     assert (await site.post("/api/verdicts/", {"kind": "report", "seed": 1})).status == 400
 
 
-async def test_a_scenario_on_the_bank_on_show_has_it_to_itself(
+async def test_scenario_on_the_live_bank_waits_for_exclusive_use(
     site: Site, settings: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.lab.service import lab
@@ -220,85 +236,87 @@ async def test_a_scenario_on_the_bank_on_show_has_it_to_itself(
     answer = await site.post("/api/scenarios/", {"name": "kill-the-leader", "bank": "shown"})
     assert answer.status == 409
     assert "it needs 3 clusters of 3 nodes" in answer.json["detail"]
+    # From here on, pretend that the scenario fits the topology of the live bank.
     for module in ("requests", "scenario_panel"):
         monkeypatch.setattr(f"bankweb.lab.{module}.misfit", lambda scenario, topology: "")
     benchmark = Experiment(BENCHMARK, "Benchmark stress", "/benchmarks/4/")
     experiments().reserve_or_refuse(benchmark)
     await site.sign_in()
-    key = (await site.post("/api/scenarios/", {"name": "kill-the-leader", "bank": "shown"})).json["id"]
+    run_id = (await site.post("/api/scenarios/", {"name": "kill-the-leader", "bank": "shown"})).json["id"]
     await until(lambda: experiments().waiting)
-    assert [one.path for one in experiments().waiting] == [f"/lab/{key}/"]
+    assert [experiment.path for experiment in experiments().waiting] == [f"/lab/{run_id}/"]
     assert lab().running is None
     experiments().release_bank(benchmark)
-    body = await ended(site, key)
-    assert body["result"]["told"][2:4] == ["--bank", str(settings.BANK_DATA)]
-    assert body["result"]["held"], "its process does not wait for the site that started it"
-    assert body["recording"] == live_feed().run
+    run = await wait_for_run(site, run_id)
+    assert run["result"]["told"][2:4] == ["--bank", str(settings.BANK_DATA)]
+    # "held" is the command's environment variable PAXOS_BANK_EXPERIMENT.
+    assert run["result"]["held"], "the command must not wait for the bank that the site has reserved for it"
+    assert run["recording"] == live_feed().run
     marks = [event["text"] for event in live_feed().state["feed"] if event["k"] == "mark"]
     assert marks == ["A step.", "→ done"]
-    page = (await site.get(f"/lab/{key}/", token=None)).text
-    assert 'value="shown"' in page, "the next card goes on with the same bank"
+    page = (await site.get(f"/lab/{run_id}/", token=None)).text
+    assert 'value="shown"' in page, "the form for the next scenario uses the same bank"
     assert experiments().holders == []
 
 
-async def page_until(site: Site, path: str, words: str) -> str:
-    """The page, once it says ``words``."""
+async def wait_for_page_text(site: Site, path: str, expected_text: str) -> str:
+    """Poll the page until it contains ``expected_text``, and return its HTML."""
     async with asyncio.timeout(10):
-        while words not in (page := (await site.get(path, token=None)).text):  # noqa: ASYNC110
+        while expected_text not in (page := (await site.get(path, token=None)).text):  # noqa: ASYNC110
             await asyncio.sleep(0.01)
     return page
 
 
-async def test_a_step_runs_upon_a_click_and_marks_what_a_visitor_answered(site: Site) -> None:
+async def test_click_runs_the_next_step_and_the_visitors_answer_is_graded(site: Site) -> None:
     await site.sign_in()
-    begun = await site.form("/lab/scenarios/kill-the-leader/", bank="private")
-    path = begun.headers["location"]
-    key = int(path.strip("/").split("/")[-1])
-    page = await page_until(site, path, "Who &lt;leads&gt;?")
+    start_answer = await site.form("/lab/scenarios/kill-the-leader/", bank="private")
+    path = start_answer.headers["location"]
+    run_id = int(path.strip("/").split("/")[-1])
+    page = await wait_for_page_text(site, path, "Who &lt;leads&gt;?")
     assert "It won" not in page
-    late = await site.form(f"/lab/{key}/next/", step="3", answer="n3")
-    assert late.status == 302, "another step than the one that waits"
-    assert (await site.post(f"/api/verdicts/{key}/next/", {"step": 3})).status == 409
-    assert (await site.post(f"/api/verdicts/{key}/next/", {"step": "0"})).status == 400
-    seen = re.search(r"\?seen=(\d+)", page)
-    assert seen is not None
-    same = await site.get(f"/lab/{key}/panel/?seen={seen[1]}", token=None)
-    assert same.status == 204, "nothing is new"
-    await site.form(f"/lab/{key}/next/", step="0", answer="n3")
-    body = await ended(site, key)
-    assert (body["verdict"], body["parameters"]["by_step"]) == ("ok", True)
+    wrong_step_answer = await site.form(f"/lab/{run_id}/next/", step="3", answer="n3")
+    assert wrong_step_answer.status == 302, "step 3 is not the step that is waiting"
+    assert (await site.post(f"/api/verdicts/{run_id}/next/", {"step": 3})).status == 409
+    assert (await site.post(f"/api/verdicts/{run_id}/next/", {"step": "0"})).status == 400
+    seen_match = re.search(r"\?seen=(\d+)", page)
+    assert seen_match is not None
+    panel_answer = await site.get(f"/lab/{run_id}/panel/?seen={seen_match[1]}", token=None)
+    assert panel_answer.status == 204, "the panel has not changed since the page was rendered"
+    await site.form(f"/lab/{run_id}/next/", step="0", answer="n3")
+    run = await wait_for_run(site, run_id)
+    assert (run["verdict"], run["parameters"]["by_step"]) == ("ok", True)
     page = (await site.get(path, token=None)).text
     assert ">wrong<" in page and "<em>node 3</em>" in page and "It won." in page
     assert "0 <small>of 1 answers right" in page
 
 
-async def test_a_program_takes_steps_over_rest(site: Site) -> None:
-    begun = await site.post("/api/scenarios/", {"name": "first-transfer", "by_step": True})
-    address = f"/api/verdicts/{begun.json['id']}/"
+async def test_scenario_can_be_stepped_through_over_rest(site: Site) -> None:
+    start_answer = await site.post("/api/scenarios/", {"name": "first-transfer", "by_step": True})
+    run_url = f"/api/verdicts/{start_answer.json['id']}/"
     async with asyncio.timeout(10):
-        while "waits" not in (await site.get(address)).json["progress"]:  # noqa: ASYNC110
+        while "waits" not in (await site.get(run_url)).json["progress"]:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
-    assert (await site.post(f"{address}next/", {"step": 0})).status == 200
-    assert (await ended(site, begun.json["id"]))["verdict"] == "ok"
-    assert (await site.post(f"{address}next/", {"step": 0})).status == 409
+    assert (await site.post(f"{run_url}next/", {"step": 0})).status == 200
+    assert (await wait_for_run(site, start_answer.json["id"]))["verdict"] == "ok"
+    assert (await site.post(f"{run_url}next/", {"step": 0})).status == 409
     assert (await site.post("/api/scenarios/", {"name": "first-transfer", "by_step": 1})).status == 400
 
 
-async def test_a_queued_scenario_says_what_it_waits_for_and_how_long(site: Site) -> None:
+async def test_queued_scenario_shows_what_it_waits_for_and_how_long(site: Site) -> None:
     await site.sign_in()
-    first = (await site.form("/lab/scenarios/kill-the-leader/", bank="private")).headers["location"]
-    await page_until(site, first, "Who &lt;leads&gt;?")
-    second = (await site.form("/lab/scenarios/first-transfer/", bank="private")).headers["location"]
-    page = (await site.get(second, token=None)).text
-    assert f'Its turn comes after <a href="{first}">Kill the leader</a>' in page
+    first_path = (await site.form("/lab/scenarios/kill-the-leader/", bank="private")).headers["location"]
+    await wait_for_page_text(site, first_path, "Who &lt;leads&gt;?")
+    second_path = (await site.form("/lab/scenarios/first-transfer/", bank="private")).headers["location"]
+    page = (await site.get(second_path, token=None)).text
+    assert f'Its turn comes after <a href="{first_path}">Kill the leader</a>' in page
     assert "5 minutes pass without a click" in page
-    assert '<meta http-equiv="refresh"' in page.partition("<noscript>")[2], "it goes on without a script"
+    assert '<meta http-equiv="refresh"' in page.partition("<noscript>")[2], "it reloads without JavaScript"
     assert "unless you choose the live one" in (await site.get("/lab/", token=None)).text
-    for path in (second, first):
+    for path in (second_path, first_path):
         await site.form(f"{path}cancel/")
 
 
-async def test_what_has_the_bank_can_be_stopped_from_the_queue(
+async def test_queue_shows_the_banks_holder_with_its_remaining_time_and_a_cancel_link(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.benchmarks.models import Benchmark
@@ -312,43 +330,51 @@ async def test_what_has_the_bank_can_be_stopped_from_the_queue(
     holder = benchmarks().experiment(row)
     assert holder is not None
     experiments().reserve_or_refuse(holder)
-    queued = Verdict(pk=1, kind="scenario", parameters={"scenario": "learn-and-move", "bank": "shown"})
-    (first,) = runs_ahead(queued)
-    assert (first.title, first.left, first.stop) == ("Benchmark x", "about 4 min", "/benchmarks/4/cancel/")
+    queued_run = Verdict(pk=1, kind="scenario", parameters={"scenario": "learn-and-move", "bank": "shown"})
+    (run_ahead,) = runs_ahead(queued_run)
+    assert (run_ahead.title, run_ahead.left, run_ahead.stop) == (
+        "Benchmark x",
+        "about 4 min",
+        "/benchmarks/4/cancel/",
+    )
     row.parameters = {"transactions": 1_000}
-    assert runs_ahead(queued)[0].left == "", "it ends when they have"
+    assert runs_ahead(queued_run)[0].left == "", "no estimate if the limit is a number of transactions"
     experiments().release_bank(holder)
 
 
 @pytest.mark.parametrize("bank", ["public", 5, None])
-async def test_a_bank_that_is_none(site: Site, bank: Any) -> None:
+async def test_invalid_bank_is_refused(site: Site, bank: Any) -> None:
     answer = await site.post("/api/scenarios/", {"name": "first-transfer", "bank": bank})
     assert (answer.status, answer.json["field"]) == (400, "bank")
 
 
 @pytest.mark.long
-async def test_a_run_that_never_started_can_be_run_again(site: Site) -> None:
+async def test_run_that_never_started_can_be_run_again(site: Site) -> None:
     from bankweb.lab.models import Verdict
     from bankweb.lab.records import records
     from bankweb.runs.records import PROCESS_STARTED, QUEUED
 
-    begun = await site.post("/api/verdicts/", {"kind": "simulation", "seed": 5})
-    asked = (await ended(site, begun.json["id"]))["parameters"]
-    waiting = {"simulation": asked, "scenario": {"scenario": "kill-the-leader", "bank": "private"}}
+    start_answer = await site.post("/api/verdicts/", {"kind": "simulation", "seed": 5})
+    simulation_parameters = (await wait_for_run(site, start_answer.json["id"]))["parameters"]
+    parameters_by_kind = {
+        "simulation": simulation_parameters,
+        "scenario": {"scenario": "kill-the-leader", "bank": "private"},
+    }
     await site.sign_in()
-    for kind, parameters in waiting.items():
+    for kind, parameters in parameters_by_kind.items():
+        # An earlier process of the site queued this run.
         created = PROCESS_STARTED - datetime.timedelta(seconds=1)
         row = Verdict(created=created, actor="a", kind=kind, name="x", status=QUEUED, parameters=parameters)
         await records.add(row)
         await records.fail_unfinished()
         assert "it never started" in (await site.get(f"/lab/{row.pk}/", token=None)).text
-        again = await site.form(f"/lab/{row.pk}/again/")
-        key = int(again.headers["location"].split("/")[-2])
-        assert key != row.pk
-        assert (await ended(site, key))["parameters"] == parameters
+        rerun_answer = await site.form(f"/lab/{row.pk}/again/")
+        new_run_id = int(rerun_answer.headers["location"].split("/")[-2])
+        assert new_run_id != row.pk
+        assert (await wait_for_run(site, new_run_id))["parameters"] == parameters
 
 
-def test_a_scenario_says_what_it_does_before_its_first_step() -> None:
+def test_scenario_shows_its_preparation_before_its_first_step() -> None:
     from bankweb.lab.models import Verdict
     from bankweb.lab.scenario_panel import _current_activity
 
@@ -358,12 +384,14 @@ def test_a_scenario_says_what_it_does_before_its_first_step() -> None:
     )
 
 
-async def test_a_scenario_that_does_not_fit_is_refused_in_one_sentence(site: Site) -> None:
+async def test_scenario_that_does_not_fit_the_live_bank_is_refused_in_one_sentence(site: Site) -> None:
     answer = await site.post("/api/scenarios/", {"name": "kill-the-leader", "bank": "shown"})
     assert answer.json["detail"].startswith("cannot run on the live bank: it needs")
 
 
-async def test_a_full_queue_is_named_in_good_english(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_full_queue_is_refused_with_a_readable_message(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
     from bankweb.lab.service import Lab
     from bankweb.rest.problems import Problem
 

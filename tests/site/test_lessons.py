@@ -1,4 +1,4 @@
-"""Lessons: added, listed with their mistakes, opened by their link, run from their file, deleted."""
+"""A lesson is a scenario that a user supplies as a YAML file. It can be uploaded, opened and deleted."""
 
 from __future__ import annotations
 
@@ -11,22 +11,22 @@ from bankweb.lab import progress
 from consensus.scenarios.scenario import LESSON
 from tests.site.fakes import Answer, Site
 
-TEXT = LESSON.read_text(encoding="utf-8")
+LESSON_YAML = LESSON.read_text(encoding="utf-8")
 
 
 @pytest.fixture(autouse=True)
 def folder(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Path:
-    """Of the lessons, of this test alone."""
+    """A separate lessons folder for each test."""
     monkeypatch.setattr("bankweb.lab.lessons._folder", lambda: tmp_path / "lessons")
     return tmp_path / "lessons"
 
 
-async def add(site: Site, name: str, text: str) -> Answer:
-    """Send a file as the form of the lab does; returns the page that follows."""
-    await site.get("/reset/", token=None)  # gives the CSRF cookie
-    token = next(value for key, value in site.cookies.items() if "csrf" in key)
+async def upload_lesson(site: Site, name: str, text: str) -> Answer:
+    """Upload a file as the lab's form does, and return the page to which the site redirects."""
+    await site.get("/reset/", token=None)  # sets the CSRF cookie
+    csrf_token = next(value for key, value in site.cookies.items() if "csrf" in key)
     parts = [
-        f'--x\r\nContent-Disposition: form-data; name="csrfmiddlewaretoken"\r\n\r\n{token}\r\n',
+        f'--x\r\nContent-Disposition: form-data; name="csrfmiddlewaretoken"\r\n\r\n{csrf_token}\r\n',
         f'--x\r\nContent-Disposition: form-data; name="lesson"; filename="{name}"\r\n\r\n{text}\r\n--x--\r\n',
     ]
     headers = {"content-type": "multipart/form-data; boundary=x"}
@@ -35,39 +35,39 @@ async def add(site: Site, name: str, text: str) -> Answer:
     return await site.get(answer.headers["location"], token=None)
 
 
-async def test_a_lesson_is_added_opened_by_its_link_and_deleted(site: Site, folder: Path) -> None:
+async def test_lesson_is_uploaded_opened_by_its_link_and_deleted(site: Site, folder: Path) -> None:
     await site.sign_in()
-    page = await add(site, "My Lesson.yaml", TEXT.replace("One node dies", "One <b>node</b> dies"))
+    page = await upload_lesson(
+        site, "My Lesson.yaml", LESSON_YAML.replace("One node dies", "One <b>node</b> dies")
+    )
     assert "One &lt;b&gt;node&lt;/b&gt; dies" in page.text and "5 steps, 2 questions" in page.text
     assert "{follower of 1}" not in page.text
     assert (await site.get("/lab/scenarios/my-lesson/", token=None)).status == 200
     assert '/lab/scenarios/my-lesson/"' in (await site.get("/lab/", token=None)).text
-    listed = (await site.get("/api/scenarios/")).json["results"]
-    assert listed[-1]["name"] == "my-lesson" and len(listed[-1]["steps"]) == 5
+    scenario_rows = (await site.get("/api/scenarios/")).json["results"]
+    assert scenario_rows[-1]["name"] == "my-lesson" and len(scenario_rows[-1]["steps"]) == 5
     await site.form("/lab/lessons/my-lesson/delete/")
     assert (await site.get("/lab/scenarios/my-lesson/", token=None)).status == 404
     assert not list(folder.iterdir())
 
 
 @pytest.mark.parametrize(
-    ("name", "text", "words"),
+    ("name", "text", "hint"),
     [
-        ("a.yaml", TEXT.replace("to: 12", "too: 12"), "a.yaml, line 5: unknown field &#x27;too&#x27;"),
-        ("kill-the-leader.yaml", TEXT, "rename the file"),
-        ("?.yaml", TEXT, "letters or digits"),
+        ("a.yaml", LESSON_YAML.replace("to: 12", "too: 12"), "a.yaml, line 5: unknown field &#x27;too&#x27;"),
+        ("kill-the-leader.yaml", LESSON_YAML, "rename the file"),
+        ("?.yaml", LESSON_YAML, "letters or digits"),
     ],
 )
-async def test_a_file_that_is_no_lesson_is_refused_with_the_way_out(
-    site: Site, folder: Path, name: str, text: str, words: str
+async def test_invalid_upload_is_refused_with_a_hint(
+    site: Site, folder: Path, name: str, text: str, hint: str
 ) -> None:
     await site.sign_in()
-    assert words in (await add(site, name, text)).text
+    assert hint in (await upload_lesson(site, name, text)).text
     assert not folder.exists()
 
 
-async def test_a_file_in_the_folder_that_is_wrong_is_listed_with_its_mistake(
-    site: Site, folder: Path
-) -> None:
+async def test_invalid_file_in_the_lessons_folder_is_listed_with_its_error(site: Site, folder: Path) -> None:
     folder.mkdir()
     (folder / "mine.yaml").write_text("title: T\nsteps: 5\n", encoding="utf-8")
     await site.sign_in()
@@ -77,8 +77,9 @@ async def test_a_file_in_the_folder_that_is_wrong_is_listed_with_its_mistake(
     assert (await site.post("/api/scenarios/", {"name": "../lessons/mine"})).status == 400
 
 
-def test_the_steps_of_the_last_click_are_the_latest() -> None:
-    told: dict[str, Any] = {}
+def test_progress_points_to_the_first_step_of_the_latest_click() -> None:
+    run_progress: dict[str, Any] = {}
+    # After each "waits" line, the scenario waits for a click. The second click runs steps 1 and 2.
     lines = [
         {"prepares": "A bank starts."},
         {"waits": {"step": 0, "of": 3}}, {"begins": "a"}, {"step": 0},
@@ -86,6 +87,6 @@ def test_the_steps_of_the_last_click_are_the_latest() -> None:
         {"answer": "n2"}, {"waits": {"step": 3, "of": 4}},
     ]  # fmt: skip
     for line in lines:
-        told = progress.apply_line(told, line)
-    assert told["steps"][told["first"] :] == [1, 2]
-    assert told["waits"]["step"] == 3 and told["answers"] == ["n2"]
+        run_progress = progress.apply_line(run_progress, line)
+    assert run_progress["steps"][run_progress["first"] :] == [1, 2]
+    assert run_progress["waits"]["step"] == 3 and run_progress["answers"] == ["n2"]
