@@ -1,4 +1,8 @@
-"""Test sets over REST and on their pages: files, order, states, what is refused."""
+"""Running test sets through the REST API and through the site's pages.
+
+A *run* is one CSV file of test sets, which a user executes one set at a time. It uses either a private bank
+or the live bank that the site displays. Here ``FakeBench`` stands in for both.
+"""
 
 from __future__ import annotations
 
@@ -15,8 +19,9 @@ from tests.site.fake_bench import FakeBench
 from tests.site.fakes import Answer, Site, until
 
 CSV = 'Set Number,Transactions,Live Nodes\n1,"(1, 2, 3)",[n1]\n2,(1),[n1]\n7,(2),[n1]\n'
-SMALL = {"clusters": 1, "nodes": 1, "accounts": 60}
-FRAGMENT = {"HX-Request": "true"}
+"""Three sets, numbered 1, 2 and 7. ``(1, 2, 3)`` is a transfer, and ``(1)`` reads a balance."""
+SMALL_BANK = {"clusters": 1, "nodes": 1, "accounts": 60}
+HTMX_HEADERS = {"HX-Request": "true"}
 
 
 @pytest.fixture(autouse=True)
@@ -27,61 +32,69 @@ def bench() -> Iterator[type[FakeBench]]:
     FakeBench.refuses = ""
 
 
-async def added(site: Site, content: str = CSV, **more: Any) -> int:
-    answer = await site.post("/api/testsets/", {"content": content, **SMALL, **more})
+async def added(site: Site, content: str = CSV, **fields: Any) -> int:
+    """Create a run from a CSV file, and return its id."""
+    answer = await site.post("/api/testsets/", {"content": content, **SMALL_BANK, **fields})
     assert answer.status == 200, answer.text
-    number: int = answer.json["id"]
-    return number
+    run_id: int = answer.json["id"]
+    return run_id
 
 
-async def run_next(site: Site, run: int) -> dict[str, Any]:
-    answer = await site.post(f"/api/testsets/{run}/next/")
+async def run_next(site: Site, run_id: int) -> dict[str, Any]:
+    """Run the next set to its end, and return the run's JSON."""
+    answer = await site.post(f"/api/testsets/{run_id}/next/")
     assert answer.status == 200, answer.text
-    return await settled(site, run)
+    return await settled(site, run_id)
 
 
-async def settled(site: Site, run: int) -> dict[str, Any]:
+async def settled(site: Site, run_id: int) -> dict[str, Any]:
+    """Wait until the run is idle, and return its JSON."""
     from bankweb.testsets.runs import runs
 
-    await until(lambda: not runs().get(run).busy)
-    body: dict[str, Any] = (await site.get(f"/api/testsets/{run}/")).json
+    await until(lambda: not runs().get(run_id).busy)
+    body: dict[str, Any] = (await site.get(f"/api/testsets/{run_id}/")).json
     return body
 
 
 async def test_sets_run_one_by_one_and_may_be_skipped(site: Site, bench: type[FakeBench]) -> None:
-    run = await added(site, name="mine.csv")
+    run_id = await added(site, name="mine.csv")
     assert bench.opened == [], "nothing is run before Next"
-    body = await run_next(site, run)
+    body = await run_next(site, run_id)
     assert (body["state"], body["next"], body["sets_over"], body["bank"]) == ("ready", 2, 1, True)
     assert body["sets"][0]["commands"][0]["outcome"] == "committed"
-    assert (await site.post(f"/api/testsets/{run}/skip/")).json["next"] == 7
-    body = await run_next(site, run)
-    assert (body["next"], body["skipped"], [each["set"] for each in body["sets"]]) == (None, [2], [1, 7])
-    assert [each.ran for each in bench.opened] == [[1, 7]], "one bank for all of them"
+    assert (await site.post(f"/api/testsets/{run_id}/skip/")).json["next"] == 7
+    body = await run_next(site, run_id)
+    assert (body["next"], body["skipped"], [report["set"] for report in body["sets"]]) == (None, [2], [1, 7])
+    assert [bank.ran for bank in bench.opened] == [[1, 7]], "all sets share one bank"
     for action in ("next", "skip"):
-        refused = await site.post(f"/api/testsets/{run}/{action}/")
+        refused = await site.post(f"/api/testsets/{run_id}/{action}/")
         assert (refused.status, refused.json["code"]) == (409, "conflict")
-    [listed] = (await site.get("/api/testsets/")).json["results"]
-    assert (listed["name"], listed["sets_total"]) == ("mine.csv", 3)
+    [listed_run] = (await site.get("/api/testsets/")).json["results"]
+    assert (listed_run["name"], listed_run["sets_total"]) == ("mine.csv", 3)
 
 
-async def test_a_set_runs_on_a_bank_that_it_fits(site: Site, bench: type[FakeBench]) -> None:
-    """The chosen sizes are for the sets that fit them; each other one gets its own, without being asked."""
-    nine = ", ".join(f"n{node}" for node in range(1, 10))
-    five = ", ".join(f"n{node}" for node in range(1, 26) if node % 5 in (1, 2, 3))
-    rows = f'1,(1),"[{nine}]"\n2,(2),"[{nine}]"\n15,(3),"[{five}]"\n16,(4),"[{nine}]"\n'
+async def test_each_set_runs_on_a_bank_that_fits_its_live_nodes(site: Site, bench: type[FakeBench]) -> None:
+    """A set runs on a bank of the requested sizes if it fits. If not, the site chooses other sizes."""
+    nine_nodes = ", ".join(f"n{node}" for node in range(1, 10))
+    three_of_each_five = ", ".join(f"n{node}" for node in range(1, 26) if node % 5 in (1, 2, 3))
+    rows = (
+        f'1,(1),"[{nine_nodes}]"\n'
+        f'2,(2),"[{nine_nodes}]"\n'
+        f'15,(3),"[{three_of_each_five}]"\n'
+        f'16,(4),"[{nine_nodes}]"\n'
+    )
     sizes = {"clusters": 3, "nodes": 3, "accounts": 9_000}
-    run = await added(site, f"Set Number,Transactions,Live Nodes\n{rows}", **sizes)
+    run_id = await added(site, f"Set Number,Transactions,Live Nodes\n{rows}", **sizes)
     for _ in range(4):
-        body = await run_next(site, run)
+        body = await run_next(site, run_id)
     assert body["state"] == "ready", body["error"]
-    assert [(len(each.topology.clusters), each.ran, each.closed) for each in bench.opened] == [
+    assert [(len(bank.topology.clusters), bank.ran, bank.closed) for bank in bench.opened] == [
         (3, [1, 2], True),
         (5, [15], True),
         (3, [16], False),
     ]
-    remarks = [report["notes"][:-1] for report in body["sets"]]
-    assert remarks == [
+    notes_by_set = [report["notes"][:-1] for report in body["sets"]]  # without the note of FakeBench
+    assert notes_by_set == [
         [],
         [],
         ["runs on 5 clusters of 5, because its live nodes do not fit 3 clusters of 3"],
@@ -89,101 +102,107 @@ async def test_a_set_runs_on_a_bank_that_it_fits(site: Site, bench: type[FakeBen
     ]
 
 
-async def test_one_set_at_a_time_and_one_bank(site: Site, bench: type[FakeBench]) -> None:
-    first, second = await added(site), await added(site)
+async def test_only_one_set_runs_and_only_one_bank_is_open(site: Site, bench: type[FakeBench]) -> None:
+    first_run, second_run = await added(site), await added(site)
     bench.gate = asyncio.Event()
-    await site.post(f"/api/testsets/{first}/next/")
+    await site.post(f"/api/testsets/{first_run}/next/")
     await until(lambda: bool(bench.opened))
-    for path in (f"{first}/next/", f"{first}/skip/", f"{second}/next/"):
+    for path in (f"{first_run}/next/", f"{first_run}/skip/", f"{second_run}/next/"):
         assert (await site.post(f"/api/testsets/{path}")).status == 409, path
-    busy = (await site.get(f"/api/testsets/{first}/")).json
-    assert (busy["state"], busy["commands_over"], busy["commands_total"]) == ("running", 1, 1)
-    assert (await site.get(f"/api/testsets/{first}/print/")).status == 409
+    running_body = (await site.get(f"/api/testsets/{first_run}/")).json
+    assert (running_body["state"], running_body["commands_over"], running_body["commands_total"]) == (
+        "running",
+        1,
+        1,
+    )
+    assert (await site.get(f"/api/testsets/{first_run}/print/")).status == 409
     bench.gate.set()
-    await settled(site, first)
-    await run_next(site, second)
-    assert [each.closed for each in bench.opened] == [True, False]
-    printed = await site.get(f"/api/testsets/{first}/print/")
-    assert (printed.status, "no bank" in printed.json["detail"]) == (409, True)
+    await settled(site, first_run)
+    await run_next(site, second_run)
+    assert [bank.closed for bank in bench.opened] == [True, False]
+    print_answer = await site.get(f"/api/testsets/{first_run}/print/")
+    assert (print_answer.status, "no bank" in print_answer.json["detail"]) == (409, True)
 
 
-async def test_a_running_set_can_be_stopped_and_is_next_again(site: Site, bench: type[FakeBench]) -> None:
-    run = await added(site)
-    refused = await site.post(f"/api/testsets/{run}/stop/")
+async def test_stopped_set_becomes_the_next_set_again(site: Site, bench: type[FakeBench]) -> None:
+    run_id = await added(site)
+    refused = await site.post(f"/api/testsets/{run_id}/stop/")
     assert (refused.status, "nothing to stop" in refused.json["detail"]) == (409, True)
     bench.gate = asyncio.Event()
-    await site.post(f"/api/testsets/{run}/next/")
+    await site.post(f"/api/testsets/{run_id}/next/")
     await until(lambda: bool(bench.opened))
-    stopped = await site.post(f"/api/testsets/{run}/stop/")
+    stopped = await site.post(f"/api/testsets/{run_id}/stop/")
     assert (stopped.status, stopped.json["state"], stopped.json["bank"]) == (200, "ready", False)
     assert (stopped.json["next"], stopped.json["sets_over"], stopped.json["error"]) == (1, 0, None)
     assert bench.opened[0].closed
     bench.gate.set()
-    body = await run_next(site, run)
-    assert (body["state"], body["next"], [each.ran for each in bench.opened]) == ("ready", 2, [[], [1]])
+    body = await run_next(site, run_id)
+    assert (body["state"], body["next"], [bank.ran for bank in bench.opened]) == ("ready", 2, [[], [1]])
 
 
-async def test_a_set_is_stopped_although_who_asked_for_it_leaves(site: Site, bench: type[FakeBench]) -> None:
-    run = await added(site)
+async def test_set_stops_even_if_the_stop_request_is_cancelled(site: Site, bench: type[FakeBench]) -> None:
+    run_id = await added(site)
     bench.gate = asyncio.Event()
-    await site.post(f"/api/testsets/{run}/next/")
+    await site.post(f"/api/testsets/{run_id}/next/")
     await until(lambda: bool(bench.opened))
-    asking = asyncio.create_task(runs().stop(runs().get(run)))
+    stop_task = asyncio.create_task(runs().stop(runs().get(run_id)))
     await asyncio.sleep(0)
-    asking.cancel()
-    assert (await settled(site, run))["state"] == "ready"
+    stop_task.cancel()
+    assert (await settled(site, run_id))["state"] == "ready"
     assert bench.opened[0].closed
 
 
-async def test_print_reshard_moves_accounts_and_prints_which(site: Site, bench: type[FakeBench]) -> None:
-    run = await added(site)
-    assert (await site.post(f"/api/testsets/{run}/reshard/")).status == 409, "there is no bank yet"
-    assert (await run_next(site, run))["resharded"] is None
+async def test_print_reshard_moves_accounts_and_lists_them(site: Site, bench: type[FakeBench]) -> None:
+    run_id = await added(site)
+    assert (await site.post(f"/api/testsets/{run_id}/reshard/")).status == 409, "there is no bank yet"
+    assert (await run_next(site, run_id))["resharded"] is None
     bench.gate = asyncio.Event()
-    begun = (await site.post(f"/api/testsets/{run}/reshard/")).json
-    assert begun["state"] == "resharding"
-    assert (await site.post(f"/api/testsets/{run}/next/")).status == 409
+    reshard_body = (await site.post(f"/api/testsets/{run_id}/reshard/")).json
+    assert reshard_body["state"] == "resharding"
+    assert (await site.post(f"/api/testsets/{run_id}/next/")).status == 409
     bench.gate.set()
-    body = await settled(site, run)
+    body = await settled(site, run_id)
     assert body["state"] == "ready"
     assert "2 of 2 accounts moved" in body["resharded"] and "(2007, c1, c2)" in body["resharded"]
     await site.sign_in()
-    assert "(2007, c1, c2)" in (await site.get(f"/testsets/{run}/", token=None)).text
+    assert "(2007, c1, c2)" in (await site.get(f"/testsets/{run_id}/", token=None)).text
     bench.opened[0].backend.unplannable = "the partitioner said no"
-    await site.post(f"/api/testsets/{run}/reshard/")
-    body = await settled(site, run)
+    await site.post(f"/api/testsets/{run_id}/reshard/")
+    body = await settled(site, run_id)
     assert (body["state"], body["error"]) == ("failed", "the partitioner said no")
-    assert (await run_next(site, run))["resharded"] is None, "the next set begins with a bank as it was"
+    assert (await run_next(site, run_id))["resharded"] is None, (
+        "the next set starts from the original placement"
+    )
 
 
-async def test_what_is_printed(site: Site) -> None:
-    run = await added(site)
-    await run_next(site, run)
+async def test_print_functions_show_balances_and_performance(site: Site) -> None:
+    run_id = await added(site)
+    await run_next(site, run_id)
 
-    async def said(query: str) -> str:
-        answer = await site.get(f"/api/testsets/{run}/print/?{query}")
+    async def printed_text(query: str) -> str:
+        answer = await site.get(f"/api/testsets/{run_id}/print/?{query}")
         assert answer.status == 200, answer.text
         text: str = answer.json["text"]
         return text
 
-    assert "PrintBalance(5) → n1 : 8, n2 : 10; n2 is failed" in await said("function=printbalance&argument=5")
-    ranged = await said("function=printbalance&argument=1..6")
-    assert "min 8, max 12, total 60, count 6" in ranged
-    assert "set 1:\nPerformance: 5 per second" in await said("function=performance")
-    wrong = await site.get(f"/api/testsets/{run}/print/?function=printbalance&argument=99")
-    assert (wrong.status, wrong.json["field"]) == (400, "argument")
-    assert "there is no account 99" in wrong.json["detail"]
+    assert "PrintBalance(5) → n1 : 8, n2 : 10; n2 is failed" in await printed_text(
+        "function=printbalance&argument=5"
+    )
+    range_summary = await printed_text("function=printbalance&argument=1..6")
+    assert "min 8, max 12, total 60, count 6" in range_summary
+    assert "set 1:\nPerformance: 5 per second" in await printed_text("function=performance")
+    refused = await site.get(f"/api/testsets/{run_id}/print/?function=printbalance&argument=99")
+    assert (refused.status, refused.json["field"]) == (400, "argument")
+    assert "there is no account 99" in refused.json["detail"]
 
 
-async def test_a_bank_that_does_not_start_is_told_and_may_be_tried_again(
-    site: Site, bench: type[FakeBench]
-) -> None:
-    run = await added(site)
+async def test_failed_bank_start_is_reported_and_can_be_retried(site: Site, bench: type[FakeBench]) -> None:
+    run_id = await added(site)
     bench.refuses = "node 1 ended with status 3"
-    body = await run_next(site, run)
+    body = await run_next(site, run_id)
     assert (body["state"], body["error"], body["next"]) == ("failed", "node 1 ended with status 3", 1)
     bench.refuses = ""
-    body = await run_next(site, run)
+    body = await run_next(site, run_id)
     assert (body["state"], body["error"], body["next"]) == ("ready", None, 2)
 
 
@@ -201,26 +220,28 @@ async def test_a_bank_that_does_not_start_is_told_and_may_be_tried_again(
         ({"content": CSV, "more": 1}, "more", "unknown"),
     ],
 )
-async def test_what_is_not_taken_in(site: Site, body: dict[str, Any], field: str, text: str) -> None:
-    answer = await site.post("/api/testsets/", {**(SMALL if "content" in body else {}), **body})
+async def test_invalid_run_is_refused(site: Site, body: dict[str, Any], field: str, text: str) -> None:
+    answer = await site.post("/api/testsets/", {**(SMALL_BANK if "content" in body else {}), **body})
     assert (answer.status, answer.json["field"]) == (400, field), answer.text
     assert text in answer.json["detail"]
     assert (await site.get("/api/testsets/")).json["results"] == []
 
 
-async def test_the_oldest_runs_go(site: Site) -> None:
-    numbers = [await added(site) for _ in range(21)]
-    assert (await site.get(f"/api/testsets/{numbers[0]}/")).status == 404
-    assert (await site.get(f"/api/testsets/{numbers[1]}/")).status == 200
+async def test_oldest_run_is_deleted_at_the_limit(site: Site) -> None:
+    """The site stores 20 runs at most."""
+    run_ids = [await added(site) for _ in range(21)]
+    assert (await site.get(f"/api/testsets/{run_ids[0]}/")).status == 404
+    assert (await site.get(f"/api/testsets/{run_ids[1]}/")).status == 200
 
 
 # --- pages ----------------------------------------------------------------
 
 
 async def upload(site: Site, content: str, **fields: Any) -> Answer:
+    """Submit the upload form with ``content`` as the file, as a browser would."""
     page = await site.get("/testsets/", token=None)
-    secret = page.text.split('name="csrfmiddlewaretoken" value="')[1].split('"')[0]
-    values = {"csrfmiddlewaretoken": secret, "balance": 10, **SMALL, **fields}
+    csrf_token = page.text.split('name="csrfmiddlewaretoken" value="')[1].split('"')[0]
+    values = {"csrfmiddlewaretoken": csrf_token, "balance": 10, **SMALL_BANK, **fields}
     parts = [
         f'--x\r\nContent-Disposition: form-data; name="{name}"\r\n\r\n{value}\r\n'
         for name, value in values.items()
@@ -233,33 +254,33 @@ async def upload(site: Site, content: str, **fields: Any) -> Answer:
     return await site.request("POST", "/testsets/", "".join(parts).encode(), headers, token=None)
 
 
-async def test_the_page_lists_files_and_takes_one_up(site: Site) -> None:
+async def test_page_opens_shipped_and_uploaded_files(site: Site) -> None:
     await site.sign_in()
     page = (await site.get("/testsets/", token=None)).text
     for name in ("course-testcases.csv", "one-node.csv", "five-clusters-of-five.csv"):
         assert name in page
-    opened = await site.form("/testsets/", shipped="one-node.csv")
-    assert opened.status == 302
-    page = (await site.get(opened.headers["location"], token=None)).text
+    shipped_answer = await site.form("/testsets/", shipped="one-node.csv")
+    assert shipped_answer.status == 302
+    page = (await site.get(shipped_answer.headers["location"], token=None)).text
     assert "Next: set 1" in page
     assert "1 cluster of 1, 9000 accounts" in page
-    uploaded = await upload(site, CSV)
-    assert uploaded.status == 302
-    assert "mine.csv" in (await site.get(uploaded.headers["location"], token=None)).text
+    upload_answer = await upload(site, CSV)
+    assert upload_answer.status == 302
+    assert "mine.csv" in (await site.get(upload_answer.headers["location"], token=None)).text
 
 
-async def test_a_malformed_upload_says_where(site: Site) -> None:
+async def test_invalid_form_shows_what_is_wrong(site: Site) -> None:
     await site.sign_in()
     answer = await upload(site, CSV.replace("(1, 2, 3)", "(1, x, 3)"))
     assert answer.status == 422
     assert "line 2, column 8" in answer.text
-    sizes = await upload(site, CSV, clusters=25, nodes=25)
-    assert (sizes.status, "25 at most" in sizes.text) == (422, True)
-    wrong = await site.form("/testsets/", shipped="none.csv")
-    assert (wrong.status, "must be one of course-testcases.csv" in wrong.text) == (422, True)
+    too_many_nodes = await upload(site, CSV, clusters=25, nodes=25)
+    assert (too_many_nodes.status, "25 at most" in too_many_nodes.text) == (422, True)
+    unknown_file = await site.form("/testsets/", shipped="none.csv")
+    assert (unknown_file.status, "must be one of course-testcases.csv" in unknown_file.text) == (422, True)
 
 
-async def test_a_file_over_the_limit_is_refused_in_the_form(site: Site, settings: Any) -> None:
+async def test_form_refuses_a_file_over_the_size_limit(site: Site, settings: Any) -> None:
     await site.sign_in()
     settings.BODY_BYTES_MAX = 20_000
     answer = await site.request(
@@ -270,16 +291,15 @@ async def test_a_file_over_the_limit_is_refused_in_the_form(site: Site, settings
     assert 'type="file"' in answer.text
 
 
-async def test_more_commands_than_a_file_may_have_are_refused_in_the_form(site: Site) -> None:
+async def test_form_refuses_a_file_with_too_many_commands(site: Site) -> None:
     await site.sign_in()
-    answer = await upload(site, CSV + "(1)\n".join([",", *[","] * COMMANDS_MAX]) + "(1)\n")
+    extra_rows = ",(1)\n" * (COMMANDS_MAX + 1)
+    answer = await upload(site, CSV + extra_rows)
     assert (answer.status, "more than 100,000 commands" in answer.text) == (422, True)
 
 
-async def test_old_runs_make_room_for_the_commands_of_new_ones(
-    site: Site, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Memory is bounded by commands, not only by runs."""
+async def test_old_runs_are_deleted_at_the_command_limit(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The total number of stored commands is limited. Each of these runs has three commands."""
     monkeypatch.setattr("bankweb.testsets.runs.STORED_COMMANDS_MAX", 7)
     first, second, third = [await added(site) for _ in range(3)]
     assert [run.id for run in runs().newest_first()] == [third, second]
@@ -288,66 +308,65 @@ async def test_old_runs_make_room_for_the_commands_of_new_ones(
 
 async def test_next_skip_and_print_on_the_page(site: Site, bench: type[FakeBench]) -> None:
     await site.sign_in()
-    run = await added(site)
+    run_id = await added(site)
     bench.gate = asyncio.Event()
-    begun = await site.form(f"/testsets/{run}/next/", headers=FRAGMENT)
-    assert (begun.status, "<html" in begun.text) == (200, False)
-    assert 'hx-trigger="every 400ms"' in begun.text, "asks again while a set runs"
-    refused = await site.form(f"/testsets/{run}/next/", headers=FRAGMENT)
+    running_fragment = await site.form(f"/testsets/{run_id}/next/", headers=HTMX_HEADERS)
+    assert (running_fragment.status, "<html" in running_fragment.text) == (200, False)
+    assert 'hx-trigger="every 400ms"' in running_fragment.text, "the page polls while a set runs"
+    refused = await site.form(f"/testsets/{run_id}/next/", headers=HTMX_HEADERS)
     assert "in progress" in refused.text
     bench.gate.set()
-    await settled(site, run)
-    page = (await site.get(f"/testsets/{run}/", token=None)).text
+    await settled(site, run_id)
+    page = (await site.get(f"/testsets/{run_id}/", token=None)).text
     assert "every 400ms" not in page
     for text in ("(1, 2, 3)", "n1 : 7", "ballot (2,2)", "a note of it", "Next: set 2", "mean 2.0 ms"):
         assert text in page, text
-    printed = await site.get(
-        f"/testsets/{run}/print/?function=printbalance&argument=5", token=None, headers=FRAGMENT
+    print_fragment = await site.get(
+        f"/testsets/{run_id}/print/?function=printbalance&argument=5", token=None, headers=HTMX_HEADERS
     )
-    assert "PrintBalance(5) → n1 : 8" in printed.text
-    whole = await site.get(f"/testsets/{run}/print/?function=printbalance&argument=99", token=None)
-    assert "there is no account 99" in whole.text
-    assert "<html" in whole.text
-    skipped = await site.form(f"/testsets/{run}/skip/")
-    assert skipped.status == 302
-    assert "skipped" in (await site.get(f"/testsets/{run}/", token=None)).text
+    assert "PrintBalance(5) → n1 : 8" in print_fragment.text
+    full_page = await site.get(f"/testsets/{run_id}/print/?function=printbalance&argument=99", token=None)
+    assert "there is no account 99" in full_page.text
+    assert "<html" in full_page.text
+    skip_answer = await site.form(f"/testsets/{run_id}/skip/")
+    assert skip_answer.status == 302
+    assert "skipped" in (await site.get(f"/testsets/{run_id}/", token=None)).text
     assert (await site.get("/testsets/99/", token=None)).status == 404
 
 
-async def test_on_the_bank_on_show_it_has_that_to_itself_until_it_is_given_back(
-    site: Site, bench: type[FakeBench]
-) -> None:
+async def test_run_reserves_the_live_bank_until_released(site: Site, bench: type[FakeBench]) -> None:
+    """The API calls the live bank ``shown`` in requests, and ``on_show`` in answers."""
     answer = await site.post("/api/testsets/", {"content": CSV, "bank": "shown", "name": "mine.csv"})
-    run = answer.json["id"]
+    run_id = answer.json["id"]
     assert (answer.json["on_show"], answer.json["clusters"], answer.json["accounts"]) == (True, 2, 60)
-    story = Experiment(SCENARIO, "Kill the leader", "/lab/7/")
-    experiments().reserve_or_refuse(story)
-    refused = await site.post(f"/api/testsets/{run}/next/")
+    scenario = Experiment(SCENARIO, "Kill the leader", "/lab/7/")
+    experiments().reserve_or_refuse(scenario)
+    refused = await site.post(f"/api/testsets/{run_id}/next/")
     assert (refused.status, "Kill the leader" in refused.json["detail"]) == (409, True)
-    experiments().release_bank(story)
-    body = await run_next(site, run)
+    experiments().release_bank(scenario)
+    body = await run_next(site, run_id)
     assert (body["state"], body["bank"]) == ("ready", True)
-    assert [one.path for one in experiments().holders] == [f"/testsets/{run}/"], (
-        "prints are of it as it was left"
+    assert [holder.path for holder in experiments().holders] == [f"/testsets/{run_id}/"], (
+        "the bank stays reserved, so that the Print functions show the state after the set"
     )
-    await run_next(site, run)
+    await run_next(site, run_id)
     await site.sign_in()
-    assert "Release the bank" in (await site.get(f"/testsets/{run}/", token=None)).text
-    answer = await site.post(f"/api/testsets/{run}/release/")
+    assert "Release the bank" in (await site.get(f"/testsets/{run_id}/", token=None)).text
+    answer = await site.post(f"/api/testsets/{run_id}/release/")
     assert (answer.status, answer.json["bank"]) == (200, False)
     assert experiments().holders == []
-    assert [each.closed for each in bench.opened] == [True]
+    assert [bank.closed for bank in bench.opened] == [True]
 
 
-async def test_one_that_cannot_begin_gives_the_bank_back(site: Site, bench: type[FakeBench]) -> None:
-    run = (await site.post("/api/testsets/", {"content": CSV, "bank": "shown"})).json["id"]
+async def test_failed_start_releases_the_live_bank(site: Site, bench: type[FakeBench]) -> None:
+    run_id = (await site.post("/api/testsets/", {"content": CSV, "bank": "shown"})).json["id"]
     bench.refuses = "no room"
-    body = await run_next(site, run)
+    body = await run_next(site, run_id)
     assert (body["state"], body["error"]) == ("failed", "no room")
     assert experiments().holders == []
 
 
-@pytest.mark.parametrize("more", [{"bank": "public"}, {"bank": "shown", "accounts": 90}])
-async def test_a_bank_that_is_none_or_has_sizes_of_its_own(site: Site, more: dict[str, Any]) -> None:
-    answer = await site.post("/api/testsets/", {"content": CSV, **more})
+@pytest.mark.parametrize("fields", [{"bank": "public"}, {"bank": "shown", "accounts": 90}])
+async def test_unknown_bank_and_live_bank_with_sizes_are_refused(site: Site, fields: dict[str, Any]) -> None:
+    answer = await site.post("/api/testsets/", {"content": CSV, **fields})
     assert (answer.status, answer.json["field"]) == (400, "bank")

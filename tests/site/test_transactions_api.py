@@ -1,4 +1,4 @@
-"""Single transactions, their list and look-up, through the ASGI stack."""
+"""The REST API for submitting, listing and looking up single transactions, tested through the ASGI stack."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ TRANSFER = {"sender": 1, "receiver": 2, "amount": 3}
 URL = "/api/transactions/"
 
 
-async def test_a_transfer_is_committed_with_its_position(site: Site, bank: FakeBank) -> None:
+async def test_committed_transfer_reports_its_log_position(site: Site, bank: FakeBank) -> None:
     answer = await site.post(URL, TRANSFER)
     assert answer.status == 200
     body = answer.json
@@ -24,15 +24,15 @@ async def test_a_transfer_is_committed_with_its_position(site: Site, bank: FakeB
     assert bank.balances[1] == 7
 
 
-async def test_a_cluster_without_a_majority_refuses_until_it_has_one(site: Site, bank: FakeBank) -> None:
+async def test_refusal_says_when_to_send_again(site: Site, bank: FakeBank) -> None:
     bank.verdicts = ["refused:no_majority", "refused:locked"]
     transfer = {"sender": 1, "receiver": 2, "amount": 1}
-    answers = [(await site.post("/api/transactions/", transfer)).json["detail"] for _ in range(2)]
-    assert answers[0].endswith("nothing was done, send it again once a majority is up and connected")
-    assert answers[1].endswith("nothing was done, send it again")
+    details = [(await site.post("/api/transactions/", transfer)).json["detail"] for _ in range(2)]
+    assert details[0].endswith("nothing was done, send it again once a majority is up and connected")
+    assert details[1].endswith("nothing was done, send it again")
 
 
-async def test_an_abort_is_final_too(site: Site, bank: FakeBank) -> None:
+async def test_aborted_transfer_is_answered_with_200(site: Site, bank: FakeBank) -> None:
     answer = await site.post(URL, {**TRANSFER, "amount": 11})
     assert answer.status == 200
     assert (answer.json["outcome"], answer.json["reason"]) == ("aborted", "insufficient_funds")
@@ -40,6 +40,7 @@ async def test_an_abort_is_final_too(site: Site, bank: FakeBank) -> None:
 
 
 async def test_legs_move_money_between_several_accounts(site: Site, bank: FakeBank) -> None:
+    """A leg is a pair of an account and the change to its balance."""
     answer = await site.post(URL, {"legs": [[1, -4], [2, 1], [3, 3]]})
     assert answer.json["outcome"] == "committed"
     assert (bank.balances[1], bank.balances[2], bank.balances[3]) == (6, 11, 13)
@@ -85,6 +86,7 @@ BAD_BODIES: list[tuple[Any, str]] = [
     (b"null", "body"),
     (b'"text"', "body"),
 ]
+"""Invalid bodies, each with the field that the error must name. The bank has accounts 1 to 60."""
 
 
 @pytest.mark.parametrize(("body", "field"), BAD_BODIES)
@@ -108,60 +110,62 @@ async def test_bad_fields_are_named_and_nothing_is_sent(
     [b"", b"{", b"nonsense", b'{"sender":NaN}', b'{"a":1}x', b"\xff\xfe", b"[" * 100_000, b'"\\ud800"'],
     ids=range(8),
 )
-async def test_what_is_not_json_is_refused(site: Site, bank: FakeBank, body: bytes) -> None:
+async def test_malformed_json_is_refused(site: Site, bank: FakeBank, body: bytes) -> None:
     answer = await site.post(URL, body)
     assert (answer.status, answer.json["code"]) == (400, "malformed")
     assert not bank.submitted
 
 
-async def test_a_foreign_unknown_field_is_repeated_in_ascii_only(site: Site) -> None:
+async def test_non_ascii_field_name_is_escaped_in_the_error(site: Site) -> None:
     answer = await site.post(URL, b'{"sender":1,"receiver":2,"amount":1,"\xc3\xa4\\u0000":1}')
     assert answer.status == 400
     assert answer.json["field"] == "\\xe4\\x00"
 
 
 @pytest.mark.parametrize(
-    "kind", ["text/plain", "application/x-www-form-urlencoded", "multipart/form-data", ""]
+    "content_type", ["text/plain", "application/x-www-form-urlencoded", "multipart/form-data", ""]
 )
-async def test_another_content_type_is_refused(site: Site, kind: str) -> None:
-    answer = await site.post(URL, TRANSFER, headers={"content-type": kind})
+async def test_other_content_types_are_refused(site: Site, content_type: str) -> None:
+    answer = await site.post(URL, TRANSFER, headers={"content-type": content_type})
     assert (answer.status, answer.json["field"]) == (415, "Content-Type")
 
 
-async def test_a_charset_does_not_disturb(site: Site) -> None:
+async def test_charset_in_the_content_type_is_accepted(site: Site) -> None:
     answer = await site.post(URL, TRANSFER, headers={"content-type": "application/json; charset=utf-8"})
     assert answer.status == 200
 
 
-async def test_large_bodies_are_refused_announced_or_not(site: Site, bank: FakeBank, settings: Any) -> None:
+async def test_large_body_is_refused_with_or_without_content_length(
+    site: Site, bank: FakeBank, settings: Any
+) -> None:
     settings.BODY_BYTES_MAX = 100
     body = b" " * 101
-    announced = await site.post(URL, body)
-    assert (announced.status, announced.json["code"]) == (413, "too_large")
-    silent = await site.post(URL, body, headers={"content-length": ""})
-    assert (silent.status, silent.json["code"]) == (413, "too_large")
+    with_length = await site.post(URL, body)
+    assert (with_length.status, with_length.json["code"]) == (413, "too_large")
+    without_length = await site.post(URL, body, headers={"content-length": ""})
+    assert (without_length.status, without_length.json["code"]) == (413, "too_large")
     assert (await site.post(URL, TRANSFER)).status == 200
 
 
-async def test_a_body_without_end_is_not_stored(site: Site, settings: Any) -> None:
-    """It is given up at the limit, before Django has it."""
+async def test_endless_body_is_cut_off_at_the_limit(site: Site, settings: Any) -> None:
+    """The site stops reading at the limit, before the request reaches Django."""
     settings.BODY_BYTES_MAX = 100
-    taken = 0
+    received_bytes = 0
 
     async def receive() -> dict[str, Any]:
-        nonlocal taken
-        taken += 40
+        nonlocal received_bytes
+        received_bytes += 40
         return {"type": "http.request", "body": b" " * 40, "more_body": True}
 
-    sent: list[dict[str, Any]] = []
+    sent_messages: list[dict[str, Any]] = []
 
     async def send(message: dict[str, Any]) -> None:
-        sent.append(message)
+        sent_messages.append(message)
 
     headers = [(b"host", b"localhost"), (b"authorization", b"Token the-token")]
     scope = {"type": "http", "method": "POST", "path": URL, "query_string": b"", "headers": headers}
     await site.application(scope, receive, send)
-    assert (sent[0]["status"], taken) == (413, 120)
+    assert (sent_messages[0]["status"], received_bytes) == (413, 120)
 
 
 async def test_unknown_query_parameters_are_refused(site: Site, bank: FakeBank) -> None:
@@ -170,7 +174,7 @@ async def test_unknown_query_parameters_are_refused(site: Site, bank: FakeBank) 
     assert not bank.submitted
 
 
-async def test_across_clusters(site: Site) -> None:
+async def test_cross_cluster_transfer_reports_both_clusters(site: Site) -> None:
     answer = await site.post(URL, {**TRANSFER, "receiver": 31}, headers={"Idempotency-Key": "k"})
     assert answer.status == 200
     assert (answer.json["kind"], answer.json["clusters"]) == ("cross", [1, 2])
@@ -178,23 +182,23 @@ async def test_across_clusters(site: Site) -> None:
     assert set(answer.json["accounts"]) == {str(TRANSFER["sender"]), "31"}
 
 
-async def test_the_list_pages_by_cursor_newest_first(site: Site) -> None:
-    ids = [(await site.post(URL, {**TRANSFER, "amount": 1})).json["id"] for _ in range(5)]
-    seen, url = [], f"{URL}?limit=2"
+async def test_list_is_paginated_by_cursor_newest_first(site: Site) -> None:
+    submitted_ids = [(await site.post(URL, {**TRANSFER, "amount": 1})).json["id"] for _ in range(5)]
+    listed_ids, url = [], f"{URL}?limit=2"
     while url:
         page = (await site.get(url)).json
-        seen += [row["id"] for row in page["results"]]
+        listed_ids += [row["id"] for row in page["results"]]
         url = page["next"]
-    assert seen == ids[::-1]
+    assert listed_ids == submitted_ids[::-1]
 
 
-async def test_the_list_filters(site: Site) -> None:
+async def test_list_filters_by_outcome_and_account(site: Site) -> None:
     await site.post(URL, TRANSFER)
     await site.post(URL, {"sender": 5, "receiver": 6, "amount": 11})
-    aborted = (await site.get(f"{URL}?outcome=aborted")).json["results"]
-    assert [(row["sender"], row["outcome"]) for row in aborted] == [(5, "aborted")]
-    touching = (await site.get(f"{URL}?account=2")).json["results"]
-    assert [row["receiver"] for row in touching] == [2]
+    aborted_rows = (await site.get(f"{URL}?outcome=aborted")).json["results"]
+    assert [(row["sender"], row["outcome"]) for row in aborted_rows] == [(5, "aborted")]
+    rows_of_account = (await site.get(f"{URL}?account=2")).json["results"]
+    assert [row["receiver"] for row in rows_of_account] == [2]
     assert (await site.get(f"{URL}?account=22")).json["results"] == []
 
 
@@ -212,13 +216,15 @@ async def test_bad_queries_are_refused(site: Site, query: str) -> None:
 @pytest.mark.parametrize(
     "tx_id", ["x", "00-1", "f" * 32 + "-1", "f" * 32, "f" * 32 + "-" + "9" * 30, "%00", "é"]
 )
-async def test_an_unknown_id_is_404_and_resolves_nothing(site: Site, bank: FakeBank, tx_id: str) -> None:
+async def test_unknown_id_is_404_and_stores_no_outcome_in_the_bank(
+    site: Site, bank: FakeBank, tx_id: str
+) -> None:
     answer = await site.get(f"{URL}{tx_id}/")
     assert answer.status == 404
     assert not bank.stored
 
 
-async def test_kept_transactions_are_bounded(
+async def test_number_of_stored_transactions_is_limited(
     site: Site, settings: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.ledger import records
@@ -230,7 +236,7 @@ async def test_kept_transactions_are_bounded(
     assert len((await site.get(URL)).json["results"]) == 3
 
 
-async def test_keys_are_forgotten_after_a_day(
+async def test_idempotency_keys_expire(
     site: Site, bank: FakeBank, settings: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.ledger import records
@@ -238,10 +244,11 @@ async def test_keys_are_forgotten_after_a_day(
     monkeypatch.setattr(records, "PRUNE_EVERY", 1)
     await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
     settings.KEY_HOURS = 0
-    await site.post(URL, TRANSFER)
+    await site.post(URL, TRANSFER)  # prunes the expired key
     await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
     assert len(bank.submitted) == 3
 
 
-async def test_only_the_server_can_mark_a_body_as_cut(site: Site, bank: FakeBank) -> None:
+async def test_client_cannot_forge_the_body_cut_header(site: Site, bank: FakeBank) -> None:
+    """The HTTP server marks an oversized body with a header. Its name has a secret suffix."""
     assert (await site.post(URL, TRANSFER, headers={"x-body-cut": "5"})).status == 200

@@ -1,4 +1,8 @@
-"""The automatic trigger acts in the second high window, then not before low water and the cool-down."""
+"""The automatic trigger, which starts a redistribution of accounts between clusters.
+
+The trigger checks the traffic in time windows, and fires after two successive windows above a high threshold.
+It fires again only after the cooldown, and after the cross-shard share has dropped below a low threshold.
+"""
 
 from __future__ import annotations
 
@@ -14,31 +18,33 @@ from bankweb.redistribution.models import Trigger
 SETTINGS = Trigger(on=True, high_pct=30, low_pct=20, load_high_pct=60, cooldown_s=100)
 
 
-def seen(share: float, load: float = 5.0, count: int = 5_000) -> dict[str, Any]:
+def window(cross_shard_pct: float, imbalance_pct: float = 5.0, transactions: int = 5_000) -> dict[str, Any]:
+    """The traffic metrics of one time window."""
     return {
-        "cross_shard_pct": share,
-        "load_imbalance_pct": load,
+        "cross_shard_pct": cross_shard_pct,
+        "load_imbalance_pct": imbalance_pct,
         "account_imbalance_pct": 0.0,
-        "window": count,
+        "window": transactions,
     }
 
 
-class Service:
-    """Keeps what it was asked for; every plan ends as ``status``."""
+class FakeService:
+    """A redistribution service that records its calls. Every plan gets the given ``status``."""
 
     def __init__(self, status: str) -> None:
         self.execution = self.planning = None
         self.status = status
-        self.locked: list[set[int]] = []
-        self.applied = 0
+        self.locked_per_plan: list[set[int]] = []
+        """For each requested plan, the accounts that it was not allowed to move."""
+        self.applied_count = 0
 
     async def plan(self, options: dict[str, Any], actor: str, origin: str, locked: set[int]) -> Any:
         assert (options, actor, origin) == ({}, "automatic", "automatic")
-        self.locked.append(locked)
+        self.locked_per_plan.append(locked)
         return SimpleNamespace(key="ab" * 16, status=self.status, reason="no structure")
 
     async def apply(self, row: Any, actor: str) -> None:
-        self.applied += 1
+        self.applied_count += 1
 
 
 class Clock:
@@ -62,83 +68,95 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
     return clock
 
 
-def served(monkeypatch: pytest.MonkeyPatch, status: str) -> Service:
-    service = Service(status)
+def install_service(monkeypatch: pytest.MonkeyPatch, status: str) -> FakeService:
+    service = FakeService(status)
     monkeypatch.setattr(trigger, "redistributions", lambda: service)
     return service
 
 
-async def looks(automatic: trigger.AutomaticTrigger, *windows: dict[str, Any] | None) -> None:
-    for window in windows:
-        await automatic.check_window(SETTINGS, window)
+async def check_windows(auto_trigger: trigger.AutomaticTrigger, *windows: dict[str, Any] | None) -> None:
+    for metrics in windows:
+        await auto_trigger.check_window(SETTINGS, metrics)
 
 
-async def test_acts_in_the_second_high_window_and_again_after_low_water(
+async def test_fires_in_the_second_high_window_and_rearms_after_a_low_one(
     clock: Clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    service, automatic = served(monkeypatch, records.PLANNED), trigger.AutomaticTrigger()
-    await looks(automatic, seen(40), seen(25), seen(40), None, seen(40), seen(99, count=999), seen(40))
-    assert service.applied == 0, "never two in a row that can be judged"
-    await looks(automatic, seen(40))
-    assert (service.applied, service.locked) == (1, [{7, 8}]), "what moved of late stays where it is"
+    service, auto_trigger = install_service(monkeypatch, records.PLANNED), trigger.AutomaticTrigger()
+    # A window without metrics (None), or with fewer than 1,000 transactions, does not count as high.
+    await check_windows(
+        auto_trigger,
+        window(40),
+        window(25),
+        window(40),
+        None,
+        window(40),
+        window(99, transactions=999),
+        window(40),
+    )
+    assert service.applied_count == 0, "no two successive windows were high"
+    await check_windows(auto_trigger, window(40))
+    assert (service.applied_count, service.locked_per_plan) == (1, [{7, 8}]), (
+        "recently moved accounts stay in place"
+    )
 
     clock.now_s += SETTINGS.cooldown_s
-    await looks(automatic, seen(40), seen(40), seen(22), seen(40), seen(40))
-    assert service.applied == 1, "the share was not below low water in between"
-    await looks(automatic, seen(19), seen(40), seen(40))
-    assert service.applied == 2
-    await looks(automatic, seen(19), seen(40), seen(40))
-    assert service.applied == 2, "armed, and in its cool-down"
+    await check_windows(auto_trigger, window(40), window(40), window(22), window(40), window(40))
+    assert service.applied_count == 1, "the share was not below the low threshold in between"
+    await check_windows(auto_trigger, window(19), window(40), window(40))
+    assert service.applied_count == 2
+    await check_windows(auto_trigger, window(19), window(40), window(40))
+    assert service.applied_count == 2, "the trigger is armed, but the cooldown is not over"
     clock.now_s += SETTINGS.cooldown_s
-    await looks(automatic, seen(40))
-    assert service.applied == 3
+    await check_windows(auto_trigger, window(40))
+    assert service.applied_count == 3
 
 
-async def test_load_alone_triggers_and_a_refused_plan_is_not_asked_for_again_at_once(
+async def test_load_imbalance_fires_and_a_refused_plan_starts_the_cooldown(
     clock: Clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    service, automatic = served(monkeypatch, records.REFUSED), trigger.AutomaticTrigger()
-    await looks(automatic, *[seen(10, load=70)] * 6)
-    assert (len(service.locked), service.applied) == (1, 0)
+    service, auto_trigger = install_service(monkeypatch, records.REFUSED), trigger.AutomaticTrigger()
+    await check_windows(auto_trigger, *[window(10, imbalance_pct=70)] * 6)
+    assert (len(service.locked_per_plan), service.applied_count) == (1, 0)
     clock.now_s += SETTINGS.cooldown_s
-    await looks(automatic, seen(10, load=70))
-    assert (len(service.locked), service.applied) == (2, 0)
+    await check_windows(auto_trigger, window(10, imbalance_pct=70))
+    assert (len(service.locked_per_plan), service.applied_count) == (2, 0)
 
 
-async def test_waits_while_another_is_under_way(clock: Clock, monkeypatch: pytest.MonkeyPatch) -> None:
-    service, automatic = served(monkeypatch, records.PLANNED), trigger.AutomaticTrigger()
+async def test_waits_while_another_plan_is_in_progress(clock: Clock, monkeypatch: pytest.MonkeyPatch) -> None:
+    service, auto_trigger = install_service(monkeypatch, records.PLANNED), trigger.AutomaticTrigger()
     service.planning = object()  # type: ignore[assignment]
-    await looks(automatic, *[seen(40)] * 4)
-    assert service.locked == []
+    await check_windows(auto_trigger, *[window(40)] * 4)
+    assert service.locked_per_plan == []
     service.planning = None
-    await looks(automatic, seen(40))
-    assert service.applied == 1
+    await check_windows(auto_trigger, window(40))
+    assert service.applied_count == 1
 
 
-async def test_the_cool_down_outlives_the_site(clock: Clock, monkeypatch: pytest.MonkeyPatch) -> None:
-    ago = datetime.timedelta(seconds=30)
-    last: list[Any] = [SimpleNamespace(created=records.now() - ago, started=None)]
+async def test_cooldown_survives_a_site_restart(clock: Clock, monkeypatch: pytest.MonkeyPatch) -> None:
+    age = datetime.timedelta(seconds=30)
+    stored_plans: list[Any] = [SimpleNamespace(created=records.now() - age, started=None)]
 
-    async def settings() -> Trigger:
+    async def load_settings() -> Trigger:
         return SETTINGS
 
-    async def newest() -> Any:
-        return last[0]
+    async def load_newest_plan() -> Any:
+        return stored_plans[0]
 
-    monkeypatch.setattr(records, "trigger", settings)
-    monkeypatch.setattr(records, "newest_automatic", newest)
+    monkeypatch.setattr(records, "trigger", load_settings)
+    monkeypatch.setattr(records, "newest_automatic", load_newest_plan)
     monkeypatch.setattr(trigger.AutomaticTrigger, "start", lambda self: None)
-    service = Service(records.PLANNED)
+    service = FakeService(records.PLANNED)
     monkeypatch.setattr(trigger, "redistributions", lambda: service)
-    one = trigger.AutomaticTrigger()
-    await one.start_if_enabled()
+    auto_trigger = trigger.AutomaticTrigger()
+    await auto_trigger.start_if_enabled()
     for _ in range(2):
-        await one.check_window(SETTINGS, seen(40))
-    assert not service.locked, "70 s of the cool-down are left"
+        await auto_trigger.check_window(SETTINGS, window(40))
+    assert not service.locked_per_plan, "70 s of the cooldown are left"
     clock.now_s += 71
-    await one.check_window(SETTINGS, seen(40))
-    assert len(service.locked) == 1
-    last[0].started = records.now()
-    other = trigger.AutomaticTrigger()
-    await other.start_if_enabled()
-    assert not other.armed, "it acted, and the share has not been low since"
+    await auto_trigger.check_window(SETTINGS, window(40))
+    assert len(service.locked_per_plan) == 1
+    stored_plans[0].started = records.now()
+    restarted_trigger = trigger.AutomaticTrigger()
+    await restarted_trigger.start_if_enabled()
+    assert not restarted_trigger.armed, "the plan was carried out, and the share has not been low since"

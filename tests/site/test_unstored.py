@@ -1,4 +1,9 @@
-"""What is said about money while the site's database takes no answers, and after it does again."""
+"""The site reports transfers truthfully while its database fails, and after the database has recovered.
+
+An answer of the bank that the database cannot store is *unstored*. The site holds it in memory and in a spill
+file, and retries the write. ``database.fail(kind, n)`` makes the database fail from the site's n-th *use* of
+it, which is a read or a write. ``bank.verdicts`` scripts what the fake bank does with the next submissions.
+"""
 
 from __future__ import annotations
 
@@ -18,152 +23,167 @@ from tests.site.restart import kill_site
 URL = "/api/transactions/"
 TRANSFER = {"sender": 1, "receiver": 2, "amount": 3}
 BATCH = [TRANSFER, {"sender": 3, "receiver": 40, "amount": 4}]
-KEYED = {"Idempotency-Key": "k"}
+KEY_HEADER = {"Idempotency-Key": "k"}
 
 
 @pytest.fixture(autouse=True)
-def quick(monkeypatch: pytest.MonkeyPatch) -> None:
+def short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("bankweb.ledger.unstored.RETRY_S", 0.02)
     monkeypatch.setattr("bankweb.ledger.sending.STILL_RUNNING_S", -60.0)
 
 
-async def stored() -> None:
+async def wait_until_stored() -> None:
     from bankweb.ledger.unstored import unstored
 
     await until(lambda: not unstored(), "everything is in the database")
 
 
-def judge(answer: Answer, bank: FakeBank) -> str:
-    """What an answer says became of the transfer; fails if that is not so. "" for nothing was done."""
-    moved = bank.balances[1] != 10
+def checked_outcome(answer: Answer, bank: FakeBank) -> str:
+    """Assert that the answer agrees with the bank's balances, and return the outcome that it reports.
+
+    Returns an empty string for a 503, which claims that nothing was done.
+    """
+    has_money_moved = bank.balances[1] != 10
     if answer.status == 503:
-        assert not moved, "money moved, and the answer says that nothing was done"
+        assert not has_money_moved, "money moved, and the answer says that nothing was done"
         return ""
     assert answer.status in (200, 202), answer.text
     outcome: str = answer.json["outcome"]
-    assert outcome == "unknown" or (outcome == "committed") is moved
+    assert outcome == "unknown" or (outcome == "committed") is has_money_moved
     return outcome
 
 
-@pytest.mark.parametrize("every", [pytest.param(1, marks=pytest.mark.deep), 3], ids=["each", "some"])
+@pytest.mark.parametrize("stride", [pytest.param(1, marks=pytest.mark.deep), 3], ids=["each", "some"])
 @pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.parametrize("headers", [{}, KEYED], ids=["plain", "keyed"])
-async def test_an_answer_is_true_whatever_the_database_does(
-    site: Site, bank: FakeBank, database: DatabaseFaults, headers: Any, kind: str, every: int
+@pytest.mark.parametrize("headers", [{}, KEY_HEADER], ids=["plain", "keyed"])
+async def test_answer_is_true_under_every_database_fault(
+    site: Site, bank: FakeBank, database: DatabaseFaults, headers: Any, kind: str, stride: int
 ) -> None:
-    """At each use of the database; then asked again by id and key, in the same process or in the next one.
+    """Fail each use of the database in turn. Then ask for the outcome again, by id and by idempotency key.
 
-    ``make deep`` plays each case with each kind of fault, ``make test`` with at least one kind.
+    In half of the cases, the site is killed and restarted in between. ``make deep`` runs each case with every
+    kind of fault. ``make test`` runs every third case per kind, so each case gets at least one kind.
     """
     cases = itertools.product(["commit", "unknown", "lost", "refused:locked"], [False, True], [False, True])
-    for verdict, after, is_killed in list(cases)[KINDS.index(kind) % every :: every]:
-        use, uses = 1, 1
-        while use <= uses:
-            case = f"{verdict}, use {use}, after: {after}, killed: {is_killed}"
+    for verdict, fails_after_commit, is_killed in list(cases)[KINDS.index(kind) % stride :: stride]:
+        failing_use, use_count = 1, 1
+        while failing_use <= use_count:
+            case = f"{verdict}, use {failing_use}, after: {fails_after_commit}, killed: {is_killed}"
             bank.balances[1] = bank.balances[2] = 10
-            key = dict.fromkeys(headers, case)
+            case_headers = dict.fromkeys(headers, case)  # a new idempotency key, if keys are used
             bank.verdicts = [verdict]
-            database.fail(kind, use, after=after)
-            answer = await site.post(URL, TRANSFER, headers=key)
-            uses = len(database.uses)
+            database.fail(kind, failing_use, after=fails_after_commit)
+            answer = await site.post(URL, TRANSFER, headers=case_headers)
+            use_count = len(database.uses)
             bank.verdicts.clear()
-            outcome = judge(answer, bank)
+            outcome = checked_outcome(answer, bank)
             if is_killed:
                 await kill_site()
             database.heal()
             if outcome:
-                found = judge(await site.get(f"{URL}{answer.json['id']}/"), bank)
-                assert found in ("committed", "aborted"), f"the bank knows, so the site does: {case}"
-                assert outcome in ("unknown", found), case
-            if headers:
-                sent = len(bank.submitted)
-                while (again := await site.post(URL, TRANSFER, headers=key)).status == 503:
-                    pass
-                assert judge(again, bank) in ("committed", "aborted"), case
-                assert not outcome or (again.json["id"], len(bank.submitted)) == (answer.json["id"], sent), (
-                    case
+                looked_up_outcome = checked_outcome(await site.get(f"{URL}{answer.json['id']}/"), bank)
+                assert looked_up_outcome in ("committed", "aborted"), (
+                    f"the site must get the outcome from the bank: {case}"
                 )
+                assert outcome in ("unknown", looked_up_outcome), case
+            if headers:
+                submitted_count = len(bank.submitted)
+                while (retry := await site.post(URL, TRANSFER, headers=case_headers)).status == 503:
+                    pass
+                assert checked_outcome(retry, bank) in ("committed", "aborted"), case
+                # If the first answer had an outcome, the retry gets the same id and submits nothing.
+                assert not outcome or (retry.json["id"], len(bank.submitted)) == (
+                    answer.json["id"],
+                    submitted_count,
+                ), case
                 assert bank.balances[1] in (7, 10), case
-            await stored()
-            use += 1
+            await wait_until_stored()
+            failing_use += 1
 
 
-async def test_what_is_not_stored_yet_is_answered_from_memory(
+async def test_unstored_outcome_is_answered_from_memory(
     site: Site, bank: FakeBank, database: DatabaseFaults
 ) -> None:
-    database.fail("locked", 2)
-    first = await site.post(URL, TRANSFER, headers=KEYED)
+    database.fail("locked", 2)  # use 1 claims the key, use 2 stores the answer
+    first = await site.post(URL, TRANSFER, headers=KEY_HEADER)
     assert (first.status, first.json["outcome"]) == (200, "committed")
-    assert (await site.post(URL, TRANSFER, headers=KEYED)).body == first.body
-    assert (await site.post(URL, {**TRANSFER, "amount": 4}, headers=KEYED)).status == 422
+    assert (await site.post(URL, TRANSFER, headers=KEY_HEADER)).body == first.body
+    assert (await site.post(URL, {**TRANSFER, "amount": 4}, headers=KEY_HEADER)).status == 422
     assert (await site.get(f"{URL}{first.json['id']}/")).json["amount"] == 3
     rows = (await site.get(URL)).json["results"]
     assert [row["id"] for row in rows] == [first.json["id"]]
     assert (await site.get(f"{URL}?outcome=aborted")).json["results"] == []
     database.heal()
-    await stored()
-    assert (await site.post(URL, TRANSFER, headers=KEYED)).body == first.body
+    await wait_until_stored()
+    assert (await site.post(URL, TRANSFER, headers=KEY_HEADER)).body == first.body
     assert [row["id"] for row in (await site.get(URL)).json["results"]] == [first.json["id"]]
     assert len(bank.submitted) == 1
 
 
-async def test_the_bank_keeps_an_outcome_until_it_is_stored(
+async def test_bank_keeps_an_outcome_until_the_site_has_stored_it(
     site: Site, bank: FakeBank, database: DatabaseFaults
 ) -> None:
-    for headers in ({}, KEYED):
-        database.fail("full", 1 + len(headers))
+    for headers in ({}, KEY_HEADER):
+        database.fail("full", 1 + len(headers))  # with a key, use 1 claims the key and must succeed
         assert (await site.post(URL, TRANSFER, headers=headers)).status == 200
         tx_id = bank.submitted[-1][0]
         assert not bank.has_forgotten(tx_id)
         database.heal()
-        await stored()
+        await wait_until_stored()
         assert bank.has_forgotten(tx_id)
 
 
 @pytest.mark.parametrize("is_killed", [False, True])
-@pytest.mark.parametrize("headers", [{}, KEYED], ids=["plain", "keyed"])
-async def test_a_batch_is_answered_truly(
+@pytest.mark.parametrize("headers", [{}, KEY_HEADER], ids=["plain", "keyed"])
+async def test_batch_answer_is_true_while_the_database_is_full(
     site: Site, bank: FakeBank, database: DatabaseFaults, headers: Any, is_killed: bool
 ) -> None:
     bank.verdicts = ["unknown"]
-    database.fail("full", 1 + len(headers))
+    database.fail("full", 1 + len(headers))  # with a key, use 1 claims the key and must succeed
     first = await site.post(f"{URL}batch/", BATCH, headers=headers)
-    assert [one["outcome"] for one in first.json["results"]] == ["unknown", "committed"]
+    assert [result["outcome"] for result in first.json["results"]] == ["unknown", "committed"]
     if is_killed:
         await kill_site()
-    for one in first.json["results"]:
-        assert (await site.get(f"{URL}{one['id']}/")).json["outcome"] == "committed"
+    for result in first.json["results"]:
+        assert (await site.get(f"{URL}{result['id']}/")).json["outcome"] == "committed"
     database.heal()
-    await stored()
+    await wait_until_stored()
     if headers:
-        again = await site.post(f"{URL}batch/", BATCH, headers=headers)
-        assert [one["outcome"] for one in again.json["results"]] == ["committed"] * 2
-        assert again.json["results"][1] == first.json["results"][1]
+        retry = await site.post(f"{URL}batch/", BATCH, headers=headers)
+        assert [result["outcome"] for result in retry.json["results"]] == ["committed"] * 2
+        assert retry.json["results"][1] == first.json["results"][1]
     assert (len(bank.submitted), bank.balances[1], bank.balances[3]) == (2, 7, 6)
 
 
-async def test_a_form_says_what_happened(site: Site, bank: FakeBank, database: DatabaseFaults) -> None:
+async def test_form_shows_a_commit_only_if_money_moved(
+    site: Site, bank: FakeBank, database: DatabaseFaults
+) -> None:
     await site.sign_in()
     form = {"sender": "1", "receiver": "2", "amount": "3", "next": "transactions"}
     headers = {"hx-request": "true"}
-    for use in range(1, 8):
+    for failing_use in range(1, 8):
         bank.balances[1] = bank.balances[2] = 10
-        database.fail("locked", use)
-        answer = await site.form("/transactions/", headers, key=f"f{use}", **form)
-        assert ("data-result-ballot" in answer.text) is (bank.balances[1] == 7), "told as it is"
+        database.fail("locked", failing_use)
+        answer = await site.form("/transactions/", headers, key=f"f{failing_use}", **form)
+        assert ("data-result-ballot" in answer.text) is (bank.balances[1] == 7), (
+            "the page matches the balance"
+        )
         database.heal()
 
 
-async def test_no_id_is_given_out_that_the_next_process_could_not_resolve(
+async def test_outcome_is_resolved_before_answering_if_nothing_can_be_stored(
     site: Site, bank: FakeBank, database: DatabaseFaults, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Neither the database nor the file beside it takes anything."""
+    """Both the database and the spill file fail.
+
+    The site must not answer ``unknown``, because it could not resolve the transaction's id after a restart.
+    """
     from bankweb.ledger.spill import Spill
 
-    def full(self: Spill) -> None:
+    def raise_disk_full(self: Spill) -> None:
         raise sqlite3.OperationalError("disk is full")
 
-    monkeypatch.setattr(Spill, "_connect", full)
+    monkeypatch.setattr(Spill, "_connect", raise_disk_full)
     bank.verdicts = ["unknown"]
     database.fail("full")
     answer = await site.post(URL, TRANSFER)
@@ -171,28 +191,32 @@ async def test_no_id_is_given_out_that_the_next_process_could_not_resolve(
     assert (await site.get(f"{URL}{answer.json['id']}/")).json["outcome"] == "committed"
 
 
-@pytest.mark.parametrize("headers", [{}, KEYED], ids=["by id", "by key"])
-async def test_an_outcome_is_not_lost_to_a_later_question(site: Site, bank: FakeBank, headers: Any) -> None:
-    """Two ask at once. The bank answers one, and has forgotten the outcome when it hears the other."""
-    resolve, asked = bank.resolve, asyncio.Event()
+@pytest.mark.parametrize("headers", [{}, KEY_HEADER], ids=["by id", "by key"])
+async def test_late_concurrent_lookup_does_not_lose_the_outcome(
+    site: Site, bank: FakeBank, headers: Any
+) -> None:
+    """Two requests ask for an outcome. The delayed one reaches the bank after the bank has forgotten it."""
+    real_resolve, first_resolve_started = bank.resolve, asyncio.Event()
 
-    async def the_first_comes_late(*args: Any, **named: Any) -> Any:
-        if not asked.is_set():
-            asked.set()
+    async def delay_first_resolve(*args: Any, **kwargs: Any) -> Any:
+        if not first_resolve_started.is_set():
+            first_resolve_started.set()
             await until(lambda: bank.has_forgotten(bank.submitted[0][0]))
-        return await resolve(*args, **named)
+        return await real_resolve(*args, **kwargs)
 
     bank.verdicts = ["unknown"]
     location = (await site.post(URL, TRANSFER, headers=headers)).headers["location"]
-    bank.resolve = the_first_comes_late  # type: ignore[method-assign]
-    late = asyncio.create_task(site.post(URL, TRANSFER, headers=headers) if headers else site.get(location))
-    await asked.wait()
+    bank.resolve = delay_first_resolve  # type: ignore[method-assign]
+    late_request = asyncio.create_task(
+        site.post(URL, TRANSFER, headers=headers) if headers else site.get(location)
+    )
+    await first_resolve_started.wait()
     assert (await site.get(location)).json["outcome"] == "committed"
-    assert (await late).json["outcome"] == "committed"
+    assert (await late_request).json["outcome"] == "committed"
     assert (await site.get(location)).json["outcome"] == "committed"
 
 
-async def test_a_final_answer_in_memory_stays_final(
+async def test_final_outcome_in_memory_is_not_replaced_by_unknown(
     site: Site, bank: FakeBank, database: DatabaseFaults
 ) -> None:
     from bankweb.ledger.records import Ended
@@ -201,17 +225,18 @@ async def test_a_final_answer_in_memory_stays_final(
     database.fail("locked")
     answer = await site.post(URL, TRANSFER)
     body = answer.body.replace(b"committed", b"unknown")
-    late = Ended(answer.json["id"], "unknown", body, (1, -3, 2, 3), "rest", "local")
-    assert await unstored().keep(late)
-    known = unstored().find(late.tx)
-    assert known is not None
-    assert known[0].outcome == "committed"
+    late_unknown = Ended(answer.json["id"], "unknown", body, (1, -3, 2, 3), "rest", "local")
+    assert await unstored().keep(late_unknown)
+    entry = unstored().find(late_unknown.tx)
+    assert entry is not None
+    held_answer = entry[0]
+    assert held_answer.outcome == "committed"
 
 
-async def test_the_next_process_goes_on_by_itself(
+async def test_restarted_site_stores_spilled_answers_by_itself(
     site: Site, bank: FakeBank, database: DatabaseFaults, monkeypatch: pytest.MonkeyPatch, settings: Any
 ) -> None:
-    """Without a request for it; what it cannot read does not keep it from the rest."""
+    """No request is needed. An unreadable entry in the spill file does not block the other entries."""
     from bankweb.ledger import resolver, unstored
     from bankweb.ledger.models import Kept
     from bankweb.ledger.spill import Spill
@@ -225,33 +250,35 @@ async def test_the_next_process_goes_on_by_itself(
     await Spill(settings.BANK_DATA / unstored.FILE).change("of a later release", b"?")
     database.heal()
     await resolver.resolve_inherited()
-    await stored()
+    await wait_until_stored()
     await until(lambda: not resolver.outcome_resolver())
     assert [row.outcome async for row in Kept.objects.all()] == ["committed"] * 2
 
 
-async def test_a_database_file_that_is_gone_or_replaced_is_noticed(site: Site, bank: FakeBank) -> None:
-    """SQLite would go on writing to the deleted file, and the next process would run each key once more."""
+async def test_missing_database_file_is_noticed(site: Site, bank: FakeBank) -> None:
+    """Unnoticed, SQLite would keep writing to the deleted file. A restart would then lose the keys in it."""
     from django.db import connection
 
     file = Path(connection.settings_dict["NAME"])
-    first = await site.post(URL, TRANSFER, headers=KEYED)
-    parts = [file, *(file.with_name(file.name + end) for end in ("-wal", "-shm"))]
-    away = [part.rename(part.with_name(f"away-{part.name}")) for part in parts if part.exists()]
+    first = await site.post(URL, TRANSFER, headers=KEY_HEADER)
+    database_files = [file, *(file.with_name(file.name + suffix) for suffix in ("-wal", "-shm"))]
+    moved_files = [
+        path.rename(path.with_name(f"away-{path.name}")) for path in database_files if path.exists()
+    ]
     refused = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "other"})
     assert (refused.status, len(bank.submitted)) == (503, 1)
     assert "cannot be opened" in refused.json["detail"]
     second = await site.post(URL, {**TRANSFER, "amount": 1})
     assert (second.status, second.json["outcome"]) == (200, "committed")
-    assert not file.exists(), "an empty one would be worse than none"
-    for part in away:
-        part.rename(part.with_name(part.name.removeprefix("away-")))
-    await stored()
-    assert (await site.post(URL, TRANSFER, headers=KEYED)).body == first.body
+    assert not file.exists(), "the site must not create an empty database"
+    for path in moved_files:
+        path.rename(path.with_name(path.name.removeprefix("away-")))
+    await wait_until_stored()
+    assert (await site.post(URL, TRANSFER, headers=KEY_HEADER)).body == first.body
     assert (await site.get(f"{URL}{second.json['id']}/")).json["amount"] == 1
 
 
-async def test_nothing_new_is_sent_when_too_much_waits(
+async def test_new_transfers_are_refused_when_too_much_is_unstored(
     site: Site, bank: FakeBank, database: DatabaseFaults, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("bankweb.ledger.unstored.BYTES_MAX", 500)
@@ -262,30 +289,33 @@ async def test_nothing_new_is_sent_when_too_much_waits(
     assert 10 - bank.balances[1] == [answer.status for answer in answers].count(200)
 
 
-async def test_a_key_is_claimed_anew_when_its_release_shares_the_commit(
+async def test_key_is_claimed_again_in_the_commit_that_releases_it(
     site: Site, bank: FakeBank, database: DatabaseFaults, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Another request's claim leads the commit, so all claims of that commit run before the release."""
+    """The release of a key and a retry's new claim of that key are written in the same database commit.
+
+    The first write of that commit is another request's claim, so all its claims run before the release.
+    """
     from bankweb import store
     from bankweb.ledger import records
     from bankweb.ledger.unstored import unstored
 
     monkeypatch.setattr("bankweb.ledger.unstored.RETRY_S", 60.0)
     database.fail("locked", 1, after=True)
-    assert (await site.post(URL, TRANSFER, headers=KEYED)).status == 503
+    assert (await site.post(URL, TRANSFER, headers=KEY_HEADER)).status == 503
     await until(lambda: unstored()._to_retry, "the release has failed")
     database.heal()
 
-    writer, may_go_on = store.writer(), threading.Event()
-    busy = writer.put(lambda _: [may_go_on.wait(10)], None)
+    writer, unblock_writer = store.writer(), threading.Event()
+    blocking_write = writer.put(lambda _: [unblock_writer.wait(10)], None)
     await until(lambda: not writer._waiting, "the writer is busy")
-    other = writer.put(records.claim, records.Claiming("other", "other", "", []))
-    again = asyncio.ensure_future(site.post(URL, TRANSFER, headers=KEYED))
+    other_claim = writer.put(records.claim, records.Claiming("other", "other", "", []))
+    retry = asyncio.ensure_future(site.post(URL, TRANSFER, headers=KEY_HEADER))
     await until(lambda: len(writer._waiting) == 3, "the release and both claims wait")
-    may_go_on.set()
-    await asyncio.gather(busy, other)
+    unblock_writer.set()
+    await asyncio.gather(blocking_write, other_claim)
 
-    answer = await again
+    answer = await retry
     assert (answer.status, answer.json.get("outcome")) == (200, "committed")
-    assert (await site.post(URL, TRANSFER, headers=KEYED)).body == answer.body
+    assert (await site.post(URL, TRANSFER, headers=KEY_HEADER)).body == answer.body
     assert len(bank.submitted) == 1

@@ -1,4 +1,4 @@
-"""Recordings sent from the page: checked in the background, found again on the list, with a name."""
+"""Uploaded recordings: how the site checks them in the background, lists them and names them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ import io
 import json
 import threading
 from collections.abc import Iterator
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -18,11 +17,11 @@ from tests.site.fakes import Answer, Site
 
 TRACES = Path(__file__).parent.parent / "data" / "traces"
 TRACE = (TRACES / "failover.ndjson").read_bytes()
-PACKED = {"content-type": "application/x-ndjson"}
+NDJSON_HEADERS = {"content-type": "application/x-ndjson"}
 
 
 @pytest.fixture(autouse=True)
-def empty(site: Site, tmp_path: Path, settings: Any) -> Iterator[None]:
+def no_earlier_uploads(site: Site, tmp_path: Path, settings: Any) -> Iterator[None]:
     from bankweb.observatory.uploads import uploads
 
     settings.BANK_DATA = tmp_path / "data"
@@ -31,176 +30,181 @@ def empty(site: Site, tmp_path: Path, settings: Any) -> Iterator[None]:
     uploads.cache_clear()
 
 
-async def send(site: Site, body: bytes, name: str = "run.ndjson") -> str:
-    answer = await site.post(f"/recordings/upload/?name={name}", body, headers=PACKED)
+async def upload_file(site: Site, body: bytes, name: str = "run.ndjson") -> str:
+    """Upload a recording as the page's script does, and return the key of the upload."""
+    answer = await site.post(f"/recordings/upload/?name={name}", body, headers=NDJSON_HEADERS)
     assert answer.status == 200, answer.text
     return str(answer.json["key"])
 
 
-async def over(site: Site) -> Answer:
-    """The part of the page on uploads, once all are checked."""
+async def wait_for_checks(site: Site) -> Answer:
+    """Wait until all uploads are checked, and return the page fragment that lists them."""
     async with asyncio.timeout(10):
         while True:
-            part = await site.get("/recordings/?part=uploads", headers={"hx-request": "true"})
-            if "is being checked" not in part.text:
-                return part
+            fragment = await site.get("/recordings/?part=uploads", headers={"hx-request": "true"})
+            if "is being checked" not in fragment.text:
+                return fragment
             await asyncio.sleep(0.01)
 
 
-async def test_the_check_goes_on_without_its_page_and_is_found_again(
+async def test_check_runs_in_the_background_and_its_result_is_listed(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.observatory import recordings
 
-    gate, real = threading.Event(), recordings.upload
+    gate, real_upload = threading.Event(), recordings.upload
 
-    def slow(file: Any) -> Path:
+    def gated_upload(file: Any) -> Path:
         assert gate.wait(10)
-        return real(file)
+        return real_upload(file)
 
-    monkeypatch.setattr(recordings, "upload", slow)
-    key = await send(site, TRACE, "my%20run.ndjson")
+    monkeypatch.setattr(recordings, "upload", gated_upload)
+    key = await upload_file(site, TRACE, "my%20run.ndjson")
     page = await site.get("/recordings/")
     assert f'data-upload-key="{key}"' in page.text and "my run.ndjson" in page.text
     assert "You can leave this page" in page.text and 'http-equiv="refresh"' in page.text
     gate.set()
-    part = await over(site)
-    assert part.headers["hx-trigger"] == "recordings-changed"
-    name = part.text.split('data-recording="')[1].split('"')[0]
-    listed = await site.get("/recordings/", headers={"hx-request": "true"})
-    assert f'data-row="{name}"' in listed.text and "<html" not in listed.text
+    fragment = await wait_for_checks(site)
+    assert fragment.headers["hx-trigger"] == "recordings-changed"
+    recording_id = fragment.text.split('data-recording="')[1].split('"')[0]
+    list_fragment = await site.get("/recordings/", headers={"hx-request": "true"})
+    assert f'data-row="{recording_id}"' in list_fragment.text and "<html" not in list_fragment.text
 
 
-async def test_a_file_that_is_refused_says_why_on_the_page(site: Site) -> None:
-    await send(site, TRACE.replace(b'"k":"paxos.leader"', b'"k":"paxos.ruler"', 1))
-    part = await over(site)
-    assert "was refused: line 3: k: unknown kind" in part.text
-    assert "data-recording" not in part.text
+async def test_page_says_why_a_file_was_refused(site: Site) -> None:
+    await upload_file(site, TRACE.replace(b'"k":"paxos.leader"', b'"k":"paxos.ruler"', 1))
+    fragment = await wait_for_checks(site)
+    assert "was refused: line 3: k: unknown kind" in fragment.text
+    assert "data-recording" not in fragment.text
 
 
-async def test_a_file_that_the_disk_has_no_room_for_says_so(
-    site: Site, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_page_reports_a_full_disk(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     from bankweb.observatory import uploads
 
-    def full(*_: Any) -> None:
+    def raise_disk_full(*_: Any) -> None:
         raise OSError(28, "No space left on device")
 
-    monkeypatch.setattr(uploads.shutil, "copyfileobj", full)
-    await send(site, TRACE)
-    assert "could not write it to its disk: No space left on device" in (await over(site)).text
+    monkeypatch.setattr(uploads.shutil, "copyfileobj", raise_disk_full)
+    await upload_file(site, TRACE)
+    assert "could not write it to its disk: No space left on device" in (await wait_for_checks(site)).text
 
 
-async def test_only_some_files_are_checked_at_once(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_number_of_concurrent_checks_is_limited(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     from bankweb.observatory import recordings, uploads
 
-    gate, real = threading.Event(), recordings.upload
-    monkeypatch.setattr(recordings, "upload", lambda file: (gate.wait(10), real(file))[1])
+    gate, real_upload = threading.Event(), recordings.upload
+    monkeypatch.setattr(recordings, "upload", lambda file: (gate.wait(10), real_upload(file))[1])
     for _ in range(uploads.CONCURRENT_CHECKS_MAX + 1):
-        await send(site, TRACE)
+        await upload_file(site, TRACE)
     assert "files are being checked already" in (await site.get("/recordings/")).text
     gate.set()
-    assert (await over(site)).text.count("data-recording=") == uploads.CONCURRENT_CHECKS_MAX
+    assert (await wait_for_checks(site)).text.count("data-recording=") == uploads.CONCURRENT_CHECKS_MAX
 
 
-async def test_without_script_a_form_does_the_same(site: Site) -> None:
+async def test_upload_form_works_without_javascript(site: Site) -> None:
     await site.sign_in()
     page = await site.get("/recordings/", token=None)
-    secret = page.text.split('name="csrfmiddlewaretoken" value="')[1].split('"')[0]
+    csrf_token = page.text.split('name="csrfmiddlewaretoken" value="')[1].split('"')[0]
     parts = [
-        b'Content-Disposition: form-data; name="csrfmiddlewaretoken"\r\n\r\n' + secret.encode(),
+        b'Content-Disposition: form-data; name="csrfmiddlewaretoken"\r\n\r\n' + csrf_token.encode(),
         b'Content-Disposition: form-data; name="file"; filename="a.ndjson"\r\n\r\n' + TRACE,
     ]
     body = b"".join(b"--edge\r\n" + part + b"\r\n" for part in parts) + b"--edge--\r\n"
-    kind = {"content-type": "multipart/form-data; boundary=edge"}
-    sent = await site.request("POST", "/recordings/upload/", body, kind, token=None)
-    assert (sent.status, sent.headers["location"]) == (302, "/recordings/")
-    assert "data-recording=" in (await over(site)).text
+    headers = {"content-type": "multipart/form-data; boundary=edge"}
+    answer = await site.request("POST", "/recordings/upload/", body, headers, token=None)
+    assert (answer.status, answer.headers["location"]) == (302, "/recordings/")
+    assert "data-recording=" in (await wait_for_checks(site)).text
 
 
-async def test_a_recording_has_the_name_of_what_it_holds_until_somebody_names_it(site: Site) -> None:
-    told = (await site.post("/api/recordings/", TRACE, headers=PACKED)).json
-    assert told["name"] == "1 fault, 1 election"
-    page = await site.get(f"/recordings/{told['id']}/")
+async def test_recording_is_named_after_its_contents_until_renamed(site: Site) -> None:
+    recording = (await site.post("/api/recordings/", TRACE, headers=NDJSON_HEADERS)).json
+    assert recording["name"] == "1 fault, 1 election"
+    page = await site.get(f"/recordings/{recording['id']}/")
     assert "1 fault, 1 election</h1>" in " ".join(page.text.split()).replace(" </h1>", "</h1>")
     await site.sign_in()
-    renamed = await site.form(f"/recordings/{told['id']}/rename/", name="Leader+dies%0A%3Cb%3E")
-    assert renamed.headers["location"] == f"/recordings/{told['id']}/"
+    renamed = await site.form(f"/recordings/{recording['id']}/rename/", name="Leader+dies%0A%3Cb%3E")
+    assert renamed.headers["location"] == f"/recordings/{recording['id']}/"
     assert "Leader dies &lt;b&gt;" in (await site.get("/recordings/")).text
     body = json.dumps({"name": ""}).encode()
     answer = await site.request(
-        "PATCH", f"/api/recordings/{told['id']}/", body, {"content-type": "application/json"}
+        "PATCH", f"/api/recordings/{recording['id']}/", body, {"content-type": "application/json"}
     )
     assert answer.json["name"] == "1 fault, 1 election"
-    for wrong in ({"name": 5}, {"name": "x" * 81}, {}, {"title": "x"}):
-        body = json.dumps(wrong).encode()
-        path = f"/api/recordings/{told['id']}/"
+    for invalid_body in ({"name": 5}, {"name": "x" * 81}, {}, {"title": "x"}):
+        body = json.dumps(invalid_body).encode()
+        path = f"/api/recordings/{recording['id']}/"
         assert (await site.request("PATCH", path, body, {"content-type": "application/json"})).status == 400
 
 
-async def test_a_recording_opens_where_something_can_be_seen(site: Site) -> None:
-    """All nodes are known after 9 ms, the first of them fails after a minute."""
-    head = json.loads(TRACE.splitlines()[0])
-    start = head["t0"]
-    events = [{"k": "node.up", "n": node, "ts": start + 1_000 * node, "q": node} for node in range(1, 10)]
-    fault = {"k": "node.fail", "n": 2, "ts": start + 60_000_000, "q": 10}
-    after = {"k": "node.recover", "n": 2, "ts": start + 90_000_000, "q": 11}
-    for told, opens in (
-        ([*events, fault, after], 59_000_000),
-        ([*events, after], 9_000),
-        ([fault, after], 59_000_000),
+async def test_playback_starts_where_something_is_visible(site: Site) -> None:
+    """Playback starts a second before the first fault, or else when all nodes have reported.
+
+    In these traces, all nodes have reported after 9 ms, and the fault comes after a minute.
+    """
+    header = json.loads(TRACE.splitlines()[0])
+    start_us = header["t0"]
+    node_up_events = [
+        {"k": "node.up", "n": node, "ts": start_us + 1_000 * node, "q": node} for node in range(1, 10)
+    ]
+    fault = {"k": "node.fail", "n": 2, "ts": start_us + 60_000_000, "q": 10}
+    recovery = {"k": "node.recover", "n": 2, "ts": start_us + 90_000_000, "q": 11}
+    for trace_events, expected_offset_us in (
+        ([*node_up_events, fault, recovery], 59_000_000),
+        ([*node_up_events, recovery], 9_000),
+        ([fault, recovery], 59_000_000),
     ):
-        body = b"".join(json.dumps(line).encode() + b"\n" for line in (head, *told))
-        name = (await site.post("/api/recordings/", body, headers=PACKED)).json["id"]
-        await site.get(f"/recordings/{name}/")
-        assert (await site.get(f"/api/recordings/{name}/")).json["opens"] == start + opens
+        body = b"".join(json.dumps(line).encode() + b"\n" for line in (header, *trace_events))
+        recording_id = (await site.post("/api/recordings/", body, headers=NDJSON_HEADERS)).json["id"]
+        await site.get(f"/recordings/{recording_id}/")
+        recording = (await site.get(f"/api/recordings/{recording_id}/")).json
+        assert recording["opens"] == start_us + expected_offset_us
 
 
-async def test_a_name_given_or_a_recording_deleted_during_its_summary_stays_so(
+async def test_rename_or_delete_during_summarizing_is_not_undone(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.observatory import labels, recordings
 
     path = recordings.upload(io.BytesIO(TRACE))
-    real = labels.contents_of
+    real_contents_of = labels.contents_of
 
-    def interrupted(recording: Any) -> Any:
-        meanwhile()
-        return real(recording)
+    def summarize_after_rename(recording: Any) -> Any:
+        labels.rename(path, "Mine")
+        return real_contents_of(recording)
 
-    monkeypatch.setattr(labels, "contents_of", interrupted)
-    meanwhile = partial(labels.rename, path, "Mine")
+    monkeypatch.setattr(labels, "contents_of", summarize_after_rename)
     labels.contents(path)
     label = labels.read(path)
     assert label.name == "Mine" and label.contents is not None
-    path.write_bytes(path.read_bytes() + gzip.compress(b"\n"))  # another stamp: it is summarized again
+    path.write_bytes(path.read_bytes() + gzip.compress(b"\n"))  # invalidates the cached summary
 
-    def delete_after(recording: Any) -> Any:
-        found = real(recording)
+    def summarize_then_delete(recording: Any) -> Any:
+        contents = real_contents_of(recording)
         assert recordings.remove(path.name.removesuffix(".ndjson.gz"))
-        return found
+        return contents
 
-    monkeypatch.setattr(labels, "contents_of", delete_after)
+    monkeypatch.setattr(labels, "contents_of", summarize_then_delete)
     labels.contents(path)
     assert list(path.parent.iterdir()) == []
 
 
-async def test_a_damaged_label_and_a_full_disk_keep_nobody_from_reading(
+async def test_damaged_label_and_full_disk_do_not_prevent_reading(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """A label is the file that holds a recording's name and its cached summary."""
     from bankweb.observatory import labels, recordings
 
-    told = (await site.post("/api/recordings/", TRACE, headers=PACKED)).json
-    path = recordings.find(told["id"])
+    recording = (await site.post("/api/recordings/", TRACE, headers=NDJSON_HEADERS)).json
+    path = recordings.find(recording["id"])
     assert path is not None
     labels.file_of(path).write_bytes(b"\x00{")
 
-    def full(*_: Any) -> None:
+    def raise_disk_full(*_: Any) -> None:
         raise OSError(28, "No space left on device")
 
-    monkeypatch.setattr(labels, "_write", full)
+    monkeypatch.setattr(labels, "_write", raise_disk_full)
     assert labels.contents(path).faults == 1
-    assert (await site.get(f"/recordings/{told['id']}/")).status == 200
+    assert (await site.get(f"/recordings/{recording['id']}/")).status == 200
     await site.sign_in()
-    await site.form(f"/recordings/{told['id']}/rename/", name="x")
+    await site.form(f"/recordings/{recording['id']}/rename/", name="x")
     assert "Not renamed: the name could not be written" in (await site.get("/recordings/", token=None)).text

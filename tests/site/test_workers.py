@@ -1,4 +1,4 @@
-"""The workers' socket and the hub behind it."""
+"""The websocket on which workers (node processes) connect to the site, and the site's calls over it."""
 
 from __future__ import annotations
 
@@ -21,8 +21,13 @@ from consensus.protocol.messages.paxos import Commit
 from consensus.protocol.types import Ballot
 from tests.site.fakes import FakeWorker, Site, until
 
-GOOD = (b"authorization", b"Bearer the-secret")
+VALID_AUTHORIZATION = (b"authorization", b"Bearer the-secret")
 HELLO = Hello(PROTOCOL_VERSION, Role.OPERATOR, 1, 1)
+
+CLOSE_MALFORMED = 4400
+CLOSE_BAD_HELLO = 4401
+CLOSE_TOO_LARGE = 1009
+CLOSE_REPLACED = 4409
 
 
 def _socket(site: Site, *headers: tuple[bytes, bytes]) -> WebsocketCommunicator:
@@ -40,11 +45,13 @@ def _frame(*messages: Any) -> bytes:
         ((b"authorization", b"Bearer wrong"),),
         ((b"authorization", b"Token the-secret"),),
         ((b"authorization", b""),),
-        (GOOD, (b"origin", b"http://localhost")),
-        (GOOD, (b"origin", b"")),
+        (VALID_AUTHORIZATION, (b"origin", b"http://localhost")),
+        (VALID_AUTHORIZATION, (b"origin", b"")),
     ],
 )
-async def test_handshakes_are_refused(site: Site, headers: tuple[tuple[bytes, bytes], ...]) -> None:
+async def test_handshake_with_bad_authorization_or_an_origin_is_refused(
+    site: Site, headers: tuple[tuple[bytes, bytes], ...]
+) -> None:
     connected, _ = await _socket(site, *headers).connect()
     assert not connected
 
@@ -52,24 +59,24 @@ async def test_handshakes_are_refused(site: Site, headers: tuple[tuple[bytes, by
 @pytest.mark.parametrize(
     ("data", "code"),
     [
-        (b"nonsense", 4400),
-        (_frame(HELLO)[:-3], 4400),
-        (_frame(HELLO) + b"x", 4400),
-        (codec.frame(1, [b"\x92\xcd\x03\xe7\x01"], 1), 4400),
-        (b"\xc1" * (codec.FRAME_BYTES_MAX + 1), 1009),
-        (_frame(Command(1, "status")), 4401),
-        (_frame(Hello(99, Role.OPERATOR, 1, 1)), 4401),
-        (_frame(Hello(PROTOCOL_VERSION, Role.PEER, 1, 1)), 4401),
-        (_frame(Hello(PROTOCOL_VERSION, Role.OPERATOR, 77, 1)), 4401),
-        (_frame(HELLO, Commit(Ballot(1, 1), 3)), 4400),
-        (_frame(HELLO, HELLO), 4400),
+        (b"nonsense", CLOSE_MALFORMED),
+        (_frame(HELLO)[:-3], CLOSE_MALFORMED),
+        (_frame(HELLO) + b"x", CLOSE_MALFORMED),
+        (codec.frame(1, [b"\x92\xcd\x03\xe7\x01"], 1), CLOSE_MALFORMED),  # unknown message tag
+        (b"\xc1" * (codec.FRAME_BYTES_MAX + 1), CLOSE_TOO_LARGE),
+        (_frame(Command(1, "status")), CLOSE_BAD_HELLO),
+        (_frame(Hello(99, Role.OPERATOR, 1, 1)), CLOSE_BAD_HELLO),  # unknown protocol version
+        (_frame(Hello(PROTOCOL_VERSION, Role.PEER, 1, 1)), CLOSE_BAD_HELLO),
+        (_frame(Hello(PROTOCOL_VERSION, Role.OPERATOR, 77, 1)), CLOSE_BAD_HELLO),  # unknown node
+        (_frame(HELLO, Commit(Ballot(1, 1), 3)), CLOSE_MALFORMED),
+        (_frame(HELLO, HELLO), CLOSE_MALFORMED),
     ],
     ids=range(11),
 )
 async def test_bad_frames_close_with_a_code_and_are_counted(site: Site, data: bytes, code: int) -> None:
     from bankweb.orchestration.node_connections import connections
 
-    socket = _socket(site, GOOD)
+    socket = _socket(site, VALID_AUTHORIZATION)
     assert (await socket.connect())[0]
     await socket.send_to(bytes_data=data)
     output = await socket.receive_output(5)
@@ -81,36 +88,36 @@ async def test_bad_frames_close_with_a_code_and_are_counted(site: Site, data: by
     assert connections().connected() == []
 
 
-async def test_text_is_no_frame(site: Site) -> None:
-    socket = _socket(site, GOOD)
+async def test_text_message_closes_the_connection(site: Site) -> None:
+    socket = _socket(site, VALID_AUTHORIZATION)
     await socket.connect()
     await socket.send_to(text_data="hello")
-    assert (await socket.receive_output(5))["code"] == 4400
+    assert (await socket.receive_output(5))["code"] == CLOSE_MALFORMED
 
 
-async def test_a_silent_connection_is_closed(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_connection_without_a_hello_is_closed(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     from bankweb.orchestration import consumers
 
     monkeypatch.setattr(consumers, "HELLO_WITHIN_S", 0.01)
-    socket = _socket(site, GOOD)
+    socket = _socket(site, VALID_AUTHORIZATION)
     await socket.connect()
-    assert (await socket.receive_output(5))["code"] == 4401
+    assert (await socket.receive_output(5))["code"] == CLOSE_BAD_HELLO
 
 
 async def test_calls_are_answered_in_any_order(site: Site, workers: dict[int, FakeWorker]) -> None:
     from bankweb.orchestration.node_connections import connections
 
     workers[1].silent.add("slow")
-    slow = asyncio.create_task(connections().call(1, "slow"))
+    slow_call = asyncio.create_task(connections().call(1, "slow"))
     await until(lambda: workers[1].received("slow"))
     workers[1].answers["quick"] = lambda **args: {"seen": args}
     assert await connections().call(1, "quick", a=1) == {"seen": {"a": 1}}
     [command] = [command for command in workers[1].commands if command.name == "slow"]
     await workers[1].send(CommandReply(command.id, True, {"late": True}))
-    assert await slow == {"late": True}
+    assert await slow_call == {"late": True}
 
 
-async def test_a_call_has_a_deadline_and_a_late_answer_is_ignored(
+async def test_call_has_a_deadline_and_a_late_answer_is_ignored(
     site: Site, workers: dict[int, FakeWorker]
 ) -> None:
     from bankweb.orchestration.node_connections import connections
@@ -125,7 +132,7 @@ async def test_a_call_has_a_deadline_and_a_late_answer_is_ignored(
     assert (await connections().call(1, "status"))["node"] == 1
 
 
-async def test_a_refusal_carries_the_nodes_reason(site: Site, workers: dict[int, FakeWorker]) -> None:
+async def test_refusal_includes_the_reason_from_the_node(site: Site, workers: dict[int, FakeWorker]) -> None:
     from bankweb.orchestration.node_connections import connections
     from bankweb.rest.problems import Problem
 
@@ -133,7 +140,7 @@ async def test_a_refusal_carries_the_nodes_reason(site: Site, workers: dict[int,
         await connections().call(1, "dance")
 
 
-async def test_questions_fail_at_once_when_the_worker_goes(
+async def test_calls_fail_immediately_when_the_worker_disconnects(
     site: Site, workers: dict[int, FakeWorker]
 ) -> None:
     from bankweb.orchestration.node_connections import connections
@@ -151,35 +158,37 @@ async def test_questions_fail_at_once_when_the_worker_goes(
         await connections().call(99, "status")
 
 
-async def test_the_newer_of_two_connections_wins(site: Site, workers: dict[int, FakeWorker]) -> None:
+async def test_newer_connection_of_a_node_replaces_the_older(
+    site: Site, workers: dict[int, FakeWorker]
+) -> None:
     from bankweb.orchestration.node_connections import connections
 
-    newer = FakeWorker(site.application, 1, leader=1)
-    await newer.connect()
-    newer.answers["who"] = "newer"
+    newer_worker = FakeWorker(site.application, 1, leader=1)
+    await newer_worker.connect()
+    newer_worker.answers["who"] = "newer"
     assert await connections().call(1, "who") == "newer"
     await until(lambda: workers[1].closed_with is not None)
-    assert workers[1].closed_with == 4409
+    assert workers[1].closed_with == CLOSE_REPLACED
     await workers[1].close()
     assert await connections().call(1, "who") == "newer"
     assert 1 in connections().connected()
-    await newer.close()
+    await newer_worker.close()
     assert 1 not in connections().connected()
 
 
-async def test_reports_set_status_and_age(site: Site, workers: dict[int, FakeWorker]) -> None:
+async def test_telemetry_updates_node_status_and_age(site: Site, workers: dict[int, FakeWorker]) -> None:
     from bankweb.orchestration.node_connections import connections
 
     await until(lambda: connections().nodes[3].reports == 1)
-    view = connections().nodes[3]
-    assert view.status["applied"] == 7
-    assert view.age_s is not None
-    assert 0 <= view.age_s < 10
-    await workers[3].send(Telemetry(2, {**workers[3].status, "applied": 9}, [], 4))
-    await until(lambda: view.reports == 2)
-    assert (view.status["applied"], view.dropped) == (9, 4)
+    node_view = connections().nodes[3]
+    assert node_view.status["applied"] == 7
+    assert node_view.age_s is not None
+    assert 0 <= node_view.age_s < 10
+    await workers[3].send(Telemetry(2, {**workers[3].status, "applied": 9}, events=[], dropped=4))
+    await until(lambda: node_view.reports == 2)
+    assert (node_view.status["applied"], node_view.dropped) == (9, 4)
 
 
-async def test_workers_that_come_are_told_what_to_report(site: Site, workers: dict[int, FakeWorker]) -> None:
+async def test_new_workers_receive_a_watch_command(site: Site, workers: dict[int, FakeWorker]) -> None:
     await until(lambda: all(worker.received("watch") for worker in workers.values()))
     assert workers[4].received("watch") == [{"hz": 1.0, "level": 0}]

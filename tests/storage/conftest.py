@@ -12,6 +12,7 @@ from tests.storage.test_journal import Shelf
 
 @pytest.fixture
 async def shelf(tmp_path: Path) -> AsyncIterator[Shelf]:
+    """A folder with a new journal. Teardown unblocks stalled writes and closes the opened journals."""
     shelf = Shelf(tmp_path / "journal")
     shelf.create()
     yield shelf

@@ -10,7 +10,16 @@ from consensus.storage.files import Files
 
 
 class FaultyFiles(Files):
-    """Records writes, and makes them fail, stall or tear on demand."""
+    """Records durable writes, and makes them fail or stall on demand.
+
+    Attributes:
+        error: if set, durable writes fail with this errno.
+        error_on_open: if set, :meth:`open` fails with this errno.
+        gate: durable writes stall while this event is cleared, for 10 seconds at most.
+        writes: the offset and data of each durable write.
+        writers: the id of the thread that made each durable write.
+        entered: set when a durable write starts, before it waits for ``gate``.
+    """
 
     def __init__(self) -> None:
         self.error: int | None = None
@@ -19,7 +28,6 @@ class FaultyFiles(Files):
         self.gate.set()
         self.writes: list[tuple[int, bytes]] = []
         self.writers: list[int] = []
-        """Identity of the thread of each write that syncs."""
         self.torn_sectors: set[int] | None = None
         self.entered = threading.Event()
 

@@ -1,4 +1,8 @@
-"""Writing at once, on the loop's thread: when that is done, when not, and that both ways are one journal."""
+"""Journal writes with ``flush(at_once=True)``, which run directly on the event loop's thread.
+
+The tests cover when such a direct write falls back to the writer thread, and that direct writes and writes by
+the thread can be mixed in one journal.
+"""
 
 from __future__ import annotations
 
@@ -15,72 +19,72 @@ from consensus.storage.journal import Journal
 from tests.storage.test_journal import HEAD, SIZE, Shelf, value
 from tests.waiting import until
 
-HERE = threading.get_ident
-
 
 @pytest.fixture(autouse=True)
-def quick_disk(monkeypatch: pytest.MonkeyPatch) -> None:
-    """No write takes any time, however busy the machine is."""
+def instant_disk(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Stop the writer's clock, so that no write counts as slow on a busy machine."""
     monkeypatch.setattr(writer, "time", SimpleNamespace(monotonic_ns=lambda: 0))
 
 
-def add(journal: Journal, slot: int, at_once: bool = True, size: int = 100) -> None:
+def append_and_flush(journal: Journal, slot: int, at_once: bool = True, size: int = 100) -> None:
     journal.append(value(slot, size), slot)
     journal.flush(0, at_once=at_once)
 
 
-async def test_it_is_on_the_disk_before_the_call_returns_and_told_of_afterwards(shelf: Shelf) -> None:
+async def test_direct_write_is_immediate_but_its_callback_comes_later(shelf: Shelf) -> None:
     journal = shelf.open()
-    add(journal, 1)
-    assert shelf.files.writers == [HERE()] and journal.synced == 0 and not shelf.synced
+    append_and_flush(journal, 1)
+    assert shelf.files.writers == [threading.get_ident()] and journal.synced == 0 and not shelf.synced
     await until(lambda: shelf.synced == [1])
     assert shelf.recover().records == [HEAD, value(1)]
 
 
-async def test_not_while_the_thread_has_something_to_write(shelf: Shelf) -> None:
+async def test_no_direct_write_while_the_writer_thread_is_busy(shelf: Shelf) -> None:
     journal = shelf.open()
     shelf.files.gate.clear()
-    add(journal, 1, at_once=False)
-    add(journal, 2)  # does not wait for the gate
+    append_and_flush(journal, 1, at_once=False)
+    append_and_flush(journal, 2)  # does not wait for the gate
     assert not shelf.files.writes
     shelf.files.gate.set()
     await until(lambda: journal.synced == 2)
-    assert HERE() not in shelf.files.writers
-    add(journal, 3)
-    assert shelf.files.writers[-1] == HERE()
+    assert threading.get_ident() not in shelf.files.writers
+    append_and_flush(journal, 3)
+    assert shelf.files.writers[-1] == threading.get_ident()
     await until(lambda: journal.synced == 3)
 
 
-async def test_not_for_a_second_after_a_slow_write(shelf: Shelf, monkeypatch: pytest.MonkeyPatch) -> None:
-    now = 0
-    took = 0
+async def test_no_direct_write_for_a_second_after_a_slow_write(
+    shelf: Shelf, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now_ns = 0
+    write_duration_ns = 0
 
     def clock() -> int:
-        nonlocal now
-        now += took
-        return now
+        nonlocal now_ns
+        now_ns += write_duration_ns
+        return now_ns
 
     monkeypatch.setattr(writer, "time", SimpleNamespace(monotonic_ns=clock))
     journal = shelf.open()
-    took = writer.SLOW_NS + 1
-    add(journal, 1)
-    took = 0
-    add(journal, 2)
-    assert shelf.files.writers == [HERE()], "the second waits for the thread"
+    write_duration_ns = writer.SLOW_NS + 1
+    append_and_flush(journal, 1)
+    write_duration_ns = 0
+    append_and_flush(journal, 2)
+    assert shelf.files.writers == [threading.get_ident()], "the second write is left to the writer thread"
     await until(lambda: journal.synced == 2)
-    now += writer.SLOW_FOR_NS
-    add(journal, 3)
-    assert [ident == HERE() for ident in shelf.files.writers] == [True, False, True]
+    now_ns += writer.SLOW_FOR_NS
+    append_and_flush(journal, 3)
+    assert [thread_id == threading.get_ident() for thread_id in shelf.files.writers] == [True, False, True]
     await until(lambda: journal.synced == 3)
 
 
-async def test_a_failure_is_told_once_and_nothing_is_written_after_it(shelf: Shelf) -> None:
+async def test_failure_is_reported_once_and_stops_all_writes(shelf: Shelf) -> None:
     journal = shelf.open()
     shelf.files.error = errno.EIO
-    add(journal, 1)
+    append_and_flush(journal, 1)
     shelf.files.error = None
-    add(journal, 2)
-    add(journal, 3, at_once=False)
+    append_and_flush(journal, 2)
+    append_and_flush(journal, 3, at_once=False)
     await until(lambda: bool(shelf.failures))
     assert journal.close()
     await asyncio.sleep(0)
@@ -90,19 +94,19 @@ async def test_a_failure_is_told_once_and_nothing_is_written_after_it(shelf: She
 
 
 @pytest.mark.parametrize("seed", range(4))
-async def test_both_ways_make_one_journal(shelf: Shelf, seed: int) -> None:
-    draw = random.Random(seed)
+async def test_direct_and_threaded_writes_form_one_journal(shelf: Shelf, seed: int) -> None:
+    rng = random.Random(seed)
     journal = shelf.open()
-    sizes = [draw.randrange(1, SIZE // 8) for _ in range(60)]
+    sizes = [rng.randrange(1, SIZE // 8) for _ in range(60)]
     for slot, size in enumerate(sizes, 1):
-        add(journal, slot, at_once=draw.random() < 0.6, size=size)
-        if draw.random() < 0.5:
+        append_and_flush(journal, slot, at_once=rng.random() < 0.6, size=size)
+        if rng.random() < 0.5:
             await until(lambda slot=slot: journal.synced == slot)  # type: ignore[misc]
     await until(lambda: journal.synced == len(sizes))
     assert journal.close()
-    assert len(shelf.names()) > 4, "segments were begun meanwhile"
-    found = shelf.recover()
-    assert not found.loss
-    kept = [record for record in found.records if type(record) is type(value(1))]
-    assert kept == [value(slot, size) for slot, size in enumerate(sizes, 1)]
-    shelf.files.close(found.current.fd)
+    assert len(shelf.names()) > 4, "the writes span several segments"
+    recovered = shelf.recover()
+    assert not recovered.loss
+    accepted_values = [record for record in recovered.records if type(record) is type(value(1))]
+    assert accepted_values == [value(slot, size) for slot, size in enumerate(sizes, 1)]
+    shelf.files.close(recovered.current.fd)

@@ -1,4 +1,4 @@
-"""Checkpoints: whole and incremental, readable meanwhile, damaged, locked, on a full disk."""
+"""Writing and loading checkpoints, also with concurrent readers, locks, damaged files and a full disk."""
 
 from __future__ import annotations
 
@@ -16,31 +16,31 @@ from tests.waiting import until
 
 
 class Rows:
-    """A capture over a fixed list."""
+    """A fake capture (a snapshot of the state at ``slot``) that hands out a fixed list of rows in pieces."""
 
     def __init__(self, slot: int, rows: list[Row], replace: bool = False) -> None:
         self.slot = slot
         self.state_hash = b"h" * 16
         self.replace = replace
-        self.taken = 0
-        self._rows = [*meta(slot), *rows]
+        self.take_calls = 0
+        self._rows = [*meta_rows(slot), *rows]
 
     def take(self, limit: int) -> list[Row]:
-        self.taken += 1
-        some, self._rows = self._rows[:limit], self._rows[limit:]
-        return some
+        self.take_calls += 1
+        piece, self._rows = self._rows[:limit], self._rows[limit:]
+        return piece
 
 
-def meta(slot: int) -> list[Row]:
+def meta_rows(slot: int) -> list[Row]:
     return [Row("meta", "slot", (slot,)), Row("meta", "hash", (b"h" * 16,))]
 
 
-def account(id: int, balance: int) -> Row:
-    return Row("accounts", id, (balance, 1, 0))
+def account(account_id: int, balance: int) -> Row:
+    return Row("accounts", account_id, (balance, 1, 0))
 
 
 class Desk:
-    """A checkpoint writer and what it reported."""
+    """Wraps a checkpoint writer, and records the slots that it completed and the failures it reported."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -57,53 +57,56 @@ class Desk:
         self.failures.append(error)
 
     async def write(self, capture: Rows) -> None:
-        before = len(self.done) + len(self.failures)
+        """Start a checkpoint, and wait until it has succeeded or failed."""
+        earlier_reports = len(self.done) + len(self.failures)
         self.writer.begin(capture)
-        await until(lambda: len(self.done) + len(self.failures) > before)
+        await until(lambda: len(self.done) + len(self.failures) > earlier_reports)
 
 
 @pytest.fixture
-async def desk(tmp_path: Path) -> Desk:
+async def recorder(tmp_path: Path) -> Desk:
     return Desk(tmp_path / "checkpoint.sqlite3")
 
 
-def sort(rows: list[Row]) -> list[Row]:
+def sorted_rows(rows: list[Row]) -> list[Row]:
     return sorted(rows, key=lambda row: (row.table, str(row.key)))
 
 
-async def test_a_whole_checkpoint_comes_back(desk: Desk) -> None:
-    rows = [account(id, id * 10) for id in range(1, 5_000)]
+async def test_full_checkpoint_is_loaded_unchanged(recorder: Desk) -> None:
+    rows = [account(account_id, account_id * 10) for account_id in range(1, 5_000)]
     rows += [
         Row("sessions", b"\0\xff" * 8, (3, 9, b"\0packed\xff")),
         Row("views", 0, (7, b"body")),
     ]
     capture = Rows(12, rows, replace=True)
-    await desk.write(capture)
-    assert (desk.done, desk.failures) == ([12], [])
-    loaded = load(desk.path)
-    assert sort(loaded) == sort([*rows, *meta(12)])
+    await recorder.write(capture)
+    assert (recorder.done, recorder.failures) == ([12], [])
+    loaded = load(recorder.path)
+    assert sorted_rows(loaded) == sorted_rows([*rows, *meta_rows(12)])
     assert slot_in(loaded) == 12
-    assert capture.taken == 5, "three pieces of 2,000, the last in part, and two ends"
+    assert capture.take_calls == 5, "three pieces of up to 2,000 rows, then two empty pieces"
 
 
-async def test_incremental_rows_change_and_delete_only_what_they_name(desk: Desk) -> None:
-    await desk.write(Rows(10, [account(1, 5), account(2, 5), account(3, 5)], replace=True))
-    await desk.write(Rows(20, [account(2, 9), Row("accounts", 3, None), account(4, 1)]))
-    assert sort(load(desk.path)) == sort([account(1, 5), account(2, 9), account(4, 1), *meta(20)])
+async def test_incremental_checkpoint_changes_only_its_own_rows(recorder: Desk) -> None:
+    await recorder.write(Rows(10, [account(1, 5), account(2, 5), account(3, 5)], replace=True))
+    await recorder.write(Rows(20, [account(2, 9), Row("accounts", 3, None), account(4, 1)]))
+    assert sorted_rows(load(recorder.path)) == sorted_rows(
+        [account(1, 5), account(2, 9), account(4, 1), *meta_rows(20)]
+    )
 
 
-async def test_a_replacing_checkpoint_leaves_nothing_of_the_one_before(desk: Desk) -> None:
-    await desk.write(Rows(10, [account(1, 5), Row("views", 1, (2, b""))], replace=True))
-    await desk.write(Rows(30, [account(7, 7)], replace=True))
-    assert sort(load(desk.path)) == sort([account(7, 7), *meta(30)])
+async def test_replacing_checkpoint_removes_all_earlier_rows(recorder: Desk) -> None:
+    await recorder.write(Rows(10, [account(1, 5), Row("views", 1, (2, b""))], replace=True))
+    await recorder.write(Rows(30, [account(7, 7)], replace=True))
+    assert sorted_rows(load(recorder.path)) == sorted_rows([account(7, 7), *meta_rows(30)])
 
 
-async def test_a_reader_sees_the_old_state_until_the_new_one_is_whole(desk: Desk) -> None:
-    await desk.write(Rows(10, [account(1, 5)], replace=True))
-    reader = sqlite3.connect(desk.path)
+async def test_reader_sees_the_old_state_until_its_transaction_ends(recorder: Desk) -> None:
+    await recorder.write(Rows(10, [account(1, 5)], replace=True))
+    reader = sqlite3.connect(recorder.path)
     reader.execute("BEGIN")
     assert reader.execute("SELECT balance FROM accounts").fetchall() == [(5,)]
-    await desk.write(Rows(20, [account(1, 6)]))
+    await recorder.write(Rows(20, [account(1, 6)]))
     assert reader.execute("SELECT balance FROM accounts").fetchall() == [(5,)]
     reader.execute("COMMIT")
     assert reader.execute("SELECT balance FROM accounts").fetchall() == [(6,)]
@@ -111,7 +114,7 @@ async def test_a_reader_sees_the_old_state_until_the_new_one_is_whole(desk: Desk
 
 
 @pytest.mark.parametrize(
-    "lock",
+    "lock_statements",
     [
         ["BEGIN IMMEDIATE"],
         ["BEGIN EXCLUSIVE"],
@@ -119,89 +122,94 @@ async def test_a_reader_sees_the_old_state_until_the_new_one_is_whole(desk: Desk
         ["PRAGMA locking_mode=EXCLUSIVE", "BEGIN EXCLUSIVE"],
     ],
 )
-async def test_a_program_with_a_lock_is_waited_for(
-    desk: Desk, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, lock: list[str]
+async def test_writer_waits_for_a_lock_held_by_another_program(
+    recorder: Desk,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+    lock_statements: list[str],
 ) -> None:
     monkeypatch.setattr(checkpoint, "_LOCK_WAIT_S", 0.02)
-    await desk.write(Rows(10, [account(1, 5)], replace=True))
-    other = sqlite3.connect(desk.path, isolation_level=None)
-    for statement in lock:
-        other.execute(statement).fetchall()
+    await recorder.write(Rows(10, [account(1, 5)], replace=True))
+    lock_holder = sqlite3.connect(recorder.path, isolation_level=None)
+    for statement in lock_statements:
+        lock_holder.execute(statement).fetchall()
     capture = Rows(20, [account(1, 6)])
-    desk.writer.begin(capture)
-    await until(lambda: "keeps" in caplog.text)
-    assert (capture.taken, desk.done, desk.writer.busy) == (0, [10], True)
-    other.close()
-    await until(lambda: desk.done == [10, 20])
-    assert not desk.writer.busy
+    recorder.writer.begin(capture)
+    await until(lambda: "keeps" in caplog.text)  # "another program keeps ... locked"
+    assert (capture.take_calls, recorder.done, recorder.writer.busy) == (0, [10], True)
+    lock_holder.close()
+    await until(lambda: recorder.done == [10, 20])
+    assert not recorder.writer.busy
 
 
-async def test_stopping_in_the_middle_leaves_the_checkpoint_before(desk: Desk) -> None:
-    await desk.write(Rows(10, [account(1, 5)], replace=True))
-    desk.writer.begin(Rows(20, [account(id, 1) for id in range(1, 100_000)]))
+async def test_stopping_during_a_write_keeps_the_previous_checkpoint(recorder: Desk) -> None:
+    await recorder.write(Rows(10, [account(1, 5)], replace=True))
+    recorder.writer.begin(Rows(20, [account(account_id, 1) for account_id in range(1, 100_000)]))
     await asyncio.sleep(0)
-    assert desk.writer.stop(10)
-    assert load(desk.path) == [*sorted(meta(10), key=lambda row: row.key), account(1, 5)]
-    assert desk.done == [10]
+    assert recorder.writer.stop(10)
+    assert load(recorder.path) == [*sorted(meta_rows(10), key=lambda row: row.key), account(1, 5)]
+    assert recorder.done == [10]
 
 
-async def test_a_file_that_cannot_be_made_is_said_plainly(tmp_path: Path) -> None:
-    desk = Desk(tmp_path / "missing" / "checkpoint.sqlite3")
-    await desk.write(Rows(1, []))
-    assert desk.done == []
-    assert "the file cannot be opened" in str(desk.failures[0])
+async def test_file_that_cannot_be_created_gives_a_clear_error(tmp_path: Path) -> None:
+    recorder = Desk(tmp_path / "missing" / "checkpoint.sqlite3")
+    await recorder.write(Rows(1, []))
+    assert recorder.done == []
+    assert "the file cannot be opened" in str(recorder.failures[0])
 
 
 async def test_a_full_disk_is_said_plainly_and_changes_nothing(
-    desk: Desk, monkeypatch: pytest.MonkeyPatch
+    recorder: Desk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    await desk.write(Rows(10, [account(1, 5)], replace=True))
-    connect = checkpoint._connect
+    await recorder.write(Rows(10, [account(1, 5)], replace=True))
+    real_connect = checkpoint._connect
 
-    def small(path: Path) -> sqlite3.Connection:
-        database = connect(path)
+    def connect_with_size_limit(path: Path) -> sqlite3.Connection:
+        database = real_connect(path)
         database.execute("PRAGMA max_page_count = 8")
         return database
 
-    monkeypatch.setattr(checkpoint, "_connect", small)
-    await desk.write(Rows(20, [account(id, 1) for id in range(1, 20_000)]))
-    assert "the disk is full" in str(desk.failures[0])
-    assert slot_in(load(desk.path)) == 10
+    monkeypatch.setattr(checkpoint, "_connect", connect_with_size_limit)
+    await recorder.write(Rows(20, [account(account_id, 1) for account_id in range(1, 20_000)]))
+    assert "the disk is full" in str(recorder.failures[0])
+    assert slot_in(load(recorder.path)) == 10
 
 
-def test_no_file_and_an_unfinished_file_are_no_checkpoint(tmp_path: Path) -> None:
+def test_missing_or_unfinished_file_loads_as_empty(tmp_path: Path) -> None:
     path = tmp_path / "checkpoint.sqlite3"
     assert load(path) == []
     sqlite3.connect(path).execute("PRAGMA journal_mode=WAL").connection.close()
     assert load(path) == []
 
 
-async def test_damage_is_noticed_and_set_aside(desk: Desk) -> None:
-    await desk.write(Rows(10, [account(id, 5) for id in range(1, 3_000)], replace=True))
-    data = bytearray(desk.path.read_bytes())
-    data[8_192:12_288] = b"\x5a" * 4_096
-    desk.path.write_bytes(bytes(data))
-    with pytest.raises(CheckpointDamaged, match=str(desk.path)):
-        load(desk.path)
-    set_aside(desk.path)
-    assert load(desk.path) == []
-    assert desk.path.with_name("checkpoint.damaged.sqlite3").exists()
+async def test_damaged_checkpoint_is_detected_and_set_aside(recorder: Desk) -> None:
+    await recorder.write(Rows(10, [account(account_id, 5) for account_id in range(1, 3_000)], replace=True))
+    data = bytearray(recorder.path.read_bytes())
+    data[8_192:12_288] = b"\x5a" * 4_096  # the third page of the database
+    recorder.path.write_bytes(bytes(data))
+    with pytest.raises(CheckpointDamaged, match=str(recorder.path)):
+        load(recorder.path)
+    set_aside(recorder.path)
+    assert load(recorder.path) == []
+    assert recorder.path.with_name("checkpoint.damaged.sqlite3").exists()
 
 
 @pytest.mark.parametrize(
-    ("content", "words"), [(b"this is no database" * 100, "not a database"), (b"", None)]
+    ("content", "expected_error"), [(b"this is no database" * 100, "not a database"), (b"", None)]
 )
-def test_a_file_of_something_else_is_damage(tmp_path: Path, content: bytes, words: str | None) -> None:
+def test_non_database_file_is_damage_unless_empty(
+    tmp_path: Path, content: bytes, expected_error: str | None
+) -> None:
     path = tmp_path / "checkpoint.sqlite3"
     path.write_bytes(content)
-    if words is None:
+    if expected_error is None:
         assert load(path) == []
     else:
-        with pytest.raises(CheckpointDamaged, match=words):
+        with pytest.raises(CheckpointDamaged, match=expected_error):
             load(path)
 
 
-def test_a_format_of_the_future_is_damage(tmp_path: Path) -> None:
+def test_newer_format_version_is_damage(tmp_path: Path) -> None:
     path = tmp_path / "checkpoint.sqlite3"
     database = sqlite3.connect(path)
     database.execute("PRAGMA user_version=2")
@@ -210,12 +218,12 @@ def test_a_format_of_the_future_is_damage(tmp_path: Path) -> None:
         load(path)
 
 
-def test_an_unreadable_file_is_not_taken_for_damage(tmp_path: Path) -> None:
+def test_unreadable_file_is_not_reported_as_damage(tmp_path: Path) -> None:
     path = tmp_path / "checkpoint.sqlite3"
     path.mkdir()
     with pytest.raises(StorageError, match="cannot be opened"):
         load(path)
 
 
-def test_rows_of_every_table_fit_one_statement() -> None:
+def test_statements_stay_within_the_sqlite_parameter_limit() -> None:
     assert max(map(len, TABLES.values())) * checkpoint._STATEMENT_ROWS <= 32_766

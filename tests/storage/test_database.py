@@ -1,4 +1,9 @@
-"""Checkpoints beside programs that read them: the WAL stays small, and the newest checkpoint is found."""
+"""Checkpoints that are written while another program reads the SQLite file.
+
+A long read transaction keeps SQLite from truncating its write-ahead log (WAL). The node then writes its
+checkpoints to a second file, the *standby*. The WAL must stay small, and ``load`` must find the newest
+checkpoint.
+"""
 
 from __future__ import annotations
 
@@ -17,125 +22,125 @@ from tests.storage.test_checkpoint import Desk, Rows, account
 ACCOUNTS = range(1, 3_000)
 
 
-def rows(balance: int) -> list[Row]:
-    return [account(id, balance) for id in ACCOUNTS]
+def account_rows(balance: int) -> list[Row]:
+    return [account(account_id, balance) for account_id in ACCOUNTS]
 
 
-def size(path: Path, suffix: str = "") -> int:
+def file_size(path: Path, suffix: str = "") -> int:
     file = Path(f"{path}{suffix}")
     return file.stat().st_size if file.exists() else 0
 
 
 @pytest.fixture
-async def desk(tmp_path: Path) -> Desk:
-    desk = Desk(tmp_path / "checkpoint.sqlite3")
-    await desk.write(Rows(1, rows(0), replace=True))
-    return desk
+async def recorder(tmp_path: Path) -> Desk:
+    recorder = Desk(tmp_path / "checkpoint.sqlite3")
+    await recorder.write(Rows(1, account_rows(0), replace=True))
+    return recorder
 
 
-def reading(path: Path) -> sqlite3.Connection:
-    """A program that stays in a transaction."""
+def begin_read_transaction(path: Path) -> sqlite3.Connection:
+    """Open a connection that stays in a read transaction, as another program might."""
     reader = sqlite3.connect(path, isolation_level=None)
     reader.execute("BEGIN")
-    assert total(reader) == 0
+    assert total_balance(reader) == 0
     return reader
 
 
-def total(reader: sqlite3.Connection) -> int:
-    found: int = reader.execute("SELECT sum(balance) FROM accounts").fetchone()[0]
-    return found
+def total_balance(reader: sqlite3.Connection) -> int:
+    balance_sum: int = reader.execute("SELECT sum(balance) FROM accounts").fetchone()[0]
+    return balance_sum
 
 
 @pytest.mark.long
-async def test_the_wal_stays_small_beside_a_reader_that_stays(desk: Desk) -> None:
-    reader = reading(desk.path)
+async def test_wal_stays_small_during_a_long_read_transaction(recorder: Desk) -> None:
+    reader = begin_read_transaction(recorder.path)
     for slot in range(2, 30):
-        await desk.write(Rows(slot, rows(slot)))
-        loaded = load(desk.path)
+        await recorder.write(Rows(slot, account_rows(slot)))
+        loaded = load(recorder.path)
         assert slot_in(loaded) == slot
-        assert [row for row in loaded if row.table == "accounts"] == rows(slot)
-        assert size(desk.path, "-wal") <= 2 * size(desk.path)
-        assert size(database.standby(desk.path), "-wal") == 0
-    assert desk.failures == []
-    assert total(reader) == 0, "it still sees what it saw"
+        assert [row for row in loaded if row.table == "accounts"] == account_rows(slot)
+        assert file_size(recorder.path, "-wal") <= 2 * file_size(recorder.path)
+        assert file_size(database.standby(recorder.path), "-wal") == 0
+    assert recorder.failures == []
+    assert total_balance(reader) == 0, "the reader still sees its snapshot"
     reader.close()
 
 
-async def test_the_newest_checkpoint_returns_when_the_reader_has_gone(desk: Desk) -> None:
-    reader = reading(desk.path)
+async def test_checkpoint_moves_back_from_the_standby_after_the_read(recorder: Desk) -> None:
+    reader = begin_read_transaction(recorder.path)
     slot = 1
-    while not database.standby(desk.path).exists():
+    while not database.standby(recorder.path).exists():
         slot += 1
-        await desk.write(Rows(slot, rows(slot)))
+        await recorder.write(Rows(slot, account_rows(slot)))
     reader.execute("COMMIT")
-    await desk.write(Rows(slot + 1, [account(1, 7)]))
-    expected = (len(ACCOUNTS) - 1) * slot + 7
-    assert total(reader) == expected, "also for a connection that was open all the time"
+    await recorder.write(Rows(slot + 1, [account(1, 7)]))
+    expected_total = (len(ACCOUNTS) - 1) * slot + 7
+    assert total_balance(reader) == expected_total, "a connection that stayed open sees the newest checkpoint"
     reader.close()
-    assert [path.name for path in desk.path.parent.iterdir()] == ["checkpoint.sqlite3"]
-    await desk.write(Rows(slot + 2, [account(1, 8)]))
-    assert slot_in(load(desk.path)) == slot + 2
+    assert [path.name for path in recorder.path.parent.iterdir()] == ["checkpoint.sqlite3"]
+    await recorder.write(Rows(slot + 2, [account(1, 8)]))
+    assert slot_in(load(recorder.path)) == slot + 2
 
 
-async def test_a_connection_that_reads_nothing_leaves_no_wal(desk: Desk) -> None:
-    idle = sqlite3.connect(desk.path)
-    total(idle)
-    await desk.write(Rows(2, rows(2)))
-    assert size(desk.path, "-wal") == 0
-    idle.close()
+async def test_idle_connection_leaves_the_wal_empty(recorder: Desk) -> None:
+    idle_connection = sqlite3.connect(recorder.path)
+    total_balance(idle_connection)
+    await recorder.write(Rows(2, account_rows(2)))
+    assert file_size(recorder.path, "-wal") == 0
+    idle_connection.close()
 
 
-async def test_a_node_that_stops_while_a_checkpoint_moves_keeps_it(
-    desk: Desk, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+async def test_failed_copy_to_the_standby_loses_no_checkpoint(
+    recorder: Desk, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A full disk, a crash, the end of the node: what was committed counts, and half a copy does not."""
+    """A full disk interrupts the copy. Committed checkpoints survive, and the partial copy is ignored."""
 
-    def broken(source: sqlite3.Connection, target: sqlite3.Connection, stopping: Any) -> None:
+    def failing_copy(source: sqlite3.Connection, target: sqlite3.Connection, stopping: Any) -> None:
         target.execute("CREATE TABLE half (id)")
         raise sqlite3.OperationalError("database or disk is full")
 
-    monkeypatch.setattr(database, "_copy", broken)
-    reader = reading(desk.path)
+    monkeypatch.setattr(database, "_copy", failing_copy)
+    reader = begin_read_transaction(recorder.path)
     for slot in range(2, 8):
-        await desk.write(Rows(slot, rows(slot)))
+        await recorder.write(Rows(slot, account_rows(slot)))
     assert "disk is full" in caplog.text
-    assert (desk.done[-1], desk.failures, slot_in(load(desk.path))) == (7, [], 7)
+    assert (recorder.done[-1], recorder.failures, slot_in(load(recorder.path))) == (7, [], 7)
     monkeypatch.undo()
-    await desk.write(Rows(8, rows(8)))
-    assert database.standby(desk.path).exists()
-    assert slot_in(load(desk.path)) == 8
+    await recorder.write(Rows(8, account_rows(8)))
+    assert database.standby(recorder.path).exists()
+    assert slot_in(load(recorder.path)) == 8
     reader.close()
 
 
-async def test_damage_sets_both_files_aside(desk: Desk) -> None:
-    reader = reading(desk.path)
-    while not database.standby(desk.path).exists():
-        await desk.write(Rows(2, rows(2)))
+async def test_damaged_standby_sets_both_files_aside(recorder: Desk) -> None:
+    reader = begin_read_transaction(recorder.path)
+    while not database.standby(recorder.path).exists():
+        await recorder.write(Rows(2, account_rows(2)))
     reader.close()
-    database.standby(desk.path).write_bytes(b"this is no database" * 100)
+    database.standby(recorder.path).write_bytes(b"this is no database" * 100)
     with pytest.raises(CheckpointDamaged, match=r"checkpoint\.standby\.sqlite3"):
-        load(desk.path)
-    set_aside(desk.path)
-    assert load(desk.path) == []
+        load(recorder.path)
+    set_aside(recorder.path)
+    assert load(recorder.path) == []
 
 
-async def test_a_file_system_that_maps_no_files_is_enough(
-    desk: Desk, monkeypatch: pytest.MonkeyPatch
+async def test_checkpoints_work_on_a_file_system_without_mmap(
+    recorder: Desk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    class Unmapped(sqlite3.Connection):
-        """Has no memory to share with other connections."""
+    class ConnectionWithoutMmap(sqlite3.Connection):
+        """Cannot map shared memory, so it works only in exclusive locking mode."""
 
-        alone = False
+        is_exclusive = False
 
         def execute(self, statement: str, *args: Any) -> sqlite3.Cursor:
-            self.alone = self.alone or statement == "PRAGMA locking_mode=EXCLUSIVE"
-            if not self.alone and not statement.startswith("PRAGMA"):
+            self.is_exclusive = self.is_exclusive or statement == "PRAGMA locking_mode=EXCLUSIVE"
+            if not self.is_exclusive and not statement.startswith("PRAGMA"):
                 error = sqlite3.OperationalError("disk I/O error")
                 error.sqlite_errorcode = sqlite3.SQLITE_IOERR_SHMMAP
                 raise error
             return super().execute(statement, *args)
 
-    monkeypatch.setattr(sqlite3, "connect", partial(sqlite3.connect, factory=Unmapped))
-    await desk.write(Rows(2, rows(2)))
-    assert (desk.done, desk.failures) == ([1, 2], [])
-    assert slot_in(checkpoint.load(desk.path)) == 2
+    monkeypatch.setattr(sqlite3, "connect", partial(sqlite3.connect, factory=ConnectionWithoutMmap))
+    await recorder.write(Rows(2, account_rows(2)))
+    assert (recorder.done, recorder.failures) == ([1, 2], [])
+    assert slot_in(checkpoint.load(recorder.path)) == 2

@@ -1,4 +1,8 @@
-"""A node's folder: made, locked, reopened, reset, and every way of having lost something."""
+"""A node's data folder: creating, locking, reopening and resetting it, and detecting lost data.
+
+Each reset of the bank starts a new *incarnation*, which has its own subfolder. ``bootstrap=True`` allows an
+empty folder to start incarnation 1. A node that has lost data starts as a learner, which does not vote.
+"""
 
 from __future__ import annotations
 
@@ -17,37 +21,38 @@ from consensus.storage.folder import UNKNOWN_INCARNATION, NodeFolder, OpenedInca
 from consensus.storage.segments import SEGMENT_BYTES_MIN
 from tests.storage.faulty import FaultyFiles, flip
 
-FIRST = Ballot(1, 4)
+FIRST_BALLOT = Ballot(1, 4)
+NODE = 5
 
 
-def folder(path: Path) -> NodeFolder:
-    return NodeFolder(path, 5, FIRST, SEGMENT_BYTES_MIN)
+def open_folder(path: Path) -> NodeFolder:
+    return NodeFolder(path, NODE, FIRST_BALLOT, SEGMENT_BYTES_MIN)
 
 
-def start(path: Path, bootstrap: bool = False) -> OpenedIncarnation:
-    """Start and close again, as a crash right after the start would."""
-    node = folder(path)
+def start_and_close(path: Path, bootstrap: bool = False) -> OpenedIncarnation:
+    """Start from the folder and close it immediately, as if the node crashed right after starting."""
+    folder = open_folder(path)
     try:
-        opened = node.start(bootstrap)
-        node.files.close(opened.journal.current.fd)
+        opened = folder.start(bootstrap)
+        folder.files.close(opened.journal.current.fd)
         return opened
     finally:
-        node.close()
+        folder.close()
 
 
-def test_a_new_folder_promises_the_first_ballot_once(tmp_path: Path) -> None:
-    opened = start(tmp_path, bootstrap=True)
+def test_new_folder_promises_the_first_ballot_and_bootstraps_once(tmp_path: Path) -> None:
+    opened = start_and_close(tmp_path, bootstrap=True)
     recovered = opened.recovered
     assert (recovered.incarnation, recovered.bootstrap, recovered.learner) == (1, True, False)
-    assert recovered.records == [SegmentHead(1, FIRST, 0, False)]
+    assert recovered.records == [SegmentHead(1, FIRST_BALLOT, 0, False)]
     assert (opened.loss, recovered.rows) == ("", [])
-    again = start(tmp_path, bootstrap=True).recovered
-    assert (again.incarnation, again.bootstrap, again.learner) == (1, False, False)
-    assert again.records == [SegmentHead(1, FIRST, 0, False)]
+    restarted = start_and_close(tmp_path, bootstrap=True).recovered
+    assert (restarted.incarnation, restarted.bootstrap, restarted.learner) == (1, False, False)
+    assert restarted.records == [SegmentHead(1, FIRST_BALLOT, 0, False)]
 
 
-def test_an_empty_folder_without_leave_to_begin_is_a_loss(tmp_path: Path) -> None:
-    opened = start(tmp_path)
+def test_empty_folder_without_bootstrap_counts_as_data_loss(tmp_path: Path) -> None:
+    opened = start_and_close(tmp_path)
     assert opened.loss == "the node's folder is missing"
     recovered = opened.recovered
     assert (recovered.incarnation, recovered.bootstrap, recovered.learner) == (
@@ -55,131 +60,139 @@ def test_an_empty_folder_without_leave_to_begin_is_a_loss(tmp_path: Path) -> Non
         False,
         True,
     )
-    again = start(tmp_path, bootstrap=True).recovered
-    assert (again.incarnation, again.bootstrap, again.learner) == (UNKNOWN_INCARNATION, False, True)
+    restarted = start_and_close(tmp_path, bootstrap=True).recovered
+    assert (restarted.incarnation, restarted.bootstrap, restarted.learner) == (
+        UNKNOWN_INCARNATION,
+        False,
+        True,
+    )
 
 
-def test_a_second_worker_is_refused(tmp_path: Path) -> None:
-    first = folder(tmp_path)
+def test_second_worker_is_refused(tmp_path: Path) -> None:
+    locked_folder = open_folder(tmp_path)
     with pytest.raises(FolderInUse, match=r"is in use by another worker \(process \d+\); stop it first"):
-        folder(tmp_path)
-    first.close()
-    folder(tmp_path).close()
+        open_folder(tmp_path)
+    locked_folder.close()
+    open_folder(tmp_path).close()
 
 
-def test_a_killed_worker_leaves_no_lock(tmp_path: Path) -> None:
+def test_killed_worker_leaves_no_lock(tmp_path: Path) -> None:
     code = (
         "import os; from pathlib import Path; from consensus.storage.folder import NodeFolder;"
         f"NodeFolder(Path({str(tmp_path)!r}), 5, (1, 4), 0); os.kill(os.getpid(), 9)"
     )
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == -9
-    folder(tmp_path).close()
+    open_folder(tmp_path).close()
 
 
 @pytest.mark.parametrize("learner", [False, True])
-def test_a_new_incarnation_replaces_the_one_before(tmp_path: Path, learner: bool) -> None:
-    start(tmp_path, bootstrap=True)
-    node = folder(tmp_path)
-    before = node.start(bootstrap=False)
-    opened = node.begin(4, learner=learner)
-    node.files.close(before.journal.current.fd)
-    node.files.close(opened.journal.current.fd)
-    node.close()
+def test_new_incarnation_replaces_the_previous_one(tmp_path: Path, learner: bool) -> None:
+    start_and_close(tmp_path, bootstrap=True)
+    folder = open_folder(tmp_path)
+    previous_opened = folder.start(bootstrap=False)
+    opened = folder.begin(4, learner=learner)
+    folder.files.close(previous_opened.journal.current.fd)
+    folder.files.close(opened.journal.current.fd)
+    folder.close()
     recovered = opened.recovered
     assert (recovered.incarnation, recovered.bootstrap, recovered.learner) == (4, not learner, learner)
-    assert recovered.records == [SegmentHead(4, BALLOT_NONE if learner else FIRST, 0, learner)]
-    assert sorted(path.name for path in node.path.iterdir()) == ["incarnation-4", "lock"]
-    again = start(tmp_path).recovered
-    assert (again.incarnation, again.bootstrap, again.learner) == (4, False, learner)
+    assert recovered.records == [SegmentHead(4, BALLOT_NONE if learner else FIRST_BALLOT, 0, learner)]
+    assert sorted(path.name for path in folder.path.iterdir()) == ["incarnation-4", "lock"]
+    restarted = start_and_close(tmp_path).recovered
+    assert (restarted.incarnation, restarted.bootstrap, restarted.learner) == (4, False, learner)
 
 
-def test_a_half_made_incarnation_counts_for_nothing(tmp_path: Path) -> None:
-    half = tmp_path / "node-5" / "incarnation.new" / "journal"
-    half.mkdir(parents=True)
-    (half / "00000007.segment").write_bytes(b"")
-    assert start(tmp_path, bootstrap=True).recovered.bootstrap
-    assert not half.exists()
-    half.mkdir(parents=True)
-    assert start(tmp_path).recovered.incarnation == 1
+def test_partly_created_incarnation_is_discarded(tmp_path: Path) -> None:
+    partial_journal = tmp_path / "node-5" / "incarnation.new" / "journal"
+    partial_journal.mkdir(parents=True)
+    (partial_journal / "00000007.segment").write_bytes(b"")
+    assert start_and_close(tmp_path, bootstrap=True).recovered.bootstrap
+    assert not partial_journal.exists()
+    partial_journal.mkdir(parents=True)
+    assert start_and_close(tmp_path).recovered.incarnation == 1
 
 
-def test_a_crash_before_the_old_incarnation_was_removed(tmp_path: Path) -> None:
-    start(tmp_path, bootstrap=True)
-    node = folder(tmp_path)
-    old = node.path / "incarnation-1"
-    old.rename(tmp_path / "kept")
-    opened = node.begin(3, learner=False)
-    node.files.close(opened.journal.current.fd)
-    node.close()
-    (tmp_path / "kept").rename(old)
-    assert start(tmp_path).recovered.incarnation == 3
-    assert not old.exists()
+def test_old_incarnation_left_by_a_crash_is_removed(tmp_path: Path) -> None:
+    start_and_close(tmp_path, bootstrap=True)
+    folder = open_folder(tmp_path)
+    old_incarnation = folder.path / "incarnation-1"
+    old_incarnation.rename(tmp_path / "kept")
+    opened = folder.begin(3, learner=False)
+    folder.files.close(opened.journal.current.fd)
+    folder.close()
+    (tmp_path / "kept").rename(old_incarnation)
+    assert start_and_close(tmp_path).recovered.incarnation == 3
+    assert not old_incarnation.exists()
 
 
-def test_a_lost_journal_is_a_loss_for_good(tmp_path: Path) -> None:
-    start(tmp_path, bootstrap=True)
+def test_node_with_a_lost_journal_stays_a_learner_after_a_restart(tmp_path: Path) -> None:
+    start_and_close(tmp_path, bootstrap=True)
     (tmp_path / "node-5" / "incarnation-1" / "journal" / "00000001.segment").unlink()
-    opened = start(tmp_path, bootstrap=True)
+    opened = start_and_close(tmp_path, bootstrap=True)
     assert opened.loss == "segment 1 of the journal is missing"
     assert (opened.recovered.incarnation, opened.recovered.learner) == (1, True)
-    again = start(tmp_path)
-    assert (again.loss, again.recovered.learner) == ("", True)
-    assert again.recovered.records[-1] == LearnerMark(True)
+    restarted = start_and_close(tmp_path)
+    assert (restarted.loss, restarted.recovered.learner) == ("", True)
+    assert restarted.recovered.records[-1] == LearnerMark(True)
 
 
-def test_a_damaged_checkpoint_is_set_aside(tmp_path: Path) -> None:
-    start(tmp_path, bootstrap=True)
+def test_damaged_checkpoint_is_set_aside(tmp_path: Path) -> None:
+    start_and_close(tmp_path, bootstrap=True)
     path = tmp_path / "node-5" / "incarnation-1" / "checkpoint.sqlite3"
     path.write_bytes(b"not a checkpoint" * 400)
-    opened = start(tmp_path)
+    opened = start_and_close(tmp_path)
     assert opened.loss.startswith(f"the checkpoint is damaged: {path}: ")
     assert opened.recovered.learner
     assert path.with_name("checkpoint.damaged.sqlite3").exists()
     assert not path.exists()
 
 
-def test_a_damaged_journal_keeps_its_good_part(tmp_path: Path) -> None:
-    start(tmp_path, bootstrap=True)
-    flip(tmp_path / "node-5" / "incarnation-1" / "journal" / "00000001.segment", 70)
-    opened = start(tmp_path)
+def test_damaged_journal_is_reported_and_makes_the_node_a_learner(tmp_path: Path) -> None:
+    start_and_close(tmp_path, bootstrap=True)
+    flip(tmp_path / "node-5" / "incarnation-1" / "journal" / "00000001.segment", byte=70)
+    opened = start_and_close(tmp_path)
     assert "segment 1 of the journal is damaged" in opened.loss
     assert opened.recovered.learner
 
 
-def test_an_unwritable_place_is_said_plainly(tmp_path: Path) -> None:
+def test_path_through_a_file_gives_a_clear_error(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     with pytest.raises(StorageError, match="a part of the path is a file"):
-        folder(tmp_path / "file")
+        open_folder(tmp_path / "file")
 
 
-def test_a_full_disk_is_said_plainly(tmp_path: Path) -> None:
+def test_full_disk_gives_a_clear_error(tmp_path: Path) -> None:
     files = FaultyFiles()
     files.error_on_open = errno.ENOSPC
-    node = NodeFolder(tmp_path, 5, FIRST, SEGMENT_BYTES_MIN, files)
+    folder = NodeFolder(tmp_path, NODE, FIRST_BALLOT, SEGMENT_BYTES_MIN, files)
     with pytest.raises(StorageError, match="the disk is full"):
-        node.start(bootstrap=True)
-    node.close()
-    assert start(tmp_path, bootstrap=True).recovered.bootstrap
+        folder.start(bootstrap=True)
+    folder.close()
+    assert start_and_close(tmp_path, bootstrap=True).recovered.bootstrap
 
 
-def test_an_incarnation_begins_with_the_state_that_was_restored_for_it(tmp_path: Path) -> None:
-    """Also after a crash before it began, or while it began. Any other incarnation drops that state."""
-    start(tmp_path, bootstrap=True)
+def test_incarnation_begins_with_the_state_restored_for_it(tmp_path: Path) -> None:
+    """The restored state survives a crash before or during ``begin``.
+
+    State that was restored for a different incarnation is discarded: here, incarnation 1001 discards the
+    state that was restored for incarnation 2000.
+    """
+    start_and_close(tmp_path, bootstrap=True)
     rows = [Row("meta", "slot", (7,)), Row("accounts", 3, (50, 2, 0))]
-    for incarnation, expected in ((1_000, rows), (1_001, [])):
-        node = folder(tmp_path)
-        node.restore(1_000 if expected else 2_000, rows)
-        node.close()
-        half = node.path / "restored-1000" / "journal"
-        if expected:
-            half.mkdir()
-            (half / "00000001.new").write_bytes(b"half a segment")
-        node = folder(tmp_path)
-        opened = node.begin(incarnation, learner=False, lives={6: 1})
-        node.files.close(opened.journal.current.fd)
-        node.close()
+    for incarnation, expected_rows in ((1_000, rows), (1_001, [])):
+        folder = open_folder(tmp_path)
+        folder.restore(1_000 if expected_rows else 2_000, rows)
+        folder.close()
+        partial_journal = folder.path / "restored-1000" / "journal"
+        if expected_rows:
+            partial_journal.mkdir()
+            (partial_journal / "00000001.new").write_bytes(b"half a segment")
+        folder = open_folder(tmp_path)
+        opened = folder.begin(incarnation, learner=False, lives={6: 1})
+        folder.files.close(opened.journal.current.fd)
+        folder.close()
         recovered = opened.recovered
         assert (recovered.incarnation, recovered.bootstrap, recovered.learner) == (incarnation, True, False)
-        assert sorted(recovered.rows, key=repr) == sorted(expected, key=repr)
-        assert recovered.records == [SegmentHead(incarnation, FIRST, 0, False, {6: 1})]
-        assert sorted(path.name for path in node.path.iterdir()) == [f"incarnation-{incarnation}", "lock"]
+        assert sorted(recovered.rows, key=repr) == sorted(expected_rows, key=repr)
+        assert recovered.records == [SegmentHead(incarnation, FIRST_BALLOT, 0, False, {6: 1})]
+        assert sorted(path.name for path in folder.path.iterdir()) == [f"incarnation-{incarnation}", "lock"]

@@ -1,4 +1,8 @@
-"""Records are encoded and decoded without loss; a scan distinguishes every possible end of a segment."""
+"""The binary format of journal segments.
+
+Records must be encoded and decoded without loss. A scan must tell whether a segment is clean, *torn* (its
+last write did not finish) or damaged.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +38,7 @@ from tests.hypothesis_samples import sampled
 
 IDENTITY = SegmentId(3, 2, 7, 99)
 HEADER = encode_header(IDENTITY)
-SEED = seed_of(HEADER)
+CHECKSUM_SEED = seed_of(HEADER)
 
 numbers = st.integers(0, 2**40)
 ballots = st.builds(Ballot, numbers, st.integers(0, 65_535))
@@ -49,50 +53,63 @@ records = st.one_of(
 )
 
 
-def body_of(*content: Record) -> bytes:
-    return b"".join(encode_record(record, SEED) for record in content)
+def encode_records(*records_to_encode: Record) -> bytes:
+    return b"".join(encode_record(record, CHECKSUM_SEED) for record in records_to_encode)
 
 
-def value(slot: int, size: int = 300) -> AcceptedValue:
+def accepted_value(slot: int, size: int = 300) -> AcceptedValue:
     return AcceptedValue(Ballot(2, 3), slot, b"\xab" * size, slot - 1)
 
 
 @sampled(st.lists(records, max_size=20), st.integers(0, 4_000))
-def test_records_come_back_in_order(content: list[Record], spare: int) -> None:
-    data = HEADER + body_of(*content) + bytes(spare)
+def test_scan_returns_the_records_in_order(written_records: list[Record], padding_bytes: int) -> None:
+    data = HEADER + encode_records(*written_records) + bytes(padding_bytes)
     scan = scan_segment(data)
-    assert scan == (Verdict.CLEAN, content, len(HEADER + body_of(*content)), "", IDENTITY)
+    assert scan == (
+        Verdict.CLEAN,
+        written_records,
+        len(HEADER + encode_records(*written_records)),
+        "",
+        IDENTITY,
+    )
 
 
 @given(st.binary(max_size=3_000))
-def test_any_bytes_are_scanned(data: bytes) -> None:
+def test_scan_handles_arbitrary_bytes(data: bytes) -> None:
     assert scan_segment(data).verdict is Verdict.DAMAGED or data.startswith(HEADER)
     scan_segment(HEADER + data)
 
 
 @sampled(st.lists(records, min_size=1, max_size=8), st.integers(0, 2_000), st.data(), few=80, many=300)
-def test_one_flipped_bit_is_never_taken_for_a_torn_tail(
-    content: list[Record], spare: int, data: st.DataObject
+def test_one_flipped_bit_is_never_mistaken_for_a_torn_tail(
+    written_records: list[Record], padding_bytes: int, data: st.DataObject
 ) -> None:
-    sound = HEADER + body_of(*content) + bytes(spare)
-    at = data.draw(st.integers(0, len(sound) - spare - 1))
-    broken = bytearray(sound)
-    broken[at] ^= 1 << data.draw(st.integers(0, 7))
-    scan = scan_segment(bytes(broken))
+    intact_segment = HEADER + encode_records(*written_records) + bytes(padding_bytes)
+    flipped_offset = data.draw(st.integers(0, len(intact_segment) - padding_bytes - 1))
+    damaged_segment = bytearray(intact_segment)
+    damaged_segment[flipped_offset] ^= 1 << data.draw(st.integers(0, 7))
+    scan = scan_segment(bytes(damaged_segment))
     assert scan.verdict is Verdict.DAMAGED
-    assert content[: len(scan.records)] == scan.records
-    assert scan.end <= at
+    assert written_records[: len(scan.records)] == scan.records
+    assert scan.end <= flipped_offset
 
 
 @given(st.lists(records, min_size=1, max_size=8), st.data())
-def test_a_file_that_ends_inside_a_record_is_torn_there(content: list[Record], data: st.DataObject) -> None:
-    sound = HEADER + body_of(*content)
-    keep = data.draw(st.integers(HEADER_BYTES, len(sound) - 1))
-    scan = scan_segment(sound[:keep])
-    ends = [len(HEADER + body_of(*content[:count])) for count in range(len(content) + 1)]
-    assert scan.records == content[: len(scan.records)]
-    assert scan.end == max(end for end in ends if end <= keep)
-    assert scan.verdict is (Verdict.CLEAN if not any(sound[scan.end : keep]) else Verdict.TORN)
+def test_file_that_ends_inside_a_record_is_torn_there(
+    written_records: list[Record], data: st.DataObject
+) -> None:
+    intact_segment = HEADER + encode_records(*written_records)
+    file_length = data.draw(st.integers(HEADER_BYTES, len(intact_segment) - 1))
+    scan = scan_segment(intact_segment[:file_length])
+    record_ends = [
+        len(HEADER + encode_records(*written_records[:count])) for count in range(len(written_records) + 1)
+    ]
+    assert scan.records == written_records[: len(scan.records)]
+    assert scan.end == max(end for end in record_ends if end <= file_length)
+    # If only zeros follow the last complete record, they look like unused space.
+    assert scan.verdict is (
+        Verdict.CLEAN if not any(intact_segment[scan.end : file_length]) else Verdict.TORN
+    )
 
 
 @sampled(
@@ -102,48 +119,58 @@ def test_a_file_that_ends_inside_a_record_is_torn_there(content: list[Record], d
     few=80,
     many=300,
 )
-def test_sectors_that_were_not_written_make_a_torn_tail(
-    before: list[int], batch: list[int], data: st.DataObject
+def test_unwritten_sectors_make_a_torn_tail(
+    synced_sizes: list[int], last_write_sizes: list[int], data: st.DataObject
 ) -> None:
-    """Any set of the last write's sectors may be missing; what was synced before always stays."""
-    synced = HEADER + body_of(*[value(slot, size) for slot, size in enumerate(before, 1)])
-    tail = body_of(*[value(slot, size) for slot, size in enumerate(batch, 100)])
-    whole = bytearray(synced + tail + bytes(-len(synced + tail) % SECTOR_BYTES + 1_024))
-    first, last = len(synced) // SECTOR_BYTES, (len(synced + tail) - 1) // SECTOR_BYTES
-    missing = data.draw(st.sets(st.integers(first, last), min_size=1))
-    for sector in missing:
-        start = max(len(synced), sector * SECTOR_BYTES)
-        whole[start : (sector + 1) * SECTOR_BYTES] = bytes((sector + 1) * SECTOR_BYTES - start)
-    scan = scan_segment(bytes(whole))
+    """Any sectors of the last write may be missing. The records that were synced before it survive."""
+    synced_bytes = HEADER + encode_records(
+        *[accepted_value(slot, size) for slot, size in enumerate(synced_sizes, 1)]
+    )
+    last_write = encode_records(
+        *[accepted_value(slot, size) for slot, size in enumerate(last_write_sizes, 100)]
+    )
+    segment = bytearray(
+        synced_bytes + last_write + bytes(-len(synced_bytes + last_write) % SECTOR_BYTES + 1_024)
+    )
+    first_sector = len(synced_bytes) // SECTOR_BYTES
+    last_sector = (len(synced_bytes + last_write) - 1) // SECTOR_BYTES
+    missing_sectors = data.draw(st.sets(st.integers(first_sector, last_sector), min_size=1))
+    for sector in missing_sectors:
+        start = max(len(synced_bytes), sector * SECTOR_BYTES)
+        segment[start : (sector + 1) * SECTOR_BYTES] = bytes((sector + 1) * SECTOR_BYTES - start)
+    scan = scan_segment(bytes(segment))
     assert scan.verdict in (Verdict.TORN, Verdict.CLEAN)
-    assert scan.end >= len(synced)
-    assert [slot_of(record) for record in scan.records][: len(before)] == list(range(1, len(before) + 1))
+    assert scan.end >= len(synced_bytes)
+    assert [slot_of(record) for record in scan.records][: len(synced_sizes)] == list(
+        range(1, len(synced_sizes) + 1)
+    )
 
 
-def test_a_length_with_one_flipped_bit_differs_in_its_check() -> None:
-    checks = [
+def test_every_bit_flip_in_a_length_changes_its_checksum() -> None:
+    """A record's length has 20 bits, and the checksum of the length has 12."""
+    checksums = [
         crc32c(length.to_bytes(4, "little"), 0) & 0xFFF for length in [0] + [1 << bit for bit in range(20)]
     ]
-    assert len(set(checks)) == len(checks)
+    assert len(set(checksums)) == len(checksums)
 
 
-def test_zeros_in_front_of_more_records_than_one_write_holds_are_damage() -> None:
+def test_gap_longer_than_one_write_is_damage() -> None:
     data = HEADER + bytes(COMMIT_BYTES_MAX) + b"\1" + bytes(511)
     assert scan_segment(data).verdict is Verdict.DAMAGED
     assert scan_segment(HEADER + bytes(5_000) + b"\1" + bytes(511)).verdict is Verdict.TORN
 
 
-def test_a_lost_first_word_with_the_rest_in_place_is_damage() -> None:
-    data = bytearray(HEADER + body_of(value(1)) + bytes(512))
+def test_record_with_a_zeroed_length_field_is_damage() -> None:
+    data = bytearray(HEADER + encode_records(accepted_value(1)) + bytes(512))
     data[HEADER_BYTES : HEADER_BYTES + 4] = bytes(4)
     scan = scan_segment(bytes(data))
     assert scan.verdict is Verdict.DAMAGED
     assert scan.reason == f"records are missing at byte {HEADER_BYTES}"
 
 
-def test_records_of_another_segment_are_not_taken() -> None:
-    other = encode_header(IDENTITY._replace(nonce=100))
-    data = other + body_of(Promised(Ballot(1, 1)))
+def test_records_of_another_segment_are_rejected() -> None:
+    other_header = encode_header(IDENTITY._replace(nonce=100))
+    data = other_header + encode_records(Promised(Ballot(1, 1)))
     scan = scan_segment(data)
     assert (scan.verdict, scan.records) == (Verdict.DAMAGED, [])
 
@@ -158,16 +185,20 @@ def test_records_of_another_segment_are_not_taken() -> None:
         (HEADER[:63] + b"\x01", "the header's checksum is wrong"),
     ],
 )
-def test_a_bad_header_is_named(header: bytes, reason: str) -> None:
+def test_bad_header_is_damage_with_a_reason(header: bytes, reason: str) -> None:
     assert scan_segment(header) == (Verdict.DAMAGED, [], 0, reason, None)
 
 
-def sealed(body: bytes) -> bytes:
-    """A record around any type and payload, with right checks."""
-    first = crc32c(len(body).to_bytes(4, "little"), SEED)
-    padded = body + bytes(-len(body) % 8)
-    word = len(body) | (first & 0xFFF) << 20
-    return word.to_bytes(4, "little") + crc32c(padded, first).to_bytes(4, "little") + padded
+def with_record_header(body: bytes) -> bytes:
+    """Build a record with valid checksums from arbitrary type and payload bytes."""
+    length_crc = crc32c(len(body).to_bytes(4, "little"), CHECKSUM_SEED)
+    padded_body = body + bytes(-len(body) % 8)
+    length_field = len(body) | (length_crc & 0xFFF) << 20
+    return (
+        length_field.to_bytes(4, "little")
+        + crc32c(padded_body, length_crc).to_bytes(4, "little")
+        + padded_body
+    )
 
 
 @pytest.mark.parametrize(
@@ -175,11 +206,11 @@ def sealed(body: bytes) -> bytes:
     [(b"\x63\x92\x63\x01", "cannot be decoded"), (b"\x05\x92\x06\xc3", "a record's type is wrong")],
 )
 def test_records_of_an_unknown_kind_are_damage(body: bytes, reason: str) -> None:
-    scan = scan_segment(HEADER + sealed(body) + bytes(1_024))
+    scan = scan_segment(HEADER + with_record_header(body) + bytes(1_024))
     assert scan.verdict is Verdict.DAMAGED
     assert reason in scan.reason
 
 
-def test_a_record_over_the_limit_is_refused() -> None:
+def test_record_over_the_limit_is_refused() -> None:
     with pytest.raises(AssertionError, match="over the limit"):
-        encode_record(value(1, RECORD_BYTES_MAX), SEED)
+        encode_record(accepted_value(1, RECORD_BYTES_MAX), CHECKSUM_SEED)
