@@ -1,4 +1,4 @@
-"""Appending, group commit, rolling, dropping, and what recovery makes of every kind of harm."""
+"""The journal: appending, group commit, starting and dropping segments, and recovery from damage."""
 
 from __future__ import annotations
 
@@ -26,12 +26,21 @@ from consensus.storage.segments import RecoveredJournal, SegmentHeadState, segme
 from tests.storage.faulty import FaultyFiles, flip, zero
 from tests.waiting import until
 
-NODE, INCARNATION, SIZE = 2, 5, 1 << 16
+NODE = 2
+INCARNATION = 5
+"""The number that increases with each reset of the whole bank."""
+SIZE = 1 << 16
+"""The size of a segment, which is one file of the journal."""
+LARGE_VALUE_BYTES = 9_000
+"""Seven values of this size fill a segment."""
 PROMISED = Ballot(1, 1)
 
 
 class Shelf:
-    """A journal's folder, with the journal's callbacks recorded."""
+    """Creates, recovers and opens a journal in one folder, and records what its callbacks report.
+
+    The ``shelf`` fixture provides an instance whose journal is already created.
+    """
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -47,12 +56,12 @@ class Shelf:
     def recover(self, checkpoint: int = 0) -> RecoveredJournal:
         return segments.recover(self.files, self.folder, NODE, INCARNATION, SIZE, checkpoint)
 
-    def open(self, found: RecoveredJournal | None = None) -> Journal:
+    def open(self, recovered: RecoveredJournal | None = None) -> Journal:
         loop = asyncio.get_running_loop()
         journal = Journal(
             self.files,
             self.folder,
-            found or self.recover(),
+            recovered or self.recover(),
             SIZE,
             loop.call_soon_threadsafe,
             self._on_synced,
@@ -68,56 +77,57 @@ class Shelf:
         self.failures.append(error)
 
     async def write(self, *records: Record) -> None:
-        """Append to a fresh opening of the journal, sync, close."""
+        """Open the journal, append the records, wait until they are synced, and close it."""
         journal = self.open()
         for record in records:
             journal.append(record, getattr(record, "slot", 0))
-        journal.flush(0)
+        journal.flush(now_us=0)
         await until(lambda: journal.synced == len(records))
         assert journal.close()
 
-    def path(self, number: int) -> Path:
-        return segment_path(self.folder, number)
+    def path(self, segment_number: int) -> Path:
+        return segment_path(self.folder, segment_number)
 
     def names(self) -> list[str]:
         return self.files.names(self.folder)
 
 
 def value(slot: int, size: int = 100) -> AcceptedValue:
-    return AcceptedValue(Ballot(1, 1), slot, b"\xcd" * size, slot - 1)
+    return AcceptedValue(Ballot(1, 1), slot, b"\xcd" * size, watermark=slot - 1)
 
 
-HEAD = SegmentHead(INCARNATION, PROMISED, 0, False)
+HEAD = SegmentHead(INCARNATION, PROMISED, watermark=0, learner=False)
+"""The first record (*head*) of a new journal. The watermark is the slot up to which the log is chosen."""
 
 
-async def test_what_was_synced_is_there_after_reopening(shelf: Shelf) -> None:
-    content = [Promised(Ballot(2, 2)), value(1), ChosenValue(Ballot(1, 1), 2, b"x"), Watermark(2)]
-    await shelf.write(*content)
-    found = shelf.recover()
-    assert found.records == [HEAD, *content]
-    assert found.tracked == SegmentHeadState(Ballot(2, 2), 2, False)
-    assert (found.loss, found.closed, found.current.slot) == ("", {}, 2)
-    shelf.files.close(found.current.fd)
+async def test_synced_records_are_recovered(shelf: Shelf) -> None:
+    records = [Promised(Ballot(2, 2)), value(1), ChosenValue(Ballot(1, 1), 2, b"x"), Watermark(2)]
+    await shelf.write(*records)
+    recovered = shelf.recover()
+    assert recovered.records == [HEAD, *records]
+    assert recovered.tracked == SegmentHeadState(Ballot(2, 2), watermark=2, learner=False)
+    assert (recovered.loss, recovered.closed, recovered.current.slot) == ("", {}, 2)
+    shelf.files.close(recovered.current.fd)
 
 
-async def test_a_journal_goes_on_where_it_was(shelf: Shelf) -> None:
+async def test_reopened_journal_appends_after_its_last_record(shelf: Shelf) -> None:
     for slot in range(1, 5):
         await shelf.write(value(slot))
-    found = shelf.recover()
-    assert found.records == [HEAD, *[value(slot) for slot in range(1, 5)]]
-    shelf.files.close(found.current.fd)
+    recovered = shelf.recover()
+    assert recovered.records == [HEAD, *[value(slot) for slot in range(1, 5)]]
+    shelf.files.close(recovered.current.fd)
 
 
-async def test_what_gathers_during_a_sync_goes_out_with_the_next(shelf: Shelf) -> None:
+async def test_records_flushed_during_a_sync_share_the_next_write(shelf: Shelf) -> None:
     journal = shelf.open()
-    shelf.files.gate.clear()
-    shelf.files.entered.clear()
+    shelf.files.gate.clear()  # writes block until the gate is set again
+    shelf.files.entered.clear()  # the next write sets this event when it reaches the gate
     journal.append(value(1), 1)
-    journal.flush(10)
+    journal.flush(now_us=10)
     assert await asyncio.to_thread(shelf.files.entered.wait, 10)
     for slot in range(2, 12):
         journal.append(value(slot), slot)
-        journal.flush(20)
+        journal.flush(now_us=20)
     assert journal.oldest_unsynced_age_us(110) == 100
     assert shelf.synced == []
     shelf.files.gate.set()
@@ -128,80 +138,86 @@ async def test_what_gathers_during_a_sync_goes_out_with_the_next(shelf: Shelf) -
     assert scan_segment(shelf.path(1).read_bytes()).records[1:] == [value(slot) for slot in range(1, 12)]
 
 
-async def test_nothing_is_written_before_flush_and_an_empty_flush_writes_nothing(shelf: Shelf) -> None:
+async def test_empty_flush_and_append_write_nothing_until_close(shelf: Shelf) -> None:
     journal = shelf.open()
-    journal.flush(0)
+    journal.flush(now_us=0)
     journal.append(value(1), 1)
     assert journal.position == 1
     assert journal.close()
-    assert len(shelf.files.writes) == 1
+    assert len(shelf.files.writes) == 1  # the write made by close()
 
 
-async def test_segments_follow_each_other_and_repeat_the_promise(shelf: Shelf) -> None:
-    content: list[Record] = [Promised(Ballot(3, 3))]
-    content += [AcceptedValue(Ballot(3, 3), slot, b"\xcd" * 9_000, slot - 1) for slot in range(1, 30)]
-    await shelf.write(*content)
-    found = shelf.recover()
-    assert [record for record in found.records if not isinstance(record, SegmentHead)] == content
-    assert found.closed == {1: 7, 2: 14, 3: 21, 4: 28}
+async def test_new_segment_repeats_the_promise_in_its_head(shelf: Shelf) -> None:
+    records: list[Record] = [Promised(Ballot(3, 3))]
+    records += [
+        AcceptedValue(Ballot(3, 3), slot, b"\xcd" * LARGE_VALUE_BYTES, slot - 1) for slot in range(1, 30)
+    ]
+    await shelf.write(*records)
+    recovered = shelf.recover()
+    assert [record for record in recovered.records if not isinstance(record, SegmentHead)] == records
+    assert recovered.closed == {1: 7, 2: 14, 3: 21, 4: 28}  # the highest slot, by segment number
     assert scan_segment(shelf.path(3).read_bytes()).records[0] == SegmentHead(
-        INCARNATION, Ballot(3, 3), 13, False
+        INCARNATION, Ballot(3, 3), watermark=13, learner=False
     )
-    shelf.files.close(found.current.fd)
+    shelf.files.close(recovered.current.fd)
 
 
 async def test_a_record_larger_than_a_segment_is_kept(shelf: Shelf) -> None:
-    content = [value(1), value(2, 3 * SIZE), value(3)]
-    await shelf.write(*content)
-    found = shelf.recover()
-    assert [record for record in found.records if not isinstance(record, SegmentHead)] == content
-    shelf.files.close(found.current.fd)
+    records = [value(1), value(2, 3 * SIZE), value(3)]
+    await shelf.write(*records)
+    recovered = shelf.recover()
+    assert [record for record in recovered.records if not isinstance(record, SegmentHead)] == records
+    shelf.files.close(recovered.current.fd)
 
 
 async def test_segments_below_a_checkpoint_are_dropped_but_never_the_current_one(shelf: Shelf) -> None:
     journal = shelf.open()
     for slot in range(1, 30):
-        journal.append(value(slot, 9_000), slot)
-    journal.flush(0)
+        journal.append(value(slot, LARGE_VALUE_BYTES), slot)
+    journal.flush(now_us=0)
     await until(lambda: journal.synced == 29)
-    used = journal.bytes_used
+    bytes_before_drop = journal.bytes_used
     journal.drop_below(20)
     await until(lambda: not shelf.path(2).exists())
     assert shelf.path(3).exists()
-    assert journal.bytes_used == used - 2 * SIZE
-    # A call while a drop is under way does nothing; the next checkpoint calls again.
+    assert journal.bytes_used == bytes_before_drop - 2 * SIZE
+    # drop_below() does nothing while the previous drop is still running, so call it until it has an effect.
     await until(lambda: journal.drop_below(29) or not shelf.path(4).exists())
     assert journal.close()
-    found = shelf.recover(checkpoint=29)
-    shelf.files.close(found.current.fd)
-    assert found.loss == ""
-    assert found.records == [SegmentHead(INCARNATION, PROMISED, 27, False), value(29, 9_000)]
+    recovered = shelf.recover(checkpoint=29)
+    shelf.files.close(recovered.current.fd)
+    assert recovered.loss == ""
+    assert recovered.records == [
+        SegmentHead(INCARNATION, PROMISED, watermark=27, learner=False),
+        value(29, LARGE_VALUE_BYTES),
+    ]
 
 
-async def test_a_checkpoint_older_than_the_journal_is_a_loss(shelf: Shelf) -> None:
-    await shelf.write(*[value(slot, 9_000) for slot in range(1, 10)])
+async def test_gap_between_checkpoint_and_journal_is_reported_as_a_loss(shelf: Shelf) -> None:
+    """A *loss* means that synced data may be missing. It makes the node a learner, which does not vote."""
+    await shelf.write(*[value(slot, LARGE_VALUE_BYTES) for slot in range(1, 10)])
     journal = shelf.open()
     journal.append(value(10), 10)
     journal.drop_below(7)
     assert journal.close()
-    found = shelf.recover(checkpoint=6)
-    shelf.files.close(found.current.fd)
-    assert found.loss == "the checkpoint is at slot 6, but the journal begins after 7"
-    again = shelf.recover(checkpoint=7)
-    shelf.files.close(again.current.fd)
-    assert (again.loss, again.tracked.learner) == ("", True)
+    recovered = shelf.recover(checkpoint=6)
+    shelf.files.close(recovered.current.fd)
+    assert recovered.loss == "the checkpoint is at slot 6, but the journal begins after 7"
+    recovered_again = shelf.recover(checkpoint=7)
+    shelf.files.close(recovered_again.current.fd)
+    assert (recovered_again.loss, recovered_again.tracked.learner) == ("", True)
 
 
 async def test_nothing_is_dropped_before_the_new_head_is_synced(shelf: Shelf) -> None:
     journal = shelf.open()
     for slot in range(1, 7):
-        journal.append(value(slot, 9_000), slot)
-    journal.flush(0)
+        journal.append(value(slot, LARGE_VALUE_BYTES), slot)
+    journal.flush(now_us=0)
     await until(lambda: journal.synced == 6)
-    shelf.files.gate.clear()
+    shelf.files.gate.clear()  # writes block until the gate is set again
     for slot in range(7, 10):
-        journal.append(value(slot, 9_000), slot)
-    journal.flush(0)
+        journal.append(value(slot, LARGE_VALUE_BYTES), slot)
+    journal.flush(now_us=0)
     journal.drop_below(9)
     shelf.files.gate.set()
     await until(lambda: journal.synced == 9)
@@ -211,30 +227,30 @@ async def test_nothing_is_dropped_before_the_new_head_is_synced(shelf: Shelf) ->
 
 
 @pytest.mark.parametrize(
-    ("code", "words"),
+    ("error_number", "expected_text"),
     [(errno.ENOSPC, "the disk is full"), (errno.EIO, "input/output error"), (errno.EROFS, "read-only")],
 )
-async def test_a_failed_write_is_final(shelf: Shelf, code: int, words: str) -> None:
+async def test_a_failed_write_is_final(shelf: Shelf, error_number: int, expected_text: str) -> None:
     journal = shelf.open()
-    shelf.files.error = code
+    shelf.files.error = error_number
     journal.append(value(1), 1)
-    journal.flush(0)
+    journal.flush(now_us=0)
     await until(lambda: bool(shelf.failures))
-    assert words in str(shelf.failures[0])
+    assert expected_text in str(shelf.failures[0])
     assert str(shelf.path(1)) in str(shelf.failures[0])
     shelf.files.error = None
     journal.append(value(2), 2)
-    journal.flush(0)
+    journal.flush(now_us=0)
     journal.close()
     await asyncio.sleep(0)
     assert (shelf.synced, journal.synced, len(shelf.failures)) == ([], 0, 1)
 
 
-async def test_a_segment_that_cannot_be_made_is_final(shelf: Shelf) -> None:
+async def test_failure_to_create_a_segment_is_reported(shelf: Shelf) -> None:
     journal = shelf.open()
     shelf.files.error_on_open = errno.ENOSPC
     journal.append(value(1, SIZE // 2 + 100), 1)
-    journal.flush(0)
+    journal.flush(now_us=0)
     await until(lambda: bool(shelf.failures))
     assert "the disk is full" in str(shelf.failures[0])
 
@@ -242,33 +258,33 @@ async def test_a_segment_that_cannot_be_made_is_final(shelf: Shelf) -> None:
 # --- recovery ----------------------------------------------------------------
 
 
-async def test_a_torn_tail_is_cut_and_the_rest_stands_in_a_new_file(shelf: Shelf) -> None:
+async def test_torn_tail_is_removed_by_copying_the_rest_to_a_new_file(shelf: Shelf) -> None:
     await shelf.write(value(1), value(2, 2_000))
-    before = shelf.path(1).read_bytes()
-    end = scan_segment(before).end
-    cut = (end // SECTOR_BYTES - 1) * SECTOR_BYTES
-    zero(shelf.path(1), cut, cut + SECTOR_BYTES)
-    found = shelf.recover()
-    assert (found.records, found.loss) == ([HEAD, value(1)], "")
+    original_bytes = shelf.path(1).read_bytes()
+    records_end = scan_segment(original_bytes).end
+    torn_offset = (records_end // SECTOR_BYTES - 1) * SECTOR_BYTES
+    zero(shelf.path(1), torn_offset, torn_offset + SECTOR_BYTES)
+    recovered = shelf.recover()
+    assert (recovered.records, recovered.loss) == ([HEAD, value(1)], "")
     scan = scan_segment(shelf.path(1).read_bytes())
     assert (scan.verdict, scan.records) == (Verdict.CLEAN, [HEAD, value(1)])
-    assert scan.identity != scan_segment(before).identity
-    journal = shelf.open(found)
+    assert scan.identity != scan_segment(original_bytes).identity
+    journal = shelf.open(recovered)
     journal.append(value(2), 2)
     assert journal.close()
     assert scan_segment(shelf.path(1).read_bytes()).records == [HEAD, value(1), value(2)]
 
 
-async def test_a_flipped_bit_makes_a_learner_that_keeps_what_is_good(shelf: Shelf) -> None:
-    await shelf.write(*[value(slot, 9_000) for slot in range(1, 30)])
-    sound = shelf.recover()
-    shelf.files.close(sound.current.fd)
+async def test_flipped_bit_makes_a_learner_that_keeps_the_earlier_records(shelf: Shelf) -> None:
+    await shelf.write(*[value(slot, LARGE_VALUE_BYTES) for slot in range(1, 30)])
+    undamaged = shelf.recover()
+    shelf.files.close(undamaged.current.fd)
     flip(shelf.path(3), 30_000)
-    found = shelf.recover()
-    shelf.files.close(found.current.fd)
-    assert "segment 3 of the journal is damaged: a record's checksum is wrong" in found.loss
-    assert found.records == sound.records[: len(found.records)]
-    assert found.tracked.learner
+    recovered = shelf.recover()
+    shelf.files.close(recovered.current.fd)
+    assert "segment 3 of the journal is damaged: a record's checksum is wrong" in recovered.loss
+    assert recovered.records == undamaged.records[: len(recovered.records)]
+    assert recovered.tracked.learner
     assert shelf.names() == [
         "00000001.segment",
         "00000002.segment",
@@ -278,102 +294,103 @@ async def test_a_flipped_bit_makes_a_learner_that_keeps_what_is_good(shelf: Shel
         "00000005.damaged",
         "first",
     ]
-    again = shelf.recover()
-    shelf.files.close(again.current.fd)
-    assert again.loss == ""
-    assert again.tracked.learner
-    assert again.records == [*found.records, LearnerMark(True)]
+    recovered_again = shelf.recover()
+    shelf.files.close(recovered_again.current.fd)
+    assert recovered_again.loss == ""
+    assert recovered_again.tracked.learner
+    assert recovered_again.records == [*recovered.records, LearnerMark(True)]
 
 
 async def test_a_learner_may_become_a_voter_again(shelf: Shelf) -> None:
-    flip(shelf.path(1), HEADER_BYTES + 12)
-    found = shelf.recover()
-    assert found.tracked == SegmentHeadState(Ballot(0, 0), 0, True)
-    journal = shelf.open(found)
+    flip(shelf.path(1), HEADER_BYTES + 12)  # a bit in the first record
+    recovered = shelf.recover()
+    assert recovered.tracked == SegmentHeadState(Ballot(0, 0), watermark=0, learner=True)
+    journal = shelf.open(recovered)
     journal.append(Promised(Ballot(4, 1)))
     journal.append(LearnerMark(False))
     assert journal.close()
-    again = shelf.recover()
-    shelf.files.close(again.current.fd)
-    assert again.tracked == SegmentHeadState(Ballot(4, 1), 0, False)
+    recovered_again = shelf.recover()
+    shelf.files.close(recovered_again.current.fd)
+    assert recovered_again.tracked == SegmentHeadState(Ballot(4, 1), watermark=0, learner=False)
 
 
 async def test_a_torn_tail_in_a_closed_segment_is_damage(shelf: Shelf) -> None:
-    await shelf.write(*[value(slot, 9_000) for slot in range(1, 10)])
-    end = scan_segment(shelf.path(1).read_bytes()).end
-    zero(shelf.path(1), end - end % SECTOR_BYTES - SECTOR_BYTES, end)
-    found = shelf.recover()
-    shelf.files.close(found.current.fd)
-    assert "segment 1 of the journal is damaged" in found.loss
+    await shelf.write(*[value(slot, LARGE_VALUE_BYTES) for slot in range(1, 10)])
+    records_end = scan_segment(shelf.path(1).read_bytes()).end
+    zero(shelf.path(1), records_end - records_end % SECTOR_BYTES - SECTOR_BYTES, records_end)
+    recovered = shelf.recover()
+    shelf.files.close(recovered.current.fd)
+    assert "segment 1 of the journal is damaged" in recovered.loss
 
 
 async def test_a_new_segment_whose_first_write_is_torn_counts_as_empty(shelf: Shelf) -> None:
-    await shelf.write(*[value(slot, 9_000) for slot in range(1, 9)])
+    await shelf.write(*[value(slot, LARGE_VALUE_BYTES) for slot in range(1, 9)])
     zero(shelf.path(2), HEADER_BYTES, SIZE)
-    found = shelf.recover()
-    shelf.files.close(found.current.fd)
-    assert found.loss == ""
-    assert found.records == [HEAD, *[value(slot, 9_000) for slot in range(1, 8)]]
-    head = SegmentHead(INCARNATION, PROMISED, 6, False)
+    recovered = shelf.recover()
+    shelf.files.close(recovered.current.fd)
+    assert recovered.loss == ""
+    assert recovered.records == [HEAD, *[value(slot, LARGE_VALUE_BYTES) for slot in range(1, 8)]]
+    head = SegmentHead(INCARNATION, PROMISED, watermark=6, learner=False)
     assert scan_segment(shelf.path(2).read_bytes()).records == [head]
 
 
-@pytest.mark.parametrize("number", [1, 2])
-async def test_a_missing_segment_is_a_loss(shelf: Shelf, number: int) -> None:
-    await shelf.write(*[value(slot, 9_000) for slot in range(1, 20)])
-    shelf.path(number).unlink()
-    found = shelf.recover()
-    shelf.files.close(found.current.fd)
-    assert found.loss == f"segment {number} of the journal is missing"
-    assert len(found.records) == (0 if number == 1 else 8)
-    again = shelf.recover()
-    shelf.files.close(again.current.fd)
-    assert (again.loss, again.tracked.learner) == ("", True)
+@pytest.mark.parametrize("segment_number", [1, 2])
+async def test_a_missing_segment_is_a_loss(shelf: Shelf, segment_number: int) -> None:
+    await shelf.write(*[value(slot, LARGE_VALUE_BYTES) for slot in range(1, 20)])
+    shelf.path(segment_number).unlink()
+    recovered = shelf.recover()
+    shelf.files.close(recovered.current.fd)
+    assert recovered.loss == f"segment {segment_number} of the journal is missing"
+    assert len(recovered.records) == (0 if segment_number == 1 else 8)  # 8: the head and seven values
+    recovered_again = shelf.recover()
+    shelf.files.close(recovered_again.current.fd)
+    assert (recovered_again.loss, recovered_again.tracked.learner) == ("", True)
 
 
-async def test_an_empty_folder_is_a_loss(shelf: Shelf) -> None:
+async def test_journal_without_segments_is_a_loss(shelf: Shelf) -> None:
     shelf.path(1).unlink()
-    found = shelf.recover()
-    shelf.files.close(found.current.fd)
-    assert found.loss == "segment 1 of the journal is missing"
+    recovered = shelf.recover()
+    shelf.files.close(recovered.current.fd)
+    assert recovered.loss == "segment 1 of the journal is missing"
 
 
 async def test_a_segment_of_another_node_is_a_loss(shelf: Shelf, tmp_path: Path) -> None:
     segments.create(shelf.files, tmp_path / "other", NODE + 1, INCARNATION, SegmentHeadState(), SIZE)
     segment_path(tmp_path / "other", 1).replace(shelf.path(1))
-    found = shelf.recover()
-    shelf.files.close(found.current.fd)
-    assert found.loss == "segment 1 of the journal was written by node 3 as 1"
+    recovered = shelf.recover()
+    shelf.files.close(recovered.current.fd)
+    assert recovered.loss == "segment 1 of the journal was written by node 3 as 1"
 
 
 async def test_a_segment_without_its_head_is_a_loss(shelf: Shelf) -> None:
     zero(shelf.path(1), HEADER_BYTES, SIZE)
-    found = shelf.recover()
-    shelf.files.close(found.current.fd)
-    assert found.loss == "segment 1 of the journal does not start with its head"
+    recovered = shelf.recover()
+    shelf.files.close(recovered.current.fd)
+    assert recovered.loss == "segment 1 of the journal does not start with its head"
 
 
-async def test_a_damaged_first_file_is_a_loss_once(shelf: Shelf) -> None:
+async def test_damaged_file_named_first_is_reported_as_a_loss_only_once(shelf: Shelf) -> None:
     await shelf.write(value(1))
+    # The file "first" holds the number of the oldest segment that must exist.
     (shelf.folder / "first").write_text("nonsense")
-    found = shelf.recover()
-    shelf.files.close(found.current.fd)
-    assert found.loss == "the journal's file 'first' is damaged"
-    again = shelf.recover()
-    shelf.files.close(again.current.fd)
-    assert (again.loss, again.tracked.learner) == ("", True)
+    recovered = shelf.recover()
+    shelf.files.close(recovered.current.fd)
+    assert recovered.loss == "the journal's file 'first' is damaged"
+    recovered_again = shelf.recover()
+    shelf.files.close(recovered_again.current.fd)
+    assert (recovered_again.loss, recovered_again.tracked.learner) == ("", True)
 
 
 async def test_leftovers_of_a_crash_are_removed(shelf: Shelf) -> None:
-    await shelf.write(*[value(slot, 9_000) for slot in range(1, 20)])
-    kept = shelf.path(1).read_bytes()
+    await shelf.write(*[value(slot, LARGE_VALUE_BYTES) for slot in range(1, 20)])
+    dropped_segment = shelf.path(1).read_bytes()
     journal = shelf.open()
     journal.append(value(20), 20)
     journal.drop_below(10)
     assert journal.close()
-    shelf.path(1).write_bytes(kept)
+    shelf.path(1).write_bytes(dropped_segment)
     (shelf.folder / "00000009.new").write_bytes(b"half")
-    found = shelf.recover(checkpoint=10)
-    shelf.files.close(found.current.fd)
-    assert found.loss == ""
+    recovered = shelf.recover(checkpoint=10)
+    shelf.files.close(recovered.current.fd)
+    assert recovered.loss == ""
     assert shelf.names() == ["00000002.segment", "00000003.segment", "first"]

@@ -1,4 +1,7 @@
-"""Kernels, sandboxes and file systems that lack a system call: as durable, or said plainly."""
+"""Storage where the kernel, a sandbox or the file system refuses a system call.
+
+The storage layer must either find another way that is just as durable, or fail with a clear message.
+"""
 
 from __future__ import annotations
 
@@ -22,34 +25,34 @@ from tests.storage.test_journal import Shelf, value
 from tests.waiting import until
 
 
-class Calls:
-    """Records system calls, and refuses some."""
+class SystemCallSpy:
+    """Records the names of system calls as they are made, and can make them fail."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.names: list[str] = []
         self._monkeypatch = monkeypatch
 
-    def watch(self, name: str, refusal: int = 0) -> None:
-        """``refusal``: the error number that the call fails with; 0 lets it through."""
-        call = getattr(os, name)
+    def watch(self, name: str, error_number: int = 0) -> None:
+        """Record calls of ``os.<name>``. Unless ``error_number`` is 0, they fail with that error."""
+        real_call = getattr(os, name)
 
-        def called(*args: Any) -> Any:
+        def recording_call(*args: Any) -> Any:
             self.names.append(name)
-            if refusal:
-                raise OSError(refusal, os.strerror(refusal))
-            return call(*args)
+            if error_number:
+                raise OSError(error_number, os.strerror(error_number))
+            return real_call(*args)
 
-        self._monkeypatch.setattr(os, name, called)
+        self._monkeypatch.setattr(os, name, recording_call)
         if name == "fdatasync":
-            self._monkeypatch.setattr(files_module, "_fdatasync", called)
+            self._monkeypatch.setattr(files_module, "_fdatasync", recording_call)
 
 
 @pytest.fixture
-def calls(monkeypatch: pytest.MonkeyPatch) -> Calls:
-    return Calls(monkeypatch)
+def system_calls(monkeypatch: pytest.MonkeyPatch) -> SystemCallSpy:
+    return SystemCallSpy(monkeypatch)
 
 
-def write(files: Files, path: Path, *pieces: bytes) -> None:
+def write_pieces(files: Files, path: Path, *pieces: bytes) -> None:
     fd = files.open(path)
     offset = 0
     for piece in pieces:
@@ -58,94 +61,102 @@ def write(files: Files, path: Path, *pieces: bytes) -> None:
     files.close(fd)
 
 
-def test_a_write_that_syncs_is_one_system_call(calls: Calls, tmp_path: Path) -> None:
+def test_durable_write_is_one_system_call(system_calls: SystemCallSpy, tmp_path: Path) -> None:
     for name in ("pwritev", "pwrite", "fdatasync", "fsync"):
-        calls.watch(name)
-    write(Files(), tmp_path / "file", b"one", b"two")
-    assert calls.names == ["pwritev", "pwritev"]
+        system_calls.watch(name)
+    write_pieces(Files(), tmp_path / "file", b"one", b"two")
+    assert system_calls.names == ["pwritev", "pwritev"]
 
 
-@pytest.mark.parametrize("refusal", [errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL, errno.EPERM])
-def test_a_refused_write_that_syncs_becomes_a_write_and_a_sync(
-    calls: Calls, tmp_path: Path, refusal: int
+@pytest.mark.parametrize("error_number", [errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL, errno.EPERM])
+def test_refused_pwritev_falls_back_to_pwrite_and_fdatasync(
+    system_calls: SystemCallSpy, tmp_path: Path, error_number: int
 ) -> None:
-    calls.watch("pwritev", refusal)
-    calls.watch("pwrite")
-    calls.watch("fdatasync")
-    write(Files(), tmp_path / "file", b"one", b"two")
-    assert calls.names == ["pwritev", "pwrite", "fdatasync", "pwrite", "fdatasync"], "it is asked for once"
+    system_calls.watch("pwritev", error_number)
+    system_calls.watch("pwrite")
+    system_calls.watch("fdatasync")
+    write_pieces(Files(), tmp_path / "file", b"one", b"two")
+    assert system_calls.names == ["pwritev", "pwrite", "fdatasync", "pwrite", "fdatasync"], (
+        "pwritev is tried only once"
+    )
     assert (tmp_path / "file").read_bytes() == b"onetwo"
 
 
-@pytest.mark.parametrize("failure", [errno.EIO, errno.ENOSPC])
-def test_a_failed_write_is_not_tried_another_way(calls: Calls, tmp_path: Path, failure: int) -> None:
-    calls.watch("pwritev", failure)
-    calls.watch("pwrite")
-    with pytest.raises(OSError, match=os.strerror(failure)):
-        write(Files(), tmp_path / "file", b"one")
-    assert calls.names == ["pwritev"]
+@pytest.mark.parametrize("error_number", [errno.EIO, errno.ENOSPC])
+def test_disk_error_in_a_write_triggers_no_fallback(
+    system_calls: SystemCallSpy, tmp_path: Path, error_number: int
+) -> None:
+    system_calls.watch("pwritev", error_number)
+    system_calls.watch("pwrite")
+    with pytest.raises(OSError, match=os.strerror(error_number)):
+        write_pieces(Files(), tmp_path / "file", b"one")
+    assert system_calls.names == ["pwritev"]
 
 
-def test_a_folder_that_cannot_be_synced_has_everything_synced(calls: Calls, tmp_path: Path) -> None:
-    calls.watch("fsync", errno.EINVAL)
-    calls.watch("sync")
+def test_unsupported_folder_fsync_falls_back_to_a_global_sync(
+    system_calls: SystemCallSpy, tmp_path: Path
+) -> None:
+    system_calls.watch("fsync", errno.EINVAL)
+    system_calls.watch("sync")
     files = Files()
     files.sync_folder(tmp_path)
     files.sync_folder(tmp_path)
-    assert calls.names == ["fsync", "sync", "sync"]
+    assert system_calls.names == ["fsync", "sync", "sync"]
 
 
-def test_a_disk_that_fails_to_sync_a_folder_is_not_passed_over(calls: Calls, tmp_path: Path) -> None:
-    calls.watch("fsync", errno.EIO)
+def test_disk_error_in_a_folder_sync_is_raised(system_calls: SystemCallSpy, tmp_path: Path) -> None:
+    system_calls.watch("fsync", errno.EIO)
     with pytest.raises(OSError, match=os.strerror(errno.EIO)):
         Files().sync_folder(tmp_path)
 
 
-@pytest.mark.parametrize("refusal", [errno.ENOLCK, errno.ENOSYS, errno.EOPNOTSUPP])
-def test_a_file_system_without_locks_is_said_plainly(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, refusal: int
+@pytest.mark.parametrize("error_number", [errno.ENOLCK, errno.ENOSYS, errno.EOPNOTSUPP])
+def test_file_system_without_locks_gives_a_clear_error(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, error_number: int
 ) -> None:
     def flock(fd: int, operation: int) -> None:
-        raise OSError(refusal, os.strerror(refusal))
+        raise OSError(error_number, os.strerror(error_number))
 
     monkeypatch.setattr(fcntl, "flock", flock)
     with pytest.raises(
         StorageError, match=r"locking .*node-1 failed: .*choose a data folder on a local disk"
     ):
-        NodeFolder(tmp_path, 1, Ballot(1, 1), 0)
+        NodeFolder(tmp_path, node=1, first=Ballot(1, 1), segment_bytes=0)
 
 
-def test_an_earlier_incarnation_that_cannot_be_removed_does_no_harm(
+def test_failed_removal_of_an_old_incarnation_is_retried_at_the_next_start(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    folder = NodeFolder(tmp_path, 1, Ballot(1, 1), 0)
+    """Each reset of the bank starts a new *incarnation*, which has its own subfolder."""
+    folder = NodeFolder(tmp_path, node=1, first=Ballot(1, 1), segment_bytes=0)
     folder.files.close(folder.start(bootstrap=True).journal.current.fd)
     with monkeypatch.context() as patched:
-        busy = OSError(errno.ENOTEMPTY, os.strerror(errno.ENOTEMPTY))
-        patched.setattr(shutil, "rmtree", lambda path: (_ for _ in ()).throw(busy))
-        opened = folder.begin(2, learner=False)
-    folder.files.close(opened.journal.current.fd)
-    assert opened.recovered.incarnation == 2
-    again = folder.start(bootstrap=False)
-    folder.files.close(again.journal.current.fd)
+        not_empty_error = OSError(errno.ENOTEMPTY, os.strerror(errno.ENOTEMPTY))
+        # A lambda cannot contain ``raise``, so this one throws the error into an empty generator.
+        patched.setattr(shutil, "rmtree", lambda path: (_ for _ in ()).throw(not_empty_error))
+        after_reset = folder.begin(2, learner=False)
+    folder.files.close(after_reset.journal.current.fd)
+    assert after_reset.recovered.incarnation == 2
+    after_restart = folder.start(bootstrap=False)
+    folder.files.close(after_restart.journal.current.fd)
     folder.close()
-    assert again.recovered.incarnation == 2
+    assert after_restart.recovered.incarnation == 2
     assert [path.name for path in folder.path.glob("incarnation-*")] == ["incarnation-2"]
 
 
-async def test_a_journal_goes_on_without_further_threads(
+async def test_journal_keeps_working_when_no_thread_can_be_started(
     shelf: Shelf, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     journal = shelf.open()
 
-    def refuse(_: threading.Thread) -> None:
+    def refuse_to_start(_: threading.Thread) -> None:
         raise RuntimeError("can't start new thread")
 
     with monkeypatch.context() as patched:
-        patched.setattr(threading.Thread, "start", refuse)
-        for slot in range(1, 20):
+        patched.setattr(threading.Thread, "start", refuse_to_start)
+        for slot in range(1, 20):  # seven values of this size fill a segment
             journal.append(value(slot, 9_000), slot)
-            journal.flush(0)
+            journal.flush(now_us=0)
         await until(lambda: journal.synced == 19)
         journal.drop_below(10)
     assert shelf.path(3).exists()
@@ -154,16 +165,16 @@ async def test_a_journal_goes_on_without_further_threads(
     assert shelf.failures == []
 
 
-async def test_a_checkpoint_without_a_thread_is_said_plainly(
+async def test_checkpoint_reports_a_clear_error_when_no_thread_can_be_started(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    desk = Desk(tmp_path / "checkpoint.sqlite3")
+    checkpoints = Desk(tmp_path / "checkpoint.sqlite3")
 
-    def refuse(_: threading.Thread) -> None:
+    def refuse_to_start(_: threading.Thread) -> None:
         raise RuntimeError("can't start new thread")
 
     with monkeypatch.context() as patched:
-        patched.setattr(threading.Thread, "start", refuse)
-        await desk.write(Rows(1, []))
-    assert "no thread for a checkpoint can be started; raise the limit" in str(desk.failures[0])
-    assert desk.writer.stop(1)
+        patched.setattr(threading.Thread, "start", refuse_to_start)
+        await checkpoints.write(Rows(slot=1, rows=[]))
+    assert "no thread for a checkpoint can be started; raise the limit" in str(checkpoints.failures[0])
+    assert checkpoints.writer.stop(1)

@@ -1,4 +1,7 @@
-"""Banks of stand-in workers: what starts, watches and ends processes is tested without the bank in them."""
+"""Fixtures for testing how processes are started, watched and stopped.
+
+The banks here do not run real nodes. Each node is a *stand-in*: the small program ``stand_in.py``.
+"""
 
 from __future__ import annotations
 
@@ -18,33 +21,51 @@ from consensus.supervisor import ports
 from consensus.supervisor.launcher import LocalBank
 from tests.supervisor.small_journals import generate_small
 
-STAND_IN = Path(__file__).with_name("stand_in.py")
+STAND_IN_PATH = Path(__file__).with_name("stand_in.py")
 ROOT = Path(__file__).parents[2]
 
 IDLE_MAX_S = 1.5
-COMPUTE = """
+"""A short limit on how long a starting process may go without progress."""
+SLOW_START_PROGRAM = """
 import time
 for _ in range(4):
     until = time.process_time() + 0.12
     while time.process_time() < until: pass
     time.sleep(0.4)
 """
-"""A start that takes longer than ``IDLE_MAX_S``. Each burst uses enough CPU time to count as progress."""
+"""A program that imitates a slow start, which takes longer than ``IDLE_MAX_S``.
+
+It computes in four bursts, and each burst uses enough CPU time to count as progress.
+"""
 
 
 def command_of(topology: Topology) -> Callable[[Node, Path, Path, bool], list[str]]:
-    """The command lines of stand-ins for the nodes of ``topology``."""
+    """Return a function that builds the command line of the stand-in for a node of ``topology``."""
 
     def command(node: Node, _config: Path, data: Path, bootstrap: bool) -> list[str]:
-        leads = topology.cluster_by_node[node.id].first_leader == node.id
-        told = [str(node.id), node.host, str(node.port), str(data), "leader" if leads else "follower"]
-        # Without the installed packages, an interpreter starts in a third of the time.
-        return [sys.executable, "-I", "-S", str(STAND_IN), *told, *(["--bootstrap"] if bootstrap else [])]
+        is_leader = topology.cluster_by_node[node.id].first_leader == node.id
+        arguments = [
+            str(node.id),
+            node.host,
+            str(node.port),
+            str(data),
+            "leader" if is_leader else "follower",
+        ]
+        # -I and -S skip the installed packages, so the interpreter starts in a third of the time.
+        return [
+            sys.executable,
+            "-I",
+            "-S",
+            str(STAND_IN_PATH),
+            *arguments,
+            *(["--bootstrap"] if bootstrap else []),
+        ]
 
     return command
 
 
 async def probe(node: Node, _secret: str) -> dict[str, Any]:
+    """Ask a stand-in for its status."""
     reader, writer = await asyncio.open_connection(node.host, node.port)
     try:
         line = await reader.readline()
@@ -52,22 +73,25 @@ async def probe(node: Node, _secret: str) -> dict[str, Any]:
         writer.close()
     if not line:
         raise ConnectionResetError
-    answer: dict[str, Any] = json.loads(line)
-    return answer
+    status: dict[str, Any] = json.loads(line)
+    return status
 
 
 def small_topology(clusters: int = 1, nodes: int = 3) -> Topology:
+    """A topology on free ports, with 30 accounts and ``nodes`` nodes per cluster."""
     return topology_file.with_ports(generate_small(clusters, nodes, 30), ports.free_ports(clusters * nodes))
 
 
 @pytest.fixture
 def small_journals(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Topologies that are generated in this process have small journal segments."""
+    """Give small journal segments to all topologies that are generated in this process."""
     monkeypatch.setattr(topology_file, "generate", generate_small)
 
 
 @pytest.fixture
 def make_bank(tmp_path: Path) -> Callable[..., LocalBank]:
+    """A factory for banks that are not yet started. ``mode`` makes them misbehave; see ``stand_in.py``."""
+
     def make(topology: Topology | None = None, mode: str = "", **options: Any) -> LocalBank:
         environment = {**os.environ, "STAND_IN": mode}
         environment.pop("PAXOS_BANK_SECRET", None)
@@ -86,14 +110,15 @@ def make_bank(tmp_path: Path) -> Callable[..., LocalBank]:
 
 @pytest.fixture
 async def bank(make_bank: Callable[..., LocalBank]) -> AsyncIterator[LocalBank]:
-    async with make_bank() as running:
-        yield running
+    async with make_bank() as running_bank:
+        yield running_bank
 
 
 def lives(pid: int) -> bool:
-    """Whether the process runs (a zombie does not)."""
+    """Whether the process is alive. A zombie counts as dead."""
     try:
+        # The state is the first field after the program's name, which is in parentheses.
         state = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()[0]
     except OSError:
         return False
-    return state not in "ZX"
+    return state not in "ZX"  # Z: zombie, X: dead

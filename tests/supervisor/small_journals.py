@@ -1,7 +1,9 @@
 """Small journal segments for code that generates its own topology.
 
-Each node zeroes a segment at every start and reset, which with the default size is a third of their cost.
-``python -m tests.supervisor.small_journals SCRIPT ARGUMENTS`` runs a script with small ones; the fixture
+At every start and reset, each node fills a journal segment with zeros. With the default segment size, that
+accounts for a third of the cost of the start or reset.
+
+``python -m tests.supervisor.small_journals SCRIPT ARGUMENTS`` runs a script with small segments. The fixture
 ``small_journals`` does the same for the test's own process.
 """
 
@@ -19,11 +21,11 @@ from consensus.protocol.topology_file import generate
 
 SEGMENT_BYTES = 256 << 10
 WITH_SMALL_JOURNALS = ("-m", "tests.supervisor.small_journals")
-"""The interpreter's arguments before the name of the script."""
+"""Put these arguments between the interpreter and a script to run the script with small segments."""
 
 
-def generate_small(*sizes: Any, **named: Any) -> Topology:
-    topology = generate(*sizes, **named)
+def generate_small(*args: Any, **kwargs: Any) -> Topology:
+    topology = generate(*args, **kwargs)
     return replace(topology, limits=replace(topology.limits, segment_bytes=SEGMENT_BYTES))
 
 

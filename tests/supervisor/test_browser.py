@@ -1,4 +1,4 @@
-"""The browser's command line, which every user of the machine can read, holds no secret."""
+"""Opening the site puts no secret on the browser's command line, which every user of the machine can read."""
 
 from __future__ import annotations
 
@@ -15,16 +15,18 @@ from consensus.supervisor.browser import open_privately
 URL = "http://127.0.0.1:8000/?token=a-secret&next=1"
 
 
-def test_the_address_is_in_a_file_for_the_user_alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    opened: queue.Queue[str] = queue.Queue()
-    monkeypatch.setattr(webbrowser, "open", opened.put)
-    page = tmp_path / "a bank" / "open.html"
-    page.parent.mkdir()
-    before = os.umask(0)
+def test_url_with_the_token_is_passed_in_a_file_that_only_the_owner_can_read(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    opened_urls: queue.Queue[str] = queue.Queue()
+    monkeypatch.setattr(webbrowser, "open", opened_urls.put)
+    redirect_page = tmp_path / "a bank" / "open.html"
+    redirect_page.parent.mkdir()
+    previous_umask = os.umask(0)
     try:
-        open_privately(URL, page)
+        open_privately(URL, redirect_page)
     finally:
-        os.umask(before)
-    assert opened.get(timeout=10) == page.as_uri()
-    assert stat.S_IMODE(page.stat().st_mode) == 0o600
-    assert 'content="0; url=http://127.0.0.1:8000/?token=a-secret&amp;next=1"' in page.read_text()
+        os.umask(previous_umask)
+    assert opened_urls.get(timeout=10) == redirect_page.as_uri()
+    assert stat.S_IMODE(redirect_page.stat().st_mode) == 0o600
+    assert 'content="0; url=http://127.0.0.1:8000/?token=a-secret&amp;next=1"' in redirect_page.read_text()

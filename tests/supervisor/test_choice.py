@@ -1,4 +1,4 @@
-"""Which topology a bank gets, and that the data folder's errors say what to do."""
+"""How the topology of a starting bank is chosen, and the data folder's errors, PID file and secrets."""
 
 from __future__ import annotations
 
@@ -21,79 +21,91 @@ from consensus.supervisor.folder import DataFolder, FolderError
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Iterator[DataFolder]:
-    made = DataFolder(tmp_path / "bank")
-    made.open()
-    yield made
-    made.close()
+    data_folder = DataFolder(tmp_path / "bank")
+    data_folder.open()
+    yield data_folder
+    data_folder.close()
 
 
-def live_in(folder: DataFolder, topology: topology_file.Topology) -> None:
+def record_existing_bank(folder: DataFolder, topology: topology_file.Topology) -> None:
+    """Make the folder look as if a bank with this topology had already run in it."""
     folder.store_topology(topology)
-    folder.add_created(1)
+    folder.add_created(node=1)
 
 
-def test_sizes_make_a_new_bank(folder: DataFolder) -> None:
+def test_new_bank_gets_the_requested_sizes(folder: DataFolder) -> None:
     topology = choose(folder, None, Sizes(clusters=2, accounts=10))
     assert len(topology.clusters) == 2
     assert topology.accounts == 10
     assert len(topology.clusters[0].nodes) == 3
 
 
-def test_without_sizes_it_is_the_shipped_one(folder: DataFolder) -> None:
+def test_new_bank_without_sizes_gets_the_default_topology(folder: DataFolder) -> None:
     topology = choose(folder, None, Sizes())
     assert (len(topology.nodes), topology.accounts) == (9, 9000)
 
 
-def test_a_bank_keeps_what_it_has(folder: DataFolder) -> None:
-    stored = topology_file.with_ports(topology_file.generate(2, 1, 10, 5), ports.free_ports(2))
-    live_in(folder, stored)
-    assert choose(folder, None, Sizes()) == stored
-    assert choose(folder, None, Sizes(clusters=2, balance=5)) == stored
+def test_existing_bank_keeps_its_topology_and_refuses_other_sizes(folder: DataFolder) -> None:
+    stored_topology = topology_file.with_ports(
+        topology_file.generate(clusters=2, nodes=1, accounts=10, balance=5), ports.free_ports(2)
+    )
+    record_existing_bank(folder, stored_topology)
+    assert choose(folder, None, Sizes()) == stored_topology
+    assert choose(folder, None, Sizes(clusters=2, balance=5)) == stored_topology
     with pytest.raises(
         FolderError, match=r"--accounts: the bank in .* was created with 10, not 11; leave the option out"
     ):
         choose(folder, None, Sizes(accounts=11))
 
 
-def test_sizes_of_a_start_that_failed_do_not_bind(folder: DataFolder) -> None:
-    folder.store_topology(topology_file.generate(2, 1, 10))
+def test_topology_stored_by_a_failed_start_can_be_replaced(folder: DataFolder) -> None:
+    folder.store_topology(topology_file.generate(clusters=2, nodes=1, accounts=10))
     assert len(choose(folder, None, Sizes(clusters=1, nodes=1, accounts=4)).nodes) == 1
 
 
-def test_busy_ports_are_exchanged_unless_a_file_names_them(folder: DataFolder, tmp_path: Path) -> None:
-    taken = ports.free_ports(3)
-    stored = topology_file.with_ports(topology_file.generate(1, 3, 9), taken)
-    live_in(folder, stored)
+def test_busy_ports_are_replaced_unless_a_config_file_names_them(folder: DataFolder, tmp_path: Path) -> None:
+    stored_ports = ports.free_ports(3)
+    busy_port = stored_ports[1]
+    stored_topology = topology_file.with_ports(
+        topology_file.generate(clusters=1, nodes=3, accounts=9), stored_ports
+    )
+    record_existing_bank(folder, stored_topology)
     config = tmp_path / "named.yaml"
-    config.write_text(topology_file.dump(stored))
-    told: list[str] = []
+    config.write_text(topology_file.dump(stored_topology))
+    messages: list[str] = []
     with ExitStack() as stack:
-        stack.enter_context(socket.create_server(("127.0.0.1", taken[1])))
-        topology = choose(folder, None, Sizes(), told.append)
-        assert taken[1] not in {node.port for node in topology.nodes.values()}
-        with pytest.raises(ports.PortBusyError, match=str(taken[1])):
+        stack.enter_context(socket.create_server(("127.0.0.1", busy_port)))
+        topology = choose(folder, None, Sizes(), messages.append)
+        assert busy_port not in {node.port for node in topology.nodes.values()}
+        with pytest.raises(ports.PortBusyError, match=str(busy_port)):
             choose(folder, config, Sizes())
-    assert told == [
-        f"port {taken[1]} on 127.0.0.1 cannot be used: another program uses it; the nodes use other ports"
+    assert messages == [
+        f"port {busy_port} on 127.0.0.1 cannot be used: another program uses it; the nodes use other ports"
     ]
-    assert choose(folder, config, Sizes()) == stored
+    assert choose(folder, config, Sizes()) == stored_topology
 
 
-def test_a_bank_that_starts_at_the_same_time_keeps_its_ports(
+def test_ports_claimed_by_another_starting_bank_are_avoided(
     folder: DataFolder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    taken = ports.free_ports(3)
-    live_in(folder, topology_file.with_ports(topology_file.generate(1, 3, 9), taken))
-    claim = ports.claim
-    monkeypatch.setattr(ports, "claim", lambda port: port != taken[1] and claim(port))
-    told: list[str] = []
-    topology = choose(folder, None, Sizes(), told.append)
-    assert not {node.port for node in topology.nodes.values()} & set(taken)
-    assert told == [f"port {taken[1]} belongs to another bank that is starting; the nodes use other ports"]
+    stored_ports = ports.free_ports(3)
+    busy_port = stored_ports[1]
+    record_existing_bank(
+        folder,
+        topology_file.with_ports(topology_file.generate(clusters=1, nodes=3, accounts=9), stored_ports),
+    )
+    real_claim = ports.claim
+    monkeypatch.setattr(ports, "claim", lambda port: port != busy_port and real_claim(port))
+    messages: list[str] = []
+    topology = choose(folder, None, Sizes(), messages.append)
+    assert not {node.port for node in topology.nodes.values()} & set(stored_ports)
+    assert messages == [
+        f"port {busy_port} belongs to another bank that is starting; the nodes use other ports"
+    ]
 
 
 @pytest.mark.parametrize(
-    ("code", "advice"),
+    ("error_number", "advice"),
     [
         (errno.ENOSPC, "the disk is full; free some space"),
         (errno.EROFS, "the file system is read-only; choose another"),
@@ -102,26 +114,26 @@ def test_a_bank_that_starts_at_the_same_time_keeps_its_ports(
     ],
 )
 def test_file_system_errors_say_what_to_do(
-    folder: DataFolder, monkeypatch: pytest.MonkeyPatch, code: int, advice: str
+    folder: DataFolder, monkeypatch: pytest.MonkeyPatch, error_number: int, advice: str
 ) -> None:
-    def broken(*_: Any) -> None:
-        raise OSError(code, os.strerror(code))
+    def failing_fsync(*_: Any) -> None:
+        raise OSError(error_number, os.strerror(error_number))
 
-    monkeypatch.setattr(folder_module.os, "fsync", broken)
+    monkeypatch.setattr(folder_module.os, "fsync", failing_fsync)
     with pytest.raises(FolderError, match=f"cannot be used: {advice}"):
         folder.secret()
     assert [path.name for path in folder.path.iterdir() if "secret" in path.name] == []
 
 
-def test_a_stale_pid_is_nobody(folder: DataFolder) -> None:
+def test_stale_pid_file_is_ignored(folder: DataFolder) -> None:
     folder.close()
-    folder.pid_path.write_text("1\n")  # a process that lives, but has no lock
+    folder.pid_path.write_text("1\n")  # process 1 is alive, but does not hold the folder's lock
     assert folder.running_pid() is None
     folder.open()
     assert folder.running_pid() == os.getpid()
 
 
-def test_secrets_differ_by_name_and_stay(folder: DataFolder) -> None:
+def test_secrets_are_stable_and_differ_by_name(folder: DataFolder) -> None:
     assert folder.secret() == folder.secret()
     assert folder.secret() != folder.secret("token")
     assert len(folder.secret()) >= 40

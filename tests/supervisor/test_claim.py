@@ -1,4 +1,7 @@
-"""Experiments of several processes on one live bank."""
+"""The locks that keep experiments (scenarios, benchmarks, redistributions) on one bank from overlapping.
+
+``claim`` returns a lock if it succeeds. Otherwise it returns the description of the experiment in the way.
+"""
 
 from __future__ import annotations
 
@@ -17,37 +20,38 @@ BENCHMARK = {"what": "benchmark", "title": "stress", "path": ""}
 REDISTRIBUTION = {"what": "redistribution", "title": "Redistribution ab12", "path": ""}
 
 
-def has(found: ExperimentLock | dict[str, Any]) -> bool:
-    return isinstance(found, ExperimentLock)
+def is_granted(claim_result: ExperimentLock | dict[str, Any]) -> bool:
+    return isinstance(claim_result, ExperimentLock)
 
 
-def test_who_has_the_bank_is_known_to_others(tmp_path: Path) -> None:
-    first = claim(tmp_path, SCENARIO)
-    assert isinstance(first, ExperimentLock)
-    for another in (SCENARIO, BENCHMARK, REDISTRIBUTION):
-        assert claim(tmp_path, another) == SCENARIO
-    first.release()
-    assert has(claim(tmp_path, BENCHMARK))
+def test_refused_claim_returns_the_description_of_the_holder(tmp_path: Path) -> None:
+    scenario_lock = claim(tmp_path, SCENARIO)
+    assert isinstance(scenario_lock, ExperimentLock)
+    for experiment in (SCENARIO, BENCHMARK, REDISTRIBUTION):
+        assert claim(tmp_path, experiment) == SCENARIO
+    scenario_lock.release()
+    assert is_granted(claim(tmp_path, BENCHMARK))
 
 
-def test_a_redistribution_shares_the_bank_with_a_benchmark_only(tmp_path: Path) -> None:
-    held = [claim(tmp_path, BENCHMARK), claim(tmp_path, REDISTRIBUTION)]
-    assert all(map(has, held))
-    assert [claim(tmp_path, one) for one in (SCENARIO, BENCHMARK, REDISTRIBUTION)] == [
+def test_redistribution_can_overlap_only_with_a_benchmark(tmp_path: Path) -> None:
+    locks = [claim(tmp_path, BENCHMARK), claim(tmp_path, REDISTRIBUTION)]
+    assert all(map(is_granted, locks))
+    assert [claim(tmp_path, experiment) for experiment in (SCENARIO, BENCHMARK, REDISTRIBUTION)] == [
         BENCHMARK,
         BENCHMARK,
         REDISTRIBUTION,
     ]
 
 
-def test_what_is_refused_holds_nothing(tmp_path: Path) -> None:
-    held = claim(tmp_path, REDISTRIBUTION)
+def test_refused_claim_leaves_no_lock_held(tmp_path: Path) -> None:
+    redistribution_lock = claim(tmp_path, REDISTRIBUTION)
+    # A scenario needs two locks. It acquires ``load``, but the redistribution holds ``placement``.
     assert claim(tmp_path, SCENARIO) == REDISTRIBUTION
-    assert has(claim(tmp_path, BENCHMARK)), "the scenario got the load, but not the placement"
-    assert has(held)
+    assert is_granted(claim(tmp_path, BENCHMARK)), "the refused scenario must release the load lock"
+    assert is_granted(redistribution_lock)
 
 
-def test_a_process_that_is_killed_has_the_bank_no_more(tmp_path: Path) -> None:
+def test_lock_is_released_when_its_process_is_killed(tmp_path: Path) -> None:
     script = (
         "import pathlib, sys; from consensus.supervisor.experiment_lock import claim;"
         f"held = claim(pathlib.Path({str(tmp_path)!r}), {BENCHMARK!r}); print(held, flush=True);"
@@ -61,26 +65,32 @@ def test_a_process_that_is_killed_has_the_bank_no_more(tmp_path: Path) -> None:
         assert claim(tmp_path, SCENARIO) == BENCHMARK
         process.kill()
         process.wait()
-        assert has(claim(tmp_path, SCENARIO))
+        assert is_granted(claim(tmp_path, SCENARIO))
 
 
-async def test_a_command_waits_and_says_for_whom(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    first = claim(tmp_path, SCENARIO)
-    assert isinstance(first, ExperimentLock)
-    said: list[str] = []
-    over = asyncio.Event()
+async def test_command_waits_for_the_lock_and_names_the_holder(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    scenario_lock = claim(tmp_path, SCENARIO)
+    assert isinstance(scenario_lock, ExperimentLock)
+    messages: list[str] = []
+    has_reported = asyncio.Event()
 
-    async def command() -> None:
-        async with claimed(tmp_path, BENCHMARK, lambda text: (said.append(text), over.set())):
+    def report(text: str) -> None:
+        messages.append(text)
+        has_reported.set()
+
+    async def run_command() -> None:
+        async with claimed(tmp_path, BENCHMARK, report):
             assert claim(tmp_path, BENCHMARK) == BENCHMARK
 
-    waiting = asyncio.create_task(command())
-    await asyncio.wait_for(over.wait(), 10)
-    assert "Kill the leader is using the bank" in said[0] and not waiting.done()
+    command_task = asyncio.create_task(run_command())
+    await asyncio.wait_for(has_reported.wait(), 10)
+    assert "Kill the leader is using the bank" in messages[0] and not command_task.done()
     monkeypatch.setenv(LOCK_HELD_VARIABLE, "1")
-    async with claimed(tmp_path, BENCHMARK, said.append):
-        pass  # a process that the holder has started does not wait for it
+    async with claimed(tmp_path, BENCHMARK, messages.append):
+        pass  # the variable marks a child process of the lock's holder, and such a process does not wait
     monkeypatch.delenv(LOCK_HELD_VARIABLE)
-    first.release()
-    await asyncio.wait_for(waiting, 10)
-    assert len(said) == 1
+    scenario_lock.release()
+    await asyncio.wait_for(command_task, 10)
+    assert len(messages) == 1

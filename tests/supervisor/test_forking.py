@@ -1,4 +1,8 @@
-"""Nodes that are forks are children like any other: named, waited for, and gone with their parent."""
+"""Nodes that are created by the *fork server*, a process that imports the code once and forks for each node.
+
+Such nodes must behave like ordinary child processes: they show their own command line, can be waited for,
+and exit when their parent does.
+"""
 
 from __future__ import annotations
 
@@ -16,23 +20,23 @@ import pytest
 from consensus.protocol import topology_file
 from consensus.supervisor import forking
 from consensus.supervisor.launcher import LocalBank, StartError
-from tests.supervisor.conftest import COMPUTE, IDLE_MAX_S, ROOT, lives, small_topology
+from tests.supervisor.conftest import IDLE_MAX_S, ROOT, SLOW_START_PROGRAM, lives, small_topology
 from tests.waiting import until
 
 pytestmark = pytest.mark.process
 
 
-def fork_server() -> psutil.Process:
-    """That of the bank that runs in this process."""
-    (found,) = [
+def find_fork_server() -> psutil.Process:
+    """The fork server of the bank that runs in this process."""
+    (server,) = [
         child for child in psutil.Process().children() if "consensus.supervisor.forkserver" in child.cmdline()
     ]
-    return found
+    return server
 
 
-async def test_a_node_is_our_child_and_known_by_its_command_line(tmp_path: Path) -> None:
+async def test_forked_node_is_our_child_and_shows_its_own_command_line(tmp_path: Path) -> None:
     async with LocalBank(small_topology(), tmp_path / "bank") as bank:
-        # They were asked for on other threads, and must not end with those.
+        # The nodes were spawned from the executor's threads, and must outlive those threads.
         await asyncio.get_running_loop().shutdown_default_executor()
         for node, child in bank.children.items():
             assert child.running
@@ -44,81 +48,83 @@ async def test_a_node_is_our_child_and_known_by_its_command_line(tmp_path: Path)
             assert f'"node":{node}' in child.tail()
         bank.kill(3)
         assert bank.children[3].describe_exit() == "was ended by SIGKILL"
-        server = fork_server()
+        server = find_fork_server()
     assert [child.exit_status for child in bank.children.values()] == [0, 0, -signal.SIGKILL]
     assert not server.is_running()
 
 
-async def test_the_loop_goes_on_while_the_fork_server_imports(tmp_path: Path) -> None:
-    bank = LocalBank(small_topology(1, 1), tmp_path / "bank")
-    starting = asyncio.create_task(bank.start())
-    turns = 0
-    while not bank.children and turns <= 100:
-        assert not starting.done()
-        turns += 1
+async def test_event_loop_keeps_running_while_the_fork_server_imports(tmp_path: Path) -> None:
+    bank = LocalBank(small_topology(clusters=1, nodes=1), tmp_path / "bank")
+    start_task = asyncio.create_task(bank.start())
+    loop_iterations = 0
+    while not bank.children and loop_iterations <= 100:
+        assert not start_task.done()
+        loop_iterations += 1
         await asyncio.sleep(0)
-    await starting
+    await start_task
     await bank.stop()
-    assert turns > 100
+    assert loop_iterations > 100
 
 
-async def test_a_start_that_is_broken_off_leaves_no_node(
+async def test_cancelled_start_leaves_no_node_running(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     bank = LocalBank(small_topology(), tmp_path / "bank")
-    spawn, began, go_on = bank.spawn, threading.Event(), threading.Event()
+    real_spawn = bank.spawn
+    spawn_began, may_spawn = threading.Event(), threading.Event()
 
-    def late(node: int) -> None:
-        began.set()
-        assert go_on.wait(30)
-        spawn(node)
+    def delayed_spawn(node: int) -> None:
+        spawn_began.set()
+        assert may_spawn.wait(30)
+        real_spawn(node)
 
-    monkeypatch.setattr(bank, "spawn", late)
-    starting = asyncio.create_task(bank.start())
-    await asyncio.to_thread(began.wait)
-    starting.cancel()
+    monkeypatch.setattr(bank, "spawn", delayed_spawn)
+    start_task = asyncio.create_task(bank.start())
+    await asyncio.to_thread(spawn_began.wait)
+    start_task.cancel()
     await asyncio.sleep(0)
-    go_on.set()
+    may_spawn.set()
     with pytest.raises(asyncio.CancelledError):
-        await starting
+        await start_task
     await asyncio.get_running_loop().shutdown_default_executor()
     assert not any("consensus" in " ".join(child.cmdline()) for child in psutil.Process().children())
 
 
 async def test_nodes_outlive_their_fork_server(tmp_path: Path) -> None:
     async with LocalBank(small_topology(), tmp_path / "bank") as bank:
-        before = [child.pid for child in bank.children.values()]
-        server = fork_server()
+        original_pids = [child.pid for child in bank.children.values()]
+        server = find_fork_server()
         server.kill()
         server.wait(10)
-        assert [child.pid for child in bank.children.values()] == before
+        assert [child.pid for child in bank.children.values()] == original_pids
         bank.restart(2)
         await bank.wait_ready()
-        assert bank.children[2].pid not in before
+        assert bank.children[2].pid not in original_pids
 
 
-async def test_a_node_that_cannot_import_says_why(tmp_path: Path) -> None:
+async def test_import_error_of_a_node_is_reported(tmp_path: Path) -> None:
     (tmp_path / "uvloop.py").write_text("raise ImportError('built for another machine')")
     environment = {**os.environ, "PYTHONPATH": str(tmp_path)}
     with pytest.raises(StartError, match="built for another machine"):
         await LocalBank(small_topology(), tmp_path / "bank", environment=environment).start()
 
 
-SLOW_IMPORT = """
+IMPORT_REAL_UVLOOP = """
 import sys
 sys.path.remove({folder!r})
 del sys.modules["uvloop"]
 import uvloop
 """
+"""The end of a fake ``uvloop`` module, which replaces itself with the real one."""
 
 
-async def test_a_fork_server_may_import_for_longer_than_it_may_be_idle(
+async def test_fork_server_that_makes_progress_may_exceed_the_idle_timeout(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(forking, "ANSWER_TIMEOUT_S", IDLE_MAX_S)
     folder = tmp_path / "slow"
     folder.mkdir()
-    (folder / "uvloop.py").write_text(COMPUTE + SLOW_IMPORT.format(folder=str(folder)))
+    (folder / "uvloop.py").write_text(SLOW_START_PROGRAM + IMPORT_REAL_UVLOOP.format(folder=str(folder)))
     environment = {**os.environ, "PYTHONPATH": str(folder)}
     server = forking.ForkServer(environment, ROOT, tmp_path / "log")
     try:
@@ -127,7 +133,7 @@ async def test_a_fork_server_may_import_for_longer_than_it_may_be_idle(
         server.close()
 
 
-PARENT = """
+PARENT_PROGRAM = """
 import asyncio, sys
 from tests.supervisor.conftest import command_of, probe
 from consensus import topology_file
@@ -144,14 +150,18 @@ async def main():
 
 asyncio.run(main())
 """
+"""Starts a bank, pauses one node, and prints the PIDs of all nodes.
+
+If the last argument is "programs", the nodes are stand-ins (``stand_in.py``). Otherwise they are forks.
+"""
 
 
 @pytest.mark.parametrize("kind", ["programs", "forks"])
-async def test_workers_end_with_their_parent_even_paused_ones(tmp_path: Path, kind: str) -> None:
+async def test_nodes_exit_with_their_parent_even_when_paused(tmp_path: Path, kind: str) -> None:
     config = tmp_path / "nodes.yaml"
     config.write_text(topology_file.dump(small_topology()))
     parent = subprocess.Popen(
-        [sys.executable, "-c", PARENT, str(config), str(tmp_path / "data"), kind],
+        [sys.executable, "-c", PARENT_PROGRAM, str(config), str(tmp_path / "data"), kind],
         stdout=subprocess.PIPE,
         env={**os.environ, "PYTHONPATH": str(ROOT)},
         text=True,
@@ -165,4 +175,4 @@ async def test_workers_end_with_their_parent_even_paused_ones(tmp_path: Path, ki
         parent.kill()
         parent.wait(10)
         parent.stdout.close()
-    await until(lambda: not any(lives(pid) for pid in pids), "the workers end with their parent")
+    await until(lambda: not any(lives(pid) for pid in pids), "the nodes exit with their parent")

@@ -1,4 +1,4 @@
-"""What stands in on macOS for what only Linux has. It runs here with the Linux parts taken away."""
+"""The fallbacks for Linux-only features on macOS. The tests run on Linux, with those features disabled."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from consensus.supervisor import capacity, control_socket, launcher, ports, proc
 from tests.supervisor.conftest import ROOT, lives, small_topology
 from tests.waiting import until_blocking
 
-PARENT = """
+PARENT_PROGRAM = """
 import subprocess, sys, time
 from consensus.supervisor import process_lifetime
 process_lifetime._LIBC = None
@@ -24,26 +24,31 @@ for _ in range(2):
     print(child.pid, flush=True)
 time.sleep(60)
 """
+"""Starts two children and prints their PIDs.
+
+Without ``_LIBC``, the kernel cannot be asked to kill the children when the parent dies. A helper process,
+the *guardian*, does that instead.
+"""
 
 
-def test_children_end_with_a_parent_that_is_killed() -> None:
+def test_children_exit_when_their_parent_is_killed() -> None:
     with subprocess.Popen(
-        [sys.executable, "-c", PARENT], cwd=ROOT, stdout=subprocess.PIPE, text=True
+        [sys.executable, "-c", PARENT_PROGRAM], cwd=ROOT, stdout=subprocess.PIPE, text=True
     ) as parent:
         assert parent.stdout is not None
-        children = [int(parent.stdout.readline()) for _ in range(2)]
-        assert all(map(lives, children))
+        child_pids = [int(parent.stdout.readline()) for _ in range(2)]
+        assert all(map(lives, child_pids))
         parent.kill()
-    until_blocking(lambda: not any(map(lives, children)), "the guardian has ended both")
+    until_blocking(lambda: not any(map(lives, child_pids)), "the guardian has killed both children")
 
 
 @pytest.mark.long
-async def test_a_bank_without_a_fork_server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_bank_runs_without_a_fork_server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(process_lifetime, "_LIBC", None)
     monkeypatch.setattr(launcher, "CAN_ADOPT_ORPHANS", False)
     monkeypatch.delattr(os, "pidfd_open")
     monkeypatch.delattr(os, "sched_getaffinity")
-    async with launcher.LocalBank(small_topology(1, 1), tmp_path) as bank:
+    async with launcher.LocalBank(small_topology(clusters=1, nodes=1), tmp_path) as bank:
         bank.restart(1)
         await bank.wait_ready()
     assert process_lifetime._guardian is not None
@@ -56,14 +61,14 @@ def test_a_port_is_claimed_by_a_lock_file(tmp_path: Path, monkeypatch: pytest.Mo
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     monkeypatch.setattr(ports, "_claims", {})
     assert ports.claim(12_345) and ports.claim(12_345)
-    claims = dict(ports._claims)
-    ports._claims.clear()
-    assert not ports.claim(12_345), "another process has it"
-    claims[12_345].close()
+    saved_claims = dict(ports._claims)
+    ports._claims.clear()  # act as another process, while the lock file stays locked
+    assert not ports.claim(12_345), "the port is already claimed"
+    saved_claims[12_345].close()
     assert ports.claim(12_345)
 
 
-async def test_a_control_socket_with_a_long_path(tmp_path: Path) -> None:
+async def test_control_socket_works_with_a_long_path(tmp_path: Path) -> None:
     folder = tmp_path / ("a" * 100)
     folder.mkdir()
     path = folder / "supervisor.sock"
@@ -73,12 +78,13 @@ async def test_a_control_socket_with_a_long_path(tmp_path: Path) -> None:
     server.close()
 
 
-def test_a_sync_flushes_the_cache_of_the_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    full_sync, asked = 51, []
+def test_sync_flushes_the_disk_cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    full_sync = 51  # the value of F_FULLFSYNC on macOS
+    fcntl_commands: list[int] = []
     monkeypatch.setattr(files, "_FULL_SYNC", full_sync)
     monkeypatch.setattr(files.Files, "_can_full_sync", True)
     monkeypatch.setattr(files.Files, "_can_write_and_sync", False)
-    monkeypatch.setattr(fcntl, "fcntl", lambda fd, command: asked.append(command))
+    monkeypatch.setattr(fcntl, "fcntl", lambda fd, command: fcntl_commands.append(command))
     monkeypatch.setattr(os, "fsync", None)
     monkeypatch.setattr(files, "_fdatasync", None)
     disk = files.Files()
@@ -86,9 +92,9 @@ def test_a_sync_flushes_the_cache_of_the_disk(tmp_path: Path, monkeypatch: pytes
     disk.write_durably(fd, b"one", 0)
     disk.sync(fd)
     disk.close(fd)
-    assert asked == [full_sync, full_sync]
+    assert fcntl_commands == [full_sync, full_sync]
 
 
-def test_cores_without_affinity(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_core_count_falls_back_to_cpu_count_without_affinity(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(os, "sched_getaffinity")
     assert capacity.cores() == os.cpu_count()

@@ -1,4 +1,4 @@
-"""Processes are watched where signals are ignored, system calls are missing and disks are full."""
+"""Supervising processes when SIGCHLD is ignored, a system call is missing, or a disk is full or hangs."""
 
 from __future__ import annotations
 
@@ -29,67 +29,72 @@ pytestmark = pytest.mark.process
 
 @pytest.fixture
 def sigchld_ignored() -> Iterator[None]:
-    before = signal.signal(signal.SIGCHLD, signal.SIG_IGN)
+    previous_handler = signal.signal(signal.SIGCHLD, signal.SIG_IGN)
     yield
-    signal.signal(signal.SIGCHLD, before)
+    signal.signal(signal.SIGCHLD, previous_handler)
 
 
 @pytest.fixture
 def no_pidfd(monkeypatch: pytest.MonkeyPatch) -> None:
-    def missing(pid: int) -> int:
+    def unsupported_pidfd_open(pid: int) -> int:
         raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
 
-    monkeypatch.setattr(os, "pidfd_open", missing)
+    monkeypatch.setattr(os, "pidfd_open", unsupported_pidfd_open)
 
 
-async def started_again_after_a_kill(data: Path) -> tuple[int | None, list[str]]:
-    """Kill the one node of a bank; returns the status of its last end, and what was said of it."""
-    told: list[str] = []
-    supervisor = Supervisor(LocalBank(small_topology(1, 1), data), report=told.append)
+async def kill_node_and_await_restart(data_dir: Path) -> tuple[int | None, list[str]]:
+    """Start a bank with one node, kill the node, wait for its restart, and kill it again.
+
+    Returns the exit status after the second kill, and the supervisor's messages about restarts.
+    """
+    messages: list[str] = []
+    supervisor = Supervisor(LocalBank(small_topology(clusters=1, nodes=1), data_dir), report=messages.append)
     await supervisor.start()
-    process = supervisor.processes[1]
-    assert process.child.pid is not None
-    os.kill(process.child.pid, signal.SIGKILL)
-    await until(lambda: process.restarts == 1 and process.child.running, "the node runs again")
+    supervised = supervisor.processes[1]
+    assert supervised.child.pid is not None
+    os.kill(supervised.child.pid, signal.SIGKILL)
+    await until(lambda: supervised.restarts == 1 and supervised.child.running, "the node runs again")
     assert supervisor.status()["nodes"]["1"]["state"] == "running"
-    process.kill()
-    status = process.child.exit_status
+    supervised.kill()
+    exit_status = supervised.child.exit_status
     await supervisor.stop()
-    return status, [line for line in told if "starting it again" in line]
+    return exit_status, [line for line in messages if "starting it again" in line]
 
 
 @pytest.mark.parametrize("oddity", ["sigchld_ignored", "no_pidfd"])
-async def test_a_killed_node_is_started_again(
-    tmp_path: Path, request: pytest.FixtureRequest, oddity: str
-) -> None:
+async def test_killed_node_is_restarted(tmp_path: Path, request: pytest.FixtureRequest, oddity: str) -> None:
     request.getfixturevalue(oddity)
-    status, told = await started_again_after_a_kill(tmp_path)
-    assert status == -signal.SIGKILL
-    assert told[0].startswith("node-1 was ended by SIGKILL; starting it again in 0.25 s")
+    exit_status, restart_messages = await kill_node_and_await_restart(tmp_path)
+    assert exit_status == -signal.SIGKILL
+    assert restart_messages[0].startswith("node-1 was ended by SIGKILL; starting it again in 0.25 s")
 
 
 @pytest.mark.usefixtures("sigchld_ignored")
-async def test_a_bank_beside_the_main_thread_cannot_change_signals(tmp_path: Path) -> None:
-    found: list[tuple[int | None, list[str]]] = []
-    thread = threading.Thread(target=lambda: found.append(asyncio.run(started_again_after_a_kill(tmp_path))))
+async def test_killed_node_is_restarted_by_a_supervisor_outside_the_main_thread(tmp_path: Path) -> None:
+    """Only the main thread can change signal handlers, so SIGCHLD stays ignored here."""
+    results: list[tuple[int | None, list[str]]] = []
+    thread = threading.Thread(
+        target=lambda: results.append(asyncio.run(kill_node_and_await_restart(tmp_path)))
+    )
     thread.start()
     await asyncio.to_thread(thread.join)
-    assert len(found[0][1]) == 1
+    _exit_status, restart_messages = results[0]
+    assert len(restart_messages) == 1
 
 
-async def test_a_line_that_cannot_be_delivered_ends_no_watcher(tmp_path: Path) -> None:
-    def full(text: str) -> None:
+async def test_watcher_survives_a_failing_report_callback(tmp_path: Path) -> None:
+    def failing_report(text: str) -> None:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
     child = Child("node-1", ["/bin/false"], env={}, cwd=tmp_path, log_path=tmp_path / "log")
-    process = SupervisedProcess(child, child.spawn, full)
-    watcher = asyncio.create_task(process.watch())
-    await until(lambda: process.restarts == 2 or watcher.done(), "it is started again twice")
+    supervised = SupervisedProcess(child, child.spawn, failing_report)
+    watcher = asyncio.create_task(supervised.watch())
+    await until(lambda: supervised.restarts == 2 or watcher.done(), "the process is restarted twice")
     assert not watcher.done()
     watcher.cancel()
 
 
-async def test_without_a_log_a_process_runs_and_its_end_says_why(tmp_path: Path) -> None:
+async def test_process_runs_without_a_log_and_its_tail_explains_why(tmp_path: Path) -> None:
     log_path = tmp_path / "log"
     log_path.mkdir()
     child = Child("node-1", [sys.executable, "-c", "print('lost')"], env={}, cwd=tmp_path, log_path=log_path)
@@ -98,52 +103,57 @@ async def test_without_a_log_a_process_runs_and_its_end_says_why(tmp_path: Path)
     assert child.tail().startswith("no log: [Errno 21] Is a directory")
 
 
-async def test_folders_are_noted_once_the_disk_has_room(
+async def test_created_nodes_are_recorded_once_the_disk_has_room(
     make_bank: Callable[..., LocalBank], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Each node's folder must be noted, or the node may bootstrap after a loss and vote as if it were new."""
-    told: list[str] = []
+    """The supervisor must record that each node has created its folder.
+
+    Otherwise, a node that later loses its folder could bootstrap again and vote as if it were new.
+    """
+    messages: list[str] = []
     bank = make_bank(mode="headless")
-    supervisor = Supervisor(bank, report=told.append)
+    supervisor = Supervisor(bank, report=messages.append)
     await supervisor.start(timeout_s=0.0)
-    note, full = bank.record_created_nodes, True
+    real_record_created_nodes = bank.record_created_nodes
+    is_disk_full = True
 
-    def note_created() -> set[int]:
-        if full:
+    def record_unless_disk_is_full() -> set[int]:
+        if is_disk_full:
             raise FolderError("the disk is full")
-        return note()
+        return real_record_created_nodes()
 
-    monkeypatch.setattr(bank, "record_created_nodes", note_created)
-    await until(lambda: "the disk is full" in told, "it is said")
-    full = False
-    await until(lambda: bank.folder.created_nodes() == {1, 2, 3}, "all folders are noted")
+    monkeypatch.setattr(bank, "record_created_nodes", record_unless_disk_is_full)
+    await until(lambda: "the disk is full" in messages, "the full disk is reported")
+    is_disk_full = False
+    await until(lambda: bank.folder.created_nodes() == {1, 2, 3}, "all folders are recorded")
     await supervisor.stop()
-    assert told.count("the disk is full") == 1
+    assert messages.count("the disk is full") == 1
 
 
-WARMING = """
+WARM_UP_PROGRAM = """
 import asyncio
 from consensus.redistribution import plans
 from consensus.redistribution.partitioner import cache
 cache.is_warm = lambda: False
 asyncio.run(plans.warm())
 """
+"""Starts the child process that compiles the partitioner, by pretending that no compiled code is cached."""
 
 
-async def test_the_partitioners_compiler_ends_with_who_started_it() -> None:
-    parent = psutil.Popen([sys.executable, "-c", WARMING], cwd=ROOT)
+async def test_partitioner_compiler_exits_with_its_parent() -> None:
+    parent = psutil.Popen([sys.executable, "-c", WARM_UP_PROGRAM], cwd=ROOT)
     try:
-        await until(lambda: bool(parent.children()), "the compiler has begun")
+        await until(lambda: bool(parent.children()), "the compiler is spawned")
         (compiler,) = parent.children()
-        await until(lambda: compiler.cmdline()[-1:] == ["--warm"], "it runs")
+        await until(lambda: compiler.cmdline()[-1:] == ["--warm"], "the compiler runs")
     finally:
         parent.kill()
         parent.wait(10)
-    await until(lambda: not lives(compiler.pid), "it ends, too")
+    await until(lambda: not lives(compiler.pid), "the compiler exits, too")
 
 
 @pytest.mark.parametrize(
-    ("said", "words"),
+    ("log_lines", "expected_reason"),
     [
         (["the disk is full"], "the disk is full"),
         (
@@ -155,20 +165,24 @@ async def test_the_partitioners_compiler_ends_with_who_started_it() -> None:
         ([], ""),
     ],
 )
-async def test_the_words_of_a_process_say_why_it_ended(tmp_path: Path, said: list[str], words: str) -> None:
-    program = f"import sys; print(*{said!r}, sep='\\n'); sys.exit(3)"
+async def test_exit_reason_is_taken_from_the_log(
+    tmp_path: Path, log_lines: list[str], expected_reason: str
+) -> None:
+    program = f"import sys; print(*{log_lines!r}, sep='\\n'); sys.exit(3)"
     child = Child("node-1", [sys.executable, "-c", program], env={}, cwd=tmp_path, log_path=tmp_path / "log")
-    process = SupervisedProcess(child, child.spawn, lambda _: None)
-    watcher = asyncio.create_task(process.watch())
-    await until(lambda: bool(process.reason), "its end is noticed")
+    supervised = SupervisedProcess(child, child.spawn, lambda _: None)
+    watcher = asyncio.create_task(supervised.watch())
+    await until(lambda: bool(supervised.reason), "the exit is noticed")
     watcher.cancel()
-    assert child.exit_reason_from_log() == words
-    why = f"stopped with status 3: {words}" if words else "stopped with status 3"
-    assert process.reason == f"{why}; starting it again in 0.25 s"
+    assert child.exit_reason_from_log() == expected_reason
+    exit_description = (
+        f"stopped with status 3: {expected_reason}" if expected_reason else "stopped with status 3"
+    )
+    assert supervised.reason == f"{exit_description}; starting it again in 0.25 s"
 
 
-class Stuck:
-    """A process that waits for a disk: no signal ends it."""
+class StuckProcess:
+    """A fake process that is blocked on a disk, so that no signal can kill it."""
 
     pid = os.getpid()
 
@@ -181,12 +195,14 @@ class Stuck:
     def send_signal(self, sig: int) -> None: ...
 
 
-async def test_a_process_that_nothing_ends_holds_nobody_up(
+async def test_unkillable_process_does_not_block_kill_or_stop(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(process, "_KILL_WAIT_S", 0.1)
     log_path = tmp_path / "log"
-    child = Child("node-1", [], env={}, cwd=tmp_path, log_path=log_path, start=lambda child, log: Stuck())
+    child = Child(
+        "node-1", [], env={}, cwd=tmp_path, log_path=log_path, start=lambda child, log: StuckProcess()
+    )
     child.spawn()
     with pytest.raises(TimeoutError, match=r"node-1 .* but still exists after 0.1 s: it waits for a disk"):
         child.kill()

@@ -1,4 +1,4 @@
-"""A site gets the time that it needs on a busy machine; one that hangs ends the start and says why."""
+"""The supervisor waits for a slow site while it makes progress. A site that hangs aborts the start."""
 
 from __future__ import annotations
 
@@ -13,38 +13,44 @@ from consensus.supervisor.launcher import LocalBank, StartError
 from consensus.supervisor.process import Child
 from consensus.supervisor.startup_progress import StartupProgress
 from consensus.supervisor.supervisor import Supervisor
-from tests.supervisor.conftest import COMPUTE, IDLE_MAX_S
-from tests.supervisor.test_supervisor import SITE, make_site
+from tests.supervisor.conftest import IDLE_MAX_S, SLOW_START_PROGRAM
+from tests.supervisor.test_supervisor import SITE_PROGRAM, make_site
 from tests.waiting import until
 
 pytestmark = pytest.mark.process
 
-Make = Callable[..., LocalBank]
+MakeBank = Callable[..., LocalBank]
 
-HANG = "import time; print('asking the database', flush=True); time.sleep(600)"
+HANGING_PROGRAM = "import time; print('asking the database', flush=True); time.sleep(600)"
 
 
-async def test_a_site_that_computes_may_take_longer(make_bank: Make, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_site_that_uses_cpu_may_exceed_the_idle_timeout(
+    make_bank: MakeBank, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(supervisor, "_REPORT_EVERY_S", 0.5)
-    told: list[str] = []
+    messages: list[str] = []
     bank = make_bank()
-    started = Supervisor(bank, make_site(ports.free_ports(1)[0], COMPUTE + SITE), report=told.append)
-    await started.start(timeout_s=IDLE_MAX_S)
-    assert all(process.child.running and not process.restarts for process in started.processes.values())
-    await started.stop()
-    lines = [line for line in told if line.startswith("waiting for the site to start: ")]
-    assert lines
-    assert "s of CPU time" in lines[-1]
+    site_supervisor = Supervisor(
+        bank, make_site(ports.free_ports(1)[0], SLOW_START_PROGRAM + SITE_PROGRAM), report=messages.append
+    )
+    await site_supervisor.start(timeout_s=IDLE_MAX_S)
+    assert all(
+        process.child.running and not process.restarts for process in site_supervisor.processes.values()
+    )
+    await site_supervisor.stop()
+    waiting_messages = [line for line in messages if line.startswith("waiting for the site to start: ")]
+    assert waiting_messages
+    assert "s of CPU time" in waiting_messages[-1]
 
 
-async def test_a_site_that_hangs_ends_the_start(make_bank: Make) -> None:
-    site = make_site(ports.free_ports(1)[0], HANG)
+async def test_site_that_hangs_aborts_the_start(make_bank: MakeBank) -> None:
+    site = make_site(ports.free_ports(1)[0], HANGING_PROGRAM)
     with pytest.raises(StartError, match=r"(?s)the site hangs: .*start again; .*asking the database"):
         await Supervisor(make_bank(), site).start(timeout_s=1.0)
 
 
-async def test_a_site_that_computes_without_end_ends_the_start(
-    make_bank: Make, monkeypatch: pytest.MonkeyPatch
+async def test_site_that_computes_forever_aborts_the_start(
+    make_bank: MakeBank, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(supervisor, "SITE_START_CPU_MAX_S", 0.2)
     site = make_site(ports.free_ports(1)[0], "while True: pass")
@@ -52,15 +58,15 @@ async def test_a_site_that_computes_without_end_ends_the_start(
         await Supervisor(make_bank(), site).start()
 
 
-async def test_a_growing_log_is_headway(tmp_path: Path) -> None:
+async def test_growing_log_counts_as_progress(tmp_path: Path) -> None:
     program = "import sys; print('one', flush=True); sys.stdin.read(1)"
     child = Child("site", [sys.executable, "-c", program], env={}, cwd=tmp_path, log_path=tmp_path / "log")
     child.spawn()
     progress = StartupProgress(child)
-    await until(lambda: child.logged_bytes() > 0, "it has logged a line")
-    progress.idle_s()
-    before = progress.idle_s()
+    await until(lambda: child.logged_bytes() > 0, "the child has logged a line")
+    progress.idle_s()  # this call notices the first line, which counts as progress
+    idle_before_s = progress.idle_s()
     with child.log_path.open("a") as log:
         log.write("two\n")
-    assert progress.idle_s() < before
+    assert progress.idle_s() < idle_before_s
     await child.wait()

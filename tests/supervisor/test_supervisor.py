@@ -1,4 +1,7 @@
-"""The supervisor: who ends unasked comes back, who is killed on purpose stays down."""
+"""The supervisor restarts a process that dies unexpectedly, but not one that was killed on request.
+
+The nodes are stand-ins. ``stand_in.py`` explains the modes in which they misbehave.
+"""
 
 from __future__ import annotations
 
@@ -25,18 +28,19 @@ from tests.waiting import until
 
 pytestmark = pytest.mark.process
 
-Make = Callable[..., LocalBank]
+MakeBank = Callable[..., LocalBank]
 
-SITE = """
+SITE_PROGRAM = """
 import socket, sys
 listener = socket.create_server(("127.0.0.1", int(sys.argv[1])))
 while True:
     listener.accept()[0].close()
 """
+"""A program that stands in for the Django site: it accepts connections and closes them."""
 
 
-def make_site(port: int, command: str = SITE) -> Site:
-    async def answers() -> bool:
+def make_site(port: int, program: str = SITE_PROGRAM) -> Site:
+    async def accepts_connections() -> bool:
         try:
             _, writer = await asyncio.open_connection("127.0.0.1", port)
         except OSError:
@@ -45,17 +49,17 @@ def make_site(port: int, command: str = SITE) -> Site:
         return True
 
     return Site(
-        command=[sys.executable, "-I", "-S", "-c", command, str(port)],
+        command=[sys.executable, "-I", "-S", "-c", program, str(port)],
         environment=dict(os.environ),
-        answers=answers,
+        answers=accepts_connections,
     )
 
 
 @asynccontextmanager
-async def running(
-    bank: LocalBank, site: Site | None = None, told: list[str] | None = None
+async def supervise(
+    bank: LocalBank, site: Site | None = None, messages: list[str] | None = None
 ) -> AsyncIterator[Supervisor]:
-    supervisor = Supervisor(bank, site, report=told.append if told is not None else None)
+    supervisor = Supervisor(bank, site, report=messages.append if messages is not None else None)
     await supervisor.start()
     try:
         yield supervisor
@@ -63,73 +67,77 @@ async def running(
         await supervisor.stop()
 
 
-def state(supervisor: Supervisor, node: int) -> str:
+def node_state(supervisor: Supervisor, node: int) -> str:
     return str(supervisor.processes[node].status()["state"])
 
 
-async def ask(supervisor: Supervisor, op: str, node: int | None = None) -> Any:
+async def send_request(supervisor: Supervisor, op: str, node: int | None = None) -> Any:
     return await control_socket.ask(supervisor.bank.folder.socket_path, op, node)
 
 
-async def test_an_unasked_death_is_made_good(make_bank: Make) -> None:
-    told: list[str] = []
-    async with running(make_bank(), told=told) as supervisor:
+async def test_node_that_dies_unexpectedly_is_restarted(make_bank: MakeBank) -> None:
+    messages: list[str] = []
+    async with supervise(make_bank(), messages=messages) as supervisor:
         pid = supervisor.processes[2].child.pid
         assert pid is not None
         os.kill(pid, signal.SIGKILL)
-        await until(lambda: supervisor.processes[2].restarts == 1, "node 2 is started again")
-        assert state(supervisor, 2) == "running"
+        await until(lambda: supervisor.processes[2].restarts == 1, "node 2 is restarted")
+        assert node_state(supervisor, 2) == "running"
         assert supervisor.processes[2].child.pid != pid
-    assert any(line.startswith("node-2 was ended by SIGKILL; starting it again in 0.25 s") for line in told)
+    assert any(
+        line.startswith("node-2 was ended by SIGKILL; starting it again in 0.25 s") for line in messages
+    )
 
 
-async def test_killed_on_purpose_stays_down_until_restart(make_bank: Make) -> None:
-    async with running(make_bank()) as supervisor:
-        body = await ask(supervisor, "kill", 3)
-        assert (body["state"], body["wanted"], body["exit"]) == ("down", "down", -signal.SIGKILL)
-        # Another node dies after it and is back: by then node 3 would be, too.
-        other = supervisor.processes[2].child.pid
-        assert other is not None
-        os.kill(other, signal.SIGKILL)
-        await until(lambda: supervisor.processes[2].restarts == 1, "node 2 is started again")
-        assert state(supervisor, 3) == "down"
-        await ask(supervisor, "restart", 3)
-        await until(lambda: state(supervisor, 3) == "running", "node 3 runs again")
+async def test_node_killed_on_request_stays_down_until_restarted(make_bank: MakeBank) -> None:
+    async with supervise(make_bank()) as supervisor:
+        response = await send_request(supervisor, "kill", 3)
+        assert (response["state"], response["wanted"], response["exit"]) == ("down", "down", -signal.SIGKILL)
+        # Kill node 2 unexpectedly. By the time it is back, a wrong restart of node 3 would have happened.
+        node_2_pid = supervisor.processes[2].child.pid
+        assert node_2_pid is not None
+        os.kill(node_2_pid, signal.SIGKILL)
+        await until(lambda: supervisor.processes[2].restarts == 1, "node 2 is restarted")
+        assert node_state(supervisor, 3) == "down"
+        await send_request(supervisor, "restart", 3)
+        await until(lambda: node_state(supervisor, 3) == "running", "node 3 runs again")
         assert supervisor.processes[3].restarts == 0
 
 
-async def test_restart_of_a_running_node_needs_no_back_off(make_bank: Make) -> None:
-    told: list[str] = []
-    async with running(make_bank(), told=told) as supervisor:
-        before = supervisor.processes[1].child.pid
-        await ask(supervisor, "restart", 1)
-        await until(lambda: supervisor.processes[1].child.pid not in (None, before), "node 1 runs again")
-        assert not any("node-1" in line for line in told)
+async def test_restart_of_a_running_node_needs_no_back_off(make_bank: MakeBank) -> None:
+    messages: list[str] = []
+    async with supervise(make_bank(), messages=messages) as supervisor:
+        original_pid = supervisor.processes[1].child.pid
+        await send_request(supervisor, "restart", 1)
+        await until(
+            lambda: supervisor.processes[1].child.pid not in (None, original_pid), "node 1 runs again"
+        )
+        assert not any("node-1" in line for line in messages)
 
 
-async def test_pause_and_resume(make_bank: Make) -> None:
-    async with running(make_bank()) as supervisor:
+async def test_pause_and_resume(make_bank: MakeBank) -> None:
+    async with supervise(make_bank()) as supervisor:
         await supervisor.bank.wait_ready()
-        assert (await ask(supervisor, "pause", 2))["state"] == "paused"
+        assert (await send_request(supervisor, "pause", 2))["state"] == "paused"
         assert set(await supervisor.bank.statuses([1, 3])) == {1, 3}
-        assert (await ask(supervisor, "resume", 2))["state"] == "running"
+        assert (await send_request(supervisor, "resume", 2))["state"] == "running"
         assert set(await supervisor.bank.statuses([2])) == {2}
-        await ask(supervisor, "pause", 2)
-        assert (await ask(supervisor, "kill", 2))["state"] == "down"
+        await send_request(supervisor, "pause", 2)
+        assert (await send_request(supervisor, "kill", 2))["state"] == "down"
 
 
-async def test_back_off_doubles_up_to_a_limit(make_bank: Make, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_back_off_doubles_up_to_a_limit(make_bank: MakeBank, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(supervised_process, "BACKOFF_MAX_S", 1.0)
-    told: list[str] = []
-    async with running(make_bank(mode="crash"), told=told):
-        await until(lambda: sum("node-1" in line for line in told) >= 4, "node 1 ends four times", 60)
-    lines = [line for line in told if line.startswith("node-1 stopped with status 1")]
-    delays = [line.partition("again in ")[2].partition(" s")[0] for line in lines[:4]]
+    messages: list[str] = []
+    async with supervise(make_bank(mode="crash"), messages=messages):
+        await until(lambda: sum("node-1" in line for line in messages) >= 4, "node 1 exits four times", 60)
+    exit_messages = [line for line in messages if line.startswith("node-1 stopped with status 1")]
+    delays = [line.partition("again in ")[2].partition(" s")[0] for line in exit_messages[:4]]
     assert delays == ["0.25", "0.5", "1", "1"]
-    assert "its last line: something broke" in lines[0]
+    assert "its last line: something broke" in exit_messages[0]
 
 
-async def test_a_configuration_error_ends_the_start(make_bank: Make) -> None:
+async def test_configuration_error_aborts_the_start(make_bank: MakeBank) -> None:
     bank = make_bank(mode="refuse")
     with pytest.raises(StartError, match=r"(?s)node \d stopped with status 2; .*not to my taste"):
         await Supervisor(bank).start()
@@ -137,30 +145,33 @@ async def test_a_configuration_error_ends_the_start(make_bank: Make) -> None:
     assert bank.folder.running_pid() is None
 
 
-async def test_a_disk_failure_of_a_new_bank_ends_the_start(make_bank: Make) -> None:
+async def test_disk_failure_of_a_new_bank_aborts_the_start(make_bank: MakeBank) -> None:
     with pytest.raises(StartError, match=r"(?s)stopped with status 3; .*the disk is full"):
         await Supervisor(make_bank(mode="disk")).start()
 
 
-async def test_a_new_bank_whose_workers_end_at_once_is_given_up(make_bank: Make) -> None:
+async def test_immediate_crash_in_a_new_bank_aborts_the_start(make_bank: MakeBank) -> None:
     with pytest.raises(StartError, match=r"(?s)node \d stopped with status 1; .*broke at once"):
         await Supervisor(make_bank(mode="broken")).start()
 
 
-async def test_a_leaderless_cluster_does_not_keep_the_site_down(make_bank: Make) -> None:
-    told: list[str] = []
-    supervisor = Supervisor(make_bank(mode="headless"), report=told.append)
+async def test_leaderless_cluster_is_reported_but_does_not_abort_the_start(make_bank: MakeBank) -> None:
+    messages: list[str] = []
+    supervisor = Supervisor(make_bank(mode="headless"), report=messages.append)
     await supervisor.start(timeout_s=1.0)
     await supervisor.stop()
-    assert any(line.startswith("clusters [1] have no leader") for line in told)
+    assert any(line.startswith("clusters [1] have no leader") for line in messages)
 
 
-async def test_folders_that_come_late_are_noted(make_bank: Make) -> None:
-    """A node without a noted folder may bootstrap, so each folder has to be noted, however late it comes."""
+async def test_node_folders_that_appear_late_are_recorded(make_bank: MakeBank) -> None:
+    """The supervisor must record each node's folder, even one that appears after the start has timed out.
+
+    Otherwise, a node that later loses its folder could bootstrap again as if it were new.
+    """
     supervisor = Supervisor(make_bank(mode="headless"))
     bank = supervisor.bank
     await supervisor.start(timeout_s=0.0)
-    await until(lambda: bank.folder.created_nodes() == {1, 2, 3}, "all folders are noted")
+    await until(lambda: bank.folder.created_nodes() == {1, 2, 3}, "all folders are recorded")
     await supervisor.stop()
     shutil.rmtree(bank.data_dir / "node-2")
     bank.prepare()
@@ -169,28 +180,28 @@ async def test_folders_that_come_late_are_noted(make_bank: Make) -> None:
     await bank.stop()
 
 
-async def test_the_site_is_started_again(make_bank: Make) -> None:
+async def test_killed_site_is_restarted_while_the_nodes_keep_running(make_bank: MakeBank) -> None:
     (port,) = ports.free_ports(1)
     site = make_site(port)
     bank = make_bank()
-    async with running(bank, site) as supervisor:
+    async with supervise(bank, site) as supervisor:
         assert supervisor.site_process is not None
         pid = supervisor.site_process.child.pid
-        nodes = [supervisor.processes[node].child.pid for node in (1, 2, 3)]
+        node_pids = [supervisor.processes[node].child.pid for node in (1, 2, 3)]
         assert pid is not None
         os.kill(pid, signal.SIGKILL)
-        await until(lambda: supervisor.site_process.restarts == 1, "the site is started again")  # type: ignore[union-attr]
+        await until(lambda: supervisor.site_process.restarts == 1, "the site is restarted")  # type: ignore[union-attr]
         while not await site.answers():
-            assert supervisor.site_process.restarts == 1, "the site ended again"
-        assert [supervisor.processes[node].child.pid for node in (1, 2, 3)] == nodes, (
+            assert supervisor.site_process.restarts == 1, "the site exited again"
+        assert [supervisor.processes[node].child.pid for node in (1, 2, 3)] == node_pids, (
             "the bank outlives the site"
         )
-        last = supervisor.site_process.child.pid
-    assert last is not None
-    assert not lives(last)
+        restarted_pid = supervisor.site_process.child.pid
+    assert restarted_pid is not None
+    assert not lives(restarted_pid)
 
 
-async def test_a_site_that_does_not_come_up_ends_the_start(make_bank: Make) -> None:
+async def test_site_that_exits_during_startup_aborts_the_start(make_bank: MakeBank) -> None:
     bank = make_bank()
     (port,) = ports.free_ports(1)
     site = make_site(port, "import sys; sys.exit('cannot serve')")
@@ -212,29 +223,30 @@ BAD_REQUESTS = (
     (b'{"op": "kill"}\n', "node: must be one of [1, 2, 3], not None"),
     (b"x" * (control_socket.LINE_BYTES_MAX + 10) + b"\n", "line too long"),
 )
+"""Pairs of a request line and the beginning of the error that it causes."""
 
 
-async def test_requests_over_the_socket(make_bank: Make) -> None:
-    """The status has all processes; bad requests change nothing; the socket is the owner's alone."""
-    async with running(make_bank()) as supervisor:
+async def test_control_socket_rejects_bad_requests_and_reports_status(make_bank: MakeBank) -> None:
+    """Only the owner may use the socket. Bad requests change nothing, and the status lists all processes."""
+    async with supervise(make_bank()) as supervisor:
         path = supervisor.bank.folder.socket_path
         assert stat.S_IMODE(path.stat().st_mode) == 0o600
-        for line, error in BAD_REQUESTS:
+        for line, expected_error in BAD_REQUESTS:
             reader, writer = await asyncio.open_unix_connection(str(path))
             writer.write(line)
-            answer = json.loads(await reader.readline())
-            assert answer["ok"] is False
-            assert answer["error"].startswith(error)
+            error_response = json.loads(await reader.readline())
+            assert error_response["ok"] is False
+            assert error_response["error"].startswith(expected_error)
             writer.close()
-        body = await ask(supervisor, "status")
-        assert {node: status["state"] for node, status in body["nodes"].items()} == dict.fromkeys(
+        response = await send_request(supervisor, "status")
+        assert {node: status["state"] for node, status in response["nodes"].items()} == dict.fromkeys(
             "123", "running"
         )
-        assert body["nodes"]["1"]["pid"] == supervisor.processes[1].child.pid
-        assert body["site"] is None
+        assert response["nodes"]["1"]["pid"] == supervisor.processes[1].child.pid
+        assert response["site"] is None
         with pytest.raises(FolderError, match="is running already"):
             await Supervisor(make_bank()).start()
-        assert {state(supervisor, node) for node in (1, 2, 3)} == {"running"}
+        assert {node_state(supervisor, node) for node in (1, 2, 3)} == {"running"}
     assert not path.exists()
     with pytest.raises(
         control_socket.ControlError, match=r"no supervisor answers at .*; start the bank with runbank"
@@ -242,7 +254,7 @@ async def test_requests_over_the_socket(make_bank: Make) -> None:
         await control_socket.ask(path, "status")
 
 
-async def test_a_long_path_is_no_obstacle(tmp_path: Path) -> None:
+async def test_control_socket_works_with_a_long_path(tmp_path: Path) -> None:
     folder = tmp_path / ("deep" * 20) / ("deeper" * 10)
     folder.mkdir(parents=True)
     server = await control_socket.serve(folder / "supervisor.sock", lambda request: request)

@@ -1,4 +1,4 @@
-"""The documentation checker finds what it says it finds."""
+"""``scripts/check_docs.py`` finds broken links, unclosed fences, malformed diagrams and orphaned pages."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ assert _spec.loader is not None
 check_docs = importlib.util.module_from_spec(_spec)
 _spec.loader.exec_module(check_docs)
 
-GOOD = """
+VALID_PAGE = """
 # The bank
 
 [other](b.md) [part](b.md#two-words) [own](#the-bank) [web](https://example.org/x) [folder](sub)
@@ -41,18 +41,18 @@ def folder(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def found(folder: Path, text: str) -> list[str]:
+def find_problems(folder: Path, text: str) -> list[str]:
     path = folder / "a.md"
     path.write_text(text)
     return list(check_docs.problems(path, folder))
 
 
-def test_a_good_document_has_no_faults(folder: Path) -> None:
-    assert found(folder, GOOD) == []
+def test_valid_page_has_no_problems(folder: Path) -> None:
+    assert find_problems(folder, VALID_PAGE) == []
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "fault"),
+    ("old", "new", "expected_problem"),
     [
         ("(b.md)", "(c.md)", "a.md:4: c.md: there is no such file"),
         ("#two-words", "#three-words", "a.md:4: b.md#three-words: there is no such heading"),
@@ -65,31 +65,30 @@ def test_a_good_document_has_no_faults(folder: Path) -> None:
         ('1]"]', "1]]", "a.md:7: diagram: a quotation mark is not closed"),
     ],
 )
-def test_each_fault_is_found(folder: Path, old: str, new: str, fault: str) -> None:
-    assert old in GOOD
-    text = GOOD.rpartition(old)
-    faults = found(folder, text[0] + new + text[2])
-    assert [line for line in faults if line.startswith(fault)], faults
+def test_each_kind_of_problem_is_reported(folder: Path, old: str, new: str, expected_problem: str) -> None:
+    assert old in VALID_PAGE
+    prefix, _, suffix = VALID_PAGE.rpartition(old)
+    problems = find_problems(folder, prefix + new + suffix)
+    assert [line for line in problems if line.startswith(expected_problem)], problems
 
 
-def test_a_page_that_nobody_links_to_is_found(folder: Path) -> None:
+def test_page_without_incoming_links_is_reported(folder: Path) -> None:
     (folder / "docs").mkdir()
-    index, lost = folder / "docs" / "index.md", folder / "docs" / "lost.md"
+    index, orphan = folder / "docs" / "index.md", folder / "docs" / "lost.md"
     index.write_text("[itself](index.md) [b](../b.md)")
-    lost.write_text("[start](index.md) [itself](lost.md)")
-    paths = [folder / "b.md", index, lost]
+    orphan.write_text("[start](index.md) [itself](lost.md)")
+    paths = [folder / "b.md", index, orphan]
     assert list(check_docs.orphans(paths, folder)) == ["docs/lost.md: no other page links to it"]
     index.write_text("[found](lost.md#part)")
     assert list(check_docs.orphans(paths, folder)) == []
 
 
-def test_the_projects_own_documents_are_sound() -> None:
+def test_project_documents_have_no_problems() -> None:
     paths = check_docs.documents()
-    assert [line for path in paths for line in check_docs.problems(path)] + list(
-        check_docs.orphans(paths)
-    ) == []
+    problems = [line for path in paths for line in check_docs.problems(path)]
+    assert problems + list(check_docs.orphans(paths)) == []
 
 
-@pytest.mark.parametrize("kind", ["graph;", "flowchart;"])
-def test_brackets_are_checked_after_a_kind_with_a_semicolon(kind: str) -> None:
-    assert list(check_docs.mermaid_problems([kind, "a[one --> b"])) == ["[ and ] are not balanced"]
+@pytest.mark.parametrize("diagram_type", ["graph;", "flowchart;"])
+def test_brackets_are_checked_when_the_diagram_type_ends_in_a_semicolon(diagram_type: str) -> None:
+    assert list(check_docs.mermaid_problems([diagram_type, "a[one --> b"])) == ["[ and ] are not balanced"]

@@ -1,4 +1,4 @@
-"""What pages show of the glossary is what the glossary says."""
+"""``scripts/glossary.py`` extracts the definitions for the site's tooltips from the glossary."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ import json
 from scripts import glossary
 
 
-def test_pages_have_the_definitions_of_the_glossary() -> None:
+def test_generated_json_is_up_to_date() -> None:
     assert glossary.TARGET.read_text(encoding="utf-8") == glossary.build_json(), "run scripts/glossary.py"
 
 
-def test_rows_of_several_terms_are_divided() -> None:
+def test_row_with_several_terms_gives_each_term_a_definition() -> None:
     rows = (
         "| **leader, follower** | Proposes; accepts. |\n| **fail, recover** | Acts `dead`. |\n| not | a row |"
     )
@@ -23,7 +23,7 @@ def test_rows_of_several_terms_are_divided() -> None:
     }
 
 
-def test_a_word_stands_for_one_term() -> None:
-    marked = json.loads(glossary.build_json())["marked"]
-    assert sum(len(words) for words in glossary.TOOLTIP_WORDS.values()) == len(marked)
-    assert all(word == word.lower() for word in marked)
+def test_tooltip_words_are_unique_and_lowercase() -> None:
+    term_by_word = json.loads(glossary.build_json())["marked"]
+    assert sum(len(words) for words in glossary.TOOLTIP_WORDS.values()) == len(term_by_word)
+    assert all(word == word.lower() for word in term_by_word)

@@ -1,4 +1,7 @@
-"""The import contracts in pyproject.toml catch what ARCHITECTURE forbids: each is broken once, in a copy."""
+"""The import contracts in pyproject.toml catch the imports that the architecture forbids.
+
+The tests add forbidden imports to a copy of the project, and check that ``lint-imports`` reports them.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ import pytest
 ROOT = Path(__file__).parents[2]
 
 
-def lint(folder: Path) -> subprocess.CompletedProcess[str]:
+def run_import_linter(folder: Path) -> subprocess.CompletedProcess[str]:
     tool = Path(sys.executable).with_name("lint-imports")
     return subprocess.run(
         [str(tool), "--no-cache", "--config", "pyproject.toml"],
@@ -23,19 +26,19 @@ def lint(folder: Path) -> subprocess.CompletedProcess[str]:
 
 
 @pytest.fixture
-def copy(tmp_path: Path) -> Path:
+def project_copy(tmp_path: Path) -> Path:
     shutil.copy(ROOT / "pyproject.toml", tmp_path)
     shutil.copytree(ROOT / "consensus", tmp_path / "consensus", ignore=shutil.ignore_patterns("__pycache__"))
     return tmp_path
 
 
 @pytest.mark.long
-def test_the_project_keeps_its_rules() -> None:
-    result = lint(ROOT)
+def test_project_satisfies_its_import_contracts() -> None:
+    result = run_import_linter(ROOT)
     assert result.returncode == 0, result.stdout
 
 
-BREAKS = (
+VIOLATIONS = (
     ("protocol/types.py", "import consensus.supervisor", "Imports run downward"),
     ("protocol/codec.py", "import consensus.core.paxos", "Imports run downward"),
     (
@@ -57,31 +60,36 @@ BREAKS = (
     ("redistribution/partitioner/__init__.py", "import consensus.trace", "The partitioner stands alone"),
     ("supervisor/__init__.py", "import django", "consensus never imports Django"),
 )
-"""Module, line and contract that the line breaks."""
+"""Each entry is a module, an import to add to it, and the beginning of the broken contract's name."""
 
 
 @pytest.mark.long
-def test_each_broken_rule_is_found(copy: Path) -> None:
-    for module, line, _contract in BREAKS:
-        with (copy / "consensus" / module).open("a", encoding="utf-8") as file:
-            file.write(f"\n{line}\n")
-    result = lint(copy)
+def test_each_forbidden_import_is_reported(project_copy: Path) -> None:
+    for module, import_line, _contract in VIOLATIONS:
+        with (project_copy / "consensus" / module).open("a", encoding="utf-8") as file:
+            file.write(f"\n{import_line}\n")
+    result = run_import_linter(project_copy)
     assert result.returncode == 1
     details = result.stdout.partition("Broken contracts")[2]
-    for module, line, contract in BREAKS:
+    for module, import_line, contract in VIOLATIONS:
         importer = "consensus." + module.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
-        imported = line.removeprefix("import ")
-        found = re.search(
+        imported = import_line.removeprefix("import ")
+        # The report has a section for each broken contract, under a heading that is underlined with dashes.
+        contract_section = re.search(
             rf"^{contract}[^\n]*\n-+\n(.*?)(?=^[^\n]*\n---|\Z)", details, re.DOTALL | re.MULTILINE
         )
-        assert found and f"{importer} -> {imported} (" in found[1], (module, line, result.stdout)
+        assert contract_section and f"{importer} -> {imported} (" in contract_section[1], (
+            module,
+            import_line,
+            result.stdout,
+        )
 
 
 @pytest.mark.long
-def test_a_circle_is_found(copy: Path) -> None:
-    """Alone: larger circles hide smaller ones."""
-    with (copy / "consensus" / "core" / "replica" / "parts.py").open("a", encoding="utf-8") as file:
+def test_import_cycle_is_reported(project_copy: Path) -> None:
+    """This is a separate run, because ``VIOLATIONS`` creates larger cycles that would hide this one."""
+    with (project_copy / "consensus" / "core" / "replica" / "parts.py").open("a", encoding="utf-8") as file:
         file.write("\nimport consensus.core.replica.replica\n")
-    result = lint(copy)
+    result = run_import_linter(project_copy)
     assert result.returncode == 1
     assert "No module imports itself in a circle BROKEN" in result.stdout
