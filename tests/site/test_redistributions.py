@@ -1,4 +1,4 @@
-"""Steering a redistribution, and what a site that starts again makes of it; the cluster is a stand-in."""
+"""Planning and controlling a redistribution of accounts, also across a site restart. The nodes are fakes."""
 
 from __future__ import annotations
 
@@ -16,74 +16,82 @@ from bankweb.orchestration.experiments import SCENARIO, Experiment, experiments
 from tests.site.database_faults import DatabaseFaults
 from tests.site.fakes import Site, until
 
-STORY = Experiment(SCENARIO, "Kill the leader", "/lab/7/")
-KEY = "ab" * 16
+OTHER_EXPERIMENT = Experiment(SCENARIO, "Kill the leader", "/lab/7/")
+PLAN_KEY = "ab" * 16
 FIGURES = {"cross_shard_pct": 66.0, "load_imbalance_pct": 1.0, "account_imbalance_pct": 0.0, "window": 100}
 
 
-class Leader:
-    """Node 1 leads cluster 1. Parts are under way until ``over``; ``asked`` holds their numbers."""
+class FakeLeader:
+    """Plays node 1, the leader of cluster 1, which is asked to move each part (batch) of a plan."""
 
     def __init__(self) -> None:
-        self.over = False
-        self.asked: list[int] = []
+        self.finishes_parts = False
+        self.requested_parts: list[int] = []
 
     async def ask(self, node: int, name: str, **arguments: Any) -> Any:
         if name != "move" or node != 1:
             return None
-        self.asked.append(arguments["part"])
-        taken = arguments["accounts"] if self.over else []
-        return {"leads": True, "over": self.over, "phase": "flipped", "taken": taken, "out_ms": None}
+        self.requested_parts.append(arguments["part"])
+        moved_accounts = arguments["accounts"] if self.finishes_parts else []
+        return {
+            "leads": True,
+            "over": self.finishes_parts,
+            "phase": "flipped",  # the accounts now belong to the target cluster
+            "taken": moved_accounts,
+            "out_ms": None,
+        }
 
 
 @pytest.fixture
-async def leader(site: Site, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Leader]:
+async def leader(site: Site, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[FakeLeader]:
     from bankweb.redistribution import service, traffic
 
-    async def warm() -> bool:
+    async def is_warm() -> bool:
         return True
 
-    standing = Leader()
-    monkeypatch.setattr("bankweb.redistribution.planning.is_warm", warm)
+    fake_leader = FakeLeader()
+    monkeypatch.setattr("bankweb.redistribution.planning.is_warm", is_warm)
     monkeypatch.setattr("bankweb.redistribution.planning.refusal_of", lambda _: "")
     traffic.gatherer.cache_clear()
     service.redistributions.cache_clear()
-    monkeypatch.setattr(service, "ask", standing.ask)
+    monkeypatch.setattr(service, "ask", fake_leader.ask)
     monkeypatch.setattr(service, "VERIFY_S", 0.0)
-    yield standing
+    yield fake_leader
     await service.redistributions().close()
     service.redistributions.cache_clear()
     traffic.gatherer.cache_clear()
 
 
 def remembered(transactions: list[list[int]], now_ms: float) -> dict[str, Any]:
-    """What a node tells of ``transactions``, by their accounts, that it saw just now."""
-    nothing = {"first": 0, "next": 0, "total": 0, "data": b""}
+    """A node's traffic report at ``now_ms``. Each of the ``transactions`` is a list of account numbers."""
+    no_rows = {"first": 0, "next": 0, "total": 0, "data": b""}
     count = len(transactions)
     sets = {"first": 0, "next": count, "total": count, "rows": transactions}
-    return {"started_ms": 1, "now_ms": now_ms, "marks": [], "pairs": nothing, "sets": sets, "reads": nothing}
+    return {"started_ms": 1, "now_ms": now_ms, "marks": [], "pairs": no_rows, "sets": sets, "reads": no_rows}
 
 
-async def planned(accounts: range) -> None:
-    """A plan that takes ``accounts`` from cluster 1 to cluster 2."""
+async def store_plan(accounts: range) -> None:
+    """Store a plan that moves ``accounts`` from cluster 1 to cluster 2."""
     from bankweb.redistribution import records
     from bankweb.redistribution.models import Redistribution
 
+    # The fields are those of the planner's ``Move``: account, source, target, saved, here, there, load.
     moves = [[account, 1, 2, 1, 0, 1, 1] for account in accounts]
     plan = records.packed({"moves": moves, "table": [], "method": "flat"})
     row = Redistribution(
-        key=KEY, status="planned", origin="hand", actor="", created=records.now(), plan=plan, total=len(moves)
-    )
+        key=PLAN_KEY, status="planned", origin="hand", actor="", created=records.now(),
+        plan=plan, total=len(moves),
+    )  # fmt: skip
     await records.add(row)
 
 
-async def said(site: Site) -> dict[str, Any]:
-    body: dict[str, Any] = (await site.get(f"/api/redistributions/{KEY}/")).json
+async def get_redistribution(site: Site) -> dict[str, Any]:
+    body: dict[str, Any] = (await site.get(f"/api/redistributions/{PLAN_KEY}/")).json
     return body
 
 
-async def starts_again() -> None:
-    """The site's process ends and another begins, as far as redistributions know."""
+async def restart_service() -> None:
+    """Simulate a restart of the site by replacing its redistribution service."""
     from bankweb.redistribution import service
 
     await service.redistributions().close()
@@ -91,92 +99,86 @@ async def starts_again() -> None:
     await service.redistributions().resume_unfinished()
 
 
-async def over(site: Site) -> dict[str, Any]:
+async def wait_for_result(site: Site) -> dict[str, Any]:
     from bankweb.redistribution.service import redistributions
 
     await until(lambda: redistributions().execution is None)
-    return await said(site)
+    return await get_redistribution(site)
 
 
-async def test_a_plan_outlives_the_request_that_asked_for_it(
-    site: Site, leader: Leader, monkeypatch: pytest.MonkeyPatch
+async def test_planning_continues_after_the_client_disconnects(
+    site: Site, leader: FakeLeader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.redistribution import service
 
-    asked, go = asyncio.Event(), asyncio.Event()
+    search_started, may_finish = asyncio.Event(), asyncio.Event()
 
     async def slow_plan(*_: Any) -> tuple[dict[str, Any], list[Any]]:
-        asked.set()
-        await go.wait()
-        return {
-            "status": "refused",
-            "reason": "r",
-            "id": "",
-            "moves": [],
-            "before": FIGURES,
-            "predicted": FIGURES,
-        }, []
+        search_started.set()
+        await may_finish.wait()
+        refusal = {"status": "refused", "reason": "r", "id": "", "moves": []}
+        return {**refusal, "before": FIGURES, "predicted": FIGURES}, []
 
     monkeypatch.setattr("bankweb.redistribution.planning.make_plan", slow_plan)
     request = asyncio.create_task(service.redistributions().plan({}, ""))
-    await asked.wait()
+    await search_started.wait()
     request.cancel()  # the client hung up
     await asyncio.wait([request])
-    go.set()
+    may_finish.set()
     await until(lambda: not service.redistributions()._tasks)
     (row,) = (await site.get("/api/redistributions/")).json["results"]
     assert row["status"] == "refused"
 
 
-async def test_the_first_plan_of_an_installation_says_what_it_waits_for(
-    site: Site, leader: Leader, monkeypatch: pytest.MonkeyPatch
+async def test_page_of_the_first_plan_says_that_the_partitioner_is_being_compiled(
+    site: Site, leader: FakeLeader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.redistribution import service
 
-    begun: list[bool] = []
+    compiled_after_planning: list[bool] = []
     pages: list[str] = []
     await site.sign_in()
 
-    async def cold() -> bool:
+    async def never_warm() -> bool:
         return False
 
     async def compile_the_rest() -> None:
-        begun.append(service.redistributions().planning is None)
+        compiled_after_planning.append(service.redistributions().planning is None)
 
-    async def plan(*_: Any) -> tuple[dict[str, Any], list[Any]]:
+    async def plan_and_fetch_page(*_: Any) -> tuple[dict[str, Any], list[Any]]:
         planning = service.redistributions().planning
         assert planning is not None
         pages.append((await site.get(f"/redistributions/{planning.key}/", token=None)).text)
-        refused = {"status": "refused", "reason": "r", "id": "", "moves": []}
-        return {**refused, "before": FIGURES, "predicted": FIGURES}, []
+        refusal = {"status": "refused", "reason": "r", "id": "", "moves": []}
+        return {**refusal, "before": FIGURES, "predicted": FIGURES}, []
 
-    monkeypatch.setattr("bankweb.redistribution.planning.is_warm", cold)
+    monkeypatch.setattr("bankweb.redistribution.planning.is_warm", never_warm)
     monkeypatch.setattr("bankweb.redistribution.planning.warm", compile_the_rest)
-    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", plan)
+    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", plan_and_fetch_page)
     await service.redistributions().plan({}, "")
-    await until(lambda: bool(begun))
-    assert begun == [True], "once, when the plan was made"
+    await until(lambda: bool(compiled_after_planning))
+    assert compiled_after_planning == [True], "the rest is compiled once, after planning has finished"
     assert "compiled first, once per installation" in pages[0]
     assert not service.redistributions().compiling
 
 
 async def refused_plan(*_: Any) -> tuple[dict[str, Any], list[Any]]:
-    made = {"status": "refused", "reason": "r", "id": "", "moves": []}
-    return {**made, "before": dict(FIGURES), "predicted": dict(FIGURES)}, []
+    refusal = {"status": "refused", "reason": "r", "id": "", "moves": []}
+    return {**refusal, "before": dict(FIGURES), "predicted": dict(FIGURES)}, []
 
 
-async def test_a_plan_ends_once_the_database_takes_it(
-    site: Site, leader: Leader, database: DatabaseFaults, monkeypatch: pytest.MonkeyPatch
+async def test_plan_keeps_the_status_planning_until_its_result_can_be_stored(
+    site: Site, leader: FakeLeader, database: DatabaseFaults, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb import decisions
     from bankweb.redistribution import service
 
-    async def plan(*_: Any) -> tuple[dict[str, Any], list[Any]]:
+    async def plan_and_fill_database(*_: Any) -> tuple[dict[str, Any], list[Any]]:
         database.fail("full", 1)
         return await refused_plan()
 
     monkeypatch.setattr(decisions, "RETRY_S", 0.001)
-    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", plan)
+    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", plan_and_fill_database)
     await site.sign_in()
     answer = await site.form("/redistributions/", do="plan")
     await until(lambda: service.redistributions().planning is None)
@@ -189,15 +191,15 @@ async def test_a_plan_ends_once_the_database_takes_it(
     assert row["status"] == "refused"
 
 
-async def test_a_plan_that_fails_is_in_the_log(
-    site: Site, leader: Leader, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+async def test_exception_in_planning_fails_the_plan_and_is_logged(
+    site: Site, leader: FakeLeader, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     from bankweb.redistribution import service
 
-    async def broken(*_: Any) -> None:
+    async def broken_plan(*_: Any) -> None:
         raise RuntimeError("a defect")
 
-    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", broken)
+    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", broken_plan)
     await site.sign_in()
     await site.form("/redistributions/", do="plan")
     await until(lambda: not service.redistributions()._tasks)
@@ -206,13 +208,13 @@ async def test_a_plan_that_fails_is_in_the_log(
     assert f"plan {row['id']} failed" in caplog.messages
 
 
-async def test_the_time_of_an_earlier_search_is_not_that_of_a_new_plan(site: Site, leader: Leader) -> None:
+async def test_elapsed_time_of_a_new_plan_ignores_an_earlier_search(site: Site, leader: FakeLeader) -> None:
     from bankweb.redistribution import pages, service
 
     service.redistributions().search_began -= datetime.timedelta(hours=1)
-    planning = pages._planning_progress(await service.redistributions().begin_plan({}, ""))
-    assert planning is not None
-    assert planning["seconds"] < 1_800
+    progress = pages._planning_progress(await service.redistributions().begin_plan({}, ""))
+    assert progress is not None
+    assert progress["seconds"] < 1_800
 
 
 async def test_too_little_traffic_is_refused_without_a_search(site: Site) -> None:
@@ -231,16 +233,16 @@ async def test_too_little_traffic_is_refused_without_a_search(site: Site) -> Non
     service.redistributions.cache_clear()
 
 
-async def test_a_plan_without_a_gain_says_what_to_do_next(
-    site: Site, leader: Leader, monkeypatch: pytest.MonkeyPatch
+async def test_page_of_a_plan_without_gain_suggests_the_next_step(
+    site: Site, leader: FakeLeader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def useless(*_: Any) -> tuple[dict[str, Any], list[Any]]:
+    async def plan_without_gain(*_: Any) -> tuple[dict[str, Any], list[Any]]:
         reason = "no structure: 26.6 % of the transactions cross clusters now, and …"
         before, after = {**FIGURES, "cross_shard_pct": 25.9}, {**FIGURES, "cross_shard_pct": 28.9}
-        made = {"status": "refused", "reason": reason, "id": "", "moves": [], "table": []}
-        return {**made, "before": before, "predicted": after}, []
+        refusal = {"status": "refused", "reason": reason, "id": "", "moves": [], "table": []}
+        return {**refusal, "before": before, "predicted": after}, []
 
-    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", useless)
+    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", plan_without_gain)
     monkeypatch.setattr(
         "bankweb.redistribution.planning.likely_refusal", lambda *_: "as the page said before"
     )
@@ -249,39 +251,41 @@ async def test_a_plan_without_a_gain_says_what_to_do_next(
     page = (await site.get(f"/redistributions/{key}/", token=None)).text
     assert "25.9 % of the transactions cross clusters now" in page and "28.9 % would" in page
     assert "The likely cause: as the page said before." in page
-    assert "26.6" not in page, "the table has the same figures as the text"
+    assert "26.6" not in page, "the text must use the figures of the table"
     assert 'value="load-plan">Start the load and plan again</button>' in " ".join(page.split())
     assert "The plan is being made" not in page
-    state = await site.get(f"/redistributions/{key}/", token=None, headers={"hx-request": "true"})
-    assert state.headers["hx-refresh"] == "true", "the rest of an open page still says that it is being made"
+    fragment = await site.get(f"/redistributions/{key}/", token=None, headers={"hx-request": "true"})
+    assert fragment.headers["hx-refresh"] == "true", "an open page must reload to drop its progress text"
 
 
-async def test_a_search_can_be_stopped(site: Site, leader: Leader, monkeypatch: pytest.MonkeyPatch) -> None:
-    searching, ended = asyncio.Event(), asyncio.Event()
+async def test_abort_stops_the_search_for_a_placement(
+    site: Site, leader: FakeLeader, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    search_started, search_ended = asyncio.Event(), asyncio.Event()
 
-    async def endless(*_: Any) -> Any:
-        searching.set()
+    async def endless_search(*_: Any) -> Any:
+        search_started.set()
         try:
             await asyncio.Event().wait()
         finally:
-            ended.set()
+            search_ended.set()
 
-    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", endless)
-    asked = asyncio.create_task(site.post("/api/redistributions/", {}))
-    await asyncio.wait_for(searching.wait(), 20)
+    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", endless_search)
+    request = asyncio.create_task(site.post("/api/redistributions/", {}))
+    await asyncio.wait_for(search_started.wait(), 20)
     (row,) = (await site.get("/api/redistributions/")).json["results"]
     page = " ".join((await site.get(f"/redistributions/{row['id']}/")).text.split())
     assert "after 5 minutes it is given up" in page and "Stop here" in page
     assert re.search('data-step="now" aria-current="step"> <span[^>]*></span>find groups', page)
     assert (await site.post(f"/api/redistributions/{row['id']}/abort/")).status == 200
-    made = (await asyncio.wait_for(asked, 20)).json
-    assert ended.is_set(), "the partitioner is ended, too"
-    assert (made["status"], made["progress"]["moved"]) == ("aborted", 0)
-    assert "stopped while searching for a placement" in made["reason"]
+    plan = (await asyncio.wait_for(request, 20)).json
+    assert search_ended.is_set(), "the partitioner must be stopped too"
+    assert (plan["status"], plan["progress"]["moved"]) == ("aborted", 0)
+    assert "stopped while searching for a placement" in plan["reason"]
 
 
 async def test_every_plan_is_in_the_action_log(
-    site: Site, leader: Leader, monkeypatch: pytest.MonkeyPatch
+    site: Site, leader: FakeLeader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.redistribution import service
 
@@ -289,335 +293,344 @@ async def test_every_plan_is_in_the_action_log(
     await site.sign_in()
     await site.form("/redistributions/", do="plan")
     await until(lambda: not service.redistributions()._tasks)
-    assert await entries() == ["sign-in", "redistribution-plan"]
+    assert await logged_commands() == ["sign-in", "redistribution-plan"]
     await site.post("/api/redistributions/", {})
-    assert await entries() == ["sign-in", *["redistribution-plan"] * 2]
+    assert await logged_commands() == ["sign-in", *["redistribution-plan"] * 2]
 
 
 @pytest.mark.parametrize("body", [{"seed": None}, {"max_moves": None}, {"epsilon": None}, {"price": "1"}])
-async def test_what_is_no_number_is_refused(site: Site, leader: Leader, body: dict[str, Any]) -> None:
+async def test_option_that_is_not_a_number_is_refused(
+    site: Site, leader: FakeLeader, body: dict[str, Any]
+) -> None:
     answer = await site.post("/api/redistributions/", body)
     assert (answer.status, [answer.json["field"]]) == (400, list(body))
 
 
 @pytest.mark.long
-async def test_an_abort_outlives_the_site(site: Site, leader: Leader) -> None:
-    await planned(range(1, 31))
-    assert (await site.post(f"/api/redistributions/{KEY}/apply/")).status == 200
-    await until(lambda: bool(leader.asked))
-    answer = await site.post(f"/api/redistributions/{KEY}/abort/")
+async def test_abort_survives_a_site_restart(site: Site, leader: FakeLeader) -> None:
+    await store_plan(range(1, 31))
+    assert (await site.post(f"/api/redistributions/{PLAN_KEY}/apply/")).status == 200
+    await until(lambda: bool(leader.requested_parts))
+    answer = await site.post(f"/api/redistributions/{PLAN_KEY}/abort/")
     assert (answer.json["status"], answer.json["ended"]) == ("aborted", None)
     for command in ("pause", "resume", "apply", "rollback"):
-        refused = await site.post(f"/api/redistributions/{KEY}/{command}/")
-        assert (refused.status, refused.json["code"]) == (409, "conflict"), command
+        refusal = await site.post(f"/api/redistributions/{PLAN_KEY}/{command}/")
+        assert (refusal.status, refusal.json["code"]) == (409, "conflict"), command
 
-    await starts_again()
-    leader.over = True
-    body = await over(site)
+    await restart_service()
+    leader.finishes_parts = True
+    body = await wait_for_result(site)
     assert body["status"] == "aborted"
     assert body["ended"] is not None
-    first = len(set(leader.asked))
-    assert body["progress"]["moved"] < 30, "no further part was begun"
-    assert first == 1
-    assert (await site.post(f"/api/redistributions/{KEY}/rollback/")).status == 200
+    part_count = len(set(leader.requested_parts))
+    assert body["progress"]["moved"] < 30, "no further part may start after the abort"
+    assert part_count == 1
+    assert (await site.post(f"/api/redistributions/{PLAN_KEY}/rollback/")).status == 200
 
 
 @pytest.mark.long
-async def test_a_pause_outlives_the_site_and_a_resume_moves_the_rest(site: Site, leader: Leader) -> None:
-    await planned(range(1, 31))
-    await site.post(f"/api/redistributions/{KEY}/apply/")
-    await until(lambda: bool(leader.asked))
-    assert (await site.post(f"/api/redistributions/{KEY}/pause/")).json["status"] == "paused"
-    await starts_again()
-    leader.over = True
-    assert (await said(site))["status"] == "paused"
-    assert (await site.post(f"/api/redistributions/{KEY}/resume/")).json["status"] == "running"
-    body = await over(site)
+async def test_pause_survives_a_restart_and_resume_moves_the_rest(site: Site, leader: FakeLeader) -> None:
+    await store_plan(range(1, 31))
+    await site.post(f"/api/redistributions/{PLAN_KEY}/apply/")
+    await until(lambda: bool(leader.requested_parts))
+    assert (await site.post(f"/api/redistributions/{PLAN_KEY}/pause/")).json["status"] == "paused"
+    await restart_service()
+    leader.finishes_parts = True
+    assert (await get_redistribution(site))["status"] == "paused"
+    assert (await site.post(f"/api/redistributions/{PLAN_KEY}/resume/")).json["status"] == "running"
+    body = await wait_for_result(site)
     assert (body["status"], body["progress"]["moved"]) == ("done", 30)
 
 
-async def test_what_was_seen_counts_however_long_the_nodes_take_to_tell(
-    site: Site, leader: Leader, monkeypatch: pytest.MonkeyPatch
+async def test_traffic_after_the_move_is_counted_even_if_nodes_report_it_slowly(
+    site: Site, leader: FakeLeader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.redistribution import service, traffic
 
     clock_ms = 1_000_000.0
-    here = traffic.gatherer()
+    gatherer = traffic.gatherer()
 
-    async def slowly(**_: Any) -> None:
+    async def gather_slowly(**_: Any) -> None:
         nonlocal clock_ms
-        here.traffic.add(1, remembered([[1, 2], [1, 2]], clock_ms))
+        gatherer.traffic.add(1, remembered([[1, 2], [1, 2]], clock_ms))
         clock_ms += 8_000
 
     for module in (service, traffic):
         monkeypatch.setattr(module, "now_ms", lambda: clock_ms)
     monkeypatch.setattr(service, "VERIFY_S", 0.1)
-    monkeypatch.setattr(here, "gather", slowly)
-    leader.over = True
-    await planned(range(1, 3))
-    await site.post(f"/api/redistributions/{KEY}/apply/")
-    assert (await over(site))["observed"]["window"] == 2
+    monkeypatch.setattr(gatherer, "gather", gather_slowly)
+    leader.finishes_parts = True
+    await store_plan(range(1, 3))
+    await site.post(f"/api/redistributions/{PLAN_KEY}/apply/")
+    assert (await wait_for_result(site))["observed"]["window"] == 2
 
 
-async def test_what_only_watches_cannot_be_paused(
-    site: Site, leader: Leader, monkeypatch: pytest.MonkeyPatch
+async def test_pause_is_refused_in_the_verify_phase(
+    site: Site, leader: FakeLeader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.redistribution import service
 
     monkeypatch.setattr(service, "VERIFY_S", 600.0)
-    leader.over = True
-    await planned(range(1, 3))
-    await site.post(f"/api/redistributions/{KEY}/apply/")
+    leader.finishes_parts = True
+    await store_plan(range(1, 3))
+    await site.post(f"/api/redistributions/{PLAN_KEY}/apply/")
     await until(lambda: service.redistributions().execution.phase == "verify")
-    refused = await site.post(f"/api/redistributions/{KEY}/pause/")
-    assert (refused.status, refused.json["detail"]) == (409, "cannot pause: moving is done")
-    assert (await said(site))["status"] == "running"
+    refusal = await site.post(f"/api/redistributions/{PLAN_KEY}/pause/")
+    assert (refusal.status, refusal.json["detail"]) == (409, "cannot pause: moving is done")
+    assert (await get_redistribution(site))["status"] == "running"
 
 
-async def test_it_has_the_bank_while_it_moves_and_not_while_it_is_paused(site: Site, leader: Leader) -> None:
-    await planned(range(1, 31))
-    experiments().reserve_or_refuse(STORY)
-    refused = await site.post(f"/api/redistributions/{KEY}/apply/")
-    assert (refused.status, "Kill the leader" in refused.json["detail"]) == (409, True)
-    experiments().release_bank(STORY)
-    await site.post(f"/api/redistributions/{KEY}/apply/")
-    await until(lambda: bool(leader.asked))
+async def test_bank_is_reserved_while_moving_but_not_while_paused(site: Site, leader: FakeLeader) -> None:
+    await store_plan(range(1, 31))
+    experiments().reserve_or_refuse(OTHER_EXPERIMENT)
+    refusal = await site.post(f"/api/redistributions/{PLAN_KEY}/apply/")
+    assert (refusal.status, "Kill the leader" in refusal.json["detail"]) == (409, True)
+    experiments().release_bank(OTHER_EXPERIMENT)
+    await site.post(f"/api/redistributions/{PLAN_KEY}/apply/")
+    await until(lambda: bool(leader.requested_parts))
     [holder] = experiments().holders
-    assert (holder.what, holder.path) == ("redistribution", f"/redistributions/{KEY}/")
-    await site.post(f"/api/redistributions/{KEY}/pause/")
-    experiments().reserve_or_refuse(STORY)
-    assert (await site.post(f"/api/redistributions/{KEY}/resume/")).status == 409
-    assert (await said(site))["status"] == "paused"
-    experiments().release_bank(STORY)
-    await site.post(f"/api/redistributions/{KEY}/resume/")
+    assert (holder.what, holder.path) == ("redistribution", f"/redistributions/{PLAN_KEY}/")
+    await site.post(f"/api/redistributions/{PLAN_KEY}/pause/")
+    experiments().reserve_or_refuse(OTHER_EXPERIMENT)
+    assert (await site.post(f"/api/redistributions/{PLAN_KEY}/resume/")).status == 409
+    assert (await get_redistribution(site))["status"] == "paused"
+    experiments().release_bank(OTHER_EXPERIMENT)
+    await site.post(f"/api/redistributions/{PLAN_KEY}/resume/")
     assert experiments().holders == [holder]
-    leader.over = True
-    await over(site)
+    leader.finishes_parts = True
+    await wait_for_result(site)
     assert experiments().holders == []
 
 
-async def test_a_plan_is_in_the_trace_with_its_trial_and_its_end(
-    site: Site, leader: Leader, monkeypatch: pytest.MonkeyPatch
+async def test_live_feed_and_api_show_the_search_and_the_result_of_a_plan(
+    site: Site, leader: FakeLeader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.observatory.live import live_feed
     from bankweb.redistribution import service
 
     moves = [[account, 1, 2, 1, 0, 1, 1] for account in range(1, 31)]
-    rows = [[vertex, 0, 1, 8] for vertex in range(100)]
-    quality = {"k": "hg.quality", "km1": 7, "imbalance": 0.01}
+    # "hg" stands for the hypergraph that the partitioner works on, and "mig" for migration.
+    vertex_moves = [[vertex, 0, 1, 8] for vertex in range(100)]
     events = [
         {"k": "hg.level", "level": 1, "vertices": 40, "trial": True},
-        {"k": "hg.moves", "level": 1, "moves": rows, "trial": True},
-        quality,
+        {"k": "hg.moves", "level": 1, "moves": vertex_moves, "trial": True},
+        {"k": "hg.quality", "km1": 7, "imbalance": 0.01},
     ]
 
-    async def make(sample: Any, placement: Any, options: Any, heard: Any) -> Any:
+    async def make_plan(sample: Any, placement: Any, options: Any, on_event: Any) -> Any:
         for event in events:
-            heard(event)
+            on_event(event)
         after = {**FIGURES, "cross_shard_pct": 10.0}
         return {
             "status": "planned", "reason": "", "id": "d", "moves": moves, "table": [], "method": "flat",
             "before": dict(FIGURES), "predicted": after,
         }, events  # fmt: skip
 
-    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", make)
+    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", make_plan)
     monkeypatch.setattr(type(service.watch()), "tps", lambda *_: 100.0)
     body = (await site.post("/api/redistributions/", {"dry_run": True})).json
     assert body["before"]["throughput_tps"] == 100.0
+    # A cross-cluster transaction costs 3.7 local ones (``CROSS_CLUSTER_COST``), which is 2.7 extra.
     assert body["predicted"]["throughput_tps"] == pytest.approx(
         100 * (1 + 2.7 * 0.66) / (1 + 2.7 * 0.1), abs=0.1
     )
     state = live_feed().state
     assert state["hg"]["plan"] == body["id"]
     assert (state["hg"]["moved"], state["hg"]["trial"], state["hg"]["is"]) == (100, False, "quality")
-    assert [(one["k"], one.get("moves")) for one in state["feed"] if one["k"].startswith("mig")] == [
-        ("mig.plan", 30)
-    ]
-    leader.over = True
+    migration_events = [event for event in state["feed"] if event["k"].startswith("mig")]
+    assert [(event["k"], event.get("moves")) for event in migration_events] == [("mig.plan", 30)]
+    leader.finishes_parts = True
     await site.post(f"/api/redistributions/{body['id']}/apply/")
     await until(lambda: service.redistributions().execution is None)
     assert live_feed().state["plans"][0]["state"] == "done"
-    ended = (await site.get(f"/api/redistributions/{body['id']}/")).json
-    assert [row[0] for row in ended["series"][:10]] == [float(-ago) for ago in range(10, 0, -1)]
+    result = (await site.get(f"/api/redistributions/{body['id']}/")).json
+    times_s = [point[0] for point in result["series"][:10]]  # the series starts 10 s before the first move
+    assert times_s == [float(-seconds_ago) for seconds_ago in range(10, 0, -1)]
     levels = (await site.get(f"/api/redistributions/{body['id']}/levels/")).json
     assert [event.get("trial", False) for event in levels["events"]] == [True, True, False]
 
 
-async def test_why_an_account_moved(site: Site, leader: Leader) -> None:
+async def test_api_and_pages_explain_why_an_account_moved(site: Site, leader: FakeLeader) -> None:
     from bankweb.redistribution import records
     from bankweb.redistribution.account_moves import moves_of
     from bankweb.redistribution.models import Redistribution
     from bankweb.redistribution.traffic import gatherer
 
+    # Each move has: account, source, target, saved, here, there, load.
     moves = [[11, 1, 2, 9, 3, 12, 30], [12, 1, 2, 7, 1, 8, 10], [13, 1, 2, 5, 0, 5, 5]]
     plan = {
         "moves": moves,
         "table": [],
         "method": "flat",
-        "weights": [[60, 40], [30, 30]],
-        "partners": [[[40, 6, 2], [12, 4, 1]], [[11, 4, 2]]],
+        "weights": [[60, 40], [30, 30]],  # the clusters' loads, then their numbers of accounts
+        "partners": [[[40, 6, 2], [12, 4, 1]], [[11, 4, 2]]],  # per move: [partner, transactions, cluster]
     }
     row = Redistribution(
-        key=KEY, status="planned", origin="hand", actor="", created=records.now(), total=3,
+        key=PLAN_KEY, status="planned", origin="hand", actor="", created=records.now(), total=3,
         plan=records.packed(plan), before=FIGURES,
     )  # fmt: skip
     await records.add(row)
-    told = (await site.get(f"/api/redistributions/{KEY}/moves/11/")).json
-    assert (told["place"], told["saved"], told["partners_there"], told["partners_here"]) == (1, 9, 12, 3)
-    assert told["partners"] == [
+    reason = (await site.get(f"/api/redistributions/{PLAN_KEY}/moves/11/")).json
+    assert (reason["place"], reason["saved"]) == (1, 9)
+    assert (reason["partners_there"], reason["partners_here"]) == (12, 3)
+    assert reason["partners"] == [
         {"account": 40, "transactions": 6, "cluster": 2, "follows": False, "preceded": False},
         {"account": 12, "transactions": 4, "cluster": 1, "follows": True, "preceded": False},
     ]
-    assert told["load_pct"] == [
+    assert reason["load_pct"] == [
         {"cluster": 1, "before": 60.0, "after": 30.0},
         {"cluster": 2, "before": 40.0, "after": 70.0},
     ]
-    second = (await site.get(f"/api/redistributions/{KEY}/moves/12/")).json
-    assert second["load_pct"][0] == {"cluster": 1, "before": 30.0, "after": 20.0}
-    third = (await site.get(f"/api/redistributions/{KEY}/moves/13/")).json
-    assert (third["from_plan"], third["partners"], third["part"]) == (False, [], None)
-    assert (await site.get(f"/api/redistributions/{KEY}/moves/14/")).status == 404
+    second_reason = (await site.get(f"/api/redistributions/{PLAN_KEY}/moves/12/")).json
+    assert second_reason["load_pct"][0] == {"cluster": 1, "before": 30.0, "after": 20.0}
+    third_reason = (await site.get(f"/api/redistributions/{PLAN_KEY}/moves/13/")).json
+    assert (third_reason["from_plan"], third_reason["partners"], third_reason["part"]) == (False, [], None)
+    assert (await site.get(f"/api/redistributions/{PLAN_KEY}/moves/14/")).status == 404
 
-    leader.over = True
-    await site.post(f"/api/redistributions/{KEY}/apply/")
-    await over(site)
-    told = (await site.get(f"/api/redistributions/{KEY}/moves/11/")).json
-    assert (told["moved"], told["phase"], told["together"]) == (True, "flipped", 3)
+    leader.finishes_parts = True
+    await site.post(f"/api/redistributions/{PLAN_KEY}/apply/")
+    await wait_for_result(site)
+    reason = (await site.get(f"/api/redistributions/{PLAN_KEY}/moves/11/")).json
+    assert (reason["moved"], reason["phase"], reason["together"]) == (True, "flipped", 3)
     (move,) = await moves_of(11)
     assert (move["source"], move["target"], move["phase"]) == (1, 2, "done")
     assert move["text"].startswith("12 of its transactions were with accounts of cluster 2, 3 with")
-    assert move["url"] == f"/redistributions/{KEY}/?account=11#why"
+    assert move["url"] == f"/redistributions/{PLAN_KEY}/?account=11#why"
     assert await moves_of(14) == []
     await site.sign_in()
-    first = (await site.get("/redistributions/", token=None)).text
-    assert f'<a href="{move["url"]}">11</a>' in first, "the answer is one click away"
-    asked = await site.get("/redistributions/?account=11", token=None)
-    assert asked.headers["location"] == move["url"]
-    other = (await site.get("/redistributions/?account=14", token=None)).text
-    assert "Account 14 has not moved. It lives in cluster 1" in other
+    overview_page = (await site.get("/redistributions/", token=None)).text
+    assert f'<a href="{move["url"]}">11</a>' in overview_page, "the overview links to the explanation"
+    redirect = await site.get("/redistributions/?account=11", token=None)
+    assert redirect.headers["location"] == move["url"]
+    account_page = (await site.get("/redistributions/?account=14", token=None)).text
+    assert "Account 14 has not moved. It lives in cluster 1" in account_page
     gatherer().placement.update(14, 2, 1)
-    other = (await site.get("/redistributions/?account=14", token=None)).text
-    assert "Account 14 has moved once, by a scenario or a command" in other
-    assert "It began in cluster 1." in other and "It lives in cluster 2" in other
-    page = (await site.get(f"/redistributions/{KEY}/?account=11", token=None)).text
+    account_page = (await site.get("/redistributions/?account=14", token=None)).text
+    assert "Account 14 has moved once, by a scenario or a command" in account_page
+    assert "It began in cluster 1." in account_page and "It lives in cluster 2" in account_page
+    page = (await site.get(f"/redistributions/{PLAN_KEY}/?account=11", token=None)).text
     assert "Why account 11 moved" in page
     fragment = await site.get(
-        f"/redistributions/{KEY}/?account=x", token=None, headers={"hx-request": "true"}
+        f"/redistributions/{PLAN_KEY}/?account=x", token=None, headers={"hx-request": "true"}
     )
     assert "an account is a number" in fragment.text
     assert "<html" not in fragment.text
-    stays = (await site.get(f"/redistributions/{KEY}/?account=14", token=None)).text
-    assert "Why account 14 stays" in stays
-    assert "It has had no transactions lately" in stays
-    beyond = (await site.get(f"/redistributions/{KEY}/?account=99999999", token=None)).text
-    assert "the bank has accounts 1 to" in beyond
+    staying_page = (await site.get(f"/redistributions/{PLAN_KEY}/?account=14", token=None)).text
+    assert "Why account 14 stays" in staying_page
+    assert "It has had no transactions lately" in staying_page
+    unknown_account_page = (await site.get(f"/redistributions/{PLAN_KEY}/?account=99999999", token=None)).text
+    assert "the bank has accounts 1 to" in unknown_account_page
 
 
-async def test_why_an_account_stays(site: Site, leader: Leader) -> None:
-    """Its partners count where the plan puts them."""
+async def test_reason_to_stay_counts_partners_in_their_new_cluster(site: Site, leader: FakeLeader) -> None:
     from bankweb.redistribution import records
     from bankweb.redistribution.models import Redistribution
     from bankweb.redistribution.reasons import explain_staying
     from bankweb.redistribution.traffic import gatherer
 
-    far = gatherer().placement.accounts
-    gatherer().traffic.add(1, remembered([[1, 2], [1, 2], [1, 3], [1, far]], 2**50))
-    here, there = gatherer().placement.owner(1), gatherer().placement.owner(far)
+    last_account = gatherer().placement.accounts
+    gatherer().traffic.add(1, remembered([[1, 2], [1, 2], [1, 3], [1, last_account]], 2**50))
+    own_cluster, other_cluster = gatherer().placement.owner(1), gatherer().placement.owner(last_account)
 
-    def plan(moves: list[list[int]]) -> Redistribution:
-        return Redistribution(key=KEY, plan=records.packed({"moves": moves}))
+    def plan_with(moves: list[list[int]]) -> Redistribution:
+        return Redistribution(key=PLAN_KEY, plan=records.packed({"moves": moves}))
 
-    told = await explain_staying(plan([]), 1)
-    assert told == {
+    reason = await explain_staying(plan_with([]), 1)
+    assert reason == {
         "account": 1,
-        "cluster": here,
-        "clusters": [{"cluster": here, "transactions": 3}, {"cluster": there, "transactions": 1}],
+        "cluster": own_cluster,
+        "clusters": [
+            {"cluster": own_cluster, "transactions": 3},
+            {"cluster": other_cluster, "transactions": 1},
+        ],
         "transactions": 4,
         "best": True,
     }
-    told = await explain_staying(plan([[2, here, there, 1, 0, 1, 1]]), 1)
-    assert told["clusters"][0] == {"cluster": there, "transactions": 3}
-    assert not told["best"]
+    reason = await explain_staying(plan_with([[2, own_cluster, other_cluster, 1, 0, 1, 1]]), 1)
+    assert reason["clusters"][0] == {"cluster": other_cluster, "transactions": 3}
+    assert not reason["best"]
 
 
-async def test_an_account_that_a_scenario_moved_says_why_and_what_it_saves(
-    site: Site, leader: Leader
-) -> None:
+async def test_moved_account_is_described_with_its_savings(site: Site, leader: FakeLeader) -> None:
     from bankweb.redistribution.account_moves import describe_placement
     from bankweb.redistribution.traffic import gatherer, loads, now_ms
 
     loads.cache_clear()
-    far = gatherer().placement.accounts
-    rows = [[1, far], [1, far], [1, far - 1], [1, 2]]
-    gatherer().traffic.add(1, remembered(rows, now_ms() - 1_000))
-    await gatherer().gather()  # the first one reads the map anew
+    last_account = gatherer().placement.accounts
+    transactions = [[1, last_account], [1, last_account], [1, last_account - 1], [1, 2]]
+    gatherer().traffic.add(1, remembered(transactions, now_ms() - 1_000))
+    await gatherer().gather()  # the first call reloads the placement, so it must precede the update
     gatherer().placement.update(1, 2, 1)
-    words = await describe_placement(1)
-    assert "It began in cluster 1." in words and "It lives in cluster 2" in words
-    assert "3 of them would cross clusters; 1 do now, so 2 fewer need two-phase commit" in words
+    description = await describe_placement(1)
+    assert "It began in cluster 1." in description and "It lives in cluster 2" in description
+    assert "3 of them would cross clusters; 1 do now, so 2 fewer need two-phase commit" in description
 
 
 async def test_recent_transactions_are_all_counted_until_the_bank_is_reset(
-    site: Site, leader: Leader
+    site: Site, leader: FakeLeader
 ) -> None:
     from bankweb import store
     from bankweb.redistribution.account_moves import describe_placement
     from bankweb.redistribution.traffic import gatherer, loads, now_ms
 
     loads.cache_clear()
-    far = gatherer().placement.accounts
+    last_account = gatherer().placement.accounts
     for node in range(1, 7):
-        gatherer().traffic.add(node, remembered([[1, 2], [1, far]], now_ms() - 540_000))
+        gatherer().traffic.add(node, remembered([[1, 2], [1, last_account]], now_ms() - 540_000))
     loads().on_report(1, {"incarnation": 1}, [], 0)
     loads().on_event({"k": "experiment", "phase": "begin", "what": "benchmark"})
-    words = await describe_placement(1)
-    assert "6 with cluster 1, 6 with cluster 2" in words, "a window would have left most of them out"
-    assert "reset" not in words
+    description = await describe_placement(1)
+    assert "6 with cluster 1, 6 with cluster 2" in description, "all are counted, not just a window"
+    assert "reset" not in description
     loads().on_report(1, {"incarnation": 2}, [], 0)
-    words = await describe_placement(1)
-    assert words.startswith("Account 1 has not moved. It lives in cluster 1, and has no recent transactions.")
-    assert re.search(r"The bank was reset on .* UTC: every account went back to its first cluster", words)
+    description = await describe_placement(1)
+    assert description.startswith(
+        "Account 1 has not moved. It lives in cluster 1, and has no recent transactions."
+    )
+    assert re.search(
+        r"The bank was reset on .* UTC: every account went back to its first cluster", description
+    )
     await action_log.record("local", "reset", {"incarnation": 2, "scenario": "Learn and move"}, "ok")
     assert "UTC by the scenario “Learn and move”: every account" in await describe_placement(1)
-    noticed = loads().reset_ms
+    reset_ms = loads().reset_ms
     await store.writer().write(lambda rows: [None] * len(rows), "written after the reset")
     loads.cache_clear()
     await loads().load_last_reset()
-    assert loads().reset_ms == noticed, "a site that starts afterwards knows it, too"
+    assert loads().reset_ms == reset_ms, "the time of the reset survives a restart of the site"
     loads.cache_clear()
 
 
-@pytest.mark.parametrize("use", [1, 2, 3])
-async def test_an_apply_is_stored_with_its_entry_in_the_log_or_not_at_all(
-    site: Site, leader: Leader, database: DatabaseFaults, use: int
+@pytest.mark.parametrize("failing_access", [1, 2, 3])
+async def test_apply_and_its_action_log_entry_are_stored_atomically(
+    site: Site, leader: FakeLeader, database: DatabaseFaults, failing_access: int
 ) -> None:
     from bankweb.redistribution.service import redistributions
 
-    await planned(range(1, 3))
-    database.fail("full", use)
-    answer = await site.post(f"/api/redistributions/{KEY}/apply/")
-    begun = redistributions().execution is not None
+    await store_plan(range(1, 3))
+    database.fail("full", failing_access)
+    answer = await site.post(f"/api/redistributions/{PLAN_KEY}/apply/")
+    has_started = redistributions().execution is not None
     database.heal()
-    assert (answer.status == 200) == begun
-    assert ((await said(site))["status"] != "planned") == begun
-    assert await entries() == (["redistribution-apply"] if begun else [])
+    assert (answer.status == 200) == has_started
+    assert ((await get_redistribution(site))["status"] != "planned") == has_started
+    assert await logged_commands() == (["redistribution-apply"] if has_started else [])
 
 
-@pytest.mark.parametrize("use", [1, 2, 3])
-async def test_the_trigger_is_switched_with_its_entry_in_the_log_or_not_at_all(
-    site: Site, database: DatabaseFaults, use: int
+@pytest.mark.parametrize("failing_access", [1, 2, 3])
+async def test_automatic_mode_and_its_action_log_entry_are_stored_atomically(
+    site: Site, database: DatabaseFaults, failing_access: int
 ) -> None:
     from bankweb.redistribution import records
 
-    database.fail("full", use)
+    database.fail("full", failing_access)
     answer = await site.post("/api/redistributions/automatic/", {"on": True})
     database.heal()
-    on = (await records.trigger()).on
-    assert (answer.status == 200) == on
-    assert await entries() == (["redistribution-automatic"] if on else [])
+    is_on = (await records.trigger()).on
+    assert (answer.status == 200) == is_on
+    assert await logged_commands() == (["redistribution-automatic"] if is_on else [])
 
 
-async def entries() -> list[str]:
+async def logged_commands() -> list[str]:
     """Commands in the action log, oldest first."""
     from bankweb import store
     from bankweb.identity.models import Action
@@ -625,18 +638,18 @@ async def entries() -> list[str]:
     return await store.read(lambda: list(Action.objects.order_by("id").values_list("command", flat=True)))
 
 
-async def test_a_refused_rollback_does_not_begin_to_store_itself(
-    site: Site, leader: Leader, monkeypatch: pytest.MonkeyPatch
+async def test_refused_rollback_stores_no_record(
+    site: Site, leader: FakeLeader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.redistribution import records
 
-    await planned(range(1, 3))
-    await records.change(await records.find(KEY), status="done", moved=2, ended=records.now())
-    add = Mock()
-    monkeypatch.setattr(records, "add", add)
-    experiments().reserve_or_refuse(STORY)
+    await store_plan(range(1, 3))
+    await records.change(await records.find(PLAN_KEY), status="done", moved=2, ended=records.now())
+    add_record = Mock()
+    monkeypatch.setattr(records, "add", add_record)
+    experiments().reserve_or_refuse(OTHER_EXPERIMENT)
     try:
-        assert (await site.post(f"/api/redistributions/{KEY}/rollback/")).status == 409
+        assert (await site.post(f"/api/redistributions/{PLAN_KEY}/rollback/")).status == 409
     finally:
-        experiments().release_bank(STORY)
-    add.assert_not_called()
+        experiments().release_bank(OTHER_EXPERIMENT)
+    add_record.assert_not_called()

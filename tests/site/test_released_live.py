@@ -1,4 +1,4 @@
-"""Programs that read ``/ws/live/`` find what the first release sent."""
+"""The websocket ``/ws/live/`` still sends every JSON member that it sent in the first release."""
 
 from __future__ import annotations
 
@@ -10,20 +10,23 @@ from tests.compatibility.test_surface import released
 from tests.site.fakes import FakeWorker, Site
 
 
-async def test_the_live_socket_sends_the_same_members(site: Site, workers: dict[int, FakeWorker]):
+async def test_live_socket_sends_all_released_json_members(site: Site, workers: dict[int, FakeWorker]):
     assert set(released("live")) - await live_members(site, workers) == set()
 
 
 async def live_members(site: Site, workers: dict[int, FakeWorker]) -> set[str]:
-    """Members of the first key frame and of the first frame with events."""
+    """The paths of the JSON members in all messages, up to the first frame that has events.
+
+    The first message is the key frame, which holds the full state.
+    """
     await site.sign_in()
     socket = site.live()
     assert (await socket.connect())[0]
-    found: set[str] = set()
+    member_paths: set[str] = set()
     async with asyncio.timeout(20):
-        while "frame.events[].k" not in found:
+        while "frame.events[].k" not in member_paths:
             await workers[1].report({"k": "paxos.applied", "n": 1, "ts": 1_001, "s": 40})
             message = json.loads(await socket.receive_from(10))
-            found |= {f"{message['type']}{line}" for line in shape(message)}
+            member_paths |= {f"{message['type']}{path}" for path in shape(message)}
     await socket.disconnect()
-    return found
+    return member_paths

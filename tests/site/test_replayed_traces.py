@@ -1,4 +1,4 @@
-"""Transfer traces of other forms, over REST and by the form of the page."""
+"""Replaying CSV files of transfers (traces) in foreign formats, sent over REST or through the web form."""
 
 from __future__ import annotations
 
@@ -13,54 +13,56 @@ from consensus.benchmark.replay.trace import prepare
 from tests.site.fakes import Site, until
 
 TRACE = "step,who,whom,much\n1,C1,C2,12.5\n700,C2,M1,3.25\n"
-MAP = "from=who,to=whom,amount=much"
+COLUMN_MAPPING = "from=who,to=whom,amount=much"
 
 
 @pytest.fixture(autouse=True)
-def bench(monkeypatch: pytest.MonkeyPatch) -> None:
+def fake_benchmark_command(monkeypatch: pytest.MonkeyPatch) -> None:
     from bankweb.benchmarks.service import Benchmarks
 
     monkeypatch.setattr(Benchmarks, "command", lambda self, row: [sys.executable, "-c", "print('{}')"])
 
 
-async def test_a_trace_is_taken_with_its_mapping(site: Site) -> None:
+async def test_replay_options_are_passed_to_the_benchmark_command(site: Site) -> None:
     from bankweb.benchmarks.service import bench_arguments, benchmarks
 
-    body = {"replay": TRACE, "columns": MAP, "speed": 10_000, "time_format": "minutes"}
+    body = {"replay": TRACE, "columns": COLUMN_MAPPING, "speed": 10_000, "time_format": "minutes"}
     answer = await site.post("/api/benchmarks/", body)
     assert answer.status == 200, answer.text
     command = bench_arguments(answer.json["parameters"], "private")
-    assert command[command.index("--columns") + 1] == MAP
+    assert command[command.index("--columns") + 1] == COLUMN_MAPPING
     assert command[command.index("--speed") + 1] == "10000"
     assert command[command.index("--time-format") + 1] == "minutes"
     await until(lambda: benchmarks().running is None and not benchmarks().waiting)
 
 
 @pytest.mark.parametrize(
-    ("body", "field", "words"),
+    ("body", "field", "message"),
     [
         ({"replay": TRACE}, "replay", "it has step, who, whom, much. Say which is which with columns from="),
         ({"replay": TRACE, "columns": "from=x"}, "columns", "has no such column; it has step, who"),
         (
-            {"replay": TRACE, "columns": MAP},
+            {"replay": TRACE, "columns": COLUMN_MAPPING},
             "speed",
             "29 days of trace; a run takes less than an hour: speed 10000",
         ),
-        ({"columns": MAP}, "columns", "goes with a file to replay only"),
+        ({"columns": COLUMN_MAPPING}, "columns", "goes with a file to replay only"),
         ({"speed": 5}, "speed", "goes with a file to replay only"),
         ({"replay": TRACE, "columns": 5}, "columns", "must be text"),
     ],
 )
-async def test_what_is_wrong_is_said_at_its_field(
-    site: Site, body: dict[str, Any], field: str, words: str
+async def test_invalid_replay_request_names_the_faulty_field(
+    site: Site, body: dict[str, Any], field: str, message: str
 ) -> None:
     answer = await site.post("/api/benchmarks/", body)
     assert answer.status == 400
     assert answer.json["detail"].startswith(f"{field}: ")
-    assert words in answer.json["detail"]
+    assert message in answer.json["detail"]
 
 
-SAME: dict[str, tuple[str, list[tuple[int, int, int]], int]] = {
+# Each value has the text of the file, the expected transfers as (payer, payee, amount),
+# and the expected number of skipped rows.
+SAMPLE_FILES: dict[str, tuple[str, list[tuple[int, int, int]], int]] = {
     "PaySim": (
         (
             "step,type,amount,nameOrig,oldbalanceOrg,newbalanceOrig,nameDest,oldbalanceDest,newbalanceDest\n"
@@ -87,41 +89,45 @@ SAME: dict[str, tuple[str, list[tuple[int, int, int]], int]] = {
 }
 
 
-@pytest.mark.parametrize("name", SAME)
-def test_a_file_is_the_same_by_page_rest_and_command(site: Site, tmp_path: Path, name: str) -> None:
+@pytest.mark.parametrize("name", SAMPLE_FILES)
+def test_command_rest_and_form_parse_a_file_identically(site: Site, tmp_path: Path, name: str) -> None:
     from bankweb.benchmarks import replays
     from bankweb.benchmarks.forms import BenchmarkForm
 
-    text, first, left_out = SAME[name]
+    text, expected_transfers, skipped_row_count = SAMPLE_FILES[name]
     file = tmp_path / "a.csv"
     file.write_text(text)
     form = BenchmarkForm({"bank": "private"}, {"replay": SimpleUploadedFile("a.csv", text.encode())})
     assert form.is_valid(), form.errors
     (body,) = form.bodies()
-    by_command = prepare(str(file), str(tmp_path))
-    for trace in (by_command, replays.store_and_parse(text)[1], replays.store_and_parse(body["replay"])[1]):
-        assert (trace.first, trace.left_out) == (first, left_out)
+    command_trace = prepare(str(file), str(tmp_path))
+    _, rest_trace = replays.store_and_parse(text)
+    _, form_trace = replays.store_and_parse(body["replay"])
+    for trace in (command_trace, rest_trace, form_trace):
+        assert (trace.first, trace.left_out) == (expected_transfers, skipped_row_count)
 
 
-def test_a_file_with_unknown_columns_is_kept_to_be_mapped(site: Site) -> None:
+def test_file_with_unknown_columns_is_stored_and_can_be_mapped_later(site: Site) -> None:
     from bankweb.benchmarks import replays
     from bankweb.rest.problems import Problem
 
-    with pytest.raises(Problem) as caught:
+    with pytest.raises(Problem) as error_info:
         replays.store_and_parse(TRACE)
-    extra = caught.value.extra
-    assert extra["columns"] == ["step", "who", "whom", "much"]
-    assert extra["found"] == {"time": "step"}
-    name, trace = replays.store_and_parse(extra["replay"], {"columns": MAP, "transactions": 1})
-    assert (name, trace.transfers, trace.first) == (extra["replay"], 1, [(1, 2, 1_250)])
+    details = error_info.value.extra
+    assert details["columns"] == ["step", "who", "whom", "much"]
+    assert details["found"] == {"time": "step"}
+    stored_name, trace = replays.store_and_parse(
+        details["replay"], {"columns": COLUMN_MAPPING, "transactions": 1}
+    )
+    assert (stored_name, trace.transfers, trace.first) == (details["replay"], 1, [(1, 2, 1_250)])
 
 
-def test_the_form_takes_old_code_pages() -> None:
+def test_form_accepts_a_file_in_windows_1252() -> None:
     from bankweb.benchmarks.forms import BenchmarkForm
 
     file = SimpleUploadedFile("a.csv", TRACE.replace("C1", "Jürgen").encode("cp1252"))
-    form = BenchmarkForm({"bank": "private", "columns": MAP, "speed": "50"}, {"replay": file})
+    form = BenchmarkForm({"bank": "private", "columns": COLUMN_MAPPING, "speed": "50"}, {"replay": file})
     assert form.is_valid(), form.errors
     (body,) = form.bodies()
-    assert (body["columns"], body["speed"]) == (MAP, 50.0)
+    assert (body["columns"], body["speed"]) == (COLUMN_MAPPING, 50.0)
     assert "Jürgen" in body["replay"]

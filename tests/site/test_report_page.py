@@ -1,4 +1,7 @@
-"""A report on a file: over REST and on its page, with a stand-in for the command."""
+"""Creating a report on an uploaded CSV file of test sets, over REST and from the web page.
+
+A short script replaces the real report command.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,8 @@ import pytest
 from bankweb.lab import reports
 from tests.site.fakes import Answer, Site, until
 
-SCRIPT = """
+# Prints a report with one case. The case echoes the arguments ("told") and the file's text ("content").
+FAKE_COMMAND = """
 import json, sys, time
 from pathlib import Path
 told = sys.argv[1:]
@@ -25,52 +29,56 @@ case = {"case": 1, "title": "One", "ok": True, "wrong": [], "inputs": [], "sets"
 case |= {"reshard": None, "seconds": 2.5, "told": told, "content": content}
 print(json.dumps({"file": "x", "cases": [case], "passed": 1, "commit": "abc", "machine": {}}))
 """
-SETS = "Set Number,Transactions,Live Nodes\n1,(21),[n1]\n"
+TEST_SETS_CSV = "Set Number,Transactions,Live Nodes\n1,(21),[n1]\n"
 
 
 @pytest.fixture(autouse=True)
-def commands(monkeypatch: pytest.MonkeyPatch) -> None:
+def use_fake_command(monkeypatch: pytest.MonkeyPatch) -> None:
     from bankweb.lab.service import Lab
 
-    real = Lab.options
-    monkeypatch.setattr(Lab, "command", lambda self, row: [sys.executable, "-c", SCRIPT, *real(self, row)])
+    real_options = Lab.options
+    monkeypatch.setattr(
+        Lab, "command", lambda self, row: [sys.executable, "-c", FAKE_COMMAND, *real_options(self, row)]
+    )
 
 
-async def ended(site: Site, key: int) -> Any:
+async def wait_for_verdict(site: Site, verdict_id: int) -> Any:
+    """Wait until the lab's job queue is empty, and return the job's record, which the API calls a verdict."""
     from bankweb.lab.service import lab
 
     await until(lambda: lab().running is None and not lab().waiting)
-    return (await site.get(f"/api/verdicts/{key}/")).json
+    return (await site.get(f"/api/verdicts/{verdict_id}/")).json
 
 
 async def upload(site: Site, content: bytes, **fields: str) -> Answer:
     """POST the page's form with a file, as a browser does."""
     page = await site.get("/report/", token=None)
-    secret = page.text.split('name="csrfmiddlewaretoken" value="')[1].split('"')[0]
+    csrf_token = page.text.split('name="csrfmiddlewaretoken" value="')[1].split('"')[0]
     parts = b"".join(
         f'--x\r\nContent-Disposition: form-data; name="{name}"\r\n\r\n{value}\r\n'.encode()
-        for name, value in {**fields, "csrfmiddlewaretoken": secret}.items()
+        for name, value in {**fields, "csrfmiddlewaretoken": csrf_token}.items()
     )
     parts += b'--x\r\nContent-Disposition: form-data; name="file"; filename="own.csv"\r\n\r\n' + content
     headers = {"content-type": "multipart/form-data; boundary=x"}
     return await site.request("POST", "/report/", parts + b"\r\n--x--\r\n", headers, token=None)
 
 
-async def test_a_file_reaches_the_command_and_can_be_used_again(site: Site) -> None:
-    sent = {"kind": "report", "content": SETS, "name": "spring.csv", "accounts": 90}
-    answer = await site.post("/api/verdicts/", sent)
+async def test_upload_reaches_the_command_and_can_be_reused(site: Site) -> None:
+    request_body = {"kind": "report", "content": TEST_SETS_CSV, "name": "spring.csv", "accounts": 90}
+    answer = await site.post("/api/verdicts/", request_body)
     assert answer.status == 200, answer.text
     assert answer.json["name"] == "the course's report form for spring.csv"
-    body = await ended(site, answer.json["id"])
-    assert body["result"]["file"] == "spring.csv"
-    (case,) = body["result"]["cases"]
-    assert case["content"] == SETS and case["told"][3:5] == ["--accounts", "90"]
-    again = await site.post("/api/verdicts/", {"kind": "report", **body["parameters"]})
-    assert (await ended(site, again.json["id"]))["result"]["cases"][0]["content"] == SETS
+    verdict = await wait_for_verdict(site, answer.json["id"])
+    assert verdict["result"]["file"] == "spring.csv"
+    (case,) = verdict["result"]["cases"]
+    assert case["content"] == TEST_SETS_CSV and case["told"][3:5] == ["--accounts", "90"]
+    second_answer = await site.post("/api/verdicts/", {"kind": "report", **verdict["parameters"]})
+    second_verdict = await wait_for_verdict(site, second_answer.json["id"])
+    assert second_verdict["result"]["cases"][0]["content"] == TEST_SETS_CSV
 
 
 @pytest.mark.parametrize(
-    ("body", "field", "said"),
+    ("body", "field", "message"),
     [
         ({"content": "Set Number,Transactions,Live Nodes\n1,(2,[n1]\n"}, "content", "line 2"),
         ({"content": ""}, "content", "the file is empty"),
@@ -81,38 +89,39 @@ async def test_a_file_reaches_the_command_and_can_be_used_again(site: Site) -> N
         ({"seed": 1}, "seed", "cannot be used with kind report"),
     ],
 )
-async def test_what_cannot_be_reported_on_is_refused_before_anything_runs(
-    site: Site, body: dict[str, Any], field: str, said: str
+async def test_invalid_report_request_is_refused_without_creating_a_job(
+    site: Site, body: dict[str, Any], field: str, message: str
 ) -> None:
     answer = await site.post("/api/verdicts/", {"kind": "report", **body})
     assert (answer.status, answer.json["field"]) == (400, field)
-    assert said in answer.json["detail"]
+    assert message in answer.json["detail"]
     assert (await site.get("/api/verdicts/")).json["results"] == []
 
 
-async def test_the_page_takes_a_file_and_shows_a_faulty_one_with_its_place(site: Site) -> None:
+async def test_page_locates_the_error_in_a_faulty_file_and_accepts_a_valid_one(site: Site) -> None:
     await site.sign_in()
-    refused = await upload(site, b"Set Number,Transactions,Live Nodes\n1,(2,[n1]\n", accounts="")
-    assert refused.status == 422 and "line 2, column" in refused.text
-    taken = await upload(site, SETS.encode("utf-16"), accounts="90")
-    assert taken.status == 302
-    key = int(taken.headers["location"].strip("/").split("/")[-1])
-    body = await ended(site, key)
-    assert body["parameters"]["name"] == "own.csv" and body["parameters"]["accounts"] == 90
-    page = await site.get(f"/lab/{key}/", token=None)
+    refusal = await upload(site, b"Set Number,Transactions,Live Nodes\n1,(2,[n1]\n", accounts="")
+    assert refusal.status == 422 and "line 2, column" in refusal.text
+    redirect = await upload(site, TEST_SETS_CSV.encode("utf-16"), accounts="90")
+    assert redirect.status == 302
+    verdict_id = int(redirect.headers["location"].strip("/").split("/")[-1])
+    verdict = await wait_for_verdict(site, verdict_id)
+    assert verdict["parameters"]["name"] == "own.csv" and verdict["parameters"]["accounts"] == 90
+    page = await site.get(f"/lab/{verdict_id}/", token=None)
     assert "1 of 1 cases meet the form's requirements" in page.text
-    file = await site.get(f"/api/verdicts/{key}/report.json")
-    assert file.json == body["result"] and f"report-{key}.json" in file.headers["content-disposition"]
+    download = await site.get(f"/api/verdicts/{verdict_id}/report.json")
+    assert download.json == verdict["result"]
+    assert f"report-{verdict_id}.json" in download.headers["content-disposition"]
 
 
-def test_each_case_runs_waits_or_is_over() -> None:
+def test_cases_are_built_from_the_progress_until_there_is_a_result() -> None:
     progress = {
         "over": [{"case": 2, "ok": False, "seconds": 3.5}],
         "running": [{"case": 1, "title": "", "since": 0.0}],
     }
-    found = reports.cases(progress, None)
-    assert [case.state for case in found[:3]] == ["running", "not ok", "waits"] and len(found) == 15
-    assert found[1].seconds == 3.5 and found[2].seconds is None
+    cases = reports.cases(progress, None)
+    assert [case.state for case in cases[:3]] == ["running", "not ok", "waits"] and len(cases) == 15
+    assert cases[1].seconds == 3.5 and cases[2].seconds is None
     result = {"cases": [{"case": 4, "title": "Four", "ok": True, "wrong": [], "seconds": 1.0}]}
     assert [(case.number, case.title) for case in reports.cases(progress, result)] == [(4, "Four")]
 
@@ -123,5 +132,5 @@ async def test_only_the_newest_files_are_kept(
     settings.BANK_DATA = tmp_path
     monkeypatch.setattr(reports, "FILES_KEPT", 2)
     for account in range(1, 5):
-        await reports.store_upload(SETS.replace("21", str(account)).encode(), "")
+        await reports.store_upload(TEST_SETS_CSV.replace("21", str(account)).encode(), "")
     assert len(list((tmp_path / "lab" / "reports").iterdir())) == 2

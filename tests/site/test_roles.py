@@ -1,4 +1,4 @@
-"""Who may do what, for every address of the URL table and every websocket."""
+"""Checks which roles may use each URL of the site and each websocket."""
 
 from __future__ import annotations
 
@@ -19,19 +19,24 @@ if TYPE_CHECKING:
 METHODS: Final = ("GET", "HEAD", "OPTIONS", "POST", "PUT", "PATCH", "DELETE")
 ROLES: Final = ("nobody", "viewer", "operator", "admin")
 
-# Addresses that do not follow the rule: viewers read, operators use, the rest is for admins.
-OPEN: Final = {"/api/health/live/", "/api/health/ready/", "/sign-in/"}
-"""For everybody."""
-OWN: Final = {"/sign-out/", "/tokens/", "/tokens/1/revoke/"}
-"""Viewers may use all methods: they change only what is their own."""
-ADMIN: Final = "/admin/"
+# The general rule: GET and HEAD need a viewer, and all other methods need an operator.
+# The exceptions follow.
+PUBLIC_URLS: Final = {"/api/health/live/", "/api/health/ready/", "/sign-in/"}
+"""Open to everybody, without signing in."""
+SELF_SERVICE_URLS: Final = {"/sign-out/", "/tokens/", "/tokens/1/revoke/"}
+"""Viewers may use all methods here, because they change only their own session and tokens."""
+ADMIN_PREFIX: Final = "/admin/"
+"""URLs with this prefix are for admins only."""
 OPEN_SOCKETS: Final = {"ws/worker/", ""}
-"""The nodes' socket requires their secret; the other one answers where there is none."""
+"""These need no role. The nodes' socket checks their secret itself, and "" is the route for unknown paths."""
 
 
 @pytest.fixture
 def gate(small_topology: None, monkeypatch: pytest.MonkeyPatch) -> Gate:
-    """The gate, with answers of 204 in place of the views. ``viewer`` is the token of a viewer, and so on."""
+    """The access-control middleware, with a 204 response in place of every view.
+
+    The name of a role serves as the API token of a user with that role.
+    """
     from django.http import HttpRequest, HttpResponse
     from django.urls import resolve
 
@@ -43,41 +48,41 @@ def gate(small_topology: None, monkeypatch: pytest.MonkeyPatch) -> Gate:
         role = Role(ROLES.index(token))
         return Person(SimpleNamespace(username=token), role) if role else None
 
-    async def answer(request: HttpRequest) -> HttpResponse:
-        match = find(request.path_info)
-        refused = await gate.process_view(request, match.func, match.args, match.kwargs)
-        return refused or HttpResponse(status=204)
+    async def get_response(request: HttpRequest) -> HttpResponse:
+        match = cached_resolve(request.path_info)
+        refusal = await gate.process_view(request, match.func, match.args, match.kwargs)
+        return refusal or HttpResponse(status=204)
 
-    find = cache(resolve)
+    cached_resolve = cache(resolve)
     monkeypatch.setattr(sign_in, "holder_of", holder_of)
-    gate = Gate(answer)
+    gate = Gate(get_response)
     return gate
 
 
-async def status(gate: Gate, method: str, address: str, role: str) -> int:
+async def response_status(gate: Gate, method: str, url: str, role: str) -> int:
     from django.core.exceptions import PermissionDenied
     from django.test import AsyncRequestFactory
 
-    request = AsyncRequestFactory().generic(method, address, headers={"Authorization": f"Token {role}"})
+    request = AsyncRequestFactory().generic(method, url, headers={"Authorization": f"Token {role}"})
     try:
         return (await gate(request)).status_code
     except PermissionDenied:
         return 403
 
 
-async def has_nothing_to_read(address: str) -> bool:
-    """Whether the view takes neither GET nor HEAD."""
+async def is_write_only(url: str) -> bool:
+    """Whether the view at ``url`` supports neither GET nor HEAD."""
     from django.test import AsyncRequestFactory
     from django.urls import resolve
 
-    view, arguments, named = resolve(address)
-    if hasattr(view, "cls"):
+    view, args, kwargs = resolve(url)
+    if hasattr(view, "cls"):  # a view of Django REST framework
         return not hasattr(view.cls, "get")
-    return (await view(AsyncRequestFactory().get(address), *arguments, **named)).status_code == 405
+    return (await view(AsyncRequestFactory().get(url), *args, **kwargs)).status_code == 405
 
 
-def addresses() -> Iterator[str]:
-    """An example of each address, those of ``/admin/`` included."""
+def example_urls() -> Iterator[str]:
+    """Yield an example URL for each URL pattern, including the patterns under ``/admin/``."""
     from django.urls import get_resolver
 
     def walk(patterns: list[Any], prefix: str) -> Iterator[str]:
@@ -88,52 +93,52 @@ def addresses() -> Iterator[str]:
             elif "(?P<app_label>" in path:
                 yield "/admin/auth/"
             elif path.endswith("$"):
-                yield "/admin/nothing/"  # the admin's last pattern takes all the rest
+                yield "/admin/nothing/"  # for the catch-all pattern of Django's admin
             else:
                 yield "/" + re.sub(r"<(?:\w+:)?\w+>", "1", path)
 
     yield from dict.fromkeys(walk(get_resolver().url_patterns, ""))
 
 
-def lowest_role(address: str, method: str) -> str:
-    """The lowest role that may use ``method``, by the rule."""
-    if address in OPEN:
+def lowest_role(url: str, method: str) -> str:
+    """The lowest role that may use ``method`` on ``url``, by the general rule and its exceptions."""
+    if url in PUBLIC_URLS:
         return "nobody"
-    if address.startswith(ADMIN):
+    if url.startswith(ADMIN_PREFIX):
         return "admin"
-    return "viewer" if method in ("GET", "HEAD") or address in OWN else "operator"
+    return "viewer" if method in ("GET", "HEAD") or url in SELF_SERVICE_URLS else "operator"
 
 
-async def misfits(gate: Gate, paths: Iterable[str]) -> list[str]:
-    """Each request for ``paths`` that is answered otherwise than the rule says."""
-    found = []
-    for address in paths:
+async def access_violations(gate: Gate, urls: Iterable[str]) -> list[str]:
+    """Try all methods and roles on ``urls``. Describe each response that contradicts :func:`lowest_role`."""
+    violations = []
+    for url in urls:
         for method in METHODS:
-            least = ROLES.index(lowest_role(address, method))
-            for number, role in enumerate(ROLES):
-                expected = 204 if number >= least else 403
-                if role == "nobody" and least:
-                    expected = 401 if address.startswith("/api/") else 302
-                answered = await status(gate, method, address, role)
-                is_refused_reader = (method in ("GET", "HEAD"), role, answered) == (True, "viewer", 403)
-                if answered == expected or (is_refused_reader and await has_nothing_to_read(address)):
+            required_rank = ROLES.index(lowest_role(url, method))
+            for rank, role in enumerate(ROLES):
+                expected_status = 204 if rank >= required_rank else 403
+                if role == "nobody" and required_rank:
+                    expected_status = 401 if url.startswith("/api/") else 302
+                status = await response_status(gate, method, url, role)
+                is_viewer_denied_read = method in ("GET", "HEAD") and role == "viewer" and status == 403
+                if status == expected_status or (is_viewer_denied_read and await is_write_only(url)):
                     continue
-                found.append(f"{method} {address} as {role}: {answered}, not {expected}")
-    return found
+                violations.append(f"{method} {url} as {role}: {status}, not {expected_status}")
+    return violations
 
 
 @pytest.mark.long
-async def test_every_address_takes_each_method_from_the_roles_that_may_use_it(gate: Gate) -> None:
-    paths = list(addresses())
-    assert len(paths) > 120
-    assert await misfits(gate, paths) == []
+async def test_every_url_allows_each_method_to_exactly_the_intended_roles(gate: Gate) -> None:
+    urls = list(example_urls())
+    assert len(urls) > 120
+    assert await access_violations(gate, urls) == []
 
 
-@pytest.mark.parametrize("mark", ["", "open_to_all", "open_to_signed_in"])
-async def test_an_address_without_protection_is_noticed(
-    gate: Gate, monkeypatch: pytest.MonkeyPatch, mark: str
+@pytest.mark.parametrize("wrapper_name", ["", "open_to_all", "open_to_signed_in"])
+async def test_check_detects_a_view_with_a_missing_or_too_permissive_wrapper(
+    gate: Gate, monkeypatch: pytest.MonkeyPatch, wrapper_name: str
 ) -> None:
-    """One without a mark is refused for all but admins, which does not fit the rule either."""
+    """A view without a role wrapper is open only to admins, which also violates the general rule."""
     from django.http import HttpResponse
     from django.urls import clear_url_caches, path
 
@@ -143,18 +148,18 @@ async def test_an_address_without_protection_is_noticed(
     async def view(request: Any) -> HttpResponse:
         return HttpResponse("something to read")
 
-    marked = getattr(roles, mark)(view) if mark else view
-    monkeypatch.setattr(urls, "urlpatterns", [path("new/", marked), *urls.urlpatterns])
+    wrapped_view = getattr(roles, wrapper_name)(view) if wrapper_name else view
+    monkeypatch.setattr(urls, "urlpatterns", [path("new/", wrapped_view), *urls.urlpatterns])
     clear_url_caches()
     try:
-        assert "/new/" in addresses()
-        found = await misfits(gate, ["/new/"])
-        refused = await status(gate, "GET", "/new/", "viewer")
+        assert "/new/" in example_urls()
+        violations = await access_violations(gate, ["/new/"])
+        viewer_status = await response_status(gate, "GET", "/new/", "viewer")
     finally:
         monkeypatch.undo()
         clear_url_caches()
-    assert found
-    assert refused == (204 if mark else 403)
+    assert violations
+    assert viewer_status == (204 if wrapper_name else 403)
 
 
 async def _close_code(socket: WebsocketCommunicator) -> int:
@@ -163,23 +168,23 @@ async def _close_code(socket: WebsocketCommunicator) -> int:
     return int(output.get("code", 1000))
 
 
-async def test_every_websocket_needs_a_person_who_may_see(site: Site) -> None:
+async def test_every_websocket_requires_a_viewer_unless_listed_as_open(site: Site) -> None:
     from bankweb.asgi import SOCKETS
     from bankweb.identity.roles import RequiredRoles, Role, required_roles_of
 
-    closed = {str(route.pattern) for route in SOCKETS} - OPEN_SOCKETS
-    assert closed == {"ws/live/"}
+    protected_paths = {str(route.pattern) for route in SOCKETS} - OPEN_SOCKETS
+    assert protected_paths == {"ws/live/"}
     for route in SOCKETS:
-        if str(route.pattern) in closed:
+        if str(route.pattern) in protected_paths:
             assert required_roles_of(route.callback) == RequiredRoles(Role.VIEWER, Role.OPERATOR), route
-    for path in closed:
+    for path in protected_paths:
         headers = [(b"host", b"localhost"), (b"origin", b"http://localhost")]
         socket = WebsocketCommunicator(site.application, f"/{path}", headers)
         assert (await socket.connect())[0]
         assert await _close_code(socket) == 4401
 
 
-async def test_a_websocket_without_a_mark_is_refused_with_a_sentence(
+async def test_websocket_without_a_role_wrapper_refuses_a_viewer_with_a_reason(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from django.urls import path
@@ -192,7 +197,7 @@ async def test_a_websocket_without_a_mark_is_refused_with_a_sentence(
         return Person(SimpleNamespace(username="ann"), Role.VIEWER)
 
     async def application(*_: Any) -> None:
-        raise AssertionError("it must not be reached")
+        raise AssertionError("the gate must not call the application")
 
     monkeypatch.setattr(sign_in, "holder_of", holder_of)
     socket = WebsocketCommunicator(

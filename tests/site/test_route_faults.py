@@ -1,9 +1,13 @@
-"""Every route that acts on the bank, with the outside broken before and after each await that meets it.
+"""Every route that acts on the bank must respond truthfully, even if a fault interrupts it.
 
-A client does what it is told: it repeats after 503, follows the id of a 202, and after a broken connection
-repeats only what has an Idempotency-Key. Then what it was told is compared with the bank, the nodes and what
-the site's next process finds in its database. ``make deep`` breaks each point in every way, ``make test``
-takes a sample with at least one fault for each door.
+Faults are injected at *points*: the awaits at which the site reaches outside its process. Just before or just
+after a point, the database fails, a connection is cut, or the site's process is killed.
+
+The test's client retries after a 503 and looks up the id of a 202. After a broken connection, it retries only
+a request with an Idempotency-Key. The final response is then compared with the bank, the nodes, and the
+database as the restarted site finds it.
+
+``make deep`` tries every fault at every point. ``make test`` tries a sample: at least one fault per request.
 """
 
 from __future__ import annotations
@@ -35,160 +39,154 @@ from tests.site.route_faults import (
 from tests.site.route_world import ID, Door, World, refusal
 from tests.site.routes import routes
 
-Before = Callable[[World], Awaitable[Any]]
+Setup = Callable[[World], Awaitable[Any]]
+"""Creates what a request needs, and returns the id to put in its URL."""
 
 
 class Scenario(NamedTuple):
-    """Something that can be asked for.
+    """An action that a client can request.
 
-    ``log``: its command in the action log; "" for transactions and plans, kept with their actor.
-    ``before``: makes what it needs and returns the id in its address. ``transfers``: the money that it moves.
+    Attributes:
+        specs: the alternative requests for the action, such as a REST call and a form.
+        log_command: its command in the action log; "" for transactions and plans, which store their actor.
+        transfers: the (sender, receiver, amount) of each transfer that it makes.
     """
 
-    doors: tuple[Door, ...]
-    log: str = ""
-    before: Before | None = None
+    specs: tuple[Door, ...]
+    log_command: str = ""
+    setup: Setup | None = None
     transfers: tuple[tuple[int, int, int], ...] = ()
 
 
-class Strike(NamedTuple):
-    """A fault of the database, ``killed`` or ``cut``, and the number or name of the point that it hits."""
+class Fault(NamedTuple):
+    """A database fault at the access numbered ``point``, or ``killed`` or ``cut`` at the named ``point``."""
 
-    fault: str
+    kind: str
     point: Any
     after: bool
 
 
-# --- what has to be there before ---------------------------------------------------------------------
+# --- setups ------------------------------------------------------------------------------------------
 
 
-def asked(*doors: Door) -> Before:
-    """Ask for things, and return the id of the first."""
+def after_requests(*specs: Door) -> Setup:
+    """Return a setup that sends these requests in order and returns the first id in their responses."""
 
-    async def before(world: World) -> Any:
-        found = None
-        for door in doors:
-            answer = await world.ask(door, found)
+    async def setup(world: World) -> Any:
+        first_id = None
+        for spec in specs:
+            answer = await world.ask(spec, first_id)
             assert answer is not None
             assert answer.status == 200, answer.text
-            found = found or answer.json.get("id")
+            first_id = first_id or answer.json.get("id")
             await world.memory()
-        return found
+        return first_id
 
-    return before
+    return setup
 
 
-async def stopped_set(world: World) -> Any:
-    """A set that is under way."""
+async def start_blocked_set(world: World) -> Any:
+    """Start a test set that cannot finish, so that it can be stopped."""
     FakeBench.gate = asyncio.Event()
-    return await asked(FILE, NEXT)(world)
+    return await after_requests(UPLOAD_SETS, NEXT_SET)(world)
 
 
-async def moved(world: World) -> str:
-    """A redistribution that is over."""
+async def store_done_redistribution(world: World) -> str:
+    """Store a finished redistribution that moved account 1 from cluster 1 to cluster 2."""
     from bankweb.redistribution import records
     from consensus.redistribution.mover import MoveBatch
 
-    key = await asked(PLAN)(world)
+    key = await after_requests(PLAN)(world)
     row = await records.find(key)
     await records.save_part(row, MoveBatch(0, 1, 2, (1,), "flipped", (1,), 0.0, 1.0))
     await records.change(row, status="done", started=records.now(), ended=records.now(), moved=1)
     return str(key)
 
 
-# --- the table -----------------------------------------------------------------------------------------
+# --- scenarios -----------------------------------------------------------------------------------------
 
 TRANSFERS = ((1, 2, 3), (3, 40, 4))
-ONE, TWO = ({"sender": each[0], "receiver": each[1], "amount": each[2]} for each in TRANSFERS)
+BATCH = [{"sender": sender, "receiver": receiver, "amount": amount} for sender, receiver, amount in TRANSFERS]
+FIRST_TRANSFER = BATCH[0]
 CSV = 'Set Number,Transactions,Live Nodes\n1,"(1, 2, 3)",[n1]\n2,(1),[n1]\n'
-FILE = Door("api-testsets", {"content": CSV, "clusters": 1, "nodes": 1, "accounts": 60})
-NEXT = Door("api-testset-next", None, (ID,))
+UPLOAD_SETS = Door("api-testsets", {"content": CSV, "clusters": 1, "nodes": 1, "accounts": 60})
+NEXT_SET = Door("api-testset-next", None, (ID,))
 PLAN = Door("api-redistributions", {"dry_run": True})
 APPLY = Door("api-redistribution-apply", None, (ID,))
 PAUSE = Door("api-redistribution-pause", None, (ID,))
 BENCH = Door("api-benchmarks", {"bank": "shown", "duration": 1})
-VERDICT = Door("api-verdicts", {"kind": "simulation"})
-LINK = Door("api-links", {"from": 1, "to": 2, "cut": True})
+LAB_JOB = Door("api-verdicts", {"kind": "simulation"})
+CUT_LINK = Door("api-links", {"from": 1, "to": 2, "cut": True})
+TRIGGER_SETTINGS = {"high_pct": 30, "low_pct": 20, "load_high_pct": 60, "window_s": 30}
 
 
-def on_node(action: str, before: str = "") -> Scenario:
-    doors = (Door(f"api-node-{action}", None, (1,)), Door("node-action", None, (1, action)))
-    return Scenario(doors, action, asked(Door(f"api-node-{before}", None, (1,))) if before else None)
+def node_scenario(action: str, earlier_action: str = "") -> Scenario:
+    specs = (Door(f"api-node-{action}", None, (1,)), Door("node-action", None, (1, action)))
+    setup = after_requests(Door(f"api-node-{earlier_action}", None, (1,))) if earlier_action else None
+    return Scenario(specs, action, setup)
 
 
-def both(api: str, page: str, log: str, before: Before) -> Scenario:
-    """By REST and by a form without fields, under the id that ``before`` gave."""
-    return Scenario((Door(api, None, (ID,)), Door(page, None, (ID,))), log, before)
+def rest_and_form(route: str, setup: Setup) -> Scenario:
+    """A scenario with a REST call and an empty form. ``route`` is also its command in the action log."""
+    return Scenario((Door(f"api-{route}", None, (ID,)), Door(route, None, (ID,))), route, setup)
 
 
 SCENARIOS = {
     "transaction": Scenario(
         (
-            Door("api-transactions", ONE),
-            Door("api-transactions", ONE, key="k"),
-            Door("transactions", ONE, key="k"),
+            Door("api-transactions", FIRST_TRANSFER),
+            Door("api-transactions", FIRST_TRANSFER, key="k"),
+            Door("transactions", FIRST_TRANSFER, key="k"),
         ),
         transfers=TRANSFERS[:1],
     ),
     "batch": Scenario(
-        (Door("api-transaction-batch", [ONE, TWO]), Door("api-transaction-batch", [ONE, TWO], key="k")),
+        (Door("api-transaction-batch", BATCH), Door("api-transaction-batch", BATCH, key="k")),
         transfers=TRANSFERS,
     ),
     "ambient": Scenario((Door("api-ambient", {"on": True}), Door("ambient", {"on": "1"})), "ambient"),
-    "fail": on_node("fail"),
-    "recover": on_node("recover", "fail"),
-    "kill": on_node("kill"),
-    "restart": on_node("restart", "kill"),
-    "pause": on_node("pause"),
-    "resume": on_node("resume", "pause"),
+    "fail": node_scenario("fail"),
+    "recover": node_scenario("recover", "fail"),
+    "kill": node_scenario("kill"),
+    "restart": node_scenario("restart", "kill"),
+    "pause": node_scenario("pause"),
+    "resume": node_scenario("resume", "pause"),
     "counters": Scenario((Door("api-performance-reset"),), "reset-counters"),
-    "link": Scenario((LINK, Door("link-fault", {"source": 1, "target": 2, "cut": "on"})), "link"),
-    "heal": Scenario((Door("api-heal"), Door("heal")), "heal", asked(LINK)),
+    "link": Scenario((CUT_LINK, Door("link-fault", {"source": 1, "target": 2, "cut": "on"})), "link"),
+    "heal": Scenario((Door("api-heal"), Door("heal")), "heal", after_requests(CUT_LINK)),
     "reset": Scenario((Door("api-reset"), Door("reset")), "reset"),
-    "file": Scenario((FILE, Door("testsets", {"shipped": "one-node.csv"})), "testset"),
-    "next set": both("api-testset-next", "testset-next", "testset-next", asked(FILE)),
-    "skip set": both("api-testset-skip", "testset-skip", "testset-skip", asked(FILE)),
-    "stop set": both("api-testset-stop", "testset-stop", "testset-stop", stopped_set),
-    "reshard": both("api-testset-reshard", "testset-reshard", "testset-reshard", asked(FILE, NEXT)),
-    "release": both("api-testset-release", "testset-release", "testset-release", asked(FILE, NEXT)),
+    "file": Scenario((UPLOAD_SETS, Door("testsets", {"shipped": "one-node.csv"})), "testset"),
+    "next set": rest_and_form("testset-next", after_requests(UPLOAD_SETS)),
+    "skip set": rest_and_form("testset-skip", after_requests(UPLOAD_SETS)),
+    "stop set": rest_and_form("testset-stop", start_blocked_set),
+    "reshard": rest_and_form("testset-reshard", after_requests(UPLOAD_SETS, NEXT_SET)),
+    "release": rest_and_form("testset-release", after_requests(UPLOAD_SETS, NEXT_SET)),
     "plan": Scenario((PLAN, Door("redistributions", {"do": "plan"}))),
     "automatic": Scenario(
         (
             Door("api-automatic", {"on": True}),
-            Door(
-                "redistributions",
-                {
-                    "do": "automatic",
-                    "on": "1",
-                    "high_pct": 30,
-                    "low_pct": 20,
-                    "load_high_pct": 60,
-                    "window_s": 30,
-                },
-            ),
+            Door("redistributions", {"do": "automatic", "on": "1", **TRIGGER_SETTINGS}),
         ),
         "redistribution-automatic",
     ),
     **{
-        f"{command} a redistribution": both(
-            f"api-redistribution-{command}", f"redistribution-{command}", f"redistribution-{command}", before
-        )
-        for command, before in {
-            "apply": asked(PLAN),
-            "pause": asked(PLAN, APPLY),
-            "resume": asked(PLAN, APPLY, PAUSE),
-            "abort": asked(PLAN, APPLY),
-            "rollback": moved,
+        f"{command} a redistribution": rest_and_form(f"redistribution-{command}", setup)
+        for command, setup in {
+            "apply": after_requests(PLAN),
+            "pause": after_requests(PLAN, APPLY),
+            "resume": after_requests(PLAN, APPLY, PAUSE),
+            "abort": after_requests(PLAN, APPLY),
+            "rollback": store_done_redistribution,
         }.items()
     },
     "benchmark": Scenario(
         (BENCH, Door("benchmarks", {"bank": "shown"}), Door("redistributions", {"do": "load"})), "benchmark"
     ),
-    "benchmark again": Scenario((Door("benchmark-again", None, (ID,)),), "benchmark", asked(BENCH)),
+    "benchmark again": Scenario((Door("benchmark-again", None, (ID,)),), "benchmark", after_requests(BENCH)),
     "cancel benchmark": Scenario(
         (Door("api-benchmark", None, (ID,), "DELETE"), Door("benchmark-cancel", None, (ID,))),
         "benchmark-cancel",
-        asked(BENCH),
+        after_requests(BENCH),
     ),
     "scenario": Scenario(
         (
@@ -197,26 +195,28 @@ SCENARIOS = {
         ),
         "scenario",
     ),
-    "lab": Scenario((VERDICT, Door("lab"), Door("lab-verify", {"faults": "kill"}), Door("report")), "lab"),
+    "lab": Scenario((LAB_JOB, Door("lab"), Door("lab-verify", {"faults": "kill"}), Door("report")), "lab"),
     "lab again": Scenario(
-        (Door("verdict-repeat", None, (ID,)), Door("verdict-again", None, (ID, 1))), "lab", asked(VERDICT)
+        (Door("verdict-repeat", None, (ID,)), Door("verdict-again", None, (ID, 1))),
+        "lab",
+        after_requests(LAB_JOB),
     ),
     "cancel in the lab": Scenario(
         (Door("api-verdict", None, (ID,), "DELETE"), Door("verdict-cancel", None, (ID,))),
         "lab-cancel",
-        asked(VERDICT),
+        after_requests(LAB_JOB),
     ),
 }
-HARMLESS = {
+EXEMPT_ROUTES = {
     "api-recordings", "api-recording", "recordings", "recording-save", "recording-delete", "recording",
     "recording-upload", "recording-rename", "step-record",
     "lessons", "lesson-delete", "verdict-next", "verdict-answer", "api-verdict-next",
     "api-partitions", "api-partition", "partitions", "partition", "partition-cancel",
     "sign-in", "sign-out", "tokens", "token-revoke", "cluster", "consensus-first", "consensus", "help",
 }  # fmt: skip
-"""Routes that change something, but nothing of the bank; and pages that answer a POST like a GET.
+"""Routes that need no scenario: they do not change the bank, or they treat a POST like a GET.
 
-The next step of a scenario acts through the process of the scenario, whose requests are routes of their own.
+``verdict-next`` only lets a lab job continue. That job acts on the bank through other routes.
 """
 
 
@@ -234,15 +234,15 @@ async def world(
 ) -> AsyncIterator[World]:
     bank.outside = Outside()
     machines = Machines(bank.outside)
-    stand_in(monkeypatch, bank.outside, machines)
+    install_fakes(monkeypatch, bank.outside, machines)
     await site.sign_in()
-    await site.get("/reset/", token=None)  # gives the CSRF cookie
+    await site.get("/reset/", token=None)  # sets the CSRF cookie
     yield World(site, bank, database, machines)
     await end_process(bank.outside)
 
 
-def stand_in(patch: pytest.MonkeyPatch, outside: Outside, machines: Machines) -> None:
-    """For what the site starts or asks outside of its process; and no test waits for a clock."""
+def install_fakes(monkeypatch: pytest.MonkeyPatch, outside: Outside, machines: Machines) -> None:
+    """Replace the processes and nodes that the site calls with fakes, and shorten the site's waits."""
     from bankweb.decisions import write_until_stored
     from bankweb.redistribution import pages, service
     from bankweb.runs.processes import Processes
@@ -250,218 +250,225 @@ def stand_in(patch: pytest.MonkeyPatch, outside: Outside, machines: Machines) ->
     from bankweb.testsets import runs
     from consensus.supervisor import control_socket
 
-    async def job(self: Any, row: Any) -> None:
+    async def run_job(self: Any, row: Any) -> None:
         await write_until_stored(lambda: self._records.change(row, status=RUNNING, started=now()))
-        # A command ends some time after it was cancelled: here, once that request has its answer.
+        # A real job takes time to exit when cancelled. This one exits once the cancel request is answered.
         while not self._cancelled or outside.is_asked:  # noqa: ASYNC110
             await asyncio.sleep(0.002)
         await self._store_end(row, status=CANCELLED)
 
-    async def bench(topology: Any) -> FakeBench:
+    async def open_bench(topology: Any) -> FakeBench:
         outside.meet("bench")
         return await FakeBench.open(topology)
 
-    async def plan(*_: Any) -> tuple[dict[str, Any], list[Any]]:
+    async def make_plan(*_: Any) -> tuple[dict[str, Any], list[Any]]:
         figures = {"cross_shard_pct": 66.0, "load_imbalance_pct": 1.0, "account_imbalance_pct": 0.0}
-        made = {"status": "planned", "reason": "", "id": "d", "moves": [[1, 1, 2, 1, 0, 1, 1]], "table": []}
-        return {**made, "method": "flat", "before": figures, "predicted": dict(figures)}, []
+        plan = {"status": "planned", "reason": "", "id": "d", "moves": [[1, 1, 2, 1, 0, 1, 1]], "table": []}
+        return {**plan, "method": "flat", "before": figures, "predicted": dict(figures)}, []
 
-    async def warm() -> bool:
+    async def is_warm() -> bool:
         return True
 
-    async def move(node: int, name: str, **_: Any) -> Any:
+    async def ask_node(node: int, name: str, **_: Any) -> Any:
         return {"leads": True, "over": False} if name == "move" else None
 
-    watch_writes(patch, outside)
-    patch.setattr("bankweb.orchestration.processes._socket_path", lambda: Path(__file__))
-    patch.setattr(control_socket, "ask", machines.steer)
-    patch.setattr(Processes, "_run", job)
-    patch.setattr(runs, "bank_factory", bench)
-    patch.setattr(runs, "live_bank_factory", bench)
-    patch.setattr("bankweb.redistribution.planning.make_plan", plan)
-    patch.setattr("bankweb.redistribution.planning.is_warm", warm)
-    patch.setattr("bankweb.redistribution.planning.refusal_of", lambda _: "")
-    patch.setattr(service, "ask", move)
-    patch.setattr("bankweb.decisions.RETRY_S", 0.01)
-    patch.setattr(pages, "OBSERVE_S", 0.0)
-    patch.setattr("bankweb.ledger.ambient.SWITCH_POLL_S", 0.02)
-    patch.setattr("bankweb.ledger.ambient.RATE_TPS", 0.001)
-    patch.setattr("bankweb.ledger.unstored.RETRY_S", 0.02)
-    patch.setattr("bankweb.ledger.sending.STILL_RUNNING_S", -60.0)
-    patch.setattr("bankweb.ledger.resolver.FIRST_WAIT_S", 0.02)
+    watch_writes(monkeypatch, outside)
+    monkeypatch.setattr("bankweb.orchestration.processes._socket_path", lambda: Path(__file__))
+    monkeypatch.setattr(control_socket, "ask", machines.steer)
+    monkeypatch.setattr(Processes, "_run", run_job)
+    monkeypatch.setattr(runs, "bank_factory", open_bench)
+    monkeypatch.setattr(runs, "live_bank_factory", open_bench)
+    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", make_plan)
+    monkeypatch.setattr("bankweb.redistribution.planning.is_warm", is_warm)
+    monkeypatch.setattr("bankweb.redistribution.planning.refusal_of", lambda _: "")
+    monkeypatch.setattr(service, "ask", ask_node)
+    monkeypatch.setattr("bankweb.decisions.RETRY_S", 0.01)
+    monkeypatch.setattr(pages, "OBSERVE_S", 0.0)
+    monkeypatch.setattr("bankweb.ledger.ambient.SWITCH_POLL_S", 0.02)
+    monkeypatch.setattr("bankweb.ledger.ambient.RATE_TPS", 0.001)
+    monkeypatch.setattr("bankweb.ledger.unstored.RETRY_S", 0.02)
+    monkeypatch.setattr("bankweb.ledger.sending.STILL_RUNNING_S", -60.0)
+    monkeypatch.setattr("bankweb.ledger.resolver.FIRST_WAIT_S", 0.02)
 
 
-class Play(NamedTuple):
-    """What came of a request.
+class RunResult(NamedTuple):
+    """The result of one run of a scenario.
 
-    ``answer``: None where the process ended before it, and the request was not repeated.
-    ``memory``: None where it ended afterwards.
+    Attributes:
+        answer: the final response; None if the site was killed first and the client did not retry.
+        memory: the site's in-memory state; None if the site was killed after it responded.
+        durable: the state of the bank, the nodes and the database after a restart of the site.
     """
 
     answer: Answer | None
     memory: Any
-    seen: dict[str, Any]
-    log: list[str]
+    durable: dict[str, Any]
+    log_results: list[str]
     points: list[str]
-    uses: int
+    database_uses: int
 
 
-async def play(world: World, scenario: Scenario, door: Door | None, strike: Strike | None = None) -> Play:
-    """Prepare, ask under a fault, follow the answer, and look at it all from the next process."""
+async def run_scenario(
+    world: World, scenario: Scenario, spec: Door | None, fault: Fault | None = None
+) -> RunResult:
+    """Run the setup, send the request (if any) under ``fault``, restart the site, and collect the state."""
     await world.begin()
-    found = await scenario.before(world) if scenario.before else None
+    prepared_id = await scenario.setup(world) if scenario.setup else None
     world.database.heal()
     world.outside.plan()
-    if strike is not None and strike.fault in KINDS:
-        world.database.fail(strike.fault, strike.point, after=strike.after)
-    elif strike is not None:
-        world.outside.plan(strike.fault, strike.point, after=strike.after)
-    answer = await world.obey(door, found) if door else None
+    if fault is not None and fault.kind in KINDS:
+        world.database.fail(fault.kind, fault.point, after=fault.after)
+    elif fault is not None:
+        world.outside.plan(fault.kind, fault.point, after=fault.after)
+    answer = await world.obey(spec, prepared_id) if spec else None
     memory = await world.memory()
-    # Also the points after the answer: what was said has to hold there, too.
-    points, uses = list(world.outside.met), world.uses
+    # This includes the points after the response, because a fault there must not make the response false.
+    points, database_uses = list(world.outside.met), world.uses
     if answer is not None and scenario.transfers:
-        ended = await world.ended(answer)
-        paid = [
-            each for each, outcome in zip(scenario.transfers, ended, strict=True) if outcome == "committed"
-        ]
-        assert world.bank.balances == balances(paid), f"the client was told {ended}"
+        outcomes = await world.ended(answer)
+        transfer_outcomes = zip(scenario.transfers, outcomes, strict=True)
+        committed_transfers = [transfer for transfer, outcome in transfer_outcomes if outcome == "committed"]
+        assert world.bank.balances == balances_after(committed_transfers), f"the client was told {outcomes}"
     await next_process(world.outside, world.machines)
-    seen = await world.seen()
-    log = seen.pop("log").get(scenario.log, [])
-    return Play(answer, memory, seen, log, points, uses)
+    durable = await world.seen()
+    log_results = durable.pop("log").get(scenario.log_command, [])
+    return RunResult(answer, memory, durable, log_results, points, database_uses)
 
 
-def balances(transfers: Iterable[tuple[int, int, int]]) -> dict[int, int]:
-    """Of all accounts after these."""
-    found = dict.fromkeys(range(1, 61), 10)
+def balances_after(transfers: Iterable[tuple[int, int, int]]) -> dict[int, int]:
+    """The balances of all 60 accounts after ``transfers``. Each account starts with 10."""
+    balances = dict.fromkeys(range(1, 61), 10)
     for sender, receiver, amount in transfers:
-        found[sender] -= amount
-        found[receiver] += amount
-    return found
+        balances[sender] -= amount
+        balances[receiver] += amount
+    return balances
 
 
-def strikes(clean: Play) -> Iterator[Strike]:
-    """Each fault before and after each point of a run without one."""
+def possible_faults(clean_run: RunResult) -> Iterator[Fault]:
+    """Yield every fault before and after every point that a fault-free run reached."""
     for after in (False, True):
-        for point in clean.points:
-            yield Strike(KILLED, point, after)
+        for point in clean_run.points:
+            yield Fault(KILLED, point, after)
             if not point.startswith("write"):
-                yield Strike(CUT, point, after)
-        for use in range(1, clean.uses + 1):
-            yield from (Strike(kind, use, after) for kind in KINDS)
+                yield Fault(CUT, point, after)
+        for use in range(1, clean_run.database_uses + 1):
+            yield from (Fault(kind, use, after) for kind in KINDS)
 
 
-def judge(scenario: Scenario, undone: Play, done: Play, strike: Strike, found: Play) -> None:
-    """Compare what became of it with what the client was told, and with the action log."""
+def check_run(
+    scenario: Scenario, baseline: RunResult, clean_run: RunResult, fault: Fault, run: RunResult
+) -> None:
+    """Compare ``run`` with ``baseline``, which sent no request, and ``clean_run``, which had no fault."""
     if scenario.transfers:
-        choices = [each for count in range(3) for each in combinations(scenario.transfers, count)]
-        assert found.seen["money"] in [balances(each) for each in choices], "each is paid once or not at all"
+        subsets = [subset for count in range(3) for subset in combinations(scenario.transfers, count)]
+        assert run.durable["money"] in [balances_after(subset) for subset in subsets], "paid at most once"
         return
-    if found.answer is not None:
-        told = refusal(found.answer)
-        # Who is refused what an earlier try has done after all is told how it stands.
-        wanted = undone if told and found.seen == undone.seen else done
-        wrong = differences(found.seen, wanted.seen)
-        assert not wrong, f"the client was told {told or 'that it is done'}: {wrong}"
-        assert found.memory in (None, wanted.memory), f"the process shows {found.memory}, not {wanted.memory}"
-    # Nodes are told one after the other; everything else changes as a whole.
-    between = {name for name, value in found.seen.items() if value in (undone.seen[name], done.seen[name])}
-    assert between == found.seen.keys(), f"neither done nor not: {differences(found.seen, done.seen)}"
-    if found.seen == undone.seen or strike.fault in KINDS or not scenario.log:
-        return  # An entry that the database does not take goes to the site's own log.
-    assert found.log, "it was done, and the action log does not say so"
+    if run.answer is not None:
+        reason = refusal(run.answer)
+        # A retry may be refused because the first attempt succeeded. The state is then that of the clean run.
+        expected = baseline if reason and run.durable == baseline.durable else clean_run
+        mismatches = differences(run.durable, expected.durable)
+        assert not mismatches, f"the client was told {reason or 'that it is done'}: {mismatches}"
+        assert run.memory in (None, expected.memory), f"the process shows {run.memory}, not {expected.memory}"
+    # Nodes change one by one, so a mix is allowed. But each entry must have its old or its new value.
+    old_state, new_state = baseline.durable, clean_run.durable
+    valid_keys = {key for key, value in run.durable.items() if value in (old_state[key], new_state[key])}
+    assert valid_keys == run.durable.keys(), f"half done: {differences(run.durable, new_state)}"
+    if run.durable == baseline.durable or fault.kind in KINDS or not scenario.log_command:
+        return  # No entry is required. If the database fails, the entry goes to the site's log instead.
+    assert run.log_results, "the action took effect, but is missing from the action log"
 
 
-def differences(found: dict[str, Any], wanted: dict[str, Any]) -> dict[str, Any]:
-    """What is otherwise than it should be, and how it should be."""
-    return {name: (found[name], wanted[name]) for name in wanted if found[name] != wanted[name]}
+def differences(actual: dict[str, Any], expected: dict[str, Any]) -> dict[str, Any]:
+    """Map each key whose values differ to the pair (actual value, expected value)."""
+    return {name: (actual[name], expected[name]) for name in expected if actual[name] != expected[name]}
 
 
-def kills(found: list[Strike]) -> list[Strike]:
-    """Those that end the site's process."""
-    return [strike for strike in found if strike.fault == KILLED]
+def only_kills(faults: list[Fault]) -> list[Fault]:
+    """The faults that kill the site's process."""
+    return [fault for fault in faults if fault.kind == KILLED]
 
 
-async def false_answers(
-    world: World, scenario: Scenario, choose: Callable[[list[Strike]], list[Strike]]
+async def find_violations(
+    world: World, scenario: Scenario, select: Callable[[list[Fault]], list[Fault]]
 ) -> list[str]:
-    """Play a scenario through each of its doors, under the chosen strikes; returns what was wrong."""
-    undone = await play(world, scenario, None)
-    wrong = []
-    for door in scenario.doors:
-        done = await play(world, scenario, door)
-        assert done.answer is not None
-        for strike in choose(list(strikes(done))):
+    """Run each request of a scenario under each fault that ``select`` picks. Return the failed checks."""
+    baseline = await run_scenario(world, scenario, None)
+    violations = []
+    for spec in scenario.specs:
+        clean_run = await run_scenario(world, scenario, spec)
+        assert clean_run.answer is not None
+        for fault in select(list(possible_faults(clean_run))):
             try:
-                judge(scenario, undone, done, strike, await play(world, scenario, door, strike))
+                run = await run_scenario(world, scenario, spec, fault)
+                check_run(scenario, baseline, clean_run, fault, run)
             except AssertionError as error:
-                wrong.append(f"{door.name}, {strike}: {' '.join(str(error).split())[:300]}")
-    return wrong
+                violations.append(f"{spec.name}, {fault}: {' '.join(str(error).split())[:300]}")
+    return violations
 
 
-@pytest.mark.parametrize("every", [pytest.param(1, marks=pytest.mark.deep), 30], ids=["each", "some"])
+@pytest.mark.parametrize("one_in", [pytest.param(1, marks=pytest.mark.deep), 30], ids=["each", "some"])
 @pytest.mark.parametrize("name", SCENARIOS)
 @pytest.mark.long
-async def test_what_clients_are_told_is_true_whatever_breaks(world: World, name: str, every: int) -> None:
-    draw = random.Random(name)
-    wrong = await false_answers(
-        world, SCENARIOS[name], lambda found: draw.sample(found, math.ceil(len(found) / every))
+async def test_responses_are_truthful_under_every_fault(world: World, name: str, one_in: int) -> None:
+    rng = random.Random(name)
+    violations = await find_violations(
+        world, SCENARIOS[name], lambda faults: rng.sample(faults, math.ceil(len(faults) / one_in))
     )
-    assert not wrong, "\n".join(wrong)
+    assert not violations, "\n".join(violations)
 
 
 @pytest.mark.long
-async def test_ids_released_before_their_answer_is_stored_are_found(
+async def test_check_detects_ids_released_before_the_outcome_is_stored(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The rule taken away: the bank forgets an outcome that a killed site had not stored."""
+    """With this injected bug, the bank forgets an outcome that the killed site has not stored yet."""
     from bankweb.ledger.gateway import Gateway
 
     reserve = Gateway.reserve
 
-    async def released(*args: Any, **named: Any) -> Any:
-        reservation = await reserve(*args, **named)
+    async def reserve_and_release(*args: Any, **kwargs: Any) -> Any:
+        reservation = await reserve(*args, **kwargs)
         reservation.release()
         return reservation
 
-    monkeypatch.setattr(Gateway, "reserve", released)
-    keyed = SCENARIOS["transaction"]._replace(doors=(Door("api-transactions", ONE, key="k"),))
-    assert any("killed" in one and "submit" in one for one in await false_answers(world, keyed, kills))
+    monkeypatch.setattr(Gateway, "reserve", reserve_and_release)
+    scenario = SCENARIOS["transaction"]._replace(specs=(Door("api-transactions", FIRST_TRANSFER, key="k"),))
+    violations = await find_violations(world, scenario, only_kills)
+    assert any("killed" in violation and "submit" in violation for violation in violations)
 
 
 @pytest.mark.long
-async def test_acting_before_the_log_is_written_is_found(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The rule taken away: a site is killed when a node has failed, and the log does not say who did it."""
+async def test_check_detects_acting_before_logging(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """With this injected bug, a killed site has made a node fail without logging who asked for it."""
     from bankweb.identity import action_log
 
-    async def late(*action: Any) -> Any:
+    async def begin_without_storing(*action: Any) -> Any:
         return action_log.entry(*action, "begun")[1]
 
-    monkeypatch.setattr(action_log, "begin", late)
-    assert any("action log" in one for one in await false_answers(world, SCENARIOS["fail"], kills))
+    monkeypatch.setattr(action_log, "begin", begin_without_storing)
+    violations = await find_violations(world, SCENARIOS["fail"], only_kills)
+    assert any("action log" in violation for violation in violations)
 
 
 async def test_every_route_that_acts_on_the_bank_has_a_scenario(site: Site) -> None:
-    """The list of routes is the URL table, so a new one cannot be forgotten."""
+    """The routes come from the URLconf, so a new route cannot be forgotten."""
     await site.sign_in()
-    missing = []
-    played = {(door.name, door.method) for scenario in SCENARIOS.values() for door in scenario.doors}
+    uncovered_routes = []
+    covered_routes = {(spec.name, spec.method) for scenario in SCENARIOS.values() for spec in scenario.specs}
     for route in routes():
         for method in route.unsafe_methods:
-            if (route.name, method) in played or route.name in HARMLESS:
+            if (route.name, method) in covered_routes or route.name in EXEMPT_ROUTES:
                 continue
             headers = {"content-type": "application/x-www-form-urlencoded"}
-            form = f"csrfmiddlewaretoken={await secret(site)}".encode()
+            form = f"csrfmiddlewaretoken={await csrf_token(site)}".encode()
             answer = await site.request(method, route.path, form, headers, token=None)
             if answer.status != 405:
-                missing.append(f"{method} {route.path} ({route.name})")
-    assert not missing, "these have no scenario"
+                uncovered_routes.append(f"{method} {route.path} ({route.name})")
+    assert not uncovered_routes, "these routes have no scenario"
 
 
-async def secret(site: Site) -> str:
+async def csrf_token(site: Site) -> str:
     """The CSRF token of the signed-in browser."""
     await site.get("/reset/", token=None)
     return site.cookies[settings.CSRF_COOKIE_NAME]

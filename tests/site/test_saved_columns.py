@@ -1,4 +1,4 @@
-"""The script of a saved page restores exactly the events that the site has packed."""
+"""A saved page stores its events in columns. Its JavaScript must restore exactly the original events."""
 
 from __future__ import annotations
 
@@ -8,18 +8,19 @@ import subprocess
 from bankweb.observatory.saved_page import in_columns
 from consensus import project
 
-RESTORE = """
+RESTORE_SCRIPT = """
 import { json } from "node:stream/consumers";
 import { fromColumns } from "./static/js/columns.js";
 console.log(JSON.stringify(fromColumns(await json(process.stdin))));
 """
 
 
-def test_events_survive_their_columns() -> None:
+def test_javascript_restores_the_events_that_python_packed_into_columns() -> None:
     lines = (project.folder() / "tests/data/traces/failover.ndjson").read_text("utf-8").splitlines()
+    # Keep the lines that are events: they have a kind ("k"), a sequence number ("q") and a timestamp ("ts").
     events = [event for event in map(json.loads, lines) if {"k", "q", "ts"} <= event.keys()]
-    command = ["node", "--input-type=module", "--eval", RESTORE]
-    restored = subprocess.check_output(
+    command = ["node", "--input-type=module", "--eval", RESTORE_SCRIPT]
+    restored_json = subprocess.check_output(
         command, input=json.dumps(in_columns(events)), text=True, cwd=project.folder()
     )
-    assert len(events) > 50 and json.loads(restored) == events
+    assert len(events) > 50 and json.loads(restored_json) == events

@@ -1,4 +1,4 @@
-"""What ``bankweb.settings.scaleout`` makes of its environment variables."""
+"""How ``bankweb.settings.scaleout`` turns environment variables into Django settings."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ ROOT = Path(__file__).parents[2]
         ),
     ],
 )
-def test_a_database_url_reaches_the_driver_whole(url: str, expected: dict[str, Any]) -> None:
+def test_every_part_of_a_database_url_reaches_the_settings(url: str, expected: dict[str, Any]) -> None:
     assert database(url) == {"ENGINE": "django.db.backends.postgresql", **expected}
 
 
@@ -61,37 +61,45 @@ def test_a_database_url_reaches_the_driver_whole(url: str, expected: dict[str, A
         "postgresql://a/site?sslmode",
     ],
 )
-def test_another_text_is_refused_with_an_example(url: str) -> None:
+def test_invalid_database_url_is_refused_with_an_example(url: str) -> None:
     with pytest.raises(ValueError, match="must be postgresql://user:password@host:port/name"):
         database(url)
 
 
-SHOWN = """
+PRINT_SETTINGS_SCRIPT = """
 import json
 from bankweb.settings import scaleout as s
 print(json.dumps([s.DATABASES["default"], s.CSRF_TRUSTED_ORIGINS, s.SILENCED_SYSTEM_CHECKS]))
 """
 
 
-def settings_of(folder: Path, **variables: str) -> subprocess.CompletedProcess[str]:
-    environment = {**os.environ, "PAXOS_BANK_DATA": str(folder), **variables}
+def load_settings_in_subprocess(data_folder: Path, **variables: str) -> subprocess.CompletedProcess[str]:
+    environment = {**os.environ, "PAXOS_BANK_DATA": str(data_folder), **variables}
     return subprocess.run(
-        [sys.executable, "-c", SHOWN], cwd=ROOT, env=environment, capture_output=True, text=True, check=False
+        [sys.executable, "-c", PRINT_SETTINGS_SCRIPT],
+        cwd=ROOT,
+        env=environment,
+        capture_output=True,
+        text=True,
+        check=False,
     )
 
 
 @pytest.mark.long
-def test_settings_from_the_environment(tmp_path: Path) -> None:
+def test_settings_are_read_from_the_environment(tmp_path: Path) -> None:
     url = "postgresql://bank@db.example/site?sslmode=require"
-    done = settings_of(
+    result = load_settings_in_subprocess(
         tmp_path, PAXOS_BANK_DATABASE=url, PAXOS_BANK_ORIGINS="https://a.example:8443, https://b.example"
     )
-    found, origins, silenced = json.loads(done.stdout)
-    assert found["OPTIONS"] == {"sslmode": "require", "connect_timeout": "5"}
-    assert found["CONN_HEALTH_CHECKS"] is True
+    database_settings, origins, silenced_checks = json.loads(result.stdout)
+    assert database_settings["OPTIONS"] == {"sslmode": "require", "connect_timeout": "5"}
+    assert database_settings["CONN_HEALTH_CHECKS"] is True
     assert origins == ["https://a.example:8443", "https://b.example"]
-    assert "security.W009" in silenced
-    own = settings_of(tmp_path, PAXOS_BANK_DATABASE=url, PAXOS_BANK_DJANGO_SECRET="short")
-    assert "security.W009" not in json.loads(own.stdout)[2], "a key of one's own is checked"
-    refused = settings_of(tmp_path, PAXOS_BANK_DATABASE="db.example")
-    assert "PAXOS_BANK_DATABASE: must be postgresql://" in refused.stderr
+    assert "security.W009" in silenced_checks  # Django's warning about a weak SECRET_KEY
+    custom_key_result = load_settings_in_subprocess(
+        tmp_path, PAXOS_BANK_DATABASE=url, PAXOS_BANK_DJANGO_SECRET="short"
+    )
+    _, _, silenced_checks = json.loads(custom_key_result.stdout)
+    assert "security.W009" not in silenced_checks, "a key that the user supplies must be checked"
+    bad_url_result = load_settings_in_subprocess(tmp_path, PAXOS_BANK_DATABASE="db.example")
+    assert "PAXOS_BANK_DATABASE: must be postgresql://" in bad_url_result.stderr

@@ -1,4 +1,4 @@
-"""What ends with a session: pages, and the live sockets it has opened."""
+"""When a session ends, it loses access to pages, and the live websockets that it opened are closed."""
 
 from __future__ import annotations
 
@@ -9,22 +9,25 @@ from channels.testing import WebsocketCommunicator
 
 from tests.site.fakes import Site
 
+NOT_SIGNED_IN = 4401
+"""The websocket close code that corresponds to HTTP 401."""
 
-async def _code(socket: WebsocketCommunicator) -> int:
-    """What the socket is closed with."""
+
+async def _close_code(socket: WebsocketCommunicator) -> int:
+    """Wait until the socket is closed, and return the close code."""
     while True:
         output = await socket.receive_output(10)
         if output["type"] == "websocket.close":
             return int(output["code"])
 
 
-async def _watch(site: Site) -> WebsocketCommunicator:
+async def _open_live_socket(site: Site) -> WebsocketCommunicator:
     socket = site.live()
     assert (await socket.connect())[0]
     return socket
 
 
-async def test_a_new_token_ends_sessions_of_the_old_one(site: Site, settings: Any) -> None:
+async def test_changing_the_token_ends_the_sessions_of_the_old_token(site: Site, settings: Any) -> None:
     await site.sign_in()
     assert (await site.get("/", token=None)).status == 200
     settings.BANK_TOKEN = "the-next"
@@ -33,59 +36,59 @@ async def test_a_new_token_ends_sessions_of_the_old_one(site: Site, settings: An
     assert (await site.get("/api/nodes/", token=None)).status == 401
     socket = site.live()
     await socket.connect()
-    assert await _code(socket) == 4401
+    assert await _close_code(socket) == NOT_SIGNED_IN
     assert (await site.get("/?token=the-next", token=None)).status == 302
     assert (await site.get("/", token=None)).status == 200
 
 
 async def test_signing_out_in_another_tab_closes_live_sockets(site: Site) -> None:
-    """Of this session; others, and programs with the token, go on."""
+    """Only this session's sockets close. Those of other sessions and of token clients stay open."""
     await site.sign_in()
-    first, second = await _watch(site), await _watch(site)
-    other = Site(site.application)
-    await other.sign_in()
-    stays = await _watch(other)
-    script = site.live(origin="", authorization="Token the-token")
-    await script.connect()
+    first_tab, second_tab = await _open_live_socket(site), await _open_live_socket(site)
+    other_browser = Site(site.application)
+    await other_browser.sign_in()
+    other_session_socket = await _open_live_socket(other_browser)
+    token_socket = site.live(origin="", authorization="Token the-token")
+    await token_socket.connect()
     await site.form("/sign-out/")
-    assert [await _code(first), await _code(second)] == [4401, 4401]
-    for socket in (stays, script):
+    assert [await _close_code(first_tab), await _close_code(second_tab)] == [NOT_SIGNED_IN, NOT_SIGNED_IN]
+    for socket in (other_session_socket, token_socket):
         assert '"type":"key"' in await socket.receive_from(10)
         await socket.disconnect()
 
 
-async def test_the_address_with_the_token_may_be_opened_in_a_second_tab(site: Site) -> None:
-    """Both tabs have one session: signing out ends the live page of each, and old forms still work."""
+async def test_signing_in_again_in_a_second_tab_keeps_the_session(site: Site) -> None:
+    """A form from before the second sign-in still works, and signing out closes the first tab's socket."""
     await site.sign_in()
-    first = await _watch(site)
-    form = (await site.get("/reset/", token=None)).text
+    first_tab = await _open_live_socket(site)
+    old_form = (await site.get("/reset/", token=None)).text
     await site.sign_in()
-    secret = form.split('name="csrfmiddlewaretoken" value="')[1].split('"')[0]
-    kind = {"content-type": "application/x-www-form-urlencoded"}
-    body = f"csrfmiddlewaretoken={secret}".encode()
-    answer = await site.request("POST", "/sign-out/", body, kind, token=None)
+    csrf_token = old_form.split('name="csrfmiddlewaretoken" value="')[1].split('"')[0]
+    headers = {"content-type": "application/x-www-form-urlencoded"}
+    body = f"csrfmiddlewaretoken={csrf_token}".encode()
+    answer = await site.request("POST", "/sign-out/", body, headers, token=None)
     assert answer.status == 302
-    assert await _code(first) == 4401
+    assert await _close_code(first_tab) == NOT_SIGNED_IN
 
 
-@pytest.mark.parametrize("how", ["deleted", "expired", "of another token"])
-async def test_a_session_that_is_over_closes_its_sockets(site: Site, settings: Any, how: str) -> None:
+@pytest.mark.parametrize("end_reason", ["deleted", "expired", "of another token"])
+async def test_sockets_of_an_ended_session_are_closed(site: Site, settings: Any, end_reason: str) -> None:
     from django.contrib.sessions.models import Session
     from django.utils import timezone
 
     from bankweb.observatory.sessions import open_sockets
 
     await site.sign_in()
-    socket = await _watch(site)
+    socket = await _open_live_socket(site)
     await open_sockets().close_ended_sessions()
     assert '"type":"key"' in await socket.receive_from(10)
-    if how == "deleted":
+    if end_reason == "deleted":
         await Session.objects.all().adelete()
-    elif how == "expired":
+    elif end_reason == "expired":
         await Session.objects.all().aupdate(expire_date=timezone.now())
     else:
         settings.BANK_TOKEN = "the-next"
     await open_sockets().close_ended_sessions()
-    assert await _code(socket) == 4401
+    assert await _close_code(socket) == NOT_SIGNED_IN
     await socket.disconnect()
     assert not open_sockets()._callbacks_by_session

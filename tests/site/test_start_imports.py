@@ -1,4 +1,4 @@
-"""The site starts without what only plans, reports, benchmarks, tests or the schema need."""
+"""At startup, the site imports no module that only plans, reports, benchmarks, tests or the schema need."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-HEAVY = [
+HEAVY_MODULES = [
     "consensus.simulation",
     "django.test",
     "drf_spectacular.openapi",
@@ -27,17 +27,24 @@ HEAVY = [
     "urllib3",
 ]
 ONLY_IN_OTHER_PROCESSES = ["asyncpg", "google.protobuf", "grpc", "numba"]
-"""Clients and compilers of benchmarks and plans cost memory and seconds, so no view loads them either."""
-LIST = "import sys, bankweb.asgi; print(*sys.modules); import bankweb.urls; print(*sys.modules)"
+"""Benchmarks and plans use these in subprocesses. They cost memory and time, so no view imports them."""
+PRINT_MODULES_SCRIPT = (
+    "import sys, bankweb.asgi; print(*sys.modules); import bankweb.urls; print(*sys.modules)"
+)
 
 
 @pytest.mark.long
-def test_heavy_modules_are_imported_where_they_are_used(tmp_path: Path) -> None:
+def test_startup_imports_no_heavy_modules(tmp_path: Path) -> None:
     environment = {**os.environ, "PAXOS_BANK_DATA": str(tmp_path)}
     result = subprocess.run(
-        [sys.executable, "-c", LIST], cwd=ROOT, env=environment, capture_output=True, text=True, check=True
+        [sys.executable, "-c", PRINT_MODULES_SCRIPT],
+        cwd=ROOT,
+        env=environment,
+        capture_output=True,
+        text=True,
+        check=True,
     )
-    loaded, with_views = (set(line.split()) for line in result.stdout.splitlines())
-    assert "bankweb.asgi" in loaded
-    assert loaded.isdisjoint(HEAVY)
-    assert with_views.isdisjoint(ONLY_IN_OTHER_PROCESSES)
+    modules_at_startup, modules_with_views = (set(line.split()) for line in result.stdout.splitlines())
+    assert "bankweb.asgi" in modules_at_startup
+    assert modules_at_startup.isdisjoint(HEAVY_MODULES)
+    assert modules_with_views.isdisjoint(ONLY_IN_OTHER_PROCESSES)

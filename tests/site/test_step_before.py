@@ -1,4 +1,4 @@
-"""The addresses that ``simulate`` prints open the page of steps just before the violation."""
+"""``simulate`` prints a URL for a violation. It opens the step-through page one step before the violation."""
 
 from __future__ import annotations
 
@@ -18,14 +18,15 @@ from consensus.simulation.stepping.failed_run import FailedRun
 from tests.site.fakes import Answer, Site
 
 pytestmark = pytest.mark.long
-ADDRESS = re.compile(r"/lab/step/\S+")
+STEP_URL_PATTERN = re.compile(r"/lab/step/\S+")
 
 
 @pytest.fixture(autouse=True)
-def own_players(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+def fresh_players(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Give each test new players (subprocesses that replay the steps), and kill them afterwards."""
     from bankweb.lab import step_pages
 
-    players = stepping.Player(100), stepping.Player(100)
+    players = stepping.Player(timeout_s=100), stepping.Player(timeout_s=100)
     monkeypatch.setattr(step_pages, "player", players[0])
     monkeypatch.setattr(step_pages, "failed_run_player", players[1])
     yield
@@ -36,58 +37,62 @@ def own_players(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 
 async def simulate(**options: Any) -> str:
-    """What the command prints; it must find a violation."""
-    out = StringIO()
-    with pytest.raises(SystemExit) as ended:
-        await asyncio.to_thread(call_command, "simulate", stdout=out, stderr=StringIO(), jobs=1, **options)
-    assert ended.value.code == 1
-    return out.getvalue()
+    """Run the ``simulate`` command, which must find a violation, and return its output."""
+    stdout = StringIO()
+    with pytest.raises(SystemExit) as exit_info:
+        await asyncio.to_thread(call_command, "simulate", stdout=stdout, stderr=StringIO(), jobs=1, **options)
+    assert exit_info.value.code == 1
+    return stdout.getvalue()
 
 
-def following(page: Answer) -> str:
-    """The address behind the button that lets the violation happen."""
+def next_step_url(page: Answer) -> str:
+    """The URL of the button that takes the next step, which causes the violation."""
     button = re.search(r'id="step-go-on"[^>]+href="([^"]+)"', page.text)
     assert button is not None, page.text
     return html.unescape(button[1])
 
 
 @pytest.mark.parametrize(("scope", "rule"), [("quick", "promise"), ("two-clusters", "vote-on-disk")])
-async def test_a_counterexample_opens_a_step_before_it(site: Site, scope: str, rule: str) -> None:
-    printed = await simulate(exhaustive=scope, without=rule)
-    address = ADDRESS.search(printed)
-    state = re.search(r"state ([0-9a-f]{16})", printed)
-    assert address is not None
-    assert state is not None
-    page = await site.get(address[0])
-    assert f"State {state[1]}" in page.text
+async def test_counterexample_url_opens_one_step_before_the_violation(
+    site: Site, scope: str, rule: str
+) -> None:
+    output = await simulate(exhaustive=scope, without=rule)
+    url_match = STEP_URL_PATTERN.search(output)
+    state_match = re.search(r"state ([0-9a-f]{16})", output)
+    assert url_match is not None
+    assert state_match is not None
+    page = await site.get(url_match[0])
+    assert f"State {state_match[1]}" in page.text
     assert '<h2 id="goal-title">Broken</h2>' not in page.text
-    assert '<h2 id="goal-title">Broken</h2>' in (await site.get(following(page))).text
+    assert '<h2 id="goal-title">Broken</h2>' in (await site.get(next_step_url(page))).text
 
 
 @pytest.mark.long
-async def test_a_failed_run_opens_a_step_before_it(site: Site) -> None:
-    found = json.loads(await simulate(seed=1, steps=500, without="accepted-on-disk", json=True))
-    (failure,) = found["failures"]
+async def test_failed_run_url_opens_one_step_before_the_violation(site: Site) -> None:
+    report = json.loads(await simulate(seed=1, steps=500, without="accepted-on-disk", json=True))
+    (failure,) = report["failures"]
     page = await site.get(failure["page"])
     assert "Seed 1, one event before it fails" in page.text
-    broken = await site.get(following(page))
-    assert '<h2 id="goal-title">Broken</h2>' in broken.text
-    assert failure["invariant"] in broken.text
-    undo = re.search(r'id="step-undo"\s+href="([^"]+)"', broken.text)
-    assert undo is not None
-    state = re.compile(r"State [0-9a-f]{16}")
-    again = await site.get(html.unescape(undo[1]))
-    assert state.findall(again.text) == state.findall(page.text) != []
+    violation_page = await site.get(next_step_url(page))
+    assert '<h2 id="goal-title">Broken</h2>' in violation_page.text
+    assert failure["invariant"] in violation_page.text
+    undo_link = re.search(r'id="step-undo"\s+href="([^"]+)"', violation_page.text)
+    assert undo_link is not None
+    state_pattern = re.compile(r"State [0-9a-f]{16}")
+    page_after_undo = await site.get(html.unescape(undo_link[1]))
+    assert state_pattern.findall(page_after_undo.text) == state_pattern.findall(page.text) != []
 
 
 @pytest.mark.parametrize("name", ["0123456789ab", "../../secret", "x"])
-async def test_a_run_that_is_not_stored_is_named_so(site: Site, name: str) -> None:
+async def test_unknown_run_gets_a_404_page_that_says_so(site: Site, name: str) -> None:
     page = await site.get(f"/lab/step/?run={name}")
     assert page.status == 404
     assert "This run is not stored any more" in page.text
 
 
-def test_old_runs_make_room(settings: Any, tmp_path: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_old_failed_runs_are_deleted_beyond_the_limit(
+    settings: Any, tmp_path: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
     settings.BANK_DATA = tmp_path
     monkeypatch.setattr(failed_runs, "KEPT_MAX", 2)
     runs = [FailedRun(seed, 1, 1, "agreement", []) for seed in range(4)]

@@ -1,4 +1,7 @@
-"""The process that plays moves for the page of steps."""
+"""The player: a subprocess that replays moves for the step-through page.
+
+The tests use the move "stand 2", in which node 2 starts an election.
+"""
 
 from __future__ import annotations
 
@@ -11,18 +14,18 @@ from consensus.simulation.stepping.process import Request
 
 @pytest.fixture
 def player():
-    made = stepping.Player()
-    yield made
-    if made._process is not None:
-        made._process.kill()
-        made._process.communicate()
+    new_player = stepping.Player()
+    yield new_player
+    if new_player._process is not None:
+        new_player._process.kill()
+        new_player._process.communicate()
 
 
 @pytest.mark.long
-def test_another_process_answers_when_one_has_ended(player):
-    first = player.play(Request(["stand 2"]))
+def test_player_starts_a_new_process_after_its_process_is_killed(player):
+    first_view = player.play(Request(["stand 2"]))
     player._process.kill()
-    assert player.play(Request(["stand 2"])) == first
+    assert player.play(Request(["stand 2"])) == first_view
 
 
 def test_moves_that_take_too_long_are_refused(player, monkeypatch):

@@ -1,4 +1,8 @@
-"""Steps of kept transactions: heard from workers, told over REST, stored beside the transaction."""
+"""The steps (trace events) of a transaction: reported by workers, served over REST, and stored with it.
+
+Steps exist only for *kept* transactions, which the nodes trace in full. The steps are "settled" once no more
+are expected.
+"""
 
 from __future__ import annotations
 
@@ -16,95 +20,95 @@ Workers = dict[int, FakeWorker]
 
 
 @pytest.fixture
-async def kept(site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch) -> str:
-    """The id of a kept transfer across both clusters."""
+async def kept_id(site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch) -> str:
+    """The id of a kept transfer from cluster 1 to cluster 2."""
     from bankweb.ledger import steps
 
     monkeypatch.setattr(steps, "QUIET_S", 0.05)
     bank.session = KEPT_PREFIX + bytes(range(12))
-    sent = await site.post("/api/transactions/", {"sender": 1, "receiver": 33, "amount": 3})
-    return str(sent.json["id"])
+    answer = await site.post("/api/transactions/", {"sender": 1, "receiver": 33, "amount": 3})
+    return str(answer.json["id"])
 
 
-def _step(kind: str, node: int, ts: int, tx: str, **fields: Any) -> dict[str, Any]:
-    return {"k": kind, "n": node, "ns": ts, "ts": ts, "tx": tx, **fields}
+def _make_step(kind: str, node: int, timestamp: int, tx_id: str, **fields: Any) -> dict[str, Any]:
+    return {"k": kind, "n": node, "ns": timestamp, "ts": timestamp, "tx": tx_id, **fields}
 
 
-async def test_steps_are_told_by_time_and_stored(site: Site, workers: Workers, kept: str) -> None:
+async def test_steps_are_served_in_time_order_and_stored(site: Site, workers: Workers, kept_id: str) -> None:
     from bankweb.ledger import steps
 
-    empty = (await site.get(f"/api/transactions/{kept}/steps/")).json
-    assert (empty["steps"], empty["settled"]) == ([], False)
-    assert empty["clusters"] == [{"id": 1, "nodes": [1, 2, 3]}, {"id": 2, "nodes": [4, 5, 6]}]
-    lock = _step("tx.lock", 4, 30, kept, s=9, accounts=[33])
-    submit = _step("tx.submit", 1, 20, kept, **{"from": 1, "to": 33}, amt=3, keep=True)
-    await workers[4].report(
-        lock, _step("tx.lock", 4, 31, "ab" * 16 + "-1"), {"k": "tx.lock", "tx": kept, "ts": 1}
-    )
-    await workers[1].report(submit)
+    initial_body = (await site.get(f"/api/transactions/{kept_id}/steps/")).json
+    assert (initial_body["steps"], initial_body["settled"]) == ([], False)
+    assert initial_body["clusters"] == [{"id": 1, "nodes": [1, 2, 3]}, {"id": 2, "nodes": [4, 5, 6]}]
+    lock_step = _make_step("tx.lock", 4, 30, kept_id, s=9, accounts=[33])
+    submit_step = _make_step("tx.submit", 1, 20, kept_id, **{"from": 1, "to": 33}, amt=3, keep=True)
+    other_tx_step = _make_step("tx.lock", 4, 31, "ab" * 16 + "-1")
+    malformed_step = {"k": "tx.lock", "tx": kept_id, "ts": 1}
+    await workers[4].report(lock_step, other_tx_step, malformed_step)
+    await workers[1].report(submit_step)
 
-    async def told() -> dict[str, Any]:
-        return dict((await site.get(f"/api/transactions/{kept}/steps/")).json)
+    async def get_steps() -> dict[str, Any]:
+        return dict((await site.get(f"/api/transactions/{kept_id}/steps/")).json)
 
-    while not (body := await told())["settled"]:
+    while not (body := await get_steps())["settled"]:
         pass
-    assert body["steps"] == [submit, lock]
+    assert body["steps"] == [submit_step, lock_step]
     await steps.close()
-    assert await told() == body, "the same from the database"
+    assert await get_steps() == body, "the database must return the same steps"
 
 
-async def test_late_steps_are_added(site: Site, workers: Workers, kept: str) -> None:
-    first = _step("tx.submit", 1, 20, kept, **{"from": 1, "to": 33}, amt=3)
-    await workers[1].report(first)
-    while not (await site.get(f"/api/transactions/{kept}/steps/")).json["settled"]:
+async def test_late_steps_are_added_to_the_stored_ones(site: Site, workers: Workers, kept_id: str) -> None:
+    first_step = _make_step("tx.submit", 1, 20, kept_id, **{"from": 1, "to": 33}, amt=3)
+    await workers[1].report(first_step)
+    while not (await site.get(f"/api/transactions/{kept_id}/steps/")).json["settled"]:
         pass
-    late = _step("tx.apply", 5, 90, kept, s=4, outcome="committed")
-    await workers[5].report(late)
+    late_step = _make_step("tx.apply", 5, 90, kept_id, s=4, outcome="committed")
+    await workers[5].report(late_step)
     from bankweb.ledger.steps import steps
 
-    await until(lambda: steps()._buffers[kept].is_stored and len(steps()._buffers[kept].events) == 2)
-    body = (await site.get(f"/api/transactions/{kept}/steps/")).json
-    assert (body["steps"], body["settled"]) == ([first, late], True)
+    await until(lambda: steps()._buffers[kept_id].is_stored and len(steps()._buffers[kept_id].events) == 2)
+    body = (await site.get(f"/api/transactions/{kept_id}/steps/")).json
+    assert (body["steps"], body["settled"]) == ([first_step, late_step], True)
 
 
-async def test_one_transaction_and_all_of_them_are_bounded(
-    site: Site, workers: Workers, kept: str, monkeypatch: pytest.MonkeyPatch
+async def test_steps_per_transaction_and_buffered_transactions_are_limited(
+    site: Site, workers: Workers, kept_id: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.ledger import steps
 
     monkeypatch.setattr(steps, "STEPS_MAX", 3)
     monkeypatch.setattr(steps, "HELD_MAX", 2)
     for number in range(5):
-        await workers[1].report(_step("tx.lock", 1, number, kept))
-    held = steps.steps()._buffers
-    await until(lambda: kept in held and len(held[kept].events) == 3)
+        await workers[1].report(_make_step("tx.lock", 1, number, kept_id))
+    buffers = steps.steps()._buffers
+    await until(lambda: kept_id in buffers and len(buffers[kept_id].events) == 3)
     for number in range(3):
-        await workers[1].report(_step("tx.lock", 1, number, f"{kept}{number}"))
-    await until(lambda: f"{kept}2" in held)
-    assert list(held) == [f"{kept}1", f"{kept}2"]
+        await workers[1].report(_make_step("tx.lock", 1, number, f"{kept_id}{number}"))
+    await until(lambda: f"{kept_id}2" in buffers)
+    assert list(buffers) == [f"{kept_id}1", f"{kept_id}2"]
 
 
-async def test_of_many_single_calls_some_are_recorded(site: Site, bank: FakeBank) -> None:
-    """A program that floods the site costs no more records than one that does not."""
-    allowance = Allowance()
-    assert all(allowance.should_trace("rest", 50.0) for _ in range(100))
-    assert not allowance.should_trace("rest", 50.0)
-    assert allowance.should_trace("form", 50.0), "people are always followed"
-    assert [allowance.should_trace("rest", 51.0) for _ in range(51)].count(True) == 50
+async def test_tracing_of_rest_calls_is_rate_limited(site: Site, bank: FakeBank) -> None:
+    """The limit keeps a client that floods the site from causing more and more traces."""
+    allowance = Allowance()  # a burst of 100, then 50 per second
+    assert all(allowance.should_trace("rest", now_s=50.0) for _ in range(100))
+    assert not allowance.should_trace("rest", now_s=50.0)
+    assert allowance.should_trace("form", now_s=50.0), "transactions from forms are always traced"
+    assert [allowance.should_trace("rest", now_s=51.0) for _ in range(51)].count(True) == 50
 
-    sent = await site.post("/api/transactions/", {"sender": 1, "receiver": 33, "amount": 3})
+    answer = await site.post("/api/transactions/", {"sender": 1, "receiver": 33, "amount": 3})
     assert bank.kept == [True]
-    told = (await site.get(f"/api/transactions/{sent.json['id']}/steps/")).json
-    assert (told["steps"], told["settled"]) == ([], True), (
-        "its id tells that it is not kept: nothing will come"
+    body = (await site.get(f"/api/transactions/{answer.json['id']}/steps/")).json
+    assert (body["steps"], body["settled"]) == ([], True), (
+        "the fake bank's id lacks KEPT_PREFIX, so no steps are expected"
     )
 
 
-async def test_steps_of_what_is_not_known_here(site: Site) -> None:
+async def test_steps_of_an_unknown_transaction_are_a_404(site: Site) -> None:
     assert (await site.get("/api/transactions/nonsense/steps/")).status == 404
 
 
-async def test_a_late_step_is_stored_after_all_attempts_have_failed(
+async def test_late_step_is_stored_even_after_earlier_attempts_failed(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.ledger import steps
@@ -112,9 +116,9 @@ async def test_a_late_step_is_stored_after_all_attempts_have_failed(
     database = AsyncMock()
     monkeypatch.setattr(steps, "QUIET_S", 0.0)
     monkeypatch.setattr(steps, "writer", lambda: database)
-    collector, tx = steps.StepCollector(), f"{KEPT_PREFIX.hex()}-1"
+    collector, tx_id = steps.StepCollector(), f"{KEPT_PREFIX.hex()}-1"
     for row_exists in (False, True):
         database.write.return_value = row_exists
-        collector._add_event(tx, _step("tx.lock", 4, 30, tx))
+        collector._add_event(tx_id, _make_step("tx.lock", 4, 30, tx_id))
         await asyncio.gather(*collector._tasks)
-        assert (await collector.find(tx)).settled is row_exists
+        assert (await collector.find(tx_id)).settled is row_exists

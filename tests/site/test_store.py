@@ -1,4 +1,4 @@
-"""The store's writer: groups, errors that stay with their cause, its end."""
+"""The store's database writer: group commits, isolation of errors, the queue limit, and shutdown."""
 
 from __future__ import annotations
 
@@ -12,105 +12,107 @@ import pytest
 def writer(transactional_db: None):
     from bankweb import store
 
-    store.close()  # that of an earlier test has counted its commits
+    store.close()  # discard an earlier test's writer, so that the commit count starts at 0
     yield store.writer()
     store.close()
 
 
-async def test_what_waits_is_committed_together(writer) -> None:
-    hold, entered = threading.Event(), threading.Event()
+async def test_queued_writes_are_committed_together(writer) -> None:
+    may_finish, handler_started = threading.Event(), threading.Event()
     groups: list[list[int]] = []
 
-    def slow(items: list[int]) -> list[int]:
+    def double_when_released(items: list[int]) -> list[int]:
         groups.append(items)
-        entered.set()
-        hold.wait(60)
+        handler_started.set()
+        may_finish.wait(60)
         return [item * 2 for item in items]
 
-    first = asyncio.create_task(writer.write(slow, 0))
-    await asyncio.to_thread(entered.wait, 10)
-    others = [asyncio.create_task(writer.write(slow, number)) for number in range(1, 100)]
+    first_write = asyncio.create_task(writer.write(double_when_released, 0))
+    await asyncio.to_thread(handler_started.wait, 10)
+    queued_writes = [
+        asyncio.create_task(writer.write(double_when_released, number)) for number in range(1, 100)
+    ]
     await asyncio.sleep(0)
-    hold.set()
-    assert await first == 0
-    assert await asyncio.gather(*others) == [number * 2 for number in range(1, 100)]
+    may_finish.set()
+    assert await first_write == 0
+    assert await asyncio.gather(*queued_writes) == [number * 2 for number in range(1, 100)]
     assert groups == [[0], list(range(1, 100))]
     assert writer.commits == 2
 
 
-async def test_a_bad_item_does_not_fail_its_neighbours(writer) -> None:
+async def test_bad_item_does_not_fail_the_rest_of_its_group(writer) -> None:
     from bankweb.store import StoreError
 
-    hold, entered = threading.Event(), threading.Event()
+    may_finish, handler_started = threading.Event(), threading.Event()
 
-    def block(items: list[None]) -> list[None]:
-        entered.set()
-        hold.wait(60)
+    def block_writer(items: list[None]) -> list[None]:
+        handler_started.set()
+        may_finish.wait(60)
         return items
 
-    def picky(items: list[int]) -> list[int]:
+    def reject_three(items: list[int]) -> list[int]:
         if 3 in items:
             raise ValueError("three")
         return items
 
-    first = asyncio.create_task(writer.write(block, None))
-    await asyncio.to_thread(entered.wait, 10)
-    tasks = [asyncio.create_task(writer.write(picky, number)) for number in range(6)]
+    blocking_write = asyncio.create_task(writer.write(block_writer, None))
+    await asyncio.to_thread(handler_started.wait, 10)
+    tasks = [asyncio.create_task(writer.write(reject_three, number)) for number in range(6)]
     await asyncio.sleep(0)
-    hold.set()
-    await first
+    may_finish.set()
+    await blocking_write
     results = await asyncio.gather(*tasks, return_exceptions=True)
     assert [result for result in results if not isinstance(result, StoreError)] == [0, 1, 2, 4, 5]
 
 
-async def test_a_database_that_is_locked_fails_all_that_wait_at_once(
+async def test_locked_database_fails_a_whole_group_without_retrying_its_items(
     writer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Each by itself would wait for the lock as long again: an hour for a few hundred."""
+    """Retrying each item would wait for the lock again each time: an hour for a few hundred items."""
     from django.db import OperationalError
 
     from bankweb import store
 
-    tries: list[int] = []
+    group_sizes: list[int] = []
 
-    def locked(group: list[object]) -> list[object]:
-        tries.append(len(group))
+    def raise_locked(group: list[object]) -> list[object]:
+        group_sizes.append(len(group))
         raise OperationalError("database is locked")
 
-    monkeypatch.setattr(store, "_apply", locked)
+    monkeypatch.setattr(store, "_apply", raise_locked)
     writes = [writer.write(len, number) for number in range(50)]
     results = await asyncio.gather(*writes, return_exceptions=True)
     assert {type(result) for result in results} == {store.StoreError}
-    assert sum(tries) == 50
+    assert sum(group_sizes) == 50
 
 
-async def test_what_is_written_together_is_written_whole_or_not_at_all(writer) -> None:
+async def test_write_together_is_atomic(writer) -> None:
     from bankweb.identity import action_log
     from bankweb.identity.models import Action
     from bankweb.store import StoreError
 
-    def refuses(items: list[int]) -> list[None]:
+    def failing_handler(items: list[int]) -> list[None]:
         raise ValueError(items)
 
     with pytest.raises(StoreError, match="ValueError"):
-        await writer.write_together(action_log.entry("a", "c", {}, "ok"), (refuses, 1))
+        await writer.write_together(action_log.entry("a", "c", {}, "ok"), (failing_handler, 1))
     assert await Action.objects.acount() == 0
     await writer.write_together(action_log.entry("a", "c", {}, "ok"), action_log.entry("b", "c", {}, "ok"))
     assert await Action.objects.acount() == 2
 
 
-async def test_a_failed_transaction_leaves_nothing(writer) -> None:
+async def test_failed_write_is_rolled_back(writer) -> None:
     from django.utils import timezone
 
     from bankweb.identity.models import Action
     from bankweb.store import StoreError
 
-    def half(items: list[str]) -> list[None]:
+    def write_then_fail(items: list[str]) -> list[None]:
         Action.objects.create(at=timezone.now(), actor="a", command="c", result=items[0])
         raise RuntimeError("after the first write")
 
     with pytest.raises(StoreError, match="RuntimeError"):
-        await writer.write(half, "x")
+        await writer.write(write_then_fail, "x")
     assert await Action.objects.acount() == 0
 
 
@@ -120,38 +122,38 @@ async def test_the_queue_is_bounded(writer, monkeypatch: pytest.MonkeyPatch) -> 
     queue_max, group_max = 200, 20
     monkeypatch.setattr("bankweb.store.QUEUE_MAX", queue_max)
     monkeypatch.setattr("bankweb.store.GROUP_MAX", group_max)
-    hold, entered = threading.Event(), threading.Event()
+    may_finish, handler_started = threading.Event(), threading.Event()
 
-    def block(items: list[int]) -> list[int]:
-        entered.set()
-        hold.wait(60)
+    def block_writer(items: list[int]) -> list[int]:
+        handler_started.set()
+        may_finish.wait(60)
         return items
 
-    tasks = [asyncio.create_task(writer.write(block, 0))]
-    await asyncio.to_thread(entered.wait, 10)
-    tasks += [asyncio.create_task(writer.write(block, number)) for number in range(queue_max)]
+    tasks = [asyncio.create_task(writer.write(block_writer, 0))]
+    await asyncio.to_thread(handler_started.wait, 10)
+    tasks += [asyncio.create_task(writer.write(block_writer, number)) for number in range(queue_max)]
     await asyncio.sleep(0)
     with pytest.raises(StoreOverloadedError):
-        await writer.write(block, -1)
-    hold.set()
+        await writer.write(block_writer, -1)
+    may_finish.set()
     await asyncio.gather(*tasks)
     assert writer.commits == 1 + queue_max // group_max
 
 
-async def test_closing_writes_what_waits(writer) -> None:
+async def test_close_finishes_queued_writes_and_refuses_new_ones(writer) -> None:
     from bankweb import store
     from bankweb.store import StoreError
 
-    done: list[int] = []
+    written_items: list[int] = []
 
-    def note(items: list[int]) -> list[None]:
-        done.extend(items)
+    def record_items(items: list[int]) -> list[None]:
+        written_items.extend(items)
         return [None] * len(items)
 
-    tasks = [asyncio.create_task(writer.write(note, number)) for number in range(10)]
+    tasks = [asyncio.create_task(writer.write(record_items, number)) for number in range(10)]
     await asyncio.sleep(0)
     await asyncio.to_thread(store.close)
     await asyncio.gather(*tasks)
-    assert sorted(done) == list(range(10))
+    assert sorted(written_items) == list(range(10))
     with pytest.raises(StoreError, match="stopping"):
-        await writer.write(note, 11)
+        await writer.write(record_items, 11)
