@@ -1,71 +1,72 @@
-/** Drawing at a pace: at once after a calm, then at most so often, and the newest view in the end. */
+/** Tests `Paced`, which throttles drawing to at most one draw per interval. The clock and the timers are fakes. */
 
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
 import { Paced } from "../../static/js/paced.js";
 
-const EVERY_MS = 100;
-let time = 0;
+const INTERVAL_MS = 100;
+let nowMs = 0;
 let timers = [];
-let drawn = [];
+/** The [time, view] of each draw so far. */
+let draws = [];
 let paced;
 
-/** Let time pass, with the timers that are due. */
-function pass(ms) {
-  time += ms;
-  const due = timers.filter(([at]) => at <= time);
-  timers = timers.filter(([at]) => at > time);
-  for (const [, callback] of due) callback();
+/** Advance the fake clock, and then run the timers that are due. */
+function advanceClock(ms) {
+  nowMs += ms;
+  const dueTimers = timers.filter(([dueAt]) => dueAt <= nowMs);
+  timers = timers.filter(([dueAt]) => dueAt > nowMs);
+  for (const [, callback] of dueTimers) callback();
 }
 
 beforeEach(() => {
-  time = 0;
+  nowMs = 0;
   timers = [];
-  drawn = [];
-  const parts = { now: () => time, later: (callback, ms) => timers.push([time + ms, callback]) };
-  paced = new Paced((view) => drawn.push([time, view]), EVERY_MS, parts);
+  draws = [];
+  const testDoubles = { now: () => nowMs, later: (callback, ms) => timers.push([nowMs + ms, callback]) };
+  paced = new Paced((view) => draws.push([nowMs, view]), INTERVAL_MS, testDoubles);
 });
 
-test("the first view is drawn at once, of those that follow soon the last one", () => {
+test("the first view is drawn immediately; of the views that follow within the interval, only the last is drawn", () => {
   for (const view of ["a", "b", "c"]) {
     paced.update(view);
-    pass(10);
+    advanceClock(10);
   }
-  assert.deepEqual(drawn, [[0, "a"]]);
-  pass(EVERY_MS);
-  assert.deepEqual(drawn, [[0, "a"], [130, "c"]]);
-  pass(10 * EVERY_MS);
-  assert.equal(drawn.length, 2);
+  assert.deepEqual(draws, [[0, "a"]]);
+  advanceClock(INTERVAL_MS);
+  assert.deepEqual(draws, [[0, "a"], [130, "c"]]);
+  advanceClock(10 * INTERVAL_MS);
+  assert.equal(draws.length, 2);
   paced.update("d");
-  assert.deepEqual(drawn.at(-1), [1130, "d"]);
+  assert.deepEqual(draws.at(-1), [1130, "d"]);
 });
 
-test("what is drawn at once is not drawn again when its time comes", () => {
+test("a forced update is drawn immediately, and the pending timer does not draw it again", () => {
   paced.update("a");
   paced.update("b");
-  paced.update("c", true);
-  assert.deepEqual(drawn, [[0, "a"], [0, "c"]]);
-  pass(EVERY_MS);
-  assert.equal(drawn.length, 2);
+  paced.update("c", true); // `true` bypasses the throttle
+  assert.deepEqual(draws, [[0, "a"], [0, "c"]]);
+  advanceClock(INTERVAL_MS);
+  assert.equal(draws.length, 2);
 });
 
-test("a timer that comes late keeps the pace for what follows", () => {
+test("after a late timer, the next interval starts at the time of the late draw", () => {
   paced.update("a");
   paced.update("b");
-  pass(3 * EVERY_MS);
+  advanceClock(3 * INTERVAL_MS);
   paced.update("c");
-  assert.deepEqual(drawn, [[0, "a"], [300, "b"]]);
-  pass(EVERY_MS);
-  assert.deepEqual(drawn.at(-1), [400, "c"]);
+  assert.deepEqual(draws, [[0, "a"], [300, "b"]]);
+  advanceClock(INTERVAL_MS);
+  assert.deepEqual(draws.at(-1), [400, "c"]);
 });
 
-test("the pace can change", () => {
+test("the interval can be changed between updates", () => {
   paced.update("a");
   paced.everyMs = 1_000;
-  pass(EVERY_MS);
+  advanceClock(INTERVAL_MS);
   paced.update("b");
-  assert.equal(drawn.length, 1);
-  pass(900);
-  assert.deepEqual(drawn.at(-1), [1000, "b"]);
+  assert.equal(draws.length, 1);
+  advanceClock(900);
+  assert.deepEqual(draws.at(-1), [1000, "b"]);
 });

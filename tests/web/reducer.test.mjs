@@ -1,49 +1,56 @@
+/**
+ * Tests the reducer, which folds (applies) trace events into the state that a page shows.
+ *
+ * Each fixture has events and keyframes. A keyframe is a pair [q, state], where `state` is what the Python reducer
+ * computed from the events up to sequence number `q`.
+ */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { TRANSACTIONS_MAX } from "../../static/js/fold/tx.js";
 import { begin, empty, FEED_MAX, fold, foldAll, SERIES_MAX } from "../../static/js/reducer.js";
-import { load, names } from "./fixtures.mjs";
+import { load, names as fixtureNames } from "./fixtures.mjs";
 
-function freeze(value) {
+function deepFreeze(value) {
   if (value && typeof value === "object" && !Object.isFrozen(value)) {
     Object.freeze(value);
-    Object.values(value).forEach(freeze);
+    Object.values(value).forEach(deepFreeze);
   }
   return value;
 }
 
-test("there are fixtures", () => {
-  assert.deepEqual(names.sort(), ["consensus", "experiments", "failover", "faults", "heat", "moves", "named", "traffic"]);
+test("all expected fixtures are found", () => {
+  assert.deepEqual(fixtureNames.sort(), ["consensus", "experiments", "failover", "faults", "heat", "moves", "named", "traffic"]);
 });
 
-for (const name of names) {
-  const { header, events, states } = load(name);
-  const end = states.at(-1)[1];
+for (const name of fixtureNames) {
+  const { header, events, states: keyframes } = load(name);
+  const finalState = keyframes.at(-1)[1];
 
-  test(`${name}: the fold gives the states that Python gives`, () => {
-    for (const [q, expected] of states) {
+  test(`${name}: the reducer computes the same states as the Python reducer`, () => {
+    for (const [q, expected] of keyframes) {
       assert.deepEqual(foldAll(begin(header), events.filter((event) => event.q <= q)), expected);
     }
   });
 
-  test(`${name}: folding on from any keyframe gives the same end`, () => {
-    for (const [q, state] of states) {
-      assert.deepEqual(foldAll(state, events.filter((event) => event.q > q)), end);
+  test(`${name}: continuing from any keyframe gives the same final state`, () => {
+    for (const [q, state] of keyframes) {
+      assert.deepEqual(foldAll(state, events.filter((event) => event.q > q)), finalState);
     }
   });
 
-  test(`${name}: one by one, on frozen states and events, gives the same end`, () => {
-    let state = freeze(begin(header));
-    for (const event of events) state = freeze(fold(state, freeze(event)));
-    assert.deepEqual(state, end);
+  test(`${name}: folding one event at a time gives the same final state and mutates no input`, () => {
+    let state = deepFreeze(begin(header));
+    for (const event of events) state = deepFreeze(fold(state, deepFreeze(event)));
+    assert.deepEqual(state, finalState);
   });
 }
 
-test("lists are bounded", () => {
-  const end = load("traffic").states.at(-1)[1];
-  assert.equal(end.series.length, SERIES_MAX);
-  assert.equal(end.tx.length, TRANSACTIONS_MAX);
+test("the time series, the transaction list and the feed are bounded", () => {
+  const finalState = load("traffic").states.at(-1)[1];
+  assert.equal(finalState.series.length, SERIES_MAX);
+  assert.equal(finalState.tx.length, TRANSACTIONS_MAX);
   const marks = Array.from({ length: 3 * FEED_MAX }, (_, q) => ({ k: "mark", ts: 1, q, text: "m" }));
   const feed = foldAll(empty(), marks).feed;
   assert.equal(feed.length, FEED_MAX);
