@@ -1,4 +1,4 @@
-"""The manifests, the start script of the pods and the topology that the guide makes agree with each other."""
+"""Checks that the Kubernetes manifests, the pods' start script and the how-to guide agree."""
 
 from __future__ import annotations
 
@@ -14,56 +14,69 @@ import yaml
 from consensus import project
 from consensus.protocol.topology_hosts import generate_hosts
 
-FOLDER = project.folder() / "config" / "kubernetes"
+KUBERNETES_FOLDER = project.folder() / "config" / "kubernetes"
 GUIDE = project.folder() / "docs" / "howto" / "kubernetes.md"
 MANIFESTS = [
-    each for name in ("nodes", "site") for each in yaml.safe_load_all((FOLDER / f"{name}.yaml").read_text())
+    manifest
+    for name in ("nodes", "site")
+    for manifest in yaml.safe_load_all((KUBERNETES_FOLDER / f"{name}.yaml").read_text())
 ]
-SETS = {each["metadata"]["name"]: each["spec"] for each in MANIFESTS if each["kind"] == "StatefulSet"}
+STATEFUL_SETS = {
+    manifest["metadata"]["name"]: manifest["spec"]
+    for manifest in MANIFESTS
+    if manifest["kind"] == "StatefulSet"
+}
 HOSTS = [
-    f"{name}-{pod}.{spec['serviceName']}" for name, spec in SETS.items() for pod in range(spec["replicas"])
+    f"{name}-{pod_index}.{spec['serviceName']}"
+    for name, spec in STATEFUL_SETS.items()
+    for pod_index in range(spec["replicas"])
 ]
 
 
-def run_pod(tmp_path: Path, host: str, *words: str) -> subprocess.CompletedProcess[str]:
-    """Run the pod's script on a machine named ``host``, with a program that prints its arguments."""
-    tools = tmp_path / "bin"
-    tools.mkdir(exist_ok=True)
-    for name, text in (("hostname", f"echo {host}"), ("paxos-bank", 'echo "$@"')):
-        (tools / name).write_text(f"#!/bin/sh\n{text}\n")
-        (tools / name).chmod(0o755)
-    environment = {"PATH": f"{tools}:{os.environ['PATH']}", "SECRET": str(tmp_path)}
-    script = (FOLDER / "pod.sh").read_text().replace("/tmp", str(tmp_path))
+def run_pod(tmp_path: Path, host: str, *arguments: str) -> subprocess.CompletedProcess[str]:
+    """Run ``pod.sh`` as if on ``host``, with a stub for ``paxos-bank`` that prints its arguments."""
+    stub_folder = tmp_path / "bin"
+    stub_folder.mkdir(exist_ok=True)
+    for name, command in (("hostname", f"echo {host}"), ("paxos-bank", 'echo "$@"')):
+        (stub_folder / name).write_text(f"#!/bin/sh\n{command}\n")
+        (stub_folder / name).chmod(0o755)
+    environment = {"PATH": f"{stub_folder}:{os.environ['PATH']}", "SECRET": str(tmp_path)}
+    script = (KUBERNETES_FOLDER / "pod.sh").read_text().replace("/tmp", str(tmp_path))
     return subprocess.run(
-        ["sh", "-c", script, "pod", *words], env=environment, capture_output=True, text=True, check=False
+        ["sh", "-c", script, "pod", *arguments], env=environment, capture_output=True, text=True, check=False
     )
 
 
 @pytest.mark.parametrize("host", HOSTS)
-def test_each_pod_runs_the_node_that_the_topology_has_for_its_name(tmp_path: Path, host: str) -> None:
+def test_each_pod_runs_the_node_assigned_to_its_hostname(tmp_path: Path, host: str) -> None:
     topology = generate_hosts(HOSTS, listen="0.0.0.0", sites=["https://site:8000"])
     (node,) = (node for node in topology.nodes.values() if node.host == host)
-    assert node.port == 7100 + node.id, "the probe computes the port like this"
-    folder = tmp_path / "made" / "hosts" / host
-    folder.mkdir(parents=True)
-    (folder / "nodes.yaml").write_text("")
+    assert node.port == 7100 + node.id, "the probe in pod.sh assumes this port"
+    host_folder = tmp_path / "made" / "hosts" / host
+    host_folder.mkdir(parents=True)
+    (host_folder / "nodes.yaml").write_text("")
     with tarfile.open(tmp_path / "hosts.tgz", "w:gz") as archive:
         archive.add(tmp_path / "made" / "hosts", "hosts")
-    done = run_pod(tmp_path, host.partition(".")[0], "node")
-    found = tmp_path / "hosts" / host / "nodes.yaml"
-    assert done.stdout == f"node --topology {found} --node {node.id} --data-dir /data\n", done.stderr
-    missing = run_pod(tmp_path, "site-7d9f", "site")
-    assert missing.returncode == 2 and "no folder for this pod" in missing.stderr
+    node_run = run_pod(tmp_path, host.partition(".")[0], "node")
+    topology_path = tmp_path / "hosts" / host / "nodes.yaml"
+    assert node_run.stdout == f"node --topology {topology_path} --node {node.id} --data-dir /data\n", (
+        node_run.stderr
+    )
+    # The archive has no folder for the site, so a site pod cannot start.
+    site_run = run_pod(tmp_path, "site-7d9f", "site")
+    assert site_run.returncode == 2 and "no folder for this pod" in site_run.stderr
 
 
-def test_the_guide_names_what_the_manifests_have() -> None:
+def test_guide_matches_manifests_and_nodes_have_required_settings() -> None:
     guide = GUIDE.read_text(encoding="utf-8")
-    assert "cluster-%s-%s.nodes" in guide and set(SETS) == {"cluster-1", "cluster-2", "cluster-3"}
+    assert "cluster-%s-%s.nodes" in guide and set(STATEFUL_SETS) == {"cluster-1", "cluster-2", "cluster-3"}
     secrets = set(
-        re.findall(r"secretName: ([\w-]+)", "".join(path.read_text() for path in FOLDER.glob("*.yaml")))
+        re.findall(
+            r"secretName: ([\w-]+)", "".join(path.read_text() for path in KUBERNETES_FOLDER.glob("*.yaml"))
+        )
     )
     assert secrets == {"paxos-bank"} and "secret generic paxos-bank" in guide
-    for name, spec in SETS.items():
+    for name, spec in STATEFUL_SETS.items():
         assert spec["podManagementPolicy"] == "Parallel", name
         container = spec["template"]["spec"]["containers"][0]
         assert container["securityContext"]["readOnlyRootFilesystem"]

@@ -1,4 +1,4 @@
-"""The table of the course's phases names what is there."""
+"""Checks docs/phases.md, whose table maps each phase of the university course to code and tests."""
 
 from __future__ import annotations
 
@@ -6,19 +6,19 @@ import re
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-NAMED = re.compile(r"`((?:consensus|tests)/[\w/.]+)`")
+QUOTED_PATH = re.compile(r"`((?:consensus|tests)/[\w/.]+)`")
 
 
-def missing(text: str) -> list[str]:
-    return [path for path in NAMED.findall(text) if not (ROOT / path).exists()]
+def missing_paths(text: str) -> list[str]:
+    return [path for path in QUOTED_PATH.findall(text) if not (ROOT / path).exists()]
 
 
-def test_every_path_exists() -> None:
+def test_all_nine_phases_are_filled_in_and_every_path_exists() -> None:
     text = (ROOT / "docs" / "phases.md").read_text(encoding="utf-8")
     rows = [line for line in text.splitlines() if re.match(r"\| \d\. ", line)]
     assert len(rows) == 9
     for row in rows:
         code, page, command, tests = (cell.strip() for cell in row.split("|")[2:6])
-        assert NAMED.search(code) and page and command and NAMED.search(tests), row
-    assert missing(text) == []
-    assert missing("`consensus/nowhere.py`") == ["consensus/nowhere.py"]
+        assert QUOTED_PATH.search(code) and page and command and QUOTED_PATH.search(tests), row
+    assert missing_paths(text) == []
+    assert missing_paths("`consensus/nowhere.py`") == ["consensus/nowhere.py"]

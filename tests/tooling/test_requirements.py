@@ -1,4 +1,4 @@
-"""The check of requirements.txt notices each way of going stale."""
+"""scripts/requirements.py detects every way in which a requirements file can be out of date."""
 
 from __future__ import annotations
 
@@ -15,50 +15,51 @@ assert _spec.loader is not None
 requirements = importlib.util.module_from_spec(_spec)
 _spec.loader.exec_module(requirements)
 
-PROJECT: dict[str, Any] = {
+PYPROJECT: dict[str, Any] = {
     "project": {"dependencies": ["alpha[extra]>=1,<2", "Beta_B>=3", "alpha<0.5; os_name == 'none'"]},
     "dependency-groups": {"dev": ["gamma"]},
 }
-HASH = f"    --hash=sha256:{'0' * 64}"
+HASH_LINE = f"    --hash=sha256:{'0' * 64}"
 PINS = f"""alpha[extra]==1.5 \\
-{HASH} \\
-{HASH}
+{HASH_LINE} \\
+{HASH_LINE}
     # via x
 beta-b==3.0 ; sys_platform == 'linux' \\
-{HASH}
+{HASH_LINE}
 """
 
 
 def problems(text: str, groups: list[str] | None = None) -> list[str]:
-    found: list[str] = requirements.problems("r.txt", text, PROJECT, groups or [])
-    return found
+    messages: list[str] = requirements.problems("r.txt", text, PYPROJECT, groups or [])
+    return messages
 
 
-def compiled(pins: str = PINS, groups: list[str] | None = None) -> str:
-    return str(requirements.first_line(PROJECT, groups or [])) + pins
+def requirements_text(pins: str = PINS, groups: list[str] | None = None) -> str:
+    """A requirements file whose first line has the digest of the version ranges in ``PYPROJECT``."""
+    return str(requirements.first_line(PYPROJECT, groups or [])) + pins
 
 
-def test_a_fresh_file_is_fine() -> None:
-    assert problems(compiled()) == []
+def test_up_to_date_file_has_no_problems() -> None:
+    assert problems(requirements_text()) == []
 
 
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
         (PINS, "the ranges in pyproject.toml have changed"),
-        (compiled(PINS.replace("==1.5", "==2.0")), "alpha is pinned at 2.0, outside"),
-        (compiled(PINS.replace("beta-b", "delta")), "Beta_B is not pinned"),
-        (compiled(PINS + "delta==1\n"), "delta has no hash"),
-        (compiled("--index-url https://example.org\n" + PINS), "contains a registry URL"),
+        (requirements_text(PINS.replace("==1.5", "==2.0")), "alpha is pinned at 2.0, outside"),
+        (requirements_text(PINS.replace("beta-b", "delta")), "Beta_B is not pinned"),
+        (requirements_text(PINS + "delta==1\n"), "delta has no hash"),
+        (requirements_text("--index-url https://example.org\n" + PINS), "contains a registry URL"),
     ],
 )
-def test_each_fault_is_told(text: str, problem: str) -> None:
+def test_each_problem_is_reported(text: str, problem: str) -> None:
     assert any(problem in line for line in problems(text)), problems(text)
 
 
-def test_a_group_counts_for_its_file_only() -> None:
-    assert problems(compiled(groups=["dev"]), ["dev"]) == ["r.txt: gamma is not pinned"]
+def test_dependency_group_must_be_pinned_in_the_file_that_includes_it() -> None:
+    assert problems(requirements_text(groups=["dev"]), ["dev"]) == ["r.txt: gamma is not pinned"]
 
 
-def test_the_projects_own_files_are_up_to_date() -> None:
+def test_repository_requirements_files_are_up_to_date() -> None:
     assert requirements.check() == 0

@@ -1,4 +1,4 @@
-"""Templates as text: mistakes that a browser forgives without a word."""
+"""Searches the template sources for mistakes that a browser would accept silently."""
 
 from __future__ import annotations
 
@@ -6,15 +6,18 @@ import re
 from pathlib import Path
 
 TEMPLATES = Path(__file__).parents[2] / "templates"
-ESCAPED = re.compile(r"<[^>]*=\\[\"']")
+ESCAPED_ATTRIBUTE_QUOTE = re.compile(r"<[^>]*=\\[\"']")
 
 
 def test_no_attribute_has_an_escaped_quote() -> None:
-    """HTML knows no escape: the quote becomes part of the value, and a stylesheet is not loaded."""
-    found = [
-        f"{path.name}:{number}"
+    """HTML has no backslash escapes.
+
+    The quote would become part of the value, and a stylesheet with such a URL would not load.
+    """
+    offending_lines = [
+        f"{path.name}:{line_number}"
         for path in sorted(TEMPLATES.rglob("*.html"))
-        for number, line in enumerate(path.read_text(encoding="utf-8").splitlines(), 1)
-        if ESCAPED.search(line)
+        for line_number, line in enumerate(path.read_text(encoding="utf-8").splitlines(), 1)
+        if ESCAPED_ATTRIBUTE_QUOTE.search(line)
     ]
-    assert found == []
+    assert offending_lines == []

@@ -1,4 +1,4 @@
-"""Topologies over several hosts: no host has two nodes of a cluster while there are others."""
+"""Topologies that span several hosts. A cluster's nodes are spread over the hosts as evenly as possible."""
 
 from __future__ import annotations
 
@@ -17,28 +17,28 @@ HOSTS = ["bank1.example", "bank2.example", "bank3.example"]
 
 
 @sampled(hosts=st.integers(1, 9), clusters=st.integers(1, 9), nodes=st.integers(1, 7), few=20, many=40)
-def test_each_cluster_and_its_leaders_are_spread(hosts: int, clusters: int, nodes: int) -> None:
-    names = [f"host{number}" for number in range(hosts)]
-    topology = generate_hosts(names, clusters=clusters, nodes=nodes, accounts=900)
+def test_nodes_and_first_leaders_are_spread_over_the_hosts(hosts: int, clusters: int, nodes: int) -> None:
+    host_names = [f"host{number}" for number in range(hosts)]
+    topology = generate_hosts(host_names, clusters=clusters, nodes=nodes, accounts=900)
     for cluster in topology.clusters:
-        counts = Counter(node.host for node in cluster.nodes)
-        assert len(counts) == min(hosts, nodes)
-        assert max(counts.values()) - min(counts.values()) <= 1
-    leaders = Counter(cluster.nodes[0].host for cluster in topology.clusters)
-    assert len(leaders) == min(hosts, clusters)
+        node_count_by_host = Counter(node.host for node in cluster.nodes)
+        assert len(node_count_by_host) == min(hosts, nodes)
+        assert max(node_count_by_host.values()) - min(node_count_by_host.values()) <= 1
+    leader_count_by_host = Counter(cluster.nodes[0].host for cluster in topology.clusters)
+    assert len(leader_count_by_host) == min(hosts, clusters)
     assert len({node.port for node in topology.nodes.values()}) == clusters * nodes
     assert sum(map(len, nodes_by_host(topology).values())) == clusters * nodes
     assert parse(dump(topology)) == topology
 
 
-def test_nodes_listen_on_an_address_but_not_on_a_name() -> None:
+def test_node_binds_its_ip_address_or_all_interfaces_if_it_has_a_hostname() -> None:
     topology = generate_hosts(["10.0.0.1", "bank2.example", "fd00::3"])
-    binds = {node.host: node.bind for node in topology.nodes.values()}
-    assert binds == {"10.0.0.1": "10.0.0.1", "bank2.example": "0.0.0.0", "fd00::3": "fd00::3"}
+    bind_address_by_host = {node.host: node.bind for node in topology.nodes.values()}
+    assert bind_address_by_host == {"10.0.0.1": "10.0.0.1", "bank2.example": "0.0.0.0", "fd00::3": "fd00::3"}
     assert {node.bind for node in generate_hosts(HOSTS, listen="::").nodes.values()} == {"::"}
 
 
-def test_the_certificates_are_beside_the_file(tmp_path: Path) -> None:
+def test_tls_folder_defaults_to_the_one_next_to_the_topology_file(tmp_path: Path) -> None:
     path = tmp_path / "nodes.yaml"
     path.write_text(dump(generate_hosts(HOSTS)))
     assert load(path).tls == str(tmp_path / "tls")
@@ -48,7 +48,7 @@ def test_the_certificates_are_beside_the_file(tmp_path: Path) -> None:
     assert load(path).tls == ""
 
 
-def test_a_host_that_a_cluster_cannot_lose_is_a_warning() -> None:
+def test_majority_on_one_host_causes_a_warning() -> None:
     assert warnings(generate_hosts(HOSTS)) == []
     assert (
         "2 of 3 are on bank1.example, so the cluster stops without that host"
@@ -57,7 +57,7 @@ def test_a_host_that_a_cluster_cannot_lose_is_a_warning() -> None:
 
 
 @pytest.mark.parametrize(
-    ("hosts", "sites", "text"),
+    ("hosts", "sites", "message"),
     [
         ([], [], "hosts: at least one"),
         (["a", "b", "a"], [], "hosts: a is named twice"),
@@ -67,13 +67,13 @@ def test_a_host_that_a_cluster_cannot_lose_is_a_warning() -> None:
         (["a"], ["https://b", "http://a:7101"], "sites[1]: a:7101 is the address of node 1"),
     ],
 )
-def test_what_cannot_be_is_refused(hosts: list[str], sites: list[str], text: str) -> None:
-    with pytest.raises(TopologyError) as refused:
+def test_invalid_hosts_and_sites_are_rejected(hosts: list[str], sites: list[str], message: str) -> None:
+    with pytest.raises(TopologyError) as caught:
         generate_hosts(hosts, sites=sites)
-    assert text in str(refused.value)
+    assert message in str(caught.value)
 
 
-def test_the_command_writes_it_and_says_which_host_runs_what(
+def test_topology_command_writes_the_file_and_lists_the_nodes_of_each_host(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     path = tmp_path / "nodes.yaml"

@@ -1,4 +1,13 @@
-"""A reader finds a moment of a long recording without reading what stands before it."""
+"""A reader seeks in a long recording without reading everything before the target.
+
+:mod:`consensus.trace.blocks` divides a recording into blocks that can be read independently, and indexes
+them. Most tests here run on several storage formats, each written by one of the functions in ``WRITERS``.
+A gzip *member* is an independently compressed part of a gzip file.
+
+To *fold* events is to apply them, in order, to the state that the pages show.
+A *keyframe* is a stored snapshot of that state.
+In an event, ``k`` is the kind, ``ts`` the time and ``q`` the order number.
+"""
 
 from __future__ import annotations
 
@@ -18,19 +27,28 @@ from consensus.trace.reader import Recording
 from consensus.trace.recorder import Recorder, lines_of
 
 TRACES = Path(__file__).parent.parent / "data" / "traces"
-HEAD, *_EVENTS = [json.loads(line) for line in (TRACES / "failover.ndjson").read_text().splitlines()]
-_SPAN_US = _EVENTS[-1]["ts"] - _EVENTS[0]["ts"] + 10
+HEADER, *_SAMPLE_EVENTS = [json.loads(line) for line in (TRACES / "failover.ndjson").read_text().splitlines()]
+_SAMPLE_DURATION_US = _SAMPLE_EVENTS[-1]["ts"] - _SAMPLE_EVENTS[0]["ts"] + 10
+# The sample trace, repeated 30 times with rising order numbers and times.
 EVENTS = [
-    {**event, "q": event["q"] + times * len(_EVENTS), "ts": event["ts"] + times * _SPAN_US}
-    for times in range(30)
-    for event in _EVENTS
+    {
+        **event,
+        "q": event["q"] + repetition * len(_SAMPLE_EVENTS),
+        "ts": event["ts"] + repetition * _SAMPLE_DURATION_US,
+    }
+    for repetition in range(30)
+    for event in _SAMPLE_EVENTS
 ]
-Make = Callable[[Path], Path]
+END_OF_TIME = 2**62
+SPAN_LAST_Q = 3
+"""The index of the last order number in the result of ``Recording.span()``."""
+Writer = Callable[[Path], Path]
+"""Writes ``EVENTS`` as a recording in the given folder, and returns the path of the recording."""
 
 
 @pytest.fixture(autouse=True)
 def small_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What a file of some hundred kilobytes does at these sizes, one of a gibibyte does at its own."""
+    """Shrink the blocks, so that a few hundred kilobytes behave as a gibibyte does in production."""
     monkeypatch.setattr(blocks, "BLOCK_BYTES", 20_000)
     monkeypatch.setattr(blocks, "MEMBER_BYTES", 4_000)
     monkeypatch.setattr(blocks, "PIECE_BYTES", 3_000)
@@ -39,58 +57,64 @@ def small_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def ring(folder: Path, **options: int) -> Path:
-    recorder = Recorder(folder / "ring", HEAD, **{"segment_bytes": 40_000, "keyframe_events": 100, **options})
-    for first in range(0, len(EVENTS), 40):
-        recorder.write(EVENTS[first : first + 40])
+    """A folder of segment files, as a ``Recorder`` writes it."""
+    recorder = Recorder(
+        folder / "ring", HEADER, **{"segment_bytes": 40_000, "keyframe_events": 100, **options}
+    )
+    for start in range(0, len(EVENTS), 40):
+        recorder.write(EVENTS[start : start + 40])
     recorder.close()
     return folder / "ring"
 
 
 def dropping_ring(folder: Path) -> Path:
+    """A ring with such a low size limit that its oldest segments have been deleted."""
     return ring(folder, ring_bytes=20_000)
 
 
 def saved(folder: Path) -> Path:
-    """As the site saves a run: keyframes are in it."""
+    """A gzip file with keyframes and a single gzip member, as earlier versions of the site saved a run."""
     recording = Recording(ring(folder))
-    (folder / "saved.ndjson.gz").write_bytes(gzip.compress(b"".join([line(HEAD), *recording.raw()])))
+    (folder / "saved.ndjson.gz").write_bytes(gzip.compress(b"".join([json_line(HEADER), *recording.raw()])))
     return folder / "saved.ndjson.gz"
 
 
 def plain(folder: Path) -> Path:
-    """As `simulate --trace` writes one: no keyframes."""
-    (folder / "plain.ndjson").write_bytes(b"".join(map(line, [HEAD, *EVENTS])))
+    """An uncompressed file without keyframes, as ``simulate --trace`` writes it."""
+    (folder / "plain.ndjson").write_bytes(b"".join(map(json_line, [HEADER, *EVENTS])))
     return folder / "plain.ndjson"
 
 
 def members(folder: Path) -> Path:
-    """A gzip file of several members, some of which end within a line, and blank lines."""
-    text = b"\n".join(map(line, [HEAD, *EVENTS]))
-    cuts = [0, 10_000, 10_001, 90_000, len(text)]
-    packed = [gzip.compress(text[a:b]) for a, b in pairwise(cuts)]
-    (folder / "members.ndjson.gz").write_bytes(b"".join(packed))
+    """A gzip file with blank lines and several gzip members, some of which end in the middle of a line."""
+    text = b"\n".join(map(json_line, [HEADER, *EVENTS]))
+    cut_offsets = [0, 10_000, 10_001, 90_000, len(text)]
+    gzip_members = [gzip.compress(text[start:end]) for start, end in pairwise(cut_offsets)]
+    (folder / "members.ndjson.gz").write_bytes(b"".join(gzip_members))
     return folder / "members.ndjson.gz"
 
 
 def packed(folder: Path) -> Path:
-    """As the site saves a run now: a reader can begin at each member."""
+    """A gzip file as the site saves a run: a reader can start at any of its gzip members."""
     recording = Recording(ring(folder))
     with (folder / "packed.ndjson.gz").open("wb") as file:
-        assert sum(1 for _ in blocks.write_gzip_members([line(HEAD), *recording.raw()], file)) > len(EVENTS)
+        lines = [json_line(HEADER), *recording.raw()]
+        lines_written = sum(1 for _ in blocks.write_gzip_members(lines, file))
+        assert lines_written > len(EVENTS)
     return folder / "packed.ndjson.gz"
 
 
-def line(value: dict[str, Any]) -> bytes:
+def json_line(value: dict[str, Any]) -> bytes:
     return json.dumps(value).encode() + b"\n"
 
 
-FORMS = [ring, dropping_ring, saved, plain, members, packed]
+WRITERS = [ring, dropping_ring, saved, plain, members, packed]
 
 
 @pytest.fixture(scope="module")
 def states() -> dict[int, Any]:
     """The state after each event, by the event's number."""
-    state = begin(HEAD)
+    state = begin(HEADER)
     states = {0: state}
     for event in EVENTS:
         states[event["q"]] = state = fold(state, event)
@@ -98,201 +122,209 @@ def states() -> dict[int, Any]:
 
 
 @pytest.fixture
-def skimmed(monkeypatch: pytest.MonkeyPatch) -> list[int]:
-    """Bytes of lines that were looked at."""
+def decoded_sizes(monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    """A list that collects the size, in bytes, of every chunk that the reader decodes."""
     sizes: list[int] = []
-    skim = blocks._decode_lines
+    decode_lines = blocks._decode_lines
 
-    def counted(bunch: bytes) -> Any:
-        sizes.append(len(bunch))
-        return skim(bunch)
+    def counting_decode_lines(chunk: bytes) -> Any:
+        sizes.append(len(chunk))
+        return decode_lines(chunk)
 
-    monkeypatch.setattr(blocks, "_decode_lines", counted)
+    monkeypatch.setattr(blocks, "_decode_lines", counting_decode_lines)
     return sizes
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("make", FORMS)
-def test_a_page_of_events_is_what_a_reader_of_everything_finds(tmp_path: Path, make: Make) -> None:
-    recording = Recording(make(tmp_path))
+@pytest.mark.parametrize("write_recording", WRITERS)
+def test_range_query_matches_filtering_all_events(tmp_path: Path, write_recording: Writer) -> None:
+    recording = Recording(write_recording(tmp_path))
     events = list(recording.events())
-    timed, now = [], 0
+    # Timestamps can go backwards, so the reader filters by the highest timestamp so far.
+    timed_events, highest_ts = [], 0
     for event in events:
-        now = max(now, event["ts"])
-        timed.append((now, event))
-    start, end = timed[0][0], timed[-1][0]
-    moments = [0, start + (end - start) // 3, start + (end - start) // 2, end]
-    for first in moments:
-        for last in (moments[2], end):
-            for after in (0, events[len(events) // 2]["q"], events[-1]["q"]):
+        highest_ts = max(highest_ts, event["ts"])
+        timed_events.append((highest_ts, event))
+    start_ts, end_ts = timed_events[0][0], timed_events[-1][0]
+    middle_ts = start_ts + (end_ts - start_ts) // 2
+    for from_ts in (0, start_ts + (end_ts - start_ts) // 3, middle_ts, end_ts):
+        for to_ts in (middle_ts, end_ts):
+            for after_q in (0, events[len(events) // 2]["q"], events[-1]["q"]):
                 for kinds in (
                     None,
                     {"paxos.leader"},
                     {"tx.submit", "node.up"},
                     {event["k"] for event in events},
                 ):
-                    found = recording.raw_between(first, last, kinds, after)
-                    assert msgspec.json.decode(b"[%b]" % b",".join(raw for _, raw in found)) == [
+                    numbered_lines = recording.raw_between(from_ts, to_ts, kinds, after_q)
+                    assert msgspec.json.decode(b"[%b]" % b",".join(raw for _, raw in numbered_lines)) == [
                         event
-                        for at, event in timed
-                        if first <= at <= last
-                        and event["q"] > after
+                        for ts, event in timed_events
+                        if from_ts <= ts <= to_ts
+                        and event["q"] > after_q
                         and (kinds is None or event["k"] in kinds)
                     ]
 
 
-@pytest.mark.parametrize("make", FORMS)
-def test_a_seek_gives_the_fold_wherever_it_goes(tmp_path: Path, make: Make, states: dict[int, Any]) -> None:
-    recording = Recording(make(tmp_path))
-    first = next(recording.events())["q"]
-    last = EVENTS[-1]["q"]
-    for q in (last, (first + last) // 2, first + 3, last - 60, (first + last) // 2 + 1):
+@pytest.mark.parametrize("write_recording", WRITERS)
+def test_seek_in_any_direction_returns_the_folded_state(
+    tmp_path: Path, write_recording: Writer, states: dict[int, Any]
+) -> None:
+    recording = Recording(write_recording(tmp_path))
+    first_q = next(recording.events())["q"]
+    last_q = EVENTS[-1]["q"]
+    for q in (last_q, (first_q + last_q) // 2, first_q + 3, last_q - 60, (first_q + last_q) // 2 + 1):
         assert recording.state_at(q) == json.loads(json.dumps(states[q]))
-        at = states[q]["ts"]
-        latest = max(q for q, state in states.items() if state["ts"] <= at)
-        assert recording.state_at_time(at) == json.loads(json.dumps(states[latest]))
+        ts = states[q]["ts"]
+        last_q_at_ts = max(q for q, state in states.items() if state["ts"] <= ts)
+        assert recording.state_at_time(ts) == json.loads(json.dumps(states[last_q_at_ts]))
 
 
-@pytest.mark.parametrize("make", FORMS)
-def test_a_seek_reads_the_blocks_around_it_only(tmp_path: Path, make: Make, skimmed: list[int]) -> None:
-    recording = Recording(make(tmp_path))
-    recording.state_at(EVENTS[-1]["q"])  # of a single file, the first seek makes the index
-    near = EVENTS[-200]["q"]
-    skimmed.clear()
-    page = list(recording.raw_between(0, 2**62, None, near))[:50]
-    recording.state_at(near)
-    assert page[0][0] == near + 1
-    assert 0 < sum(skimmed) < 160_000, "of 400,000 and more"
-
-
-@pytest.mark.parametrize("make", [ring, saved, plain, members])
-def test_the_end_is_the_latest_time_of_all(
-    tmp_path: Path, make: Make, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("write_recording", WRITERS)
+def test_seek_reads_only_nearby_blocks(
+    tmp_path: Path, write_recording: Writer, decoded_sizes: list[int]
 ) -> None:
-    """A clock that was ahead for a while makes an earlier event the latest."""
-    ahead = EVENTS[100]["ts"] + 10**9
-    monkeypatch.setitem(EVENTS[100], "ts", ahead)
+    recording = Recording(write_recording(tmp_path))
+    recording.state_at(EVENTS[-1]["q"])  # in a single file, the first seek builds the index
+    late_q = EVENTS[-200]["q"]
+    decoded_sizes.clear()
+    page = list(recording.raw_between(0, END_OF_TIME, None, late_q))[:50]
+    recording.state_at(late_q)
+    assert page[0][0] == late_q + 1
+    assert 0 < sum(decoded_sizes) < 160_000, "the whole recording has over 400,000 bytes"
+
+
+@pytest.mark.parametrize("write_recording", [ring, saved, plain, members])
+def test_recording_ends_at_its_highest_timestamp(
+    tmp_path: Path, write_recording: Writer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """If a clock was briefly ahead, the highest timestamp is not that of the last event."""
+    future_ts = EVENTS[100]["ts"] + 10**9
+    monkeypatch.setitem(EVENTS[100], "ts", future_ts)
     monkeypatch.setattr(blocks, "TAIL_CHUNKS", 15)
-    assert Recording(make(tmp_path)).span()[1::2] == (ahead, EVENTS[-1]["q"])
+    _, end_ts, _, last_q = Recording(write_recording(tmp_path)).span()
+    assert (end_ts, last_q) == (future_ts, EVENTS[-1]["q"])
 
 
-@pytest.mark.parametrize("make", FORMS)
-def test_rare_events_are_found_without_reading_it_all_again(
-    tmp_path: Path, make: Make, skimmed: list[int]
+@pytest.mark.parametrize("write_recording", WRITERS)
+def test_second_query_for_rare_events_reads_little(
+    tmp_path: Path, write_recording: Writer, decoded_sizes: list[int]
 ) -> None:
-    recording = Recording(make(tmp_path))
+    recording = Recording(write_recording(tmp_path))
     kinds = {"node.fail", "timer.fire", "map.epoch"}
-    first = list(recording.raw_between(0, 2**62, kinds))
-    skimmed.clear()
-    assert list(recording.raw_between(0, 2**62, kinds)) == first
-    assert sum(skimmed) < 60_000
+    first_result = list(recording.raw_between(0, END_OF_TIME, kinds))
+    decoded_sizes.clear()
+    assert list(recording.raw_between(0, END_OF_TIME, kinds)) == first_result
+    assert sum(decoded_sizes) < 60_000
 
 
-def test_what_is_written_while_it_is_read_is_found(tmp_path: Path) -> None:
-    recorder = Recorder(tmp_path / "r", HEAD, segment_bytes=40_000, keyframe_events=100)
-    state = begin(HEAD)
+def test_events_are_found_while_the_recording_grows(tmp_path: Path) -> None:
+    recorder = Recorder(tmp_path / "r", HEADER, segment_bytes=40_000, keyframe_events=100)
+    state = begin(HEADER)
     kinds = {"tx.submit", "paxos.leader"}
-    for first in range(0, len(EVENTS), 100):
-        some = EVENTS[first : first + 100]
-        state = fold_all(state, some)
-        recorder.write_lines(lines_of(some), len(some), state)
+    for start in range(0, len(EVENTS), 100):
+        batch = EVENTS[start : start + 100]
+        state = fold_all(state, batch)
+        recorder.write_lines(lines_of(batch), len(batch), state)
         recording = Recording(tmp_path / "r")
-        assert [q for q, _ in recording.raw_between(0, 2**62, None, some[0]["q"])] == [
-            e["q"] for e in some[1:]
+        assert [q for q, _ in recording.raw_between(0, END_OF_TIME, None, batch[0]["q"])] == [
+            event["q"] for event in batch[1:]
         ]
-        wanted = [event["q"] for event in EVENTS[: first + 100] if event["k"] in kinds]
-        assert [q for q, _ in recording.raw_between(0, 2**62, kinds)] == wanted
-        assert recording.state_at(some[-1]["q"]) == state
-        assert recording.span()[3] == some[-1]["q"]
+        expected_qs = [event["q"] for event in EVENTS[: start + 100] if event["k"] in kinds]
+        assert [q for q, _ in recording.raw_between(0, END_OF_TIME, kinds)] == expected_qs
+        assert recording.state_at(batch[-1]["q"]) == state
+        assert recording.span()[SPAN_LAST_Q] == batch[-1]["q"]
     recorder.close()
 
 
-def test_a_segment_that_the_ring_drops_while_it_is_read_is_passed_over(tmp_path: Path) -> None:
+def test_segment_deleted_after_opening_is_skipped(tmp_path: Path) -> None:
     recording = Recording(ring(tmp_path))
-    oldest = min((tmp_path / "ring").iterdir())
-    rest = list(Recording(tmp_path / "ring").events())
-    oldest.unlink()
-    found = list(recording.events())
-    assert found == rest[-len(found) :]
-    assert 0 < len(found) < len(rest)
+    oldest_segment = min((tmp_path / "ring").iterdir())
+    all_events = list(Recording(tmp_path / "ring").events())
+    oldest_segment.unlink()
+    remaining_events = list(recording.events())
+    assert remaining_events == all_events[-len(remaining_events) :]
+    assert 0 < len(remaining_events) < len(all_events)
 
 
-def test_another_recording_under_the_same_name_has_its_own_index(tmp_path: Path) -> None:
+def test_overwritten_recording_gets_a_new_index(tmp_path: Path) -> None:
     path = plain(tmp_path)
-    assert Recording(path).span()[3] == EVENTS[-1]["q"]
-    path.write_bytes(b"".join(map(line, [HEAD, *EVENTS[:10]])))
-    assert Recording(path).span()[3] == EVENTS[9]["q"]
-    assert len(list(Recording(path).between(0, 2**62))) == 10
+    assert Recording(path).span()[SPAN_LAST_Q] == EVENTS[-1]["q"]
+    path.write_bytes(b"".join(map(json_line, [HEADER, *EVENTS[:10]])))
+    assert Recording(path).span()[SPAN_LAST_Q] == EVENTS[9]["q"]
+    assert len(list(Recording(path).between(0, END_OF_TIME))) == 10
 
 
-def forget() -> None:
-    """As a new process begins."""
+def clear_caches() -> None:
+    """Empty the in-memory caches, as if a new process had started."""
     for cache in (blocks._first_keyframe, blocks._segment_digest, blocks._load_or_build_blocks):
         cache.cache_clear()
 
 
-def _asked(path: Path) -> tuple[list[Any], Any]:
-    """Marks of all of it, and a seek into its middle."""
+def query_rare_events_and_middle_state(path: Path) -> tuple[list[Any], Any]:
+    """Return the rare events of the whole recording, and the state at its middle."""
     recording = Recording(path)
     kinds = {"node.fail", "timer.fire", "map.epoch"}
-    return list(recording.raw_between(0, 2**62, kinds)), recording.state_at(EVENTS[len(EVENTS) // 2]["q"])
+    middle_q = EVENTS[len(EVENTS) // 2]["q"]
+    return list(recording.raw_between(0, END_OF_TIME, kinds)), recording.state_at(middle_q)
 
 
-@pytest.mark.parametrize("make", [ring, packed])
-def test_the_next_process_finds_marks_and_moments_without_reading_it_all(
-    tmp_path: Path, make: Make, skimmed: list[int]
+@pytest.mark.parametrize("write_recording", [ring, packed])
+def test_new_process_uses_the_stored_index(
+    tmp_path: Path, write_recording: Writer, decoded_sizes: list[int]
 ) -> None:
-    path = make(tmp_path)
-    first = _asked(path)
-    forget()
-    skimmed.clear()
-    assert _asked(path) == first
-    assert 0 < sum(skimmed) < 130_000, f"{sum(skimmed)} of 400,000 and more"
+    path = write_recording(tmp_path)
+    first_result = query_rare_events_and_middle_state(path)
+    clear_caches()
+    decoded_sizes.clear()
+    assert query_rare_events_and_middle_state(path) == first_result
+    assert 0 < sum(decoded_sizes) < 130_000, f"{sum(decoded_sizes)} bytes of over 400,000"
 
 
-@pytest.mark.parametrize("make", [ring, packed])
-def test_an_index_that_is_damaged_or_of_another_file_is_made_anew(tmp_path: Path, make: Make) -> None:
-    path = make(tmp_path)
-    first = _asked(path)
-    kept = sorted(path.glob("*.index") if path.is_dir() else [path.with_name(path.name + ".index")])
-    whole = [file.read_bytes() for file in kept]
-    for damage in (
+@pytest.mark.parametrize("write_recording", [ring, packed])
+def test_damaged_index_is_rebuilt(tmp_path: Path, write_recording: Writer) -> None:
+    path = write_recording(tmp_path)
+    first_result = query_rare_events_and_middle_state(path)
+    index_files = sorted(path.glob("*.index") if path.is_dir() else [path.with_name(path.name + ".index")])
+    intact_indexes = [file.read_bytes() for file in index_files]
+    for damaged_index in (
         b"",
         b"\x00",
-        whole[0][:-9],
-        whole[0].replace(b"ts", b"tz"),
-        bytes([0x94, 9]) + whole[0][2:],
+        intact_indexes[0][:-9],
+        intact_indexes[0].replace(b"ts", b"tz"),
+        bytes([0x94, 9]) + intact_indexes[0][2:],
     ):
-        for file in kept:
-            file.write_bytes(damage)
-        forget()
-        assert _asked(path) == first
-    forget()
-    assert [file.read_bytes() for file in kept] == whole
+        for file in index_files:
+            file.write_bytes(damaged_index)
+        clear_caches()
+        assert query_rare_events_and_middle_state(path) == first_result
+    clear_caches()
+    assert [file.read_bytes() for file in index_files] == intact_indexes
 
 
-@pytest.mark.parametrize("make", FORMS)
-def test_a_full_disk_keeps_nobody_from_reading(
-    tmp_path: Path, make: Make, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("write_recording", WRITERS)
+def test_recording_is_readable_when_the_disk_is_full(
+    tmp_path: Path, write_recording: Writer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def full(*_: Any) -> None:
+    def raise_disk_full(*_: Any) -> None:
         raise OSError(28, "No space left on device")
 
-    path = make(tmp_path)
+    path = write_recording(tmp_path)
     for file in tmp_path.rglob("*.index"):
         file.unlink()
-    first = _asked(path) if make is not dropping_ring else None
+    # The dropping ring is not queried: it may have deleted the events in the middle.
+    first_result = query_rare_events_and_middle_state(path) if write_recording is not dropping_ring else None
     for file in tmp_path.rglob("*.index"):
         file.unlink()
-    forget()
-    monkeypatch.setattr(Path, "write_bytes", full)
-    if first is not None:
-        assert _asked(path) == first
+    clear_caches()
+    monkeypatch.setattr(Path, "write_bytes", raise_disk_full)
+    if first_result is not None:
+        assert query_rare_events_and_middle_state(path) == first_result
     assert not list(tmp_path.rglob("*.index"))
     assert not list(tmp_path.rglob("*.part"))
 
 
-def test_a_ring_drops_the_index_with_its_segment(tmp_path: Path) -> None:
+def test_ring_deletes_the_index_along_with_its_segment(tmp_path: Path) -> None:
     folder = dropping_ring(tmp_path)
     segments = {file.name for file in folder.glob("*.ndjson.gz")}
     assert {file.name.removesuffix(".index") for file in folder.glob("*.index")} <= segments

@@ -1,4 +1,8 @@
-"""Validation, numbering and the latency histogram of the trace schema."""
+"""Validation, numbering and the latency histogram of the trace schema.
+
+Events use short keys, such as ``k`` for the kind and ``q`` for the order number.
+:mod:`consensus.trace.events` explains them.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +23,7 @@ from consensus.trace.events import (
 
 
 @pytest.mark.parametrize(
-    ("event", "named"),
+    ("event", "error_text"),
     [
         ([], "object"),
         ({"ts": 1}, "k"),
@@ -33,34 +37,35 @@ from consensus.trace.events import (
         ({"k": "mark", "ts": 1, "text": "a", "lc": "x"}, "lc"),
     ],
 )
-def test_a_bad_event_is_refused_by_the_name_of_its_field(event: Any, named: str) -> None:
-    with pytest.raises(TraceError, match=named):
+def test_invalid_event_is_rejected_with_the_name_of_the_field(event: Any, error_text: str) -> None:
+    with pytest.raises(TraceError, match=error_text):
         validate(event)
 
 
-def test_further_fields_and_the_far_end_of_a_link_pass() -> None:
+def test_unknown_fields_and_a_node_id_in_field_b_are_valid() -> None:
     assert problems({"k": "mark", "ts": 1, "text": "a", "later": {}}) == []
+    # In a link event, `b` is the second node, whereas in other events it is a ballot.
     assert problems({"k": "link.cut", "ts": 1, "a": 1, "b": 2}) == []
 
 
-def test_numbering_counts_up_and_copies() -> None:
+def test_numbering_counts_up_and_leaves_the_original_event_unchanged() -> None:
     numbering, event = Numbering(), {"k": "mark", "ts": 1, "text": "a"}
     assert [numbering.number(event)["q"] for _ in range(3)] == [1, 2, 3]
     assert "q" not in event
     assert Numbering(last=40).number(event)["q"] == 41
 
 
-def test_a_header_names_its_source() -> None:
+def test_header_rejects_an_unknown_source() -> None:
     with pytest.raises(TraceError, match="src"):
         header(run="r", source="tape", t0=0, topology={"clusters": []})
 
 
 @pytest.mark.parametrize("latency_us", [1, 99, 100, 101, 3_333, 20_000, 3_000_000])
-def test_a_bucket_holds_its_latency_within_19_percent(latency_us: float) -> None:
+def test_latency_falls_into_the_first_bucket_whose_bound_covers_it(latency_us: float) -> None:
     index = hist_index(latency_us)
     assert latency_us <= hist_bound_us(index) * (1 + 1e-9)
     assert index == 0 or latency_us > hist_bound_us(index - 1)
 
 
-def test_buckets_are_bounded() -> None:
+def test_huge_latency_falls_into_the_last_bucket() -> None:
     assert hist_index(1e18) == HIST_BUCKETS_MAX - 1

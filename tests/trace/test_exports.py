@@ -1,4 +1,11 @@
-"""Exports: what is written is read again, as the programs that take it would."""
+"""Exports traces in every format, and reads the result as the target program would.
+
+The formats are Chrome's trace viewer, ShiViz (a viewer for logs with vector clocks), the bank's shell,
+a script of REST calls, and the university course's CSV test sets.
+
+Events use short keys, such as ``k`` for the kind and ``q`` for the order number.
+:mod:`consensus.trace.events` explains them.
+"""
 
 from __future__ import annotations
 
@@ -19,76 +26,87 @@ from consensus.trace.export import EXPORT_FORMATS
 from consensus.trace.fold import begin
 
 TRACES = Path(__file__).parent.parent / "data" / "traces"
-SHIVIZ = re.compile(r"(?P<event>.*)\n(?P<host>\S*) (?P<clock>{.*})\n")
-"""The default expression of ShiViz."""
+SHIVIZ_ENTRY = re.compile(r"(?P<event>.*)\n(?P<host>\S*) (?P<clock>{.*})\n")
+"""The regular expression with which ShiViz parses a log by default."""
 
 
-def fixture(name: str) -> tuple[dict[str, Any], list[dict[str, Any]]]:
+def load_trace(name: str) -> tuple[dict[str, Any], list[dict[str, Any]]]:
+    """The header and the events of a sample trace."""
     lines = [json.loads(line) for line in (TRACES / f"{name}.ndjson").read_text("utf-8").splitlines()]
     return lines[0], lines[1:]
 
 
-def exported(form: str, head: dict[str, Any], events: list[dict[str, Any]]) -> str:
-    return "".join(EXPORT_FORMATS[form].export(head, begin(head), events))
+def export_text(format_name: str, trace_header: dict[str, Any], events: list[dict[str, Any]]) -> str:
+    return "".join(EXPORT_FORMATS[format_name].export(trace_header, begin(trace_header), events))
 
 
 @pytest.mark.parametrize("name", sorted(path.stem for path in TRACES.glob("*.ndjson")))
-def test_a_chrome_trace_is_json_whose_slices_nest_and_whose_arrows_have_both_ends(name: str) -> None:
-    head, events = fixture(name)
-    document = json.loads(exported("chrome", head, events))
+def test_chrome_trace_has_named_threads_nested_slices_and_connected_arrows(name: str) -> None:
+    trace_header, events = load_trace(name)
+    document = json.loads(export_text("chrome", trace_header, events))
     rows = document["traceEvents"]
-    nodes = {node for cluster in head["topology"]["clusters"] for node in cluster["nodes"]}
-    named = {row["args"]["name"] for row in rows if row["name"] == "thread_name"}
-    assert ({"n0", "n1", "c1"} if name == "named" else {f"n{node}" for node in nodes}) <= named
-    by_thread: dict[tuple[int, int], list[tuple[int, int]]] = defaultdict(list)
+    nodes = {node for cluster in trace_header["topology"]["clusters"] for node in cluster["nodes"]}
+    thread_names = {row["args"]["name"] for row in rows if row["name"] == "thread_name"}
+    assert ({"n0", "n1", "c1"} if name == "named" else {f"n{node}" for node in nodes}) <= thread_names
+    slices_by_thread: dict[tuple[int, int], list[tuple[int, int]]] = defaultdict(list)
     for row in rows:
+        # `ph` is the type of a row: metadata (M), slice (X), instant (i), counter (C),
+        # or the start (s) or finish (f) of an arrow.
         assert row["ph"] in "MXiCsf", row
         if row["ph"] == "X":
             assert row["dur"] > 0
-            by_thread[row["pid"], row["tid"]].append((row["ts"], row["ts"] + row["dur"]))
-    for slices in by_thread.values():
-        open_ends: list[int] = []
+            slices_by_thread[row["pid"], row["tid"]].append((row["ts"], row["ts"] + row["dur"]))
+    for slices in slices_by_thread.values():
+        enclosing_slice_ends: list[int] = []
         for start, end in sorted(slices, key=lambda span: (span[0], -span[1])):
-            while open_ends and open_ends[-1] <= start:
-                open_ends.pop()
-            assert not open_ends or end <= open_ends[-1] or end - start == 1, "slices of a thread overlap"
-            open_ends.append(end)
-    starts, ends = ({row["id"] for row in rows if row["ph"] == phase} for phase in "sf")
-    sent = sum(event["k"] == "msg.recv" for event in events)
-    assert len(ends - starts) <= sent and (not sent or starts & ends)
+            while enclosing_slice_ends and enclosing_slice_ends[-1] <= start:
+                enclosing_slice_ends.pop()
+            # A slice must end within the enclosing slice, unless it lasts only one microsecond.
+            assert not enclosing_slice_ends or end <= enclosing_slice_ends[-1] or end - start == 1, (
+                "slices of a thread overlap"
+            )
+            enclosing_slice_ends.append(end)
+    arrow_starts, arrow_ends = ({row["id"] for row in rows if row["ph"] == phase} for phase in "sf")
+    received_count = sum(event["k"] == "msg.recv" for event in events)
+    # At most one arrow per received message lacks its start. If there are messages, some arrow is complete.
+    assert len(arrow_ends - arrow_starts) <= received_count and (
+        not received_count or arrow_starts & arrow_ends
+    )
 
 
-def test_a_chrome_trace_has_the_leaders_the_slots_and_the_transactions() -> None:
-    head, events = fixture("failover")
-    rows = json.loads(exported("chrome", head, events))["traceEvents"]
-    names = Counter(row["name"] for row in rows if row["ph"] == "X")
-    assert names["leads, ballot (1,1)"] == 1 and any(name.startswith("leads, ballot (2") for name in names)
-    assert sum(name.startswith("slot ") for name in names) > 0
-    answered = [event for event in events if event["k"] == "tx.reply"]
-    assert sum(row.get("cat") == "tx" for row in rows if row["ph"] == "X") == len(answered) > 0
+def test_chrome_trace_shows_leaders_slots_and_transactions() -> None:
+    trace_header, events = load_trace("failover")
+    rows = json.loads(export_text("chrome", trace_header, events))["traceEvents"]
+    count_by_slice_name = Counter(row["name"] for row in rows if row["ph"] == "X")
+    assert count_by_slice_name["leads, ballot (1,1)"] == 1 and any(
+        name.startswith("leads, ballot (2") for name in count_by_slice_name
+    )
+    assert sum(name.startswith("slot ") for name in count_by_slice_name) > 0
+    replies = [event for event in events if event["k"] == "tx.reply"]
+    assert sum(row.get("cat") == "tx" for row in rows if row["ph"] == "X") == len(replies) > 0
     assert all(row["ts"] >= 0 for row in rows if "ts" in row)
 
 
-def message(kind: str, n: int, to: int, ts: int, q: int) -> dict[str, Any]:
-    told = {"n": n, "to": to, "mid": f"m{n}{to}", "m": "accept", "bytes": 9}
-    return validate({"k": kind, "ts": ts, "q": q, **told})
+def message_event(kind: str, sender: int, receiver: int, ts: int, q: int) -> dict[str, Any]:
+    fields = {"n": sender, "to": receiver, "mid": f"m{sender}{receiver}", "m": "accept", "bytes": 9}
+    return validate({"k": kind, "ts": ts, "q": q, **fields})
 
 
-def test_a_shiviz_log_has_vector_clocks_that_respect_messages_though_clocks_differ() -> None:
-    head, _ = fixture("failover")
+def test_shiviz_vector_clocks_follow_messages_despite_clock_skew() -> None:
+    trace_header, _ = load_trace("failover")
     applied = {"k": "paxos.applied", "n": 2, "s": 1}
     events = [
-        # the clock of node 2 is behind: what it received seems to come before it was sent
-        message("msg.recv", 1, 2, 1_000, 1),
+        # The clock of node 2 is behind, so it appears to receive the message before node 1 sends it.
+        message_event("msg.recv", 1, 2, 1_000, 1),
         {**applied, "ts": 1_001, "q": 2},
-        message("msg.send", 1, 2, 1_500, 3),
+        message_event("msg.send", 1, 2, 1_500, 3),
         {"k": "agg", "ts": 1_600, "q": 4, "window": 100},
-        message("msg.recv", 3, 1, 1_700, 5),
+        message_event("msg.recv", 3, 1, 1_700, 5),
     ]
-    text = exported("shiviz", head, events)
-    found = list(SHIVIZ.finditer(text))
-    assert "".join(match[0] for match in found) == text
-    clocks = [(match["host"], json.loads(match["clock"])) for match in found]
+    text = export_text("shiviz", trace_header, events)
+    entries = list(SHIVIZ_ENTRY.finditer(text))
+    assert "".join(match[0] for match in entries) == text
+    clocks = [(match["host"], json.loads(match["clock"])) for match in entries]
     assert clocks == [
         ("n1", {"n1": 1}),
         ("n2", {"n1": 1, "n2": 1}),
@@ -98,61 +116,66 @@ def test_a_shiviz_log_has_vector_clocks_that_respect_messages_though_clocks_diff
 
 
 @pytest.mark.parametrize("name", sorted(path.stem for path in TRACES.glob("*.ndjson")))
-def test_every_host_of_a_shiviz_log_counts_its_own_events(name: str) -> None:
-    head, events = fixture(name)
-    text = exported("shiviz", head, events[:3_000])
-    own: Counter[str] = Counter()
-    for match in SHIVIZ.finditer(text):
-        own[match["host"]] += 1
-        assert json.loads(match["clock"])[match["host"]] == own[match["host"]]
-    assert own.total() * 2 == text.count("\n")
+def test_each_shiviz_host_counts_its_own_events(name: str) -> None:
+    trace_header, events = load_trace(name)
+    text = export_text("shiviz", trace_header, events[:3_000])
+    event_count_by_host: Counter[str] = Counter()
+    for match in SHIVIZ_ENTRY.finditer(text):
+        event_count_by_host[match["host"]] += 1
+        assert json.loads(match["clock"])[match["host"]] == event_count_by_host[match["host"]]
+    assert event_count_by_host.total() * 2 == text.count("\n")  # two lines per event
 
 
-def test_too_much_for_shiviz_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    head, events = fixture("failover")
+def test_shiviz_export_rejects_too_many_events(monkeypatch: pytest.MonkeyPatch) -> None:
+    trace_header, events = load_trace("failover")
     monkeypatch.setattr(export_shiviz, "EVENTS_MAX", 5)
     with pytest.raises(TraceError, match="narrow it down"):
-        exported("shiviz", head, events)
+        export_text("shiviz", trace_header, events)
 
 
-def session() -> list[dict[str, Any]]:
-    """A transfer sent twice, commands to nodes and a link, a reset, another transfer, and other traffic."""
+def user_session() -> list[dict[str, Any]]:
+    """The events of a user's session, mixed with one transfer of background traffic.
 
-    def sent(tx: str, ts: int, amount: int) -> dict[str, Any]:
+    The user sends a transfer twice, gives commands to nodes and links, resets the bank, and sends another
+    transfer. One of the commands fails.
+    """
+
+    def submit(tx: str, ts: int, amount: int) -> dict[str, Any]:
         return {"k": "tx.submit", "tx": tx, "ts": ts, "n": 1, "from": 21, "to": 700, "amt": amount}
 
-    def ctl(cmd: str, ts: int, result: str = "ok", **args: Any) -> dict[str, Any]:
+    def operator_command(cmd: str, ts: int, result: str = "ok", **args: Any) -> dict[str, Any]:
         return {"k": "ctl", "actor": "ann", "cmd": cmd, "ts": ts, "args": args, "result": result}
 
-    kept, mine = "6b656570", "616d6269"
+    # A transaction id starts with the session id in hex: "keep" for users, "ambi" for background traffic.
+    user_prefix, background_prefix = "6b656570", "616d6269"
     link = {"source": 1, "target": 2, "cut": True, "delay_ms": 0, "loss": 0}
-    told = [
-        sent(f"{kept}-1", 1_000_000, 5),
-        sent(f"{kept}-1", 1_100_000, 5),
-        sent(f"{mine}-9", 1_200_000, 1),
-        ctl("kill", 1_500_000, node=2),
-        ctl("fail", 1_600_000, "node 3 did not answer", node=3),
-        ctl("link", 1_700_000, links=[link, {"source": 2, "target": 3, "loss": 0.5}]),
-        ctl("heal", 2_000_000),
-        ctl("reset", 2_500_000, incarnation=2),
-        ctl("fail", 2_600_000, node=3),
-        sent(f"{kept}-2", 3_000_000, 2),
+    events = [
+        submit(f"{user_prefix}-1", 1_000_000, 5),
+        submit(f"{user_prefix}-1", 1_100_000, 5),
+        submit(f"{background_prefix}-9", 1_200_000, 1),
+        operator_command("kill", 1_500_000, node=2),
+        operator_command("fail", 1_600_000, "node 3 did not answer", node=3),
+        operator_command("link", 1_700_000, links=[link, {"source": 2, "target": 3, "loss": 0.5}]),
+        operator_command("heal", 2_000_000),
+        operator_command("reset", 2_500_000, incarnation=2),
+        operator_command("fail", 2_600_000, node=3),
+        submit(f"{user_prefix}-2", 3_000_000, 2),
     ]
-    return [validate({**event, "q": q}) for q, event in enumerate(told, 1)]
+    return [validate({**event, "q": q}) for q, event in enumerate(events, 1)]
 
 
-def test_a_session_becomes_a_test_set_that_the_parser_takes() -> None:
-    head, _ = fixture("failover")
-    text = exported("testset", head, session())
-    first, second = parse(text.encode())
-    assert [command.text for command in first.commands] == ["(21, 700, 5)", "F(n2)", "R(n2)"]
-    assert [command.text for command in second.commands] == ["F(n3)", "(21, 700, 2)"]
-    assert first.live == second.live == tuple(range(1, 10))
+def test_session_exports_as_a_valid_test_set() -> None:
+    trace_header, _ = load_trace("failover")
+    text = export_text("testset", trace_header, user_session())
+    first_set, second_set = parse(text.encode())
+    assert [command.text for command in first_set.commands] == ["(21, 700, 5)", "F(n2)", "R(n2)"]
+    assert [command.text for command in second_set.commands] == ["F(n3)", "(21, 700, 2)"]
+    assert first_set.live == second_set.live == tuple(range(1, 10))
 
 
-def test_a_session_becomes_lines_of_the_shell() -> None:
-    head, _ = fixture("failover")
-    lines = exported("shell", head, session()).splitlines()
+def test_session_exports_as_bank_shell_commands() -> None:
+    trace_header, _ = load_trace("failover")
+    lines = export_text("shell", trace_header, user_session()).splitlines()
     commands = [line.split("#")[0].strip() for line in lines]
     assert [line for line in commands if line] == [
         "flush",
@@ -164,20 +187,21 @@ def test_a_session_becomes_lines_of_the_shell() -> None:
     assert any(line.startswith("# over REST only: nodes/2/kill/") for line in lines)
 
 
-def test_a_session_becomes_a_script_that_a_shell_carries_out(tmp_path: Path) -> None:
-    head, _ = fixture("failover")
-    text = exported("rest", head, session())
-    fake = tmp_path / "curl"
-    fake.write_text('#!/bin/sh\nfor word; do printf "%s|" "$word"; done\n', encoding="utf-8")
-    fake.chmod(0o755)
+def test_session_exports_as_a_runnable_script_of_rest_calls(tmp_path: Path) -> None:
+    trace_header, _ = load_trace("failover")
+    text = export_text("rest", trace_header, user_session())
+    fake_curl = tmp_path / "curl"
+    fake_curl.write_text('#!/bin/sh\nfor word; do printf "%s|" "$word"; done\n', encoding="utf-8")
+    fake_curl.chmod(0o755)
     shell = shutil.which("sh")
     assert shell is not None
     environment = {"PATH": f"{tmp_path}:/usr/bin:/bin", "SITE": "http://bank", "TOKEN": "t", "PACE": "0"}
-    done = subprocess.run(
+    result = subprocess.run(
         [shell], input=text, env=environment, capture_output=True, text=True, check=True, timeout=30
     )
-    calls = [line.split("|") for line in done.stdout.splitlines()]
-    assert [call[3].removeprefix("http://bank/api/") for call in calls] == [
+    calls = [line.split("|") for line in result.stdout.splitlines()]
+    url_index, body_index = 3, 9  # positions among the arguments of curl
+    assert [call[url_index].removeprefix("http://bank/api/") for call in calls] == [
         "transactions/",
         "nodes/2/kill/",
         "links/",
@@ -187,15 +211,17 @@ def test_a_session_becomes_a_script_that_a_shell_carries_out(tmp_path: Path) -> 
         "nodes/3/fail/",
         "transactions/",
     ]
-    assert json.loads(calls[0][9]) == {"sender": 21, "receiver": 700, "amount": 5}
-    assert json.loads(calls[2][9]) == {"from": 1, "to": 2, "cut": True, "delay_ms": 0, "loss": 0}
-    assert json.loads(calls[3][9]) == {"from": 2, "to": 3, "loss": 0.5}, "as the site records it since"
+    assert json.loads(calls[0][body_index]) == {"sender": 21, "receiver": 700, "amount": 5}
+    assert json.loads(calls[2][body_index]) == {"from": 1, "to": 2, "cut": True, "delay_ms": 0, "loss": 0}
+    assert json.loads(calls[3][body_index]) == {"from": 2, "to": 3, "loss": 0.5}, (
+        "omitted link settings stay omitted"
+    )
     assert "wait_for 0.500" in text
 
 
-def test_where_nobody_did_anything_there_is_nothing_to_copy() -> None:
-    head, _ = fixture("failover")
-    for form in ("shell", "rest", "testset"):
+def test_script_exports_reject_a_trace_without_user_actions() -> None:
+    trace_header, _ = load_trace("failover")
+    for format_name in ("shell", "rest", "testset"):
         with pytest.raises(TraceError, match="nothing to copy"):
-            exported(form, head, session()[2:3])
-    assert list(export_script.acts(session()[4:5])) == []
+            export_text(format_name, trace_header, user_session()[2:3])  # only the background transfer
+    assert list(export_script.acts(user_session()[4:5])) == []  # only the command that failed

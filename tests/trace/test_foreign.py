@@ -1,4 +1,11 @@
-"""The content of uploaded recordings stays text, or is refused."""
+"""Uploaded recordings are untrusted: their content is either rejected or treated as plain text.
+
+Events use short keys, such as ``k`` for the kind and ``q`` for the order number.
+:mod:`consensus.trace.events` explains them.
+
+To *fold* events is to apply them, in order, to the state that the pages show.
+A *keyframe* is a stored snapshot of that state.
+"""
 
 from __future__ import annotations
 
@@ -22,9 +29,9 @@ from consensus.trace.events import KINDS, TraceError
 from consensus.trace.export import EXPORT_FORMATS
 from consensus.trace.fold import begin, fold
 from consensus.trace.narrate import LEVELS, narrate
-from tests.trace.test_exports import TRACES, exported, fixture, session
+from tests.trace.test_exports import TRACES, export_text, load_trace, user_session
 
-EVIL = (
+INJECTIONS = (
     "1;touch evil;#",
     "$(touch evil)",
     "`touch evil`",
@@ -35,37 +42,39 @@ EVIL = (
 )
 
 
-def uploaded(
-    head: dict[str, Any], events: list[dict[str, Any]]
+def upload(
+    trace_header: dict[str, Any], events: list[dict[str, Any]]
 ) -> tuple[dict[str, Any], list[dict[str, Any]]]:
-    lines = "\n".join(json.dumps(value) for value in (head, *events))
-    taken, *rest = validate_recording(io.BytesIO(lines.encode()))
-    return taken, rest
+    """Validate a recording as the site does on upload. Return its header and its other lines."""
+    lines = "\n".join(json.dumps(value) for value in (trace_header, *events))
+    accepted_header, *accepted_lines = validate_recording(io.BytesIO(lines.encode()))
+    return accepted_header, accepted_lines
 
 
-def places(value: Any, path: tuple[Any, ...] = ()) -> Iterator[tuple[Any, ...]]:
-    """Every value in a JSON document that is no list or object, by its way there."""
+def leaf_paths(value: Any, path: tuple[Any, ...] = ()) -> Iterator[tuple[Any, ...]]:
+    """For every scalar in a JSON document, yield the keys and indexes that lead to it."""
     if isinstance(value, dict | list):
         for key, part in value.items() if isinstance(value, dict) else enumerate(value):
-            yield from places(part, (*path, key))
+            yield from leaf_paths(part, (*path, key))
     else:
         yield path
 
 
 def with_value(document: Any, path: tuple[Any, ...], value: Any) -> Any:
-    changed = copy.deepcopy(document)
-    holder = changed
+    """A copy of ``document`` that has ``value`` at ``path``."""
+    document_copy = copy.deepcopy(document)
+    container = document_copy
     for key in path[:-1]:
-        holder = holder[key]
-    holder[path[-1]] = value
-    return changed
+        container = container[key]
+    container[path[-1]] = value
+    return document_copy
 
 
-def carried_out(script: str, folder: Path) -> set[str]:
-    """The programs that a shell runs for ``script``, beside its own words; each is a stand-in."""
-    ran = folder / "ran"
+def programs_run_by(script: str, folder: Path) -> set[str]:
+    """Run ``script`` in a shell whose only external programs are stubs. Return the stubs that ran."""
+    log_path = folder / "ran"
     for name in ("curl", "touch", "sleep"):
-        (folder / name).write_text(f'#!/bin/sh\necho {name} >> "{ran}"\n', encoding="utf-8")
+        (folder / name).write_text(f'#!/bin/sh\necho {name} >> "{log_path}"\n', encoding="utf-8")
         (folder / name).chmod(0o755)
     environment = {"PATH": str(folder), "SITE": "http://bank", "TOKEN": "t", "PACE": "0"}
     shell = shutil.which("sh")
@@ -79,133 +88,155 @@ def carried_out(script: str, folder: Path) -> set[str]:
         check=False,
         timeout=30,
     )
-    found = set(ran.read_text(encoding="utf-8").split()) if ran.exists() else set()
-    ran.unlink(missing_ok=True)
-    return found
+    program_names = set(log_path.read_text(encoding="utf-8").split()) if log_path.exists() else set()
+    log_path.unlink(missing_ok=True)
+    return program_names
 
 
-def test_no_field_of_an_upload_becomes_a_command_or_a_formula(tmp_path: Path) -> None:
-    head, _ = fixture("failover")
-    whole = [head, *session()]
-    taken = 0
-    for number, place in enumerate(places(whole)):
-        document = with_value(whole, place, EVIL[number % len(EVIL)])
+def test_no_uploaded_field_becomes_a_shell_command_or_spreadsheet_formula(tmp_path: Path) -> None:
+    trace_header, _ = load_trace("failover")
+    valid_document = [trace_header, *user_session()]
+    accepted_count = 0
+    for number, path in enumerate(leaf_paths(valid_document)):
+        document = with_value(valid_document, path, INJECTIONS[number % len(INJECTIONS)])
         try:
-            found, events = uploaded(document[0], document[1:])
+            accepted_header, events = upload(document[0], document[1:])
         except TraceError:
             continue
-        taken += 1
-        assert carried_out(exported("rest", found, events), tmp_path) == {"curl"}, place
-        for line in exported("shell", found, events).splitlines():
-            assert line.split()[0] in ("#", "flush", "send", "fail", "recover"), place
-        sets = exported("testset", found, events)
-        assert parse(sets.encode()) and not any(line[0] in "=+-@\t" for line in sets.splitlines()), place
-    assert taken > 10, "texts that are only shown may say anything"
+        accepted_count += 1
+        assert programs_run_by(export_text("rest", accepted_header, events), tmp_path) == {"curl"}, path
+        for line in export_text("shell", accepted_header, events).splitlines():
+            assert line.split()[0] in ("#", "flush", "send", "fail", "recover"), path
+        test_set_csv = export_text("testset", accepted_header, events)
+        assert parse(test_set_csv.encode()) and not any(
+            line[0] in "=+-@\t" for line in test_set_csv.splitlines()
+        ), path
+    assert accepted_count > 10, "fields that are only displayed must accept any text"
 
 
 @pytest.mark.long
-def test_whatever_is_taken_can_be_read_in_every_way() -> None:
-    """Events in any order, without fields that they may lack, or with other values in them."""
-    draw = random.Random(7)
-    known = {}
+def test_every_accepted_upload_can_be_exported_narrated_and_listed() -> None:
+    """Uploads random sample events in which a field may have an odd value or, if optional, be missing."""
+    rng = random.Random(7)
+    # One sample event for each combination of kind and field names.
+    sample_by_shape = {}
     for path in TRACES.glob("*.ndjson"):
-        known |= {(event["k"], *sorted(event)): event for event in fixture(path.stem)[1]}
-    head, _ = fixture("failover")
-    taken = 0
+        sample_by_shape |= {(event["k"], *sorted(event)): event for event in load_trace(path.stem)[1]}
+    trace_header, _ = load_trace("failover")
+    accepted_count = 0
     for _ in range(1_000):
         events = []
         for q in range(1, 5):
-            event = {**draw.choice(list(known.values())), "q": q, "ts": head["t0"] + draw.randrange(10**6)}
-            name = draw.choice([name for name in event if name not in ("k", "q", "ts")] or ["lc"])
-            if draw.random() < 0.2:
-                event[name] = draw.choice((0, -1, 2**62, "", "x", None, [], {}, True, 1.5, [1], {"1": 1}))
-            elif draw.random() < 0.3 and name not in KINDS[event["k"]].required:
-                event.pop(name, None)
+            event = {
+                **rng.choice(list(sample_by_shape.values())),
+                "q": q,
+                "ts": trace_header["t0"] + rng.randrange(10**6),
+            }
+            field = rng.choice([field for field in event if field not in ("k", "q", "ts")] or ["lc"])
+            if rng.random() < 0.2:
+                event[field] = rng.choice((0, -1, 2**62, "", "x", None, [], {}, True, 1.5, [1], {"1": 1}))
+            elif rng.random() < 0.3 and field not in KINDS[event["k"]].required:
+                event.pop(field, None)
             events.append(event)
         try:
-            found, events = uploaded(head, events)
+            accepted_header, events = upload(trace_header, events)
         except TraceError:
             continue
-        taken += 1
-        for form in EXPORT_FORMATS:
-            with suppress(TraceError):  # nothing in it for this form
-                exported(form, found, events)
+        accepted_count += 1
+        for format_name in EXPORT_FORMATS:
+            with suppress(TraceError):  # the events may have nothing to export in this format
+                export_text(format_name, accepted_header, events)
         for level in LEVELS:
             assert [narrate(event, level) for event in events]
-        rows = transactions.Rows(transactions.clusters_of(found))
+        rows = transactions.Rows(transactions.clusters_of(accepted_header))
         rows.add_events(event for event in events if event["k"] in transactions.KINDS)
         assert all(row.to_json() for row in rows.since(0))
-    assert taken > 300
+    assert accepted_count > 300
 
 
-@pytest.mark.parametrize("evil", EVIL)
-def test_a_recording_that_an_earlier_version_took_stays_text_in_exports(evil: str, tmp_path: Path) -> None:
-    head, _ = fixture("failover")
-    named = {**head, "run": f"demo {evil}"}
-    assert carried_out(exported("rest", named, session()), tmp_path) == {"curl"}
-    assert exported("shell", named, session()).count("\n") == exported("shell", head, session()).count("\n")
-    node = [{**event, "args": {"node": evil}} for event in session() if event["k"] == "ctl"]
-    for form in ("rest", "shell", "testset"):
+@pytest.mark.parametrize("injection", INJECTIONS)
+def test_exports_are_safe_for_unvalidated_recordings(injection: str, tmp_path: Path) -> None:
+    """An earlier version may have stored a recording that the upload validation would now reject."""
+    trace_header, _ = load_trace("failover")
+    hostile_header = {**trace_header, "run": f"demo {injection}"}
+    assert programs_run_by(export_text("rest", hostile_header, user_session()), tmp_path) == {"curl"}
+    hostile_script = export_text("shell", hostile_header, user_session())
+    normal_script = export_text("shell", trace_header, user_session())
+    assert hostile_script.count("\n") == normal_script.count("\n")
+    hostile_commands = [
+        {**event, "args": {"node": injection}} for event in user_session() if event["k"] == "ctl"
+    ]
+    for format_name in ("rest", "shell", "testset"):
         with pytest.raises(TraceError, match="cannot be copied: node"):
-            exported(form, head, node)
+            export_text(format_name, trace_header, hostile_commands)
 
 
-def test_what_is_refused_is_named_by_line_and_field() -> None:
-    head, _ = fixture("failover")
+def test_rejection_names_the_line_and_the_field() -> None:
+    trace_header, _ = load_trace("failover")
     lock = {"k": "tx.lock", "q": 1, "ts": 5, "n": 1, "tx": "aa-1", "accounts": [3, "4"]}
     experiment = {"k": "experiment", "q": 1, "ts": 5, "phase": "begin", "what": "w", "title": "t"}
-    wrong = [
-        (head, lock, r"line 2: accounts\[1\]: expected `int`, got `str`"),
-        (head, {**lock, "accounts": [], "ts": 10**18}, "line 2: ts: "),
-        (head, {**lock, "accounts": [], "tx": "a\nb"}, "line 2: tx: .* without control characters"),
+    cases = [
+        (trace_header, lock, r"line 2: accounts\[1\]: expected `int`, got `str`"),
+        (trace_header, {**lock, "accounts": [], "ts": 10**18}, "line 2: ts: "),
+        (trace_header, {**lock, "accounts": [], "tx": "a\nb"}, "line 2: tx: .* without control characters"),
         (
-            head,
+            trace_header,
             {**experiment, "path": "//elsewhere.example/"},
             "line 2: path: expected `str` that is an address of this site",
         ),
-        (head, {**experiment, "path": "javascript:alert(1)"}, "line 2: path: "),
-        ({**head, "run": "a\nb"}, lock, "line 1: run: "),
-        ({**head, "topology": {"clusters": [{"id": "1"}]}}, lock, r"line 1: topology.clusters\[0\].id: "),
+        (trace_header, {**experiment, "path": "javascript:alert(1)"}, "line 2: path: "),
+        ({**trace_header, "run": "a\nb"}, lock, "line 1: run: "),
+        (
+            {**trace_header, "topology": {"clusters": [{"id": "1"}]}},
+            lock,
+            r"line 1: topology.clusters\[0\].id: ",
+        ),
     ]
-    for begins, event, sentence in wrong:
-        with pytest.raises(TraceError, match=f"^{sentence}"):
-            uploaded(begins, [event])
+    for case_header, event, message_pattern in cases:
+        with pytest.raises(TraceError, match=f"^{message_pattern}"):
+            upload(case_header, [event])
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", sorted(path.stem for path in TRACES.glob("*.ndjson")))
-def test_every_state_that_the_fold_makes_is_taken_as_a_keyframe(name: str) -> None:
-    head, events = fixture(name)
-    head["truncated"] = True
-    state = begin(head)
+def test_every_folded_state_is_accepted_as_a_keyframe(name: str) -> None:
+    trace_header, events = load_trace(name)
+    trace_header["truncated"] = True
+    state = begin(trace_header)
     for number, event in enumerate(events, 1):
         state = fold(state, event)
         if number % 40 == 0 or number == len(events):
-            key = {"q": state["q"], "ts": state["ts"], "state": state}
-            assert uploaded(head, [key])[1] == [json.loads(json.dumps(key))]
+            keyframe = {"q": state["q"], "ts": state["ts"], "state": state}
+            assert upload(trace_header, [keyframe])[1] == [json.loads(json.dumps(keyframe))]
 
 
-def test_keyframes_of_an_upload_are_made_anew(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_uploaded_keyframes_are_replaced_by_recomputed_ones(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(checking, "KEYFRAME_EVENTS", 10)
-    head, events = fixture("failover")
-    never = {"q": events[11]["q"], "ts": events[11]["ts"], "state": {**begin(head), "epoch": 99}}
-    _, taken = uploaded(head, [*events[:12], never, *events[12:]])
-    keys = [value for value in taken if "state" in value]
-    assert len(keys) == len(events) // 10 and [value for value in taken if "k" in value] == events
-    state = begin(head)
+    trace_header, events = load_trace("failover")
+    forged_keyframe = {
+        "q": events[11]["q"],
+        "ts": events[11]["ts"],
+        "state": {**begin(trace_header), "epoch": 99},
+    }
+    _, accepted_lines = upload(trace_header, [*events[:12], forged_keyframe, *events[12:]])
+    keyframes = [value for value in accepted_lines if "state" in value]
+    assert (
+        len(keyframes) == len(events) // 10 and [value for value in accepted_lines if "k" in value] == events
+    )
+    state = begin(trace_header)
     for number, event in enumerate(events, 1):
         state = fold(state, event)
         if number % 10 == 0:
-            assert keys[number // 10 - 1] == {"q": state["q"], "ts": state["ts"], "state": state}
+            assert keyframes[number // 10 - 1] == {"q": state["q"], "ts": state["ts"], "state": state}
 
 
-def test_a_keyframe_is_checked_like_events() -> None:
-    head, events = fixture("failover")
-    head["truncated"] = True
-    state = begin(head)
+def test_invalid_keyframe_is_rejected() -> None:
+    trace_header, events = load_trace("failover")
+    trace_header["truncated"] = True
+    state = begin(trace_header)
     for event in events:
         state = fold(state, event)
-    key = json.loads(json.dumps({"q": state["q"], "ts": state["ts"], "state": state}))
+    keyframe = json.loads(json.dumps({"q": state["q"], "ts": state["ts"], "state": state}))
     for path, value in (
         (("state", "nodes", "1", "leader"), "<b>"),
         (("state", "clusters", "1", "ballot"), [1]),
@@ -214,10 +245,10 @@ def test_a_keyframe_is_checked_like_events() -> None:
         (("state", "nodes"), []),
     ):
         with pytest.raises(TraceError, match=r"^line 2: "):
-            uploaded(head, [with_value(key, path, value)])
+            upload(trace_header, [with_value(keyframe, path, value)])
 
 
-def test_every_form_of_export_is_tried_here() -> None:
+def test_this_file_covers_every_export_format() -> None:
     assert set(EXPORT_FORMATS) == {"chrome", "shiviz", "rest", "shell", "testset"}, (
-        "a new form: say above what it may hold"
+        "a new export format needs an injection test in this file"
     )
