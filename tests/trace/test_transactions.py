@@ -1,4 +1,7 @@
-"""The transactions of a recording, from its events alone."""
+"""The table of a recording's transactions is built from trace events alone, with one row per transaction.
+
+In an event, ``k`` is the kind, ``ts`` the time, ``q`` the sequence number, and ``n`` the node.
+"""
 
 from __future__ import annotations
 
@@ -9,23 +12,25 @@ import pytest
 from consensus.trace import transactions
 from consensus.trace.transactions import Row, Rows
 
-NODES = {1: 1, 2: 1, 3: 1, 4: 2, 5: 2, 6: 2, 7: 3}
-KEPT = "6b656570" + "0" * 24 + "-1"
+CLUSTER_BY_NODE = {1: 1, 2: 1, 3: 1, 4: 2, 5: 2, 6: 2, 7: 3}
+KEPT_TX_ID = "6b656570" + "0" * 24 + "-1"
+"""A transaction id that starts with "keep" in hex. Every node traces such a transaction in full."""
 
 
-def _event(kind: str, node: int, tx: str = KEPT, **fields: Any) -> dict[str, Any]:
+def _event(kind: str, node: int, tx: str = KEPT_TX_ID, **fields: Any) -> dict[str, Any]:
     return {"k": f"tx.{kind}", "ts": 1_000 + node, "q": node, "n": node, "tx": tx, **fields}
 
 
-def rows(events: list[dict[str, Any]], nodes: dict[int, int]) -> tuple[list[Row], int]:
-    made = Rows(nodes)
+def build_rows(events: list[dict[str, Any]], cluster_by_node: dict[int, int]) -> tuple[list[Row], int]:
+    """Add the events in two batches. Returns the rows, and the number of rows that were dropped."""
+    table = Rows(cluster_by_node)
     half = len(events) // 2
-    made.add_events(events[:half])
-    made.add_events(events[half:])
-    return made.since(0), made.left_out
+    table.add_events(events[:half])
+    table.add_events(events[half:])
+    return table.since(0), table.left_out
 
 
-def test_a_row_tells_parties_outcome_and_who_coordinated() -> None:
+def test_row_shows_accounts_outcome_and_clusters_with_the_coordinator_first() -> None:
     events = [
         _event("submit", 7, **{"from": 11, "to": 22}, amt=5),
         _event("submit", 4, **{"from": 11, "to": 22}, amt=5, legs=[11, -5, 22, 3, 33, 2]),
@@ -35,37 +40,41 @@ def test_a_row_tells_parties_outcome_and_who_coordinated() -> None:
         _event("apply", 1, s=9, outcome="committed"),
         _event("reply", 4, outcome="committed", ms=2.5),
     ]
-    (row,), left_out = rows(events, NODES)
+    (row,), left_out = build_rows(events, CLUSTER_BY_NODE)
     assert left_out == 0
     assert row.accounts == {11, 22, 33}
     assert row.to_json() == {
-        "id": KEPT, "ts": 1_001, "q": 1, "from": 11, "to": 22, "amt": 5, "outcome": "committed", "why": "",
-        "ms": 2.5, "parties": 3, "clusters": [2, 1], "kept": True, "ambient": False,
+        "id": KEPT_TX_ID, "ts": 1_001, "q": 1, "from": 11, "to": 22, "amt": 5, "outcome": "committed",
+        "why": "", "ms": 2.5, "parties": 3, "clusters": [2, 1], "kept": True, "ambient": False,
     }  # fmt: skip
 
 
-def test_without_a_decision_the_one_that_was_asked_last_and_worked_comes_first() -> None:
-    asked = [_event("submit", node, **{"from": 1, "to": 2}, amt=1) for node in (1, 4, 7)]
-    assert rows(asked, NODES)[0][0].clusters == [3], "nobody did more than refuse"
-    worked = [*asked, _event("lock", 2), _event("lock", 5)]
-    (row,), _ = rows(worked, NODES)
+def test_without_a_decision_the_last_cluster_to_receive_and_process_is_listed_first() -> None:
+    submits = [_event("submit", node, **{"from": 1, "to": 2}, amt=1) for node in (1, 4, 7)]
+    rows, _ = build_rows(submits, CLUSTER_BY_NODE)
+    assert rows[0].clusters == [3], "all clusters refused, so only the last one is listed"
+    submits_and_locks = [*submits, _event("lock", 2), _event("lock", 5)]
+    (row,), _ = build_rows(submits_and_locks, CLUSTER_BY_NODE)
     assert row.clusters == [2, 1]
     assert row.json_fields["outcome"] == "unknown"
     assert (row.json_fields["ts"], row.json_fields["q"]) == (1_001, 1), (
-        "the earliest, whichever was told first"
+        "both come from the earliest event, regardless of the order of reporting"
     )
-    (alone,), _ = rows([_event("apply", 5, s=1, outcome="aborted", why="insufficient_funds")], NODES)
-    assert (alone.clusters, alone.json_fields["why"]) == ([2], "insufficient_funds")
+    (apply_only_row,), _ = build_rows(
+        [_event("apply", 5, s=1, outcome="aborted", why="insufficient_funds")], CLUSTER_BY_NODE
+    )
+    assert (apply_only_row.clusters, apply_only_row.json_fields["why"]) == ([2], "insufficient_funds")
 
 
-def test_what_cannot_be_an_account_is_none() -> None:
-    (row,), _ = rows([_event("lock", 1, accounts=[1, [2], "3", None])], NODES)
+def test_invalid_accounts_and_unknown_nodes_are_ignored() -> None:
+    (row,), _ = build_rows([_event("lock", 1, accounts=[1, [2], "3", None])], CLUSTER_BY_NODE)
     assert row.accounts == {1}
-    assert rows([_event("lock", 99)], NODES)[0][0].clusters == []
+    rows, _ = build_rows([_event("lock", 99)], CLUSTER_BY_NODE)
+    assert rows[0].clusters == []
 
 
-def test_the_oldest_are_left_out_and_counted(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_oldest_rows_are_dropped_and_counted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(transactions, "ROWS_MAX", 3)
-    found, left_out = rows([_event("lock", 1, f"aa-{number}") for number in range(5)], NODES)
-    assert [row.json_fields["id"] for row in found] == ["aa-2", "aa-3", "aa-4"]
+    rows, left_out = build_rows([_event("lock", 1, f"aa-{number}") for number in range(5)], CLUSTER_BY_NODE)
+    assert [row.json_fields["id"] for row in rows] == ["aa-2", "aa-3", "aa-4"]
     assert left_out == 2

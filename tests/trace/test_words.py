@@ -1,4 +1,4 @@
-"""Codes that people meet have words, from one table for Python and JavaScript."""
+"""Every code that users can see has a plain-language text, in a table that Python and JavaScript share."""
 
 from __future__ import annotations
 
@@ -11,34 +11,36 @@ from consensus.client import results
 from consensus.protocol.messages.client import Refusal, Status
 from consensus.trace.words import explained, in_words
 
-CONSENSUS = Path(__file__).parent.parent.parent / "consensus"
-SAID = re.compile(r"""\b(?:why|reason)(?:=|"?: )"([a-z]+(?:_[a-z]+)+)\"""")
-"""Codes that source gives as a reason."""
+PACKAGE_DIR = Path(__file__).parent.parent.parent / "consensus"
+REASON_PATTERN = re.compile(r"""\b(?:why|reason)(?:=|"?: )"([a-z]+(?:_[a-z]+)+)\"""")
+"""Matches a snake_case code that source code passes as ``why`` or ``reason``."""
 
 
-def codes() -> set[str]:
-    """All that a client can be answered, and all that an event names as its reason."""
-    answers = {code.name.lower() for code in (*Status, *Refusal) if code is not Status.COMMITTED}
-    found = {code for path in CONSENSUS.rglob("*.py") for code in SAID.findall(path.read_text("utf-8"))}
-    return answers | found | {results.NO_MAJORITY, results.WRONG_SECRET}
+def all_codes() -> set[str]:
+    """Every error code that a client can receive, and every code that an event gives as its reason."""
+    reply_codes = {code.name.lower() for code in (*Status, *Refusal) if code is not Status.COMMITTED}
+    event_codes = {
+        code for path in PACKAGE_DIR.rglob("*.py") for code in REASON_PATTERN.findall(path.read_text("utf-8"))
+    }
+    return reply_codes | event_codes | {results.NO_MAJORITY, results.WRONG_SECRET}
 
 
-def test_reasons_are_found_in_source() -> None:
-    assert "heartbeat_timeout" in codes()
+def test_pattern_finds_reason_codes_in_the_source() -> None:
+    assert "heartbeat_timeout" in all_codes()
 
 
-@pytest.mark.parametrize("code", sorted(codes()))
-def test_a_code_has_words(code: str) -> None:
+@pytest.mark.parametrize("code", sorted(all_codes()))
+def test_every_code_has_a_text(code: str) -> None:
     assert in_words(code) != code, "add it to `words` in consensus/trace/sentences.json and its copy"
 
 
 @pytest.mark.parametrize("status", [status for status in Status if status is not Status.COMMITTED])
-def test_an_abort_is_explained_beyond_its_words(status: Status) -> None:
+def test_abort_has_an_explanation_that_does_not_repeat_its_text(status: Status) -> None:
     code = status.name.lower()
     assert explained(code), "add it to `explained` in consensus/trace/sentences.json and its copy"
     assert in_words(code) not in explained(code)
 
 
-def test_a_text_that_is_no_code_stays_as_it_is() -> None:
+def test_codes_are_translated_and_other_text_is_unchanged() -> None:
     assert in_words("insufficient_funds") == "the sender has too little money"
     assert in_words("n3 does not answer") == "n3 does not answer"

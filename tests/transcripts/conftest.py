@@ -1,7 +1,9 @@
-"""``--rewrite-transcripts`` writes what happens now into the transcripts, to be read in the diff.
+"""The option ``--rewrite-transcripts`` replaces the expected output in each transcript with the actual one.
 
-Pytest knows the option when this folder is named on the command line. Anywhere else, and for a run over all
-tests, REWRITE_TRANSCRIPTS=1 in the environment does the same.
+Review the changes with ``git diff`` afterwards.
+
+Pytest accepts the option only if this folder is named on the command line. In other runs, such as a run of
+all tests, set the environment variable REWRITE_TRANSCRIPTS=1 instead.
 """
 
 from __future__ import annotations

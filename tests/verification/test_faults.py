@@ -1,4 +1,7 @@
-"""The table of faults: what it declares can be caused where it says so."""
+"""The simulator and ``manage.py verify`` can inject every fault that the fault table declares for them.
+
+The *nemesis* is the part of ``verify`` that injects faults into a real bank.
+"""
 
 from __future__ import annotations
 
@@ -8,29 +11,29 @@ import pytest
 
 from consensus.protocol import faults
 from consensus.protocol.faults import LINK_ARGUMENTS, LinkFault
-from consensus.simulation import faults as simulated
+from consensus.simulation import faults as simulation_faults
 from consensus.verification.nemesis import faults as nemesis
 
 
 @pytest.mark.parametrize("kind", faults.names(faults.SIMULATION))
-def test_the_simulator_causes_every_kind_it_declares(kind: str) -> None:
-    assert callable(getattr(simulated.Injector, f"_{kind.removesuffix('_leader')}"))
+def test_simulator_has_a_method_for_every_declared_fault(kind: str) -> None:
+    assert callable(getattr(simulation_faults.Injector, f"_{kind.removesuffix('_leader')}"))
 
 
 @pytest.mark.parametrize("kind", nemesis.NODE_KINDS)
-def test_verify_causes_every_kind_of_a_node(kind: str) -> None:
+def test_nemesis_has_a_method_for_every_node_fault(kind: str) -> None:
     assert callable(getattr(nemesis.Injector, f"_{kind}"))
 
 
-def test_kinds_of_verify_are_at_nodes_at_the_site_or_in_the_network() -> None:
+def test_every_verify_fault_targets_a_node_the_site_the_database_or_the_network() -> None:
     assert {*nemesis.NODE_KINDS, "site", "database", "network"} == set(faults.names(faults.VERIFY))
 
 
-def test_names_are_unique() -> None:
+def test_fault_names_are_unique() -> None:
     assert len(faults.BY_NAME) == len(faults.FAULTS)
 
 
-def test_a_link_fault_reads_as_a_sentence() -> None:
+def test_link_fault_is_described_in_plain_words() -> None:
     assert str(LinkFault()) == "healed"
     assert str(LinkFault(cut=True, delay_ms=5)) == "cut"
     assert str(LinkFault(delay_ms=20, loss=0.25)) == "delayed by 20 ms, loses 25 % of messages"
@@ -46,6 +49,7 @@ async def test_a_fault_that_is_not_confirmed_in_time_is_undone(kind: str) -> Non
     admin.call.side_effect = TimeoutError
     with pytest.raises(TimeoutError):
         await nemesis.Injector(bank, admin, random).inject(kind, 2, span_s=1.0)
+    # The node may have applied the fault despite the timeout, so the injector must undo it.
     if kind == "fail":
         assert admin.call.call_args.args == (2, "recover")
     elif kind == "clock":

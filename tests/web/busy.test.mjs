@@ -1,3 +1,11 @@
+/**
+ * Recent account activity ("heat") on the shard map. Accesses are counted per bin, which is a range of adjacent
+ * accounts, and per row, which is a period of two seconds.
+ *
+ * In an event, `q` is the sequence number and `ts` the time in microseconds. `inc` is the bank's incarnation, which
+ * grows with each reset.
+ */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
@@ -7,66 +15,75 @@ import { OwnersMap, ownersAt } from "../../static/js/owners.js";
 import { begin, fold, foldAll } from "../../static/js/reducer.js";
 import { load } from "./fixtures.mjs";
 
-const { header, events: all } = load("heat");
-const events = all.filter(({ heat }) => heat);
-const start = begin(header);
-const last = events.filter(({ inc }) => inc === 1).at(-1);
-const minute = foldAll(start, events.filter(({ q }) => q <= last.q));
+const { header, events: allEvents } = load("heat");
+const heatEvents = allEvents.filter(({ heat }) => heat);
+const initialState = begin(header);
+const lastEvent = heatEvents.filter(({ inc }) => inc === 1).at(-1);
+const stateBeforeReset = foldAll(initialState, heatEvents.filter(({ q }) => q <= lastEvent.q));
 
-test("rows of time are what events of that time told", () => {
-  const { bins, rows, bucket_s: seconds } = historyAt(minute, 9_000);
+test("each row sums the accesses that were reported for its period", () => {
+  const { bins, rows, bucket_s: seconds } = historyAt(stateBeforeReset, 9_000);
   assert.deepEqual([bins, rows.length, seconds], [90, 30, 2]);
-  const newest = minute.ts - (minute.ts % ROW_US);
+  const newestRowStart = stateBeforeReset.ts - (stateBeforeReset.ts % ROW_US);
   for (const [age, row] of rows.entries()) {
-    const told = new Array(90).fill(0);
-    for (const event of events) {
-      if (event.inc !== 1 || event.ts - (event.ts % ROW_US) !== newest - age * ROW_US || event.heat["3"] === 700) continue;
-      for (const [bin, count] of Object.entries(event.heat)) told[bin] += count;
+    const expectedCounts = new Array(90).fill(0);
+    for (const event of heatEvents) {
+      const isInRow = event.ts - (event.ts % ROW_US) === newestRowStart - age * ROW_US;
+      // The fixture uses this count for reports that arrive too late to be counted.
+      const isTooLate = event.heat["3"] === 700;
+      if (event.inc !== 1 || !isInRow || isTooLate) continue;
+      for (const [bin, count] of Object.entries(event.heat)) expectedCounts[bin] += count;
     }
-    assert.deepEqual(row, told, `${age} rows ago`);
+    assert.deepEqual(row, expectedCounts, `${age} rows ago`);
   }
 });
 
-test("a quiet time moves rows on", () => {
-  const later = fold(minute, { k: "mark", q: last.q + 1, ts: minute.ts + 4_000_000, text: "later" });
-  assert.deepEqual(historyAt(later, 9_000).rows.slice(2), historyAt(minute, 9_000).rows.slice(0, -2));
+test("rows shift as time passes without accesses", () => {
+  const laterState = fold(stateBeforeReset,
+    { k: "mark", q: lastEvent.q + 1, ts: stateBeforeReset.ts + 4_000_000, text: "later" });
+  assert.deepEqual(historyAt(laterState, 9_000).rows.slice(2), historyAt(stateBeforeReset, 9_000).rows.slice(0, -2));
 });
 
-test("a cell is as busy as its neighbourhood was lately", () => {
-  const heat = heatAt(minute, { accounts: 9_000, per_cell: 1, cells: 9_000 });
-  const sums = historyAt(minute, 9_000).rows.slice(0, 5).reduce((a, b) => a.map((value, at) => value + b[at]));
-  assert.deepEqual([heat[0], heat[99], heat[100], heat[8_999]], [sums[0], sums[0], sums[1], sums[89]]);
-  const coarse = heatAt(minute, { accounts: 900_000, per_cell: 100, cells: 9_000 });
-  assert.deepEqual(coarse, heat);
+test("a cell's heat is the number of recent accesses to its bin", () => {
+  const heat = heatAt(stateBeforeReset, { accounts: 9_000, per_cell: 1, cells: 9_000 });
+  const recentRows = historyAt(stateBeforeReset, 9_000).rows.slice(0, 5);
+  const recentSums = recentRows.reduce((sums, row) => sums.map((sum, bin) => sum + row[bin]));
+  assert.deepEqual([heat[0], heat[99], heat[100], heat[8_999]], [recentSums[0], recentSums[0], recentSums[1], recentSums[89]]);
+  const coarseHeat = heatAt(stateBeforeReset, { accounts: 900_000, per_cell: 100, cells: 9_000 });
+  assert.deepEqual(coarseHeat, heat);
 });
 
 test("the busiest accounts of the last seconds come first", () => {
-  const hottest = hottestAt(minute);
+  const hottest = hottestAt(stateBeforeReset);
   assert.equal(hottest.length, 10);
-  assert.deepEqual(hottest, [...hottest].sort(([a, x], [b, y]) => y - x || a - b));
-  assert.ok(hottest[0][1] >= 40);
+  const busiestFirst = ([accountA, countA], [accountB, countB]) => countB - countA || accountA - accountB;
+  assert.deepEqual(hottest, [...hottest].sort(busiestFirst));
+  const [, highestCount] = hottest[0];
+  assert.ok(highestCount >= 40);
 });
 
-test("a map says how busy each neighbourhood was, or that nobody knows", () => {
-  const map = ownersAt(minute);
+test("the map includes the heat, which is null before any access is reported", () => {
+  const map = ownersAt(stateBeforeReset);
+  // `near` is the number of accounts per bin.
   assert.deepEqual([map.near, map.recent_s, map.heat.length], [100, 10, 9_000]);
-  assert.equal(ownersAt(start).heat, null);
-  assert.equal(historyAt(start, 9_000), null);
+  assert.equal(ownersAt(initialState).heat, null);
+  assert.equal(historyAt(initialState, 9_000), null);
 });
 
-test("a map follows the time also where nothing more is told", () => {
+test("the cached map cools down as time passes without accesses", () => {
   const map = new OwnersMap();
-  assert.ok(Math.max(...map.at(minute).heat) > 0);
-  const later = fold(minute, { k: "mark", q: last.q + 1, ts: minute.ts + 20_000_000, text: "later" });
-  assert.equal(Math.max(...map.at(later).heat), 0);
-  assert.equal(map.at(later), map.at(later));
+  assert.ok(Math.max(...map.at(stateBeforeReset).heat) > 0);
+  const laterState = fold(stateBeforeReset,
+    { k: "mark", q: lastEvent.q + 1, ts: stateBeforeReset.ts + 20_000_000, text: "later" });
+  assert.equal(Math.max(...map.at(laterState).heat), 0);
+  assert.equal(map.at(laterState), map.at(laterState));
 });
 
-test("accounts that are few are told of one by one", () => {
-  const few = begin({ ...header, topology: { clusters: [{ id: 1, nodes: [1], first: 1, last: 60 }] } });
-  assert.equal(ownersAt(few).near, 0);
+test("in a small bank, accounts are not grouped into bins", () => {
+  const smallBank = begin({ ...header, topology: { clusters: [{ id: 1, nodes: [1], first: 1, last: 60 }] } });
+  assert.equal(ownersAt(smallBank).near, 0);
 });
 
-test("a reset forgets", () => {
-  assert.equal(foldAll(start, events).heat.length, 1);
+test("a reset discards the earlier rows", () => {
+  assert.equal(foldAll(initialState, heatEvents).heat.length, 1);
 });

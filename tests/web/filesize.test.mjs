@@ -5,7 +5,7 @@ import { fileSizeError } from "../../static/js/parts/filesize.js";
 
 const MIB = 2 ** 20;
 
-test("a file that is too large is named with its size and the limit", () => {
+test("the error for an oversized file gives its name, its size and the limit", () => {
   assert.equal(fileSizeError(undefined, MIB), "");
   assert.equal(fileSizeError({ name: "a.csv", size: MIB }, MIB), "");
   assert.equal(

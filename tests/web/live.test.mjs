@@ -1,3 +1,8 @@
+/**
+ * The websocket that streams trace events to a page. The site first sends a keyframe, which is a snapshot of the state.
+ * Frames of events follow, numbered by `f`. A gap message means that events were skipped.
+ */
+
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
@@ -5,11 +10,12 @@ import { Live, STALE_MS } from "../../static/js/live.js";
 
 let sockets;
 let timers;
-let now;
-let told;
+let nowMs;
+/** The number of each frame that reached a handler, or its type if it is a keyframe or a gap. */
+let handledFrames;
 let live;
 
-class Socket {
+class FakeSocket {
   constructor(url) {
     this.url = url;
     this.sent = [];
@@ -24,92 +30,94 @@ class Socket {
     this.closed = true;
   }
 
-  say(frame) {
+  receive(frame) {
     this.onmessage({ data: typeof frame === "string" ? frame : JSON.stringify(frame) });
   }
 }
 
-const key = { type: "key", q: 1, run: "r", state: {} };
+const CLOSE_ABNORMAL = 1006;
+const CLOSE_SIGNED_OUT = 4401;
+const KEYFRAME = { type: "key", q: 1, run: "r", state: {} };
 
 beforeEach(() => {
   sockets = [];
   timers = [];
-  now = 1_000;
-  told = [];
+  nowMs = 1_000;
+  handledFrames = [];
   live = new Live("ws://bank/ws/live/", {
-    key: (frame) => told.push(frame.type),
-    frame: (frame) => told.push(frame.f),
-    gap: (frame) => told.push(frame.type),
-  }, { Socket, now: () => now, later: (callback, ms) => timers.push({ callback, ms }) });
+    key: (frame) => handledFrames.push(frame.type),
+    frame: (frame) => handledFrames.push(frame.f),
+    gap: (frame) => handledFrames.push(frame.type),
+  }, { Socket: FakeSocket, now: () => nowMs, later: (callback, ms) => timers.push({ callback, ms }) });
   live.connect();
 });
 
-test("frames follow a key frame, and each is acknowledged", () => {
+test("frames after a keyframe are handled and acknowledged", () => {
   const [socket] = sockets;
   assert.equal(live.status(), "waiting");
-  socket.say(key);
-  socket.say({ type: "frame", f: 7, events: [], dropped: 0 });
-  socket.say({ type: "frame", f: 8, events: [], dropped: 0 });
-  assert.deepEqual(told, ["key", 7, 8]);
+  socket.receive(KEYFRAME);
+  socket.receive({ type: "frame", f: 7, events: [], dropped: 0 });
+  socket.receive({ type: "frame", f: 8, events: [], dropped: 0 });
+  assert.deepEqual(handledFrames, ["key", 7, 8]);
   assert.deepEqual(socket.sent, [{ type: "ack", f: 7 }, { type: "ack", f: 8 }]);
   assert.equal(live.status(), "live");
 });
 
-test("frames before the key frame that follows a gap are not taken", () => {
+test("after a gap, frames are ignored until the next keyframe", () => {
   const [socket] = sockets;
-  socket.say(key);
-  socket.say({ type: "gap", from: 5, to: 9 });
-  socket.say({ type: "frame", f: 9, events: [], dropped: 0 });
+  socket.receive(KEYFRAME);
+  socket.receive({ type: "gap", from: 5, to: 9 });
+  socket.receive({ type: "frame", f: 9, events: [], dropped: 0 });
   assert.equal(live.status(), "waiting");
-  socket.say(key);
-  socket.say({ type: "frame", f: 10, events: [], dropped: 0 });
-  assert.deepEqual(told, ["key", "gap", "key", 10]);
+  socket.receive(KEYFRAME);
+  socket.receive({ type: "frame", f: 10, events: [], dropped: 0 });
+  assert.deepEqual(handledFrames, ["key", "gap", "key", 10]);
 });
 
-test("silence is told as stale, with its age", () => {
-  sockets[0].say(key);
-  now += STALE_MS + 1;
+test("a silent connection is reported as stale, with the age of its data", () => {
+  sockets[0].receive(KEYFRAME);
+  nowMs += STALE_MS + 1;
   assert.equal(live.status(), "stale");
   assert.equal(live.ageSeconds(), (STALE_MS + 1) / 1_000);
 });
 
-test("a lost connection is taken up again after growing pauses, and a key frame resets them", () => {
-  for (const pause of [500, 1_000, 2_000, 4_000, 8_000, 8_000]) {
-    sockets.at(-1).onclose({ code: 1006 });
-    assert.equal(timers.at(-1).ms, pause);
+test("reconnection uses exponential backoff, which a keyframe resets", () => {
+  for (const delayMs of [500, 1_000, 2_000, 4_000, 8_000, 8_000]) {
+    sockets.at(-1).onclose({ code: CLOSE_ABNORMAL });
+    assert.equal(timers.at(-1).ms, delayMs);
     timers.at(-1).callback();
   }
   assert.equal(sockets.length, 7);
-  sockets.at(-1).say(key);
-  sockets.at(-1).onclose({ code: 1006 });
+  sockets.at(-1).receive(KEYFRAME);
+  sockets.at(-1).onclose({ code: CLOSE_ABNORMAL });
   assert.equal(timers.at(-1).ms, 500);
 });
 
-test("signed out is final", () => {
-  sockets[0].onclose({ code: 4401 });
+test("there is no reconnection after the user is signed out", () => {
+  sockets[0].onclose({ code: CLOSE_SIGNED_OUT });
   assert.equal(live.status(), "signed-out");
   assert.equal(timers.length, 0);
 });
 
-test("what is not JSON starts the connection anew", (t) => {
+test("invalid JSON causes a reconnection, and the old socket is then ignored", (t) => {
   const warn = t.mock.method(console, "warn", () => {});
-  sockets[0].say(key);
-  sockets[0].say("{oops");
+  sockets[0].receive(KEYFRAME);
+  sockets[0].receive("{oops");
   assert.equal(warn.mock.callCount(), 1);
   assert.equal(sockets[0].closed, true);
   assert.equal(sockets.length, 2);
-  sockets[0].say({ type: "frame", f: 1, events: [] });
-  assert.deepEqual(told, ["key"]);
+  sockets[0].receive({ type: "frame", f: 1, events: [] });
+  assert.deepEqual(handledFrames, ["key"]);
 });
 
-test("the site's word on another history is handed on", () => {
-  const heard = [];
-  live.handlers.history = ({ text }) => heard.push(text);
+test("the handler is called when the site reports that the bank's history has changed", () => {
+  const historyNotices = [];
+  live.handlers.history = ({ text }) => historyNotices.push(text);
   const [socket] = sockets;
-  socket.say(key);
+  socket.receive(KEYFRAME);
   live.send({ type: "seen", inc: 1, slots: { 1: 7 } });
-  socket.say({ type: "history", text: "older" });
+  socket.receive({ type: "history", text: "older" });
   assert.deepEqual(socket.sent, [{ type: "seen", inc: 1, slots: { 1: 7 } }]);
-  assert.deepEqual(heard, ["older"]);
+  assert.deepEqual(historyNotices, ["older"]);
   assert.equal(live.status(), "live");
 });

@@ -1,3 +1,11 @@
+/**
+ * The marks on the time bar, which point to notable trace events. Each mark has a class, such as "fault", "election"
+ * or "mend" (the end of a fault). `new Marks(newestMax, olderMax)` keeps the newest marks separate, and merges older
+ * ones that are close together.
+ *
+ * In an event, `k` is the kind, `q` the sequence number, `n` the reporting node, and `b` a ballot, [round, node].
+ */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
@@ -7,7 +15,7 @@ import { NORMAL_POSITION } from "../../static/js/moves.js";
 
 const event = (k, q, ts = q) => ({ k, q, ts, n: 1, b: [2, 1], leader: 1 });
 
-test("a fault and its end are marked apart; each class has a word", () => {
+test("a fault and its end get different classes, and each class has a label", () => {
   assert.equal(markOf(event("node.fail", 1)), "fault");
   assert.equal(markOf(event("link.cut", 1)), "fault");
   for (const kind of ["node.recover", "link.heal", "node.up"]) assert.equal(markOf(event(kind, 1)), "mend", kind);
@@ -15,14 +23,14 @@ test("a fault and its end are marked apart; each class has a word", () => {
   for (const kind of MARKED_KINDS) assert.ok(MARK_WORDS[markOf(event(kind, 1))], kind);
 });
 
-test("of an election only who stood and who won is marked, not each promise", () => {
+test("in an election, only the candidate's events are marked", () => {
   assert.equal(markOf({ k: "paxos.ballot", n: 2, b: [3, 1] }), "");
   assert.equal(markOf({ k: "paxos.ballot", n: 1, b: [3, 1] }), "election");
   assert.equal(markOf({ k: "paxos.leader", n: 2, b: [3, 1], leader: 1 }), "");
   assert.equal(markOf({ k: "paxos.leader", n: 1, b: [3, 1], leader: 1 }), "election");
 });
 
-test("marks stay in order and single, however they come in", () => {
+test("marks stay sorted and unique when events arrive late or twice", () => {
   const marks = new Marks();
   marks.add([event("node.fail", 5), event("tx.reply", 6), event("node.up", 7)]);
   marks.add([event("link.cut", 2), event("node.fail", 5)]);
@@ -30,63 +38,64 @@ test("marks stay in order and single, however they come in", () => {
   assert.deepEqual(marks.marks.map(({ first }) => first.q), [2, 5, 7, 9]);
 });
 
-const SECOND = 1_000_000;
+const SECOND_US = 1_000_000;
 
-test("the oldest go when there are too many that are far apart", () => {
+test("the oldest marks are dropped if there are too many and they are too far apart to merge", () => {
   const marks = new Marks(1, 3);
-  marks.add([1, 2, 3, 4, 5].map((q) => event("node.fail", q, q * 60 * SECOND)));
+  marks.add([1, 2, 3, 4, 5].map((q) => event("node.fail", q, q * 60 * SECOND_US)));
   assert.deepEqual(marks.marks.map(({ first }) => first.q), [2, 3, 4, 5]);
 });
 
-test("ten minutes of many marks keep the newest whole, thin those before, and lose none", () => {
+test("in ten minutes of dense events, older marks are merged, the newest are not, and no event is lost", () => {
   const marks = new Marks(100, 600);
   const kinds = ["node.fail", "node.up", "paxos.leader"];
-  const all = Array.from({ length: 6_000 }, (_, index) => event(kinds[index % 3], index + 1, index * SECOND / 10));
-  for (let from = 0; from < all.length; from += 50) {
-    marks.add(all.slice(from, from + 50));
+  const events = Array.from({ length: 6_000 }, (_, index) => event(kinds[index % 3], index + 1, index * SECOND_US / 10));
+  for (let from = 0; from < events.length; from += 50) {
+    marks.add(events.slice(from, from + 50));
     assert.ok(marks.marks.length <= 600 + 2 * 100);
   }
   assert.deepEqual(marks.counts, { fault: 2_000, mend: 2_000, election: 2_000 });
   assert.ok(marks.marks.slice(-100).every(({ eventCount }) => eventCount === 1));
-  assert.equal(marks.marks.at(-1).last, all.at(-1));
-  const drawn = marks.between(0, 600 * SECOND, 120);
-  assert.ok(drawn.length >= 3 * 115, `every place of every class is drawn: ${drawn.length}`);
-  assert.equal(drawn.reduce((sum, [, , stands]) => sum + stands, 0), 6_000);
+  assert.equal(marks.marks.at(-1).last, events.at(-1));
+  const drawnMarks = marks.between(0, 600 * SECOND_US, 120);
+  assert.ok(drawnMarks.length >= 3 * 115, `each class is drawn in nearly all 120 intervals: ${drawnMarks.length}`);
+  assert.equal(drawnMarks.reduce((sum, [, , eventCount]) => sum + eventCount, 0), 6_000);
 });
 
-test("what a thinned mark stands for is known already", () => {
+test("events that a merged mark already covers are not counted again", () => {
   const marks = new Marks(2);
-  const all = [1, 2, 3, 4, 5, 6].map((q) => event("node.fail", q));
-  marks.add(all);
+  const events = [1, 2, 3, 4, 5, 6].map((q) => event("node.fail", q));
+  marks.add(events);
   assert.equal(marks.marks.length, 3);
-  marks.add(all.slice(1, 3));
+  marks.add(events.slice(1, 3));
   assert.deepEqual(marks.counts, { fault: 6 });
 });
 
-test("a thinned mark is gone to from both sides", () => {
+test("navigation stops at both ends of a merged mark, in either direction", () => {
   const marks = new Marks(1);
   marks.add([event("paxos.leader", 2), event("paxos.leader", 5), event("node.fail", 7), event("node.fail", 8)]);
-  const next = (q, direction) => marks.next(q, direction, "election")?.q ?? null;
-  assert.deepEqual([next(0, 1), next(2, 1), next(5, 1)], [2, 5, null]);
-  assert.deepEqual([next(9, -1), next(5, -1), next(2, -1)], [5, 2, null]);
+  const nextElection = (q, direction) => marks.next(q, direction, "election")?.q ?? null;
+  assert.deepEqual([nextElection(0, 1), nextElection(2, 1), nextElection(5, 1)], [2, 5, null]);
+  assert.deepEqual([nextElection(9, -1), nextElection(5, -1), nextElection(2, -1)], [5, 2, null]);
 });
 
-test("what is drawn is one of each class for each place, and says how many it stands for", () => {
+test("one mark is drawn per class and interval, with the number of events that it covers", () => {
   const marks = new Marks();
-  marks.add(Array.from({ length: 1_000 }, (_, q) => event(q % 2 ? "node.fail" : "paxos.leader", q + 1, q * SECOND)));
-  const drawn = marks.between(0, 1_000 * SECOND, 10);
-  assert.ok(drawn.length >= 20 && drawn.length <= 22, `${drawn.length}`);
-  assert.equal(drawn.reduce((sum, [, , stands]) => sum + stands, 0), 1_000);
-  assert.deepEqual(marks.between(2_000 * SECOND, 3_000 * SECOND), []);
+  marks.add(Array.from({ length: 1_000 }, (_, q) => event(q % 2 ? "node.fail" : "paxos.leader", q + 1, q * SECOND_US)));
+  const drawnMarks = marks.between(0, 1_000 * SECOND_US, 10);
+  assert.ok(drawnMarks.length >= 20 && drawnMarks.length <= 22, `${drawnMarks.length}`);
+  assert.equal(drawnMarks.reduce((sum, [, , eventCount]) => sum + eventCount, 0), 1_000);
+  assert.deepEqual(marks.between(2_000 * SECOND_US, 3_000 * SECOND_US), []);
 });
 
-test("the next of a class on either side", () => {
+test("next() finds the nearest mark of a class in either direction", () => {
   const marks = new Marks();
   marks.add([event("paxos.leader", 3), event("node.fail", 5), event("paxos.ballot", 8)]);
   assert.deepEqual([marks.next(5, -1, "election").q, marks.next(5, 1, "election").q, marks.next(8, 1, "election")], [3, 8, null]);
 });
 
-test("the speed nearest to one stands where the slider begins", () => {
-  const off = (position) => Math.abs(Math.log(speedOf(position)));
-  assert.ok(off(NORMAL_POSITION) < off(NORMAL_POSITION - 1) && off(NORMAL_POSITION) < off(NORMAL_POSITION + 1));
+test("the speed slider's normal position has the speed closest to 1", () => {
+  const distanceFromNormal = (position) => Math.abs(Math.log(speedOf(position)));
+  assert.ok(distanceFromNormal(NORMAL_POSITION) < distanceFromNormal(NORMAL_POSITION - 1)
+    && distanceFromNormal(NORMAL_POSITION) < distanceFromNormal(NORMAL_POSITION + 1));
 });

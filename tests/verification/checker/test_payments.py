@@ -1,4 +1,8 @@
-"""What HTTP clients were told about money is held against the balances: each lie is refused, and named."""
+"""The checker compares the balances with the answers to REST payments, and reports each false answer.
+
+All payments go from account 0 to account 1, which both start with 100. An account's *version* counts its
+changes. As in Jepsen, an answer has the type ``ok``, ``fail`` or ``info`` (the outcome is unknown).
+"""
 
 from __future__ import annotations
 
@@ -7,113 +11,145 @@ import pytest
 
 from consensus.verification.checker.history import ACKNOWLEDGED, AccountState, Event
 from consensus.verification.checker.judge import judge
-from tests.verification.checker.histories import genesis, ok, paired
+from tests.verification.checker.histories import genesis, successful_op, to_history
 
-PAID = [(0, -7), (1, 7)]
-OTHER = [(0, -11), (1, 11)]
+PAY_7 = [(0, -7), (1, 7)]
+PAY_11 = [(0, -11), (1, 11)]
 
 
-def told(name: str, begin: int, kind: str, legs: list[tuple[int, int]], **answer: object) -> list[Event]:
+def payment(
+    name: str, begin_ns: int, answer_type: str, legs: list[tuple[int, int]], **answer_fields: object
+) -> list[Event]:
     """A payment over REST, answered ten nanoseconds after it began."""
     return [
-        Event(name, "invoke", "transfer", name, begin, legs=legs, via="rest"),
-        Event(name, kind, "transfer", name, begin + 10, **answer),  # type: ignore[arg-type]
+        Event(name, "invoke", "transfer", name, begin_ns, legs=legs, via="rest"),
+        Event(name, answer_type, "transfer", name, begin_ns + 10, **answer_fields),  # type: ignore[arg-type]
     ]
 
 
-def committed(name: str, begin: int, legs: list[tuple[int, int]], version: int, moved: int) -> list[Event]:
-    """``moved``: what has left account 0 by then."""
-    seen = {0: AccountState(version, 100 - moved), 1: AccountState(version, 100 + moved)}
-    return told(name, begin, "ok", legs, accounts=seen)
+def committed_payment(
+    name: str, begin_ns: int, legs: list[tuple[int, int]], version: int, total_paid: int
+) -> list[Event]:
+    """A payment whose answer shows both accounts at ``version``, with ``total_paid`` transferred so far."""
+    account_states = {0: AccountState(version, 100 - total_paid), 1: AccountState(version, 100 + total_paid)}
+    return payment(name, begin_ns, "ok", legs, accounts=account_states)
 
 
-def at_the_end(version: int, moved: int) -> list[Event]:
+def final_reads(version: int, total_paid: int) -> list[Event]:
+    """Reads of both accounts after all payments. They show that ``total_paid`` was transferred in all."""
     return [
-        *ok("last-0", 900, 910, [], {0: (version, 100 - moved)}),
-        *ok("last-1", 920, 930, [], {1: (version, 100 + moved)}),
+        *successful_op("last-0", 900, 910, [], {0: (version, 100 - total_paid)}),
+        *successful_op("last-1", 920, 930, [], {1: (version, 100 + total_paid)}),
     ]
 
 
-def found(events: list[Event]) -> dict[str, str]:
-    """Kind and text of each anomaly about a payment."""
-    anomalies = judge(paired([genesis(2), *events])).anomalies
-    return {a.kind: a.text for a in anomalies if a.kind in ("paid_twice", "told_aborted", "payment_lost")}
+def payment_anomalies(events: list[Event]) -> dict[str, str]:
+    """The text of each anomaly that concerns a payment, by kind of anomaly."""
+    anomalies = judge(to_history([genesis(2), *events])).anomalies
+    return {
+        anomaly.kind: anomaly.text
+        for anomaly in anomalies
+        if anomaly.kind in ("paid_twice", "told_aborted", "payment_lost")
+    }
 
 
-REFUSED = {"reason": "unavailable"}
-HONEST = {
-    "committed": [*committed("a", 10, PAID, 1, 7), *committed("b", 30, OTHER, 2, 18), *at_the_end(2, 18)],
+REFUSAL_FIELDS = {"reason": "unavailable"}
+TRUE_ANSWERS = {
+    "committed": [
+        *committed_payment("a", 10, PAY_7, 1, 7),
+        *committed_payment("b", 30, PAY_11, 2, 18),
+        *final_reads(2, 18),
+    ],
     "refused, then repeated": [
-        *told("a", 10, "fail", PAID, **REFUSED),
-        *committed("a-again", 30, PAID, 1, 7),
-        *at_the_end(1, 7),
+        *payment("a", 10, "fail", PAY_7, **REFUSAL_FIELDS),
+        *committed_payment("a-again", 30, PAY_7, 1, 7),
+        *final_reads(1, 7),
     ],
     "unanswered, and done": [
-        *told("a", 10, "info", PAID),
-        *committed("b", 30, OTHER, 2, 18),
-        *at_the_end(2, 18),
+        *payment("a", 10, "info", PAY_7),
+        *committed_payment("b", 30, PAY_11, 2, 18),
+        *final_reads(2, 18),
     ],
-    "unanswered, and not done": [*told("a", 10, "info", PAID), *at_the_end(0, 0)],
-    "acknowledged without versions": [*told("a", 10, "info", PAID, reason=ACKNOWLEDGED), *at_the_end(1, 7)],
+    "unanswered, and not done": [*payment("a", 10, "info", PAY_7), *final_reads(0, 0)],
+    "acknowledged without versions": [
+        *payment("a", 10, "info", PAY_7, reason=ACKNOWLEDGED),
+        *final_reads(1, 7),
+    ],
 }
-SPOILED = {
+# By test id: the expected kind of anomaly, and the events that contain it.
+FALSE_ANSWERS = {
     "a key that runs twice": (
         "paid_twice",
-        [*committed("a", 10, PAID, 1, 7), *committed("b", 30, OTHER, 3, 25), *at_the_end(3, 25)],
+        [
+            *committed_payment("a", 10, PAY_7, 1, 7),
+            *committed_payment("b", 30, PAY_11, 3, 25),
+            *final_reads(3, 25),
+        ],
     ),
     "nothing was done, says the answer, and the repetition pays again": (
         "paid_twice",
         [
-            *told("a", 10, "fail", PAID, **REFUSED),
-            *committed("a-again", 30, PAID, 2, 14),
-            *at_the_end(2, 14),
+            *payment("a", 10, "fail", PAY_7, **REFUSAL_FIELDS),
+            *committed_payment("a-again", 30, PAY_7, 2, 14),
+            *final_reads(2, 14),
         ],
     ),
     "aborted, says the answer": (
         "told_aborted",
-        [*told("a", 10, "fail", PAID, reason="coordinator_timeout"), *at_the_end(1, 7)],
+        [*payment("a", 10, "fail", PAY_7, reason="coordinator_timeout"), *final_reads(1, 7)],
     ),
     "committed, says the answer, and nothing has moved": (
         "payment_lost",
-        [*committed("a", 10, PAID, 1, 7), *committed("b", 30, OTHER, 1, 11), *at_the_end(1, 11)],
+        [
+            *committed_payment("a", 10, PAY_7, 1, 7),
+            *committed_payment("b", 30, PAY_11, 1, 11),
+            *final_reads(1, 11),
+        ],
     ),
     "acknowledged without versions, and nothing has moved": (
         "payment_lost",
-        [*told("a", 10, "info", PAID, reason=ACKNOWLEDGED), *at_the_end(0, 0)],
+        [*payment("a", 10, "info", PAY_7, reason=ACKNOWLEDGED), *final_reads(0, 0)],
     ),
     "paid twice beside one that was never answered": (
         "paid_twice",
-        [*told("u", 5, "info", OTHER), *committed("a", 20, PAID, 1, 7), *at_the_end(2, 14)],
+        [*payment("u", 5, "info", PAY_11), *committed_payment("a", 20, PAY_7, 1, 7), *final_reads(2, 14)],
     ),
 }
 
 
-@pytest.mark.parametrize("name", HONEST)
-def test_honest_answers_pass(name: str) -> None:
-    assert judge(paired([genesis(2), *HONEST[name]])).anomalies == []
+@pytest.mark.parametrize("name", TRUE_ANSWERS)
+def test_true_answers_pass(name: str) -> None:
+    assert judge(to_history([genesis(2), *TRUE_ANSWERS[name]])).anomalies == []
 
 
-@pytest.mark.parametrize("name", SPOILED)
-def test_a_lie_about_money_is_refused(name: str) -> None:
-    kind, events = SPOILED[name]
-    names = found(events)
-    assert set(names) == {kind}
-    assert names[kind][:2] in ("a ", "b "), "it names the payment"
+@pytest.mark.parametrize("name", FALSE_ANSWERS)
+def test_false_answer_is_reported_with_its_payment(name: str) -> None:
+    kind, events = FALSE_ANSWERS[name]
+    text_by_kind = payment_anomalies(events)
+    assert set(text_by_kind) == {kind}
+    assert text_by_kind[kind][:2] in ("a ", "b "), "the text begins with the payment's id"
 
 
-def test_a_key_that_first_says_committed_and_then_aborted_is_refused() -> None:
-    later = Event("a", "fail", "transfer", "a", 40, reason="coordinator_timeout")
-    for first in (committed("a", 10, PAID, 1, 7), told("a", 10, "info", PAID, reason=ACKNOWLEDGED)):
-        anomalies = judge(paired([genesis(2), *first, later, *at_the_end(1, 7)])).anomalies
+def test_abort_after_a_commit_of_the_same_payment_is_reported() -> None:
+    later_abort = Event("a", "fail", "transfer", "a", 40, reason="coordinator_timeout")
+    for commit_events in (
+        committed_payment("a", 10, PAY_7, 1, 7),
+        payment("a", 10, "info", PAY_7, reason=ACKNOWLEDGED),
+    ):
+        anomalies = judge(to_history([genesis(2), *commit_events, later_abort, *final_reads(1, 7)])).anomalies
         assert "doubled_acknowledgement" in {anomaly.kind for anomaly in anomalies}
 
 
-def test_transfers_of_the_client_library_are_left_to_the_other_checks() -> None:
-    _, events = SPOILED["a key that runs twice"]
-    assert found([msgspec.structs.replace(event, via="") for event in events]) == {}
+def test_payment_check_ignores_transfers_made_with_the_client_library() -> None:
+    _, events = FALSE_ANSWERS["a key that runs twice"]
+    assert payment_anomalies([msgspec.structs.replace(event, via="") for event in events]) == {}
 
 
-def test_a_read_before_the_last_answer_proves_nothing() -> None:
-    _, events = SPOILED["committed, says the answer, and nothing has moved"]
-    moved = [msgspec.structs.replace(e, t_ns=e.t_ns - 890) if e.id.startswith("last") else e for e in events]
-    assert found(sorted(moved, key=lambda event: event.t_ns)) == {}
+def test_read_before_the_last_answer_does_not_prove_a_lost_payment() -> None:
+    _, events = FALSE_ANSWERS["committed, says the answer, and nothing has moved"]
+    # Move the final reads from times 900-930 to 10-40, so that they overlap the payments.
+    shifted_events = [
+        msgspec.structs.replace(event, t_ns=event.t_ns - 890) if event.id.startswith("last") else event
+        for event in events
+    ]
+    assert payment_anomalies(sorted(shifted_events, key=lambda event: event.t_ns)) == {}

@@ -1,4 +1,4 @@
-"""The site of a throwaway bank has nothing of the site that started the run."""
+"""A verification run starts a throwaway bank, whose site must not inherit the real bank's settings."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from consensus.verification.nemesis.site import environment_of
 def test_settings_of_another_bank_do_not_reach_the_throwaway_site(tmp_path: Path) -> None:
     folder = SimpleNamespace(topology_path=tmp_path / "nodes.yaml")
     bank = SimpleNamespace(data_dir=tmp_path, folder=folder, secret="own")
-    inherited = {
+    parent_environment = {
         "PATH": "/bin",
         "DJANGO_SETTINGS_MODULE": "bankweb.settings.scaleout",
         "PAXOS_BANK_DATA": "/srv/people",
@@ -20,7 +20,7 @@ def test_settings_of_another_bank_do_not_reach_the_throwaway_site(tmp_path: Path
         "PAXOS_BANK_TOKEN": "people",
         "PAXOS_BANK_AMBIENT": "on",
     }
-    assert environment_of(bank, inherited) == {  # type: ignore[arg-type]
+    assert environment_of(bank, parent_environment) == {  # type: ignore[arg-type]
         "PATH": "/bin",
         "DJANGO_SETTINGS_MODULE": "bankweb.settings.local",
         "PAXOS_BANK_DATA": str(tmp_path),
