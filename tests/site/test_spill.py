@@ -15,7 +15,7 @@ async def test_retried_write_does_not_overwrite_a_later_change(tmp_path: Path) -
 
     def fail_while_a_change_arrives() -> None:
         del spill._connect  # restores the real method, so only this call fails
-        spill._changes.put(("transfer", b"committed"))
+        spill._queued_changes.put(("transfer", b"committed"))
         raise sqlite3.OperationalError("disk is full")
 
     spill._connect = fail_while_a_change_arrives
