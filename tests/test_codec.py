@@ -67,7 +67,7 @@ JSON_LIKE_VALUES = st.recursive(
 )
 
 
-def values_of(annotation: Any) -> st.SearchStrategy[Any]:
+def strategy_for(annotation: Any) -> st.SearchStrategy[Any]:
     """A Hypothesis strategy for values of the type ``annotation``, which is a message or a field's type."""
     simple_strategies: dict[Any, st.SearchStrategy[Any]] = {
         int: st.integers(-(2**63), 2**64 - 1),
@@ -81,18 +81,20 @@ def values_of(annotation: Any) -> st.SearchStrategy[Any]:
         return simple_strategies[annotation]
     origin, args = typing.get_origin(annotation), typing.get_args(annotation)
     if origin is list:
-        return st.lists(values_of(args[0]), max_size=4)
+        return st.lists(strategy_for(args[0]), max_size=4)
     if origin is tuple and args[1:] == (...,):
-        return st.lists(values_of(args[0]), max_size=6).map(tuple)
+        return st.lists(strategy_for(args[0]), max_size=6).map(tuple)
     if origin is dict:
-        return st.dictionaries(values_of(args[0]), values_of(args[1]), max_size=3)
+        return st.dictionaries(strategy_for(args[0]), strategy_for(args[1]), max_size=3)
     if origin in (typing.Union, types.UnionType):
-        return st.one_of([values_of(arg) for arg in args])
+        return st.one_of([strategy_for(arg) for arg in args])
     if issubclass(annotation, enum.Enum):
         return st.sampled_from(list(annotation))
     hints = typing.get_type_hints(annotation)
     fields = annotation.__struct_fields__ if issubclass(annotation, msgspec.Struct) else annotation._fields
-    return st.builds(annotation, *[st.deferred(lambda hint=hints[name]: values_of(hint)) for name in fields])
+    return st.builds(
+        annotation, *[st.deferred(lambda hint=hints[name]: strategy_for(hint)) for name in fields]
+    )
 
 
 def tag_of(kind: type[Message]) -> int:
@@ -116,20 +118,20 @@ def read_protocol_page(name: str) -> str:
 def test_every_message_survives_a_round_trip(
     kind: type[Message], data: st.DataObject, incarnation: int
 ) -> None:
-    message = data.draw(values_of(kind))
+    message = data.draw(strategy_for(kind))
     decoded_incarnation, decoded_messages = decode_frame(frame(incarnation, [encode(message)], 1))
     assert (decoded_incarnation, decoded_messages) == (incarnation, [message])
     assert type(decoded_messages[0]) is kind
 
 
 @SOME_EXAMPLES
-@given(messages=st.lists(st.one_of([values_of(kind) for kind in MESSAGE_TYPES]), max_size=5))
+@given(messages=st.lists(st.one_of([strategy_for(kind) for kind in MESSAGE_TYPES]), max_size=5))
 def test_a_frame_keeps_the_order_of_its_messages(messages: list[Message]) -> None:
     assert decode_frame(frame(3, map(encode, messages), len(messages))) == (3, messages)
 
 
 @SOME_EXAMPLES
-@given(lamport=st.integers(0, LAMPORT_MAX + 5), messages=st.lists(values_of(Hello), max_size=2))
+@given(lamport=st.integers(0, LAMPORT_MAX + 5), messages=st.lists(strategy_for(Hello), max_size=2))
 def test_frame_carries_the_senders_lamport_clock(lamport: int, messages: list[Message]) -> None:
     data = frame(3, map(encode, messages), len(messages), lamport)
     if lamport < LAMPORT_MAX:
@@ -140,7 +142,7 @@ def test_frame_carries_the_senders_lamport_clock(lamport: int, messages: list[Me
 
 
 @SOME_EXAMPLES
-@given(batch=values_of(Batch))
+@given(batch=strategy_for(Batch))
 def test_batch_survives_a_round_trip(batch: Batch) -> None:
     encoded_batch = encode_batch(batch)
     assert decode_batch(encoded_batch) == batch
@@ -177,7 +179,7 @@ def test_arbitrary_bytes_decode_or_are_refused(data: bytes) -> None:
 
 @pytest.mark.long
 @MANY_EXAMPLES
-@given(message=st.one_of([values_of(kind) for kind in MESSAGE_TYPES]), data=st.data())
+@given(message=st.one_of([strategy_for(kind) for kind in MESSAGE_TYPES]), data=st.data())
 def test_damaged_frames_decode_or_are_refused(message: Message, data: st.DataObject) -> None:
     intact_bytes = frame(1, [encode(message)], 1)
     damaged_bytes = bytearray(intact_bytes)
@@ -191,7 +193,7 @@ def test_damaged_frames_decode_or_are_refused(message: Message, data: st.DataObj
 
 
 @SOME_EXAMPLES
-@given(message=st.one_of([values_of(kind) for kind in MESSAGE_TYPES]), data=st.data())
+@given(message=st.one_of([strategy_for(kind) for kind in MESSAGE_TYPES]), data=st.data())
 def test_truncated_and_lengthened_frames_are_refused(message: Message, data: st.DataObject) -> None:
     intact_bytes = frame(1, [encode(message)], 1)
     with pytest.raises(CodecError):
@@ -201,7 +203,7 @@ def test_truncated_and_lengthened_frames_are_refused(message: Message, data: st.
 
 
 @SOME_EXAMPLES
-@given(batch=values_of(Batch), data=st.data())
+@given(batch=strategy_for(Batch), data=st.data())
 def test_damaged_batches_decode_or_are_refused(batch: Batch, data: st.DataObject) -> None:
     intact_bytes = encode_batch(batch)
     damaged_bytes = bytearray(intact_bytes)

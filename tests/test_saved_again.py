@@ -18,7 +18,7 @@ from consensus.simulation import schedule
 from consensus.simulation.schedule import Fault, ScheduleError
 from consensus.trace.checking import validate_recording
 from consensus.verification.checker.history import write
-from tests.verification.checker.histories import serial
+from tests.verification.checker.histories import random_correct_history
 
 TRACES = Path(__file__).parent / "data" / "traces"
 ENCODERS: dict[str, Callable[[str], bytes]] = {
@@ -49,7 +49,7 @@ def test_resaved_history_gets_the_same_verdict(
         return json.loads(output.out)
 
     path = tmp_path / "history.ndjson"
-    write(path, serial(Random(1), 30, 5))
+    write(path, random_correct_history(Random(1), 30, 5))
     expected, text = check_history(), path.read_text("utf-8")
     path.write_bytes(ENCODERS[file_format](text) if file_format in ENCODERS else gzip.compress(text.encode()))
     assert check_history() == expected

@@ -39,7 +39,7 @@ def run_python(*command: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-def parsed(*arguments: str) -> dict[str, Any]:
+def parse_bench_arguments(*arguments: str) -> dict[str, Any]:
     """Parse a ``manage.py bench`` command line into a dictionary of options."""
     import argparse
 
@@ -93,7 +93,7 @@ def test_floor_prints_one_json_line() -> None:
 def test_paxos_only_options_are_refused_for_other_engines(
     arguments: tuple[str, ...], expected_error: str
 ) -> None:
-    options = parsed(*arguments)
+    options = parse_bench_arguments(*arguments)
     with pytest.raises(UsageError, match=expected_error):
         bench_engines.check(options, bench_options(options))
 
@@ -120,18 +120,20 @@ def test_missing_client_library_error_says_how_to_install_it(
         "importlib.util.find_spec",
         lambda name, *args: None if name == module else real_find_spec(name, *args),
     )
-    options = parsed("--engine", engine)
+    options = parse_bench_arguments("--engine", engine)
     with pytest.raises(UsageError, match=f"^--engine {engine}: .* pip install {packages}$"):
         bench_engines.check(options, bench_options(options))
 
 
 def test_explicit_options_override_the_preset() -> None:
-    preset_options = bench_options(parsed("--preset", "high-throughput"))
+    preset_options = bench_options(parse_bench_arguments("--preset", "high-throughput"))
     assert (preset_options.transactions, preset_options.clients, preset_options.read_pct) == (50_000, 50, 0.0)
-    assert bench_options(parsed("--preset", "read-only", "--clients", "7")).clients == 7
-    timed_options = bench_options(parsed("--preset", "read-only", "--duration", "2"))
+    assert bench_options(parse_bench_arguments("--preset", "read-only", "--clients", "7")).clients == 7
+    timed_options = bench_options(parse_bench_arguments("--preset", "read-only", "--duration", "2"))
     assert (timed_options.transactions, timed_options.duration_s, timed_options.read_pct) == (0, 2.0, 100.0)
-    assert bench_options(parsed("--preset", "stress", "--rate", "0")).rate == 0, "0 means a closed loop"
+    assert bench_options(parse_bench_arguments("--preset", "stress", "--rate", "0")).rate == 0, (
+        "0 means a closed loop"
+    )
 
 
 @pytest.mark.parametrize(
@@ -147,7 +149,7 @@ def test_course_presets_have_the_expected_values(
     preset: str, transactions: int, rate: float, clients: int, cross_pct: float, read_pct: float
 ) -> None:
     """These presets come from the university course whose project the bank implements."""
-    options = bench_options(parsed("--preset", preset))
+    options = bench_options(parse_bench_arguments("--preset", preset))
     assert (options.transactions, options.rate, options.clients) == (transactions, rate, clients)
     assert (options.cross_pct, options.read_pct, options.distribution) == (cross_pct, read_pct, "uniform")
     assert options.amount_max == 10
@@ -162,20 +164,22 @@ def test_course_presets_have_the_expected_values(
 )
 def test_conflicting_options_are_refused(arguments: tuple[str, ...], match: str) -> None:
     with pytest.raises(UsageError, match=match):
-        bench_options(parsed(*arguments))
+        bench_options(parse_bench_arguments(*arguments))
 
 
 def test_floor_comparison_runs_all_loads_unless_options_define_one() -> None:
     """A load's ``share`` is its throughput target, as a fraction of the floor's throughput."""
-    assert floor_loads(parsed("--quick")) == against_floor.LOADS
-    (mixed_load,) = floor_loads(parsed("--cross-shard", "20", "--clients", "100"))
+    assert floor_loads(parse_bench_arguments("--quick")) == against_floor.LOADS
+    (mixed_load,) = floor_loads(parse_bench_arguments("--cross-shard", "20", "--clients", "100"))
     assert (mixed_load.name, mixed_load.share, mixed_load.cross_pct) == ("20 % cross", 0.9, 20.0)
-    (five_by_five_load,) = floor_loads(parsed("--clusters", "5", "--nodes", "5", "--clients", "100"))
+    (five_by_five_load,) = floor_loads(
+        parse_bench_arguments("--clusters", "5", "--nodes", "5", "--clients", "100")
+    )
     assert (five_by_five_load.share, five_by_five_load.clusters, five_by_five_load.nodes) == (0.5, 5, 5)
-    (many_connections_load,) = floor_loads(parsed("--clients", "100", "--connections", "100"))
+    (many_connections_load,) = floor_loads(parse_bench_arguments("--clients", "100", "--connections", "100"))
     assert (many_connections_load.share, many_connections_load.connections) == (None, 100)
     with pytest.raises(UsageError, match="the floor does not support --rate"):
-        floor_loads(parsed("--rate", "5"))
+        floor_loads(parse_bench_arguments("--rate", "5"))
 
 
 @pytest.mark.process
@@ -227,6 +231,6 @@ def test_the_newest_postgresql_is_chosen(monkeypatch: pytest.MonkeyPatch) -> Non
 def test_replay_keeps_an_explicit_account_count_that_equals_the_default() -> None:
     """The default is 9,000 accounts. The replayed file needs only 40."""
     trace: Any = SimpleNamespace(numbered=True, highest=40, balance=1)
-    assert bench_replay.sizes(parsed("--accounts", "9000"), trace)["accounts"] == 9_000
-    assert bench_replay.sizes(parsed(), trace)["accounts"] == 40
-    assert bench_replay.sizes(parsed(), None)["accounts"] == 9_000
+    assert bench_replay.sizes(parse_bench_arguments("--accounts", "9000"), trace)["accounts"] == 9_000
+    assert bench_replay.sizes(parse_bench_arguments(), trace)["accounts"] == 40
+    assert bench_replay.sizes(parse_bench_arguments(), None)["accounts"] == 9_000

@@ -21,7 +21,7 @@ from consensus.cli.bench_progress import JsonProgressPrinter
 from consensus.client.results import ReadValues, TxResult
 from consensus.protocol.messages.client import Submit
 from consensus.protocol.types import TxId
-from tests.benchmark.test_runner import Auditable
+from tests.benchmark.test_runner import FakeAdminReplies
 from tests.client.fake_node import SECRET, FakeBank, start_fake_bank
 from tests.waiting import until
 
@@ -30,7 +30,7 @@ from tests.waiting import until
 async def bank() -> AsyncIterator[FakeBank]:
     """Two fake clusters, led by nodes 1 and 4, that also answer the benchmark's final audit."""
     bank = await start_fake_bank(2)
-    audit_replies = Auditable()
+    audit_replies = FakeAdminReplies()
     for node in bank.nodes.values():
         node.script = audit_replies.script
     yield bank

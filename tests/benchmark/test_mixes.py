@@ -24,7 +24,7 @@ from consensus.client.routing import Directory
 from consensus.core.bank.rules import well_formed
 from consensus.protocol.messages.client import Status, Submit
 from consensus.protocol.topology_file import generate
-from tests.benchmark.test_runner import Auditable
+from tests.benchmark.test_runner import FakeAdminReplies
 from tests.client.fake_node import SECRET, FakeBank, FakeNode, start_fake_bank
 
 # The generators in these tests serve cluster 2, which has accounts 301 to 600. In SmallBank, each customer
@@ -177,7 +177,7 @@ def test_smallbank_refuses_unsuitable_banks_and_options() -> None:
 async def bank() -> AsyncIterator[FakeBank]:
     """Two fake clusters that also answer the benchmark's final audit."""
     bank = await start_fake_bank(2)
-    audit_replies = Auditable()
+    audit_replies = FakeAdminReplies()
     for node in bank.nodes.values():
         node.script = audit_replies.script
     yield bank
@@ -201,7 +201,7 @@ async def test_each_kind_of_operation_is_counted(bank: FakeBank) -> None:
 
 async def test_operation_is_retried_after_a_failed_condition(bank: FakeBank) -> None:
     """The fake leader fails the first two attempts to amalgamate an account, as if it had changed."""
-    audit_replies = Auditable()
+    audit_replies = FakeAdminReplies()
     attempts_by_account: Counter[int] = Counter()
 
     def script(node: FakeNode, message: Any) -> list[Any] | None:
@@ -226,7 +226,7 @@ async def test_operation_is_retried_after_a_failed_condition(bank: FakeBank) -> 
 
 async def test_balance_is_read_when_a_customers_accounts_are_in_two_clusters(bank: FakeBank) -> None:
     """A read covers only one cluster, so the client gets both balances by a transaction with zero deltas."""
-    audit_replies = Auditable()
+    audit_replies = FakeAdminReplies()
     submitted_legs: list[tuple[int, ...]] = []
 
     def script(node: FakeNode, message: Any) -> list[Any] | None:

@@ -9,7 +9,7 @@ from consensus.benchmark.generator import LoadError
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.parameters import PARAMETERS, Parameter
 from consensus.benchmark.words import format_value
-from tests.benchmark.test_command import parsed
+from tests.benchmark.test_command import parse_bench_arguments
 
 # A numeric parameter's `least` and `most` are its inclusive bounds.
 NUMERIC_PARAMETERS = [parameter for parameter in PARAMETERS if parameter.is_number]
@@ -58,7 +58,7 @@ def test_command_and_rest_both_accept_a_duration_of_one_day() -> None:
     from bankweb.benchmarks.api import parameters_of
 
     assert parameters_of({"duration": 86_400}) == {"duration": 86_400.0}
-    assert parsed("--duration", "86400")["duration"] == 86_400
+    assert parse_bench_arguments("--duration", "86400")["duration"] == 86_400
 
 
 @pytest.mark.parametrize(

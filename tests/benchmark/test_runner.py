@@ -29,7 +29,7 @@ from consensus.protocol.types import TxId
 from tests.client.fake_node import SECRET, FakeBank, FakeNode, start_fake_bank
 
 
-class Auditable:
+class FakeAdminReplies:
     """Answers admin commands on behalf of the fake nodes. Tests change the attributes to fake a defect.
 
     A *cut* is the consistent snapshot of all clusters in which an audit adds up the balances.
@@ -76,15 +76,17 @@ async def bank() -> AsyncIterator[FakeBank]:
 
 
 @pytest.fixture
-def admin_replies(bank: FakeBank) -> Auditable:
+def admin_replies(bank: FakeBank) -> FakeAdminReplies:
     """Make every node of the fake bank answer admin commands."""
-    replies = Auditable()
+    replies = FakeAdminReplies()
     for node in bank.nodes.values():
         node.script = replies.script
     return replies
 
 
-async def test_each_client_has_one_operation_in_flight(bank: FakeBank, admin_replies: Auditable) -> None:
+async def test_each_client_has_one_operation_in_flight(
+    bank: FakeBank, admin_replies: FakeAdminReplies
+) -> None:
     result = await run_bench(bank.topology, SECRET, BenchOptions(clients=10, transactions=500, warmup_s=0.0))
     assert (result["committed"], result["unknown"]) == (500, 0)
     assert (result["conserved"], result["replicas_agree"]) == (True, True)
@@ -125,7 +127,9 @@ async def test_cancelled_load_starts_no_more_operations() -> None:
     assert [len(connection.callbacks) for connection in connections] == [1, 1]
 
 
-async def test_each_client_can_have_a_separate_socket(bank: FakeBank, admin_replies: Auditable) -> None:
+async def test_each_client_can_have_a_separate_socket(
+    bank: FakeBank, admin_replies: FakeAdminReplies
+) -> None:
     await run_bench(
         bank.topology, SECRET, BenchOptions(clients=6, connections=6, transactions=60, warmup_s=0.0)
     )
@@ -134,7 +138,9 @@ async def test_each_client_can_have_a_separate_socket(bank: FakeBank, admin_repl
     assert max(len(submit.items) for submit in bank.nodes[1].submits()) == 1
 
 
-async def test_read_only_load_submits_no_transactions(bank: FakeBank, admin_replies: Auditable) -> None:
+async def test_read_only_load_submits_no_transactions(
+    bank: FakeBank, admin_replies: FakeAdminReplies
+) -> None:
     options = BenchOptions(clients=4, duration_s=0.1, warmup_s=0.05, read_pct=100)
     result = await run_bench(bank.topology, SECRET, options)
     assert result["reads"] > 0
@@ -143,7 +149,9 @@ async def test_read_only_load_submits_no_transactions(bank: FakeBank, admin_repl
     assert any(isinstance(message, Read) for message in bank.nodes[1].heard)
 
 
-async def test_audit_adds_up_the_totals_of_all_clusters(bank: FakeBank, admin_replies: Auditable) -> None:
+async def test_audit_adds_up_the_totals_of_all_clusters(
+    bank: FakeBank, admin_replies: FakeAdminReplies
+) -> None:
     admin_replies.cut_total_by_cluster = {1: 900, 2: 1_100}
     async with AdminClient(bank.topology, SECRET) as admin_client:
         audit_result = await audit(admin_client)
@@ -154,7 +162,9 @@ async def test_audit_adds_up_the_totals_of_all_clusters(bank: FakeBank, admin_re
     assert (audit_result["audit"]["total"], audit_result["audit"]["expected_total"]) == (1_999, 2_000)
 
 
-async def test_audit_detects_replicas_with_different_totals(bank: FakeBank, admin_replies: Auditable) -> None:
+async def test_audit_detects_replicas_with_different_totals(
+    bank: FakeBank, admin_replies: FakeAdminReplies
+) -> None:
     admin_replies.total_by_node[5] = 999
     async with AdminClient(bank.topology, SECRET) as admin_client:
         audit_result = await audit(admin_client)
@@ -162,7 +172,7 @@ async def test_audit_detects_replicas_with_different_totals(bank: FakeBank, admi
     assert audit_result["audit"]["clusters"][1]["totals"] == [1000, 999, 1000]
 
 
-async def test_audit_fails_if_a_cluster_is_down(bank: FakeBank, admin_replies: Auditable) -> None:
+async def test_audit_fails_if_a_cluster_is_down(bank: FakeBank, admin_replies: FakeAdminReplies) -> None:
     for member in (4, 5, 6):
         await bank.nodes[member].stop()
     async with AdminClient(bank.topology, SECRET) as admin_client:
@@ -171,7 +181,9 @@ async def test_audit_fails_if_a_cluster_is_down(bank: FakeBank, admin_replies: A
     assert "cluster 2" in audit_result["audit"]["error"]
 
 
-async def test_audit_detects_replicas_with_different_hashes(bank: FakeBank, admin_replies: Auditable) -> None:
+async def test_audit_detects_replicas_with_different_hashes(
+    bank: FakeBank, admin_replies: FakeAdminReplies
+) -> None:
     admin_replies.hash_by_node[3] = "bb"
     async with AdminClient(bank.topology, SECRET) as admin_client:
         audit_result = await audit(admin_client)
@@ -179,7 +191,7 @@ async def test_audit_detects_replicas_with_different_hashes(bank: FakeBank, admi
 
 
 async def test_audit_fails_if_replicas_never_reach_the_same_slot(
-    bank: FakeBank, admin_replies: Auditable
+    bank: FakeBank, admin_replies: FakeAdminReplies
 ) -> None:
     admin_replies.applied_slot_by_node[2] = 4
     async with AdminClient(bank.topology, SECRET) as admin_client:
@@ -194,7 +206,7 @@ class AbortingLeaders:
     (payer, -amount, payee, amount).
     """
 
-    def __init__(self, admin_replies: Auditable, aborts_per_transfer: int, reason: Status) -> None:
+    def __init__(self, admin_replies: FakeAdminReplies, aborts_per_transfer: int, reason: Status) -> None:
         self.admin_replies = admin_replies
         self.aborts_per_transfer = aborts_per_transfer
         self.reason = reason
@@ -213,7 +225,10 @@ class AbortingLeaders:
 
 
 def make_leaders_abort(
-    bank: FakeBank, admin_replies: Auditable, aborts_per_transfer: int, reason: Status = Status.LOCK_CONFLICT
+    bank: FakeBank,
+    admin_replies: FakeAdminReplies,
+    aborts_per_transfer: int,
+    reason: Status = Status.LOCK_CONFLICT,
 ) -> AbortingLeaders:
     leaders = AbortingLeaders(admin_replies, aborts_per_transfer, reason)
     for node in bank.nodes.values():
@@ -222,7 +237,7 @@ def make_leaders_abort(
 
 
 async def test_lock_conflicts_are_retried_with_the_original_age(
-    bank: FakeBank, admin_replies: Auditable
+    bank: FakeBank, admin_replies: FakeAdminReplies
 ) -> None:
     leaders = make_leaders_abort(bank, admin_replies, aborts_per_transfer=2)
     result = await run_bench(
@@ -237,7 +252,7 @@ async def test_lock_conflicts_are_retried_with_the_original_age(
         assert second_age == third_age > 1_000_000_000_000_000, "a retry's age is a timestamp in µs"
 
 
-async def test_retries_stop_at_the_limit(bank: FakeBank, admin_replies: Auditable) -> None:
+async def test_retries_stop_at_the_limit(bank: FakeBank, admin_replies: FakeAdminReplies) -> None:
     leaders = make_leaders_abort(bank, admin_replies, aborts_per_transfer=100, reason=Status.LOCK_TIMEOUT)
     options = BenchOptions(clients=1, transactions=2, warmup_s=0.0, retries=3, amount_max=10**6)
     result = await run_bench(bank.topology, SECRET, options)
@@ -246,7 +261,7 @@ async def test_retries_stop_at_the_limit(bank: FakeBank, admin_replies: Auditabl
     assert max(map(len, leaders.ages_by_legs.values())) == 4
 
 
-async def test_insufficient_funds_are_not_retried(bank: FakeBank, admin_replies: Auditable) -> None:
+async def test_insufficient_funds_are_not_retried(bank: FakeBank, admin_replies: FakeAdminReplies) -> None:
     make_leaders_abort(bank, admin_replies, aborts_per_transfer=100, reason=Status.INSUFFICIENT_FUNDS)
     result = await run_bench(bank.topology, SECRET, BenchOptions(clients=1, transactions=3, warmup_s=0.0))
     assert (result["aborted"], result["attempts"]) == ({"insufficient_funds": 3}, 3)
@@ -254,7 +269,7 @@ async def test_insufficient_funds_are_not_retried(bank: FakeBank, admin_replies:
 
 
 async def test_open_loop_measures_latency_from_the_scheduled_time(
-    bank: FakeBank, admin_replies: Auditable
+    bank: FakeBank, admin_replies: FakeAdminReplies
 ) -> None:
     options = BenchOptions(clients=1, transactions=200, warmup_s=0.0, rate=1_000_000.0, arrivals="constant")
     result = await run_bench(bank.topology, SECRET, options)
@@ -265,7 +280,7 @@ async def test_open_loop_measures_latency_from_the_scheduled_time(
 
 
 async def test_replay_sends_the_transfers_in_the_file(
-    bank: FakeBank, admin_replies: Auditable, tmp_path: Path
+    bank: FakeBank, admin_replies: FakeAdminReplies, tmp_path: Path
 ) -> None:
     file = tmp_path / "transfers.csv"
     file.write_text("time,from,to,amount\n0,1,2,5\n0.01,150,160,6\n0.02,3,170,7\n")
@@ -280,7 +295,7 @@ async def test_replay_sends_the_transfers_in_the_file(
 
 
 async def test_idle_time_does_not_count_as_time_without_success(
-    bank: FakeBank, admin_replies: Auditable, tmp_path: Path
+    bank: FakeBank, admin_replies: FakeAdminReplies, tmp_path: Path
 ) -> None:
     file = tmp_path / "transfers.csv"
     file.write_text("time,from,to,amount\n0,1,2,5\n0.3,1,2,5\n")

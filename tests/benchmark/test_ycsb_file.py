@@ -14,7 +14,7 @@ from consensus.benchmark.ycsb import Ycsb
 from consensus.benchmark.ycsb_file import read_workload
 from consensus.cli.bench_command import bench_options, with_workload
 from consensus.protocol.topology_file import generate
-from tests.benchmark.test_command import parsed
+from tests.benchmark.test_command import parse_bench_arguments
 
 WORKLOAD_TEXT = """# Mostly reads
 recordcount=600
@@ -33,7 +33,7 @@ def parse_workload(folder: Path, text: str | bytes, *arguments: str) -> tuple[di
     """Pass ``text`` as a ``--workload`` file. Return the command's options, as a dict and as BenchOptions."""
     file = folder / "workloadx"
     file.write_bytes(text if isinstance(text, bytes) else text.encode())
-    cli_options = with_workload(parsed("--workload", str(file), *arguments))
+    cli_options = with_workload(parse_bench_arguments("--workload", str(file), *arguments))
     return cli_options, bench_options(cli_options)
 
 

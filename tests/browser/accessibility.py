@@ -6,13 +6,13 @@ import os
 
 from playwright.sync_api import Page
 
-from tests.browser.controls import FOLDER
+from tests.browser.controls import REPORT_FOLDER_VARIABLE
 
 WIDE_VIEWPORT = {"width": 1280, "height": 900}
 NARROW_VIEWPORT = {"width": 390, "height": 844}
 COLOUR_RULES = ("color-contrast", "link-in-text-block")
 """The only rules of axe-core whose result depends on the theme."""
-IS_FULL_RUN = FOLDER in os.environ
+IS_FULL_RUN = REPORT_FOLDER_VARIABLE in os.environ
 """True under ``make controls``, which sets this environment variable."""
 
 

@@ -56,7 +56,7 @@ With these timeouts, a node that is only waiting for a CPU core is not mistaken 
 """
 
 
-def patient(path: Path, accounts: int = 9_000, balance: int = 10) -> tuple[str, str]:
+def write_long_timeout_config(path: Path, accounts: int = 9_000, balance: int = 10) -> tuple[str, str]:
     """Write a topology with ``LONG_TIMEOUTS`` to ``path``, and return the runbank options that load it."""
     topology = with_ports(generate(accounts=accounts, balance=balance), ports.free_ports(9))
     path.write_text(dump(msgspec.structs.replace(topology, timings=LONG_TIMEOUTS)), encoding="utf-8")

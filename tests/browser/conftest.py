@@ -14,13 +14,13 @@ from urllib.parse import urlsplit
 import pytest
 from playwright.sync_api import Browser, BrowserContext, Page, expect
 
-from tests.browser.bank import ROOT, chromium, patient, running_bank
-from tests.browser.controls import Controls
+from tests.browser.bank import ROOT, chromium, running_bank, write_long_timeout_config
+from tests.browser.controls import ControlTracker
 
 AXE_PATH = ROOT / "node_modules" / "axe-core" / "axe.min.js"
 WAIT_MS = 15_000
 expect.set_options(timeout=WAIT_MS)
-CONTROL_TRACKER = Controls()
+CONTROL_TRACKER = ControlTracker()
 HAS_FAILED_KEY = pytest.StashKey[bool]()
 
 
@@ -61,7 +61,7 @@ def site(data_folder: Path) -> Iterator[str]:
     if existing_url:
         yield existing_url
         return
-    with running_bank(data_folder, *patient(data_folder.with_suffix(".yaml"))) as url:
+    with running_bank(data_folder, *write_long_timeout_config(data_folder.with_suffix(".yaml"))) as url:
         yield url
 
 
@@ -91,7 +91,7 @@ class Visitor:
         url_parts = urlsplit(site)
         self.origin = f"{url_parts.scheme}://{url_parts.netloc}"
         # Script errors, console errors and warnings, and requests to other origins.
-        self.faults: list[str] = []
+        self.page_problems: list[str] = []
         self._context_key = repr((self.origin, sorted(options.items())))
         idle_contexts = _idle_contexts_by_key.setdefault(self._context_key, [])
         self.context = idle_contexts.pop() if idle_contexts else self._new_context(browser, options)
@@ -115,11 +115,11 @@ class Visitor:
         session.detach()
 
     def _record_page_problems(self, page: Page) -> None:
-        page.on("pageerror", lambda error: self.faults.append(f"script error: {error}"))
+        page.on("pageerror", lambda error: self.page_problems.append(f"script error: {error}"))
         page.on(
             "console",
             lambda message: (
-                self.faults.append(f"{message.type}: {message.text}")
+                self.page_problems.append(f"{message.type}: {message.text}")
                 if message.type in ("error", "warning")
                 else None
             ),
@@ -129,19 +129,19 @@ class Visitor:
 
     def _check_origin(self, url: str) -> None:
         if not url.startswith((self.origin + "/", "data:", "blob:")):
-            self.faults.append(f"off-origin request: {url}")
+            self.page_problems.append(f"off-origin request: {url}")
 
     def sign_in(self) -> Page:
         """Sign in by opening the site's URL with the token, as a user would."""
         self.page.goto(self.site)
         return self.page
 
-    def enter(self) -> None:
+    def sign_in_without_page(self) -> None:
         """Sign in without loading a page, so that the first page loaded is the one that the test opens."""
         response = self.context.request.get(self.site, max_redirects=0)
         assert response.status == 302, response.text()
 
-    def live(self, path: str = "/") -> Page:
+    def open_live_page(self, path: str = "/") -> Page:
         """Open a page and wait until it receives live updates. The visitor must already be signed in."""
         self.page.goto(path)
         self.page.locator("#live[data-link=live]").wait_for()
@@ -185,13 +185,13 @@ def visit(request: pytest.FixtureRequest, browser: Browser, site: str) -> Iterat
         }
         visitor = Visitor(browser, site, **options)
         visitors.append(visitor)
-        visitor.enter()
+        visitor.sign_in_without_page()
         return visitor
 
     yield make_visitor
     if request.node.stash.get(HAS_FAILED_KEY, False):
         visitors[0].heal()
-    page_problems = [problem for visitor in visitors for problem in visitor.faults]
+    page_problems = [problem for visitor in visitors for problem in visitor.page_problems]
     for visitor in visitors:
         visitor.close()
     assert page_problems == []

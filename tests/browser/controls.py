@@ -14,15 +14,15 @@ from pathlib import Path
 from playwright.sync_api import BrowserContext
 
 SCRIPT_PATH = Path(__file__).with_name("controls.js")
-FOLDER = "BROWSER_CONTROLS"
+REPORT_FOLDER_VARIABLE = "BROWSER_CONTROLS"
 """The environment variable that names the folder for the reports. If it is unset, nothing is recorded."""
 
 
-class Controls:
+class ControlTracker:
     """The controls that this process has seen and used. ``controls.js`` gives each control its key."""
 
     def __init__(self) -> None:
-        self.folder = os.environ.get(FOLDER)
+        self.folder = os.environ.get(REPORT_FOLDER_VARIABLE)
         self.keys_by_status: dict[str, set[str]] = {"seen": set(), "used": set()}
 
     def watch(self, context: BrowserContext) -> None:

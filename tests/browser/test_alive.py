@@ -13,13 +13,13 @@ from playwright.sync_api import expect
 
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.test_consensus import act
+from tests.browser.test_consensus import api_post
 
 Visit = Callable[..., Visitor]
 
 
 def test_ambient_traffic_is_labelled_and_has_a_switch(visit: Visit) -> None:
-    page = visit().live()
+    page = visit().open_live_page()
     switch = page.get_by_role("switch", name="Ambient traffic")
     expect(switch).to_have_attribute("aria-checked", "false")
     switch.click()
@@ -40,7 +40,7 @@ def test_ambient_traffic_is_labelled_and_has_a_switch(visit: Visit) -> None:
 def test_scenario_runs_on_the_live_bank_with_nodes_in_view_and_can_be_replayed(
     visit: Visit, axe: str
 ) -> None:
-    page = visit().live()
+    page = visit().open_live_page()
     page.get_by_role("link", name="A node misses a transfer", exact=True).click()
     expect(page.get_by_text("The bank is reset first")).to_be_visible()
     page.get_by_role("button", name="Start on the live bank").click()
@@ -81,7 +81,7 @@ def test_scenario_runs_on_the_live_bank_with_nodes_in_view_and_can_be_replayed(
 
 def test_why_dialog_has_detail_levels_and_tooltips_and_survives_a_failover(visit: Visit, axe: str) -> None:
     visitor = visit()
-    page = visitor.live()
+    page = visitor.open_live_page()
     leader = page.locator(".node[data-lead]").first
     leader_id = leader.get_attribute("data-node")
     leader.click()
@@ -92,7 +92,7 @@ def test_why_dialog_has_detail_levels_and_tooltips_and_survives_a_failover(visit
     )
     reasons = dialog.locator("[data-why-links] li")
     expect(reasons.first).to_contain_text(f"n{leader_id} leads cluster")
-    act(visitor, f"/api/nodes/{leader_id}/fail/")
+    api_post(visitor, f"/api/nodes/{leader_id}/fail/")
     expect(page.locator(f".node[data-node='{leader_id}'][data-lead]")).to_have_count(0)
     dialog.get_by_label("Explain").select_option("paper")
     expect(reasons.first).to_contain_text("[Lamport, Paxos Made Simple")

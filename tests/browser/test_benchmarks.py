@@ -14,8 +14,8 @@ from playwright.sync_api import Locator, Page, expect
 from consensus.benchmark.engines import ETCD, POSTGRES
 from consensus.benchmark.engines.missing import missing_engines
 from tests.browser.conftest import Visitor
-from tests.browser.test_consensus import ask
-from tests.browser.test_frame import COPIES, pasted, toggled
+from tests.browser.test_consensus import api_get
+from tests.browser.test_frame import CLIPBOARD_PERMISSIONS, check_legend_toggles, read_clipboard
 
 pytestmark = pytest.mark.controls
 Visit = Callable[..., Visitor]
@@ -46,10 +46,10 @@ SELECT_FIELDS = {
 }
 OTHER_ENGINES = [engine for engine in (POSTGRES, ETCD) if engine not in missing_engines()]
 """The other databases that are installed on this machine. The form offers only these."""
-SMALL = {"Clusters": 1, "Nodes in each": 1, "Accounts": 60}
+SMALL_BANK_FIELDS = {"Clusters": 1, "Nodes in each": 1, "Accounts": 60}
 
 
-def form(page: Page, **value_by_label: object) -> None:
+def fill_benchmark_form(page: Page, **value_by_label: object) -> None:
     """Open the form, with no preset, and fill fields by their labels."""
     page.goto("/benchmarks/")
     page.get_by_text("All parameters").click()
@@ -58,7 +58,7 @@ def form(page: Page, **value_by_label: object) -> None:
         page.get_by_label(label, exact=True).fill(str(value))
 
 
-def run(page: Page) -> str:
+def submit_benchmark_form(page: Page) -> str:
     """Submit the form, and return the URL of the new run's page."""
     page.get_by_role("button", name="Run", exact=True).click()
     expect(page.get_by_role("heading", level=1)).to_have_text(re.compile(r"Benchmark \d+"))
@@ -72,11 +72,11 @@ def wait_for_result(page: Page) -> Locator:
     return state_panel
 
 
-def parameters(visitor: Visitor) -> dict[str, Any]:
+def fetch_run_parameters(visitor: Visitor) -> dict[str, Any]:
     """The parameters of the displayed run, fetched from the REST API."""
     id_match = re.search(r"/benchmarks/(\d+)/", visitor.page.url)
     assert id_match is not None
-    return dict(ask(visitor, f"/api/benchmarks/{id_match[1]}/")["parameters"])
+    return dict(api_get(visitor, f"/api/benchmarks/{id_match[1]}/")["parameters"])
 
 
 def download_bytes(page: Page, path: Path, control: Locator) -> bytes:
@@ -88,15 +88,15 @@ def download_bytes(page: Page, path: Path, control: Locator) -> bytes:
 
 
 def test_every_form_field_reaches_the_run_and_results_can_be_downloaded(visit: Visit, tmp_path: Path) -> None:
-    visitor = visit(permissions=COPIES)
-    page = visitor.live()
-    form(page, **{label: value for label, (_, value) in TYPED_FIELDS.items()})
+    visitor = visit(permissions=CLIPBOARD_PERMISSIONS)
+    page = visitor.open_live_page()
+    fill_benchmark_form(page, **{label: value for label, (_, value) in TYPED_FIELDS.items()})
     for label, (_, value) in SELECT_FIELDS.items():
         page.get_by_label(label, exact=True).select_option(value)
     page.get_by_label("Name").fill("every field")
-    run(page)
+    submit_benchmark_form(page)
     expect(page.locator(".page-head")).to_contain_text("every field")
-    assert parameters(visitor) == dict((*TYPED_FIELDS.values(), *SELECT_FIELDS.values()))
+    assert fetch_run_parameters(visitor) == dict((*TYPED_FIELDS.values(), *SELECT_FIELDS.values()))
 
     page.get_by_text("Run it from a shell or a program").click()
     for name, expected_text in (
@@ -107,7 +107,7 @@ def test_every_form_field_reaches_the_run_and_results_can_be_downloaded(visit: V
         snippet = page.locator("figure.snippet").filter(has=page.get_by_text(name, exact=True))
         snippet.get_by_role("button").click()
         expect(page.get_by_role("button", name="Copied").last).to_be_visible()
-        assert expected_text in pasted(page)
+        assert expected_text in read_clipboard(page)
     state_panel = wait_for_result(page)
     file = tmp_path / "kept"
     csv_bytes = download_bytes(page, file, state_panel.get_by_role("link", name="CSV"))
@@ -122,21 +122,23 @@ def test_every_form_field_reaches_the_run_and_results_can_be_downloaded(visit: V
         chart.focus()
         page.keyboard.press("Home")
         expect(chart).to_have_attribute("aria-label", re.compile(r" at [\d.]+ s: "))
-        toggled(chart, line_count)
+        check_legend_toggles(chart, line_count)
         page.locator("h1").click()
         expect(chart.locator(".u-series:last-child .u-value")).to_have_text(re.compile(r"\d"))
 
 
 def test_compare_page_overlays_the_curves_of_runs(visit: Visit, tmp_path: Path) -> None:
     visitor = visit()
-    page = visitor.live()
+    page = visitor.open_live_page()
     for name, has_sweep in (("a curve", True), ("a short one", False)):
-        form(page, **SMALL, **{"Clients": 4, "Seconds": 0.5, "Warm-up, seconds": 0, "Reads, %": 10})
+        fill_benchmark_form(
+            page, **SMALL_BANK_FIELDS, **{"Clients": 4, "Seconds": 0.5, "Warm-up, seconds": 0, "Reads, %": 10}
+        )
         page.get_by_label("Name").fill(name)
         if has_sweep:
             page.get_by_label("Then sweep the rate, for a curve").check()
-        last_run_url = run(page)
-        assert parameters(visitor)["read_only"] == 10.0
+        last_run_url = submit_benchmark_form(page)
+        assert fetch_run_parameters(visitor)["read_only"] == 10.0
         if has_sweep:
             progress_pattern = re.compile(r"Step \d of 7, [\d,.]+ a second are asked for")
             expect(page.locator("#bench-state")).to_contain_text(progress_pattern, timeout=RUN_TIMEOUT_MS)
@@ -171,32 +173,32 @@ def test_compare_page_overlays_the_curves_of_runs(visit: Visit, tmp_path: Path) 
 @pytest.mark.skipif(not OTHER_ENGINES, reason=" ".join(missing_engines().values()))
 def test_benchmark_runs_on_another_database_and_on_the_live_bank(visit: Visit) -> None:
     visitor = visit()
-    page = visitor.live()
-    form(page, **{"Seconds": 60, **SMALL})
+    page = visitor.open_live_page()
+    fill_benchmark_form(page, **{"Seconds": 60, **SMALL_BANK_FIELDS})
     page.get_by_label("On", exact=True).select_option(OTHER_ENGINES[0])
-    other_engine_run_url = run(page)
-    assert parameters(visitor)["engine"] == OTHER_ENGINES[0]
+    other_engine_run_url = submit_benchmark_form(page)
+    assert fetch_run_parameters(visitor)["engine"] == OTHER_ENGINES[0]
     page.get_by_role("button", name="Cancel").click()
     expect(page.locator("#bench-state")).to_contain_text("cancelled", timeout=RUN_TIMEOUT_MS)
     page.get_by_role("link", name="The same load on the other system").click()
     expect(page).not_to_have_url(other_engine_run_url)
-    assert "engine" not in parameters(visitor)
+    assert "engine" not in fetch_run_parameters(visitor)
     page.get_by_role("button", name="Cancel").click()
     expect(page.locator("#bench-state")).to_contain_text("cancelled", timeout=RUN_TIMEOUT_MS)
     page.get_by_role("link", name="Compare both").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("Compare benchmarks")
 
     # "shown" selects the live bank, which the site displays. A second run on it has to wait.
-    form(page, Seconds=60, Clients=4)
+    fill_benchmark_form(page, Seconds=60, Clients=4)
     page.get_by_label("Bank", exact=True).select_option("shown")
-    live_run_url = run(page)
+    live_run_url = submit_benchmark_form(page)
     experiment_banner = page.get_by_role("region", name="Experiment on this bank")
     page.goto("/")
     experiment_banner.get_by_role("link").click()
     expect(page).to_have_url(live_run_url)
-    form(page, Seconds=60, Clients=4)
+    fill_benchmark_form(page, Seconds=60, Clients=4)
     page.get_by_label("Bank", exact=True).select_option("shown")
-    queued_run_url = run(page)
+    queued_run_url = submit_benchmark_form(page)
     page.get_by_text("waits for the live bank").get_by_role("link").click()
     expect(page).to_have_url(live_run_url)
     for run_url in (queued_run_url, live_run_url):
@@ -215,8 +217,8 @@ def choose_replay_file(page: Page, name: str, text: str) -> None:
 
 def test_uploaded_file_is_previewed_and_replayed(visit: Visit) -> None:
     visitor = visit()
-    page = visitor.live()
-    form(page, **SMALL, **{"Warm-up, seconds": 0})
+    page = visitor.open_live_page()
+    fill_benchmark_form(page, **SMALL_BANK_FIELDS, **{"Warm-up, seconds": 0})
     choose_replay_file(
         page, "workloada", "recordcount=70\noperationcount=900\nreadproportion=1\nupdateproportion=0\n"
     )
@@ -235,8 +237,8 @@ def test_uploaded_file_is_previewed_and_replayed(visit: Visit) -> None:
     page.get_by_label("Its decimal mark").select_option("point")
     page.get_by_label("Speed of the replay").fill("100")
     expect(page.locator("#plan")).to_contain_text("at speed 100")
-    run(page)
+    submit_benchmark_form(page)
     state_panel = wait_for_result(page)
     expect(state_panel.locator(".facts div").filter(has_text="Committed")).to_contain_text("2")
-    run_parameters = parameters(visitor)
+    run_parameters = fetch_run_parameters(visitor)
     assert (run_parameters["columns"], run_parameters["speed"]) == ("from=a,to=b,amount=sum,time=when", 100.0)

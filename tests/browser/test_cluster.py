@@ -9,9 +9,9 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.browser.conftest import Visitor
-from tests.browser.test_consensus import act, another_leader, headers
-from tests.browser.test_frame import toggled
-from tests.browser.test_transfer import fill
+from tests.browser.test_consensus import api_post, auth_headers, force_election
+from tests.browser.test_frame import check_legend_toggles
+from tests.browser.test_transfer import fill_transfer_form
 
 pytestmark = pytest.mark.controls
 Visit = Callable[..., Visitor]
@@ -20,7 +20,7 @@ PAUSE_NODES_JS = """([nodes, headers]) => Promise.all(nodes.map((node) =>
 
 
 def test_link_dialog_adds_delay_and_loss_and_healing_removes_them(visit: Visit) -> None:
-    page = visit().live()
+    page = visit().open_live_page()
     fault_list = page.locator("#faults")
     break_link_button = page.get_by_role("button", name="Break a link")
     dialog = page.get_by_role("dialog", name="A link between nodes")
@@ -47,7 +47,7 @@ def test_link_dialog_adds_delay_and_loss_and_healing_removes_them(visit: Visit) 
 
 
 def test_node_drawer_fails_and_recovers_its_node_and_can_be_closed(visit: Visit) -> None:
-    page = visit().live("/#node-8")
+    page = visit().open_live_page("/#node-8")
     drawer = page.locator("#node-8")
     drawer.get_by_role("button", name="Fail").click()
     expect(page.locator("[data-node='8']")).to_have_attribute("data-state", "failed")
@@ -62,10 +62,10 @@ def test_node_drawer_fails_and_recovers_its_node_and_can_be_closed(visit: Visit)
 
 def test_feed_follows_the_selected_filter_and_explanation_level(visit: Visit) -> None:
     visitor = visit()
-    page = visitor.live()
-    another_leader(visitor, 2)
+    page = visitor.open_live_page()
+    force_election(visitor, 2)
     feed_rows = page.locator("[data-feed-list] > li")
-    fill(page, "321", "322", "999999")
+    fill_transfer_form(page, "321", "322", "999999")
     page.get_by_role("button", name="Send transfer").click()
     page.locator("[data-result=aborted]").wait_for()
     page.get_by_role("button", name="Transfers").click()
@@ -104,15 +104,15 @@ def test_feed_follows_the_selected_filter_and_explanation_level(visit: Visit) ->
 
 
 def test_chart_legends_hide_and_show_lines(visit: Visit) -> None:
-    page = visit().live()
+    page = visit().open_live_page()
     for name in ("throughput", "latency"):
-        toggled(page.locator(f"[data-chart={name}]"), lines=2)
+        check_legend_toggles(page.locator(f"[data-chart={name}]"), lines=2)
 
 
 def test_locks_are_explained_and_an_unknown_outcome_can_be_queried_again(visit: Visit) -> None:
     visitor = visit()
-    page = visitor.live()
-    transfer = act(visitor, "/api/transactions/", sender=325, receiver=3325, amount=1)
+    page = visitor.open_live_page()
+    transfer = api_post(visitor, "/api/transactions/", sender=325, receiver=3325, amount=1)
     # A real lock lasts only milliseconds, so the node's list of locks is faked. Everything else is real.
     lock = {"account": 3325, "tx": transfer["id"], "coordinator": 1}
     page.route("**/api/nodes/5/locks/", lambda route: route.fulfill(json={"node": 5, "locks": [lock]}))
@@ -127,12 +127,12 @@ def test_locks_are_explained_and_an_unknown_outcome_can_be_queried_again(visit: 
     # Pause all nodes of a cluster, so that the outcome of a transfer is unknown until they resume.
     # They must pause simultaneously. Otherwise, the remaining nodes would start an election, and there would
     # be no leader to send the transfer to.
-    assert page.evaluate(PAUSE_NODES_JS, [[7, 8, 9], headers(visitor)]) == [200, 200, 200]
+    assert page.evaluate(PAUSE_NODES_JS, [[7, 8, 9], auth_headers(visitor)]) == [200, 200, 200]
     page.goto("/transactions/")
-    fill(page, "6325", "6326")
+    fill_transfer_form(page, "6325", "6326")
     page.get_by_role("button", name="Send transfer").click()
     # The client waits 20 seconds for an answer.
     page.locator("[data-result=unknown]").get_by_role("link", name="Details").click(timeout=60_000)
-    act(visitor, "/api/faults/heal/")
+    api_post(visitor, "/api/faults/heal/")
     page.get_by_role("link", name="Ask again").click()
     expect(page.locator("#transaction .page-head")).to_contain_text(re.compile("committed|aborted"))

@@ -17,7 +17,7 @@ from playwright.sync_api import Locator, Page, expect
 from consensus.trace.events import Numbering, header
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.test_shell import send
+from tests.browser.test_shell import send_transfer
 
 Visit = Callable[..., Visitor]
 STEPS_MAX = 400
@@ -25,39 +25,39 @@ STEP_BACK_KEY = ","
 STEP_FORWARD_KEY = "."
 
 
-def headers(visitor: Visitor) -> dict[str, str]:
+def auth_headers(visitor: Visitor) -> dict[str, str]:
     """The HTTP headers that authorize a REST request with the site's token."""
     return {"Authorization": f"Token {visitor.site.partition('?token=')[2]}"}
 
 
-def ask(visitor: Visitor, path: str) -> Any:
+def api_get(visitor: Visitor, path: str) -> Any:
     """GET a path of the REST API, and return the JSON response."""
-    response = visitor.context.request.get(path, headers=headers(visitor))
+    response = visitor.context.request.get(path, headers=auth_headers(visitor))
     assert response.ok, response.text()
     return response.json()
 
 
-def act(visitor: Visitor, path: str, **body: Any) -> Any:
+def api_post(visitor: Visitor, path: str, **body: Any) -> Any:
     """POST ``body`` to a path of the REST API, and return the JSON response."""
-    response = visitor.context.request.post(path, headers=headers(visitor), data=body)
+    response = visitor.context.request.post(path, headers=auth_headers(visitor), data=body)
     assert response.ok, response.text()
     return response.json()
 
 
 def current_leader(visitor: Visitor, cluster: int) -> int:
     """The id of the cluster's leader, according to the roles that the nodes report."""
-    nodes = [node for node in ask(visitor, "/api/nodes/")["results"] if node["cluster"] == cluster]
+    nodes = [node for node in api_get(visitor, "/api/nodes/")["results"] if node["cluster"] == cluster]
     return next(node["id"] for node in nodes if node["role"] == "leader" and node["state"] == "up")
 
 
-def another_leader(visitor: Visitor, cluster: int) -> None:
+def force_election(visitor: Visitor, cluster: int) -> None:
     """Fail the cluster's leader, wait until another node is elected, and recover the old leader."""
-    page = visitor.live()
+    page = visitor.open_live_page()
     old_leader = str(page.locator(f"[data-cluster='{cluster}'] [data-lead]").get_attribute("data-node"))
-    act(visitor, f"/api/nodes/{old_leader}/fail/")
+    api_post(visitor, f"/api/nodes/{old_leader}/fail/")
     new_leader = page.locator(f"[data-cluster='{cluster}'] [data-lead]:not([data-node='{old_leader}'])")
     expect(new_leader).to_have_count(1)
-    act(visitor, f"/api/nodes/{old_leader}/recover/")
+    api_post(visitor, f"/api/nodes/{old_leader}/recover/")
 
 
 def slot_row(page: Page, slot: int) -> Locator:
@@ -68,10 +68,10 @@ def slot_row(page: Page, slot: int) -> Locator:
 
 def test_a_slot_is_accepted_then_chosen_then_applied(visit: Visit) -> None:
     visitor = visit()
-    page = visitor.live("/consensus/1/")
+    page = visitor.open_live_page("/consensus/1/")
     page.get_by_text("The grid as a table").click()
     leader = current_leader(visitor, 1)
-    transfer = act(visitor, "/api/transactions/", sender=221, receiver=222, amount=1)
+    transfer = api_post(visitor, "/api/transactions/", sender=221, receiver=222, amount=1)
     slot = transfer["positions"][0]["slot"]
     ballot = transfer["positions"][0]["ballot"]
     row = slot_row(page, slot)
@@ -91,7 +91,7 @@ def test_a_slot_is_accepted_then_chosen_then_applied(visit: Visit) -> None:
     assert states_forward[:4] == ["", "accepted", "chosen", "applied"]
 
     page.get_by_role("button", name="jump to live").click()
-    act(visitor, "/api/transactions/", sender=223, receiver=224, amount=1)
+    api_post(visitor, "/api/transactions/", sender=223, receiver=224, amount=1)
     canvas = page.locator("[data-grid=canvas]")
     canvas.focus()
     page.keyboard.press("ArrowLeft")
@@ -126,10 +126,10 @@ def step_through_slot_states(page: Page, row: Locator, cell: Locator, key: str) 
 
 def test_election_shows_candidate_reason_and_causal_messages(visit: Visit, axe: str) -> None:
     visitor = visit()
-    page = visitor.live("/consensus/3/")
+    page = visitor.open_live_page("/consensus/3/")
     leader = current_leader(visitor, 3)
-    act(visitor, "/api/transactions/", sender=6221, receiver=6222, amount=1)
-    act(visitor, f"/api/nodes/{leader}/kill/")
+    api_post(visitor, "/api/transactions/", sender=6221, receiver=6222, amount=1)
+    api_post(visitor, f"/api/nodes/{leader}/kill/")
     newest_election = page.locator("[data-views=list] > li").first
     expect(newest_election).to_have_attribute("data-end", "leads", timeout=30_000)
     expect(newest_election).to_contain_text(
@@ -174,16 +174,16 @@ def test_election_shows_candidate_reason_and_causal_messages(visit: Visit, axe: 
     dialog.get_by_label("Explain").select_option("paper")
     dialog.get_by_role("button", name="Close").click()
     expect(newest_election).to_contain_text("[Lamport, Paxos Made Simple")
-    act(visitor, f"/api/nodes/{leader}/restart/")
+    api_post(visitor, f"/api/nodes/{leader}/restart/")
     expect(page.locator("[data-head=leader]")).to_have_text(re.compile(r"n\d leads, ballot"))
 
 
 def test_arrow_keys_move_the_grid_cursor_and_update_the_url(visit: Visit) -> None:
     visitor = visit()
-    page = visitor.live("/consensus/2/")
+    page = visitor.open_live_page("/consensus/2/")
     slots = []
     for offset in range(3):
-        transfer = act(visitor, "/api/transactions/", sender=3221 + offset, receiver=3300, amount=1)
+        transfer = api_post(visitor, "/api/transactions/", sender=3221 + offset, receiver=3300, amount=1)
         slots.append(transfer["positions"][0]["slot"])
     page.get_by_text("The grid as a table").click()
     expect(slot_row(page, slots[-1])).to_contain_text("transfer; 1 transaction")
@@ -211,8 +211,8 @@ def test_arrow_keys_move_the_grid_cursor_and_update_the_url(visit: Visit) -> Non
 
 def test_transfer_links_to_its_slot_which_is_also_in_the_recording(visit: Visit, axe: str) -> None:
     visitor = visit()
-    page = visitor.live()
-    send(page, "241", "242")
+    page = visitor.open_live_page()
+    send_transfer(page, "241", "242")
     details_url = page.locator("[data-result]").get_by_role("link", name="Details").get_attribute("href")
     link = page.locator("[data-result-slot] a")
     slot = int(link.inner_text())
@@ -271,7 +271,7 @@ def test_busy_grid_is_drawn_as_a_strip_until_the_view_is_paused(visit: Visit, ax
     visitor = visit()
     response = visitor.context.request.post(
         "/api/recordings/",
-        headers={**headers(visitor), "Content-Type": "application/x-ndjson"},
+        headers={**auth_headers(visitor), "Content-Type": "application/x-ndjson"},
         data=busy_recording(),
     )
     recording = response.json()
@@ -312,11 +312,11 @@ def test_busy_grid_is_drawn_as_a_strip_until_the_view_is_paused(visit: Visit, ax
 
 @pytest.mark.controls
 def test_page_opens_by_shortcut_and_from_the_cluster_page(visit: Visit) -> None:
-    page = visit().live()
+    page = visit().open_live_page()
     page.keyboard.press("g")
     page.keyboard.press("x")
     expect(page.locator("main h1")).to_have_text("Consensus of cluster 1")
-    page = visit().live()
+    page = visit().open_live_page()
     page.get_by_role("link", name="Cluster 2", exact=True).click()
     expect(page.locator("main h1")).to_have_text("Consensus of cluster 2")
 
@@ -324,8 +324,8 @@ def test_page_opens_by_shortcut_and_from_the_cluster_page(visit: Visit) -> None:
 @pytest.mark.controls
 def test_buttons_select_the_messages_and_the_cluster_to_show(visit: Visit) -> None:
     visitor = visit()
-    page = visitor.live("/consensus/2/")
-    act(visitor, "/api/transactions/", sender=3231, receiver=3232, amount=1)
+    page = visitor.open_live_page("/consensus/2/")
+    api_post(visitor, "/api/transactions/", sender=3231, receiver=3232, amount=1)
     title = page.locator("[data-spacetime=title]")
     expect(title).to_have_text(re.compile("the newest reported$"))
     page.get_by_role("button", name="Last messages").click()

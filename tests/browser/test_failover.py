@@ -8,7 +8,7 @@ from collections.abc import Callable
 from playwright.sync_api import expect
 
 from tests.browser.conftest import Visitor
-from tests.browser.test_transfer import fill
+from tests.browser.test_transfer import fill_transfer_form
 
 Visit = Callable[..., Visitor]
 HAS_APPLIED_SLOT_JS = """([node, slot]) => {
@@ -18,7 +18,7 @@ HAS_APPLIED_SLOT_JS = """([node, slot]) => {
 
 
 def test_transfer_commits_after_failover_and_the_old_leader_catches_up(visit: Visit) -> None:
-    page = visit().live()
+    page = visit().open_live_page()
     cluster = page.locator("[data-cluster='2']")
     leader = cluster.locator("[data-node][data-lead]")
     expect(leader).to_have_count(1)
@@ -43,7 +43,7 @@ def test_transfer_commits_after_failover_and_the_old_leader_catches_up(visit: Vi
     ).to_be_visible()
     expect(page.locator("[data-kpi=elections]")).not_to_have_text("0")
 
-    fill(page, "3101", "3102")
+    fill_transfer_form(page, "3101", "3102")
     expect(page.locator("[data-preview]")).to_contain_text(re.compile(rf"led by n({other_nodes_pattern})"))
     page.get_by_role("button", name="Send transfer").click()
     result = page.locator("[data-result=committed]")
@@ -59,7 +59,7 @@ def test_transfer_commits_after_failover_and_the_old_leader_catches_up(visit: Vi
 
 
 def test_nodes_can_be_killed_restarted_paused_and_resumed(visit: Visit) -> None:
-    page = visit().live("/#node-9")
+    page = visit().open_live_page("/#node-9")
     drawer = page.locator("#node-9")
     drawer.get_by_role("button", name="Kill").click()
     expect(page.locator("[data-node='9']")).to_have_attribute("data-state", re.compile("down|killed"))

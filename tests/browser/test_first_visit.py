@@ -8,15 +8,15 @@ from collections.abc import Callable
 from playwright.sync_api import expect
 
 from tests.browser.conftest import Visitor
-from tests.browser.test_transfer import fill
+from tests.browser.test_transfer import fill_transfer_form
 
 Visit = Callable[..., Visitor]
 
 
 def test_first_visit_covers_transfer_failover_benchmark_and_replay(visit: Visit) -> None:
-    page = visit().live()
+    page = visit().open_live_page()
     # Send a transfer and open its details.
-    fill(page, "2101", "5101")
+    fill_transfer_form(page, "2101", "5101")
     page.get_by_role("button", name="Send transfer").click()
     result = page.locator("[data-result=committed]")
     result.get_by_role("link", name="Details").click()
@@ -40,7 +40,7 @@ def test_first_visit_covers_transfer_failover_benchmark_and_replay(visit: Visit)
     expect(feed).to_contain_text(f"n{new_leader_id} stood for election: no heartbeat from n{old_leader_id}")
     leader_event = feed.locator("[data-kind='paxos.leader']").first
     expect(leader_event).to_contain_text(f"n{new_leader_id} leads")
-    fill(page, "2102", "2103")
+    fill_transfer_form(page, "2102", "2103")
     page.get_by_role("button", name="Send transfer").click()
     # The result shows the ballot, whose second number is the leader's id.
     expect(page.locator("[data-result=committed]")).to_contain_text(re.compile(rf"\(\d+,{new_leader_id}\)"))

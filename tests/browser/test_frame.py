@@ -9,11 +9,11 @@ import pytest
 from playwright.sync_api import Locator, Page, expect
 
 from tests.browser.conftest import Visitor
-from tests.browser.test_shell import send
+from tests.browser.test_shell import send_transfer
 
 pytestmark = pytest.mark.controls
 Visit = Callable[..., Visitor]
-COPIES = ["clipboard-read", "clipboard-write"]
+CLIPBOARD_PERMISSIONS = ["clipboard-read", "clipboard-write"]
 SHORTCUT_AND_HEADING_BY_LINK = {
     "Cluster": ("c", "Cluster"),
     "Consensus": ("x", "Consensus of cluster 1"),
@@ -29,12 +29,12 @@ SHORTCUT_AND_HEADING_BY_LINK = {
 """For each navigation link: the key that opens its page after "g" (if any), and the page's heading."""
 
 
-def pasted(page: Page) -> str:
+def read_clipboard(page: Page) -> str:
     """Return the text in the clipboard. The visitor needs ``permissions=COPIES``."""
     return str(page.evaluate("navigator.clipboard.readText()"))
 
 
-def toggled(chart: Locator, lines: int) -> None:
+def check_legend_toggles(chart: Locator, lines: int) -> None:
     """Check that a click on a line's legend entry hides the line, and that a second click shows it."""
     legend_entries = chart.locator(".u-series:not(:first-child)")
     expect(legend_entries).to_have_count(lines)
@@ -49,7 +49,7 @@ def toggled(chart: Locator, lines: int) -> None:
 
 
 def test_navigation_links_and_shortcuts_open_their_pages(visit: Visit) -> None:
-    page = visit().live()
+    page = visit().open_live_page()
     heading = page.locator("main h1")
     navigation = page.get_by_role("navigation", name="Pages")
     for name, (_, expected_heading) in SHORTCUT_AND_HEADING_BY_LINK.items():
@@ -69,14 +69,14 @@ def test_navigation_links_and_shortcuts_open_their_pages(visit: Visit) -> None:
 
 def test_keys_and_buttons_pause_and_step_the_view_and_list_the_shortcuts(visit: Visit) -> None:
     visitor = visit()
-    page = visitor.live()
+    page = visitor.open_live_page()
     page.keyboard.press("Tab")
     skip_link = page.get_by_role("link", name="Skip to content")
     expect(skip_link).to_be_focused()
     page.keyboard.press("Enter")
     expect(page.locator("#main")).to_be_focused()
 
-    send(page, "731", "732")
+    send_transfer(page, "731", "732")
     page.locator("#main").focus()
     paused_notice, position = page.locator("#held"), page.locator("[data-live=where]")
     # Space pauses the view, "," and "." step back and forward, and "L" returns to live.
@@ -90,7 +90,7 @@ def test_keys_and_buttons_pause_and_step_the_view_and_list_the_shortcuts(visit: 
     page.keyboard.press("L")
     expect(paused_notice).to_be_hidden()
 
-    page = visitor.live("/help/")
+    page = visitor.open_live_page("/help/")
     page.get_by_role("button", name="Pause", exact=True).click()
     expect(paused_notice).to_contain_text("View paused, bank running")
     page.locator("#live").get_by_role("button").click()
@@ -103,7 +103,7 @@ def test_keys_and_buttons_pause_and_step_the_view_and_list_the_shortcuts(visit: 
 
 
 def test_action_shows_a_toast_that_can_be_dismissed(visit: Visit) -> None:
-    page = visit().live()
+    page = visit().open_live_page()
     page.get_by_role("button", name="Break a link").click()
     page.get_by_role("dialog").get_by_role("button", name="Heal").click()
     toast = page.locator(".toast")
@@ -114,7 +114,7 @@ def test_action_shows_a_toast_that_can_be_dismissed(visit: Visit) -> None:
 
 def test_signing_out_ends_the_session_and_the_token_signs_in_again(visit: Visit) -> None:
     visitor = visit()
-    page = visitor.live("/help/")
+    page = visitor.open_live_page("/help/")
     page.get_by_role("button", name="Sign out").click()
     expect(page).to_have_url(re.compile("/sign-in/"))
     page.goto("/help/")
@@ -126,13 +126,13 @@ def test_signing_out_ends_the_session_and_the_token_signs_in_again(visit: Visit)
     page.get_by_role("button", name="Sign in").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("Help")
     # The browser itself logs the 403 response to the wrong token as an error.
-    visitor.faults[:] = [fault for fault in visitor.faults if "403" not in fault]
+    visitor.page_problems[:] = [fault for fault in visitor.page_problems if "403" not in fault]
 
 
 def test_why_dialog_links_to_the_recorded_moment_of_a_cause(visit: Visit) -> None:
-    page = visit().live()
+    page = visit().open_live_page()
     dialog = page.get_by_role("dialog")
-    send(page, "733", "734")
+    send_transfer(page, "733", "734")
     page.locator("[data-result-slot] a").click()
     page.locator("[data-panel=slot] [data-why]").click()
     expect(dialog.get_by_role("heading", level=2)).to_have_text(

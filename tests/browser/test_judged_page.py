@@ -16,7 +16,7 @@ from consensus.course.judge.recording import SetRecording
 from consensus.course.judge.witness import now_us
 from consensus.protocol.topology_file import generate
 from tests.browser.accessibility import serious_violations
-from tests.browser.test_recordings import opened
+from tests.browser.test_recordings import wait_for_replay
 
 PAGE_BYTES_MAX = 2_000_000
 
@@ -50,7 +50,7 @@ def test_lost_mark_is_shown_with_the_events_that_led_to_it(
         script_errors: list[str] = []
         page.on("pageerror", lambda error: script_errors.append(str(error)))
         page.goto(file.as_uri())
-        opened(page)
+        wait_for_replay(page)
         current_event = page.locator("[data-at]")
         expect(current_event).to_contain_text(
             "Lost mark: command 3, (7418): expected 8; the program answered 10"

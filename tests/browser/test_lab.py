@@ -15,7 +15,7 @@ Visit = Callable[..., Visitor]
 
 def test_simulated_run_gets_a_verdict_and_can_be_replayed(visit: Visit, axe: str) -> None:
     visitor = visit()
-    page = visitor.live("/lab/")
+    page = visitor.open_live_page("/lab/")
     form = page.locator("form", has=page.get_by_role("button", name="Simulate", exact=True))
     form.get_by_label("What goes wrong").select_option("leader-crashes")
     form.get_by_label("Seed", exact=True).fill("7")
@@ -39,20 +39,20 @@ def test_simulated_run_gets_a_verdict_and_can_be_replayed(visit: Visit, axe: str
 
 def test_invalid_fault_schedule_shows_an_error_at_its_field(visit: Visit) -> None:
     visitor = visit()
-    page = visitor.live("/lab/")
+    page = visitor.open_live_page("/lab/")
     page.get_by_text("Choose the faults and their times").click()
     page.get_by_label("Faults, each with its time (JSON)").fill('[{"at_us": 5, "kind": "flood"}]')
     page.get_by_role("button", name="Simulate", exact=True).click()
     expect(page.get_by_role("alert")).to_contain_text("unknown kind 'flood'")
-    (console_error,) = visitor.faults
+    (console_error,) = visitor.page_problems
     assert "422" in console_error, "the browser logs the page's error status"
-    visitor.faults.clear()
+    visitor.page_problems.clear()
 
 
 @pytest.mark.alone
 @pytest.mark.controls
 def test_real_bank_under_injected_faults_gets_the_verdict_ok(visit: Visit, axe: str) -> None:
-    page = visit().live("/lab/")
+    page = visit().open_live_page("/lab/")
     form = page.locator("form", has=page.get_by_role("button", name="Start"))
     form.get_by_label("Seconds").fill("6")
     for fault_kind in ("partition", "clock", "disk", "pause"):
@@ -73,7 +73,7 @@ def start_scenario(page: Page, title: str, button_name: str = "Start on a privat
 
 
 def test_scenario_runs_one_step_per_click_and_grades_guesses(visit: Visit, axe: str) -> None:
-    page = visit().live("/")
+    page = visit().open_live_page("/")
     start_scenario(page, "First transfer")
     panel = page.locator("#scenario-panel")
     expect(panel.get_by_text("Does this transfer commit")).to_be_visible(timeout=60_000)

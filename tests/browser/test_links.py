@@ -14,7 +14,7 @@ Visit = Callable[..., Visitor]
 
 
 def test_link_is_cut_by_pointer_delayed_by_keyboard_and_healed(visit: Visit, axe: str) -> None:
-    page = visit().live()
+    page = visit().open_live_page()
     link = page.locator("[data-link='4-5']")
     dialog = page.get_by_role("dialog", name="A link between nodes")
     page.locator("[data-link='4-5'] .link-hit").click()

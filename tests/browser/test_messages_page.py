@@ -12,7 +12,7 @@ from bankweb.observatory.page_file import write_page
 from consensus.course.maelstrom.network import Message
 from consensus.course.maelstrom.recording import Recording
 from tests.browser.accessibility import serious_violations
-from tests.browser.test_recordings import opened
+from tests.browser.test_recordings import wait_for_replay
 
 
 def write_report(folder: Path) -> Path:
@@ -48,7 +48,7 @@ def test_diagram_shows_each_message_with_its_sender_and_receiver(
         script_errors: list[str] = []
         page.on("pageerror", lambda error: script_errors.append(str(error)))
         page.goto(file.as_uri())
-        opened(page)
+        wait_for_replay(page)
         page.get_by_role("slider", name="Time", exact=True).press("End")
         expect(page.locator("[data-at]")).to_contain_text("n1 lacks 1 of 1 values: 7")
         expect(page.locator(".st-name")).to_have_text(["n0", "n1", "c1"])

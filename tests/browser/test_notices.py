@@ -10,7 +10,7 @@ from playwright.sync_api import WebSocketRoute, expect
 
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.test_transfer import fill
+from tests.browser.test_transfer import fill_transfer_form
 
 Visit = Callable[..., Visitor]
 
@@ -18,8 +18,8 @@ Visit = Callable[..., Visitor]
 def test_sign_out_in_another_tab_shows_a_notice_and_keeps_the_input(visit: Visit, axe: str) -> None:
     """Signing in restores the form, whether the visitor clicked the notice's link or submitted the form."""
     visitor = visit(width=390, theme="dark")
-    page = visitor.live("/transactions/")
-    fill(page, "1001", "1002")
+    page = visitor.open_live_page("/transactions/")
+    fill_transfer_form(page, "1001", "1002")
     other_tab = visitor.context.new_page()
     notice = page.locator("#signed-out")
     sign_in_triggers = (
@@ -72,7 +72,7 @@ def test_bank_rollback_is_announced_until_dismissed(visit: Visit, axe: str) -> N
 
     page.route_web_socket(re.compile("/ws/live/"), relay_with_edits)
     page.route(re.compile("/api/recordings/live-older-"), lambda route: route.fulfill(json={}))
-    visitor.live()
+    visitor.open_live_page()
     routes[0].close(code=1001)  # "going away"
     toast = page.locator("[data-toast]", has_text="The bank has gone back to an earlier state")
     expect(toast).to_contain_text("cluster 1 was at slot 1,000,000,000")

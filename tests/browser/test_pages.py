@@ -52,7 +52,7 @@ The script reads a copy of the canvas, because browsers warn when a page's canva
 
 @pytest.mark.parametrize("name", PATH_BY_PAGE)
 def test_page_has_unique_ids_fits_the_screen_and_is_accessible(visit: Visit, axe: str, name: str) -> None:
-    page = visit().live(PATH_BY_PAGE[name])
+    page = visit().open_live_page(PATH_BY_PAGE[name])
     expect(page.locator("main h1")).to_have_count(1)
     if name == "cluster":
         page.locator("[data-chart=latency] canvas").wait_for()
@@ -70,7 +70,7 @@ def test_sign_in_page_is_accessible(browser: object, site: str, axe: str) -> Non
     visitor.page.goto("/sign-in/")
     expect(visitor.page.get_by_label("Token")).to_be_visible()
     assert serious_violations(visitor.page, axe) == []
-    assert visitor.faults == []
+    assert visitor.page_problems == []
     visitor.close()
 
 
@@ -82,11 +82,11 @@ def test_unknown_url_shows_a_404_page_that_links_to_the_cluster(visit: Visit) ->
     visitor.page.get_by_role("link", name="Go to the cluster").click()
     expect(visitor.page.locator("#stage")).to_be_visible()
     # The browser itself logs the 404 response as an error.
-    visitor.faults[:] = [fault for fault in visitor.faults if "404" not in fault]
+    visitor.page_problems[:] = [fault for fault in visitor.page_problems if "404" not in fault]
 
 
 def test_messages_are_drawn_as_dots_or_as_rates_under_reduced_motion(visit: Visit) -> None:
-    page = visit().live()
+    page = visit().open_live_page()
     expect(page.get_by_role("img", name="Messages moving between the nodes")).to_be_visible()
     page.get_by_text("Message rates as a table").click()
     expect(page.locator("[data-rates]")).to_contain_text(re.compile(r"n\d → n\d"))

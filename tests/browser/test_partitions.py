@@ -22,7 +22,7 @@ def test_uploaded_graph_is_partitioned_and_the_result_downloaded(
     visit: Callable[..., Visitor], axe: str, tmp_path: Path
 ) -> None:
     visitor = visit()
-    page = visitor.live("/redistributions/")
+    page = visitor.open_live_page("/redistributions/")
     page.get_by_role("link", name="divide a graph of your own").click()
     page.get_by_text("What is in this file?").click()
     page.get_by_role("button", name="Divide this one").click()
@@ -35,7 +35,7 @@ def test_uploaded_graph_is_partitioned_and_the_result_downloaded(
     page.get_by_role("button", name="Divide", exact=True).click()
     expect(page.get_by_role("alert")).to_have_text("line 3: expected a number from 1 to 3, not '7'")
     # The browser itself logs the 422 response as an error.
-    visitor.faults[:] = [fault for fault in visitor.faults if "422" not in fault]
+    visitor.page_problems[:] = [fault for fault in visitor.page_problems if "422" not in fault]
 
     chain_file = tmp_path / "ladder.hgr"
     # In hMETIS format: a header (59 edges, 60 vertices), then one edge from each vertex to the next.
@@ -71,4 +71,4 @@ def test_uploaded_graph_is_partitioned_and_the_result_downloaded(
     page.get_by_label("Account", exact=True).fill("7")
     page.get_by_role("button", name="Why?").click()
     expect(page.locator("#why")).to_contain_text("Account 7 has not moved. It lives in cluster 1")
-    assert visitor.faults == []
+    assert visitor.page_problems == []

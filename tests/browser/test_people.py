@@ -19,7 +19,7 @@ PASSWORD = "abc-9-abc"
 
 def add_viewer(visitor: Visitor, name: str) -> None:
     """Create a user in the Django admin, whose form preselects the viewer role."""
-    page = visitor.live("/help/")
+    page = visitor.open_live_page("/help/")
     page.get_by_role("link", name="People").click()
     page.goto("/admin/auth/user/")
     if page.get_by_role("link", name=name, exact=True).count():

@@ -14,7 +14,7 @@ CSV = b'Set Number,Transactions,Live Nodes\n1,"(1, 2, 1)",[n1]\n'
 
 
 def test_slow_upload_shows_a_progress_notice(visit: Visit) -> None:
-    page = visit().live("/testsets/")
+    page = visit().open_live_page("/testsets/")
     delayed_posts: list[Route] = []
 
     def delay_post(route: Route) -> None:

@@ -14,7 +14,7 @@ from playwright.sync_api import Page, expect
 
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.test_recordings import opened
+from tests.browser.test_recordings import wait_for_replay
 
 Visit = Callable[..., Visitor]
 START_US = 1_790_000_000_000_000
@@ -67,13 +67,13 @@ def write_recording(file: Path) -> Path:
 
 
 def test_shard_map_shows_account_owners_at_the_displayed_time(visit: Visit, axe: str, tmp_path: Path) -> None:
-    page = visit().live("/recordings/")
+    page = visit().open_live_page("/recordings/")
     page.get_by_label("Recording file").set_input_files(write_recording(tmp_path / "moves.ndjson"))
     page.get_by_role("button", name="Upload").click()
-    opened(page)
+    wait_for_replay(page)
     recording_name = re.findall("recording=([^&]+)", page.url)[0]
     page.goto(f"/recordings/{recording_name}/?t={START_US}")
-    opened(page)
+    wait_for_replay(page)
     canvas = page.locator("[data-map=canvas]")
 
     def expect_map(away: int, moving: int, c1: int, c2: int) -> None:
@@ -109,7 +109,7 @@ def test_shard_map_shows_account_owners_at_the_displayed_time(visit: Visit, axe:
     assert serious_violations(page, axe) == []
     expect(page).to_have_url(re.compile(r"[?&]q=3(&|$)"))
     page.reload()
-    opened(page)
+    wait_for_replay(page)
     expect_map(away=3, moving=0, c1=59, c2=61)
     page.get_by_role("button", name="One event back").click()
     expect_map(away=1, moving=2, c1=61, c2=59)

@@ -14,21 +14,21 @@ from consensus.protocol.types import AMBIENT_PREFIX
 from consensus.trace.events import header
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.test_recordings import opened
-from tests.browser.test_shell import send
+from tests.browser.test_recordings import wait_for_replay
+from tests.browser.test_shell import send_transfer
 
 Visit = Callable[..., Visitor]
 START_US = 1_790_000_000_000_000
 
 
 def test_recorded_transaction_is_found_and_played_in_slow_motion(visit: Visit, axe: str) -> None:
-    page = visit().live()
-    send(page, "808", "3808")
-    send(page, "809", "810")
+    page = visit().open_live_page()
+    send_transfer(page, "808", "3808")
+    send_transfer(page, "809", "810")
     page.goto(page.get_by_role("link", name="Link to this moment").get_attribute("href") or "")
-    opened(page)
+    wait_for_replay(page)
     page.goto(f"/recordings/{re.findall('recording=([^&]+)', page.url)[0]}/")
-    opened(page)
+    wait_for_replay(page)
     rows = page.locator("[data-recorded-rows] tr")
     row = rows.filter(has_text="3808")
     expect(row).to_contain_text("committed")
@@ -44,7 +44,7 @@ def test_recorded_transaction_is_found_and_played_in_slow_motion(visit: Visit, a
     check_slow_motion_controls(page)
     assert serious_violations(page, axe) == []
     page.reload()
-    opened(page)
+    wait_for_replay(page)
     check_waterfall(page)
     expect(rows).to_have_count(1)
     expect(row).to_have_attribute("aria-current", "true")
@@ -118,12 +118,12 @@ def write_recording(file: Path) -> Path:
 
 @pytest.mark.controls
 def test_long_transaction_list_loads_older_rows_on_request(visit: Visit, tmp_path: Path) -> None:
-    page = visit().live("/recordings/")
+    page = visit().open_live_page("/recordings/")
     page.get_by_label("Recording file").set_input_files(write_recording(tmp_path / "many.ndjson"))
     page.get_by_role("button", name="Upload").click()
-    opened(page)
+    wait_for_replay(page)
     page.goto(f"/recordings/{re.findall('recording=([^&]+)', page.url)[0]}/")
-    opened(page)
+    wait_for_replay(page)
     rows = page.locator("[data-recorded-rows] tr")
     expect(rows).to_have_count(50)
     page.get_by_role("button", name="Older transactions").click()

@@ -12,20 +12,20 @@ from playwright.sync_api import Page, expect
 
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.test_consensus import act, another_leader
-from tests.browser.test_frame import COPIES, pasted
-from tests.browser.test_shell import send
+from tests.browser.test_consensus import api_post, force_election
+from tests.browser.test_frame import CLIPBOARD_PERMISSIONS, read_clipboard
+from tests.browser.test_shell import send_transfer
 
 Visit = Callable[..., Visitor]
 
 
 def test_live_transfer_appears_in_the_recording_and_can_be_replayed(visit: Visit, axe: str) -> None:
     visitor = visit()
-    page = visitor.live()
-    send(page, "711", "712")
+    page = visitor.open_live_page()
+    send_transfer(page, "711", "712")
     page.get_by_role("link", name="Recordings", exact=True).click()
     page.get_by_role("row").filter(has_text="live").first.get_by_role("link").first.click()
-    opened(page)
+    wait_for_replay(page)
     event_list = page.locator("[data-told]")
     slider = page.get_by_role("slider", name="Time", exact=True)
     slider.focus()
@@ -41,7 +41,7 @@ def test_live_transfer_appears_in_the_recording_and_can_be_replayed(visit: Visit
     event_number = re.sub(r"\D", "", previous_event_text.partition(":")[0])
     expect(page).to_have_url(re.compile(rf"[?&]t=\d+&q={event_number}\b"))
     page.reload()
-    opened(page)
+    wait_for_replay(page)
     expect(current_event).to_have_text(previous_event_text)
     slider.focus()
     page.keyboard.press("Home")
@@ -57,15 +57,15 @@ def test_live_transfer_appears_in_the_recording_and_can_be_replayed(visit: Visit
     assert page.evaluate("document.documentElement.scrollWidth") <= 390
 
 
-def opened(page: Page) -> None:
+def wait_for_replay(page: Page) -> None:
     """Wait until the replay is ready. The timeout is long because the site first checks an uploaded file."""
     page.locator("body[data-replay-ready]").wait_for(timeout=60_000)
 
 
 def test_live_page_rewinds_into_the_recording_and_returns_to_live(visit: Visit) -> None:
     visitor = visit()
-    page = visitor.live()
-    send(page, "713", "714")
+    page = visitor.open_live_page()
+    send_transfer(page, "713", "714")
     page.reload()
     page.locator("#live[data-link=live]").wait_for()
     paused_notice = page.locator("#held")
@@ -89,7 +89,7 @@ def test_live_page_rewinds_into_the_recording_and_returns_to_live(visit: Visit) 
     )
     assert "recording=live-" in moment_url
     page.goto(moment_url)
-    opened(page)
+    wait_for_replay(page)
     expect(page.locator("[data-live=where]")).to_have_text(position_text)
     expect(page.locator("#live")).to_contain_text("REPLAY")
     expect(watermark).not_to_have_text("0")
@@ -101,7 +101,7 @@ def test_live_page_rewinds_into_the_recording_and_returns_to_live(visit: Visit) 
 
 
 def test_recordings_are_saved_downloaded_uploaded_played_and_deleted(visit: Visit, tmp_path: Path) -> None:
-    page = visit().live("/recordings/")
+    page = visit().open_live_page("/recordings/")
     page.get_by_role("button", name="Save what was recorded so far").click()
     row = page.get_by_role("row").filter(has_text="saved").first
     name = row.get_attribute("data-row")
@@ -112,11 +112,11 @@ def test_recordings_are_saved_downloaded_uploaded_played_and_deleted(visit: Visi
     download.value.save_as(file)
     page.get_by_label("Recording file").set_input_files(file)
     page.get_by_role("button", name="Upload").click()
-    opened(page)
+    wait_for_replay(page)
     expect(page.locator("[data-node]")).to_have_count(9)
     page.goto("/recordings/")
     page.locator("#uploads").get_by_role("link", name="Play it").first.click()
-    opened(page)
+    wait_for_replay(page)
     page.goto("/recordings/")
     page.get_by_role("row").filter(has_text=name).first.get_by_text("Delete", exact=True).click()
     page.get_by_role("button", name="Delete for good").click()
@@ -124,12 +124,12 @@ def test_recordings_are_saved_downloaded_uploaded_played_and_deleted(visit: Visi
 
 
 def test_moment_is_exported_as_picture_trace_and_test_set(visit: Visit, axe: str, tmp_path: Path) -> None:
-    page = visit().live()
-    send(page, "715", "716")
+    page = visit().open_live_page()
+    send_transfer(page, "715", "716")
     moment_url = page.get_by_role("link", name="Link to this moment").get_attribute("href")
     assert moment_url is not None
     page.goto(moment_url)
-    opened(page)
+    wait_for_replay(page)
     assert serious_violations(page, axe) == []
 
     def download_bytes(button_name: str) -> bytes:
@@ -156,17 +156,17 @@ def test_moment_is_exported_as_picture_trace_and_test_set(visit: Visit, axe: str
 
 @pytest.mark.controls
 def test_links_and_controls_of_a_recording_work(visit: Visit, tmp_path: Path) -> None:
-    visitor = visit(permissions=COPIES)
-    another_leader(visitor, 2)
-    act(visitor, "/api/transactions/", sender=719, receiver=720, amount=1)
-    page = visitor.live("/recordings/")
+    visitor = visit(permissions=CLIPBOARD_PERMISSIONS)
+    force_election(visitor, 2)
+    api_post(visitor, "/api/transactions/", sender=719, receiver=720, amount=1)
+    page = visitor.open_live_page("/recordings/")
     live_rows = page.get_by_role("row").filter(has=page.get_by_role("button", name=re.compile("^Save live")))
     live_row = live_rows.first
     name = str(live_row.get_attribute("data-row"))
     live_row.get_by_role("button", name=f"Save {name}").click()
     expect(page.get_by_role("row").filter(has_text="saved").first).to_be_visible()
     page.get_by_role("link", name=f"Play {name}").first.click()
-    opened(page)
+    wait_for_replay(page)
     expect(page.locator("[data-node]")).to_have_count(9)
 
     recording_panel = page.get_by_role("region", name="The recording shown")
@@ -176,21 +176,21 @@ def test_links_and_controls_of_a_recording_work(visit: Visit, tmp_path: Path) ->
     recording_panel.get_by_role("link", name="All recordings").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("Recordings")
     page.goto(f"/?recording={name}")
-    opened(page)
+    wait_for_replay(page)
     cluster_link = page.get_by_role("link", name="Cluster 3", exact=True)
     cluster_link.click()
-    opened(page)
+    wait_for_replay(page)
     expect(page.locator("main h1")).to_have_text("Consensus of cluster 3")
     page.goto(f"/?recording={name}")
-    opened(page)
+    wait_for_replay(page)
     recording_panel.get_by_role("link", name="About this recording").click()
-    opened(page)
+    wait_for_replay(page)
     expect(page.locator(".page-head")).to_contain_text(name)
     page.get_by_text("Rename", exact=True).click()
     page.get_by_label("Name", exact=True).fill("Two leaders")
     page.get_by_role("button", name="Keep this name").click()
     expect(page.get_by_role("heading", level=1)).to_contain_text("Two leaders")
-    opened(page)
+    wait_for_replay(page)
 
     page.get_by_role("slider", name="Time", exact=True).focus()
     page.keyboard.press("End")
@@ -205,23 +205,23 @@ def test_links_and_controls_of_a_recording_work(visit: Visit, tmp_path: Path) ->
     page.locator("select[name=format]").select_option("testset")
     page.get_by_role("button", name="Copy").click()
     expect(page.locator("[data-export-said]")).to_have_text(re.compile(r"Copied, [\d,]+ lines\."))
-    assert pasted(page).startswith("Set Number,")
+    assert read_clipboard(page).startswith("Set Number,")
     with page.expect_download() as download:
         page.get_by_role("button", name="Export").click()
     assert download.value.suggested_filename.endswith(".csv")
     event_text = page.locator("[data-at]").inner_text()
     page.get_by_role("link", name="This moment on the Cluster page").click()
-    opened(page)
+    wait_for_replay(page)
     expect(page.locator("[data-live=where]")).to_have_text(f"at {event_text}")
     page.goto(f"/recordings/{name}/")
-    opened(page)
+    wait_for_replay(page)
     page.locator("[data-recorded-rows] [data-account='719']").first.click()
     expect(page.get_by_label("Account", exact=True)).to_have_value("719")
     page.locator("#stage [data-node='2']").click()
     expect(page.locator("#node-2")).to_be_visible()
     page.keyboard.press("Escape")
     page.locator("#stage").get_by_role("link", name="Cluster 2", exact=True).click()
-    opened(page)
+    wait_for_replay(page)
     expect(page.locator("main h1")).to_have_text("Consensus of cluster 2")
     page.goto(f"/recordings/{name}/")
     with page.expect_download():
@@ -232,13 +232,13 @@ def test_links_and_controls_of_a_recording_work(visit: Visit, tmp_path: Path) ->
 
 @pytest.mark.controls
 def test_replay_on_the_cluster_page_can_be_copied_as_a_test_set(visit: Visit) -> None:
-    visitor = visit(permissions=COPIES)
-    page = visitor.live()
-    send(page, "717", "718")
+    visitor = visit(permissions=CLIPBOARD_PERMISSIONS)
+    page = visitor.open_live_page()
+    send_transfer(page, "717", "718")
     page.goto(str(page.get_by_role("link", name="Link to this moment").get_attribute("href")))
-    opened(page)
+    wait_for_replay(page)
     page.get_by_label("Which part").select_option(label="ten seconds around this moment")
     page.locator("select[name=format]").select_option("testset")
     page.get_by_role("button", name="Copy").click()
     expect(page.locator("[data-export-said]")).to_contain_text("Copied")
-    assert "(717, 718, 1)" in pasted(page)
+    assert "(717, 718, 1)" in read_clipboard(page)

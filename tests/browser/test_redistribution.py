@@ -17,10 +17,10 @@ from playwright.sync_api import Browser, Page, expect
 
 from consensus.redistribution.plans import warm
 from tests.browser.accessibility import serious_violations
-from tests.browser.bank import patient, running_bank
+from tests.browser.bank import running_bank, write_long_timeout_config
 from tests.browser.conftest import Visitor
-from tests.browser.test_consensus import act, ask
-from tests.browser.test_frame import toggled
+from tests.browser.test_consensus import api_get, api_post
+from tests.browser.test_frame import check_legend_toggles
 
 pytestmark = [pytest.mark.alone, pytest.mark.controls]
 WAIT_MS = 60_000
@@ -37,7 +37,9 @@ def compiled_partitioner() -> None:
 def bank(compiled_partitioner: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """The URL of a new bank, in which no account has moved yet."""
     folder = tmp_path_factory.mktemp("redistribution") / "bank"
-    with running_bank(folder, *patient(folder.with_suffix(".yaml"), accounts=240, balance=1_000)) as url:
+    with running_bank(
+        folder, *write_long_timeout_config(folder.with_suffix(".yaml"), accounts=240, balance=1_000)
+    ) as url:
         yield url
 
 
@@ -72,7 +74,7 @@ def test_accounts_are_redistributed_to_suit_the_load(
     assert serious_violations(page, axe) == []
     _turn_automatic_trigger_on_and_off(page)
     visitor.close()
-    assert visitor.faults == []
+    assert visitor.page_problems == []
 
 
 def _check_plan_is_refused_without_traffic(page: Page) -> None:
@@ -204,8 +206,8 @@ def _turn_automatic_trigger_on_and_off(page: Page) -> None:
 def _check_why_panel_and_charts(page: Page) -> None:
     """On the page of a finished redistribution, check both charts and the explanation of a move."""
     redistribution_url = page.url.partition("?")[0]
-    toggled(page.locator("[data-share]"), lines=5)
-    toggled(page.locator("[data-course]"), lines=3)
+    check_legend_toggles(page.locator("[data-share]"), lines=5)
+    check_legend_toggles(page.locator("[data-course]"), lines=3)
     why_panel = page.locator("#why")
     moved_account = page.locator(".moves-wrap tbody td a").nth(1).inner_text()
     why_panel.get_by_label("Account").fill(moved_account)
@@ -235,7 +237,7 @@ def _undo_with_pause_and_stop(visitor: Visitor) -> None:
         """Stall the moves. Cutting only the leaders' links is not enough: followers forward messages."""
         for node, peer in itertools.combinations(range(1, 10), 2):
             if (node - 1) // 3 != (peer - 1) // 3:  # each cluster has three nodes
-                act(visitor, "/api/links/", **{"from": node, "to": peer, "both": True, "cut": True})
+                api_post(visitor, "/api/links/", **{"from": node, "to": peer, "both": True, "cut": True})
 
     cut_links_between_clusters()
     page.get_by_role("button", name="Take it back").click()
@@ -251,13 +253,13 @@ def _undo_with_pause_and_stop(visitor: Visitor) -> None:
     expect(page).to_have_url(undo_url)
     status_tag = page.locator("#state .tag").first
     page.locator("#state").get_by_role("button", name="Pause").click()
-    act(visitor, "/api/faults/heal/")
+    api_post(visitor, "/api/faults/heal/")
     expect(status_tag).to_have_text("paused", timeout=WAIT_MS)
     cut_links_between_clusters()
     page.get_by_role("button", name="Resume").click()
     expect(status_tag).to_have_text("running", timeout=WAIT_MS)
     page.get_by_role("button", name="Stop here").click()
-    act(visitor, "/api/faults/heal/")
+    api_post(visitor, "/api/faults/heal/")
     expect(status_tag).to_have_text("aborted", timeout=WAIT_MS)
     # When the undo stops, the page reloads itself to list the moves, which could swallow a click.
     page.goto(undo_url)
@@ -273,7 +275,7 @@ def _redistribute_within_bounds(visitor: Visitor) -> None:
     page.get_by_label("Price of a move").fill("0.5")
     page.get_by_role("button", name="Plan and redistribute").click()
     expect(page.locator("#state .tag").first).to_have_text(re.compile("done|refused"), timeout=WAIT_MS)
-    redistribution = ask(visitor, f"/api{urlsplit(page.url).path}")
+    redistribution = api_get(visitor, f"/api{urlsplit(page.url).path}")
     assert redistribution["options"] == {"max_moves": 40, "price": 0.5, "wait_s": 900.0}
     assert redistribution["progress"]["total"] <= 40
     page.goto("/redistributions/")

@@ -9,8 +9,8 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import Visitor
-from tests.browser.test_consensus import act, ask
-from tests.browser.test_transfer import fill
+from tests.browser.test_consensus import api_get, api_post
+from tests.browser.test_transfer import fill_transfer_form
 from tests.waiting import until_blocking
 
 pytestmark = pytest.mark.controls
@@ -44,7 +44,7 @@ def test_links_on_the_help_page_work(visit: Visit) -> None:
 
 
 def test_home_page_links_to_answers_and_accounts(visit: Visit) -> None:
-    page = visit().live()
+    page = visit().open_live_page()
     expect(page.locator(".story-cards a").first).to_be_in_viewport(ratio=1)
     for topic in ("leader", "balance", "abort", "move"):
         page.locator(f".stories-questions a[href$='#why-{topic}']").click()
@@ -61,11 +61,11 @@ def test_home_page_links_to_answers_and_accounts(visit: Visit) -> None:
 
 def test_account_numbers_in_transfers_link_to_account_pages(visit: Visit) -> None:
     visitor = visit()
-    page = visitor.live()
+    page = visitor.open_live_page()
     heading = page.get_by_role("heading", level=1)
     for path in ("/", "/transactions/"):
         page.goto(path)
-        fill(page, "766", "767")
+        fill_transfer_form(page, "766", "767")
         page.get_by_role("button", name="Send transfer").click()
         page.locator("[data-result=committed] a.account").first.click()
         expect(heading).to_have_text("Account 766")
@@ -73,7 +73,7 @@ def test_account_numbers_in_transfers_link_to_account_pages(visit: Visit) -> Non
     page.locator("table.transactions tbody a.account").first.click()
     expect(heading).to_have_text("Account 766")
     page.goto("/")
-    fill(page, "766", "767")
+    fill_transfer_form(page, "766", "767")
     page.get_by_role("button", name="Send transfer").click()
     page.locator("[data-result=committed]").get_by_role("link", name="Details").click()
     details_url = page.url
@@ -91,7 +91,7 @@ def test_account_numbers_in_transfers_link_to_account_pages(visit: Visit) -> Non
 
 
 def test_scenario_on_the_live_bank_can_be_replayed_repeated_and_continued(visit: Visit) -> None:
-    page = visit().live()
+    page = visit().open_live_page()
     page.get_by_role("link", name="First transfer", exact=True).click()
     page.get_by_role("button", name="Start on the live bank").click()
     panel = page.locator("#story")
@@ -138,7 +138,7 @@ def _open_recorded_transfer(page: Page, account: int) -> None:
 
 
 def test_queued_scenario_links_to_the_running_one_and_can_stop_it(visit: Visit) -> None:
-    page = visit().live("/lab/scenarios/kill-the-leader/")
+    page = visit().open_live_page("/lab/scenarios/kill-the-leader/")
     panel = page.locator("#story")
     run_rest_button = panel.get_by_role("button", name="Run the rest by itself")
     page.get_by_role("button", name="Start on the live bank").click()
@@ -155,7 +155,7 @@ def test_queued_scenario_links_to_the_running_one_and_can_stop_it(visit: Visit) 
 
 
 def test_scenario_on_a_private_bank_shows_its_steps_and_shell_command(visit: Visit) -> None:
-    page = visit().live("/lab/scenarios/first-transfer/")
+    page = visit().open_live_page("/lab/scenarios/first-transfer/")
     page.get_by_role("button", name="Start on a private bank").click()
     panel = page.locator("#scenario-panel")
     panel.get_by_role("button", name="Run the rest by itself").click(timeout=60_000)
@@ -172,24 +172,24 @@ def test_scenario_on_a_private_bank_shows_its_steps_and_shell_command(visit: Vis
 
 def test_reset_asks_for_confirmation_and_then_restores_balances(visit: Visit) -> None:
     visitor = visit()
-    page = visitor.live("/help/")
-    act(visitor, "/api/transactions/", sender=761, receiver=762, amount=2)
-    assert ask(visitor, "/api/accounts/762/")["balance"] > 10  # 10 is the initial balance
+    page = visitor.open_live_page("/help/")
+    api_post(visitor, "/api/transactions/", sender=761, receiver=762, amount=2)
+    assert api_get(visitor, "/api/accounts/762/")["balance"] > 10  # 10 is the initial balance
     page.get_by_role("link", name="Reset the bank").click()
     page.get_by_role("link", name="Keep the bank as it is").click()
     expect(page.locator("#stage")).to_be_visible()
-    assert ask(visitor, "/api/accounts/762/")["balance"] > 10
+    assert api_get(visitor, "/api/accounts/762/")["balance"] > 10
     page.goto("/reset/")
     page.get_by_role("button", name="Reset everything").click()
     expect(page.locator("#stage")).to_be_visible()
     expect(page.locator(".toast")).to_have_count(1)
     expect(page.locator("#toasts > .toast")).to_contain_text("The bank was reset (incarnation")
-    assert ask(visitor, "/api/accounts/762/")["balance"] == 10
+    assert api_get(visitor, "/api/accounts/762/")["balance"] == 10
 
 
 def test_shard_map_responds_to_keys_and_clicks_and_links_to_accounts(visit: Visit) -> None:
     visitor = visit()
-    page = visitor.live("/shards/")
+    page = visitor.open_live_page("/shards/")
     tables = page.locator("#shard-tables")
     start_load_link = tables.get_by_role("link", name="Start a load")
     # This link appears only when no account has been used for ten seconds.
@@ -203,7 +203,7 @@ def test_shard_map_responds_to_keys_and_clicks_and_links_to_accounts(visit: Visi
     page.get_by_role("button", name="Why?").click()
     expect(page.locator("#why").get_by_role("status")).to_contain_text("Account 763 has not moved")
     for _ in range(3):
-        act(visitor, "/api/transactions/", sender=763, receiver=764, amount=1)
+        api_post(visitor, "/api/transactions/", sender=763, receiver=764, amount=1)
     page.goto("/shards/")
     tables.get_by_role("link", name="763").click()
     expect(page).to_have_url(re.compile(r"/accounts/763/$"))

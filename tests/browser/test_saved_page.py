@@ -10,8 +10,8 @@ from playwright.sync_api import Page, expect
 
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.test_recordings import opened
-from tests.browser.test_shell import send
+from tests.browser.test_recordings import wait_for_replay
+from tests.browser.test_shell import send_transfer
 
 Visit = Callable[..., Visitor]
 PAGE_BYTES_MAX = 2_000_000
@@ -21,11 +21,11 @@ def test_saved_page_supports_playing_stepping_and_the_why_dialog(
     visit: Visit, axe: str, tmp_path: Path
 ) -> None:
     visitor = visit()
-    page = visitor.live()
-    send(page, "731", "732")
+    page = visitor.open_live_page()
+    send_transfer(page, "731", "732")
     page.get_by_role("link", name="Recordings", exact=True).click()
     page.get_by_role("row").filter(has_text="live").first.get_by_role("link").first.click()
-    opened(page)
+    wait_for_replay(page)
     page.get_by_role("slider", name="Time", exact=True).press("End")
     page.locator("select[name=format]").select_option("page")
     page.locator("[data-export-span]").select_option(label="the minute before this moment")
@@ -50,7 +50,7 @@ def _check_saved_page(page: Page, file: Path, axe: str) -> None:
     page.on("request", lambda request: urls_and_errors.append(request.url))
     page.on("pageerror", lambda error: urls_and_errors.append(str(error)))
     page.goto(file.as_uri())
-    opened(page)
+    wait_for_replay(page)
     page.get_by_role("slider", name="Time", exact=True).press("End")
     event_list = page.locator("[data-told]")
     expect(event_list).to_contain_text("732")

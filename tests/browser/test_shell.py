@@ -8,28 +8,28 @@ from collections.abc import Callable
 from playwright.sync_api import Page, WebSocketRoute, expect
 
 from tests.browser.conftest import Visitor
-from tests.browser.test_transfer import fill
+from tests.browser.test_transfer import fill_transfer_form
 
 Visit = Callable[..., Visitor]
 
 
-def send(page: Page, sender: str, receiver: str) -> None:
+def send_transfer(page: Page, sender: str, receiver: str) -> None:
     """Send a transfer with the form on the page, and wait until it commits."""
-    fill(page, sender, receiver)
+    fill_transfer_form(page, sender, receiver)
     page.get_by_role("button", name="Send transfer").click()
     page.locator("[data-result=committed]").wait_for()
 
 
 def test_view_is_paused_stepped_and_resumed_by_buttons_and_keys(visit: Visit) -> None:
-    page = visit().live()
+    page = visit().open_live_page()
     watermark = page.locator("[data-cluster='1'] [data-f=watermark]")
-    send(page, "701", "702")
+    send_transfer(page, "701", "702")
     expect(watermark).not_to_have_text("0")
     page.get_by_role("button", name="Pause", exact=True).click()
     paused_notice = page.get_by_text("View paused, bank running")
     expect(paused_notice).to_be_visible()
     paused_watermark = watermark.inner_text()
-    send(page, "703", "704")
+    send_transfer(page, "703", "704")
     expect(page.locator("[data-live=new]")).not_to_have_text("+0 new")
     assert watermark.inner_text() == paused_watermark
     position = page.locator("[data-live=where]")
@@ -89,7 +89,7 @@ TOP_BAR_FRACTION_JS = "document.querySelector('.shell-top').offsetHeight / inner
 
 
 def test_node_drawer_opens_and_closes_without_covering_its_cluster(visit: Visit) -> None:
-    page = visit().live()
+    page = visit().open_live_page()
     page.locator("[data-node='5']").click()
     expect(page.locator("#node-5")).to_be_visible()
     expect(page.locator("#node-5")).to_be_focused()
@@ -116,7 +116,7 @@ def test_node_drawer_opens_and_closes_without_covering_its_cluster(visit: Visit)
 
 
 def test_narrow_screen_has_a_menu_button_that_names_the_current_page(visit: Visit) -> None:
-    page = visit(width=390).live("/recordings/")
+    page = visit(width=390).open_live_page("/recordings/")
     assert page.evaluate(TOP_BAR_FRACTION_JS) < 0.16
     page.get_by_role("button", name="You are on: Recordings").click()
     navigation_links = page.get_by_role("navigation", name="Pages").get_by_role("link")
@@ -133,7 +133,7 @@ def test_narrow_screen_has_a_menu_button_that_names_the_current_page(visit: Visi
 
 
 def test_theme_can_be_switched_and_survives_a_reload(visit: Visit) -> None:
-    page = visit(theme="dark").live("/help/")
+    page = visit(theme="dark").open_live_page("/help/")
     background_js = "getComputedStyle(document.body.parentElement).backgroundColor"
     dark_background = page.evaluate(background_js)
     page.get_by_role("button", name="Theme: system").click()
@@ -159,7 +159,7 @@ def test_page_reports_missed_events_and_reconnects_after_a_disconnect(visit: Vis
         route.connect_to_server()
 
     page.route_web_socket(re.compile("/ws/live/"), relay)
-    visitor.live()
+    visitor.open_live_page()
     gap_notice = page.locator("[data-live=gaps]")
     expect(gap_notice).to_be_hidden()
     routes[-1].send('{"type": "gap", "from": 1, "to": 1236}')

@@ -9,7 +9,7 @@ import pytest
 from playwright.sync_api import Route, expect
 
 from tests.browser.conftest import Visitor
-from tests.browser.test_transfer import fill
+from tests.browser.test_transfer import fill_transfer_form
 
 Visit = Callable[..., Visitor]
 PENDING_TEXT = "The site is working on it…"
@@ -19,14 +19,14 @@ PANEL_TOPS_JS = """[...document.querySelectorAll("main, main .panel")].slice(0, 
 
 
 def test_slow_request_shows_a_pending_notice(visit: Visit) -> None:
-    page = visit().live("/transactions/")
+    page = visit().open_live_page("/transactions/")
     pending_notice = page.locator("[data-pending]")
     delayed_requests: list[Route] = []
     page.route(
         re.compile(r"/transactions/$"),
         lambda route: delayed_requests.append(route) if route.request.method == "POST" else route.continue_(),
     )
-    fill(page, "2201", "2202")
+    fill_transfer_form(page, "2201", "2202")
     page.get_by_role("button", name="Send transfer").click()
     expect(pending_notice).to_have_text(PENDING_TEXT)
     delayed_requests[0].continue_()
@@ -57,7 +57,7 @@ def test_layout_does_not_shift_when_the_scripts_arrive(visit: Visit, path: str, 
 
 
 def test_home_page_links_to_answers_and_to_any_account(visit: Visit) -> None:
-    page = visit().live("/")
+    page = visit().open_live_page("/")
     for question in (
         "Why did a transfer abort?",
         "Why did an account move?",

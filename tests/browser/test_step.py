@@ -21,7 +21,7 @@ from consensus.simulation.stepping.rules import RULES
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
 from tests.browser.test_verdicts import insert_verdict
-from tests.simulation.test_stepping import shortest
+from tests.simulation.test_stepping import shortest_breaking_moves
 
 ROOT = Path(__file__).parents[2]
 Visit = Callable[..., Visitor]
@@ -51,13 +51,13 @@ def click_move(page: Page, move: str) -> None:
 def test_fewest_moves_break_safety_with_a_rule_off_and_are_stopped_with_it_on(
     visit: Visit, axe: str, rule_names: tuple[str, ...]
 ) -> None:
-    page = visit().live("/lab/")
+    page = visit().open_live_page("/lab/")
     page.get_by_role("link", name="All rules on", exact=True).click()
     for rule_name in rule_names:
         rule = RULES[rule_name]
         page.get_by_role("link", name=rule.title).click()
         expect(page.get_by_role("heading", level=2).first).to_have_text(f"Off: {rule.title.lower()}")
-        for move_count, move in enumerate(shortest(rule_name), start=1):
+        for move_count, move in enumerate(shortest_breaking_moves(rule_name), start=1):
             click_move(page, move)
             expect(page.locator(".step-turns a")).to_have_count(move_count)
         expect(page.locator("#goal-title")).to_have_text("Broken")
@@ -79,7 +79,7 @@ def test_fewest_moves_break_safety_with_a_rule_off_and_are_stopped_with_it_on(
 
 @pytest.mark.controls
 def test_move_history_payment_form_and_navigation_links_work(visit: Visit) -> None:
-    page = visit().live("/lab/step/")
+    page = visit().open_live_page("/lab/step/")
     state_label = page.get_by_text("State ")
     initial_state = state_label.inner_text()
     click_move(page, "deliver 1-2 Accept")

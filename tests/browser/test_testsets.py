@@ -26,7 +26,7 @@ CSV = """Set Number,Transactions,Live Nodes
 
 def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str) -> None:
     visitor = visit()
-    page = visitor.live("/testsets/")
+    page = visitor.open_live_page("/testsets/")
     page.get_by_label("File", exact=True).set_input_files(
         {"name": "mine.csv", "mimeType": "text/csv", "buffer": CSV.replace("31, 3", "31, x").encode()}
     )
@@ -38,7 +38,7 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str) -> None:
     assert upload_response.value.status == 422
     expect(page.get_by_role("alert")).to_contain_text("line 2, column 12")
     # The browser logs a 422 response as a console error, which would fail the test at teardown.
-    visitor.faults[:] = [fault for fault in visitor.faults if "422" not in fault]
+    visitor.page_problems[:] = [fault for fault in visitor.page_problems if "422" not in fault]
 
     page.get_by_label("File", exact=True).set_input_files(
         {"name": "mine.csv", "mimeType": "text/csv", "buffer": CSV.encode()}
@@ -88,7 +88,7 @@ def test_sets_run_one_by_one_on_a_private_bank(visit: Visit, axe: str) -> None:
 
 @pytest.mark.controls
 def test_run_page_fits_a_phone_screen_in_the_dark_theme(visit: Visit, axe: str) -> None:
-    page = visit(width=390, theme="dark").live("/testsets/")
+    page = visit(width=390, theme="dark").open_live_page("/testsets/")
     page.get_by_role("button", name="Open one-node.csv").click()
     page.get_by_role("button", name="Next").click()
     expect(page.locator("#set-1")).to_contain_text("committed")
@@ -100,7 +100,7 @@ def test_run_page_fits_a_phone_screen_in_the_dark_theme(visit: Visit, axe: str) 
 
 @pytest.mark.controls
 def test_file_runs_on_the_live_bank_which_is_then_released(visit: Visit) -> None:
-    page = visit().live("/testsets/")
+    page = visit().open_live_page("/testsets/")
     page.get_by_label("File", exact=True).set_input_files(
         {"name": "shown.csv", "mimeType": "text/csv", "buffer": CSV.encode()}
     )

@@ -9,9 +9,9 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import Visitor
-from tests.browser.test_consensus import act, another_leader
-from tests.browser.test_frame import COPIES, pasted
-from tests.browser.test_recordings import opened
+from tests.browser.test_consensus import api_post, force_election
+from tests.browser.test_frame import CLIPBOARD_PERMISSIONS, read_clipboard
+from tests.browser.test_recordings import wait_for_replay
 
 pytestmark = pytest.mark.controls
 Visit = Callable[..., Visitor]
@@ -79,18 +79,18 @@ def check_time_bar_controls(page: Page) -> None:
     link.click()
     expect(page.locator(".toast").last).to_have_text(re.compile("is in the clipboard"))
     address = str(link.get_attribute("href"))
-    assert pasted(page).endswith(address)
+    assert read_clipboard(page).endswith(address)
     assert re.search(r"recording=.*&t=\d+", address)
 
 
 def test_time_bar_moves_the_view_on_live_pages_and_in_a_recording(visit: Visit) -> None:
-    visitor = visit(permissions=COPIES)
+    visitor = visit(permissions=CLIPBOARD_PERMISSIONS)
     # Cause two elections, so that the time bar has two marks.
     for _ in range(2):
-        another_leader(visitor, cluster=3)
-    transaction = act(visitor, "/api/transactions/", sender=741, receiver=742, amount=1)
+        force_election(visitor, cluster=3)
+    transaction = api_post(visitor, "/api/transactions/", sender=741, receiver=742, amount=1)
     for path in ("/consensus/3/", "/shards/", f"/transactions/{transaction['id']}/", "/"):
-        page = visitor.live(path)
+        page = visitor.open_live_page(path)
         bar = page.get_by_role("region", name="Time", exact=True)
         expect(bar.locator(".mark-of-election").nth(1)).to_be_attached()
         bar.get_by_role("button", name="Pause").click()
@@ -104,5 +104,5 @@ def test_time_bar_moves_the_view_on_live_pages_and_in_a_recording(visit: Visit) 
     assert recording_match is not None
     query = address[address.index("?") :]
     page.goto(f"/recordings/{recording_match[1]}/{query}")
-    opened(page)
+    wait_for_replay(page)
     check_time_bar_controls(page)

@@ -10,9 +10,9 @@ from playwright.sync_api import expect
 
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
-from tests.browser.test_consensus import act
-from tests.browser.test_frame import COPIES, pasted
-from tests.browser.test_shell import send
+from tests.browser.test_consensus import api_post
+from tests.browser.test_frame import CLIPBOARD_PERMISSIONS, read_clipboard
+from tests.browser.test_shell import send_transfer
 
 pytestmark = pytest.mark.controls
 Visit = Callable[..., Visitor]
@@ -23,8 +23,8 @@ MORE_THAN_A_PAGE = PAGE_SIZE + 1
 def test_list_is_paginated_and_its_filter_can_be_cleared(visit: Visit) -> None:
     visitor = visit()
     for _ in range(MORE_THAN_A_PAGE):
-        act(visitor, "/api/transactions/", sender=751, receiver=752, amount=1)
-    page = visitor.live("/transactions/?account=751")
+        api_post(visitor, "/api/transactions/", sender=751, receiver=752, amount=1)
+    page = visitor.open_live_page("/transactions/?account=751")
     rows = page.locator("table.transactions tbody tr")
     newest_row_text = rows.first.inner_text()
     page.get_by_role("link", name="Older transactions").click()
@@ -38,8 +38,8 @@ def test_list_is_paginated_and_its_filter_can_be_cleared(visit: Visit) -> None:
 
 
 def test_transfer_result_links_to_its_slot(visit: Visit) -> None:
-    page = visit().live("/transactions/")
-    send(page, "757", "758")
+    page = visit().open_live_page("/transactions/")
+    send_transfer(page, "757", "758")
     link = page.locator("[data-result-slot] a")
     slot = int(link.inner_text())
     link.click()
@@ -47,16 +47,16 @@ def test_transfer_result_links_to_its_slot(visit: Visit) -> None:
 
 
 def test_transaction_page_has_copyable_commands_and_links_to_its_slot(visit: Visit) -> None:
-    visitor = visit(permissions=COPIES)
-    transaction = act(visitor, "/api/transactions/", sender=753, receiver=754, amount=3)
-    page = visitor.live(f"/transactions/{transaction['id']}/")
+    visitor = visit(permissions=CLIPBOARD_PERMISSIONS)
+    transaction = api_post(visitor, "/api/transactions/", sender=753, receiver=754, amount=3)
+    page = visitor.open_live_page(f"/transactions/{transaction['id']}/")
     for caption, expected_text in (("curl", "curl -X POST"), ("Python", "import "), ("Shell", "753")):
         figure = page.locator("figure.snippet").filter(has=page.get_by_text(caption, exact=True))
         button = figure.get_by_role("button")
         button.click()
         expect(button).to_have_text("Copied")
-        assert expected_text in pasted(page)
-        assert pasted(page) == figure.locator("pre").text_content()
+        assert expected_text in read_clipboard(page)
+        assert read_clipboard(page) == figure.locator("pre").text_content()
     slot = transaction["positions"][0]["slot"]
     page.get_by_role("link", name=str(slot), exact=True).click()
     expect(page.locator("[data-slot=title]")).to_have_text(f"Slot {slot:,}")
@@ -69,15 +69,15 @@ def test_transaction_page_has_copyable_commands_and_links_to_its_slot(visit: Vis
 
 def test_account_page_lists_its_transactions_and_updates_live(visit: Visit, axe: str) -> None:
     visitor = visit()
-    act(visitor, "/api/transactions/", sender=2861, receiver=2862, amount=3)
-    page = visitor.live("/transactions/")
+    api_post(visitor, "/api/transactions/", sender=2861, receiver=2862, amount=3)
+    page = visitor.open_live_page("/transactions/")
     page.get_by_label("Look at account").fill("2861")
     page.get_by_role("button", name="Open", exact=True).click()
     expect(page.get_by_role("heading", level=1)).to_have_text("Account 2861")
     balances = page.locator("[data-replica] td:nth-of-type(2)")
     expect(balances).to_have_text(["7", "7", "7"])
     expect(page.get_by_text("Account 2861 has not moved")).to_be_visible()
-    act(visitor, "/api/transactions/", sender=2861, receiver=2863, amount=2)
+    api_post(visitor, "/api/transactions/", sender=2861, receiver=2863, amount=2)
     expect(balances).to_have_text(["5", "5", "5"])
     expect(page.locator("table.transactions tbody tr")).to_have_count(2)
     assert serious_violations(page, axe) == []

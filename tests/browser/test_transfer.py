@@ -12,7 +12,7 @@ from tests.browser.conftest import Visitor
 Visit = Callable[..., Visitor]
 
 
-def fill(page: Page, sender: str, receiver: str, amount: str = "1") -> None:
+def fill_transfer_form(page: Page, sender: str, receiver: str, amount: str = "1") -> None:
     page.get_by_label("From account").fill(sender)
     page.get_by_label("To account").fill(receiver)
     page.get_by_label("Amount").fill(amount)
@@ -20,17 +20,17 @@ def fill(page: Page, sender: str, receiver: str, amount: str = "1") -> None:
 
 def test_form_shows_a_validation_error_a_commit_and_an_abort(visit: Visit) -> None:
     visitor = visit()
-    page = visitor.live()
-    fill(page, "401", "401")
+    page = visitor.open_live_page()
+    fill_transfer_form(page, "401", "401")
     expect(page.locator("[data-preview]")).to_have_text("Sender and receiver are the same account.")
     page.get_by_role("button", name="Send transfer").click()
     expect(page.locator(".errors").first).to_be_visible()
     expect(page.locator("[data-result]")).to_have_count(0)
     expect(page.get_by_label("From account")).to_have_value("401")
     # The browser logs a 422 response as a console error, which would fail the test at teardown.
-    visitor.faults[:] = [fault for fault in visitor.faults if "422" not in fault]
+    visitor.page_problems[:] = [fault for fault in visitor.page_problems if "422" not in fault]
 
-    fill(page, "101", "102")
+    fill_transfer_form(page, "101", "102")
     expect(page.locator("[data-preview]")).to_contain_text("Both in cluster 1: it decides alone")
     page.get_by_role("button", name="Send transfer").click()
     result = page.locator("[data-result=committed]")
@@ -39,7 +39,7 @@ def test_form_shows_a_validation_error_a_commit_and_an_abort(visit: Visit) -> No
     slot = result.locator("[data-result-slot]").inner_text().strip()
     expect(page.locator("[data-feed-list]")).to_contain_text(f"committed in slot {slot}")
 
-    fill(page, "301", "302", "1000000")
+    fill_transfer_form(page, "301", "302", "1000000")
     page.get_by_role("button", name="Send transfer").click()
     result = page.locator("[data-result=aborted]")
     expect(result).to_contain_text("the sender has too little money")
@@ -47,8 +47,8 @@ def test_form_shows_a_validation_error_a_commit_and_an_abort(visit: Visit) -> No
 
 
 def test_enter_submits_and_the_list_updates_live_and_can_be_filtered(visit: Visit) -> None:
-    page = visit().live("/transactions/")
-    fill(page, "201", "202", "2")
+    page = visit().open_live_page("/transactions/")
+    fill_transfer_form(page, "201", "202", "2")
     page.get_by_label("Amount").press("Enter")
     rows = page.locator("table.transactions tbody tr")
     expect(rows.first).to_contain_text("201")
@@ -70,7 +70,7 @@ def test_shard_map_and_transfer_form_and_fault_buttons_work_without_javascript(v
     page.goto("/shards/")
     expect(page.locator("[data-map=picture] path").first).to_be_visible()
     page.goto("/")
-    fill(page, "601", "602")
+    fill_transfer_form(page, "601", "602")
     page.get_by_role("button", name="Send transfer").click()
     expect(page.locator("[data-result=committed] [data-result-ballot]")).to_be_visible()
     page.locator("[data-node='9']").click()

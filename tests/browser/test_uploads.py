@@ -26,7 +26,7 @@ def oversized_file(tmp_path: Path) -> Path:
 def test_oversized_file_is_rejected_before_it_is_uploaded(
     visit: Visit, oversized_file: Path, address: str
 ) -> None:
-    page = visit().live(address)
+    page = visit().open_live_page(address)
     field = page.locator("input[type=file]")
     if not field.is_visible():
         page.get_by_text("All parameters").click()
@@ -51,12 +51,12 @@ def test_server_rejects_an_oversized_file_without_javascript(visit: Visit, overs
     expect(page.get_by_role("heading", name="Upload a file")).to_be_visible()
     expect(page.get_by_role("alert")).to_contain_text("4.0 MB at most")
     # The browser logs a 413 response as a console error, which would fail the test at teardown.
-    visitor.faults[:] = [fault for fault in visitor.faults if "413" not in fault]
+    visitor.page_problems[:] = [fault for fault in visitor.page_problems if "413" not in fault]
 
 
 @pytest.mark.parametrize("address", ["/shards/", "/redistributions/"])
 def test_back_shows_the_full_page_instead_of_a_fetched_fragment(visit: Visit, address: str) -> None:
-    page = visit().live(address)
+    page = visit().open_live_page(address)
     fragment = page.evaluate(
         "address => fetch(address, { headers: { 'HX-Request': 'true' } }).then((answer) => answer.text())",
         address,

@@ -21,8 +21,8 @@ from playwright.sync_api import Page, expect
 from consensus.simulation.run import report, run_seed
 from consensus.simulation.schedule import load
 from tests.browser.conftest import Visitor
-from tests.browser.test_consensus import ask
-from tests.browser.test_frame import COPIES, pasted
+from tests.browser.test_consensus import api_get
+from tests.browser.test_frame import CLIPBOARD_PERMISSIONS, read_clipboard
 from tests.simulation.find_regression import FOLDER, MUTATIONS
 
 pytestmark = pytest.mark.controls
@@ -36,7 +36,7 @@ def fetch_displayed_verdict(visitor: Visitor) -> dict[str, Any]:
     """Fetch from the REST API the verdict whose page the visitor has open."""
     url_match = re.search(r"/lab/(\d+)/", visitor.page.url)
     assert url_match is not None
-    return dict(ask(visitor, f"/api/verdicts/{url_match[1]}/"))
+    return dict(api_get(visitor, f"/api/verdicts/{url_match[1]}/"))
 
 
 def insert_verdict(folder: Path, **fields: Any) -> int:
@@ -66,12 +66,12 @@ def copy_snippet(page: Page, caption: str) -> str:
     figure = page.locator("figure.snippet").filter(has=page.get_by_text(caption, exact=True))
     figure.get_by_role("button").click()
     expect(figure.get_by_role("button")).to_have_text("Copied")
-    return pasted(page)
+    return read_clipboard(page)
 
 
 def test_simulation_runs_with_chosen_seeds_and_a_custom_fault_schedule(visit: Visit) -> None:
-    visitor = visit(permissions=COPIES)
-    page = visitor.live("/lab/")
+    visitor = visit(permissions=CLIPBOARD_PERMISSIONS)
+    page = visitor.open_live_page("/lab/")
     form = page.locator("form", has=page.get_by_role("button", name="Simulate", exact=True))
     form.get_by_text("What can go wrong").click()
     expect(form.locator(".lab-about dd").first).to_be_visible()
@@ -114,7 +114,7 @@ def test_simulation_runs_with_chosen_seeds_and_a_custom_fault_schedule(visit: Vi
 
 def test_verification_uses_the_values_of_its_form_and_can_be_cancelled(visit: Visit) -> None:
     visitor = visit()
-    page = visitor.live("/lab/")
+    page = visitor.open_live_page("/lab/")
     form = page.locator("form", has=page.get_by_role("button", name="Start"))
     form.get_by_label("Seconds").fill("60")
     form.get_by_label("Clients").fill("3")
@@ -133,7 +133,7 @@ def test_verification_uses_the_values_of_its_form_and_can_be_cancelled(visit: Vi
 
 
 def test_lesson_is_uploaded_started_cancelled_and_deleted(visit: Visit, tmp_path: Path) -> None:
-    page = visit().live("/lab/")
+    page = visit().open_live_page("/lab/")
     with page.expect_download() as download:
         page.get_by_role("link", name="Take this example").click()
     lesson_file = tmp_path / download.value.suggested_filename
@@ -166,7 +166,7 @@ def test_failed_seed_can_be_copied_as_a_test_and_run_again(
     MUTATIONS[regression.finds](monkeypatch)
     run = run_seed(regression.seed, regression.steps, regression.schedule, small=False)
     monkeypatch.undo()
-    visitor = visit(permissions=COPIES)
+    visitor = visit(permissions=CLIPBOARD_PERMISSIONS)
     verdict_id = insert_verdict(
         data_folder,
         kind="simulation",
@@ -179,7 +179,7 @@ def test_failed_seed_can_be_copied_as_a_test_and_run_again(
         },
         result=msgspec.to_builtins(report([run])),
     )
-    page = visitor.live(f"/lab/{verdict_id}/")
+    page = visitor.open_live_page(f"/lab/{verdict_id}/")
     verdict_panel = page.locator("#verdict-state")
     expect(verdict_panel.get_by_role("heading", level=2).nth(1)).to_contain_text(regression.invariant)
     verdict_panel.get_by_text("The same as a table").click()
@@ -201,7 +201,7 @@ def test_course_report_can_be_started_cancelled_downloaded_and_run_again(
     visit: Visit, data_folder: Path
 ) -> None:
     visitor = visit()
-    page = visitor.live("/report/")
+    page = visitor.open_live_page("/report/")
     page.get_by_role("button", name="Fill it in").click()
     expect(page.locator(".page-head")).to_contain_text("report")
     page.get_by_role("button", name="Cancel").click()

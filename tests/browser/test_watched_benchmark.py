@@ -66,7 +66,7 @@ def test_benchmark_is_started_watched_downloaded_and_cancelled(visit: Visit, axe
     _check_selection_survives_polling(page)
     # The browser logs a 422 response as a console error, which would fail the test at teardown.
     # The preview of a half-filled form can get a 422 as well.
-    visitor.faults[:] = [fault for fault in visitor.faults if "422" not in fault]
+    visitor.page_problems[:] = [fault for fault in visitor.page_problems if "422" not in fault]
 
 
 def _check_selection_survives_polling(page: Page) -> None:

@@ -10,14 +10,14 @@ from playwright.sync_api import Locator, Page, expect
 
 from tests.browser.accessibility import problems_by_layout
 from tests.browser.conftest import Visitor
-from tests.browser.test_transfer import fill
+from tests.browser.test_transfer import fill_transfer_form
 
 Visit = Callable[..., Visitor]
 
 
 def send_and_open_details(page: Page, sender: str, receiver: str, amount: str = "1") -> Page:
     """Send a transfer with the form on the Transactions page, and open the transfer's detail page."""
-    fill(page, sender, receiver, amount)
+    fill_transfer_form(page, sender, receiver, amount)
     page.get_by_role("button", name="Send transfer").click()
     page.locator("[data-outcome]").get_by_role("link", name="Details").click()
     page.locator("[data-steps-ready]").wait_for()
@@ -25,8 +25,8 @@ def send_and_open_details(page: Page, sender: str, receiver: str, amount: str = 
 
 
 def test_cross_cluster_transfer_shows_its_phases_and_messages_in_a_waterfall(visit: Visit, axe: str) -> None:
-    page = visit().live("/transactions/")
-    fill(page, "801", "3801", "2")
+    page = visit().open_live_page("/transactions/")
+    fill_transfer_form(page, "801", "3801", "2")
     expect(page.locator("[data-preview]")).to_have_text(
         re.compile(
             r"^Clusters 1 and 2 must both agree: n\d coordinates, n\d takes part \(two-phase commit\)\.$"
@@ -106,7 +106,9 @@ def message_kinds_in_flight(page: Page, slider: Locator, position: int) -> list[
 
 @pytest.mark.controls
 def test_slow_motion_plays_the_messages_in_sync_with_the_waterfall(visit: Visit) -> None:
-    page = send_and_open_details(visit(reduced_motion="no-preference").live("/transactions/"), "806", "3806")
+    page = send_and_open_details(
+        visit(reduced_motion="no-preference").open_live_page("/transactions/"), "806", "3806"
+    )
     clock = page.locator("[data-microscope-clock]")
     expect(clock).to_have_text(re.compile(r"^0.00 of [\d.]+ ms$"))
     picture = page.get_by_role("img", name=re.compile("^Slow motion at 0.00 of"))
@@ -146,6 +148,6 @@ def test_slow_motion_plays_the_messages_in_sync_with_the_waterfall(visit: Visit)
 
 
 def test_waterfall_of_an_abort_shows_the_no_vote_and_its_reason(visit: Visit) -> None:
-    page = send_and_open_details(visit().live("/transactions/"), "804", "3804", "999999")
+    page = send_and_open_details(visit().open_live_page("/transactions/"), "804", "3804", "999999")
     expect(page.locator(".wf-mark.wf-no").first).to_be_attached()
     expect(page.locator("[data-waterfall-rows]")).to_contain_text("the sender has too little money")

@@ -72,7 +72,7 @@ class FakeNode:
             await self.server.wait_closed()
             self.server = None
 
-    async def say(self, *messages: Any) -> None:
+    async def send_to_clients(self, *messages: Any) -> None:
         """Send unsolicited messages to every connected client."""
         for socket in list(self.sockets):
             await self._send(socket, list(messages))
@@ -80,7 +80,7 @@ class FakeNode:
     def submits(self) -> list[Submit]:
         return [message for message in self.heard if isinstance(message, Submit)]
 
-    def numbers(self) -> list[int]:
+    def submitted_numbers(self) -> list[int]:
         return [item.number for submit in self.submits() for item in submit.items]
 
     async def _serve(self, socket: ServerConnection) -> None:

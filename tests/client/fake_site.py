@@ -12,7 +12,7 @@ class FakeSite:
     """A real HTTP server that records requests and returns canned responses."""
 
     def __init__(self) -> None:
-        self.asked: list[tuple[str, str, Any, dict[str, str]]] = []
+        self.received_requests: list[tuple[str, str, Any, dict[str, str]]] = []
         """The method, path, JSON body and headers of each request."""
         self.answers: dict[str, tuple[int, Any]] = {}
         """The status and body to return for each path. A body that is not bytes is sent as JSON."""
@@ -22,7 +22,7 @@ class FakeSite:
             def _serve(self) -> None:
                 length = int(self.headers.get("Content-Length") or 0)
                 body = json.loads(self.rfile.read(length)) if length else None
-                site.asked.append((self.command, self.path, body, dict(self.headers)))
+                site.received_requests.append((self.command, self.path, body, dict(self.headers)))
                 status, answer = site.answers.get(self.path, (404, {"detail": "nothing there"}))
                 data = answer if isinstance(answer, bytes) else json.dumps(answer).encode()
                 self.send_response(status)

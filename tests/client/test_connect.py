@@ -252,7 +252,7 @@ async def test_cancelled_transfer_can_be_resolved(
     with suppress(asyncio.CancelledError):
         await task
     if reply_arrives:
-        await fake_bank.nodes[1].say(fake_bank.nodes[1].commit(submit, [tx_id.number]))
+        await fake_bank.nodes[1].send_to_clients(fake_bank.nodes[1].commit(submit, [tx_id.number]))
         await asyncio.sleep(0.05)
     assert (await client.resolve(tx_id)).outcome == ("committed" if reply_arrives else "aborted")
 

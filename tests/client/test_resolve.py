@@ -79,7 +79,9 @@ async def test_concurrent_resolves_send_one_request(bank: FakeBank, connect: Any
 async def test_late_reply_answers_resolve_without_a_request(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
     lost_transfer = await send_unanswered_transfer(bank, client)
-    await bank.nodes[1].say(bank.nodes[1].commit(bank.nodes[1].submits()[0], [lost_transfer.id.number]))
+    await bank.nodes[1].send_to_clients(
+        bank.nodes[1].commit(bank.nodes[1].submits()[0], [lost_transfer.id.number])
+    )
     await client.transfer(3, 4, 1)
     assert (await client.resolve(lost_transfer.id)).outcome == "committed"
     assert not any(isinstance(message, ResolveRequest) for message in bank.nodes[1].heard)

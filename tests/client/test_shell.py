@@ -286,7 +286,7 @@ async def test_site_backend_posts_transfer_with_token_and_idempotency_key(site: 
     site.answers["/api/transactions/"] = (200, body)
     result = await SiteBackend(site.url, "tok").transfer(1, 2, 3)
     assert (result.outcome, result.reason) == ("aborted", "insufficient_funds")
-    method, _, request_body, headers = site.asked[0]
+    method, _, request_body, headers = site.received_requests[0]
     assert (method, request_body) == ("POST", {"sender": 1, "receiver": 2, "amount": 3})
     assert headers["Authorization"] == "Token tok"
     assert headers["Idempotency-Key"]
@@ -300,7 +300,7 @@ async def test_site_backend_sends_the_consistency_level(site: FakeSite) -> None:
     assert await backend.balance(5) == Balance(5, 9, 4, 7, 1.0)
     await backend.balance(5, Level.BOUNDED, 40)
     await backend.balance(5, Level.RYW)
-    *_, headers = site.asked[-1]
+    *_, headers = site.received_requests[-1]
     assert headers["Session-Position"] == "5=4"  # account 5 was last seen at version 4
 
 
@@ -344,7 +344,9 @@ async def test_site_backend_runs_a_set_and_prints_from_the_bank_of_that_set(site
     set_report = await backend.run_set(third_set)
     first_outcome = set_report.commands[0].outcome
     assert (set_report.set, first_outcome, set_report.balances) == (3, "committed", {"1": {"1": 7}})
-    upload = next(body for verb, path, body, _ in site.asked if (verb, path) == ("POST", "/api/testsets/"))
+    upload = next(
+        body for verb, path, body, _ in site.received_requests if (verb, path) == ("POST", "/api/testsets/")
+    )
     assert (upload["clusters"], upload["nodes"], upload["accounts"]) == (3, 3, 9_000)
     [uploaded_set] = parse(upload["content"].encode())
     assert (uploaded_set.number, uploaded_set.live) == (third_set.number, third_set.live)
@@ -382,7 +384,7 @@ async def test_site_backend_reports_unreachable_site_and_invalid_url() -> None:
 async def test_site_backend_takes_the_token_from_the_url(site: FakeSite) -> None:
     site.answers["/api/reset/"] = (200, {})
     await SiteBackend(f"{site.url}/?token=abc", "").flush()
-    *_, headers = site.asked[0]
+    *_, headers = site.received_requests[0]
     assert headers["Authorization"] == "Token abc"
 
 
@@ -420,7 +422,7 @@ async def test_site_backend_forgets_a_seen_version_only_on_version_unknown(
     for _ in range(2):
         with pytest.raises(BackendError, match="not read"):
             await backend.balance(5, Level.RYW)
-    *_, headers = site.asked[-1]
+    *_, headers = site.received_requests[-1]
     assert headers["Session-Position"] == position
 
 

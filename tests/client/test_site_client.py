@@ -54,7 +54,7 @@ async def test_transfer_and_balances_use_the_rest_api(site: FakeSite) -> None:
         result = await bank.transfer(1, 2, amount=2)
         assert (str(result.id), result.final, result.accounts[1]["balance"]) == (TX_ID, True, 8)
         assert await bank.balances([1, 2]) == {1: 8, 2: 8}
-    method, _, body, headers = site.asked[1]  # the first request fetched the list of clusters
+    method, _, body, headers = site.received_requests[1]  # the first request fetched the list of clusters
     assert (method, body, headers["Authorization"]) == ("POST", {"legs": [[1, -2], [2, 2]]}, "Token tok")
 
 
@@ -66,7 +66,7 @@ async def test_lost_response_is_retried_with_the_same_idempotency_key(site: Fake
         site.answers["/api/transactions/"] = (200, COMMITTED_RESPONSE)
         assert (await bank.resolve(raised.value.result.id)).outcome == "committed"
     idempotency_keys = {
-        headers["Idempotency-Key"] for method, _, _, headers in site.asked if method == "POST"
+        headers["Idempotency-Key"] for method, _, _, headers in site.received_requests if method == "POST"
     }
     assert len(idempotency_keys) == 1
 
@@ -112,7 +112,7 @@ async def test_http_error_raises_the_matching_exception_without_retry(
     async with connect(site.url) as bank:
         with pytest.raises(error, match=error_pattern):
             await bank.transfer(1, 2, amount=2, deadline_s=5)
-    assert len([method for method, _, _, _ in site.asked if method == "POST"]) == 1
+    assert len([method for method, _, _, _ in site.received_requests if method == "POST"]) == 1
 
 
 async def test_connect_reports_wrong_addresses_and_tokens(site: FakeSite) -> None:

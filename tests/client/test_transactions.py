@@ -63,7 +63,7 @@ async def test_submits_in_one_event_loop_turn_share_a_message(bank: FakeBank, co
         client.submit_nowait((i + 1, -1, i + 2, 1), results.append)
     await until(lambda: len(results) == 50)
     assert len(bank.nodes[1].submits()) == 1
-    assert bank.nodes[1].numbers() == list(range(1, 51))
+    assert bank.nodes[1].submitted_numbers() == list(range(1, 51))
 
 
 async def test_settled_below_stops_at_an_unanswered_transaction(bank: FakeBank, connect: Any) -> None:
@@ -83,7 +83,7 @@ async def test_settled_below_stops_at_an_unanswered_transaction(bank: FakeBank, 
     await client.transfer(5, 6, 1)
     await client.transfer(5, 6, 1)
     assert [submit.settled_below for submit in bank.nodes[1].submits()] == [1, 2, 2, 2]
-    await bank.nodes[1].say(bank.nodes[1].commit(held_submits[0], [2]))
+    await bank.nodes[1].send_to_clients(bank.nodes[1].commit(held_submits[0], [2]))
     assert (await held_transfer).outcome == "committed"
     await client.transfer(5, 6, 1)
     assert bank.nodes[1].submits()[-1].settled_below == 5
@@ -97,7 +97,7 @@ async def test_refusal_is_retried_with_the_same_id(bank: FakeBank, connect: Any,
     client = await connect(bank)
     result = await client.transfer(1, 2, 1)
     assert result.outcome == "committed"
-    assert bank.nodes[1].numbers() == [1, 1, 1, 1]
+    assert bank.nodes[1].submitted_numbers() == [1, 1, 1, 1]
 
 
 async def test_wrong_owner_hint_is_followed_without_waiting(
@@ -136,7 +136,7 @@ async def test_transfer_refused_until_the_deadline_reports_the_last_refusal(
     client = await connect(bank)
     result = await client.transfer(1, 2, 1, deadline_s=0.5)
     assert (result.outcome, result.reason, result.final) == ("refused", "overloaded", False)
-    assert bank.nodes[1].numbers() == [1, 1]
+    assert bank.nodes[1].submitted_numbers() == [1, 1]
     # The refused transaction can no longer run, so settled_below moves past its number.
     bank.nodes[1].script = None
     await client.transfer(1, 2, 1)
@@ -147,7 +147,7 @@ async def test_unsupported_refusal_is_not_retried(bank: FakeBank, connect: Any) 
     bank.nodes[1].script = refusing_script(Refusal.UNSUPPORTED, 1)
     client = await connect(bank)
     assert (await client.transfer(1, 2, 1)).reason == "unsupported"
-    assert bank.nodes[1].numbers() == [1]
+    assert bank.nodes[1].submitted_numbers() == [1]
 
 
 async def test_unsent_transfer_is_refused_rather_than_unknown(bank: FakeBank, connect: Any) -> None:
@@ -165,8 +165,8 @@ async def test_silence_ends_unknown_and_holds_the_number(bank: FakeBank, connect
         node.silent = True
     result = await client.transfer(1, 2, 1, deadline_s=1.5)
     assert (result.outcome, result.final) == ("unknown", False)
-    assert len(bank.nodes[1].numbers()) >= 2, "an unanswered transaction is resent"
-    assert set(bank.nodes[1].numbers()) == {1}
+    assert len(bank.nodes[1].submitted_numbers()) >= 2, "an unanswered transaction is resent"
+    assert set(bank.nodes[1].submitted_numbers()) == {1}
     for node in bank.nodes.values():
         node.silent = False
     await client.transfer(1, 2, 1)
@@ -224,7 +224,7 @@ async def test_client_escapes_a_redirect_loop_of_two_stale_nodes(bank: FakeBank,
     bank.nodes[1].leader, bank.nodes[2].leader = 2, 1
     result = await client.transfer(1, 2, 1)
     assert (result.outcome, client.leaders) == ("committed", {1: 3})
-    assert len(bank.nodes[1].numbers()) + len(bank.nodes[2].numbers()) < 10
+    assert len(bank.nodes[1].submitted_numbers()) + len(bank.nodes[2].submitted_numbers()) < 10
 
 
 async def test_pending_transfer_is_resent_to_an_announced_leader(
@@ -236,17 +236,17 @@ async def test_pending_transfer_is_resent_to_an_announced_leader(
     pending_transfer = asyncio.create_task(client.transfer(1, 2, 1))
     await until(bank.nodes[1].submits)
     bank.elect(3)
-    await bank.nodes[1].say(Leads(1, Ballot(2, 3), 3))
+    await bank.nodes[1].send_to_clients(Leads(1, Ballot(2, 3), 3))
     assert (await pending_transfer).outcome == "committed"
-    assert bank.nodes[3].numbers() == [1]
+    assert bank.nodes[3].submitted_numbers() == [1]
 
 
 async def test_leader_announcement_with_a_lower_ballot_is_ignored(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
     bank.elect(2, in_round=5)
-    await bank.nodes[1].say(Leads(1, Ballot(5, 2), 2))
+    await bank.nodes[1].send_to_clients(Leads(1, Ballot(5, 2), 2))
     await until(lambda: client.leaders == {1: 2})
-    await bank.nodes[1].say(Leads(1, Ballot(4, 3), 3))
+    await bank.nodes[1].send_to_clients(Leads(1, Ballot(4, 3), 3))
     assert (await client.transfer(1, 2, 1)).outcome == "committed"
     assert client.leaders == {1: 2}
 
@@ -284,7 +284,7 @@ async def test_pending_transfer_is_resent_to_a_reelected_leader(
     await until(bank.nodes[1].submits)
     bank.nodes[1].script = None
     bank.elect(1, in_round=3)
-    await bank.nodes[1].say(Leads(1, Ballot(3, 1), 1))
+    await bank.nodes[1].send_to_clients(Leads(1, Ballot(3, 1), 1))
     assert (await pending_transfer).outcome == "committed"
 
 
@@ -305,7 +305,7 @@ async def test_resend_is_delayed_while_the_leader_answers_other_transactions(
     await until(bank.nodes[1].submits)
     while not held_transfer.done():
         await client.transfer(3, 4, 1)
-    assert bank.nodes[1].numbers().count(1) == 1
+    assert bank.nodes[1].submitted_numbers().count(1) == 1
 
 
 async def test_client_finds_the_successor_of_a_dead_leader(bank: FakeBank, connect: Any) -> None:
@@ -328,7 +328,7 @@ async def test_pending_transfer_is_resent_to_a_restarted_leader(
     bank.nodes[1].silent = False
     await bank.nodes[1].start()
     assert (await pending_transfer).outcome == "committed"
-    assert set(bank.nodes[1].numbers()) == {1}
+    assert set(bank.nodes[1].submitted_numbers()) == {1}
 
 
 async def test_bank_reset_makes_pending_transfers_unknown(bank: FakeBank, connect: Any) -> None:
@@ -339,7 +339,7 @@ async def test_bank_reset_makes_pending_transfers_unknown(bank: FakeBank, connec
     await until(bank.nodes[1].submits)
     bank.nodes[1].script = None
     bank.reset()
-    await bank.nodes[1].say(Leads(1, Ballot(1, 1), 1))
+    await bank.nodes[1].send_to_clients(Leads(1, Ballot(1, 1), 1))
     assert (await pending_transfer).outcome == "unknown"
     assert (await client.transfer(1, 2, 1)).outcome == "committed"
     last_submit = bank.nodes[1].submits()[-1]
@@ -355,7 +355,7 @@ async def test_frames_of_an_earlier_incarnation_are_ignored(bank: FakeBank, conn
     pending_transfer = asyncio.create_task(client.transfer(1, 2, 1, deadline_s=0.3))
     await until(bank.nodes[1].submits)
     bank.nodes[1].incarnation = 1
-    await bank.nodes[1].say(bank.nodes[1].commit(bank.nodes[1].submits()[0], [1]))
+    await bank.nodes[1].send_to_clients(bank.nodes[1].commit(bank.nodes[1].submits()[0], [1]))
     assert (await pending_transfer).outcome == "unknown"
 
 
@@ -375,7 +375,7 @@ async def test_refusal_of_a_late_duplicate_keeps_the_session(bank: FakeBank, con
     """A leader refuses a late copy of a settled transaction as SESSION_EXPIRED, but the session is valid."""
     client = await connect(bank)
     first_id = (await client.transfer(1, 2, 1)).id
-    await bank.nodes[1].say(Refused(first_id.session, [first_id.number], Refusal.SESSION_EXPIRED))
+    await bank.nodes[1].send_to_clients(Refused(first_id.session, [first_id.number], Refusal.SESSION_EXPIRED))
     # This transfer's reply arrives after the refusal, so waiting for it ensures that the refusal is handled.
     await client.transfer(1, 2, 1)
     third_result = await client.transfer(1, 2, 1)
@@ -391,8 +391,11 @@ async def test_transaction_is_sent_to_the_cluster_of_the_payer(connect: Any) -> 
         assert result.clusters == (2, 1), "the cluster of the first debited leg coordinates"
         assert result.kind == "cross"
         assert (await client.transfer(150, 151, 1)).clusters == (2,)
-        assert bank.nodes[4].numbers() == [1, 2]  # node 4 leads cluster 2, which owns accounts 101–200
-        assert bank.nodes[1].numbers() == []
+        assert bank.nodes[4].submitted_numbers() == [
+            1,
+            2,
+        ]  # node 4 leads cluster 2, which owns accounts 101–200
+        assert bank.nodes[1].submitted_numbers() == []
     finally:
         await bank.stop()
 

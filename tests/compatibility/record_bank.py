@@ -22,8 +22,8 @@ sys.path.insert(0, str(Path.cwd()))
 
 from consensus.benchmark.communities import Traffic
 from consensus.protocol import topology_file
-from tests.process.served import ROOT, Running, runbank, until
-from tests.process.test_redistribution import trade
+from tests.process.served import ROOT, RunningBank, runbank, until
+from tests.process.test_redistribution import send_community_transfers
 
 ACCOUNTS = 240
 PASSWORD = "a-password-of-0.1"
@@ -34,10 +34,10 @@ EXPERIMENTS = (
     ("scenarios", {"name": "first-transfer"}),
 )
 # The REST collections whose items the site stores.
-LISTS = ("benchmarks", "scenarios", "verdicts", "redistributions", "recordings")
+STORED_COLLECTIONS = ("benchmarks", "scenarios", "verdicts", "redistributions", "recordings")
 
 
-def fetch_all_rows(bank: Running, path: str) -> list[Any]:
+def fetch_all_rows(bank: RunningBank, path: str) -> list[Any]:
     """The rows of all pages of a REST collection."""
     rows: list[Any] = []
     query = "?"
@@ -51,16 +51,18 @@ def fetch_all_rows(bank: Running, path: str) -> list[Any]:
     return rows
 
 
-def answers(bank: Running, tx_ids: list[str], recording_id: str = "") -> dict[str, Any]:
+def fetch_rest_answers(bank: RunningBank, tx_ids: list[str], recording_id: str = "") -> dict[str, Any]:
     """The responses of the REST API about all stored data.
 
     They include the transactions of one recording: ``recording_id``, or by default one of the live bank.
     """
-    responses: dict[str, Any] = {name: fetch_all_rows(bank, name) for name in ("accounts", *LISTS)}
+    responses: dict[str, Any] = {
+        name: fetch_all_rows(bank, name) for name in ("accounts", *STORED_COLLECTIONS)
+    }
     responses["shard-map"] = bank.rest("GET", "shard-map/")[1]
     responses["transactions"] = {tx_id: bank.rest("GET", f"transactions/{tx_id}/")[1] for tx_id in tx_ids}
     # Replace each row with the item's detail view, except for scenarios.
-    for name in LISTS:
+    for name in STORED_COLLECTIONS:
         responses[name] = [
             bank.rest("GET", f"{name}/{row['id']}/")[1] if name != "scenarios" else row
             for row in responses[name]
@@ -75,7 +77,7 @@ def answers(bank: Running, tx_ids: list[str], recording_id: str = "") -> dict[st
     return responses
 
 
-def create_data(bank: Running) -> list[str]:
+def create_data(bank: RunningBank) -> list[str]:
     """Make the bank store every kind of data. Return the ids of the transfers sent through the REST API."""
     tx_ids = []
     for number, (sender, receiver, amount) in enumerate([(1, 2, 5), (3, 200, 7), (4, 5, 100_000)]):
@@ -89,7 +91,7 @@ def create_data(bank: Running) -> list[str]:
     tx_ids += [result["id"] for result in body["results"]]
 
     until(lambda: bank.rest("GET", "access-stats/")[1]["silent"] == [], "every worker answers the site")
-    trade(bank, Traffic("planted", ACCOUNTS, seed=3), 4_000)
+    send_community_transfers(bank, Traffic("planted", ACCOUNTS, seed=3), 4_000)
     status, plan = bank.rest("POST", "redistributions/", {"dry_run": True})
     assert (status, plan["status"]) == (200, "planned"), plan
     assert bank.rest("POST", f"redistributions/{plan['id']}/apply/")[0] == 200
@@ -107,7 +109,7 @@ def create_data(bank: Running) -> list[str]:
     return tx_ids
 
 
-def _experiments_are_done(bank: Running) -> bool:
+def _experiments_are_done(bank: RunningBank) -> bool:
     """Whether all benchmarks and verification runs (``verdicts``) have finished."""
     return all(
         row["status"] == "done" for path in ("benchmarks", "verdicts") for row in fetch_all_rows(bank, path)
@@ -127,7 +129,7 @@ def main(archive: Path) -> None:
         config_path.write_text(topology_yaml, encoding="utf-8")
         with runbank(data_dir, "--config", str(config_path)) as bank:
             tx_ids = create_data(bank)
-            responses = answers(bank, tx_ids)
+            responses = fetch_rest_answers(bank, tx_ids)
         environment = os.environ | {"PAXOS_BANK_DATA": str(data_dir), "DJANGO_SUPERUSER_PASSWORD": PASSWORD}
         command = [
             sys.executable,

@@ -376,16 +376,16 @@ def event_lines() -> Iterator[str]:
         yield from (f"{kind} {name}" for name in (*kind_spec.required, *kind_spec.optional))
 
 
-def shape(value: Any, path: str = "") -> Iterator[str]:
+def json_member_paths(value: Any, path: str = "") -> Iterator[str]:
     """The path of every member of a JSON document. Numeric keys are written as ``#``."""
     if isinstance(value, dict):
         for name, child in value.items():
             key = "#" if name.isdigit() else name
             yield f"{path}.{key}"
-            yield from shape(child, f"{path}.{key}")
+            yield from json_member_paths(child, f"{path}.{key}")
     elif isinstance(value, list):
         for child in value:
-            yield from shape(child, f"{path}[]")
+            yield from json_member_paths(child, f"{path}[]")
 
 
 PARTS: dict[str, Callable[[], Iterable[str]]] = {

@@ -14,15 +14,17 @@ import pytest
 
 from consensus import renamed
 from tests.compatibility import surface
-from tests.compatibility.test_surface import released
+from tests.compatibility.test_surface import released_lines
 
 ROOT = Path(__file__).parents[2]
 # The module names of the released programs. Lines with a space describe options, and are left out.
-PROGRAMS = [line for line in released("programs") if " " not in line]
+PROGRAMS = [line for line in released_lines("programs") if " " not in line]
 
 
 def test_old_module_name_imports_the_renamed_module():
-    moved_paths = [line for line in released("python") if renamed.new_name(line) != line and " " not in line]
+    moved_paths = [
+        line for line in released_lines("python") if renamed.new_name(line) != line and " " not in line
+    ]
     old_module_names = [path for path in moved_paths if inspect.ismodule(surface.find(path))]
     assert len(old_module_names) > 150
     for name in old_module_names:

@@ -17,7 +17,7 @@ RELEASED = Path(__file__).with_name("released")
 ROOT = Path(__file__).parents[2]
 
 
-def released(part: str) -> list[str]:
+def released_lines(part: str) -> list[str]:
     """The lines that describe one part of the first release's interface, such as ``rest``."""
     return (RELEASED / f"{part}.txt").read_text(encoding="utf-8").splitlines()
 
@@ -39,12 +39,12 @@ def test_released_commands_events_and_routes_still_exist(tmp_path):
         return set((tmp_path / f"{part}.txt").read_text(encoding="utf-8").splitlines())
 
     for part in ("commands", "programs", "make", "environment", "events"):
-        assert {with_new_name(line) for line in released(part)} - current_lines(part) == set(), part
-    assert sorted(set(surface.rest_breaks(released("rest"), current_lines("rest")))) == []
+        assert {with_new_name(line) for line in released_lines(part)} - current_lines(part) == set(), part
+    assert sorted(set(surface.rest_breaks(released_lines("rest"), current_lines("rest")))) == []
 
 
 def test_library_calls_still_work():
-    assert list(surface.python_breaks(released("python"))) == []
+    assert list(surface.python_breaks(released_lines("python"))) == []
 
 
 def test_every_released_topology_key_keeps_its_meaning():

@@ -27,7 +27,7 @@ from consensus.protocol.types import BALLOT_NONE, Ballot
 from consensus.storage import writer
 from consensus.storage.format import scan_segment
 from tests.node.cluster import SECRET, Bank, topology
-from tests.storage.faulty import flip
+from tests.storage.faulty import flip_bit
 from tests.waiting import until
 
 
@@ -263,7 +263,7 @@ async def test_node_with_a_damaged_journal_becomes_a_learner_and_then_a_follower
     await wait_for_balances(bank, 90, 110)
     follower = 3 if await bank.leader() != 3 else 2
     await bank.stop(follower)
-    flip(bank.data / f"node-{follower}" / "incarnation-1" / "journal" / "00000001.segment", byte=80)
+    flip_bit(bank.data / f"node-{follower}" / "incarnation-1" / "journal" / "00000001.segment", byte=80)
     bank.start(follower, bootstrap=False)
     assert bank.nodes[follower].node.status()["role"] == "learner"
     await bank.wait_status(lambda statuses: statuses[follower]["role"] == "follower")

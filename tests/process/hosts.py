@@ -58,7 +58,7 @@ PROGRAMS = {"paxos-bank": PAXOS_BANK, "scp": SCP, "systemctl": SYSTEMCTL, "run-u
 """The scripts on every host's PATH. They stand in for the installed bank, scp and systemd."""
 
 
-def missing() -> str:
+def unsupported_reason() -> str:
     """Why this machine cannot run such hosts; "" if it can."""
     if os.geteuid() != 0:
         return "needs root, for network namespaces"
@@ -164,7 +164,7 @@ class Hosts:
         return f"{self._prefix}-{address}"
 
 
-def commands(guide: Path, section: str) -> list[tuple[str, str]]:
+def guide_commands(guide: Path, section: str) -> list[tuple[str, str]]:
     """The shell commands in a section of a guide, as (command, host).
 
     The host comes from a trailing comment ``# on HOST``, and is "" if there is no such comment.

@@ -31,8 +31,8 @@ class Load:
         deadline_s: how long a client waits for a transfer. None means the topology's deadline, which may be
             shorter than an outage of the whole bank.
         paced: whether clients pause between transfers. If so, they run at full speed only
-            while :meth:`progress` waits, and for a *burst* of ``BURST_COMMITS`` commits afterwards. The burst
-            ensures that transfers are in flight when the test injects its next fault.
+            while :meth:`wait_for_commits` waits, and for a *burst* of ``BURST_COMMITS`` commits afterwards.
+            The burst ensures that transfers are in flight when the test injects its next fault.
     """
 
     def __init__(
@@ -101,7 +101,7 @@ class Load:
             self.committed[cluster_id] += 1
             self._commit_event.set()
 
-    async def progress(self, count: int, clusters: set[ClusterId] | None = None) -> None:
+    async def wait_for_commits(self, count: int, clusters: set[ClusterId] | None = None) -> None:
         """Wait until each of ``clusters`` (default: all) has committed ``count`` more transfers."""
         awaited_clusters = set(self.bank.topology.cluster_by_id) if clusters is None else clusters
         await self._run_until_commits(count, awaited_clusters)
@@ -141,7 +141,7 @@ class Load:
                 if resolved.final:
                     result = self.results[index] = with_legs(resolved, result)
 
-    def expected(self) -> dict[int, tuple[int, int]]:
+    def expected_accounts(self) -> dict[int, tuple[int, int]]:
         """Balance and version of every account, from the committed transfers alone."""
         initial = self.bank.topology.initial_balance
         rows = dict.fromkeys(range(1, self.bank.topology.accounts + 1), (initial, 0))
@@ -180,18 +180,18 @@ async def verify(load: Load) -> None:
         for position in result.positions
     ]
     assert len(set(log_positions)) == len(log_positions), "two transfers got the same position in the log"
-    expected = load.expected()
+    expected = load.expected_accounts()
     total_money = bank.topology.initial_balance * bank.topology.accounts
     assert sum(balance for balance, _ in expected.values()) == total_money
     for cluster in bank.topology.clusters:
-        await agree(bank, cluster.members)
+        await check_replicas_agree(bank, cluster.members)
         cluster_rows = {
             account: row
             for account, row in expected.items()
             if cluster.first_account <= account <= cluster.last_account
         }
         for node in cluster.members:
-            reply = await operate(bank, node, "accounts", after=0, limit=10_000)
+            reply = await send_command(bank, node, "accounts", after=0, limit=10_000)
             actual = {account: (balance, version) for account, balance, version, *_ in reply["accounts"]}
             mismatches = {
                 account: (actual.get(account), row)
@@ -210,7 +210,7 @@ async def verify(load: Load) -> None:
         assert read_rows == cluster_rows
 
 
-async def agree(bank: LocalBank, members: tuple[NodeId, ...]) -> None:
+async def check_replicas_agree(bank: LocalBank, members: tuple[NodeId, ...]) -> None:
     """Wait until the nodes have settled, and then check that their state hashes are equal.
 
     They have settled when one leads, the others follow, and all have applied the same chosen slots.
@@ -223,7 +223,7 @@ async def agree(bank: LocalBank, members: tuple[NodeId, ...]) -> None:
         is_caught_up = len(slot_pairs) == 1 and all(watermark == applied for watermark, applied in slot_pairs)
         expected_roles = ["follower"] * (len(members) - 1) + ["leader"]
         if is_caught_up and len(statuses) == len(members) and roles == expected_roles:
-            hashes = [await operate(bank, node, "hash", slot=0) for node in members]
+            hashes = [await send_command(bank, node, "hash", slot=0) for node in members]
             if len({row["slot"] for row in hashes}) == 1:
                 assert len({row["hash"] for row in hashes}) == 1, f"replicas differ: {hashes}"
                 return
@@ -231,7 +231,7 @@ async def agree(bank: LocalBank, members: tuple[NodeId, ...]) -> None:
         await asyncio.sleep(0.05)
 
 
-async def operate(bank: LocalBank, node: NodeId, name: str, **arguments: Any) -> Any:
+async def send_command(bank: LocalBank, node: NodeId, name: str, **arguments: Any) -> Any:
     """Send an operator command to a node, and return its reply."""
     address = bank.topology.nodes[node]
     async with Operator(address.host, address.port, bank.secret) as operator:

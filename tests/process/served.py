@@ -21,7 +21,7 @@ WAIT_S = 60.0
 Result = TypeVar("Result")
 
 
-class Running:
+class RunningBank:
     """A running ``runbank`` process, with access to its REST API and its child processes."""
 
     def __init__(self, pid: int, folder: DataFolder) -> None:
@@ -69,7 +69,7 @@ def until(condition: Callable[[], Result], what: str) -> Result:
 
 
 @contextmanager
-def runbank(data_dir: Path, *options: str) -> Iterator[Running]:
+def runbank(data_dir: Path, *options: str) -> Iterator[RunningBank]:
     """Run ``manage.py runbank`` until the block ends. Then send SIGTERM and check that it exits cleanly."""
     (site_port,) = ports.free_ports(1)
     folder = DataFolder(data_dir)
@@ -86,7 +86,7 @@ def runbank(data_dir: Path, *options: str) -> Iterator[Running]:
     try:
         until(lambda: folder.url_path.exists() or process.poll() is not None, "runbank writes its URL")
         assert process.poll() is None, log_path.read_text(encoding="utf-8")
-        yield Running(process.pid, folder)
+        yield RunningBank(process.pid, folder)
     finally:
         if process.poll() is None:
             process.terminate()

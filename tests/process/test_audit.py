@@ -51,11 +51,11 @@ async def test_the_total_is_exact_at_full_speed(bank: LocalBank, audits: int) ->
         CrossClusterLoad(bank, clients=60, seed=2, paced=False) as cross_load,
     ):
         async with AdminClient(bank.topology, bank.secret) as admin:
-            await cross_load.progress(20)
+            await cross_load.wait_for_commits(20)
             cuts = []
             for _ in range(audits):
                 cuts.append(await _audit_and_check(bank, admin))
-                await cross_load.progress(2)
+                await cross_load.wait_for_commits(2)
             await intra_load.stop()
             await cross_load.stop()
             final_cut = await _audit_and_check(bank, admin)
@@ -66,7 +66,7 @@ async def test_the_total_is_exact_at_full_speed(bank: LocalBank, audits: int) ->
         assert final_cut.in_flight == 0
         assert final_cut.accounts is not None
         # Each load predicts an account's (balance, version) from its own transfers only, so add them up.
-        expected_by_load = intra_load.expected(), cross_load.expected()
+        expected_by_load = intra_load.expected_accounts(), cross_load.expected_accounts()
         initial_balance = bank.topology.initial_balance
         for row in final_cut.accounts:
             states = [expected[row.id] for expected in expected_by_load]
@@ -79,11 +79,11 @@ async def test_the_total_is_exact_while_a_leader_dies(bank: LocalBank) -> None:
         CrossClusterLoad(bank, clients=30) as cross_load,
         AdminClient(bank.topology, bank.secret) as admin,
     ):
-        await cross_load.progress(20)
+        await cross_load.wait_for_commits(20)
         leader = await leader_of(bank, 2)
         bank.kill(leader)
-        await asyncio.gather(_audit_and_check(bank, admin), cross_load.progress(20))
+        await asyncio.gather(_audit_and_check(bank, admin), cross_load.wait_for_commits(20))
         bank.restart(leader)
         await bank.wait_ready()
-        await cross_load.progress(1)
+        await cross_load.wait_for_commits(1)
         await _audit_and_check(bank, admin)

@@ -20,7 +20,7 @@ import pytest
 
 from consensus.protocol import topology_file
 from consensus.protocol.topology_hosts import generate_hosts, nodes_by_host
-from tests.process.hosts import ROOT, Hosts, commands, missing
+from tests.process.hosts import ROOT, Hosts, guide_commands, unsupported_reason
 from tests.waiting import until_blocking
 
 pytestmark = [pytest.mark.deep, pytest.mark.timeout(900)]
@@ -71,7 +71,7 @@ class Operator:
         """
         self.begin_step(section)
         output = ""
-        for command, named_host in commands(guide, section):
+        for command, named_host in guide_commands(guide, section):
             if command.startswith("cat "):  # reads the site's token, so the site must have started
                 self.wait_for_voters(9)
             if command.startswith("paxos-bank certificates") and not self.has_tls:
@@ -174,7 +174,7 @@ class Operator:
 
 @pytest.fixture
 def operator(tmp_path: Path) -> Iterator[Operator]:
-    if reason := missing():
+    if reason := unsupported_reason():
         pytest.skip(reason)
     with Hosts(ADDRESSES, tmp_path) as hosts:
         operator = Operator(hosts)

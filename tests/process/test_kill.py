@@ -23,35 +23,35 @@ COMMITS_AFTER_FAULT = 150
 
 async def test_bank_survives_killing_a_follower_and_another_clusters_leader(bank: LocalBank) -> None:
     async with Load(bank) as load:
-        await load.progress(COMMITS_BEFORE_FAULT)
+        await load.wait_for_commits(COMMITS_BEFORE_FAULT)
         follower = 2 if await leader_of(bank, 1) != 2 else 3
         leader = await leader_of(bank, 2)
         bank.kill(follower)
         bank.kill(leader)
-        await load.progress(COMMITS_AFTER_FAULT)
+        await load.wait_for_commits(COMMITS_AFTER_FAULT)
         assert await leader_of(bank, 2) != leader
         bank.restart(follower)
         bank.restart(leader)
         await bank.wait_ready()
-        await load.progress(COMMITS_AFTER_FAULT)
+        await load.wait_for_commits(COMMITS_AFTER_FAULT)
         await verify(load)
 
 
 async def test_bank_survives_killing_each_leader_in_quick_succession(bank: LocalBank) -> None:
     async with Load(bank) as load:
-        await load.progress(COMMITS_BEFORE_FAULT)
+        await load.wait_for_commits(COMMITS_BEFORE_FAULT)
         for cluster in (1, 2, 3, 1, 2, 3):
             leader = await leader_of(bank, cluster)
             bank.kill(leader)
             bank.restart(leader)
-            await load.progress(20, {cluster})
+            await load.wait_for_commits(20, {cluster})
         await bank.wait_ready()
         await verify(load)
 
 
 async def test_all_nine_at_once(bank: LocalBank) -> None:
     async with Load(bank) as load:
-        await load.progress(COMMITS_BEFORE_FAULT)
+        await load.wait_for_commits(COMMITS_BEFORE_FAULT)
         for child in bank.children.values():
             child.signal(signal.SIGKILL)
         for node in bank.children:
@@ -60,7 +60,7 @@ async def test_all_nine_at_once(bank: LocalBank) -> None:
         for node in bank.children:
             bank.restart(node)
         await bank.wait_ready()
-        await load.progress(COMMITS_AFTER_FAULT)
+        await load.wait_for_commits(COMMITS_AFTER_FAULT)
         await verify(load)
 
 
@@ -69,60 +69,60 @@ async def test_bank_survives_repeated_restarts_of_all_nodes(bank: LocalBank) -> 
     """The data that a node writes during recovery must itself be recoverable."""
     async with Load(bank) as load:
         for _ in range(4):
-            await load.progress(40)
+            await load.wait_for_commits(40)
             for node in bank.children:
                 bank.restart(node)
             await bank.wait_ready()
-        await load.progress(40)
+        await load.wait_for_commits(40)
         await verify(load)
 
 
 async def test_losing_a_majority_stops_only_that_cluster(bank: LocalBank) -> None:
     async with Load(bank) as load:
-        await load.progress(COMMITS_BEFORE_FAULT)
+        await load.wait_for_commits(COMMITS_BEFORE_FAULT)
         leader = await leader_of(bank, 3)
         followers = [node for node in (7, 8, 9) if node != leader]
         for node in followers:
             bank.kill(node)
-        await load.progress(COMMITS_AFTER_FAULT, {1, 2})
+        await load.wait_for_commits(COMMITS_AFTER_FAULT, {1, 2})
         commits_at_stall = load.committed[3]
-        await load.progress(COMMITS_AFTER_FAULT, {1, 2})
+        await load.wait_for_commits(COMMITS_AFTER_FAULT, {1, 2})
         # Replies that were in flight at the kill may have arrived during the first wait, but none since.
         assert load.committed[3] == commits_at_stall
         for node in followers:
             bank.restart(node)
-        await load.progress(COMMITS_AFTER_FAULT)
+        await load.wait_for_commits(COMMITS_AFTER_FAULT)
         await verify(load)
 
 
 async def test_paused_leader_is_replaced(bank: LocalBank) -> None:
     async with Load(bank) as load:
-        await load.progress(COMMITS_BEFORE_FAULT)
+        await load.wait_for_commits(COMMITS_BEFORE_FAULT)
         leader = await leader_of(bank, 1)
         bank.pause(leader)
-        await load.progress(COMMITS_AFTER_FAULT)
+        await load.wait_for_commits(COMMITS_AFTER_FAULT)
         bank.resume(leader)
-        await load.progress(COMMITS_AFTER_FAULT)
+        await load.wait_for_commits(COMMITS_AFTER_FAULT)
         await verify(load)
 
 
 async def test_a_lost_disk_is_rebuilt_before_the_node_votes(bank: LocalBank) -> None:
     async with Load(bank) as load:
-        await load.progress(COMMITS_BEFORE_FAULT)
+        await load.wait_for_commits(COMMITS_BEFORE_FAULT)
         leader = await leader_of(bank, 1)
         wiped_node, other_follower = (node for node in (1, 2, 3) if node != leader)
         bank.kill(wiped_node)
         shutil.rmtree(bank.data_dir / f"node-{wiped_node}")
-        await load.progress(COMMITS_AFTER_FAULT)
+        await load.wait_for_commits(COMMITS_AFTER_FAULT)
         bank.restart(wiped_node)
         assert "--bootstrap" not in bank.children[wiped_node].command
         await bank.wait_ready()
-        await load.progress(COMMITS_BEFORE_FAULT)
+        await load.wait_for_commits(COMMITS_BEFORE_FAULT)
         await wait_until_no_learner(load, (1, 2, 3))
-        await load.progress(1)
+        await load.wait_for_commits(1)
         # Now the rebuilt node is needed for a majority.
         bank.kill(other_follower)
-        await load.progress(COMMITS_AFTER_FAULT)
+        await load.wait_for_commits(COMMITS_AFTER_FAULT)
         bank.restart(other_follower)
         await bank.wait_ready()
         await verify(load)
@@ -141,15 +141,15 @@ async def wait_until_no_learner(load: Load, members: tuple[int, ...]) -> None:
 @pytest.mark.parametrize("nodes", [(1, 5, 9), pytest.param(tuple(range(1, 10)), marks=pytest.mark.deep)])
 async def test_graceful_stop_loses_nothing(bank: LocalBank, nodes: tuple[int, ...]) -> None:
     async with Load(bank) as load:
-        await load.progress(COMMITS_BEFORE_FAULT)
+        await load.wait_for_commits(COMMITS_BEFORE_FAULT)
         for node in nodes:
             child = bank.children[node]
             await child.stop(10)
             assert child.exit_status == 0, f"node {node} {child.describe_exit()}: {child.tail()}"
             bank.restart(node)
             await bank.wait_ready()
-            await load.progress(1)
-        await load.progress(COMMITS_AFTER_FAULT)
+            await load.wait_for_commits(1)
+        await load.wait_for_commits(COMMITS_AFTER_FAULT)
         await verify(load)
 
 
@@ -159,13 +159,13 @@ async def test_bank_survives_killing_several_nodes_simultaneously(
     bank: LocalBank, victims: tuple[int, ...]
 ) -> None:
     async with Load(bank) as load:
-        await load.progress(COMMITS_BEFORE_FAULT)
+        await load.wait_for_commits(COMMITS_BEFORE_FAULT)
         pids = [bank.children[node].pid for node in victims]
         for pid in pids:
             assert pid is not None
             os.kill(pid, signal.SIGKILL)
         for node in victims:
             bank.restart(node)
-        await load.progress(COMMITS_AFTER_FAULT)
+        await load.wait_for_commits(COMMITS_AFTER_FAULT)
         await bank.wait_ready()
         await verify(load)

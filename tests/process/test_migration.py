@@ -17,7 +17,7 @@ from consensus.client.results import COMMITTED, REFUSED
 from consensus.protocol.messages.client import Level
 from consensus.protocol.types import AccountId, ClusterId
 from consensus.supervisor.launcher import LocalBank
-from tests.process.load import SETTLE_S, Load, agree, leader_of, operate
+from tests.process.load import SETTLE_S, Load, check_replicas_agree, leader_of, send_command
 
 PLAN_ID = "00" * 16
 
@@ -71,14 +71,14 @@ async def verify_accounts(
     await load.stop()
     bank = load.bank
     assert not [result for result in load.results if result.outcome == REFUSED]
-    expected = load.expected()
+    expected = load.expected_accounts()
     for cluster in bank.topology.clusters:
-        await agree(bank, cluster.members)
+        await check_replicas_agree(bank, cluster.members)
         expected_rows = {
             account: expected[account] for account, owner in owners.items() if owner == cluster.id
         }
         for node in cluster.members:
-            rows = await operate(bank, node, "accounts", after=0, limit=10_000)
+            rows = await send_command(bank, node, "accounts", after=0, limit=10_000)
             actual_rows = {account: (balance, version) for account, balance, version, *_ in rows["accounts"]}
             assert actual_rows == expected_rows, f"node {node}"
     assert {result.reason for result in load.results if result.outcome != COMMITTED} <= allowed_reasons
@@ -95,13 +95,13 @@ def initial_owners(bank: LocalBank) -> dict[AccountId, ClusterId]:
 async def test_accounts_move_under_load_and_clients_follow(bank: LocalBank) -> None:
     owners = initial_owners(bank)
     async with Load(bank, clients=12, paced=False) as load:
-        await load.progress(50)
+        await load.wait_for_commits(50)
         await asyncio.gather(
             move_accounts(bank, part=0, source=1, target=2, accounts=set(range(1, 9))),
             move_accounts(bank, part=1_000, source=2, target=3, accounts=set(range(21, 29))),
             move_accounts(bank, part=2_000, source=3, target=1, accounts=set(range(41, 49))),
         )
-        await load.progress(50)
+        await load.wait_for_commits(50)
         for first_account, target in ((1, 2), (21, 3), (41, 1)):
             owners.update(dict.fromkeys(range(first_account, first_account + 8), target))
         await verify_accounts(load, owners)
@@ -118,7 +118,7 @@ async def test_accounts_move_under_load_and_clients_follow(bank: LocalBank) -> N
 async def test_moves_complete_although_leaders_are_killed(bank: LocalBank) -> None:
     owners = initial_owners(bank)
     async with Load(bank, clients=12, paced=False) as load:
-        await load.progress(50)
+        await load.wait_for_commits(50)
         part = 0
         for round_number in range(6):
             accounts = set(range(1 + 3 * round_number, 4 + 3 * round_number))
@@ -129,18 +129,18 @@ async def test_moves_complete_although_leaders_are_killed(bank: LocalBank) -> No
             bank.restart(victim)
             await bank.wait_ready()
             owners.update(dict.fromkeys(accounts, 2))
-        await load.progress(20)
+        await load.wait_for_commits(20)
         await verify_accounts(load, owners, ABORT_REASONS_UNDER_LOAD | ABORT_REASONS_AFTER_LEADER_LOSS)
 
 
 async def test_moved_accounts_stay_moved_after_a_restart_of_everything(bank: LocalBank) -> None:
     owners = initial_owners(bank)
     async with Load(bank, clients=6, deadline_s=SETTLE_S) as load:
-        await load.progress(20)
+        await load.wait_for_commits(20)
         await move_accounts(bank, part=0, source=1, target=3, accounts={1, 2, 3})
         for node in bank.children:
             bank.restart(node)
         await bank.wait_ready()
-        await load.progress(20)
+        await load.wait_for_commits(20)
         owners.update(dict.fromkeys((1, 2, 3), 3))
         await verify_accounts(load, owners, ABORT_REASONS_UNDER_LOAD | ABORT_REASONS_AFTER_LEADER_LOSS)

@@ -63,7 +63,7 @@ async def test_plan_survives_the_loss_of_its_mover_and_of_a_leader(bank: LocalBa
     moves = plan_moves(bank)
     store = PartStore(moved_threshold=4)
     async with Load(bank, clients=12) as load, AdminClient(bank.topology, bank.secret) as admin:
-        await load.progress(50)
+        await load.wait_for_commits(50)
         first_mover = Mover(bank.topology, PLAN_ID, moves, admin.ask_one, store.save)
         mover_task = asyncio.create_task(first_mover.run())
         await store.threshold_reached.wait()
@@ -80,7 +80,7 @@ async def test_plan_survives_the_loss_of_its_mover_and_of_a_leader(bank: LocalBa
         mover_task = asyncio.create_task(second_mover.run())
         second_mover.resume()
         while not mover_task.done():
-            await load.progress(20)
+            await load.wait_for_commits(20)
         assert await mover_task == DONE
         assert (second_mover.moved, second_mover.given_up) == ({move.account for move in moves}, {})
         owners.update({move.account: move.target for move in moves})
@@ -99,7 +99,7 @@ async def test_plan_survives_the_loss_of_its_mover_and_of_a_leader(bank: LocalBa
 
         bank.restart(victim)
         await bank.wait_ready()
-        await load.progress(20)
+        await load.wait_for_commits(20)
         await verify_accounts(load, owners, ABORT_REASONS_UNDER_LOAD | ABORT_REASONS_AFTER_LEADER_LOSS)
 
 

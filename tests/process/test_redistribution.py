@@ -18,13 +18,13 @@ import numpy as np
 import pytest
 
 from consensus.benchmark.communities import Traffic
-from tests.process.served import ROOT, Running, runbank, until
+from tests.process.served import ROOT, RunningBank, runbank, until
 
 ACCOUNTS = 240
 BALANCE = 1_000
 
 
-def trade(bank: Running, traffic: Traffic, count: int) -> None:
+def send_community_transfers(bank: RunningBank, traffic: Traffic, count: int) -> None:
     """Send up to ``count`` transfers among communities (groups of accounts that trade with each other)."""
     transfers = traffic.transfers(count)
     pairs = transfers.accounts.reshape(-1, 2) + 1
@@ -39,7 +39,7 @@ def trade(bank: Running, traffic: Traffic, count: int) -> None:
     assert outcomes <= {"committed", "aborted"}
 
 
-def site_pid(bank: Running) -> int:
+def site_pid(bank: RunningBank) -> int:
     for pid in bank.children():
         if b"runsite" in Path(f"/proc/{pid}/cmdline").read_bytes():
             return pid
@@ -57,7 +57,7 @@ def test_accounts_that_trade_together_move_to_the_same_cluster(tmp_path: Path) -
         assert (status, body["status"], body["progress"]["total"]) == (200, "refused", 0)
         assert "too thin" in body["reason"]
 
-        trade(bank, traffic, 4_000)
+        send_community_transfers(bank, traffic, 4_000)
         status, stats = bank.rest("GET", "access-stats/")
         assert status == 200 and stats["transactions"] > 3_000 and stats["cross_shard_pct"] > 50
         assert sum(map(sum, stats["history"]["rows"])) > 6_000
@@ -99,7 +99,7 @@ def test_accounts_that_trade_together_move_to_the_same_cluster(tmp_path: Path) -
         until(
             lambda: bank.rest("GET", f"redistributions/{plan_id}/")[1]["progress"]["moved"], "accounts move"
         )
-        trade(bank, traffic, 600)
+        send_community_transfers(bank, traffic, 600)
         body = until(finished_plan, "everything is moved")
         assert (body["status"], body["progress"]["moved"], body["reason"]) == (
             "done",
@@ -115,7 +115,7 @@ def test_accounts_that_trade_together_move_to_the_same_cluster(tmp_path: Path) -
         for account, _source, target in plan["moves"]:
             expected_owners[account] = target
         assert owners.tolist() == expected_owners.tolist()
-        trade(bank, traffic, 400)
+        send_community_transfers(bank, traffic, 400)
         status, stats = bank.rest("GET", "access-stats/")
         assert stats["cross_shard_pct"] < 25
         status, audit = bank.rest("GET", "audit/?totals=1")

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from tests.compatibility.record_bank import LISTS, PASSWORD, answers
+from tests.compatibility.record_bank import PASSWORD, STORED_COLLECTIONS, fetch_rest_answers
 from tests.process.served import ROOT, runbank, until
 
 ARCHIVE = ROOT / "tests" / "data" / "release-0.1.tar.xz"
@@ -51,10 +51,10 @@ def test_data_of_the_first_release_is_fully_preserved(tmp_path: Path) -> None:
         transfer = {"sender": 1, "receiver": 2, "amount": 5}
         status, replayed_result = bank.rest("POST", "transactions/", transfer, **{"Idempotency-Key": "key-0"})
         assert status == 200 and replayed_result["id"] in before["transactions"], replayed_result
-        after = answers(bank, list(before["transactions"]), before["recording"])
+        after = fetch_rest_answers(bank, list(before["transactions"]), before["recording"])
         status, audit = bank.rest("GET", "audit/?totals=1")
         assert (status, audit["total"]) == (200, audit["expected"])
-    for name in ("accounts", *LISTS):
+    for name in ("accounts", *STORED_COLLECTIONS):
         key = "name" if name == "scenarios" else "id"
         rows = {row[key]: row for row in after[name]}
         # Compare only the rows that the first release listed. This run adds its own recording, and the

@@ -17,17 +17,17 @@ import pytest
 
 from consensus.cli import bench_command
 from consensus.client import connect
-from tests.process.served import Running, runbank, until
+from tests.process.served import RunningBank, runbank, until
 
 
 @pytest.fixture(scope="module")
-def bank(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
+def bank(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningBank]:
     folder = tmp_path_factory.mktemp("rest") / "bank"
     with runbank(folder, "--clusters", "2", "--accounts", "90", "--balance", "500") as running:
         yield running
 
 
-def wait_for_benchmark(bank: Running, benchmark_id: int) -> Any:
+def wait_for_benchmark(bank: RunningBank, benchmark_id: int) -> Any:
     def finished_benchmark() -> Any:
         status, body = bank.rest("GET", f"benchmarks/{benchmark_id}/")
         assert status == 200
@@ -36,7 +36,7 @@ def wait_for_benchmark(bank: Running, benchmark_id: int) -> Any:
     return until(finished_benchmark, f"benchmark {benchmark_id} is over")
 
 
-def download(bank: Running, benchmark_id: int, file_name: str) -> str:
+def download(bank: RunningBank, benchmark_id: int, file_name: str) -> str:
     request = urllib.request.Request(
         f"{bank.base}/api/benchmarks/{benchmark_id}/{file_name}",
         headers={"Authorization": f"Token {bank.token}"},
@@ -51,7 +51,7 @@ def download(bank: Running, benchmark_id: int, file_name: str) -> str:
 
 
 @pytest.mark.timeout(240)
-async def test_client_library_works_through_the_site(bank: Running) -> None:
+async def test_client_library_works_through_the_site(bank: RunningBank) -> None:
     async with connect(bank.url) as client:
         balances_before = await client.balances([40, 89])
         payment = await client.transfer(40, 89, amount=5)
@@ -61,7 +61,7 @@ async def test_client_library_works_through_the_site(bank: Running) -> None:
 
 @pytest.mark.timeout(240)
 def test_benchmarks_can_be_queued_cancelled_and_downloaded(
-    bank: Running, capsys: pytest.CaptureFixture[str]
+    bank: RunningBank, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """A benchmark runs on a private bank by default, or on the site's live bank with ``bank: shown``."""
     small_load = {"transactions": 300, "clients": 6, "warmup": 0}
@@ -124,7 +124,7 @@ def test_benchmarks_can_be_queued_cancelled_and_downloaded(
 
 
 @pytest.mark.timeout(240)
-def test_bank_recovers_from_faults_injected_over_rest(bank: Running) -> None:
+def test_bank_recovers_from_faults_injected_over_rest(bank: RunningBank) -> None:
     """Kill, restart, fail and recover a leader over REST. A worker killed from outside is restarted."""
 
     def get_node(number: int) -> dict[str, Any]:

@@ -25,7 +25,7 @@ from websockets.sync.client import connect
 
 from consensus.supervisor import ports
 from tests.process import scaleout
-from tests.process.served import ROOT, WAIT_S, Running, runbank, until
+from tests.process.served import ROOT, WAIT_S, RunningBank, runbank, until
 
 pytestmark = [pytest.mark.deep, pytest.mark.timeout(900)]
 
@@ -107,7 +107,7 @@ def sign_in(base_url: str, tls_context: ssl.SSLContext, name: str, password: str
     return str(browser.open(request, timeout=60).read().decode())
 
 
-def site_pid(bank: Running) -> int | None:
+def site_pid(bank: RunningBank) -> int | None:
     """The pid of the site, or None while the site is not running."""
     for pid in bank.children():
         try:
@@ -199,7 +199,7 @@ def test_site_refuses_to_start_when_a_deployment_check_fails(tmp_path: Path) -> 
     assert "must start with a scheme" in process.stderr
 
 
-def _check_pages_through_proxy(bank: Running, base_url: str, tls_context: ssl.SSLContext) -> None:
+def _check_pages_through_proxy(bank: RunningBank, base_url: str, tls_context: ssl.SSLContext) -> None:
     """Check that static files, forms and the live WebSocket work through the proxy."""
     with urllib.request.urlopen(f"{base_url}/static/css/base.css", timeout=60, context=tls_context) as answer:
         assert answer.status == 200

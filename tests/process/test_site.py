@@ -16,8 +16,8 @@ import pytest
 
 from consensus.supervisor import ports
 from consensus.supervisor.folder import DataFolder
-from tests.process.served import ROOT, WAIT_S, Running, until
-from tests.supervisor.conftest import lives
+from tests.process.served import ROOT, WAIT_S, RunningBank, until
+from tests.supervisor.conftest import is_process_alive
 
 IDEMPOTENCY_KEYS = [f"key-{number}" for number in range(5)]
 
@@ -35,13 +35,13 @@ def run_background_script(command: str, folder: DataFolder, *options: str) -> tu
     return result.returncode, result.stdout + result.stderr
 
 
-def running_bank(folder: DataFolder) -> Running:
+def running_bank(folder: DataFolder) -> RunningBank:
     pid = folder.running_pid()
     assert pid is not None
-    return Running(pid, folder)
+    return RunningBank(pid, folder)
 
 
-def pay(bank: Running, key: str) -> Any:
+def pay(bank: RunningBank, key: str) -> Any:
     transfer = {"sender": 21, "receiver": 700, "amount": 1}
     status, body = bank.rest("POST", "transactions/", transfer, **{"Idempotency-Key": key})
     assert (status, body["outcome"]) == (200, "committed"), body
@@ -77,9 +77,9 @@ def test_committed_transfers_survive_sigkill_and_restart(tmp_path: Path) -> None
         child_pids = bank.children()
         assert len(child_pids) == 5  # three nodes, their fork server and the site
         os.kill(bank.pid, signal.SIGKILL)
-        until(lambda: not lives(bank.pid), "the supervisor is gone")
+        until(lambda: not is_process_alive(bank.pid), "the supervisor is gone")
         until(
-            lambda: not any(lives(pid) for pid in child_pids),
+            lambda: not any(is_process_alive(pid) for pid in child_pids),
             "the nodes and the site exit with the supervisor",
         )
         assert run_background_script("status", folder) == (3, "not running\n")
@@ -92,7 +92,7 @@ def test_committed_transfers_survive_sigkill_and_restart(tmp_path: Path) -> None
     assert run_background_script("stop", folder) == (0, "not running\n")
 
 
-def check_nothing_is_lost(bank: Running, response_by_key: dict[str, Any]) -> None:
+def check_nothing_is_lost(bank: RunningBank, response_by_key: dict[str, Any]) -> None:
     until(lambda: bank.rest("GET", "health/ready/")[0] == 200, "each cluster has a leader again")
     # Both accounts started with 10, and five transfers of 1 have committed.
     for account, balance in ((21, 5), (700, 15)):

@@ -28,7 +28,7 @@ def graph_of(vertices: int, nets: list[Net], load: list[int] | None = None) -> H
     )
 
 
-def plain_costs(nets: list[Net], part: Ids) -> tuple[int, int]:
+def reference_costs(nets: list[Net], part: Ids) -> tuple[int, int]:
     """Compute the costs (km1, cut) directly from their definitions.
 
     A net adds its weight to km1 for each block that it spans beyond the first. It adds its weight to the cut
@@ -55,7 +55,7 @@ def least_km1(vertices: int, nets: list[Net], k: int, limit: tuple[int, int], lo
             for block in range(k)
         )
         if is_within_limit:
-            km1 = plain_costs(nets, part)[0]
+            km1 = reference_costs(nets, part)[0]
             lowest_km1 = km1 if lowest_km1 is None else min(lowest_km1, km1)
     return lowest_km1
 
@@ -81,7 +81,9 @@ def communities(groups: int, size: int, inside: int, across: int, seed: int) -> 
 
 
 @st.composite
-def small(draw: st.DrawFn, vertices_max: int = 14, k_max: int = 4) -> tuple[int, list[Net], list[int], int]:
+def small_cases(
+    draw: st.DrawFn, vertices_max: int = 14, k_max: int = 4
+) -> tuple[int, list[Net], list[int], int]:
     """Draw a small partitioning problem: (vertex count, nets, vertex loads, k).
 
     A net may duplicate another net, be empty, have a single pin, or list a pin twice.

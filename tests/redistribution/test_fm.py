@@ -26,7 +26,7 @@ from consensus.redistribution.partitioner.gains import (
 from consensus.redistribution.partitioner.hypergraph import block_weights, costs, limits
 from consensus.redistribution.partitioner.refine import Stall, refine
 from tests.hypothesis_samples import sampled
-from tests.redistribution.graphs import Net, communities, graph_of, small
+from tests.redistribution.graphs import Net, communities, graph_of, small_cases
 
 pytestmark = pytest.mark.long
 
@@ -37,7 +37,7 @@ Case = tuple[int, list[Net], list[int], int]
 @st.composite
 def refinement_inputs(draw: st.DrawFn) -> tuple[Case, list[int], int]:
     """Draw a small case, an initial block for each of its vertices, and a seed."""
-    case = draw(small())
+    case = draw(small_cases())
     vertices, _nets, _loads, k = case
     initial_blocks = draw(st.lists(st.integers(0, k - 1), min_size=vertices, max_size=vertices))
     return case, initial_blocks, draw(st.integers(0, 9))

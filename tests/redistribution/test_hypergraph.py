@@ -15,19 +15,19 @@ from consensus.cli import partition_bench
 from consensus.redistribution.partitioner import hmetis
 from consensus.redistribution.partitioner.hypergraph import costs, imbalances, limits
 from tests.hypothesis_samples import sampled
-from tests.redistribution.graphs import Net, graph_of, plain_costs, small
+from tests.redistribution.graphs import Net, graph_of, reference_costs, small_cases
 
 
-@sampled(small(), st.randoms(use_true_random=False))
+@sampled(small_cases(), st.randoms(use_true_random=False))
 def test_costs_match_the_reference_implementation(
     case: tuple[int, list[Net], list[int], int], random: object
 ) -> None:
     vertices, nets, loads, k = case
     part = np.array([random.randrange(k) for _ in range(vertices)], dtype=np.int32)  # type: ignore[attr-defined]
-    assert costs(graph_of(vertices, nets, loads), part, k) == plain_costs(nets, part)
+    assert costs(graph_of(vertices, nets, loads), part, k) == reference_costs(nets, part)
 
 
-@sampled(small())
+@sampled(small_cases())
 def test_equal_nets_are_merged_and_pins_are_sorted_and_unique(
     case: tuple[int, list[Net], list[int], int],
 ) -> None:
@@ -89,7 +89,7 @@ def test_partition_benchmark_measures_the_given_file(
     assert "name a file in hMETIS format" in capsys.readouterr().err
 
 
-@sampled(small())
+@sampled(small_cases())
 def test_hmetis_round_trip(
     tmp_path_factory: pytest.TempPathFactory, case: tuple[int, list[Net], list[int], int]
 ) -> None:

@@ -30,24 +30,24 @@ class ManualClient:
         """Submit a transfer to ``node`` without waiting for the outcome. Returns the transfer's number."""
         self.number += 1
         self.items[self.number] = Item(self.number, (sender, -amount, receiver, amount))
-        self.again(node, self.number)
+        self.resubmit(node, self.number)
         return self.number
 
-    def again(self, node: NodeId, number: int) -> None:
+    def resubmit(self, node: NodeId, number: int) -> None:
         """Submit or resubmit the transfer ``number`` to ``node``. Its transaction id stays the same."""
-        first_unanswered = min((n for n in self.items if n not in self.done), default=self.number)
+        first_unanswered = min((n for n in self.items if n not in self.status_by_number), default=self.number)
         message = Submit(self.session, min(first_unanswered, number), [self.items[number]])
         self.cluster.request(node, message, connection=self.connection)
 
-    def transfers(self, node: NodeId, count: int) -> None:
+    def commit_transfers(self, node: NodeId, count: int) -> None:
         """Commit ``count`` transfers one after the other, so that each takes a separate log slot."""
         for _ in range(count):
             number = self.send(node)
             self.cluster.run_due_events()
-            assert self.done.get(number) == 0  # committed
+            assert self.status_by_number.get(number) == 0  # committed
 
     @property
-    def done(self) -> dict[int, int]:
+    def status_by_number(self) -> dict[int, int]:
         """The status of each transfer that has been answered so far, by transfer number."""
         return self.cluster.outcomes(self.connection, self.session)
 

@@ -33,7 +33,7 @@ HABITS = Habits(
 )
 
 
-class Wish(NamedTuple):
+class PlannedTransaction(NamedTuple):
     """A transaction to submit, and the cluster whose client submits it.
 
     ``legs`` alternates between an account and the change to its balance.
@@ -46,7 +46,7 @@ class Wish(NamedTuple):
 class SingleTransactionClient(SimClient):
     """Submits one transaction at :data:`SUBMIT_AT_US`, and remembers its outcome."""
 
-    wish: Wish
+    wish: PlannedTransaction
     outcome: Outcome | None = None
 
     def _begin(self, now_us: int) -> list[Transaction]:
@@ -65,7 +65,7 @@ class SingleTransactionClient(SimClient):
         return self.outcome is not None and super().idle
 
 
-RETURNS = ("soon", "led", "over")
+RESTART_TIMES = ("soon", "led", "over")
 """The times at which crashed nodes can restart.
 
 * "soon": before the other nodes notice the crash.
@@ -75,18 +75,24 @@ RETURNS = ("soon", "led", "over")
 
 
 class Crash(NamedTuple):
-    """A crash of ``nodes`` at ``point``. ``back`` says when they restart, and is one of :data:`RETURNS`."""
+    """A crash of ``nodes`` at ``point``. ``back`` says when they restart, and is one of
+    :data:`RESTART_TIMES`.
+    """
 
     point: Point
     nodes: tuple[NodeId, ...]
     back: str
 
 
-class Play:
+class CrashRun:
     """One simulated run, with a separate client for each transaction in ``wishes``."""
 
     def __init__(
-        self, wishes: tuple[Wish, ...], clusters: int = 2, crash: Crash | None = None, seed: int = 1
+        self,
+        wishes: tuple[PlannedTransaction, ...],
+        clusters: int = 2,
+        crash: Crash | None = None,
+        seed: int = 1,
     ) -> None:
         topology = topology_of(3, ACCOUNTS_PER_CLUSTER, BALANCE, clusters=clusters)
         self.world = World(Config(seed=seed, topology=topology, habits=HABITS, clients=0, hash_every=1_000))
@@ -116,7 +122,7 @@ class Play:
 
     # --- running ---------------------------------------------------------------------
 
-    def quiet(self) -> list[Point]:
+    def run_without_crash(self) -> list[Point]:
         """Run without a crash, and return all the crash points that the run passed."""
         assert self.world.run_until(self.is_finished, 2_000_000, POLL_INTERVAL_US), unrest_reason(self.world)
         settle(self.world)
@@ -185,7 +191,7 @@ class Play:
         return ""
 
     @property
-    def status(self) -> tuple[int, ...]:
+    def statuses(self) -> tuple[int, ...]:
         """The status of each answered transaction, in the order of ``wishes``."""
         return tuple(client.outcome.status for client in self.clients if client.outcome is not None)
 

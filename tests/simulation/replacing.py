@@ -68,12 +68,12 @@ class ReplacingWorld(World):
     """A simulated cluster in which one member can be replaced.
 
     Attributes:
-        old: the replaced process, which keeps running.
-        apart: the processes on one side of a network partition. They can reach only each other.
+        old_process: the replaced process, which keeps running.
+        isolated_processes: the processes on one side of a network partition. They can reach only each other.
     """
 
-    old: SimNode | None = None
-    apart: tuple[SimNode, ...] = ()
+    old_process: SimNode | None = None
+    isolated_processes: tuple[SimNode, ...] = ()
     _stepping: SimNode
 
     def __init__(self, seed: int, nodes: int = 3) -> None:
@@ -86,8 +86,8 @@ class ReplacingWorld(World):
     def replace(self, member: NodeId) -> SimNode:
         """Start and return a new process for ``member``, with an empty disk and the next life number."""
         config, checker = self.config, self.checkers[1]
-        self.old = self.nodes[member]
-        self.old.checker = OldProcessChecker(self, checker, member)
+        self.old_process = self.nodes[member]
+        self.old_process.checker = OldProcessChecker(self, checker, member)
         disk = Disk(config.seed + 1, member, config.segment_bytes)
         disk.wipe(life=1)
         new_process = self.nodes[member] = SimNode(
@@ -97,7 +97,7 @@ class ReplacingWorld(World):
         return new_process
 
     @property
-    def acting(self) -> SimNode:
+    def current_process(self) -> SimNode:
         """The process for which the hook is being called. A node id alone may match two processes."""
         return self._stepping
 
@@ -120,15 +120,20 @@ class ReplacingWorld(World):
 
     def _deliver_to_both_processes(self, argument: tuple[SimNode, int, NodeId, Message]) -> None:
         sender, life, target, message = argument
-        for node in (self.nodes[target], self.old):
-            is_on_same_side = (node in self.apart) == (sender in self.apart)
+        for node in (self.nodes[target], self.old_process):
+            is_on_same_side = (node in self.isolated_processes) == (sender in self.isolated_processes)
             if node and node.id == target and node.up and is_on_same_side:
                 self.step(node, Receive(sender.id, [message], life=life))
 
     def _request(self, argument: tuple[NodeId, int, list[Message]]) -> None:
         """Deliver a client's requests. Client 1 keeps using the old process while that process is up."""
         target, connection, messages = argument
-        if self.old and self.old.up and self.old.id == target and self.client_of(connection) == 1:
-            self.step(self.old, Requests(connection, messages))
+        if (
+            self.old_process
+            and self.old_process.up
+            and self.old_process.id == target
+            and self.client_of(connection) == 1
+        ):
+            self.step(self.old_process, Requests(connection, messages))
         else:
             super()._request(argument)

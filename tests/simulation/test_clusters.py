@@ -85,8 +85,8 @@ def crash_at_every_point(scenario_name: str) -> None:
     """Run the scenario with a crash at each point in turn. Raises AssertionError if a run fails."""
     scenario = SCENARIOS[scenario_name]
     crash_free_run = scenario.play()
-    points = crash_free_run.quiet()
-    assert crash_free_run.status == scenario.crash_free_statuses
+    points = crash_free_run.run_without_crash()
+    assert crash_free_run.statuses == scenario.crash_free_statuses
     for point in points:
         for nodes in LEADERS_TO_CRASH[scenario.clusters]:
             # The nodes restart once there is a new leader, or after the transactions have finished.

@@ -19,7 +19,7 @@ import pytest
 
 from consensus.protocol.messages.client import Status
 from consensus.simulation.crash_points import Point
-from tests.simulation.crashing import BALANCE, RETURNS, Crash, Play, Wish
+from tests.simulation.crashing import BALANCE, RESTART_TIMES, Crash, CrashRun, PlannedTransaction
 
 pytestmark = pytest.mark.long
 
@@ -36,18 +36,18 @@ class Scenario(NamedTuple):
 
     Each of the ``wishes`` is a transaction: the cluster that it is sent to, and a flat tuple of (account,
     amount) pairs. ``other_allowed_statuses`` are allowed only after a crash. ``restart_times`` says when
-    crashed nodes restart; see ``RETURNS``.
+    crashed nodes restart; see ``RESTART_TIMES``.
     """
 
-    wishes: tuple[Wish, ...]
+    wishes: tuple[PlannedTransaction, ...]
     crash_free_statuses: tuple[int, ...]
     clusters: int = 2
     seed: int = 1
     other_allowed_statuses: frozenset[int] = frozenset()
-    restart_times: tuple[str, ...] = RETURNS[:2]
+    restart_times: tuple[str, ...] = RESTART_TIMES[:2]
 
-    def play(self, crash: Crash | None = None) -> Play:
-        return Play(self.wishes, self.clusters, crash, self.seed)
+    def play(self, crash: Crash | None = None) -> CrashRun:
+        return CrashRun(self.wishes, self.clusters, crash, self.seed)
 
 
 COMMITTED = Status.COMMITTED
@@ -57,23 +57,23 @@ CRASH_ABORT_STATUSES = frozenset(
 """Statuses with which a crash may abort a transaction that would otherwise commit."""
 SCENARIOS = {
     "transfer": Scenario(
-        (Wish(1, (1, -5, 5, 5)),),
+        (PlannedTransaction(1, (1, -5, 5, 5)),),
         (COMMITTED,),
         other_allowed_statuses=CRASH_ABORT_STATUSES,
-        restart_times=RETURNS,
+        restart_times=RESTART_TIMES,
     ),
     "three clusters": Scenario(
-        (Wish(1, (1, -6, 5, 1, 6, 1, 9, 4)),),
+        (PlannedTransaction(1, (1, -6, 5, 1, 6, 1, 9, 4)),),
         (COMMITTED,),
         clusters=3,
         other_allowed_statuses=CRASH_ABORT_STATUSES,
     ),
     "participant has not the money": Scenario(
-        (Wish(1, (1, -5, 6, -1_000, 2, 1_005)),), (Status.INSUFFICIENT_FUNDS,)
+        (PlannedTransaction(1, (1, -5, 6, -1_000, 2, 1_005)),), (Status.INSUFFICIENT_FUNDS,)
     ),
-    "unknown account": Scenario((Wish(1, (1, -5, 5, 3, 10**9, 2)),), (Status.UNKNOWN_ACCOUNT,)),
+    "unknown account": Scenario((PlannedTransaction(1, (1, -5, 5, 3, 10**9, 2)),), (Status.UNKNOWN_ACCOUNT,)),
     "lock conflict": Scenario(
-        (Wish(1, (1, -5, 5, 5)), Wish(2, (5, -7, 1, 7))),
+        (PlannedTransaction(1, (1, -5, 5, 5)), PlannedTransaction(2, (5, -7, 1, 7))),
         (Status.LOCK_CONFLICT, COMMITTED),
         seed=5,
         other_allowed_statuses=CRASH_ABORT_STATUSES | {COMMITTED, Status.LOCK_CONFLICT},
@@ -86,8 +86,8 @@ SCENARIOS = {
 def crash_points_of(name: str) -> tuple[Point, ...]:
     """Every point of the scenario's run without a crash."""
     play = SCENARIOS[name].play()
-    points = tuple(play.quiet())
-    assert play.status == SCENARIOS[name].crash_free_statuses
+    points = tuple(play.run_without_crash())
+    assert play.statuses == SCENARIOS[name].crash_free_statuses
     return points
 
 
@@ -140,10 +140,10 @@ def test_a_crash_at_every_point_leaves_one_end(name: str, victim_index: int, str
                 play.run()
             except AssertionError as error:
                 raise AssertionError(f"{crash}: {error}") from error
-            assert len(play.status) == len(scenario.wishes)
+            assert len(play.statuses) == len(scenario.wishes)
             change_by_account: Counter[int] = Counter()
             for wish, status, crash_free_status in zip(
-                scenario.wishes, play.status, scenario.crash_free_statuses, strict=True
+                scenario.wishes, play.statuses, scenario.crash_free_statuses, strict=True
             ):
                 assert status == crash_free_status or status in scenario.other_allowed_statuses, (
                     f"{crash}: {status!r}"

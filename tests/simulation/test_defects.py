@@ -117,7 +117,7 @@ def test_04_majority_is_of_the_configured_members() -> None:
     cluster.crash(3)
     number = client.send(1)
     cluster.run(2_000)
-    assert number not in client.done
+    assert number not in client.status_by_number
     assert not cluster.leaders, "a leader without a majority steps down"
 
 
@@ -138,10 +138,10 @@ def test_05_values_of_a_new_view_are_not_chosen_before_a_majority_accepts_them()
     assert not cluster.leaders
     cluster.request(2, Submit(SESSION, number, [client.items[number]]))
     cluster.run(20)
-    assert number not in client.done
+    assert number not in client.status_by_number
     cluster.intercept = lambda flight: True
     cluster.run(200)
-    assert client.done[number] == Status.COMMITTED
+    assert client.status_by_number[number] == Status.COMMITTED
 
 
 def test_06_commit_does_not_make_a_value_of_another_ballot_chosen() -> None:
@@ -162,7 +162,7 @@ def test_06_commit_does_not_make_a_value_of_another_ballot_chosen() -> None:
     cluster.run(60)
     second_number = client.send(2, amount=7)
     cluster.run(30)
-    assert client.done[second_number] == Status.COMMITTED
+    assert client.status_by_number[second_number] == Status.COMMITTED
     cluster.heal()
     cluster.intercept = lambda f: f.target != 3 or type(f.message) in (Commit, Heartbeat)
     cluster.run(60)
@@ -196,16 +196,16 @@ def test_08_gaps_of_followers_are_filled() -> None:
     cluster.heal()
     cluster.run_until(lambda: bool(cluster.leaders))
     leader = cluster.leaders[0]
-    client.again(leader, number)
+    client.resubmit(leader, number)
     cluster.run(300)
-    assert client.done[number] == Status.COMMITTED
+    assert client.status_by_number[number] == Status.COMMITTED
     assert {cluster.replica(n).machine.state.slot for n in cluster.nodes} == {cluster.checker.chosen_to}
 
 
 def test_09_10_restart_of_all_after_a_checkpoint_loses_nothing() -> None:
     cluster = ManualCluster(limits=Limits(checkpoint_slots=4, retain_slots=0))
     client = ManualClient(cluster).open(1)
-    client.transfers(1, 12)
+    client.commit_transfers(1, 12)
     cluster.run(20)
     last_chosen_slot = cluster.checker.chosen_to
     assert all(0 < cluster.replica(n).checkpoint < last_chosen_slot for n in cluster.nodes)
@@ -214,7 +214,7 @@ def test_09_10_restart_of_all_after_a_checkpoint_loses_nothing() -> None:
     for node in cluster.nodes:
         cluster.restart(node)
     cluster.run_until(lambda: bool(cluster.leaders))
-    client.transfers(cluster.leaders[0], 2)
+    client.commit_transfers(cluster.leaders[0], 2)
     assert cluster.checker.chosen_to > last_chosen_slot
     cluster.run(100)
     assert [cluster.replica(n).machine.state.accounts[1].balance for n in cluster.nodes] == [86] * 3
@@ -239,7 +239,7 @@ def test_11_no_slot_is_used_again_in_another_ballot() -> None:
     assert [m.numbers for m in cluster.refusals(1)] == [[queued_number]], (
         "only the queued transfer is refused; the one in flight is left to the next leader"
     )
-    assert in_flight_number not in client.done
+    assert in_flight_number not in client.status_by_number
 
 
 # --- reads ---------------------------------------------------------------------------------
@@ -254,7 +254,7 @@ def test_12_partitioned_leader_serves_no_stale_read() -> None:
     cluster.run(10)
     number = client.send(2, amount=9)
     cluster.run(10)
-    assert client.done[number] == Status.COMMITTED
+    assert client.status_by_number[number] == Status.COMMITTED
     assert cluster.leaders == [1, 2], "node 1 does not know yet that it is deposed"
     send_read(cluster, 1, request=1)
     send_read(cluster, 2, request=2)
@@ -316,9 +316,9 @@ def test_14_retry_after_failover_runs_once() -> None:
     elect(cluster, 2)
     cluster.run(50)
     for _ in range(3):
-        client.again(2, number)
+        client.resubmit(2, number)
         cluster.run(5)
-    assert client.done == {number: Status.COMMITTED}
+    assert client.status_by_number == {number: Status.COMMITTED}
     assert cluster.replica(2).machine.state.accounts[2].balance == 130
 
 
@@ -327,12 +327,12 @@ def test_15_later_number_that_ends_first_does_not_swallow_an_earlier_one() -> No
     client = ManualClient(cluster).open(1)
     client.items = {1: Item(1, (1, -5, 2, 5)), 2: Item(2, (1, -7, 2, 7))}  # (account, amount) pairs
     client.number = 2
-    client.again(1, 2)
+    client.resubmit(1, 2)
     cluster.run_due_events()
-    assert client.done == {2: Status.COMMITTED}
-    client.again(1, 1)
+    assert client.status_by_number == {2: Status.COMMITTED}
+    client.resubmit(1, 1)
     cluster.run_due_events()
-    assert client.done == {1: Status.COMMITTED, 2: Status.COMMITTED}
+    assert client.status_by_number == {1: Status.COMMITTED, 2: Status.COMMITTED}
     assert cluster.replica(1).machine.state.accounts[2].balance == 112
 
 
@@ -340,7 +340,7 @@ def test_16_replicas_agree_however_late_they_apply() -> None:
     cluster = ManualCluster()
     client = ManualClient(cluster).open(1)
     cluster.stopped.add(3)
-    client.transfers(1, 5)
+    client.commit_transfers(1, 5)
     cluster.run(700)
     cluster.heal()
     cluster.run(500)
@@ -359,17 +359,17 @@ def test_17_unknown_is_made_final_and_stays_what_it_was() -> None:
     cluster.request(1, ResolveRequest(SESSION, [number, number + 1]))
     cluster.run_due_events()
     assert [m.reason for m in cluster.refusals(1)] == [Refusal.IN_DOUBT]
-    assert number not in client.done
+    assert number not in client.status_by_number
     cluster.heal()
     cluster.run(50)
     for _ in range(2):
         cluster.request(1, ResolveRequest(SESSION, [number, number + 1]))
         cluster.run_due_events()
-    assert client.done == {number: Status.COMMITTED, number + 1: Status.COORDINATOR_TIMEOUT}
+    assert client.status_by_number == {number: Status.COMMITTED, number + 1: Status.COORDINATOR_TIMEOUT}
     client.items[number + 1] = Item(number + 1, (1, -5, 2, 5))
-    client.again(1, number + 1)
+    client.resubmit(1, number + 1)
     cluster.run_due_events()
-    assert client.done[number + 1] == Status.COORDINATOR_TIMEOUT
+    assert client.status_by_number[number + 1] == Status.COORDINATOR_TIMEOUT
     assert cluster.replica(1).machine.state.accounts[2].balance == 105
 
 
@@ -382,9 +382,9 @@ def test_18_amounts_that_make_no_sense_change_nothing(legs: tuple[int, ...]) -> 
     client = ManualClient(cluster).open(1)
     client.items[1] = Item(1, legs)
     client.number = 1
-    client.again(1, 1)
+    client.resubmit(1, 1)
     cluster.run_due_events()
-    assert client.done == {1: Status.INVALID}
+    assert client.status_by_number == {1: Status.INVALID}
     assert {a.balance for a in cluster.replica(1).machine.state.accounts.values()} == {100}
 
 
@@ -401,9 +401,9 @@ def test_36_refusal_is_not_remembered() -> None:
     for _ in range(4):
         cluster.run(60)
         for number in numbers:
-            client.again(1, number)
+            client.resubmit(1, number)
     cluster.run(60)
-    assert client.done == dict.fromkeys(numbers, Status.COMMITTED)
+    assert client.status_by_number == dict.fromkeys(numbers, Status.COMMITTED)
 
 
 # --- disks ---------------------------------------------------------------------------------
@@ -412,7 +412,7 @@ def test_36_refusal_is_not_remembered() -> None:
 def test_30_flipped_bit_makes_a_learner_that_is_rebuilt() -> None:
     cluster = ManualCluster()
     client = ManualClient(cluster).open(1)
-    client.transfers(1, 5)
+    client.commit_transfers(1, 5)
     cluster.crash(3)
     assert cluster.nodes[3].disk.flip_bit()
     cluster.checker.lost(3)
@@ -425,12 +425,12 @@ def test_30_flipped_bit_makes_a_learner_that_is_rebuilt() -> None:
 def test_30_torn_write_is_cut_and_the_node_goes_on() -> None:
     cluster = ManualCluster()
     client = ManualClient(cluster).open(1)
-    client.transfers(1, 3)
+    client.commit_transfers(1, 3)
     torn_count = 0
     for _ in range(12):
         cluster.stuck.add(3)
         for _ in range(6):
-            client.transfers(1, 1)
+            client.commit_transfers(1, 1)
         torn_before = cluster.nodes[3].disk.crashes_torn
         cluster.nodes[3].disk.start_write()
         cluster.crash(3)
@@ -449,10 +449,10 @@ def test_31_leader_with_a_stuck_disk_makes_room() -> None:
     cluster.stuck.add(1)
     number = client.send(1)
     cluster.run(100)
-    assert client.done[number] == Status.COMMITTED, "two other disks make a majority"
+    assert client.status_by_number[number] == Status.COMMITTED, "two other disks make a majority"
     cluster.run(700)
     assert cluster.leaders in ([2], [3])
-    client.transfers(cluster.leaders[0], 2)
+    client.commit_transfers(cluster.leaders[0], 2)
 
 
 def test_32_node_that_hears_nothing_deposes_nobody() -> None:
@@ -461,7 +461,7 @@ def test_32_node_that_hears_nothing_deposes_nobody() -> None:
     for other_node in (1, 2):
         cluster.cut(other_node, 3, both=False)
     for _ in range(20):
-        client.transfers(1, 1)
+        client.commit_transfers(1, 1)
         cluster.run(100)
     assert cluster.leaders == [1]
     assert cluster.replica(1).leader.ballot == FIRST_BALLOT
@@ -475,7 +475,7 @@ def test_34_candidate_that_is_behind_fills_no_chosen_slot() -> None:
     cluster = ManualCluster(limits=Limits(checkpoint_slots=4, retain_slots=0))
     client = ManualClient(cluster).open(1)
     cluster.isolate(3)
-    client.transfers(1, 11)
+    client.commit_transfers(1, 11)
     cluster.run(30)
     floor = cluster.replica(2).acceptor.log.floor
     cluster.heal()
@@ -501,18 +501,18 @@ def test_40_truncation_keeps_the_promise_and_slots_that_are_not_chosen() -> None
     cluster = ManualCluster(limits=Limits(checkpoint_slots=4, retain_slots=0), segment_bytes=1_024)
     client = ManualClient(cluster).open(1)
     cluster.run(5)
-    client.transfers(1, 12)
+    client.commit_transfers(1, 12)
     cluster.run(30)
     cluster.arrive(Flight(2, 3, Prepare(Ballot(7, 2), 0)))
     cluster.run_due_events()
     cluster.run(1_000)
     leader = cluster.leaders[0]
-    client.transfers(leader, 12)
+    client.commit_transfers(leader, 12)
     cluster.run(30)
     assert all(node.disk.segments_dropped for node in cluster.nodes.values())
     cluster.stuck_checkpoints |= set(cluster.nodes)
     while not all(node.capture for node in cluster.nodes.values()):
-        client.transfers(leader, 1)
+        client.commit_transfers(leader, 1)
         cluster.run(10)
     cluster.intercept = lambda f: type(f.message) is not Accepted
     for _ in range(8):

@@ -101,13 +101,13 @@ def test_a_batch_moves_and_its_accounts_are_served_by_the_new_owner() -> None:
     first_outcome = outcome_of(clusters, SOURCE, early_tx)
     new_client = ManualClient(clusters, connection=DESTINATION)
     new_client.items, new_client.number = client.items, client.number
-    new_client.again(DESTINATION, early_tx)
+    new_client.resubmit(DESTINATION, early_tx)
     clusters.run_due_events()
     assert outcome_of(clusters, DESTINATION, early_tx) == first_outcome, "the outcome moved too"
     new_client.send(DESTINATION, 1, 2, 5)
     clusters.run_due_events()
     assert outcome_of(clusters, DESTINATION, new_client.number).legs == (2, 65, 2, 135)  # version, balance
-    new_client.again(DESTINATION, late_tx)
+    new_client.resubmit(DESTINATION, late_tx)
     settle_and_check(clusters)
     assert outcome_of(clusters, DESTINATION, late_tx).status == Status.COMMITTED, (
         "the transfer now spans two clusters, and the new owner coordinates it"
@@ -138,7 +138,7 @@ def test_a_coordinator_that_was_not_told_learns_from_the_vote() -> None:
     assert [r.reason for r in clusters.refusals(THIRD_LEADER)] == [Refusal.MIGRATING], "attempt undone"
     assert clusters.replica(THIRD_LEADER).shards.owner(1) == 2
     clusters.run(100)
-    client.again(THIRD_LEADER, number)
+    client.resubmit(THIRD_LEADER, number)
     settle_and_check(clusters)
     assert outcome_of(clusters, THIRD_LEADER, number).status == Status.COMMITTED
 
@@ -154,9 +154,9 @@ def test_taken_accounts_refuse_transactions_until_the_batch_is_over() -> None:
     refusal: Refused = clusters.refusals(SOURCE)[-1]
     assert (refusal.numbers, refusal.reason) == ([number], Refusal.MIGRATING)
     clusters.run(400)
-    client.again(SOURCE, number)
+    client.resubmit(SOURCE, number)
     clusters.run_due_events()
-    assert client.done[number] == Status.COMMITTED, "rolled back after 300 ms without a flip"
+    assert client.status_by_number[number] == Status.COMMITTED, "rolled back after 300 ms without a flip"
     settle_and_check(clusters)
     assert owners_of(clusters, 1) == [1]
 
@@ -234,7 +234,7 @@ def test_reply_to_an_earlier_leader_acknowledges_no_chunk_of_the_current_leader(
 
 def test_contents_are_installed_right_after_the_reservation() -> None:
     clusters = create_three_clusters()
-    ManualClient(clusters, connection=SOURCE).transfers(SOURCE, 2)
+    ManualClient(clusters, connection=SOURCE).commit_transfers(SOURCE, 2)
     clusters.run_due_events()
     slots_at_flip: list[int] = []
     destination_machine = clusters.replica(DESTINATION).machine
@@ -331,7 +331,7 @@ def test_a_crash_at_any_point_leaves_each_account_with_one_owner(
     final_owners = set()
     for point in range(1 + VICTIMS.index(victims) % stride, len(POINT_NAMES) + 1, stride):
         clusters = create_three_clusters()
-        ManualClient(clusters, connection=SOURCE).transfers(SOURCE, 2)
+        ManualClient(clusters, connection=SOURCE).commit_transfers(SOURCE, 2)
         start_move(clusters, 1, 2)
         PointStepper(clusters, lambda count, name, at=point: count == at).run()  # type: ignore[misc]
         for victim in victims:
@@ -348,7 +348,9 @@ def test_a_crash_at_any_point_leaves_each_account_with_one_owner(
         client = ManualClient(clusters, session=b"after the crash!", connection=99).open(leader)
         number = client.send(leader, 1, 2, 1)
         clusters.run_due_events()
-        assert client.done[number] == Status.COMMITTED, f"no commit after {POINT_NAMES[point - 1]}"
+        assert client.status_by_number[number] == Status.COMMITTED, (
+            f"no commit after {POINT_NAMES[point - 1]}"
+        )
     if victims == DESTINATION_MAJORITY and downtime_ms:
         assert final_owners == {1, 2}, "the batch rolls back before the flip, and waits after the flip"
     else:

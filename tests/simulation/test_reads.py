@@ -58,7 +58,7 @@ def start_cluster(nodes: int = 3, lease: bool = False) -> tuple[ManualCluster, M
     cluster = ManualCluster(topology=topology_of(nodes, accounts=10, balance=100, lease=lease))
     cluster.run_due_events()
     client = ManualClient(cluster).open(1)
-    client.transfers(1, 1)
+    client.commit_transfers(1, 1)
     cluster.run(200)
     return cluster, client, Reader(cluster)
 
@@ -77,7 +77,7 @@ def elect_and_transfer(cluster: ManualCluster, leader: int) -> None:
     cluster.run_due_events()
     assert leader in cluster.leaders
     client = ManualClient(cluster, b"another session2", connection=2).open(leader)
-    client.transfers(leader, 1)
+    client.commit_transfers(leader, 1)
 
 
 def test_every_level_is_answered_by_a_follower() -> None:
@@ -206,7 +206,7 @@ def test_a_lease_needs_no_round_and_ends_before_another_can_lead() -> None:
     cluster.stopped.add(1)
     cluster.run(400)
     (leader,) = [node for node in cluster.leaders if node != 1]
-    ManualClient(cluster, b"another session2", connection=2).open(leader).transfers(leader, 1)
+    ManualClient(cluster, b"another session2", connection=2).open(leader).commit_transfers(leader, 1)
     assert 1 in cluster.leaders, "node 1 was paused, so it has not stepped down"
     assert reader.balance(reader.send_read(1, Level.LEASE)) is None, "its clock says that the lease is over"
 
@@ -223,7 +223,7 @@ def test_nobody_promises_while_a_lease_may_hold(restarted: bool) -> None:
     cluster.campaign(2)
     cluster.run_due_events()
     if 2 in cluster.leaders:
-        ManualClient(cluster, b"another session2", connection=2).open(2).transfers(2, 1)
+        ManualClient(cluster, b"another session2", connection=2).open(2).commit_transfers(2, 1)
     balance = reader.read(1, Level.LEASE)
     assert balance == (102 if 2 in cluster.leaders else 101)
 

@@ -28,8 +28,8 @@ def run_replacement(member: int, node_count: int = 3, crash_at: int = 0, seed: i
         nonlocal point_count
         point_count += 1
         if point_count == crash_at:
-            world.acting.crash()
-            world.push(world.now_us + 10_000, world.boot, world.acting)
+            world.current_process.crash()
+            world.push(world.now_us + 10_000, world.boot, world.current_process)
 
     world.hook = count_point_and_maybe_crash
     new_process = world.replace(member)
@@ -41,7 +41,7 @@ def run_replacement(member: int, node_count: int = 3, crash_at: int = 0, seed: i
     # Partition off the old process with enough partners for a majority. The partners restart, so they
     # know about the replacement only from their disks.
     partners = [node for node in world.nodes.values() if node is not new_process][: node_count // 2]
-    world.apart = (world.old, *partners)
+    world.isolated_processes = (world.old_process, *partners)
     for node in partners:
         if node.up:
             node.crash()
@@ -50,9 +50,9 @@ def run_replacement(member: int, node_count: int = 3, crash_at: int = 0, seed: i
     assert world.run_until(lambda: world.committed > commits_before + 10, 10_000_000), (
         "the replacement's side of the partition does not commit"
     )
-    world.apart = ()
+    world.isolated_processes = ()
     world.run_for(50_000)
-    world.old.crash()
+    world.old_process.crash()
     settle(world)
     return point_count
 

@@ -22,7 +22,7 @@ def leave_node_behind(cluster: ManualCluster, node: int, transfers: int = 12) ->
     """Isolate ``node``, and commit transfers until the leader has truncated slots that ``node`` lacks."""
     client = ManualClient(cluster).open(1)
     cluster.isolate(node)
-    client.transfers(1, transfers)
+    client.commit_transfers(1, transfers)
     cluster.run(50)
     assert cluster.replica(1).acceptor.log.floor > cluster.replica(node).acceptor.log.watermark
     return client
@@ -125,7 +125,7 @@ def test_snapshot_that_arrives_at_a_new_leader_is_ignored() -> None:
     """Node 1 sends a snapshot and crashes. Node 3 gets it while, as leader, it proposes the same slots."""
     cluster = ManualCluster(limits=SHORT_LOG_LIMITS)
     client = ManualClient(cluster).open(1)
-    client.transfers(1, 2)
+    client.commit_transfers(1, 2)
     cluster.intercept = lambda flight: type(flight.message) not in (Commit, Heartbeat) and flight.target != 3
     cluster.hold(2, 1)
     for _ in range(3):
@@ -155,7 +155,7 @@ def test_snapshot_that_arrives_at_a_new_leader_is_ignored() -> None:
     cluster.intercept = lambda flight: True
     cluster.heal()
     cluster.run_until(lambda: cluster.leaders == [3])
-    client.transfers(3, 3)
+    client.commit_transfers(3, 3)
 
 
 def test_leader_does_not_begin_a_transfer() -> None:
@@ -181,7 +181,7 @@ def test_crash_before_the_snapshot_is_checkpointed_restarts_the_transfer() -> No
     cluster.heal()
     cluster.stuck_checkpoints.add(3)
     cluster.run_until(lambda: cluster.replica(3).acceptor.installing)
-    client.transfers(1, 3)
+    client.commit_transfers(1, 3)
     cluster.run(30)
     watermark = cluster.replica(3).acceptor.log.watermark
     assert watermark == cluster.checker.chosen_to
@@ -220,7 +220,7 @@ def test_damaged_chunk_is_rejected() -> None:
 
 def test_chunk_that_the_source_no_longer_holds_is_refused() -> None:
     cluster = ManualCluster(limits=SHORT_LOG_LIMITS)
-    ManualClient(cluster).open(1).transfers(1, 3)
+    ManualClient(cluster).open(1).commit_transfers(1, 3)
     cluster.arrive(Flight(2, 1, StateRequest(slot=3, index=4)))
     answer = next(flight.message for flight in cluster.in_flight if type(flight.message) is StateChunk)
     assert (answer.slot, answer.index, answer.last) == (0, 4, False)  # slot 0 marks a refusal

@@ -56,7 +56,7 @@ def check_state_limit(progress):
     assert progress.states < STATES_MAX, f"{STATES_MAX} states contain no counterexample"
 
 
-def shortest(rule: str) -> list[str]:
+def shortest_breaking_moves(rule: str) -> list[str]:
     """The fewest moves that break the bank without ``rule``."""
     if rule in HAND_WRITTEN_MOVES:
         return HAND_WRITTEN_MOVES[rule].split(", ")
@@ -76,7 +76,7 @@ def _search_shortest_moves(rule: str) -> tuple[str, ...]:
 @pytest.mark.long
 @pytest.mark.parametrize("rule", RULES)
 def test_fewest_moves_break_the_bank_only_with_the_rule_off(rule):
-    moves = shortest(rule)
+    moves = shortest_breaking_moves(rule)
     assert len(moves) == RULES[rule].fewest_moves, moves
     view_rule_off = play(moves, rule)
     assert view_rule_off.end == "broken", (moves, view_rule_off.turns)
@@ -87,7 +87,7 @@ def test_fewest_moves_break_the_bank_only_with_the_rule_off(rule):
 
 
 def test_traced_play_is_a_valid_recording_with_a_caption_for_each_move():
-    moves = shortest("earlier-values")
+    moves = shortest_breaking_moves("earlier-values")
     traced_view = play(moves, "earlier-values", filmed=True)
     events = list(validate_recording(BytesIO(b"".join(bytes(line) + b"\n" for line in traced_view.trace))))
     # In a trace event, "k" is the kind and "mid" the message id.

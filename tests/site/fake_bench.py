@@ -48,13 +48,13 @@ class FakeBench:
     Attributes:
         gate: if not None, test sets and reshards wait for this event.
         opened: all instances that :meth:`open` has returned, in order.
-        refuses: if not empty, :meth:`open` fails with this message.
+        start_error: if not empty, :meth:`open` fails with this message.
         ran: the numbers of the test sets that this instance has run.
     """
 
     gate: ClassVar[asyncio.Event | None] = None
     opened: ClassVar[list[FakeBench]] = []
-    refuses: ClassVar[str] = ""
+    start_error: ClassVar[str] = ""
 
     def __init__(self, topology: Topology) -> None:
         self.topology = topology
@@ -64,8 +64,8 @@ class FakeBench:
 
     @classmethod
     async def open(cls, topology: Topology) -> FakeBench:
-        if cls.refuses:
-            raise StartError(cls.refuses)
+        if cls.start_error:
+            raise StartError(cls.start_error)
         bench = cls(topology)
         cls.opened.append(bench)
         return bench

@@ -135,7 +135,7 @@ class FakeBank:
         gate: if not None, submissions wait for this event.
         moved: the new cluster of each account that has moved.
         stored: all outcomes, including those that count as forgotten.
-        kept: for each call of :meth:`submit`, whether the transaction was to be traced in full.
+        keep_flags: for each call of :meth:`submit`, whether the transaction was to be traced in full.
         closed: the clusters that refuse to open a session.
     """
 
@@ -148,7 +148,7 @@ class FakeBank:
         self.stored: dict[TxId, Outcome] = {}
         self.submitted: list[tuple[TxId, tuple[int, ...]]] = []
         self.reserved: set[TxId] = set()
-        self.kept: list[bool] = []
+        self.keep_flags: list[bool] = []
         self.read_refusal = ""
         self.reads: list[tuple[Any, ...]] = []
         self.starts = self.closes = 0
@@ -267,7 +267,7 @@ class FakeBank:
         tx_id: TxId | None = None,
         keep: bool = False,
     ) -> TxResult:
-        self.kept.append(keep)
+        self.keep_flags.append(keep)
         future: asyncio.Future[TxResult] = asyncio.get_running_loop().create_future()
         self.submit_nowait(legs, future.set_result, conditions, None, tx_id)
         return await future
@@ -359,7 +359,9 @@ class FakeWorker:
             "hash": {"slot": 0, "hash": "ab"},
         }
 
-    def hold(self, balances: int, rows: list[list[Any]] | None = None, **report_fields: Any) -> None:
+    def set_audit_replies(
+        self, balances: int, rows: list[list[Any]] | None = None, **report_fields: Any
+    ) -> None:
         """Set up the replies to the audit commands. A *cut* is the snapshot that an audit examines.
 
         ``balances`` is the sum of all balances in the cluster. ``rows`` are what ``cut_accounts`` returns:

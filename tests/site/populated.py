@@ -55,7 +55,7 @@ def _set_up_replies(worker: FakeWorker) -> None:
     """Give the worker a reply to each command with which the site inspects a node."""
     from consensus.node.access_stats import AccessRecords
 
-    worker.hold(300, [[worker.node, 10, 1, 0, ""]])
+    worker.set_audit_replies(300, [[worker.node, 10, 1, 0, ""]])
     worker.answers |= {
         "accounts": {"applied": 3, "accounts": [[1, 10, 0, 0]], "next": None},
         "counters": {"transactions_total": 1},

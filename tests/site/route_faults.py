@@ -30,34 +30,34 @@ from tests.site.restart import drain_store, kill_site
 KILLED, CUT = "killed", "cut"
 
 
-class Outside:
+class FaultInjector:
     """Records the points that the site reaches, and injects a fault at one of them.
 
     Attributes:
-        met: the names of the points reached since the last :meth:`plan`. A repeated name gets a suffix,
-            as in ``submit#2``.
+        reached_points: the names of the points reached since the last :meth:`plan`. A repeated name gets a
+            suffix, as in ``submit#2``.
         site_killed: set once the site's process counts as killed. From then on, its actions have no effect.
-        is_asked: whether a request to the site is waiting for its response.
+        has_pending_request: whether a request to the site is waiting for its response.
     """
 
     def __init__(self) -> None:
-        self.is_asked = False
+        self.has_pending_request = False
         self.site_killed = asyncio.Event()
         self.plan()
 
     def plan(self, fault: str = "", point: str = "", *, after: bool = False) -> None:
         """Inject ``fault`` when ``point`` is next reached. Without arguments, cancel the planned fault."""
-        self.met: list[str] = []
+        self.reached_points: list[str] = []
         self._planned_fault = (fault, point, after)
 
-    def meet(self, name: str) -> tuple[str, str]:
+    def reach_point(self, name: str) -> tuple[str, str]:
         """Record a point. Return the faults before and after it, each "", :data:`KILLED` or :data:`CUT`."""
         if self.site_killed.is_set():
             raise asyncio.CancelledError
-        earlier_visits = sum(point_name.split("#")[0] == name for point_name in self.met)
-        self.met.append(f"{name}#{earlier_visits + 1}" if earlier_visits else name)
+        earlier_visits = sum(point_name.split("#")[0] == name for point_name in self.reached_points)
+        self.reached_points.append(f"{name}#{earlier_visits + 1}" if earlier_visits else name)
         fault, point, after = self._planned_fault
-        if self.met[-1] != point:
+        if self.reached_points[-1] != point:
             return "", ""
         return ("", fault) if after else (fault, "")
 
@@ -70,10 +70,10 @@ class Outside:
 class Bank(FakeBank):
     """A fake bank in which every submit and every resolve is a point for faults."""
 
-    outside: Outside
+    outside: FaultInjector
 
     def submit_nowait(self, legs: Any, on_done: Any, *args: Any, **kwargs: Any) -> TxId:
-        fault_before, fault_after = self.outside.meet("submit")
+        fault_before, fault_after = self.outside.reach_point("submit")
         if fault_before == KILLED:
             self.outside.site_killed.set()
             return TxId(b"", 0)
@@ -89,7 +89,7 @@ class Bank(FakeBank):
         return super().submit_nowait(legs, on_done, *args, **kwargs)
 
     async def resolve(self, tx_id: TxId, **kwargs: Any) -> TxResult:
-        fault_before, fault_after = self.outside.meet("resolve")
+        fault_before, fault_after = self.outside.reach_point("resolve")
         if fault_before == KILLED:
             await self.outside.kill_and_hang()
         if not fault_before:
@@ -106,7 +106,7 @@ class Machines:
 
     MUTATING_COMMANDS = ("fail", "recover", "reset", "link", "heal", "counters")
 
-    def __init__(self, outside: Outside) -> None:
+    def __init__(self, outside: FaultInjector) -> None:
         self.outside = outside
         self.begin()
 
@@ -148,7 +148,9 @@ class Machines:
         is_mutating = command.name in self.MUTATING_COMMANDS and (
             command.name != "counters" or "reset" in command.args
         )
-        fault_before, fault_after = self.outside.meet(f"{command.name} {node}") if is_mutating else ("", "")
+        fault_before, fault_after = (
+            self.outside.reach_point(f"{command.name} {node}") if is_mutating else ("", "")
+        )
         if fault_before == KILLED:
             await self.outside.kill_and_hang()
         if is_mutating and not fault_before:
@@ -176,11 +178,11 @@ class Machines:
             case "counters":
                 self.counter_by_node[node] = 0
 
-    async def steer(self, path: Path, op: str, node: int = 0, **_: Any) -> Any:
+    async def answer_as_supervisor(self, path: Path, op: str, node: int = 0, **_: Any) -> Any:
         """Replaces :func:`consensus.supervisor.control_socket.ask`."""
         if op == "status":
             return {"nodes": {str(node_id): self._status(node_id) for node_id in self.processes}}
-        fault_before, fault_after = self.outside.meet(f"{op} {node}")
+        fault_before, fault_after = self.outside.reach_point(f"{op} {node}")
         if fault_before == KILLED:
             await self.outside.kill_and_hang()
         if not fault_before:
@@ -197,7 +199,7 @@ class Machines:
         return {"state": state, "wanted": wanted}
 
 
-def watch_writes(patch: pytest.MonkeyPatch, outside: Outside) -> None:
+def watch_writes(patch: pytest.MonkeyPatch, outside: FaultInjector) -> None:
     """Make each write to the site's database a point for faults."""
     real_put = store.Writer.put
 
@@ -206,7 +208,7 @@ def watch_writes(patch: pytest.MonkeyPatch, outside: Outside) -> None:
         if outside.site_killed.is_set():
             never_done.cancel()
             return never_done
-        fault_before, fault_after = outside.meet(
+        fault_before, fault_after = outside.reach_point(
             f"write {handler.__module__.rpartition('.')[2]}.{handler.__name__}"
         )
         if fault_before == KILLED:
@@ -222,7 +224,7 @@ def watch_writes(patch: pytest.MonkeyPatch, outside: Outside) -> None:
     patch.setattr(store.Writer, "put", put_with_faults)
 
 
-async def next_process(outside: Outside, machines: Machines) -> None:
+async def kill_and_restart_site(outside: FaultInjector, machines: Machines) -> None:
     """Simulate ``kill -9`` of the site, and start it again with the same database and bank."""
     from bankweb.benchmarks.records import records as benchmark_records
     from bankweb.lab.records import records as lab_records
@@ -252,7 +254,7 @@ async def begin_process(machines: Machines, *recoveries: Callable[[], Awaitable[
         await start_service()
 
 
-async def end_process(outside: Outside) -> None:
+async def end_process(outside: FaultInjector) -> None:
     """Simulate ``kill -9``: cancel all of the site's tasks, and discard its in-memory state."""
     from bankweb.benchmarks.service import benchmarks
     from bankweb.lab.service import lab

@@ -17,15 +17,15 @@ from django.urls import reverse
 from tests.site.database_faults import DatabaseFaults
 from tests.site.fake_bench import FakeBench
 from tests.site.fakes import Answer, Site, until
-from tests.site.route_faults import Bank, Machines, begin_process, end_process, next_process
+from tests.site.route_faults import Bank, Machines, begin_process, end_process, kill_and_restart_site
 
 OUTAGE_MAX_S: Final = 0.3
 """A database fault is healed after this time at the latest, because some responses wait for the database."""
-ID: Final = "the id that the preparation gave"
+PREPARED_ID: Final = "the id that the preparation gave"
 """A placeholder in URL arguments, for the id of the object that the test created beforehand."""
 
 
-class Door(NamedTuple):
+class RequestSpec(NamedTuple):
     """Describes a request to the REST API or to an HTML form.
 
     Attributes:
@@ -52,7 +52,7 @@ class World:
         self.run_number = 0
         """Counts the calls of :meth:`begin`. It is part of each idempotency key, so runs share no key."""
         self.uses = 0
-        """The number of database reads and writes during the first attempt of :meth:`obey`."""
+        """The number of database reads and writes during the first attempt of :meth:`send_with_retries`."""
 
     async def begin(self) -> None:
         """Start a new run: empty the database, reset all accounts and nodes, and restart the site."""
@@ -66,14 +66,14 @@ class World:
         FakeBench.opened, FakeBench.gate = [], None
         await begin_process(self.machines)
 
-    async def seen(self) -> dict[str, Any]:
+    async def durable_state(self) -> dict[str, Any]:
         """Return the state that survives a restart of the site: the bank, the nodes and the database."""
         from bankweb import store
 
         bank_and_nodes = {"money": dict(self.bank.balances), **self.machines.snapshot()}
         return {**bank_and_nodes, "benches": len(FakeBench.opened), **await store.read(_read_stored_state)}
 
-    async def memory(self) -> Any:
+    async def wait_for_idle_state(self) -> Any:
         """Wait until the site is idle, and return its in-memory state. Return None if it was killed."""
         from bankweb import tasks
         from bankweb.benchmarks.service import benchmarks
@@ -100,9 +100,9 @@ class World:
         execution = redistributions().execution
         return run_states, ambient().switched_on, execution and execution.mover.state
 
-    async def ask(self, door: Door, prepared_id: Any) -> Answer | None:
+    async def send_once(self, door: RequestSpec, prepared_id: Any) -> Answer | None:
         """Send one request. If the site is killed before it responds, restart it and return None."""
-        url = reverse(door.name, args=[prepared_id if arg is ID else arg for arg in door.args])
+        url = reverse(door.name, args=[prepared_id if arg is PREPARED_ID else arg for arg in door.args])
         key = f"{door.key}{self.run_number}" if door.key else ""
         headers = {"Idempotency-Key": key} if key and url.startswith("/api/") else {}
         self.site.cookies.pop("messages", None)
@@ -120,20 +120,20 @@ class World:
             request_coroutine = self.site.request(
                 "POST", url, urlencode(fields).encode(), headers, token=None
             )
-        self.outside.is_asked = True
+        self.outside.has_pending_request = True
         request_task = asyncio.create_task(request_coroutine)
         kill_task = asyncio.create_task(self.outside.site_killed.wait())
         heal_timer = asyncio.get_running_loop().call_later(OUTAGE_MAX_S, self.database.heal)
         await asyncio.wait((request_task, kill_task), return_when=asyncio.FIRST_COMPLETED)
         heal_timer.cancel()
-        self.outside.is_asked = False
+        self.outside.has_pending_request = False
         if self.outside.site_killed.is_set():
-            await next_process(self.outside, self.machines)
+            await kill_and_restart_site(self.outside, self.machines)
             return None
         kill_task.cancel()
         return await request_task
 
-    async def obey(self, door: Door, prepared_id: Any) -> Answer | None:
+    async def send_with_retries(self, door: RequestSpec, prepared_id: Any) -> Answer | None:
         """Send a request, retry it as a well-behaved client would, and return the final response.
 
         The client retries after a server error, a redirect to the sign-in page, or a refusal that differs
@@ -142,7 +142,7 @@ class World:
         """
         self.uses, previous_refusal = 0, ""
         for _ in range(20):
-            answer = await self.ask(door, prepared_id)
+            answer = await self.send_once(door, prepared_id)
             self.uses = self.uses or len(self.database.uses)
             self.database.heal()
             self.machines.connect()
@@ -152,14 +152,14 @@ class World:
             elif (
                 answer.status < 500
                 and not redirects_to_sign_in(answer)
-                and refusal(answer) in ("", previous_refusal)
+                and refusal_reason(answer) in ("", previous_refusal)
             ):
                 return answer
             else:
-                previous_refusal = refusal(answer)
+                previous_refusal = refusal_reason(answer)
         raise AssertionError(f"no final response after 20 attempts: {answer and answer.text}")
 
-    async def ended(self, answer: Answer) -> list[str]:
+    async def transfer_outcomes(self, answer: Answer) -> list[str]:
         """Return the outcome of each transfer in a response. Unknown outcomes are looked up by id."""
         if "location" in answer.headers and answer.status == 302:
             transfers = [{"id": answer.headers["location"].partition("tx=")[2], "outcome": "unknown"}]
@@ -182,7 +182,7 @@ def redirects_to_sign_in(answer: Answer) -> bool:
     return answer.headers.get("location", "").startswith("/sign-in/")
 
 
-def refusal(answer: Answer) -> str:
+def refusal_reason(answer: Answer) -> str:
     """Return the reason that a response gives for refusing the request, or "" if the request succeeded.
 
     An HTML page may give its reason as a flash message. That counts too, since a user would then try again.

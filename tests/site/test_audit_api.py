@@ -30,11 +30,11 @@ async def test_money_in_flight_counts_once(site: Site, workers: Workers) -> None
         [account, 5 if account == 3 else 10, int(account == 3), 0, ""] for account in range(1, 31)
     ]
     for node in (1, 2, 3):
-        workers[node].hold(295, cluster_1_rows, committed=[TX])
+        workers[node].set_audit_replies(295, cluster_1_rows, committed=[TX])
     cluster_2_rows = [[account, 15 if account == 33 else 10, 0, 0, ""] for account in range(31, 61)]
     cluster_2_rows[2][3:] = [5, TX]  # the delta and tx of account 33
     for node in (4, 5, 6):
-        workers[node].hold(305, cluster_2_rows, prepared=[[TX, 1, 5]])
+        workers[node].set_audit_replies(305, cluster_2_rows, prepared=[[TX, 1, 5]])
     body = (await site.get("/api/audit/")).json
     assert (body["total"], body["expected"], body["in_flight"], body["number"]) == (600, 600, 5, 1)
     assert [(part["cluster"], part["slot"], part["prepared"]) for part in body["cut"]] == [
@@ -48,9 +48,9 @@ async def test_money_in_flight_counts_once(site: Site, workers: Workers) -> None
 async def test_undecided_prepared_transfer_is_left_out_of_the_audit(site: Site, workers: Workers) -> None:
     await _wait_for_node_reports()
     for node in (1, 2, 3):
-        workers[node].hold(295, [[3, 295, 0, -5, TX]], prepared=[[TX, 1, -5]])
+        workers[node].set_audit_replies(295, [[3, 295, 0, -5, TX]], prepared=[[TX, 1, -5]])
     for node in (4, 5, 6):
-        workers[node].hold(305, [[33, 305, 0, 5, TX]], prepared=[[TX, 1, 5]])
+        workers[node].set_audit_replies(305, [[33, 305, 0, 5, TX]], prepared=[[TX, 1, 5]])
     body = (await site.get("/api/audit/")).json
     assert (body["total"], body["in_flight"]) == (600, 0)
     assert [(row["balance"], row["version"]) for row in body["accounts"]] == [(300, 0), (300, 0)]
@@ -59,7 +59,7 @@ async def test_undecided_prepared_transfer_is_left_out_of_the_audit(site: Site, 
 async def test_totals_option_omits_the_accounts(site: Site, workers: Workers) -> None:
     await _wait_for_node_reports()
     for worker in workers.values():
-        worker.hold(300)
+        worker.set_audit_replies(300)
     first_audit = (await site.get("/api/audit/?totals=1")).json
     second_audit = (await site.get("/api/audit/?totals=1")).json
     assert "accounts" not in first_audit
@@ -70,7 +70,7 @@ async def test_totals_option_omits_the_accounts(site: Site, workers: Workers) ->
 async def test_superseded_cut_is_taken_again(site: Site, workers: Workers) -> None:
     await _wait_for_node_reports()
     for worker in workers.values():
-        worker.hold(300)
+        worker.set_audit_replies(300)
     original_cut = workers[4].answers["cut"]
     requested_numbers: list[int] = []
 
@@ -96,7 +96,7 @@ async def test_audit_fails_if_a_cluster_is_unreachable(
     await _wait_for_node_reports()
     monkeypatch.setitem(consistent_cut.take_cut.__kwdefaults__, "timeout_s", 0.2)
     for worker in workers.values():
-        worker.hold(300)
+        worker.set_audit_replies(300)
     for node in (4, 5, 6):
         await workers[node].close()
     response = await site.get("/api/audit/")

@@ -22,7 +22,7 @@ from consensus.benchmark.engines.missing import MissingError
 from consensus.benchmark.options import PRESETS
 from consensus.cli.bench_command import bench_options
 from consensus.cli.bench_replay import accounts_of
-from tests.benchmark.test_command import parsed
+from tests.benchmark.test_command import parse_bench_arguments
 from tests.site.fakes import Site, until
 
 
@@ -83,7 +83,7 @@ def test_placeholders_show_the_values_that_run(preset: str) -> None:
     from bankweb.benchmarks.forms import BenchmarkForm
     from bankweb.benchmarks.plan import preview_run
 
-    options = parsed(*(("--preset", preset) if preset else ()))
+    options = parse_bench_arguments(*(("--preset", preset) if preset else ()))
     load = bench_options(options)
     form = BenchmarkForm()
     form.set_placeholders(preview_run({"preset": preset}))
@@ -137,7 +137,7 @@ async def test_sweep_is_allowed_with_a_preset_that_has_a_rate(site: Site) -> Non
     assert response.status == 302
     (row,) = await list_runs(site)
     assert row["parameters"] == {"preset": "default", "sweep": True}
-    assert bench_options(parsed("--preset", "default", "--sweep")).rate == 0
+    assert bench_options(parse_bench_arguments("--preset", "default", "--sweep")).rate == 0
 
 
 @pytest.mark.parametrize(

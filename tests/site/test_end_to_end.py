@@ -12,7 +12,7 @@ import websockets
 
 from consensus.protocol import topology_file
 from consensus.trace import fold
-from tests.process.served import Running, runbank
+from tests.process.served import RunningBank, runbank
 from tests.process.small_bank import small_topology
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
@@ -20,7 +20,7 @@ WAIT_S = 60
 
 
 @pytest.fixture(scope="module")
-def shared_bank(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
+def shared_bank(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningBank]:
     """One bank for all tests of this module. At teardown, the site's log must show no unexpected error."""
     data_folder = tmp_path_factory.mktemp("end-to-end") / "bank"
     config = data_folder.with_suffix(".yaml")
@@ -34,7 +34,7 @@ def shared_bank(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
 
 
 @pytest.fixture
-async def bank(shared_bank: Running) -> Running:
+async def bank(shared_bank: RunningBank) -> RunningBank:
     """The shared bank, with every node up and all accounts reset to their initial balances."""
 
     async def fetch_nodes() -> list[dict[str, Any]]:
@@ -48,7 +48,7 @@ async def bank(shared_bank: Running) -> Running:
 
 
 async def call_api(
-    bank: Running, method: str, path: str, body: Any = None, **headers: str
+    bank: RunningBank, method: str, path: str, body: Any = None, **headers: str
 ) -> tuple[int, Any]:
     """Send a request to the REST API, and return the status and the JSON body."""
     return await asyncio.to_thread(bank.rest, method, path, body, **headers)
@@ -67,7 +67,7 @@ async def poll_until(fetch: Any, condition: Any) -> Any:
     return result
 
 
-def connect_live_stream(bank: Running) -> Any:
+def connect_live_stream(bank: RunningBank) -> Any:
     url = f"{bank.base.replace('http', 'ws')}/ws/live/"
     return websockets.connect(url, additional_headers={"Authorization": f"Token {bank.token}"})
 
@@ -89,7 +89,7 @@ async def _follow_until(socket: Any, state: dict[str, Any], condition: Any) -> d
     return state
 
 
-async def test_the_live_stream_shows_transfers_failures_and_elections(bank: Running) -> None:
+async def test_the_live_stream_shows_transfers_failures_and_elections(bank: RunningBank) -> None:
     async with connect_live_stream(bank) as socket:
         state = await _follow_until(socket, fold.empty(), lambda s: s["clusters"])
         state = await _follow_until(socket, state, lambda s: s["clusters"]["1"]["leader"] == 1)
@@ -125,7 +125,7 @@ async def test_the_live_stream_shows_transfers_failures_and_elections(bank: Runn
     assert view_history["views"][-1]["leader"] in (2, 3)
 
 
-async def test_batches_keep_the_total_and_the_replicas_equal(bank: Running) -> None:
+async def test_batches_keep_the_total_and_the_replicas_equal(bank: RunningBank) -> None:
     items = [{"sender": 1 + n % 45, "receiver": 46 + n % 45, "amount": 1 + n % 2} for n in range(500)]
     status, batch = await call_api(bank, "POST", "transactions/batch/", items, **{"Idempotency-Key": "batch"})
     assert status == 200
@@ -148,7 +148,7 @@ async def test_batches_keep_the_total_and_the_replicas_equal(bank: Running) -> N
     assert sum(row["balance"] for row in exports[0]) == 900
 
 
-async def test_cluster_without_a_majority_commits_nothing_until_it_is_healed(bank: Running) -> None:
+async def test_cluster_without_a_majority_commits_nothing_until_it_is_healed(bank: RunningBank) -> None:
     transfer = {"sender": 1, "receiver": 2, "amount": 1}
     for node in (2, 3):
         status, body = await call_api(bank, "POST", f"nodes/{node}/fail/")
@@ -169,7 +169,7 @@ async def test_cluster_without_a_majority_commits_nothing_until_it_is_healed(ban
     assert balance == (9 if body["outcome"] == "committed" else 10)
 
 
-async def test_reset_restores_the_accounts_and_keeps_the_transaction_history(bank: Running) -> None:
+async def test_reset_restores_the_accounts_and_keeps_the_transaction_history(bank: RunningBank) -> None:
     transfer = {"sender": 1, "receiver": 2, "amount": 4}
     transfer_before = (await call_api(bank, "POST", "transactions/", transfer))[1]
     # Every reset starts a new incarnation of the bank.

@@ -9,7 +9,7 @@ from consensus.course.testset.report import CommandResult, SetReport
 from consensus.protocol.topology_file import generate
 from tests.site.fake_bench import FakeBench
 from tests.site.fakes import Site
-from tests.site.test_testsets import added, bench, settled
+from tests.site.test_testsets import bench, create_run, wait_until_idle
 
 __all__ = ["bench"]
 
@@ -94,16 +94,16 @@ def test_empty_form_is_no_prediction() -> None:
 async def test_page_shows_the_form_before_a_set_runs_and_the_grade_afterwards(
     site: Site, bench: type[FakeBench]
 ) -> None:
-    run_id = await added(site)
+    run_id = await create_run(site)
     await site.sign_in()
     page = (await site.get(f"/testsets/{run_id}/", token=None)).text
     assert "Predict set 1 first" in page and 'name="balance-1-1"' in page
     await site.form(f"/testsets/{run_id}/next/", **{"commits-0": "no", "balance-1-1": "7"})
-    await settled(site, run_id)
+    await wait_until_idle(site, run_id)
     page = (await site.get(f"/testsets/{run_id}/", token=None)).text
     assert "Your prediction: 1 of 2 right" in page
     assert "(1, 2, 3) committed: each cluster had a majority" in page
     assert "Predict set 2 first" in page
     await site.form(f"/testsets/{run_id}/next/")
-    await settled(site, run_id)
+    await wait_until_idle(site, run_id)
     assert (await site.get(f"/testsets/{run_id}/", token=None)).text.count("Your prediction") == 1

@@ -13,7 +13,7 @@ from bankweb.testsets.runs import runs
 from consensus.course.testset.parser import TestSet
 from tests.site.fake_bench import FakeBench
 from tests.site.fakes import Site
-from tests.site.test_testsets import added, bench, run_next
+from tests.site.test_testsets import bench, create_run, run_next
 
 __all__ = ["bench"]
 
@@ -31,7 +31,7 @@ async def restart_runs() -> None:
 
 
 async def test_run_continues_after_a_restart(site: Site, bench: type[FakeBench]) -> None:
-    run_id = await added(site, name="mine.csv")
+    run_id = await create_run(site, name="mine.csv")
     await site.sign_in()
     await site.form(f"/testsets/{run_id}/next/", **{"commits-0": "no", "balance-1-1": "7"})
     await runs().get(run_id).task  # type: ignore[misc]
@@ -43,21 +43,21 @@ async def test_run_continues_after_a_restart(site: Site, bench: type[FakeBench])
     assert "Your prediction: 1 of 2 right" in page_before_restart
     assert "Your prediction: 1 of 2 right" in (await site.get(f"/testsets/{run_id}/", token=None)).text
     assert (await run_next(site, run_id))["next"] is None
-    assert await added(site) == run_id + 1
+    assert await create_run(site) == run_id + 1
 
 
 async def test_run_dropped_by_the_storage_limit_is_not_restored(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(runs_module, "STORED_RUNS_MAX", 1)
-    first_id, second_id = await added(site), await added(site)
+    first_id, second_id = await create_run(site), await create_run(site)
     await restart_runs()
     assert [run.id for run in runs().newest_first()] == [second_id]
     assert (await site.get(f"/api/testsets/{first_id}/")).status == 404
 
 
 async def test_crash_while_writing_a_record_loses_only_that_set(site: Site, folder: Path) -> None:
-    run_id = await added(site)
+    run_id = await create_run(site)
     await run_next(site, run_id)
     await runs_module.close()
     path = folder / f"{run_id}.run"
@@ -74,7 +74,7 @@ async def test_crash_while_writing_a_record_loses_only_that_set(site: Site, fold
 async def test_damaged_file_loses_only_its_run_and_a_full_disk_stops_no_run(
     site: Site, folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    first_id, second_id = await added(site), await added(site)
+    first_id, second_id = await create_run(site), await create_run(site)
     await runs_module.close()
     (folder / f"{first_id}.run").write_bytes(b"half of what was there")
     runs().restore()
@@ -84,12 +84,12 @@ async def test_damaged_file_loses_only_its_run_and_a_full_disk_stops_no_run(
         raise OSError(28, "No space left on device")
 
     monkeypatch.setattr(stored_runs, "store_new_run", raise_disk_full)
-    assert (await run_next(site, await added(site)))["sets_over"] == 1
+    assert (await run_next(site, await create_run(site)))["sets_over"] == 1
 
 
 async def test_partial_file_left_by_a_crash_does_not_corrupt_the_next_run(site: Site, folder: Path) -> None:
     folder.mkdir()
     (folder / "1.new").write_bytes(b"half of what was there")
-    run_id = await added(site)
+    run_id = await create_run(site)
     await restart_runs()
     assert [run.id for run in runs().newest_first()] == [run_id] == [1]

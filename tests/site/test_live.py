@@ -308,10 +308,10 @@ async def test_checks_notice_missing_money(site: Site, workers: dict[int, FakeWo
 
     await until(lambda: all(view.reports for view in connections().nodes.values()))
     for worker in workers.values():
-        worker.hold(300)  # the sum of the balances in the worker's cluster
+        worker.set_audit_replies(300)  # the sum of the balances in the worker's cluster
     assert (await checks.balances_constant())["ok"]
     for worker in workers.values():
-        worker.hold(300 if worker.node < 4 else 299)
+        worker.set_audit_replies(300 if worker.node < 4 else 299)
     verdict = await checks.balances_constant()
     assert (verdict["ok"], verdict["detail"]) == (
         False,
@@ -321,7 +321,7 @@ async def test_checks_notice_missing_money(site: Site, workers: dict[int, FakeWo
 
 async def test_checks_run_while_a_page_is_open(site: Site, workers: dict[int, FakeWorker]) -> None:
     for worker in workers.values():
-        worker.hold(300)
+        worker.set_audit_replies(300)
     socket = await _open_socket(site)
     await _next_message(socket, "key")
     check_names: set[str] = set()

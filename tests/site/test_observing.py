@@ -22,7 +22,7 @@ from consensus.redistribution.partitioner.request import TOO_THIN
 from consensus.redistribution.partitioner.traffic import Sample
 from consensus.redistribution.partitioner.window import window as planner_window
 from tests.site.fakes import Site, until
-from tests.site.test_redistributions import remembered
+from tests.site.test_redistributions import traffic_report
 
 ACCOUNTS = 3_000
 ENOUGH_SOON = Outlook(transactions=500, needed=6_000, eta_s=12.5, enough=False)
@@ -101,13 +101,13 @@ async def test_window_excludes_transactions_from_before_a_load(site: Site) -> No
     local_gatherer = Gatherer()
     earlier_transfers = [[1, 2], [2, 3], [1, 3]] * 40
     loads()  # starts listening for the event that announces a load
-    local_gatherer.traffic.add(1, remembered(earlier_transfers, now_ms() - 60_000))
+    local_gatherer.traffic.add(1, traffic_report(earlier_transfers, now_ms() - 60_000))
     assert coverage_of(await local_gatherer.window()).is_enough
     connections().on_event(
         {"k": "experiment", "n": 0, "phase": "begin", "what": "benchmark", "title": "", "path": ""}
     )
     assert (await local_gatherer.window()).count == 0
-    local_gatherer.traffic.add(2, remembered([[5, 6], [7, 8]], now_ms() + 1))
+    local_gatherer.traffic.add(2, traffic_report([[5, 6], [7, 8]], now_ms() + 1))
     load_window = await local_gatherer.window()
     assert (load_window.count, coverage_of(load_window).is_enough) == (2, False)
     connections().on_event(
@@ -125,7 +125,7 @@ async def test_light_traffic_gets_a_window_with_a_longer_half_life(site: Site) -
     at_ms = now_ms()
     # Four transfers every 10 s, over the last 1,000 s. A different node reports each group of four.
     for node, ago_s in enumerate(range(0, 1_000, 10)):
-        report = remembered(pairs[4 * node : 4 * node + 4], at_ms - 1_000 * ago_s)
+        report = traffic_report(pairs[4 * node : 4 * node + 4], at_ms - 1_000 * ago_s)
         local_gatherer.traffic.add(node, report)
     assert not coverage_of(local_gatherer.traffic.window(at_ms, HALF_LIFE_S)).is_enough
     assert coverage_of(await local_gatherer.window()).is_enough

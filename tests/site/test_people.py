@@ -21,7 +21,7 @@ def fast_password_hasher(settings: Any) -> None:
     settings.PASSWORD_HASHERS = ["django.contrib.auth.hashers.MD5PasswordHasher"]
 
 
-async def add(site: Site, name: str, role: str) -> None:
+async def create_user(site: Site, name: str, role: str) -> None:
     """Create a user through ``/admin/``. An empty ``role`` creates a user without a role."""
     from django.contrib.auth.models import Group
     from django.contrib.contenttypes.models import ContentType
@@ -36,7 +36,7 @@ async def add(site: Site, name: str, role: str) -> None:
     assert answer.status == 302, answer.text
 
 
-async def enter(site: Site, name: str, password: str = PASSWORD) -> tuple[Site, Answer]:
+async def sign_in_with_password(site: Site, name: str, password: str = PASSWORD) -> tuple[Site, Answer]:
     """Submit the sign-in form in a new browser. Return that browser and the site's answer."""
     browser = Site(site.application)
     page = await browser.get("/sign-in/?next=/transactions/", token=None)
@@ -54,8 +54,8 @@ async def enter(site: Site, name: str, password: str = PASSWORD) -> tuple[Site, 
 
 async def test_user_of_each_role_signs_in_with_a_password(site: Site) -> None:
     for role in ("viewer", "operator", "admin"):
-        await add(site, f"one-{role}", role)
-        browser, answer = await enter(site, f"one-{role}")
+        await create_user(site, f"one-{role}", role)
+        browser, answer = await sign_in_with_password(site, f"one-{role}")
         assert (answer.status, answer.headers["location"]) == (302, "/transactions/")
         page = await browser.get("/transactions/", token=None)
         assert f"signed in as one-{role}, {role}" in page.text
@@ -63,14 +63,14 @@ async def test_user_of_each_role_signs_in_with_a_password(site: Site) -> None:
 
 
 async def test_wrong_password_and_user_without_a_role_are_refused(site: Site) -> None:
-    await add(site, "ann", "viewer")
-    await add(site, "ben", "")
+    await create_user(site, "ann", "viewer")
+    await create_user(site, "ben", "")
     for name, password, expected_error in (
         ("ann", "wrong", "no such name with this password"),
         ("eve", PASSWORD, "no such name with this password"),
         ("ben", PASSWORD, "ben has no role yet"),
     ):
-        browser, answer = await enter(site, name, password)
+        browser, answer = await sign_in_with_password(site, name, password)
         assert answer.status == 403
         assert expected_error in answer.text
         assert (await browser.get("/", token=None)).status == 302
@@ -81,8 +81,8 @@ async def test_role_change_and_deactivation_apply_to_an_open_session(site: Site)
 
     from bankweb.observatory.sessions import open_sockets
 
-    await add(site, "ann", "viewer")
-    browser, _ = await enter(site, "ann")
+    await create_user(site, "ann", "viewer")
+    browser, _ = await sign_in_with_password(site, "ann")
     socket = browser.live()
     assert (await socket.connect())[0]
     assert '"type":"key"' in await socket.receive_from(10)  # the live feed starts with a keyframe
@@ -115,13 +115,13 @@ async def test_token_sign_in_restores_the_local_user_as_admin(site: Site) -> Non
     await site.sign_in()
     assert "signed in as local, admin" in (await site.get("/", token=None)).text
     assert (await site.get("/admin/", token=None)).status == 200
-    _, answer = await enter(site, "local")
+    _, answer = await sign_in_with_password(site, "local")
     assert answer.status == 403, "a password set for a viewer must not open the restored admin account"
 
 
 async def test_viewer_is_refused_over_rest_in_the_standard_error_format(site: Site, bank: FakeBank) -> None:
-    await add(site, "ann", "viewer")
-    browser, _ = await enter(site, "ann")
+    await create_user(site, "ann", "viewer")
+    browser, _ = await sign_in_with_password(site, "ann")
     transfer = {"sender": 1, "receiver": 2, "amount": 1}
     answer = await browser.post("/api/transactions/", transfer, token=None)
     assert answer.headers["content-type"] == "application/problem+json"
@@ -135,8 +135,8 @@ async def test_pages_disable_every_form_that_a_viewer_may_not_submit(
     site: Site, workers: dict[int, FakeWorker]
 ) -> None:
     examples = (await populate(site, workers)).examples
-    await add(site, "ann", "viewer")
-    browser, _ = await enter(site, "ann")
+    await create_user(site, "ann", "viewer")
+    browser, _ = await sign_in_with_password(site, "ann")
     disabled_form_count = 0
     for route in routes(examples):
         if route.is_rest:
@@ -161,8 +161,8 @@ async def test_pages_disable_every_form_that_a_viewer_may_not_submit(
 async def test_action_log_names_the_user(site: Site, workers: dict[int, FakeWorker]) -> None:
     from bankweb.identity.models import Action
 
-    await add(site, "ann", "operator")
-    browser, _ = await enter(site, "ann")
+    await create_user(site, "ann", "operator")
+    browser, _ = await sign_in_with_password(site, "ann")
     await browser.form("/nodes/2/fail/")
     await browser.form("/reset/")
     logged_commands = [

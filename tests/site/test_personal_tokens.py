@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.site.fakes import FakeBank, Site
-from tests.site.test_people import add, enter
+from tests.site.test_people import create_user, sign_in_with_password
 
 TRANSFER = {"sender": 1, "receiver": 2, "amount": 1}
 
@@ -30,8 +30,8 @@ async def test_token_has_the_role_of_its_user_until_it_is_revoked(site: Site, ba
     from bankweb.observatory.sessions import open_sockets
 
     for name, role, transfer_status in (("ann", "viewer", 403), ("ben", "operator", 200)):
-        await add(site, name, role)
-        browser, _ = await enter(site, name)
+        await create_user(site, name, role)
+        browser, _ = await sign_in_with_password(site, name)
         token = await create_token(browser)
         program = Site(site.application)
         assert (await program.get("/api/nodes/", token=token)).status == 200
@@ -62,8 +62,8 @@ async def test_token_stops_working_when_it_expires_or_its_user_is_deactivated(si
 
     from bankweb.identity.models import PersonalToken
 
-    await add(site, "ann", "viewer")
-    browser, _ = await enter(site, "ann")
+    await create_user(site, "ann", "viewer")
+    browser, _ = await sign_in_with_password(site, "ann")
     first_token, second_token = await create_token(browser), await create_token(browser)
     token_key = first_token[:15]  # the database stores this prefix to look the token up
     await PersonalToken.objects.filter(token_key=token_key).aupdate(expiry=timezone.now())
@@ -76,8 +76,8 @@ async def test_token_stops_working_when_it_expires_or_its_user_is_deactivated(si
 async def test_creating_a_token_requires_a_password_session_and_valid_fields(site: Site) -> None:
     from bankweb.identity.models import PersonalToken
 
-    await add(site, "ann", "viewer")
-    browser, _ = await enter(site, "ann")
+    await create_user(site, "ann", "viewer")
+    browser, _ = await sign_in_with_password(site, "ann")
     token = await create_token(browser)
     form_headers = {"content-type": "application/x-www-form-urlencoded"}
     for api_token in (token, "the-token"):  # a personal token, and the bank's own token
@@ -96,10 +96,10 @@ async def test_creating_a_token_requires_a_password_session_and_valid_fields(sit
 async def test_users_see_and_revoke_only_their_own_tokens(site: Site) -> None:
     from bankweb.identity.models import PersonalToken
 
-    await add(site, "ann", "viewer")
-    await add(site, "ben", "operator")
-    ann_browser, _ = await enter(site, "ann")
-    ben_browser, _ = await enter(site, "ben")
+    await create_user(site, "ann", "viewer")
+    await create_user(site, "ben", "operator")
+    ann_browser, _ = await sign_in_with_password(site, "ann")
+    ben_browser, _ = await sign_in_with_password(site, "ben")
     token = await create_token(ann_browser, name="of-ann")
     assert "of-ann" not in (await ben_browser.get("/tokens/", token=None)).text
     stored_token = await PersonalToken.objects.aget()

@@ -62,7 +62,7 @@ async def leader(site: Site, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[F
     traffic.gatherer.cache_clear()
 
 
-def remembered(transactions: list[list[int]], now_ms: float) -> dict[str, Any]:
+def traffic_report(transactions: list[list[int]], now_ms: float) -> dict[str, Any]:
     """A node's traffic report at ``now_ms``. Each of the ``transactions`` is a list of account numbers."""
     no_rows = {"first": 0, "next": 0, "total": 0, "data": b""}
     count = len(transactions)
@@ -222,7 +222,7 @@ async def test_too_little_traffic_is_refused_without_a_search(site: Site) -> Non
 
     service.redistributions.cache_clear()
     traffic.gatherer.cache_clear()
-    traffic.gatherer().traffic.add(1, remembered([[1, 2], [3, 59]], traffic.now_ms()))
+    traffic.gatherer().traffic.add(1, traffic_report([[1, 2], [3, 59]], traffic.now_ms()))
     body = (await site.post("/api/redistributions/", {})).json
     assert body["reason"].startswith("window too thin: 2 transactions over 4 accounts")
     assert (body["before"]["cross_shard_pct"], body["before"]["window"]) == (50.0, 2)
@@ -352,7 +352,7 @@ async def test_traffic_after_the_move_is_counted_even_if_nodes_report_it_slowly(
 
     async def gather_slowly(**_: Any) -> None:
         nonlocal clock_ms
-        gatherer.traffic.add(1, remembered([[1, 2], [1, 2]], clock_ms))
+        gatherer.traffic.add(1, traffic_report([[1, 2], [1, 2]], clock_ms))
         clock_ms += 8_000
 
     for module in (service, traffic):
@@ -529,7 +529,7 @@ async def test_reason_to_stay_counts_partners_in_their_new_cluster(site: Site, l
     from bankweb.redistribution.traffic import gatherer
 
     last_account = gatherer().placement.accounts
-    gatherer().traffic.add(1, remembered([[1, 2], [1, 2], [1, 3], [1, last_account]], 2**50))
+    gatherer().traffic.add(1, traffic_report([[1, 2], [1, 2], [1, 3], [1, last_account]], 2**50))
     own_cluster, other_cluster = gatherer().placement.owner(1), gatherer().placement.owner(last_account)
 
     def plan_with(moves: list[list[int]]) -> Redistribution:
@@ -558,7 +558,7 @@ async def test_moved_account_is_described_with_its_savings(site: Site, leader: F
     loads.cache_clear()
     last_account = gatherer().placement.accounts
     transactions = [[1, last_account], [1, last_account], [1, last_account - 1], [1, 2]]
-    gatherer().traffic.add(1, remembered(transactions, now_ms() - 1_000))
+    gatherer().traffic.add(1, traffic_report(transactions, now_ms() - 1_000))
     await gatherer().gather()  # the first call reloads the placement, so it must precede the update
     gatherer().placement.update(1, 2, 1)
     description = await describe_placement(1)
@@ -576,7 +576,7 @@ async def test_recent_transactions_are_all_counted_until_the_bank_is_reset(
     loads.cache_clear()
     last_account = gatherer().placement.accounts
     for node in range(1, 7):
-        gatherer().traffic.add(node, remembered([[1, 2], [1, last_account]], now_ms() - 540_000))
+        gatherer().traffic.add(node, traffic_report([[1, 2], [1, last_account]], now_ms() - 540_000))
     loads().on_report(1, {"incarnation": 1}, [], 0)
     loads().on_event({"k": "experiment", "phase": "begin", "what": "benchmark"})
     description = await describe_placement(1)

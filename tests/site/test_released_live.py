@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 import json
 
-from tests.compatibility.surface import shape
-from tests.compatibility.test_surface import released
+from tests.compatibility.surface import json_member_paths
+from tests.compatibility.test_surface import released_lines
 from tests.site.fakes import FakeWorker, Site
 
 
 async def test_live_socket_sends_all_released_json_members(site: Site, workers: dict[int, FakeWorker]):
-    assert set(released("live")) - await live_members(site, workers) == set()
+    assert set(released_lines("live")) - await live_members(site, workers) == set()
 
 
 async def live_members(site: Site, workers: dict[int, FakeWorker]) -> set[str]:
@@ -27,6 +27,6 @@ async def live_members(site: Site, workers: dict[int, FakeWorker]) -> set[str]:
         while "frame.events[].k" not in member_paths:
             await workers[1].report({"k": "paxos.applied", "n": 1, "ts": 1_001, "s": 40})
             message = json.loads(await socket.receive_from(10))
-            member_paths |= {f"{message['type']}{path}" for path in shape(message)}
+            member_paths |= {f"{message['type']}{path}" for path in json_member_paths(message)}
     await socket.disconnect()
     return member_paths

@@ -30,13 +30,13 @@ from tests.site.route_faults import (
     CUT,
     KILLED,
     Bank,
+    FaultInjector,
     Machines,
-    Outside,
     end_process,
-    next_process,
+    kill_and_restart_site,
     watch_writes,
 )
-from tests.site.route_world import ID, Door, World, refusal
+from tests.site.route_world import PREPARED_ID, RequestSpec, World, refusal_reason
 from tests.site.routes import routes
 
 Setup = Callable[[World], Awaitable[Any]]
@@ -52,7 +52,7 @@ class Scenario(NamedTuple):
         transfers: the (sender, receiver, amount) of each transfer that it makes.
     """
 
-    specs: tuple[Door, ...]
+    specs: tuple[RequestSpec, ...]
     log_command: str = ""
     setup: Setup | None = None
     transfers: tuple[tuple[int, int, int], ...] = ()
@@ -69,17 +69,17 @@ class Fault(NamedTuple):
 # --- setups ------------------------------------------------------------------------------------------
 
 
-def after_requests(*specs: Door) -> Setup:
+def after_requests(*specs: RequestSpec) -> Setup:
     """Return a setup that sends these requests in order and returns the first id in their responses."""
 
     async def setup(world: World) -> Any:
         first_id = None
         for spec in specs:
-            answer = await world.ask(spec, first_id)
+            answer = await world.send_once(spec, first_id)
             assert answer is not None
             assert answer.status == 200, answer.text
             first_id = first_id or answer.json.get("id")
-            await world.memory()
+            await world.wait_for_idle_state()
         return first_id
 
     return setup
@@ -109,63 +109,69 @@ TRANSFERS = ((1, 2, 3), (3, 40, 4))
 BATCH = [{"sender": sender, "receiver": receiver, "amount": amount} for sender, receiver, amount in TRANSFERS]
 FIRST_TRANSFER = BATCH[0]
 CSV = 'Set Number,Transactions,Live Nodes\n1,"(1, 2, 3)",[n1]\n2,(1),[n1]\n'
-UPLOAD_SETS = Door("api-testsets", {"content": CSV, "clusters": 1, "nodes": 1, "accounts": 60})
-NEXT_SET = Door("api-testset-next", None, (ID,))
-PLAN = Door("api-redistributions", {"dry_run": True})
-APPLY = Door("api-redistribution-apply", None, (ID,))
-PAUSE = Door("api-redistribution-pause", None, (ID,))
-BENCH = Door("api-benchmarks", {"bank": "shown", "duration": 1})
-LAB_JOB = Door("api-verdicts", {"kind": "simulation"})
-CUT_LINK = Door("api-links", {"from": 1, "to": 2, "cut": True})
+UPLOAD_SETS = RequestSpec("api-testsets", {"content": CSV, "clusters": 1, "nodes": 1, "accounts": 60})
+NEXT_SET = RequestSpec("api-testset-next", None, (PREPARED_ID,))
+PLAN = RequestSpec("api-redistributions", {"dry_run": True})
+APPLY = RequestSpec("api-redistribution-apply", None, (PREPARED_ID,))
+PAUSE = RequestSpec("api-redistribution-pause", None, (PREPARED_ID,))
+BENCH = RequestSpec("api-benchmarks", {"bank": "shown", "duration": 1})
+LAB_JOB = RequestSpec("api-verdicts", {"kind": "simulation"})
+CUT_LINK = RequestSpec("api-links", {"from": 1, "to": 2, "cut": True})
 TRIGGER_SETTINGS = {"high_pct": 30, "low_pct": 20, "load_high_pct": 60, "window_s": 30}
 
 
 def node_scenario(action: str, earlier_action: str = "") -> Scenario:
-    specs = (Door(f"api-node-{action}", None, (1,)), Door("node-action", None, (1, action)))
-    setup = after_requests(Door(f"api-node-{earlier_action}", None, (1,))) if earlier_action else None
+    specs = (RequestSpec(f"api-node-{action}", None, (1,)), RequestSpec("node-action", None, (1, action)))
+    setup = after_requests(RequestSpec(f"api-node-{earlier_action}", None, (1,))) if earlier_action else None
     return Scenario(specs, action, setup)
 
 
 def rest_and_form(route: str, setup: Setup) -> Scenario:
     """A scenario with a REST call and an empty form. ``route`` is also its command in the action log."""
-    return Scenario((Door(f"api-{route}", None, (ID,)), Door(route, None, (ID,))), route, setup)
+    return Scenario(
+        (RequestSpec(f"api-{route}", None, (PREPARED_ID,)), RequestSpec(route, None, (PREPARED_ID,))),
+        route,
+        setup,
+    )
 
 
 SCENARIOS = {
     "transaction": Scenario(
         (
-            Door("api-transactions", FIRST_TRANSFER),
-            Door("api-transactions", FIRST_TRANSFER, key="k"),
-            Door("transactions", FIRST_TRANSFER, key="k"),
+            RequestSpec("api-transactions", FIRST_TRANSFER),
+            RequestSpec("api-transactions", FIRST_TRANSFER, key="k"),
+            RequestSpec("transactions", FIRST_TRANSFER, key="k"),
         ),
         transfers=TRANSFERS[:1],
     ),
     "batch": Scenario(
-        (Door("api-transaction-batch", BATCH), Door("api-transaction-batch", BATCH, key="k")),
+        (RequestSpec("api-transaction-batch", BATCH), RequestSpec("api-transaction-batch", BATCH, key="k")),
         transfers=TRANSFERS,
     ),
-    "ambient": Scenario((Door("api-ambient", {"on": True}), Door("ambient", {"on": "1"})), "ambient"),
+    "ambient": Scenario(
+        (RequestSpec("api-ambient", {"on": True}), RequestSpec("ambient", {"on": "1"})), "ambient"
+    ),
     "fail": node_scenario("fail"),
     "recover": node_scenario("recover", "fail"),
     "kill": node_scenario("kill"),
     "restart": node_scenario("restart", "kill"),
     "pause": node_scenario("pause"),
     "resume": node_scenario("resume", "pause"),
-    "counters": Scenario((Door("api-performance-reset"),), "reset-counters"),
-    "link": Scenario((CUT_LINK, Door("link-fault", {"source": 1, "target": 2, "cut": "on"})), "link"),
-    "heal": Scenario((Door("api-heal"), Door("heal")), "heal", after_requests(CUT_LINK)),
-    "reset": Scenario((Door("api-reset"), Door("reset")), "reset"),
-    "file": Scenario((UPLOAD_SETS, Door("testsets", {"shipped": "one-node.csv"})), "testset"),
+    "counters": Scenario((RequestSpec("api-performance-reset"),), "reset-counters"),
+    "link": Scenario((CUT_LINK, RequestSpec("link-fault", {"source": 1, "target": 2, "cut": "on"})), "link"),
+    "heal": Scenario((RequestSpec("api-heal"), RequestSpec("heal")), "heal", after_requests(CUT_LINK)),
+    "reset": Scenario((RequestSpec("api-reset"), RequestSpec("reset")), "reset"),
+    "file": Scenario((UPLOAD_SETS, RequestSpec("testsets", {"shipped": "one-node.csv"})), "testset"),
     "next set": rest_and_form("testset-next", after_requests(UPLOAD_SETS)),
     "skip set": rest_and_form("testset-skip", after_requests(UPLOAD_SETS)),
     "stop set": rest_and_form("testset-stop", start_blocked_set),
     "reshard": rest_and_form("testset-reshard", after_requests(UPLOAD_SETS, NEXT_SET)),
     "release": rest_and_form("testset-release", after_requests(UPLOAD_SETS, NEXT_SET)),
-    "plan": Scenario((PLAN, Door("redistributions", {"do": "plan"}))),
+    "plan": Scenario((PLAN, RequestSpec("redistributions", {"do": "plan"}))),
     "automatic": Scenario(
         (
-            Door("api-automatic", {"on": True}),
-            Door("redistributions", {"do": "automatic", "on": "1", **TRIGGER_SETTINGS}),
+            RequestSpec("api-automatic", {"on": True}),
+            RequestSpec("redistributions", {"do": "automatic", "on": "1", **TRIGGER_SETTINGS}),
         ),
         "redistribution-automatic",
     ),
@@ -180,29 +186,44 @@ SCENARIOS = {
         }.items()
     },
     "benchmark": Scenario(
-        (BENCH, Door("benchmarks", {"bank": "shown"}), Door("redistributions", {"do": "load"})), "benchmark"
+        (BENCH, RequestSpec("benchmarks", {"bank": "shown"}), RequestSpec("redistributions", {"do": "load"})),
+        "benchmark",
     ),
-    "benchmark again": Scenario((Door("benchmark-again", None, (ID,)),), "benchmark", after_requests(BENCH)),
+    "benchmark again": Scenario(
+        (RequestSpec("benchmark-again", None, (PREPARED_ID,)),), "benchmark", after_requests(BENCH)
+    ),
     "cancel benchmark": Scenario(
-        (Door("api-benchmark", None, (ID,), "DELETE"), Door("benchmark-cancel", None, (ID,))),
+        (
+            RequestSpec("api-benchmark", None, (PREPARED_ID,), "DELETE"),
+            RequestSpec("benchmark-cancel", None, (PREPARED_ID,)),
+        ),
         "benchmark-cancel",
         after_requests(BENCH),
     ),
     "scenario": Scenario(
         (
-            Door("api-scenarios", {"name": "kill-the-leader", "bank": "shown"}),
-            Door("scenario", {"bank": "shown"}, ("kill-the-leader",)),
+            RequestSpec("api-scenarios", {"name": "kill-the-leader", "bank": "shown"}),
+            RequestSpec("scenario", {"bank": "shown"}, ("kill-the-leader",)),
         ),
         "scenario",
     ),
-    "lab": Scenario((LAB_JOB, Door("lab"), Door("lab-verify", {"faults": "kill"}), Door("report")), "lab"),
+    "lab": Scenario(
+        (LAB_JOB, RequestSpec("lab"), RequestSpec("lab-verify", {"faults": "kill"}), RequestSpec("report")),
+        "lab",
+    ),
     "lab again": Scenario(
-        (Door("verdict-repeat", None, (ID,)), Door("verdict-again", None, (ID, 1))),
+        (
+            RequestSpec("verdict-repeat", None, (PREPARED_ID,)),
+            RequestSpec("verdict-again", None, (PREPARED_ID, 1)),
+        ),
         "lab",
         after_requests(LAB_JOB),
     ),
     "cancel in the lab": Scenario(
-        (Door("api-verdict", None, (ID,), "DELETE"), Door("verdict-cancel", None, (ID,))),
+        (
+            RequestSpec("api-verdict", None, (PREPARED_ID,), "DELETE"),
+            RequestSpec("verdict-cancel", None, (PREPARED_ID,)),
+        ),
         "lab-cancel",
         after_requests(LAB_JOB),
     ),
@@ -232,7 +253,7 @@ def bank() -> Bank:
 async def world(
     bank: Bank, site: Site, database: DatabaseFaults, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[World]:
-    bank.outside = Outside()
+    bank.outside = FaultInjector()
     machines = Machines(bank.outside)
     install_fakes(monkeypatch, bank.outside, machines)
     await site.sign_in()
@@ -241,7 +262,7 @@ async def world(
     await end_process(bank.outside)
 
 
-def install_fakes(monkeypatch: pytest.MonkeyPatch, outside: Outside, machines: Machines) -> None:
+def install_fakes(monkeypatch: pytest.MonkeyPatch, outside: FaultInjector, machines: Machines) -> None:
     """Replace the processes and nodes that the site calls with fakes, and shorten the site's waits."""
     from bankweb.decisions import write_until_stored
     from bankweb.redistribution import pages, service
@@ -253,12 +274,12 @@ def install_fakes(monkeypatch: pytest.MonkeyPatch, outside: Outside, machines: M
     async def run_job(self: Any, row: Any) -> None:
         await write_until_stored(lambda: self._records.change(row, status=RUNNING, started=now()))
         # A real job takes time to exit when cancelled. This one exits once the cancel request is answered.
-        while not self._cancelled or outside.is_asked:  # noqa: ASYNC110
+        while not self._cancelled or outside.has_pending_request:  # noqa: ASYNC110
             await asyncio.sleep(0.002)
         await self._store_end(row, status=CANCELLED)
 
     async def open_bench(topology: Any) -> FakeBench:
-        outside.meet("bench")
+        outside.reach_point("bench")
         return await FakeBench.open(topology)
 
     async def make_plan(*_: Any) -> tuple[dict[str, Any], list[Any]]:
@@ -274,7 +295,7 @@ def install_fakes(monkeypatch: pytest.MonkeyPatch, outside: Outside, machines: M
 
     watch_writes(monkeypatch, outside)
     monkeypatch.setattr("bankweb.orchestration.processes._socket_path", lambda: Path(__file__))
-    monkeypatch.setattr(control_socket, "ask", machines.steer)
+    monkeypatch.setattr(control_socket, "ask", machines.answer_as_supervisor)
     monkeypatch.setattr(Processes, "_run", run_job)
     monkeypatch.setattr(runs, "bank_factory", open_bench)
     monkeypatch.setattr(runs, "live_bank_factory", open_bench)
@@ -309,7 +330,7 @@ class RunResult(NamedTuple):
 
 
 async def run_scenario(
-    world: World, scenario: Scenario, spec: Door | None, fault: Fault | None = None
+    world: World, scenario: Scenario, spec: RequestSpec | None, fault: Fault | None = None
 ) -> RunResult:
     """Run the setup, send the request (if any) under ``fault``, restart the site, and collect the state."""
     await world.begin()
@@ -320,17 +341,17 @@ async def run_scenario(
         world.database.fail(fault.kind, fault.point, after=fault.after)
     elif fault is not None:
         world.outside.plan(fault.kind, fault.point, after=fault.after)
-    answer = await world.obey(spec, prepared_id) if spec else None
-    memory = await world.memory()
+    answer = await world.send_with_retries(spec, prepared_id) if spec else None
+    memory = await world.wait_for_idle_state()
     # This includes the points after the response, because a fault there must not make the response false.
-    points, database_uses = list(world.outside.met), world.uses
+    points, database_uses = list(world.outside.reached_points), world.uses
     if answer is not None and scenario.transfers:
-        outcomes = await world.ended(answer)
+        outcomes = await world.transfer_outcomes(answer)
         transfer_outcomes = zip(scenario.transfers, outcomes, strict=True)
         committed_transfers = [transfer for transfer, outcome in transfer_outcomes if outcome == "committed"]
         assert world.bank.balances == balances_after(committed_transfers), f"the client was told {outcomes}"
-    await next_process(world.outside, world.machines)
-    durable = await world.seen()
+    await kill_and_restart_site(world.outside, world.machines)
+    durable = await world.durable_state()
     log_results = durable.pop("log").get(scenario.log_command, [])
     return RunResult(answer, memory, durable, log_results, points, database_uses)
 
@@ -364,7 +385,7 @@ def check_run(
         assert run.durable["money"] in [balances_after(subset) for subset in subsets], "paid at most once"
         return
     if run.answer is not None:
-        reason = refusal(run.answer)
+        reason = refusal_reason(run.answer)
         # A retry may be refused because the first attempt succeeded. The state is then that of the clean run.
         expected = baseline if reason and run.durable == baseline.durable else clean_run
         mismatches = differences(run.durable, expected.durable)
@@ -433,7 +454,9 @@ async def test_check_detects_ids_released_before_the_outcome_is_stored(
         return reservation
 
     monkeypatch.setattr(Gateway, "reserve", reserve_and_release)
-    scenario = SCENARIOS["transaction"]._replace(specs=(Door("api-transactions", FIRST_TRANSFER, key="k"),))
+    scenario = SCENARIOS["transaction"]._replace(
+        specs=(RequestSpec("api-transactions", FIRST_TRANSFER, key="k"),)
+    )
     violations = await find_violations(world, scenario, only_kills)
     assert any("killed" in violation and "submit" in violation for violation in violations)
 

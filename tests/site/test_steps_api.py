@@ -97,7 +97,7 @@ async def test_tracing_of_rest_calls_is_rate_limited(site: Site, bank: FakeBank)
     assert [allowance.should_trace("rest", now_s=51.0) for _ in range(51)].count(True) == 50
 
     answer = await site.post("/api/transactions/", {"sender": 1, "receiver": 33, "amount": 3})
-    assert bank.kept == [True]
+    assert bank.keep_flags == [True]
     body = (await site.get(f"/api/transactions/{answer.json['id']}/steps/")).json
     assert (body["steps"], body["settled"]) == ([], True), (
         "the fake bank's id lacks KEPT_PREFIX, so no steps are expected"

@@ -29,10 +29,10 @@ def bench() -> Iterator[type[FakeBench]]:
     FakeBench.opened = []
     yield FakeBench
     FakeBench.gate = None
-    FakeBench.refuses = ""
+    FakeBench.start_error = ""
 
 
-async def added(site: Site, content: str = CSV, **fields: Any) -> int:
+async def create_run(site: Site, content: str = CSV, **fields: Any) -> int:
     """Create a run from a CSV file, and return its id."""
     answer = await site.post("/api/testsets/", {"content": content, **SMALL_BANK, **fields})
     assert answer.status == 200, answer.text
@@ -44,10 +44,10 @@ async def run_next(site: Site, run_id: int) -> dict[str, Any]:
     """Run the next set to its end, and return the run's JSON."""
     answer = await site.post(f"/api/testsets/{run_id}/next/")
     assert answer.status == 200, answer.text
-    return await settled(site, run_id)
+    return await wait_until_idle(site, run_id)
 
 
-async def settled(site: Site, run_id: int) -> dict[str, Any]:
+async def wait_until_idle(site: Site, run_id: int) -> dict[str, Any]:
     """Wait until the run is idle, and return its JSON."""
     from bankweb.testsets.runs import runs
 
@@ -57,7 +57,7 @@ async def settled(site: Site, run_id: int) -> dict[str, Any]:
 
 
 async def test_sets_run_one_by_one_and_may_be_skipped(site: Site, bench: type[FakeBench]) -> None:
-    run_id = await added(site, name="mine.csv")
+    run_id = await create_run(site, name="mine.csv")
     assert bench.opened == [], "nothing is run before Next"
     body = await run_next(site, run_id)
     assert (body["state"], body["next"], body["sets_over"], body["bank"]) == ("ready", 2, 1, True)
@@ -84,7 +84,7 @@ async def test_each_set_runs_on_a_bank_that_fits_its_live_nodes(site: Site, benc
         f'16,(4),"[{nine_nodes}]"\n'
     )
     sizes = {"clusters": 3, "nodes": 3, "accounts": 9_000}
-    run_id = await added(site, f"Set Number,Transactions,Live Nodes\n{rows}", **sizes)
+    run_id = await create_run(site, f"Set Number,Transactions,Live Nodes\n{rows}", **sizes)
     for _ in range(4):
         body = await run_next(site, run_id)
     assert body["state"] == "ready", body["error"]
@@ -103,7 +103,7 @@ async def test_each_set_runs_on_a_bank_that_fits_its_live_nodes(site: Site, benc
 
 
 async def test_only_one_set_runs_and_only_one_bank_is_open(site: Site, bench: type[FakeBench]) -> None:
-    first_run, second_run = await added(site), await added(site)
+    first_run, second_run = await create_run(site), await create_run(site)
     bench.gate = asyncio.Event()
     await site.post(f"/api/testsets/{first_run}/next/")
     await until(lambda: bool(bench.opened))
@@ -117,7 +117,7 @@ async def test_only_one_set_runs_and_only_one_bank_is_open(site: Site, bench: ty
     )
     assert (await site.get(f"/api/testsets/{first_run}/print/")).status == 409
     bench.gate.set()
-    await settled(site, first_run)
+    await wait_until_idle(site, first_run)
     await run_next(site, second_run)
     assert [bank.closed for bank in bench.opened] == [True, False]
     print_answer = await site.get(f"/api/testsets/{first_run}/print/")
@@ -125,7 +125,7 @@ async def test_only_one_set_runs_and_only_one_bank_is_open(site: Site, bench: ty
 
 
 async def test_stopped_set_becomes_the_next_set_again(site: Site, bench: type[FakeBench]) -> None:
-    run_id = await added(site)
+    run_id = await create_run(site)
     refused = await site.post(f"/api/testsets/{run_id}/stop/")
     assert (refused.status, "nothing to stop" in refused.json["detail"]) == (409, True)
     bench.gate = asyncio.Event()
@@ -141,19 +141,19 @@ async def test_stopped_set_becomes_the_next_set_again(site: Site, bench: type[Fa
 
 
 async def test_set_stops_even_if_the_stop_request_is_cancelled(site: Site, bench: type[FakeBench]) -> None:
-    run_id = await added(site)
+    run_id = await create_run(site)
     bench.gate = asyncio.Event()
     await site.post(f"/api/testsets/{run_id}/next/")
     await until(lambda: bool(bench.opened))
     stop_task = asyncio.create_task(runs().stop(runs().get(run_id)))
     await asyncio.sleep(0)
     stop_task.cancel()
-    assert (await settled(site, run_id))["state"] == "ready"
+    assert (await wait_until_idle(site, run_id))["state"] == "ready"
     assert bench.opened[0].closed
 
 
 async def test_print_reshard_moves_accounts_and_lists_them(site: Site, bench: type[FakeBench]) -> None:
-    run_id = await added(site)
+    run_id = await create_run(site)
     assert (await site.post(f"/api/testsets/{run_id}/reshard/")).status == 409, "there is no bank yet"
     assert (await run_next(site, run_id))["resharded"] is None
     bench.gate = asyncio.Event()
@@ -161,14 +161,14 @@ async def test_print_reshard_moves_accounts_and_lists_them(site: Site, bench: ty
     assert reshard_body["state"] == "resharding"
     assert (await site.post(f"/api/testsets/{run_id}/next/")).status == 409
     bench.gate.set()
-    body = await settled(site, run_id)
+    body = await wait_until_idle(site, run_id)
     assert body["state"] == "ready"
     assert "2 of 2 accounts moved" in body["resharded"] and "(2007, c1, c2)" in body["resharded"]
     await site.sign_in()
     assert "(2007, c1, c2)" in (await site.get(f"/testsets/{run_id}/", token=None)).text
     bench.opened[0].backend.unplannable = "the partitioner said no"
     await site.post(f"/api/testsets/{run_id}/reshard/")
-    body = await settled(site, run_id)
+    body = await wait_until_idle(site, run_id)
     assert (body["state"], body["error"]) == ("failed", "the partitioner said no")
     assert (await run_next(site, run_id))["resharded"] is None, (
         "the next set starts from the original placement"
@@ -176,7 +176,7 @@ async def test_print_reshard_moves_accounts_and_lists_them(site: Site, bench: ty
 
 
 async def test_print_functions_show_balances_and_performance(site: Site) -> None:
-    run_id = await added(site)
+    run_id = await create_run(site)
     await run_next(site, run_id)
 
     async def printed_text(query: str) -> str:
@@ -197,11 +197,11 @@ async def test_print_functions_show_balances_and_performance(site: Site) -> None
 
 
 async def test_failed_bank_start_is_reported_and_can_be_retried(site: Site, bench: type[FakeBench]) -> None:
-    run_id = await added(site)
-    bench.refuses = "node 1 ended with status 3"
+    run_id = await create_run(site)
+    bench.start_error = "node 1 ended with status 3"
     body = await run_next(site, run_id)
     assert (body["state"], body["error"], body["next"]) == ("failed", "node 1 ended with status 3", 1)
-    bench.refuses = ""
+    bench.start_error = ""
     body = await run_next(site, run_id)
     assert (body["state"], body["error"], body["next"]) == ("ready", None, 2)
 
@@ -229,7 +229,7 @@ async def test_invalid_run_is_refused(site: Site, body: dict[str, Any], field: s
 
 async def test_oldest_run_is_deleted_at_the_limit(site: Site) -> None:
     """The site stores 20 runs at most."""
-    run_ids = [await added(site) for _ in range(21)]
+    run_ids = [await create_run(site) for _ in range(21)]
     assert (await site.get(f"/api/testsets/{run_ids[0]}/")).status == 404
     assert (await site.get(f"/api/testsets/{run_ids[1]}/")).status == 200
 
@@ -301,14 +301,14 @@ async def test_form_refuses_a_file_with_too_many_commands(site: Site) -> None:
 async def test_old_runs_are_deleted_at_the_command_limit(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     """The total number of stored commands is limited. Each of these runs has three commands."""
     monkeypatch.setattr("bankweb.testsets.runs.STORED_COMMANDS_MAX", 7)
-    first, second, third = [await added(site) for _ in range(3)]
+    first, second, third = [await create_run(site) for _ in range(3)]
     assert [run.id for run in runs().newest_first()] == [third, second]
     assert (await site.get(f"/api/testsets/{first}/")).status == 404
 
 
 async def test_next_skip_and_print_on_the_page(site: Site, bench: type[FakeBench]) -> None:
     await site.sign_in()
-    run_id = await added(site)
+    run_id = await create_run(site)
     bench.gate = asyncio.Event()
     running_fragment = await site.form(f"/testsets/{run_id}/next/", headers=HTMX_HEADERS)
     assert (running_fragment.status, "<html" in running_fragment.text) == (200, False)
@@ -316,7 +316,7 @@ async def test_next_skip_and_print_on_the_page(site: Site, bench: type[FakeBench
     refused = await site.form(f"/testsets/{run_id}/next/", headers=HTMX_HEADERS)
     assert "in progress" in refused.text
     bench.gate.set()
-    await settled(site, run_id)
+    await wait_until_idle(site, run_id)
     page = (await site.get(f"/testsets/{run_id}/", token=None)).text
     assert "every 400ms" not in page
     for text in ("(1, 2, 3)", "n1 : 7", "ballot (2,2)", "a note of it", "Next: set 2", "mean 2.0 ms"):
@@ -360,7 +360,7 @@ async def test_run_reserves_the_live_bank_until_released(site: Site, bench: type
 
 async def test_failed_start_releases_the_live_bank(site: Site, bench: type[FakeBench]) -> None:
     run_id = (await site.post("/api/testsets/", {"content": CSV, "bank": "shown"})).json["id"]
-    bench.refuses = "no room"
+    bench.start_error = "no room"
     body = await run_next(site, run_id)
     assert (body["state"], body["error"]) == ("failed", "no room")
     assert experiments().holders == []

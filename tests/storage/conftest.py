@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.storage.test_journal import Shelf
+from tests.storage.test_journal import JournalHarness
 
 
 @pytest.fixture
-async def shelf(tmp_path: Path) -> AsyncIterator[Shelf]:
+async def shelf(tmp_path: Path) -> AsyncIterator[JournalHarness]:
     """A folder with a new journal. Teardown unblocks stalled writes and closes the opened journals."""
-    shelf = Shelf(tmp_path / "journal")
+    shelf = JournalHarness(tmp_path / "journal")
     shelf.create()
     yield shelf
     shelf.files.gate.set()

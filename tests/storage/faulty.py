@@ -18,7 +18,7 @@ class FaultyFiles(Files):
         gate: durable writes stall while this event is cleared, for 10 seconds at most.
         writes: the offset and data of each durable write.
         writers: the id of the thread that made each durable write.
-        entered: set when a durable write starts, before it waits for ``gate``.
+        write_started: set when a durable write starts, before it waits for ``gate``.
     """
 
     def __init__(self) -> None:
@@ -29,7 +29,7 @@ class FaultyFiles(Files):
         self.writes: list[tuple[int, bytes]] = []
         self.writers: list[int] = []
         self.torn_sectors: set[int] | None = None
-        self.entered = threading.Event()
+        self.write_started = threading.Event()
 
     def open(self, path: Path) -> int:
         if self.error_on_open is not None:
@@ -37,7 +37,7 @@ class FaultyFiles(Files):
         return super().open(path)
 
     def write_durably(self, fd: int, data: bytes, offset: int) -> None:
-        self.entered.set()
+        self.write_started.set()
         self.gate.wait(10)
         if self.error is not None:
             raise OSError(self.error, errno.errorcode[self.error])
@@ -46,14 +46,14 @@ class FaultyFiles(Files):
         super().write_durably(fd, data, offset)
 
 
-def flip(path: Path, byte: int, bit: int = 0) -> None:
+def flip_bit(path: Path, byte: int, bit: int = 0) -> None:
     """Flip one bit of a file."""
     data = bytearray(path.read_bytes())
     data[byte] ^= 1 << bit
     path.write_bytes(bytes(data))
 
 
-def zero(path: Path, start: int, end: int) -> None:
+def zero_range(path: Path, start: int, end: int) -> None:
     """Overwrite a byte range with zeros, as if the sectors were never written."""
     data = bytearray(path.read_bytes())
     data[start:end] = bytes(end - start)

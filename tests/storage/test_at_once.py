@@ -16,7 +16,7 @@ import pytest
 
 from consensus.storage import writer
 from consensus.storage.journal import Journal
-from tests.storage.test_journal import HEAD, SIZE, Shelf, value
+from tests.storage.test_journal import HEAD, TEST_SEGMENT_BYTES, JournalHarness, accepted_value
 from tests.waiting import until
 
 
@@ -27,19 +27,19 @@ def instant_disk(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def append_and_flush(journal: Journal, slot: int, at_once: bool = True, size: int = 100) -> None:
-    journal.append(value(slot, size), slot)
+    journal.append(accepted_value(slot, size), slot)
     journal.flush(0, at_once=at_once)
 
 
-async def test_direct_write_is_immediate_but_its_callback_comes_later(shelf: Shelf) -> None:
+async def test_direct_write_is_immediate_but_its_callback_comes_later(shelf: JournalHarness) -> None:
     journal = shelf.open()
     append_and_flush(journal, 1)
     assert shelf.files.writers == [threading.get_ident()] and journal.synced == 0 and not shelf.synced
     await until(lambda: shelf.synced == [1])
-    assert shelf.recover().records == [HEAD, value(1)]
+    assert shelf.recover().records == [HEAD, accepted_value(1)]
 
 
-async def test_no_direct_write_while_the_writer_thread_is_busy(shelf: Shelf) -> None:
+async def test_no_direct_write_while_the_writer_thread_is_busy(shelf: JournalHarness) -> None:
     journal = shelf.open()
     shelf.files.gate.clear()
     append_and_flush(journal, 1, at_once=False)
@@ -54,7 +54,7 @@ async def test_no_direct_write_while_the_writer_thread_is_busy(shelf: Shelf) -> 
 
 
 async def test_no_direct_write_for_a_second_after_a_slow_write(
-    shelf: Shelf, monkeypatch: pytest.MonkeyPatch
+    shelf: JournalHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now_ns = 0
     write_duration_ns = 0
@@ -78,7 +78,7 @@ async def test_no_direct_write_for_a_second_after_a_slow_write(
     await until(lambda: journal.synced == 3)
 
 
-async def test_failure_is_reported_once_and_stops_all_writes(shelf: Shelf) -> None:
+async def test_failure_is_reported_once_and_stops_all_writes(shelf: JournalHarness) -> None:
     journal = shelf.open()
     shelf.files.error = errno.EIO
     append_and_flush(journal, 1)
@@ -94,10 +94,10 @@ async def test_failure_is_reported_once_and_stops_all_writes(shelf: Shelf) -> No
 
 
 @pytest.mark.parametrize("seed", range(4))
-async def test_direct_and_threaded_writes_form_one_journal(shelf: Shelf, seed: int) -> None:
+async def test_direct_and_threaded_writes_form_one_journal(shelf: JournalHarness, seed: int) -> None:
     rng = random.Random(seed)
     journal = shelf.open()
-    sizes = [rng.randrange(1, SIZE // 8) for _ in range(60)]
+    sizes = [rng.randrange(1, TEST_SEGMENT_BYTES // 8) for _ in range(60)]
     for slot, size in enumerate(sizes, 1):
         append_and_flush(journal, slot, at_once=rng.random() < 0.6, size=size)
         if rng.random() < 0.5:
@@ -107,6 +107,6 @@ async def test_direct_and_threaded_writes_form_one_journal(shelf: Shelf, seed: i
     assert len(shelf.names()) > 4, "the writes span several segments"
     recovered = shelf.recover()
     assert not recovered.loss
-    accepted_values = [record for record in recovered.records if type(record) is type(value(1))]
-    assert accepted_values == [value(slot, size) for slot, size in enumerate(sizes, 1)]
+    accepted_values = [record for record in recovered.records if type(record) is type(accepted_value(1))]
+    assert accepted_values == [accepted_value(slot, size) for slot, size in enumerate(sizes, 1)]
     shelf.files.close(recovered.current.fd)

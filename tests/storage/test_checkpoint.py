@@ -15,7 +15,7 @@ from consensus.storage.errors import StorageError
 from tests.waiting import until
 
 
-class Rows:
+class FakeCapture:
     """A fake capture (a snapshot of the state at ``slot``) that hands out a fixed list of rows in pieces."""
 
     def __init__(self, slot: int, rows: list[Row], replace: bool = False) -> None:
@@ -39,74 +39,74 @@ def account(account_id: int, balance: int) -> Row:
     return Row("accounts", account_id, (balance, 1, 0))
 
 
-class Desk:
+class RecordingWriter:
     """Wraps a checkpoint writer, and records the slots that it completed and the failures it reported."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
-        self.done: list[int] = []
+        self.completed_slots: list[int] = []
         self.failures: list[StorageError] = []
         self.writer = CheckpointWriter(
             path, asyncio.get_running_loop().call_soon_threadsafe, self._on_done, self._on_failure
         )
 
     def _on_done(self, slot: int) -> None:
-        self.done.append(slot)
+        self.completed_slots.append(slot)
 
     def _on_failure(self, error: StorageError) -> None:
         self.failures.append(error)
 
-    async def write(self, capture: Rows) -> None:
+    async def write(self, capture: FakeCapture) -> None:
         """Start a checkpoint, and wait until it has succeeded or failed."""
-        earlier_reports = len(self.done) + len(self.failures)
+        earlier_reports = len(self.completed_slots) + len(self.failures)
         self.writer.begin(capture)
-        await until(lambda: len(self.done) + len(self.failures) > earlier_reports)
+        await until(lambda: len(self.completed_slots) + len(self.failures) > earlier_reports)
 
 
 @pytest.fixture
-async def recorder(tmp_path: Path) -> Desk:
-    return Desk(tmp_path / "checkpoint.sqlite3")
+async def recorder(tmp_path: Path) -> RecordingWriter:
+    return RecordingWriter(tmp_path / "checkpoint.sqlite3")
 
 
 def sorted_rows(rows: list[Row]) -> list[Row]:
     return sorted(rows, key=lambda row: (row.table, str(row.key)))
 
 
-async def test_full_checkpoint_is_loaded_unchanged(recorder: Desk) -> None:
+async def test_full_checkpoint_is_loaded_unchanged(recorder: RecordingWriter) -> None:
     rows = [account(account_id, account_id * 10) for account_id in range(1, 5_000)]
     rows += [
         Row("sessions", b"\0\xff" * 8, (3, 9, b"\0packed\xff")),
         Row("views", 0, (7, b"body")),
     ]
-    capture = Rows(12, rows, replace=True)
+    capture = FakeCapture(12, rows, replace=True)
     await recorder.write(capture)
-    assert (recorder.done, recorder.failures) == ([12], [])
+    assert (recorder.completed_slots, recorder.failures) == ([12], [])
     loaded = load(recorder.path)
     assert sorted_rows(loaded) == sorted_rows([*rows, *meta_rows(12)])
     assert slot_in(loaded) == 12
     assert capture.take_calls == 5, "three pieces of up to 2,000 rows, then two empty pieces"
 
 
-async def test_incremental_checkpoint_changes_only_its_own_rows(recorder: Desk) -> None:
-    await recorder.write(Rows(10, [account(1, 5), account(2, 5), account(3, 5)], replace=True))
-    await recorder.write(Rows(20, [account(2, 9), Row("accounts", 3, None), account(4, 1)]))
+async def test_incremental_checkpoint_changes_only_its_own_rows(recorder: RecordingWriter) -> None:
+    await recorder.write(FakeCapture(10, [account(1, 5), account(2, 5), account(3, 5)], replace=True))
+    await recorder.write(FakeCapture(20, [account(2, 9), Row("accounts", 3, None), account(4, 1)]))
     assert sorted_rows(load(recorder.path)) == sorted_rows(
         [account(1, 5), account(2, 9), account(4, 1), *meta_rows(20)]
     )
 
 
-async def test_replacing_checkpoint_removes_all_earlier_rows(recorder: Desk) -> None:
-    await recorder.write(Rows(10, [account(1, 5), Row("views", 1, (2, b""))], replace=True))
-    await recorder.write(Rows(30, [account(7, 7)], replace=True))
+async def test_replacing_checkpoint_removes_all_earlier_rows(recorder: RecordingWriter) -> None:
+    await recorder.write(FakeCapture(10, [account(1, 5), Row("views", 1, (2, b""))], replace=True))
+    await recorder.write(FakeCapture(30, [account(7, 7)], replace=True))
     assert sorted_rows(load(recorder.path)) == sorted_rows([account(7, 7), *meta_rows(30)])
 
 
-async def test_reader_sees_the_old_state_until_its_transaction_ends(recorder: Desk) -> None:
-    await recorder.write(Rows(10, [account(1, 5)], replace=True))
+async def test_reader_sees_the_old_state_until_its_transaction_ends(recorder: RecordingWriter) -> None:
+    await recorder.write(FakeCapture(10, [account(1, 5)], replace=True))
     reader = sqlite3.connect(recorder.path)
     reader.execute("BEGIN")
     assert reader.execute("SELECT balance FROM accounts").fetchall() == [(5,)]
-    await recorder.write(Rows(20, [account(1, 6)]))
+    await recorder.write(FakeCapture(20, [account(1, 6)]))
     assert reader.execute("SELECT balance FROM accounts").fetchall() == [(5,)]
     reader.execute("COMMIT")
     assert reader.execute("SELECT balance FROM accounts").fetchall() == [(6,)]
@@ -123,45 +123,45 @@ async def test_reader_sees_the_old_state_until_its_transaction_ends(recorder: De
     ],
 )
 async def test_writer_waits_for_a_lock_held_by_another_program(
-    recorder: Desk,
+    recorder: RecordingWriter,
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
     lock_statements: list[str],
 ) -> None:
     monkeypatch.setattr(checkpoint, "_LOCK_WAIT_S", 0.02)
-    await recorder.write(Rows(10, [account(1, 5)], replace=True))
+    await recorder.write(FakeCapture(10, [account(1, 5)], replace=True))
     lock_holder = sqlite3.connect(recorder.path, isolation_level=None)
     for statement in lock_statements:
         lock_holder.execute(statement).fetchall()
-    capture = Rows(20, [account(1, 6)])
+    capture = FakeCapture(20, [account(1, 6)])
     recorder.writer.begin(capture)
     await until(lambda: "keeps" in caplog.text)  # "another program keeps ... locked"
-    assert (capture.take_calls, recorder.done, recorder.writer.busy) == (0, [10], True)
+    assert (capture.take_calls, recorder.completed_slots, recorder.writer.busy) == (0, [10], True)
     lock_holder.close()
-    await until(lambda: recorder.done == [10, 20])
+    await until(lambda: recorder.completed_slots == [10, 20])
     assert not recorder.writer.busy
 
 
-async def test_stopping_during_a_write_keeps_the_previous_checkpoint(recorder: Desk) -> None:
-    await recorder.write(Rows(10, [account(1, 5)], replace=True))
-    recorder.writer.begin(Rows(20, [account(account_id, 1) for account_id in range(1, 100_000)]))
+async def test_stopping_during_a_write_keeps_the_previous_checkpoint(recorder: RecordingWriter) -> None:
+    await recorder.write(FakeCapture(10, [account(1, 5)], replace=True))
+    recorder.writer.begin(FakeCapture(20, [account(account_id, 1) for account_id in range(1, 100_000)]))
     await asyncio.sleep(0)
     assert recorder.writer.stop(10)
     assert load(recorder.path) == [*sorted(meta_rows(10), key=lambda row: row.key), account(1, 5)]
-    assert recorder.done == [10]
+    assert recorder.completed_slots == [10]
 
 
 async def test_file_that_cannot_be_created_gives_a_clear_error(tmp_path: Path) -> None:
-    recorder = Desk(tmp_path / "missing" / "checkpoint.sqlite3")
-    await recorder.write(Rows(1, []))
-    assert recorder.done == []
+    recorder = RecordingWriter(tmp_path / "missing" / "checkpoint.sqlite3")
+    await recorder.write(FakeCapture(1, []))
+    assert recorder.completed_slots == []
     assert "the file cannot be opened" in str(recorder.failures[0])
 
 
 async def test_a_full_disk_is_said_plainly_and_changes_nothing(
-    recorder: Desk, monkeypatch: pytest.MonkeyPatch
+    recorder: RecordingWriter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    await recorder.write(Rows(10, [account(1, 5)], replace=True))
+    await recorder.write(FakeCapture(10, [account(1, 5)], replace=True))
     real_connect = checkpoint._connect
 
     def connect_with_size_limit(path: Path) -> sqlite3.Connection:
@@ -170,7 +170,7 @@ async def test_a_full_disk_is_said_plainly_and_changes_nothing(
         return database
 
     monkeypatch.setattr(checkpoint, "_connect", connect_with_size_limit)
-    await recorder.write(Rows(20, [account(account_id, 1) for account_id in range(1, 20_000)]))
+    await recorder.write(FakeCapture(20, [account(account_id, 1) for account_id in range(1, 20_000)]))
     assert "the disk is full" in str(recorder.failures[0])
     assert slot_in(load(recorder.path)) == 10
 
@@ -182,8 +182,10 @@ def test_missing_or_unfinished_file_loads_as_empty(tmp_path: Path) -> None:
     assert load(path) == []
 
 
-async def test_damaged_checkpoint_is_detected_and_set_aside(recorder: Desk) -> None:
-    await recorder.write(Rows(10, [account(account_id, 5) for account_id in range(1, 3_000)], replace=True))
+async def test_damaged_checkpoint_is_detected_and_set_aside(recorder: RecordingWriter) -> None:
+    await recorder.write(
+        FakeCapture(10, [account(account_id, 5) for account_id in range(1, 3_000)], replace=True)
+    )
     data = bytearray(recorder.path.read_bytes())
     data[8_192:12_288] = b"\x5a" * 4_096  # the third page of the database
     recorder.path.write_bytes(bytes(data))

@@ -19,7 +19,7 @@ from consensus.protocol.types import BALLOT_NONE, Ballot
 from consensus.storage.errors import FolderInUse, StorageError
 from consensus.storage.folder import UNKNOWN_INCARNATION, NodeFolder, OpenedIncarnation
 from consensus.storage.segments import SEGMENT_BYTES_MIN
-from tests.storage.faulty import FaultyFiles, flip
+from tests.storage.faulty import FaultyFiles, flip_bit
 
 FIRST_BALLOT = Ballot(1, 4)
 NODE = 5
@@ -149,7 +149,7 @@ def test_damaged_checkpoint_is_set_aside(tmp_path: Path) -> None:
 
 def test_damaged_journal_is_reported_and_makes_the_node_a_learner(tmp_path: Path) -> None:
     start_and_close(tmp_path, bootstrap=True)
-    flip(tmp_path / "node-5" / "incarnation-1" / "journal" / "00000001.segment", byte=70)
+    flip_bit(tmp_path / "node-5" / "incarnation-1" / "journal" / "00000001.segment", byte=70)
     opened = start_and_close(tmp_path)
     assert "segment 1 of the journal is damaged" in opened.loss
     assert opened.recovered.learner

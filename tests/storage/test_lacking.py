@@ -20,8 +20,8 @@ from consensus.storage import files as files_module
 from consensus.storage.errors import StorageError
 from consensus.storage.files import Files
 from consensus.storage.folder import NodeFolder
-from tests.storage.test_checkpoint import Desk, Rows
-from tests.storage.test_journal import Shelf, value
+from tests.storage.test_checkpoint import FakeCapture, RecordingWriter
+from tests.storage.test_journal import JournalHarness, accepted_value
 from tests.waiting import until
 
 
@@ -145,7 +145,7 @@ def test_failed_removal_of_an_old_incarnation_is_retried_at_the_next_start(
 
 
 async def test_journal_keeps_working_when_no_thread_can_be_started(
-    shelf: Shelf, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    shelf: JournalHarness, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     journal = shelf.open()
 
@@ -155,7 +155,7 @@ async def test_journal_keeps_working_when_no_thread_can_be_started(
     with monkeypatch.context() as patched:
         patched.setattr(threading.Thread, "start", refuse_to_start)
         for slot in range(1, 20):  # seven values of this size fill a segment
-            journal.append(value(slot, 9_000), slot)
+            journal.append(accepted_value(slot, 9_000), slot)
             journal.flush(now_us=0)
         await until(lambda: journal.synced == 19)
         journal.drop_below(10)
@@ -168,13 +168,13 @@ async def test_journal_keeps_working_when_no_thread_can_be_started(
 async def test_checkpoint_reports_a_clear_error_when_no_thread_can_be_started(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    checkpoints = Desk(tmp_path / "checkpoint.sqlite3")
+    checkpoints = RecordingWriter(tmp_path / "checkpoint.sqlite3")
 
     def refuse_to_start(_: threading.Thread) -> None:
         raise RuntimeError("can't start new thread")
 
     with monkeypatch.context() as patched:
         patched.setattr(threading.Thread, "start", refuse_to_start)
-        await checkpoints.write(Rows(slot=1, rows=[]))
+        await checkpoints.write(FakeCapture(slot=1, rows=[]))
     assert "no thread for a checkpoint can be started; raise the limit" in str(checkpoints.failures[0])
     assert checkpoints.writer.stop(1)

@@ -114,7 +114,7 @@ async def bank(make_bank: Callable[..., LocalBank]) -> AsyncIterator[LocalBank]:
         yield running_bank
 
 
-def lives(pid: int) -> bool:
+def is_process_alive(pid: int) -> bool:
     """Whether the process is alive. A zombie counts as dead."""
     try:
         # The state is the first field after the program's name, which is in parentheses.

@@ -20,7 +20,7 @@ import pytest
 from consensus.protocol import topology_file
 from consensus.supervisor import forking
 from consensus.supervisor.launcher import LocalBank, StartError
-from tests.supervisor.conftest import IDLE_MAX_S, ROOT, SLOW_START_PROGRAM, lives, small_topology
+from tests.supervisor.conftest import IDLE_MAX_S, ROOT, SLOW_START_PROGRAM, is_process_alive, small_topology
 from tests.waiting import until
 
 pytestmark = pytest.mark.process
@@ -170,9 +170,9 @@ async def test_nodes_exit_with_their_parent_even_when_paused(tmp_path: Path, kin
         assert parent.stdout is not None
         pids = [int(pid) for pid in (await asyncio.to_thread(parent.stdout.readline)).split()]
         assert len(pids) == 3
-        assert all(lives(pid) for pid in pids)
+        assert all(is_process_alive(pid) for pid in pids)
     finally:
         parent.kill()
         parent.wait(10)
         parent.stdout.close()
-    await until(lambda: not any(lives(pid) for pid in pids), "the nodes exit with their parent")
+    await until(lambda: not any(is_process_alive(pid) for pid in pids), "the nodes exit with their parent")

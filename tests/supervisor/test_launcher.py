@@ -17,7 +17,7 @@ from consensus.protocol import topology_file
 from consensus.supervisor.folder import FolderError
 from consensus.supervisor.launcher import LocalBank, StartError
 from consensus.supervisor.ports import PortBusyError
-from tests.supervisor.conftest import lives, probe, small_topology
+from tests.supervisor.conftest import is_process_alive, probe, small_topology
 
 pytestmark = pytest.mark.process
 
@@ -44,7 +44,7 @@ async def test_start_prepares_the_folder_and_waits_for_a_leader(make_bank: MakeB
         assert "a first line" in (bank.data_dir / "logs" / "node-1.log").read_text()
         assert messages[0] == "starting 6 nodes"
         pids = [child.pid for child in bank.children.values()]
-    assert not any(lives(pid) for pid in pids if pid)
+    assert not any(is_process_alive(pid) for pid in pids if pid)
     assert all(child.exit_status == -signal.SIGTERM for child in bank.children.values())
 
 
@@ -92,7 +92,7 @@ async def test_restart_of_a_running_node_replaces_its_process(bank: LocalBank) -
     await bank.wait_ready()
     assert bank.children[3].pid != original_pid
     assert original_pid is not None
-    assert not lives(original_pid)
+    assert not is_process_alive(original_pid)
 
 
 async def test_stop_kills_nodes_that_are_paused_or_ignore_sigterm(make_bank: MakeBank) -> None:
@@ -101,7 +101,7 @@ async def test_stop_kills_nodes_that_are_paused_or_ignore_sigterm(make_bank: Mak
     pids = [child.pid for child in bank.children.values()]
     bank.pause(1)
     await bank.stop(timeout_s=0.2)
-    assert not any(lives(pid) for pid in pids if pid)
+    assert not any(is_process_alive(pid) for pid in pids if pid)
     assert {child.exit_status for child in bank.children.values()} == {-signal.SIGKILL}
 
 

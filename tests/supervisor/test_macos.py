@@ -12,7 +12,7 @@ import pytest
 
 from consensus.storage import files
 from consensus.supervisor import capacity, control_socket, launcher, ports, process_lifetime
-from tests.supervisor.conftest import ROOT, lives, small_topology
+from tests.supervisor.conftest import ROOT, is_process_alive, small_topology
 from tests.waiting import until_blocking
 
 PARENT_PROGRAM = """
@@ -37,9 +37,11 @@ def test_children_exit_when_their_parent_is_killed() -> None:
     ) as parent:
         assert parent.stdout is not None
         child_pids = [int(parent.stdout.readline()) for _ in range(2)]
-        assert all(map(lives, child_pids))
+        assert all(map(is_process_alive, child_pids))
         parent.kill()
-    until_blocking(lambda: not any(map(lives, child_pids)), "the guardian has killed both children")
+    until_blocking(
+        lambda: not any(map(is_process_alive, child_pids)), "the guardian has killed both children"
+    )
 
 
 @pytest.mark.long

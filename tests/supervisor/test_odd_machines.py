@@ -21,7 +21,7 @@ from consensus.supervisor.launcher import LocalBank
 from consensus.supervisor.process import Child
 from consensus.supervisor.supervised_process import SupervisedProcess
 from consensus.supervisor.supervisor import Supervisor
-from tests.supervisor.conftest import ROOT, lives, small_topology
+from tests.supervisor.conftest import ROOT, is_process_alive, small_topology
 from tests.waiting import until
 
 pytestmark = pytest.mark.process
@@ -149,7 +149,7 @@ async def test_partitioner_compiler_exits_with_its_parent() -> None:
     finally:
         parent.kill()
         parent.wait(10)
-    await until(lambda: not lives(compiler.pid), "the compiler exits, too")
+    await until(lambda: not is_process_alive(compiler.pid), "the compiler exits, too")
 
 
 @pytest.mark.parametrize(

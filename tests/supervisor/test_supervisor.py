@@ -23,7 +23,7 @@ from consensus.supervisor import control_socket, ports, supervised_process
 from consensus.supervisor.folder import FolderError
 from consensus.supervisor.launcher import LocalBank, StartError
 from consensus.supervisor.supervisor import Site, Supervisor
-from tests.supervisor.conftest import lives
+from tests.supervisor.conftest import is_process_alive
 from tests.waiting import until
 
 pytestmark = pytest.mark.process
@@ -198,7 +198,7 @@ async def test_killed_site_is_restarted_while_the_nodes_keep_running(make_bank: 
         )
         restarted_pid = supervisor.site_process.child.pid
     assert restarted_pid is not None
-    assert not lives(restarted_pid)
+    assert not is_process_alive(restarted_pid)
 
 
 async def test_site_that_exits_during_startup_aborts_the_start(make_bank: MakeBank) -> None:

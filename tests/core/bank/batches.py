@@ -29,7 +29,7 @@ BOB: SessionId = b"b" * 16
 NOBODY: SessionId = b"n" * 16  # a session that is not opened by default
 
 
-def machine_of(cluster: ClusterId = 1, sessions: tuple[SessionId, ...] = (ALICE, BOB)) -> Machine:
+def make_machine(cluster: ClusterId = 1, sessions: tuple[SessionId, ...] = (ALICE, BOB)) -> Machine:
     """A new state machine for ``cluster``, which has opened ``sessions`` in slot 1.
 
     Cluster 1 owns accounts 1–10, cluster 2 owns accounts 11–20, and so on.
@@ -51,7 +51,7 @@ def apply(machine: Machine, *entries: Entry, ballot: Ballot = BALLOT) -> list[Re
     return machine.apply(machine.state.slot + 1, Batch(ballot, machine.state.slot, list(entries)))
 
 
-def applied(machine: Machine, entry: Entry) -> Applied:
+def apply_single_entry(machine: Machine, entry: Entry) -> Applied:
     """Apply one entry, and return the outcomes and refusals of its transactions."""
     result = apply(machine, entry)[0]
     assert isinstance(result, Applied)
@@ -74,14 +74,16 @@ def transact(
     return Transact(session, below, [Item(number, legs, conditions)])
 
 
-def run(machine: Machine, number: int, legs: tuple[int, ...], conditions: tuple[int, ...] = ()) -> Outcome:
+def run_transaction(
+    machine: Machine, number: int, legs: tuple[int, ...], conditions: tuple[int, ...] = ()
+) -> Outcome:
     """Apply one transaction in Alice's session, and return its outcome."""
-    result = applied(machine, transact(number, legs, conditions))
+    result = apply_single_entry(machine, transact(number, legs, conditions))
     assert result.numbers == [number] and not result.refused, result
     return result.outcomes[0]
 
 
-def cross(
+def cross_prepare_entry(
     number: int,
     legs: tuple[int, ...],
     conditions: tuple[int, ...] = (),
@@ -116,7 +118,7 @@ def copy_of(machine: Machine) -> Machine:
     return Machine(BankState.restore(rows_of(machine.state)), machine.own)
 
 
-def replicated(accounts_per_cluster: int, balance: int) -> dict[ClusterId, list[Machine]]:
+def make_replicated_clusters(accounts_per_cluster: int, balance: int) -> dict[ClusterId, list[Machine]]:
     """The state machines of two clusters with two replicas each."""
 
     def new_replica(cluster: ClusterId) -> Machine:

@@ -29,7 +29,7 @@ class NaiveBank:
         """The status of each transaction whose outcome is stored."""
         self.settled: dict[SessionId, int] = {}
         """The ``settled_below`` of each session."""
-        self.holder: dict[int, TxId] = {}
+        self.lock_holders: dict[int, TxId] = {}
         """The transaction that holds the lock on each locked account."""
         self.prepared: dict[TxId, tuple[ClusterId, Slot, list[Leg]]] = {}
         """(coordinator, attempt slot, legs) of each prepared transaction."""
@@ -54,7 +54,7 @@ class NaiveBank:
             if bump_versions and delta != 0:
                 self.version[account] += 1
 
-    def may_run(self, tx: TxId) -> Refusal | None:
+    def refusal_reason(self, tx: TxId) -> Refusal | None:
         """The reason to refuse the transaction, or None if it may run."""
         if tx in self.prepared:
             return Refusal.IN_DOUBT
@@ -80,9 +80,9 @@ class NaiveBank:
         """Run a transaction within the cluster. Return (status, None) or (None, refusal)."""
         if tx in self.outcomes:
             return self.outcomes[tx], None
-        if (refusal := self.may_run(tx)) is not None:
+        if (refusal := self.refusal_reason(tx)) is not None:
             return None, refusal
-        status = self._shape(legs)
+        status = self.malformed_status(legs)
         if status is None:
             missing_accounts = [account for account, _ in legs if account not in self.balance]
             if any(account <= self.total_accounts for account in missing_accounts):
@@ -90,7 +90,7 @@ class NaiveBank:
             if missing_accounts:
                 status = Status.UNKNOWN_ACCOUNT
         if status is None:
-            if any(account in self.holder for account, _ in legs):
+            if any(account in self.lock_holders for account, _ in legs):
                 return None, Refusal.LOCKED
             status = self.check_funds_and_conditions(legs, conditions)
             if status == Status.COMMITTED:
@@ -98,7 +98,7 @@ class NaiveBank:
         self.outcomes[tx] = status
         return status, None
 
-    def _shape(self, legs: list[Leg]) -> int | None:
+    def malformed_status(self, legs: list[Leg]) -> int | None:
         """INVALID if the legs are malformed, or else None."""
         accounts = [account for account, _ in legs]
         repeats_account = len(set(accounts)) != len(accounts)
@@ -109,7 +109,7 @@ class NaiveBank:
         """Abort the transaction unless it has an outcome. Return (status, None) or (None, refusal)."""
         if tx in self.outcomes:
             return self.outcomes[tx], None
-        if (refusal := self.may_run(tx)) is not None:
+        if (refusal := self.refusal_reason(tx)) is not None:
             return None, refusal
         self.outcomes[tx] = reason
         return reason, None
@@ -129,13 +129,13 @@ class NaiveBank:
         """
         if any(account not in self.balance for account, _ in legs):
             return Status.UNKNOWN_ACCOUNT
-        if any(account in self.holder for account, _ in legs):
+        if any(account in self.lock_holders for account, _ in legs):
             return "locked"
         status = self.check_funds_and_conditions(legs, conditions)
         if status == Status.COMMITTED:
             self.apply_legs(legs, 1, bump_versions=False)
             self.prepared[tx] = (coordinator, attempt_slot, legs)
-            self.holder.update({account: tx for account, _ in legs})
+            self.lock_holders.update({account: tx for account, _ in legs})
         return status
 
     def decide(self, tx: TxId, commit: bool) -> None:
@@ -145,4 +145,4 @@ class NaiveBank:
         else:
             self.apply_legs(legs, -1, bump_versions=False)
         for account, _ in legs:
-            del self.holder[account]
+            del self.lock_holders[account]

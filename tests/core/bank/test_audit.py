@@ -23,7 +23,7 @@ from consensus.protocol.messages.client import Status
 from consensus.protocol.messages.entries import Decide, DecideRow, Finish, PartDecide, PartPrepare
 from consensus.protocol.messages.txn import DecisionRow, PrepareRow, TxRow
 from consensus.protocol.types import TxId
-from tests.core.bank.batches import ALICE, apply, cross, machine_of, pay, transact
+from tests.core.bank.batches import ALICE, apply, cross_prepare_entry, make_machine, pay, transact
 
 TOTAL_MONEY = 3_000
 CUT_NUMBER = 1
@@ -35,7 +35,7 @@ def steps_of_a_commit() -> list[tuple[int, object]]:
     Cluster 1 coordinates and pays 40. Cluster 2 receives 25, and cluster 3 receives 15.
     """
     return [
-        (1, cross(0, (1, -30, 2, -10, 11, 25, 21, 15))),  # step 1
+        (1, cross_prepare_entry(0, (1, -30, 2, -10, 11, 25, 21, 15))),  # step 1
         (2, PartPrepare(1, 0, [PrepareRow(ALICE, 0, 2, 5, (11, 25))])),  # step 2
         (3, PartPrepare(1, 0, [PrepareRow(ALICE, 0, 2, 5, (21, 15))])),  # step 3
         (1, Decide([DecideRow(ALICE, 0, Status.COMMITTED)])),  # step 4
@@ -50,7 +50,7 @@ def reports_by_cluster(machines: dict[int, Machine]) -> dict[int, AuditReport]:
 
 
 def test_the_total_is_constant_at_every_step_of_a_transaction() -> None:
-    machines = {cluster: machine_of(cluster) for cluster in (1, 2, 3)}
+    machines = {cluster: make_machine(cluster) for cluster in (1, 2, 3)}
     totals: list[tuple[int, int]] = []
     for cluster, entry in steps_of_a_commit():
         apply(machines[cluster], entry)  # type: ignore[arg-type]
@@ -62,7 +62,7 @@ def test_the_total_is_constant_at_every_step_of_a_transaction() -> None:
 def test_the_total_is_constant_over_every_consistent_cut() -> None:
     """Each cluster may report after a different step, as long as no effect is included without its cause."""
     reports_after_step: list[dict[int, AuditReport]] = []
-    machines = {cluster: machine_of(cluster) for cluster in (1, 2, 3)}
+    machines = {cluster: make_machine(cluster) for cluster in (1, 2, 3)}
     reports_after_step.append(reports_by_cluster(machines))
     for cluster, entry in steps_of_a_commit():
         apply(machines[cluster], entry)  # type: ignore[arg-type]
@@ -90,7 +90,7 @@ def test_the_total_is_constant_over_every_consistent_cut() -> None:
 
 
 def test_the_accounts_of_a_cut_add_up_at_every_step_of_a_transaction() -> None:
-    machines = {cluster: machine_of(cluster) for cluster in (1, 2, 3)}
+    machines = {cluster: make_machine(cluster) for cluster in (1, 2, 3)}
     for cluster, entry in steps_of_a_commit():
         apply(machines[cluster], entry)  # type: ignore[arg-type]
         reports = reports_by_cluster(machines)
@@ -107,7 +107,7 @@ def test_the_accounts_of_a_cut_add_up_at_every_step_of_a_transaction() -> None:
 
 
 def test_accounts_of_a_cut_are_paginated() -> None:
-    cut = AccountCut(machine_of().state)
+    cut = AccountCut(make_machine().state)
     first_page, after = cut.rows(0, 6)
     second_page, next_after = cut.rows(after or 0, 6)
     assert ([account for account, *_ in first_page], after) == ([1, 2, 3, 4, 5, 6], 6)
@@ -116,7 +116,7 @@ def test_accounts_of_a_cut_are_paginated() -> None:
 
 
 def test_report_round_trips_through_its_document() -> None:
-    machines = {cluster: machine_of(cluster) for cluster in (1, 2, 3)}
+    machines = {cluster: make_machine(cluster) for cluster in (1, 2, 3)}
     for cluster, entry in steps_of_a_commit()[:4]:
         apply(machines[cluster], entry)  # type: ignore[arg-type]
         for cluster_id, machine in machines.items():
@@ -125,7 +125,7 @@ def test_report_round_trips_through_its_document() -> None:
 
 
 def test_missing_money_lowers_the_total() -> None:
-    machine = machine_of()
+    machine = make_machine()
     apply(machine, transact(0, pay(1, 2, 5)))
     assert total([report(machine.state, 1, CUT_NUMBER)]) == (1_000, 0)  # (money, money in flight)
     machine.state.accounts[2].balance -= 1

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from consensus.core.bank.hashing import StateHash
 from consensus.core.bank.state import BankState
-from tests.core.bank.batches import apply, copy_of, cross, machine_of, pay, rows_of, transact
+from tests.core.bank.batches import apply, copy_of, cross_prepare_entry, make_machine, pay, rows_of, transact
 
 # A StateHash combines the hashes of parts, each of which has a key and a content.
 PART_KEYS = st.integers(0, 5)
@@ -48,12 +48,12 @@ def test_different_contents_give_different_hashes() -> None:
 
 
 def test_state_hash_does_not_depend_on_how_often_it_is_computed() -> None:
-    often_hashed, hashed_at_end = machine_of(), machine_of()
+    often_hashed, hashed_at_end = make_machine(), make_machine()
     for machine in (often_hashed, hashed_at_end):
         for number in range(30):
             apply(machine, transact(number, pay(1 + number % 10, 1 + (number + 3) % 10, 1 + number)))
             if number == 11:
-                apply(machine, cross(100, pay(5, 15, 1)))
+                apply(machine, cross_prepare_entry(100, pay(5, 15, 1)))
             if machine is often_hashed:
                 machine.state.digest()
     assert often_hashed.state.digest() == hashed_at_end.state.digest()
@@ -61,7 +61,7 @@ def test_state_hash_does_not_depend_on_how_often_it_is_computed() -> None:
 
 
 def test_state_restored_from_reversed_rows_has_the_same_hash() -> None:
-    machine = machine_of()
-    apply(machine, transact(0, pay(1, 2, 5)), cross(1, pay(3, 11, 5)))
+    machine = make_machine()
+    apply(machine, transact(0, pay(1, 2, 5)), cross_prepare_entry(1, pay(3, 11, 5)))
     restored_state = BankState.restore(reversed(rows_of(machine.state)))
     assert restored_state.digest() == machine.state.digest()

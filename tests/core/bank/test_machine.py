@@ -36,14 +36,14 @@ from tests.core.bank.batches import (
     BALLOT,
     BOB,
     NOBODY,
-    applied,
     apply,
+    apply_single_entry,
     balances,
     copy_of,
-    cross,
-    machine_of,
+    cross_prepare_entry,
+    make_machine,
     pay,
-    run,
+    run_transaction,
     transact,
     versions,
 )
@@ -62,30 +62,30 @@ def set_balance(machine: Machine, account: int, balance: int) -> None:
 
 
 def test_open_session_creates_the_session_only_once() -> None:
-    machine = machine_of(sessions=())
-    result = applied(machine, OpenSession(ALICE))
+    machine = make_machine(sessions=())
+    result = apply_single_entry(machine, OpenSession(ALICE))
     assert result.opened and not result.refused
-    run(machine, 3, pay(1, 2, 5))
+    run_transaction(machine, 3, pay(1, 2, 5))
     session = machine.state.sessions[ALICE]
-    assert applied(machine, OpenSession(ALICE)).opened
+    assert apply_single_entry(machine, OpenSession(ALICE)).opened
     assert machine.state.sessions[ALICE] is session and 3 in session.outcomes
 
 
 def test_open_session_is_refused_at_the_session_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(machine_module, "SESSIONS_MAX", 2)
-    machine = machine_of(sessions=(ALICE, BOB))
-    result = applied(machine, OpenSession(NOBODY))
+    machine = make_machine(sessions=(ALICE, BOB))
+    result = apply_single_entry(machine, OpenSession(NOBODY))
     assert result.refused == [(NO_NUMBER, Refusal.OVERLOADED)] and not result.opened
     assert NOBODY not in machine.state.sessions
-    assert applied(machine, OpenSession(ALICE)).opened, "reopening an existing session succeeds"
+    assert apply_single_entry(machine, OpenSession(ALICE)).opened, "reopening an existing session succeeds"
 
 
 def test_evicted_session_is_forgotten_and_its_transactions_refused() -> None:
-    machine = machine_of()
-    run(machine, 0, pay(1, 2, 5))
+    machine = make_machine()
+    run_transaction(machine, 0, pay(1, 2, 5))
     assert apply(machine, EvictSessions([ALICE, NOBODY])) == []
     assert list(machine.state.sessions) == [BOB]
-    retry_result = applied(machine, transact(0, pay(1, 2, 5)))
+    retry_result = apply_single_entry(machine, transact(0, pay(1, 2, 5)))
     assert retry_result.refused == [(0, Refusal.SESSION_EXPIRED)] and not retry_result.numbers
     assert balances(machine)[:2] == [95, 105], "the retry did not run"
     digest = machine.state.digest()
@@ -95,11 +95,11 @@ def test_evicted_session_is_forgotten_and_its_transactions_refused() -> None:
 
 
 def test_a_used_session_goes_to_the_end_of_the_eviction_order() -> None:
-    machine = machine_of()
+    machine = make_machine()
     assert list(machine.state.sessions) == [ALICE, BOB]
-    run(machine, 0, pay(1, 2, 5))
+    run_transaction(machine, 0, pay(1, 2, 5))
     assert list(machine.state.sessions) == [BOB, ALICE]
-    applied(machine, Resolve(BOB, [0]))
+    apply_single_entry(machine, Resolve(BOB, [0]))
     assert list(machine.state.sessions) == [ALICE, BOB]
     assert machine.state.sessions[BOB].used_slot == machine.state.slot
 
@@ -108,17 +108,17 @@ def test_a_used_session_goes_to_the_end_of_the_eviction_order() -> None:
 
 
 def test_a_payment_commits() -> None:
-    machine = machine_of()
-    outcome = applied(machine, transact(7, pay(1, 2, 30))).outcomes[0]
+    machine = make_machine()
+    outcome = apply_single_entry(machine, transact(7, pay(1, 2, 30))).outcomes[0]
     assert (outcome.status, outcome.slot, outcome.index, outcome.ballot) == (Status.COMMITTED, 2, 0, BALLOT)
     assert outcome.legs == (1, 70, 1, 130)
     assert balances(machine)[:3] == [70, 130, 100] and versions(machine)[:3] == [1, 1, 0]
 
 
 def test_a_repeated_number_returns_the_stored_outcome_and_runs_nothing() -> None:
-    machine = machine_of()
-    first_outcome = run(machine, 0, pay(1, 2, 30))
-    retry_result = applied(machine, transact(0, pay(3, 4, 99)))
+    machine = make_machine()
+    first_outcome = run_transaction(machine, 0, pay(1, 2, 30))
+    retry_result = apply_single_entry(machine, transact(0, pay(3, 4, 99)))
     assert retry_result.outcomes == [first_outcome] and retry_result.numbers == [0]
     same_slot_results = apply(machine, transact(1, pay(1, 2, 1)), transact(1, pay(1, 2, 1)))
     assert same_slot_results[0].outcomes == same_slot_results[1].outcomes  # type: ignore[union-attr]
@@ -126,7 +126,7 @@ def test_a_repeated_number_returns_the_stored_outcome_and_runs_nothing() -> None
 
 
 def test_an_outcome_records_its_slot_its_index_in_the_slot_and_the_ballot() -> None:
-    machine = machine_of()
+    machine = make_machine()
     items = [Item(n, pay(1, 2, 1)) for n in (4, 9)]
     results = apply(
         machine, Transact(ALICE, 0, items), transact(0, pay(1, 2, 1), session=BOB), ballot=Ballot(3, 2)
@@ -137,7 +137,7 @@ def test_an_outcome_records_its_slot_its_index_in_the_slot_and_the_ballot() -> N
 
 
 def test_the_index_within_a_slot_counts_refused_transactions_too() -> None:
-    machine = machine_of()
+    machine = make_machine()
     results = apply(machine, transact(0, pay(1, 11, 1)), transact(1, pay(1, 2, 1)))
     assert results[0].refused == [(0, Refusal.WRONG_OWNER)]  # type: ignore[union-attr]
     assert results[1].outcomes[0].index == 1  # type: ignore[union-attr]
@@ -145,47 +145,49 @@ def test_the_index_within_a_slot_counts_refused_transactions_too() -> None:
 
 def test_settled_outcomes_are_dropped_and_late_duplicates_refused() -> None:
     """A client settles the numbers below ``settled_below`` by confirming that it has their outcomes."""
-    machine = machine_of()
-    run(machine, 0, pay(1, 2, 1))
-    run(machine, 1, pay(1, 2, 1))
-    applied(machine, Transact(ALICE, 1, [Item(2, pay(1, 2, 1))]))  # settled_below is 1
+    machine = make_machine()
+    run_transaction(machine, 0, pay(1, 2, 1))
+    run_transaction(machine, 1, pay(1, 2, 1))
+    apply_single_entry(machine, Transact(ALICE, 1, [Item(2, pay(1, 2, 1))]))  # settled_below is 1
     assert sorted(machine.state.sessions[ALICE].outcomes) == [1, 2]
-    duplicate_result = applied(machine, transact(0, pay(1, 2, 1)))
+    duplicate_result = apply_single_entry(machine, transact(0, pay(1, 2, 1)))
     assert duplicate_result.refused == [(0, Refusal.SESSION_EXPIRED)]
     assert balances(machine)[0] == BALANCE - 3
 
 
 def test_numbers_outside_the_session_window_are_refused() -> None:
-    machine = machine_of()
-    result = applied(machine, transact(OPEN_NUMBERS_MAX, pay(1, 2, 1)))
+    machine = make_machine()
+    result = apply_single_entry(machine, transact(OPEN_NUMBERS_MAX, pay(1, 2, 1)))
     assert result.refused == [(OPEN_NUMBERS_MAX, Refusal.SESSION_EXPIRED)]
     assert are_ten_accounts_untouched(machine)
     entry_advancing_window = Transact(ALICE, 1, [Item(OPEN_NUMBERS_MAX, pay(1, 2, 1))])
-    assert applied(machine, entry_advancing_window).numbers == [OPEN_NUMBERS_MAX]
-    assert applied(machine, transact(-1, pay(1, 2, 1))).refused == [(-1, Refusal.SESSION_EXPIRED)]
+    assert apply_single_entry(machine, entry_advancing_window).numbers == [OPEN_NUMBERS_MAX]
+    assert apply_single_entry(machine, transact(-1, pay(1, 2, 1))).refused == [(-1, Refusal.SESSION_EXPIRED)]
 
 
 def test_accounts_of_other_clusters_are_refused_and_nothing_is_stored() -> None:
-    machine = machine_of()
-    result = applied(machine, transact(0, pay(1, 11, 1)))
+    machine = make_machine()
+    result = apply_single_entry(machine, transact(0, pay(1, 11, 1)))
     assert result.refused == [(0, Refusal.WRONG_OWNER)]
     assert are_ten_accounts_untouched(machine) and not machine.state.sessions[ALICE].outcomes
 
 
 def test_a_locked_account_is_refused_and_nothing_is_stored() -> None:
-    machine = machine_of()
-    apply(machine, cross(0, pay(1, 11, 10)))  # preparing this cross-cluster payment locks account 1
+    machine = make_machine()
+    apply(
+        machine, cross_prepare_entry(0, pay(1, 11, 10))
+    )  # preparing this cross-cluster payment locks account 1
     for legs in (pay(1, 2, 1), pay(2, 1, 1), (1, 0, 2, -1, 3, 1)):
-        assert applied(machine, transact(1, legs)).refused == [(1, Refusal.LOCKED)]
+        assert apply_single_entry(machine, transact(1, legs)).refused == [(1, Refusal.LOCKED)]
     assert not machine.state.sessions[ALICE].outcomes
-    assert run(machine, 1, pay(2, 3, 1)).status == Status.COMMITTED
+    assert run_transaction(machine, 1, pay(2, 3, 1)).status == Status.COMMITTED
 
 
 def test_the_number_of_a_prepared_transaction_cannot_be_reused() -> None:
     """A client that used one TxId for two different transactions must not get two outcomes."""
-    machine = machine_of()
-    apply(machine, cross(0, pay(1, 11, 10)))
-    result = applied(machine, transact(0, pay(2, 3, 1)))
+    machine = make_machine()
+    apply(machine, cross_prepare_entry(0, pay(1, 11, 10)))
+    result = apply_single_entry(machine, transact(0, pay(2, 3, 1)))
     assert result.refused == [(0, Refusal.IN_DOUBT)]
     assert not machine.state.sessions[ALICE].outcomes and balances(machine)[1:3] == [100, 100]
 
@@ -222,42 +224,42 @@ def test_the_number_of_a_prepared_transaction_cannot_be_reused() -> None:
 def test_legs_and_conditions_determine_a_final_outcome(
     status: Status, legs: tuple[int, ...], conditions: tuple[int, ...]
 ) -> None:
-    machine = machine_of()
-    outcome = run(machine, 0, legs, conditions)
+    machine = make_machine()
+    outcome = run_transaction(machine, 0, legs, conditions)
     assert outcome.status == status
     if status != Status.COMMITTED:
         assert are_ten_accounts_untouched(machine), "an abort changes no account"
         initial_legs = (0, BALANCE) * (len(legs) // 2)
         assert outcome.legs == initial_legs or status in (Status.INVALID, Status.UNKNOWN_ACCOUNT)
     assert machine.state.sessions[ALICE].outcomes == {0: outcome}
-    assert run(machine, 0, pay(4, 5, 1)) == outcome, "an abort is final, too"
+    assert run_transaction(machine, 0, pay(4, 5, 1)) == outcome, "an abort is final, too"
 
 
 def test_a_balance_over_its_maximum_aborts() -> None:
-    machine = machine_of()
+    machine = make_machine()
     set_balance(machine, 2, BALANCE_MAX - 1)
-    assert run(machine, 0, pay(1, 2, 2)).status == Status.INVALID
-    assert run(machine, 1, pay(1, 2, 1)).legs == (1, 99, 1, BALANCE_MAX)
-    assert run(machine, 2, (1, -1, 2, 1, 3, 0)).status == Status.INVALID
+    assert run_transaction(machine, 0, pay(1, 2, 2)).status == Status.INVALID
+    assert run_transaction(machine, 1, pay(1, 2, 1)).legs == (1, 99, 1, BALANCE_MAX)
+    assert run_transaction(machine, 2, (1, -1, 2, 1, 3, 0)).status == Status.INVALID
     assert balances(machine)[:2] == [99, BALANCE_MAX]
 
 
 def test_a_zero_or_negative_payment_follows_the_general_rules() -> None:
-    machine = machine_of()
-    assert run(machine, 0, pay(1, 2, 0)).legs == (0, 100, 0, 100)
-    assert run(machine, 1, pay(1, 2, -30)).legs == (1, 130, 1, 70)
+    machine = make_machine()
+    assert run_transaction(machine, 0, pay(1, 2, 0)).legs == (0, 100, 0, 100)
+    assert run_transaction(machine, 1, pay(1, 2, -30)).legs == (1, 130, 1, 70)
 
 
 @pytest.mark.parametrize("leg_count", range(2, LEGS_MAX + 2))
 def test_a_transaction_may_have_two_to_sixteen_legs(leg_count: int) -> None:
-    machine = Machine(copy_of(machine_of()).state, 1)
+    machine = Machine(copy_of(make_machine()).state, 1)
     state = machine.state
     for account in range(11, 31):  # make this cluster own all 30 accounts
         state.accounts[account] = msgspec.structs.replace(state.accounts[1], id=account)
     flat_legs = [1, 1 - leg_count]  # account 1 pays 1 to each of the other accounts
     for account in range(2, leg_count + 1):
         flat_legs += [account, 1]
-    outcome = run(machine, 0, tuple(flat_legs))
+    outcome = run_transaction(machine, 0, tuple(flat_legs))
     if leg_count > LEGS_MAX:
         assert outcome.status == Status.INVALID and are_all_accounts_untouched(machine)
     else:
@@ -272,25 +274,28 @@ def are_all_accounts_untouched(machine: Machine) -> bool:
 
 
 def test_either_all_legs_are_applied_or_none() -> None:
-    machine = machine_of()
-    assert run(machine, 0, (1, 150, 2, -50, 3, -100, 4, 0)).status == Status.COMMITTED
+    machine = make_machine()
+    assert run_transaction(machine, 0, (1, 150, 2, -50, 3, -100, 4, 0)).status == Status.COMMITTED
     balances_before = balances(machine)
-    assert run(machine, 1, (5, 10, 2, -10, 3, -10, 4, 10)).status == Status.INSUFFICIENT_FUNDS
+    assert run_transaction(machine, 1, (5, 10, 2, -10, 3, -10, 4, 10)).status == Status.INSUFFICIENT_FUNDS
     assert balances(machine) == balances_before
 
 
 def test_a_leg_with_zero_delta_leaves_the_version_unchanged() -> None:
-    machine = machine_of()
-    outcome = run(machine, 0, (1, -10, 2, 10, 3, 0), (3, Condition.BALANCE_AT_LEAST, 100))
+    machine = make_machine()
+    outcome = run_transaction(machine, 0, (1, -10, 2, 10, 3, 0), (3, Condition.BALANCE_AT_LEAST, 100))
     assert outcome.legs == (1, 90, 1, 110, 0, 100)
     assert versions(machine)[:4] == [1, 1, 0, 0]
 
 
 def test_conditions_see_the_balance_before_the_transaction() -> None:
-    machine = machine_of()
-    assert run(machine, 0, pay(1, 2, 60), (1, Condition.BALANCE_AT_LEAST, 100)).status == Status.COMMITTED
+    machine = make_machine()
+    assert (
+        run_transaction(machine, 0, pay(1, 2, 60), (1, Condition.BALANCE_AT_LEAST, 100)).status
+        == Status.COMMITTED
+    )
     two_conditions = (1, Condition.VERSION_EQUALS, 1, 1, Condition.BALANCE_AT_LEAST, 41)
-    outcome = run(machine, 1, pay(1, 2, 1), two_conditions)
+    outcome = run_transaction(machine, 1, pay(1, 2, 1), two_conditions)
     assert outcome.status == Status.INSUFFICIENT_FUNDS and outcome.legs == (1, 40, 1, 160)
 
 
@@ -298,52 +303,58 @@ def test_conditions_see_the_balance_before_the_transaction() -> None:
 
 
 def test_abort_and_resolve_store_an_outcome_only_if_there_is_none() -> None:
-    machine = machine_of()
-    payment_outcome = run(machine, 0, pay(1, 2, 5))
-    assert applied(machine, Abort(ALICE, 0, Status.LOCK_TIMEOUT)).outcomes == [payment_outcome]
-    abort_result = applied(machine, Abort(ALICE, 1, Status.LOCK_TIMEOUT))
+    machine = make_machine()
+    payment_outcome = run_transaction(machine, 0, pay(1, 2, 5))
+    assert apply_single_entry(machine, Abort(ALICE, 0, Status.LOCK_TIMEOUT)).outcomes == [payment_outcome]
+    abort_result = apply_single_entry(machine, Abort(ALICE, 1, Status.LOCK_TIMEOUT))
     assert [outcome.status for outcome in abort_result.outcomes] == [Status.LOCK_TIMEOUT]
-    resolve_result = applied(machine, Resolve(ALICE, [0, 1, 2]))
+    resolve_result = apply_single_entry(machine, Resolve(ALICE, [0, 1, 2]))
     assert resolve_result.numbers == [0, 1, 2]
     assert resolve_result.outcomes[:2] == [payment_outcome, abort_result.outcomes[0]]
     assert resolve_result.outcomes[2].status == Status.COORDINATOR_TIMEOUT
     timeout_outcome = resolve_result.outcomes[2]
-    assert applied(machine, Resolve(ALICE, [2])).outcomes == [timeout_outcome], "a repeat changes nothing"
-    assert applied(machine, transact(2, pay(1, 2, 5))).outcomes == [timeout_outcome], "number 2 never runs"
+    assert apply_single_entry(machine, Resolve(ALICE, [2])).outcomes == [timeout_outcome], (
+        "a repeat changes nothing"
+    )
+    assert apply_single_entry(machine, transact(2, pay(1, 2, 5))).outcomes == [timeout_outcome], (
+        "number 2 never runs"
+    )
     assert balances(machine)[:2] == [95, 105]
 
 
 def test_abort_and_resolve_refuse_settled_numbers_and_unknown_sessions() -> None:
-    machine = machine_of()
-    applied(machine, Transact(ALICE, 5, []))  # settles the numbers below 5
+    machine = make_machine()
+    apply_single_entry(machine, Transact(ALICE, 5, []))  # settles the numbers below 5
     for entry in (Abort(ALICE, 4, Status.LOCK_TIMEOUT), Resolve(ALICE, [4])):
-        assert applied(machine, entry).refused == [(4, Refusal.SESSION_EXPIRED)]
+        assert apply_single_entry(machine, entry).refused == [(4, Refusal.SESSION_EXPIRED)]
     for entry in (Abort(NOBODY, 0, Status.LOCK_TIMEOUT), Resolve(NOBODY, [0])):
-        assert applied(machine, entry).refused == [(0, Refusal.SESSION_EXPIRED)]
+        assert apply_single_entry(machine, entry).refused == [(0, Refusal.SESSION_EXPIRED)]
     assert not machine.state.sessions[ALICE].outcomes
 
 
 def test_abort_and_resolve_refuse_a_prepared_transaction_as_in_doubt() -> None:
-    machine = machine_of()
-    apply(machine, cross(0, pay(1, 11, 10)))
+    machine = make_machine()
+    apply(machine, cross_prepare_entry(0, pay(1, 11, 10)))
     for entry in (Abort(ALICE, 0, Status.LOCK_TIMEOUT), Resolve(ALICE, [0])):
-        assert applied(machine, entry).refused == [(0, Refusal.IN_DOUBT)]
+        assert apply_single_entry(machine, entry).refused == [(0, Refusal.IN_DOUBT)]
 
 
 def test_abort_and_resolve_leave_the_outcome_to_the_payers_owner() -> None:
     """Cluster 2 owns the payer, account 11, and may still commit. An abort here would be a second outcome."""
-    machine = machine_of()
+    machine = make_machine()
     for entry in (Abort(ALICE, 0, Status.LOCK_TIMEOUT, payer=11), Resolve(ALICE, [0], (11,))):
-        assert applied(machine, entry).refused == [(0, Refusal.WRONG_OWNER)]
+        assert apply_single_entry(machine, entry).refused == [(0, Refusal.WRONG_OWNER)]
     unknown_payer = machine.state.accounts_total + 1
-    assert applied(machine, Resolve(ALICE, [0], (unknown_payer,))).numbers == [0], "no cluster owns it"
+    assert apply_single_entry(machine, Resolve(ALICE, [0], (unknown_payer,))).numbers == [0], (
+        "no cluster owns it"
+    )
 
 
 # --- NewView, Audit, the slot ------------------------------------------------------------
 
 
 def test_views_are_numbered_and_the_oldest_are_dropped() -> None:
-    machine = machine_of()
+    machine = make_machine()
     for number in range(1_003):
         view = NewView(Ballot(number + 2, 1), machine.state.slot, [ViewSlot(1, BALLOT, 5)], 0)
         assert apply(machine, view) == []
@@ -354,7 +365,7 @@ def test_views_are_numbered_and_the_oldest_are_dropped() -> None:
 
 
 def test_an_audit_runs_once_and_reports_the_state_at_its_position_in_the_slot() -> None:
-    machine = machine_of()
+    machine = make_machine()
     apply(machine, transact(0, pay(1, 2, 5)), Audit(4), transact(1, pay(1, 2, 5)))
     report = machine.audits[4]
     assert (report.number, report.cluster, report.slot, report.accounts) == (4, 1, 2, 10)
@@ -367,14 +378,14 @@ def test_an_audit_runs_once_and_reports_the_state_at_its_position_in_the_slot() 
 
 
 def test_slots_must_be_applied_in_order() -> None:
-    machine = machine_of()
+    machine = make_machine()
     for slot in (1, 3):  # the next slot is 2
         with pytest.raises(AssertionError):
             machine.apply(slot, machine_module.Batch(BALLOT, 0, []))
 
 
 def test_a_noop_changes_nothing_but_the_slot() -> None:
-    machine = machine_of()
+    machine = make_machine()
     digest_before = machine.state.digest()
     assert apply(machine) == [] and machine.state.slot == 2
     assert machine.state.digest() != digest_before, "the slot is part of the state"
@@ -383,7 +394,7 @@ def test_a_noop_changes_nothing_but_the_slot() -> None:
 
 def test_the_last_32_periodic_state_hashes_are_kept(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(machine_module, "HASH_EVERY_SLOTS", 3)
-    machine = machine_of()
+    machine = make_machine()
     while machine.state.slot < 120:
         apply(machine)
     assert list(machine.hashes) == list(range(27, 121, 3))
@@ -397,7 +408,7 @@ def test_a_large_bank_hashes_its_state_less_often(
     monkeypatch: pytest.MonkeyPatch, account_count: int, interval_slots: int
 ) -> None:
     monkeypatch.setattr(machine_module, "HASH_EVERY_SLOTS", 3)
-    machine = machine_of()
+    machine = make_machine()
     machine.state.accounts_total = account_count
     while machine.state.slot < 121:
         apply(machine)
@@ -436,14 +447,14 @@ def test_the_fast_path_for_transfers_agrees_with_the_general_path(
     if credit is None:
         credit = debit
     entry = transact(1, (accounts[0], -debit * sign, accounts[1], credit * sign))
-    machines = [machine_of(), machine_of()]
+    machines = [make_machine(), make_machine()]
     for machine in machines:
         set_balance(machine, 2, account_2_balance)
         if is_account_3_locked:
-            apply(machine, cross(0, pay(3, 11, 1)))
+            apply(machine, cross_prepare_entry(0, pay(3, 11, 1)))
     capture = machines[1].state.capture(everything=True)
     assert machines[1].state.captures == [capture]
-    fast_result, general_result = [applied(machine, entry) for machine in machines]
+    fast_result, general_result = [apply_single_entry(machine, entry) for machine in machines]
     assert fast_result == general_result
     assert balances(machines[0]) == balances(machines[1])
     assert machines[0].state.digest() == machines[1].state.digest()

@@ -67,14 +67,14 @@ from tests.core.bank.batches import (
     BALANCE,
     BOB,
     NOBODY,
-    applied,
     apply,
+    apply_single_entry,
     copy_of,
-    cross,
-    machine_of,
+    cross_prepare_entry,
+    make_machine,
     pay,
     rows_of,
-    run,
+    run_transaction,
     transact,
 )
 
@@ -115,15 +115,15 @@ def migrate(source: Machine, destination: Machine, accounts: Iterable[int], part
 
 
 def source_and_destination() -> tuple[Machine, Machine]:
-    return machine_of(1), machine_of(2)
+    return make_machine(1), make_machine(2)
 
 
 # --- the life cycle of a batch -----------------------------------------------------------
 
 
 def test_a_batch_includes_only_owned_accounts_that_are_not_locked_or_migrating() -> None:
-    source = machine_of(1)
-    apply(source, cross(0, pay(3, 13, 5)))
+    source = make_machine(1)
+    apply(source, cross_prepare_entry(0, pay(3, 13, 5)))
     (first_batch,) = apply(source, prepare_entry([5, 3, 4, 99, 5]))  # 3 is locked, and 99 is not owned
     assert first_batch == BatchStarted(PLAN_ID, 0, PartAnswer(1, (4, 5), Phase.MIGRATING))
     (second_batch,) = apply(source, prepare_entry([4, 6], part=1))  # 4 is in the first batch
@@ -148,7 +148,7 @@ def test_repeating_a_part_of_a_plan_returns_the_existing_batch() -> None:
 
 
 def test_plan_parts_beyond_the_limit_are_forgotten_in_batch_number_order() -> None:
-    source = machine_of(1)
+    source = make_machine(1)
     apply(source, *[prepare_entry([], part=part) for part in reversed(range(PARTS_KEPT))])
     copy = copy_of(source)
     for machine in (source, copy):
@@ -159,20 +159,20 @@ def test_plan_parts_beyond_the_limit_are_forgotten_in_batch_number_order() -> No
 
 
 def test_taken_accounts_refuse_transactions() -> None:
-    source = machine_of(1)
+    source = make_machine(1)
     apply(source, prepare_entry([1, 2]))
     for legs in (pay(1, 3, 5), pay(3, 1, 5), (3, -5, 4, 3, 2, 2)):
-        assert applied(source, transact(0, legs)).refused == [(0, Refusal.MIGRATING)]
-    cross_result = applied(source, cross(0, pay(1, 11, 5)))
+        assert apply_single_entry(source, transact(0, legs)).refused == [(0, Refusal.MIGRATING)]
+    cross_result = apply_single_entry(source, cross_prepare_entry(0, pay(1, 11, 5)))
     assert cross_result.refused == [(0, Refusal.MIGRATING)]
     assert not source.state.sessions[ALICE].outcomes
-    run(source, 0, pay(3, 4, 5))  # accounts that were not taken into the batch still work
+    run_transaction(source, 0, pay(3, 4, 5))  # accounts that were not taken into the batch still work
 
 
 def test_migrated_accounts_keep_balance_and_version_and_get_a_new_epoch() -> None:
     source, destination = source_and_destination()
-    run(source, 0, pay(1, 2, 30))
-    run(source, 1, pay(1, 2, 5))
+    run_transaction(source, 0, pay(1, 2, 30))
+    run_transaction(source, 1, pay(1, 2, 5))
     apply(source, prepare_entry([1, 2]))
     assert apply(destination, MoveReserve(1, 1, 1)) == [BatchProgress(1, 1, Step.RESERVED, ())]
     assert apply(destination, install_entry(source)) == [BatchProgress(1, 1, Step.INSTALLED, ())]
@@ -183,8 +183,8 @@ def test_migrated_accounts_keep_balance_and_version_and_get_a_new_epoch() -> Non
     moved_accounts = [destination.state.accounts[account] for account in (1, 2)]
     assert [(a.balance, a.version, a.epoch) for a in moved_accounts] == [(65, 2, 1), (135, 2, 1)]
     assert (source.state.epoch, destination.state.epoch) == (1, 1)
-    assert applied(source, transact(2, pay(1, 3, 1))).refused == [(2, Refusal.WRONG_OWNER)]
-    assert run(destination, 2, pay(1, 2, 1)).legs == (3, 64, 3, 136)  # (version, balance) pairs
+    assert apply_single_entry(source, transact(2, pay(1, 3, 1))).refused == [(2, Refusal.WRONG_OWNER)]
+    assert run_transaction(destination, 2, pay(1, 2, 1)).legs == (3, 64, 3, 136)  # (version, balance) pairs
 
 
 def test_an_account_goes_and_comes_back() -> None:
@@ -203,7 +203,7 @@ def test_a_rolled_back_batch_stays_at_the_source() -> None:
     apply(destination, MoveReserve(1, 1, 1), install_entry(source))
     assert apply(source, MoveRollback(1)) == [BatchEnded(1, Phase.ROLLED_BACK, (1,))]
     assert apply(destination, MoveDrop(1, 1, 1)) == [BatchProgress(1, 1, Step.DROPPED, ())]
-    run(source, 0, pay(1, 2, 5))
+    run_transaction(source, 0, pay(1, 2, 5))
     assert 1 not in destination.state.accounts
     for machine in (source, destination):
         machine.state.digest()
@@ -215,7 +215,7 @@ def test_a_rolled_back_batch_stays_at_the_source() -> None:
 
 
 def test_a_rollback_after_the_flip_is_ignored() -> None:
-    source = machine_of(1)
+    source = make_machine(1)
     apply(source, prepare_entry([1]))
     apply(source, MoveFlip(1))
     assert apply(source, MoveRollback(1)) == []
@@ -254,7 +254,7 @@ def test_late_duplicates_for_a_finished_batch_have_no_effect() -> None:
 
 def test_repeated_entries_have_no_effect() -> None:
     source, destination = source_and_destination()
-    run(source, 0, pay(1, 2, 30))
+    run_transaction(source, 0, pay(1, 2, 30))
     prepare = prepare_entry([1, 2])
     steps: list[tuple[Machine, Entry]] = [(source, prepare), (destination, MoveReserve(1, 1, 1))]
     for machine, entry in steps:
@@ -276,15 +276,15 @@ def test_repeated_entries_have_no_effect() -> None:
 
 
 def test_a_retry_finds_its_outcome_at_the_new_owner() -> None:
-    source = machine_of(1)
-    destination = machine_of(2, sessions=(BOB,))
-    commit_outcome = run(source, 0, pay(1, 2, 30))
-    abort_outcome = run(source, 1, pay(1, 2, 3_000))
-    other_payers_outcome = run(source, 2, pay(3, 1, 7))
+    source = make_machine(1)
+    destination = make_machine(2, sessions=(BOB,))
+    commit_outcome = run_transaction(source, 0, pay(1, 2, 30))
+    abort_outcome = run_transaction(source, 1, pay(1, 2, 3_000))
+    other_payers_outcome = run_transaction(source, 2, pay(3, 1, 7))
     migrate(source, destination, [1])
     apply(destination, OpenSession(ALICE))
     for number, outcome in ((0, commit_outcome), (1, abort_outcome)):
-        answer = applied(destination, transact(number, pay(1, 11, 30)))
+        answer = apply_single_entry(destination, transact(number, pay(1, 11, 30)))
         assert (answer.numbers, answer.outcomes) == ([number], [outcome])
     assert destination.state.accounts[1].balance == BALANCE - 30 + 7
     assert 2 not in destination.state.sessions[ALICE].outcomes, "its payer, account 3, did not move"
@@ -299,9 +299,9 @@ def test_restored_replicas_evict_the_same_idle_session_in_any_row_order(
     for module in (machine_module, migration_rules):
         monkeypatch.setattr(module, "SESSIONS_MAX", 3)
     session_ids = [bytes([byte]) * 16 for byte in (9, 5, 7)]
-    source = machine_of(1)
-    payment_outcome = run(source, 0, pay(1, 2, 30))
-    destination = machine_of(2, sessions=())
+    source = make_machine(1)
+    payment_outcome = run_transaction(source, 0, pay(1, 2, 30))
+    destination = make_machine(2, sessions=())
     apply(destination, OpenSession(session_ids[0]))
     apply(destination, OpenSession(session_ids[1]), OpenSession(session_ids[2]))
     apply(destination, transact(0, pay(11, 12, 1), session=session_ids[0]))
@@ -323,8 +323,8 @@ def evict_session_then_migrate(entry_type: type[MoveInstall]) -> tuple[Machine, 
     Returns the destination, and the outcome of her transaction 0, which arrived with the account.
     """
     source, destination = source_and_destination()
-    moved_outcome = run(source, 0, pay(1, 2, 30))
-    run(destination, 5, pay(11, 12, 1))
+    moved_outcome = run_transaction(source, 0, pay(1, 2, 30))
+    run_transaction(destination, 5, pay(11, 12, 1))
     apply(destination, EvictSessions([ALICE]))
     apply(source, prepare_entry([1]))
     apply(destination, MoveReserve(1, 1, 0))
@@ -340,12 +340,14 @@ def test_an_evicted_session_that_migrates_back_runs_nothing_until_it_is_opened()
     destination, moved_outcome = evict_session_then_migrate(MoveInstall)
     restored = Machine(BankState.restore(rows_of(destination.state)), 2)
     for machine in (destination, restored):
-        retry_result = applied(machine, transact(5, pay(11, 12, 1)))
+        retry_result = apply_single_entry(machine, transact(5, pay(11, 12, 1)))
         assert (retry_result.outcomes, retry_result.refused) == ([], [(5, Refusal.SESSION_EXPIRED)])
-        assert applied(machine, transact(0, pay(1, 2, 30))).outcomes == [moved_outcome]
+        assert apply_single_entry(machine, transact(0, pay(1, 2, 30))).outcomes == [moved_outcome]
         for abort_entry in (Resolve(ALICE, [5, 0], (11, 1)), Abort(ALICE, 5, Status.LOCK_TIMEOUT, payer=11)):
-            assert (5, Refusal.SESSION_EXPIRED) in applied(machine, abort_entry).refused
-        assert applied(machine, cross(5, pay(11, 21, 1))).refused == [(5, Refusal.SESSION_EXPIRED)]
+            assert (5, Refusal.SESSION_EXPIRED) in apply_single_entry(machine, abort_entry).refused
+        assert apply_single_entry(machine, cross_prepare_entry(5, pay(11, 21, 1))).refused == [
+            (5, Refusal.SESSION_EXPIRED)
+        ]
         assert machine.state.accounts[11].balance == BALANCE - 1
     assert destination.state.digest() == restored.state.digest()
 
@@ -355,7 +357,7 @@ def test_a_client_can_open_its_migrated_session() -> None:
     (result,) = apply(destination, OpenSession(ALICE))
     assert isinstance(result, Applied) and result.opened
     assert destination.state.sessions[ALICE].outcomes == {0: moved_outcome}
-    assert run(destination, 6, pay(11, 12, 1)).status == Status.COMMITTED
+    assert run_transaction(destination, 6, pay(11, 12, 1)).status == Status.COMMITTED
     restored = Machine(BankState.restore(rows_of(destination.state)), 2)
     assert restored.state.sessions[ALICE].opened
 
@@ -367,32 +369,34 @@ def test_the_install_entry_of_older_releases_still_opens_sessions() -> None:
 
 def test_settled_numbers_stay_settled_after_a_migration() -> None:
     """A client settles the numbers below ``settled_below`` by confirming that it has their outcomes."""
-    source = machine_of(1)
-    destination = machine_of(2, sessions=())
+    source = make_machine(1)
+    destination = make_machine(2, sessions=())
     for number in range(4):
-        run(source, number, pay(1, 2, 1))
+        run_transaction(source, number, pay(1, 2, 1))
     source.state.sessions[ALICE].settle(3)
     source.state.touch_session(ALICE)
     migrate(source, destination, [1])
     session = destination.state.sessions[ALICE]
     assert (session.settled_below, session.outcomes.keys()) == (3, {3})
-    assert applied(destination, transact(2, pay(1, 11, 1))).refused == [(2, Refusal.SESSION_EXPIRED)]
+    assert apply_single_entry(destination, transact(2, pay(1, 11, 1))).refused == [
+        (2, Refusal.SESSION_EXPIRED)
+    ]
 
 
 def test_a_transaction_settled_at_the_old_owner_does_not_run_at_the_new_owner() -> None:
     """A duplicate that was first sent to the new owner arrives late (simulator seed 1000)."""
     source, destination = source_and_destination()
-    run(source, 0, pay(1, 2, 30))
+    run_transaction(source, 0, pay(1, 2, 30))
     apply(source, transact(1, pay(3, 2, 1), below=1))
     migrate(source, destination, [1])
     assert destination.state.sessions[ALICE].opened
-    late_result = applied(destination, transact(0, pay(1, 11, 30)))
+    late_result = apply_single_entry(destination, transact(0, pay(1, 11, 30)))
     assert (late_result.outcomes, late_result.refused) == ([], [(0, Refusal.SESSION_EXPIRED)])
 
 
 def test_settled_below_follows_migrations_but_evicts_no_session(monkeypatch: pytest.MonkeyPatch) -> None:
-    first, second, third = machine_of(1), machine_of(2, sessions=(BOB,)), machine_of(3)
-    run(first, 0, pay(1, 2, 30))
+    first, second, third = make_machine(1), make_machine(2, sessions=(BOB,)), make_machine(3)
+    run_transaction(first, 0, pay(1, 2, 30))
     apply(first, transact(1, pay(3, 2, 1), below=1))
     full_destination = copy_of(second)
     migrate(copy_of(first), second, [1])
@@ -406,7 +410,7 @@ def test_settled_below_follows_migrations_but_evicts_no_session(monkeypatch: pyt
 
 
 def test_only_sessions_used_since_the_given_slot_are_sent() -> None:
-    source = machine_of(1, sessions=(ALICE, BOB))
+    source = make_machine(1, sessions=(ALICE, BOB))
     for session in (ALICE, BOB):
         apply(source, transact(0, pay(3, 2, 1), session=session))
         apply(source, transact(1, pay(3, 2, 1), session=session, below=1))
@@ -421,17 +425,17 @@ def test_only_sessions_used_since_the_given_slot_are_sent() -> None:
 
 def test_an_outcome_known_at_the_destination_is_never_replaced() -> None:
     source, destination = source_and_destination()
-    run(source, 0, pay(1, 2, 1))
-    destination_outcome = run(destination, 0, pay(11, 12, 1))
+    run_transaction(source, 0, pay(1, 2, 1))
+    destination_outcome = run_transaction(destination, 0, pay(11, 12, 1))
     migrate(source, destination, [1])
     assert destination.state.sessions[ALICE].outcomes[0] == destination_outcome
 
 
 def test_outcomes_are_installed_in_chunks_before_the_accounts() -> None:
-    source = machine_of(1)
-    destination = machine_of(2, sessions=())
+    source = make_machine(1)
+    destination = make_machine(2, sessions=())
     for number in range(20):
-        run(source, number, pay(1, 2, 1))
+        run_transaction(source, number, pay(1, 2, 1))
     apply(source, prepare_entry([1]))
     chunks = sessions_to_send(source.state, 1, bytes_max=300)
     assert len(chunks) > 3
@@ -447,16 +451,16 @@ def test_abort_is_refused_if_the_payer_is_migrating_or_has_migrated() -> None:
     source, destination = source_and_destination()
     apply(source, prepare_entry([1]))
     abort = Abort(ALICE, 0, Status.LOCK_TIMEOUT, payer=1)
-    assert applied(source, abort).refused == [(0, Refusal.MIGRATING)]
+    assert apply_single_entry(source, abort).refused == [(0, Refusal.MIGRATING)]
     apply(destination, MoveReserve(1, 1, 1), install_entry(source))
     apply(source, MoveFlip(1))
-    assert applied(source, abort).refused == [(0, Refusal.WRONG_OWNER)]
-    assert applied(source, Abort(ALICE, 0, Status.LOCK_TIMEOUT, payer=2)).outcomes[0].payer == 2
+    assert apply_single_entry(source, abort).refused == [(0, Refusal.WRONG_OWNER)]
+    assert apply_single_entry(source, Abort(ALICE, 0, Status.LOCK_TIMEOUT, payer=2)).outcomes[0].payer == 2
 
 
 def test_the_outcome_of_a_cross_cluster_transaction_migrates_too() -> None:
     source, destination = source_and_destination()
-    apply(source, cross(0, pay(1, 21, 30)))
+    apply(source, cross_prepare_entry(0, pay(1, 21, 30)))
     apply(source, Decide([DecideRow(ALICE, 0, Status.COMMITTED, (1, 70, 1, 130))]))
     migrate(source, destination, [1])
     assert destination.state.sessions[ALICE].outcomes[0].status == Status.COMMITTED
@@ -476,11 +480,13 @@ def test_a_migrating_payer_causes_a_refusal_even_if_the_payee_is_unknown(legs: t
     """An abort stored now would not migrate with its payer, so the new owner would add a second outcome."""
     source, _ = source_and_destination()
     apply(source, prepare_entry([1]))
-    assert applied(source, transact(0, legs)).refused == [(0, Refusal.MIGRATING)]
+    assert apply_single_entry(source, transact(0, legs)).refused == [(0, Refusal.MIGRATING)]
     homes = (1, 2, 1) if legs[0] == 1 else (1, 1, 2)
     legs_with_account_12 = (*legs[:2], 12, 0, *legs[2:]) if legs[0] == 1 else (*legs, 12, 0)
-    cross_entry = cross(1, legs_with_account_12, homes=homes)  # homes: the cluster of each leg's account
-    assert applied(source, cross_entry).refused == [(1, Refusal.MIGRATING)]
+    cross_entry = cross_prepare_entry(
+        1, legs_with_account_12, homes=homes
+    )  # homes: the cluster of each leg's account
+    assert apply_single_entry(source, cross_entry).refused == [(1, Refusal.MIGRATING)]
     assert not source.state.sessions[ALICE].outcomes
 
 
@@ -499,11 +505,11 @@ def test_a_participant_votes_moved_during_a_migration_and_then_names_the_new_own
 
 def test_an_attempt_is_rolled_back_after_a_moved_vote_and_the_retry_commits() -> None:
     """Account 1 pays 11 and 21. The coordinator does not know that 11 has moved from cluster 2 to 3."""
-    coordinator, old_owner, new_owner = machine_of(1), machine_of(2), machine_of(3)
+    coordinator, old_owner, new_owner = make_machine(1), make_machine(2), make_machine(3)
     migrate(old_owner, new_owner, [11])
     tx = TxId(ALICE, 0)
     legs = (1, -30, 11, 10, 21, 20)
-    first_try = cross(0, legs)
+    first_try = cross_prepare_entry(0, legs)
     apply(coordinator, first_try)
     row_by_cluster = prepare_rows_by_participant(ALICE, first_try.items[0], 2, 1)
     (old_reply,) = apply(old_owner, PartPrepare(1, 0, [row_by_cluster[2]]))
@@ -516,8 +522,10 @@ def test_an_attempt_is_rolled_back_after_a_moved_vote_and_the_retry_commits() ->
     assert coordinator.state.accounts[1].balance == BALANCE
     assert not coordinator.state.sessions[ALICE].outcomes, "nothing is stored"
 
-    retry = cross(0, legs, homes=(1, 3, 3))
-    assert applied(coordinator, retry).refused == [(0, Refusal.MIGRATING)], "the abort is not finished"
+    retry = cross_prepare_entry(0, legs, homes=(1, 3, 3))
+    assert apply_single_entry(coordinator, retry).refused == [(0, Refusal.MIGRATING)], (
+        "the abort is not finished"
+    )
     abort_row = DecisionRow(ALICE, 0, attempt_slot=2, commit=False)
     apply(new_owner, PartDecide(1, 0, [abort_row]))
     apply(old_owner, PartDecide(1, 0, [abort_row]))
@@ -540,7 +548,7 @@ def test_an_attempt_is_rolled_back_after_a_moved_vote_and_the_retry_commits() ->
 
 
 def test_a_decided_attempt_is_forgotten_once_finished_below_passes_its_slot() -> None:
-    machine = machine_of(2)
+    machine = make_machine(2)
     legs = (11, 10)
     for attempt_slot in (5, 9):
         apply(machine, PartPrepare(1, 0, [PrepareRow(ALICE, 0, attempt_slot, 5, legs)]))
@@ -553,7 +561,7 @@ def test_a_decided_attempt_is_forgotten_once_finished_below_passes_its_slot() ->
 
 def test_attempt_slots_of_different_coordinators_are_not_compared() -> None:
     """Cluster 1 aborted its attempt in slot 120. The payer then moved to cluster 2, whose log is shorter."""
-    machine = machine_of(3)
+    machine = make_machine(3)
     first_row = PrepareRow(ALICE, 0, 120, 5, (21, 10))
     apply(machine, PartPrepare(1, 0, [first_row]))
     apply(machine, PartDecide(1, 0, [DecisionRow(ALICE, 0, 120, False)]))
@@ -588,11 +596,11 @@ def audited_balances(machines: Iterable[Machine]) -> list[tuple[int, int]]:
 
 
 def test_the_audited_total_is_constant_at_every_step_of_a_migration() -> None:
-    machines = [machine_of(cluster) for cluster in (1, 2, 3)]
+    machines = [make_machine(cluster) for cluster in (1, 2, 3)]
     source, destination, _ = machines
     bank_total = 30 * BALANCE
     expected_balances = [(1, BALANCE - 30), (2, BALANCE + 30), *[(a, BALANCE) for a in range(3, 31)]]
-    run(source, 0, pay(1, 2, 30))
+    run_transaction(source, 0, pay(1, 2, 30))
     apply(source, prepare_entry([1, 2]))
     steps: list[tuple[Machine, Entry]] = [
         (destination, MoveReserve(1, 1, 1)),
@@ -623,8 +631,8 @@ def test_an_audit_that_spans_the_flip_counts_the_batch_once(steps_applied: int) 
 
 
 def test_an_account_in_a_prepared_transaction_is_left_out_of_the_batch() -> None:
-    source = machine_of(1)
-    (_, prepare_result) = apply(source, cross(0, pay(1, 11, 5)))
+    source = make_machine(1)
+    (_, prepare_result) = apply(source, cross_prepare_entry(0, pay(1, 11, 5)))
     assert isinstance(prepare_result, CrossPrepared)
     (batch,) = apply(source, prepare_entry([1]))
     assert isinstance(batch, BatchStarted) and batch.answer.taken == ()
@@ -632,8 +640,8 @@ def test_an_account_in_a_prepared_transaction_is_left_out_of_the_batch() -> None
 
 def test_a_transaction_with_malformed_homes_is_invalid_rather_than_moved() -> None:
     """The item has two legs, but ``homes`` names the cluster of only one."""
-    machine = machine_of(1)
+    machine = make_machine(1)
     item = CrossItem(number=0, age_us=5, legs=pay(1, 11, 5), homes=(1,), conditions=())
-    entry = cross(0, pay(1, 11, 5))
+    entry = cross_prepare_entry(0, pay(1, 11, 5))
     (answer, _, _) = apply(machine, type(entry)(ALICE, 0, [item]))
     assert isinstance(answer, Applied) and answer.outcomes[0].status == Status.INVALID

@@ -34,17 +34,27 @@ from consensus.protocol.messages.migration import MovedAccount
 from consensus.protocol.messages.rows import TABLES, Row, decode_rows, encode_rows
 from consensus.protocol.messages.txn import DecisionRow, PrepareRow, TxRow
 from consensus.protocol.types import Ballot
-from tests.core.bank.batches import ALICE, BALLOT, BOB, apply, cross, machine_of, pay, rows_of, transact
+from tests.core.bank.batches import (
+    ALICE,
+    BALLOT,
+    BOB,
+    apply,
+    cross_prepare_entry,
+    make_machine,
+    pay,
+    rows_of,
+    transact,
+)
 
 ALL_TABLES = {*TABLES}
 
 
 def populated_machine() -> Machine:
     """A machine whose state has a row in every table."""
-    machine = machine_of()
+    machine = make_machine()
     apply(machine, NewView(BALLOT, 0, [ViewSlot(1, BALLOT, 9)], 0), Audit(3))
     apply(machine, transact(0, pay(1, 2, 5)), transact(0, pay(3, 4, 500), session=BOB))
-    apply(machine, cross(1, pay(5, 15, 5)), cross(2, pay(6, 16, 5)))
+    apply(machine, cross_prepare_entry(1, pay(5, 15, 5)), cross_prepare_entry(2, pay(6, 16, 5)))
     apply(machine, Decide([DecideRow(ALICE, 2, Status.COMMITTED)]))
     apply(machine, PartPrepare(2, 4, [PrepareRow(BOB, 7, 9, 1, (7, 5, 8, 0))]))
     apply(machine, PartDecide(3, 2, [DecisionRow(BOB, 8, 6, False)]))
@@ -173,7 +183,7 @@ def apply_mixed_workload(machine: Machine, round_number: int) -> None:
     """Apply a few slots. Over successive rounds, they add, change and delete rows in many tables."""
     base = 10 * round_number  # keeps the transaction numbers and attempt slots of the rounds apart
     apply(machine, transact(base, pay(1 + round_number % 10, 1 + (round_number + 1) % 10, 1)))
-    apply(machine, cross(base + 1, pay(9, 15, 1)))
+    apply(machine, cross_prepare_entry(base + 1, pay(9, 15, 1)))
     apply(machine, PartPrepare(2, base, [PrepareRow(BOB, base, base + 1, 1, (10, 1))]))
     if round_number % 2:  # odd rounds commit both prepared transactions, and even rounds abort them
         apply(machine, Decide([DecideRow(ALICE, base + 1, Status.COMMITTED)]))
@@ -272,7 +282,7 @@ def test_an_incremental_capture_holds_only_what_changed() -> None:
 
 
 def test_views_dropped_from_the_history_are_deleted_from_the_checkpoint() -> None:
-    machine = machine_of()
+    machine = make_machine()
     checkpoints = [rows_of(machine.state)]
     for view_count in (998, 5, 4, 2_500, 3):  # the state keeps the last 1,000 views
         for _ in range(view_count):

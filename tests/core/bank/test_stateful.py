@@ -47,7 +47,7 @@ from consensus.protocol.messages.entries import (
 from consensus.protocol.messages.rows import decode_rows, encode_rows
 from consensus.protocol.messages.txn import MOVED, DecisionRow, PrepareRow, TxRow
 from consensus.protocol.types import ClusterId, SessionId, Slot, TxId
-from tests.core.bank.batches import ALICE, BOB, apply_to_both, replicated, rows_of
+from tests.core.bank.batches import ALICE, BOB, apply_to_both, make_replicated_clusters, rows_of
 from tests.core.bank.naive import NaiveBank
 
 ACCOUNTS_PER_CLUSTER = 3
@@ -100,7 +100,7 @@ class TwoClusters(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.replicas = replicated(ACCOUNTS_PER_CLUSTER, INITIAL_BALANCE)
+        self.replicas = make_replicated_clusters(ACCOUNTS_PER_CLUSTER, INITIAL_BALANCE)
         self.models: dict[ClusterId, NaiveBank] = {}
         self.first_outcomes: dict[tuple[ClusterId, TxId], Outcome] = {}
         self.sent_prepares: list[tuple[ClusterId, ClusterId, PrepareRow]] = []
@@ -184,7 +184,7 @@ class TwoClusters(RuleBasedStateMachine):
             # The other cluster coordinates an attempt with the same id, which is prepared here.
             refusal = Refusal.MIGRATING
         elif not has_outcome and not is_repeat:
-            refusal = model.may_run(tx)
+            refusal = model.refusal_reason(tx)
             if refusal is None and tx in self.replicas[coordinator][0].state.cross.unfinished:
                 # An earlier attempt was rolled back, and the participant has not acknowledged that yet.
                 refusal = Refusal.MIGRATING
@@ -195,7 +195,7 @@ class TwoClusters(RuleBasedStateMachine):
             assert bool(answer.numbers) == has_outcome and bool(prepare_result.prepared) == is_repeat
             assert [reason for _, reason in answer.refused] == ([] if refusal is None else [refusal])
             return
-        is_malformed = model._shape(legs) is not None
+        is_malformed = model.malformed_status(legs) is not None
         own_legs = [leg for leg in legs if home_cluster(leg[0]) == coordinator]
         own_conditions = [condition for condition in conditions if home_cluster(condition[0]) == coordinator]
         # The model returns "locked", 0 if the transaction is prepared, or the reason to abort.
@@ -326,7 +326,9 @@ class TwoClusters(RuleBasedStateMachine):
             assert state.digest() == second_replica.state.digest()
             assert {a.id: a.balance for a in state.accounts.values()} == model.balance
             assert {a.id: a.version for a in state.accounts.values()} == model.version
-            assert state.cross.locks == model.holder and set(state.cross.undo) == set(model.holder)
+            assert state.cross.locks == model.lock_holders and set(state.cross.undo) == set(
+                model.lock_holders
+            )
             assert min(model.balance.values()) >= 0
             status_by_tx = {
                 TxId(session, number): outcome.status

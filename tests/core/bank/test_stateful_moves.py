@@ -53,7 +53,7 @@ from consensus.protocol.messages.entries import (
 )
 from consensus.protocol.messages.migration import Step
 from consensus.protocol.types import ClusterId, Slot
-from tests.core.bank.batches import ALICE, apply_to_both, replicated, rows_of
+from tests.core.bank.batches import ALICE, apply_to_both, make_replicated_clusters, rows_of
 
 ACCOUNTS_PER_CLUSTER = 3
 ACCOUNT_COUNT = 2 * ACCOUNTS_PER_CLUSTER
@@ -76,7 +76,7 @@ class MovingAccounts(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.replicas = replicated(ACCOUNTS_PER_CLUSTER, INITIAL_BALANCE)
+        self.replicas = make_replicated_clusters(ACCOUNTS_PER_CLUSTER, INITIAL_BALANCE)
         self.expected_balances = dict.fromkeys(range(1, ACCOUNT_COUNT + 1), INITIAL_BALANCE)
         self.known_owners = {account: {initial_owner(account)} for account in self.expected_balances}
         """The clusters that have ever owned each account. The client may send requests to any of them."""

@@ -34,14 +34,14 @@ from tests.core.bank.batches import (
     ALICE,
     BALLOT,
     BOB,
-    applied,
     apply,
+    apply_single_entry,
     balances,
     copy_of,
-    cross,
-    machine_of,
+    cross_prepare_entry,
+    make_machine,
     pay,
-    run,
+    run_transaction,
     transact,
     versions,
 )
@@ -94,8 +94,8 @@ def decide(
 
 
 def test_prepare_applies_the_deltas_and_locks_the_accounts() -> None:
-    machine = machine_of()
-    answer, prepared = apply(machine, cross(0, (1, -30, 2, 10, 11, 20)))
+    machine = make_machine()
+    answer, prepared = apply(machine, cross_prepare_entry(0, (1, -30, 2, 10, 11, 20)))
     assert answer == Applied(ALICE, [], [], [], False)
     assert prepared == CrossPrepared([TX], [])
     cross_state = machine.state.cross
@@ -109,9 +109,9 @@ def test_prepare_applies_the_deltas_and_locks_the_accounts() -> None:
 
 
 def test_repeated_prepare_has_no_effect() -> None:
-    machine = machine_of()
-    apply(machine, cross(0, pay(1, 11, 30)))
-    answer, prepared = apply(machine, cross(0, pay(1, 11, 30)))
+    machine = make_machine()
+    apply(machine, cross_prepare_entry(0, pay(1, 11, 30)))
+    answer, prepared = apply(machine, cross_prepare_entry(0, pay(1, 11, 30)))
     assert answer == Applied(ALICE, [], [], [], False) and prepared == CrossPrepared([TX], [])
     assert balances(machine)[0] == 70 and machine.state.cross.prepared[TX].attempt_slot == 2
 
@@ -129,8 +129,8 @@ def test_repeated_prepare_has_no_effect() -> None:
 def test_transaction_that_cannot_commit_is_aborted_at_prepare(
     status: Status, legs: tuple[int, ...], conditions: tuple[int, ...]
 ) -> None:
-    machine = machine_of()
-    answer, prepared, decided = apply(machine, cross(0, legs, conditions, homes=(1, 2)))
+    machine = make_machine()
+    answer, prepared, decided = apply(machine, cross_prepare_entry(0, legs, conditions, homes=(1, 2)))
     assert isinstance(answer, Applied) and answer.numbers == [0]
     outcome = answer.outcomes[0]
     assert outcome.status == status and machine.state.sessions[ALICE].outcomes == {0: outcome}
@@ -140,7 +140,7 @@ def test_transaction_that_cannot_commit_is_aborted_at_prepare(
     assert balances(machine) == [100] * 10 and not machine.state.cross.locks
     if status in (Status.INSUFFICIENT_FUNDS, Status.CONDITION_FAILED):
         assert outcome.legs == (0, 100, -1, -1), "version and balance are -1 for the remote account"
-    assert applied(machine, cross(0, pay(1, 11, 1))).outcomes == [outcome]
+    assert apply_single_entry(machine, cross_prepare_entry(0, pay(1, 11, 1))).outcomes == [outcome]
 
 
 def test_conditions_go_to_the_cluster_of_their_account() -> None:
@@ -153,13 +153,16 @@ def test_conditions_go_to_the_cluster_of_their_account() -> None:
     rows = prepare_rows_by_participant(ALICE, item, 7, own=1)
     assert list(rows) == [2, 3]
     assert rows[2] == PrepareRow(ALICE, 4, 7, 9, (11, 10), (11, 1, 5))
-    assert run(machine_of(), 0, pay(1, 2, 1), (2, Condition.VERSION_EQUALS, 0)).status == Status.COMMITTED
+    assert (
+        run_transaction(make_machine(), 0, pay(1, 2, 1), (2, Condition.VERSION_EQUALS, 0)).status
+        == Status.COMMITTED
+    )
 
 
 def test_prepare_of_a_locked_account_has_no_effect() -> None:
-    machine = machine_of()
-    apply(machine, cross(0, pay(1, 11, 30)))
-    entry = cross(1, (2, -5, 1, 1, 11, 4))
+    machine = make_machine()
+    apply(machine, cross_prepare_entry(0, pay(1, 11, 30)))
+    entry = cross_prepare_entry(1, (2, -5, 1, 1, 11, 4))
     answer, prepared = apply(machine, entry)
     assert answer == Applied(ALICE, [], [], [], False)
     assert prepared == CrossPrepared([], [(ALICE, entry.items[0])])
@@ -167,24 +170,24 @@ def test_prepare_of_a_locked_account_has_no_effect() -> None:
 
 
 def test_prepare_whose_payer_has_moved_away_is_refused_and_aborted_at_the_participants() -> None:
-    machine = machine_of()
-    answer, prepared, decided = apply(machine, cross(0, pay(11, 1, 5), homes=(1, 2)))
+    machine = make_machine()
+    answer, prepared, decided = apply(machine, cross_prepare_entry(0, pay(11, 1, 5), homes=(1, 2)))
     assert answer == Applied(ALICE, [], [], [(0, Refusal.WRONG_OWNER)], False)
     assert prepared == CrossPrepared([], []) and not machine.state.sessions[ALICE].outcomes
     unfinished = Unfinished(machine.state.slot, False, (2,))
     assert decided == Decided([(TxId(ALICE, 0), unfinished)], [])
     assert machine.state.cross.unfinished == {TxId(ALICE, 0): unfinished}
-    retry_answer = applied(machine, cross(0, pay(11, 1, 5), homes=(1, 2)))
+    retry_answer = apply_single_entry(machine, cross_prepare_entry(0, pay(11, 1, 5), homes=(1, 2)))
     assert retry_answer.refused == [(0, Refusal.MIGRATING)], "the abort is not acknowledged yet"
 
 
 def test_a_prepare_of_a_settled_number_or_unknown_session_is_refused() -> None:
-    machine = machine_of()
+    machine = make_machine()
     apply(machine, Transact(ALICE, 4, []))  # declares the transaction numbers below 4 settled
-    settled_answer = applied(machine, cross(3, pay(1, 11, 5)))
+    settled_answer = apply_single_entry(machine, cross_prepare_entry(3, pay(1, 11, 5)))
     assert settled_answer.refused == [(3, Refusal.SESSION_EXPIRED)]
     apply(machine, EvictSessions([ALICE]))
-    evicted_answer = applied(machine, cross(9, pay(1, 11, 5)))
+    evicted_answer = apply_single_entry(machine, cross_prepare_entry(9, pay(1, 11, 5)))
     assert evicted_answer.refused == [(9, Refusal.SESSION_EXPIRED)]
     assert balances(machine)[0] == 100
 
@@ -193,8 +196,8 @@ def test_a_prepare_of_a_settled_number_or_unknown_session_is_refused() -> None:
 
 
 def test_commit_increments_versions_and_stores_the_decision() -> None:
-    machine = machine_of()
-    apply(machine, cross(0, (1, -30, 2, 0, 11, 30)))
+    machine = make_machine()
+    apply(machine, cross_prepare_entry(0, (1, -30, 2, 0, 11, 30)))
     row = DecideRow(ALICE, 0, Status.COMMITTED, (1, 70, 0, 100, 1, 130), (2, 4, 0, 1, 4))
     answer, decided = apply(machine, Decide([row]), ballot=Ballot(2, 2))
     outcome = Outcome(Status.COMMITTED, 3, 0, Ballot(2, 2), row.legs, row.parts, 1)
@@ -208,8 +211,8 @@ def test_commit_increments_versions_and_stores_the_decision() -> None:
 
 def test_abort_takes_back_exactly_its_deltas() -> None:
     """An abort subtracts its deltas from the current balance. It does not restore an old balance."""
-    machine = machine_of()
-    apply(machine, cross(0, (1, -30, 2, 10, 11, 20)))
+    machine = make_machine()
+    apply(machine, cross_prepare_entry(0, (1, -30, 2, 10, 11, 20)))
     machine.state.accounts[1].balance += 7
     answers, decided = decide(machine, Status.LOCK_CONFLICT)
     assert [answer.outcomes[0].status for answer in answers] == [Status.LOCK_CONFLICT]
@@ -218,8 +221,8 @@ def test_abort_takes_back_exactly_its_deltas() -> None:
 
 
 def test_only_the_first_decision_counts() -> None:
-    machine = machine_of()
-    apply(machine, cross(0, pay(1, 11, 30)))
+    machine = make_machine()
+    apply(machine, cross_prepare_entry(0, pay(1, 11, 30)))
     first_answers, _ = decide(machine)
     second_answers, decided = decide(machine, Status.PARTICIPANT_UNAVAILABLE)
     assert second_answers == [] and decided == Decided([], [])
@@ -228,14 +231,14 @@ def test_only_the_first_decision_counts() -> None:
 
 
 def test_a_decision_on_what_was_never_prepared_has_no_effect() -> None:
-    machine = machine_of()
+    machine = make_machine()
     answers, decided = decide(machine)
     assert answers == [] and decided == Decided([], []) and not machine.state.cross.unfinished
 
 
 def test_decision_takes_effect_after_its_session_is_evicted() -> None:
-    machine = machine_of()
-    apply(machine, cross(0, pay(1, 11, 30)))
+    machine = make_machine()
+    apply(machine, cross_prepare_entry(0, pay(1, 11, 30)))
     apply(machine, EvictSessions([ALICE]))
     (answer,), decided = decide(machine)
     assert decided.decided == [(TX, Unfinished(2, True, (2,)))]
@@ -244,8 +247,10 @@ def test_decision_takes_effect_after_its_session_is_evicted() -> None:
 
 
 def test_decisions_for_several_sessions_give_each_session_its_answer() -> None:
-    machine = machine_of()
-    apply(machine, cross(0, pay(1, 11, 30)), cross(0, pay(2, 12, 30), session=BOB))
+    machine = make_machine()
+    apply(
+        machine, cross_prepare_entry(0, pay(1, 11, 30)), cross_prepare_entry(0, pay(2, 12, 30), session=BOB)
+    )
     *answers, decided = apply(machine, Decide([DecideRow(BOB, 0, 0), DecideRow(ALICE, 0, 0)]))
     assert {answer.session for answer in answers if isinstance(answer, Applied)} == {ALICE, BOB}
     assert isinstance(decided, Decided) and decided.freed == [2, 1]
@@ -254,8 +259,8 @@ def test_decisions_for_several_sessions_give_each_session_its_answer() -> None:
 
 
 def test_finish_forgets_the_decision_but_not_the_outcome() -> None:
-    machine = machine_of()
-    apply(machine, cross(0, pay(1, 11, 30)))
+    machine = make_machine()
+    apply(machine, cross_prepare_entry(0, pay(1, 11, 30)))
     decide(machine)
     assert machine.state.cross.own_finished_below(9) == 2
     assert apply(machine, Finish([TxRow(ALICE, 0, 2), TxRow(BOB, 5, 1)])) == []
@@ -267,13 +272,15 @@ def test_finish_forgets_the_decision_but_not_the_outcome() -> None:
 def test_heap_of_open_transactions_stays_bounded_on_a_follower(monkeypatch: pytest.MonkeyPatch) -> None:
     """``own_finished_below`` prunes the heap of open transactions, but a follower never calls it."""
     monkeypatch.setattr("consensus.core.bank.twophase_state.HEAP_CLEANUP_SIZE_MIN", 8)
-    machine = machine_of()
-    apply(machine, cross(0, pay(1, 11, 5)))  # prepared in slot 2, and open until the end
-    apply(machine, cross(1, pay(3, 11, 5)))  # prepared in slot 3, decided, and not acknowledged until the end
+    machine = make_machine()
+    apply(machine, cross_prepare_entry(0, pay(1, 11, 5)))  # prepared in slot 2, and open until the end
+    apply(
+        machine, cross_prepare_entry(1, pay(3, 11, 5))
+    )  # prepared in slot 3, decided, and not acknowledged until the end
     decide(machine, number=1)
     largest_heap_size = 0
     for number in range(2, 60):
-        apply(machine, cross(number, pay(2, 11, 1)))
+        apply(machine, cross_prepare_entry(number, pay(2, 11, 1)))
         attempt_slot = machine.state.slot
         decide(machine, number=number)
         apply(machine, Finish([TxRow(ALICE, number, attempt_slot)]))
@@ -288,11 +295,11 @@ def test_heap_of_open_transactions_stays_bounded_on_a_follower(monkeypatch: pyte
 
 
 def test_finished_below_stays_at_the_oldest_open_transaction() -> None:
-    machine = machine_of()
+    machine = make_machine()
     finished_below = machine.state.cross.own_finished_below
     for number in range(3):
-        apply(machine, cross(number, pay(number + 1, 11, 5)))  # prepared in slots 2, 3, 4
-    apply(machine, cross(3, pay(4, 11, 500)))  # aborted at prepare, in slot 5
+        apply(machine, cross_prepare_entry(number, pay(number + 1, 11, 5)))  # prepared in slots 2, 3, 4
+    apply(machine, cross_prepare_entry(3, pay(4, 11, 500)))  # aborted at prepare, in slot 5
     assert finished_below(6) == 2
     decide(machine, number=1)
     decide(machine, number=0)
@@ -313,7 +320,7 @@ def test_finished_below_stays_at_the_oldest_open_transaction() -> None:
 
 
 def test_yes_vote_locks_the_accounts_and_reports_their_values_after_commit() -> None:
-    machine = machine_of(2)
+    machine = make_machine(2)
     yes_vote = get_vote(machine, part_entry((11, 20, 12, 0)))
     assert yes_vote == VoteRow(ALICE, 0, 5, Status.COMMITTED, 2, 0, BALLOT, (1, 120, 0, 100))
     assert machine.state.cross.locks == {11: TX, 12: TX} and machine.state.cross.undo == {11: 20, 12: 0}
@@ -323,7 +330,7 @@ def test_yes_vote_locks_the_accounts_and_reports_their_values_after_commit() -> 
 
 
 def test_repeated_prepare_gets_a_vote_for_the_highest_attempt_slot() -> None:
-    machine = machine_of(2)
+    machine = make_machine(2)
     first_vote = get_vote(machine, part_entry((11, 20), attempt_slot=5))
     assert get_vote(machine, part_entry((11, 20), attempt_slot=8)).attempt_slot == 8
     assert get_vote(machine, part_entry((11, 20), attempt_slot=6)).attempt_slot == 8, "never lowered"
@@ -342,7 +349,7 @@ def test_repeated_prepare_gets_a_vote_for_the_highest_attempt_slot() -> None:
     ],
 )
 def test_voting_no_stores_nothing(status: int, legs: tuple[int, ...], conditions: tuple[int, ...]) -> None:
-    machine = machine_of(2)
+    machine = make_machine(2)
     no_vote = get_vote(machine, part_entry(legs, conditions=conditions))
     assert no_vote.status == status
     assert balances(machine) == [100] * 10
@@ -351,7 +358,7 @@ def test_voting_no_stores_nothing(status: int, legs: tuple[int, ...], conditions
 
 
 def test_participant_prepare_of_a_locked_account_has_no_effect() -> None:
-    machine = machine_of(2)
+    machine = make_machine(2)
     get_vote(machine, part_entry((11, 20)))
     entry = part_entry((12, 5, 11, -5), number=1, attempt_slot=6)
     result = participant_prepare(machine, entry)
@@ -360,7 +367,7 @@ def test_participant_prepare_of_a_locked_account_has_no_effect() -> None:
 
 
 def test_each_row_of_a_participant_prepare_gets_a_separate_vote() -> None:
-    machine = machine_of(2)
+    machine = make_machine(2)
     rows = [PrepareRow(ALICE, n, 5, 9, legs) for n, legs in enumerate([(11, 5), (12, -500), (13, 5)])]
     votes = participant_prepare(machine, PartPrepare(1, 0, rows)).votes
     summaries = [(vote.number, vote.status, vote.index) for vote in votes]
@@ -369,7 +376,7 @@ def test_each_row_of_a_participant_prepare_gets_a_separate_vote() -> None:
 
 def test_later_attempt_with_different_legs_is_refused_until_the_first_is_aborted() -> None:
     """Account 12 has moved here between the attempts. Repeating the first yes vote would omit its leg."""
-    machine = machine_of(2)
+    machine = make_machine(2)
     yes_vote = get_vote(machine, part_entry((11, 20)))
     later_attempt = part_entry((11, 20, 12, -5), attempt_slot=99)
     assert get_vote(machine, later_attempt).status == MOVED
@@ -383,13 +390,13 @@ def test_later_attempt_with_different_legs_is_refused_until_the_first_is_aborted
 
 def test_tx_id_used_by_two_coordinators_is_prepared_only_for_the_first() -> None:
     """Two coordinators use one TxId for different transactions. A vote on one must not count for both."""
-    coordinator = machine_of(2)
-    apply(coordinator, cross(0, pay(11, 1, 30)))
+    coordinator = make_machine(2)
+    apply(coordinator, cross_prepare_entry(0, pay(11, 1, 30)))
     tx = coordinator.state.cross.prepared[TX]
     no_vote = get_vote(coordinator, part_entry((12, 50), attempt_slot=99))
     assert no_vote.status == MOVED
     assert coordinator.state.cross.prepared == {TX: tx} and tx.attempt_slot == 2
-    participant = machine_of(2)
+    participant = make_machine(2)
     yes_vote = get_vote(participant, part_entry((11, 20)))
     cluster_3_entry = PartPrepare(3, 0, [PrepareRow(ALICE, 0, 99, 9, (12, 50))])
     assert get_vote(participant, cluster_3_entry).status == MOVED
@@ -406,7 +413,7 @@ def test_tx_id_used_by_two_coordinators_is_prepared_only_for_the_first() -> None
 
 @pytest.mark.parametrize(("commit", "balance", "version"), [(True, 120, 1), (False, 100, 0)])
 def test_participant_applies_a_decision_only_once(commit: bool, balance: int, version: int) -> None:
-    machine = machine_of(2)
+    machine = make_machine(2)
     get_vote(machine, part_entry((11, 20, 12, 0)))
     first_result = participant_decide(machine, commit)
     assert first_result == PartDecided(1, [TxRow(ALICE, 0, 5)], [11, 12], [])
@@ -418,7 +425,7 @@ def test_participant_applies_a_decision_only_once(commit: bool, balance: int, ve
 
 
 def test_a_prepare_after_its_decision_is_ignored() -> None:
-    machine = machine_of(2)
+    machine = make_machine(2)
     participant_decide(machine, False)
     result = participant_prepare(machine, part_entry((11, 20)))
     assert result.votes == [] and result.locked == [] and balances(machine)[0] == 100
@@ -427,7 +434,7 @@ def test_a_prepare_after_its_decision_is_ignored() -> None:
 @pytest.mark.parametrize("commit", [True, False])
 def test_higher_attempt_slot_starts_a_new_attempt_only_after_an_abort(commit: bool) -> None:
     """A deposed leader may send a duplicate of the same prepare with a different attempt slot."""
-    machine = machine_of(2)
+    machine = make_machine(2)
     participant_prepare(machine, part_entry((11, 10)))
     participant_decide(machine, commit)
     participant_prepare(machine, part_entry((11, 10), attempt_slot=8))
@@ -435,7 +442,7 @@ def test_higher_attempt_slot_starts_a_new_attempt_only_after_an_abort(commit: bo
 
 
 def test_attempts_that_the_coordinator_has_finished_are_forgotten_and_never_prepared_again() -> None:
-    machine = machine_of(2)
+    machine = make_machine(2)
     for number, attempt_slot in enumerate((4, 6, 8)):
         get_vote(machine, part_entry((11 + number, 20), number=number, attempt_slot=attempt_slot))
         participant_decide(machine, True, number=number, attempt_slot=attempt_slot)
@@ -455,7 +462,7 @@ def test_attempts_that_the_coordinator_has_finished_are_forgotten_and_never_prep
 
 
 def test_finished_below_is_tracked_per_coordinator() -> None:
-    machine = machine_of(2)
+    machine = make_machine(2)
     apply(machine, PartDecide(3, 9, []))
     assert get_vote(machine, part_entry((11, 20), attempt_slot=5)).status == 0
     assert machine.state.cross.finished_below == {3: 9}
@@ -465,14 +472,14 @@ def test_finished_below_is_tracked_per_coordinator() -> None:
 
 
 def test_prepared_transaction_survives_a_state_transfer_at_coordinator_and_participant() -> None:
-    coordinator, participant = machine_of(1), machine_of(2)
-    apply(coordinator, cross(0, pay(1, 11, 30)))
+    coordinator, participant = make_machine(1), make_machine(2)
+    apply(coordinator, cross_prepare_entry(0, pay(1, 11, 30)))
     get_vote(participant, part_entry((11, 30)))
     coordinator_copy, participant_copy = copy_of(coordinator), copy_of(participant)
     assert coordinator_copy.state.cross.prepared[TX] == coordinator.state.cross.prepared[TX]
     for machine in (coordinator, coordinator_copy):
         decide(machine, Status.COORDINATOR_TIMEOUT)
-        assert applied(machine, transact(1, pay(1, 2, 100))).outcomes[0].status == Status.COMMITTED
+        assert apply_single_entry(machine, transact(1, pay(1, 2, 100))).outcomes[0].status == Status.COMMITTED
     for machine in (participant, participant_copy):
         participant_decide(machine, False)
     assert coordinator.state.digest() == coordinator_copy.state.digest()
@@ -480,7 +487,7 @@ def test_prepared_transaction_survives_a_state_transfer_at_coordinator_and_parti
 
 
 def test_a_cross_item_whose_homes_do_not_match_its_legs_is_invalid() -> None:
-    machine = machine_of()
+    machine = make_machine()
     entry = CrossPrepare(ALICE, 0, [CrossItem(0, 1, pay(1, 11, 5), (1,))])
-    assert applied(machine, entry).outcomes[0].status == Status.INVALID
+    assert apply_single_entry(machine, entry).outcomes[0].status == Status.INVALID
     assert balances(machine)[0] == 100

@@ -29,7 +29,7 @@ def test_learner_takes_part_in_nothing_until_it_is_rebuilt() -> None:
     tx_number = client.send(1)
     cluster.run(50)
     assert cluster.replica(3).acceptor.learner
-    assert tx_number not in client.done
+    assert tx_number not in client.status_by_number
     cluster.heal()
     cluster.run_until(lambda: not cluster.replica(3).acceptor.learner)
     cluster.run(50)
@@ -66,7 +66,7 @@ def test_heartbeats_from_before_the_disk_loss_do_not_set_the_catch_up_goal() -> 
     cluster.cut(1, 2)
     tx_number = client.send(1)
     cluster.run_due_events()
-    assert client.done[tx_number] == 0, "status 0: committed, with the votes of nodes 1 and 3"
+    assert client.status_by_number[tx_number] == 0, "status 0: committed, with the votes of nodes 1 and 3"
     cluster.lose_disk(3)
     cluster.heal()
     cluster.intercept = lambda flight: type(flight.message) in (LearnerQuery, LearnerReply)

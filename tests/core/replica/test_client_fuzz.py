@@ -15,7 +15,7 @@ from consensus.protocol.messages.entries import Item
 from consensus.protocol.messages.rows import decode_rows, encode_rows
 from tests.core.bank.batches import rows_of
 from tests.core.replica.leading import ALICE, BOB, LeaderHarness, pay
-from tests.test_codec import values_of
+from tests.test_codec import strategy_for
 
 TOTAL_BALANCE = 1_000
 """The money in the leader's cluster: ten accounts with 100 each."""
@@ -60,7 +60,7 @@ REQUEST: st.SearchStrategy[Any] = (
     | st.builds(Submit, st.just(ALICE), st.just(0), st.lists(ITEM, min_size=1, max_size=4))
     | st.builds(Read, st.lists(READ_ITEM, max_size=3))
     | st.builds(ResolveRequest, SESSION, INTEGER_LIST, INTEGER_LIST.map(tuple))
-    | st.one_of([values_of(kind) for kind in get_args(ClientRequest)])
+    | st.one_of([strategy_for(kind) for kind in get_args(ClientRequest)])
 )
 
 

@@ -22,7 +22,7 @@ from consensus.protocol.messages.txn import PrepareRow, TxPrepare, TxRow
 from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.types import ClusterId, NodeId, TxId
 from consensus.simulation.config import topology_of
-from tests.core.bank.batches import apply, cross, machine_of
+from tests.core.bank.batches import apply, cross_prepare_entry, make_machine
 
 TOPOLOGY = topology_of(nodes=3, accounts=10, balance=100, clusters=3)
 MessageT = TypeVar("MessageT", bound=Message)
@@ -36,7 +36,7 @@ class Party:
         self.ctx.now_us = 1_000_000
         self.ctx.trace_level = 1
         self.groups = Groups(self.ctx)
-        self.machine = machine or machine_of(cluster)
+        self.machine = machine or make_machine(cluster)
 
     def advance_clock_ms(self, ms: float) -> None:
         self.ctx.now_us += int(ms * 1000)
@@ -45,7 +45,7 @@ class Party:
         sends, self.ctx.out = self.ctx.out.sends, Outputs()
         return sends
 
-    def told(self, kind: type[MessageT]) -> list[tuple[tuple[NodeId, ...], MessageT]]:
+    def take_messages(self, kind: type[MessageT]) -> list[tuple[tuple[NodeId, ...], MessageT]]:
         """Remove and return all sent messages as (recipients, message). All must be of type ``kind``."""
         sends = self.take_sends()
         assert all(type(send.message) is kind and send.after == 0 for send in sends), sends
@@ -72,7 +72,7 @@ class CoordinatorHarness(Party):
 
     def begin(self, number: int, legs: tuple[int, ...]) -> CrossPrepare:
         """Start a transaction as if its prepare entry were proposed for the next slot. Returns the entry."""
-        entry = cross(number, legs)
+        entry = cross_prepare_entry(number, legs)
         for item in entry.items:
             self.coordinator.begin(entry.session, item, self.machine.state.slot + 1)
         return entry
@@ -98,7 +98,7 @@ class CoordinatorHarness(Party):
         self.coordinator.flush()
 
 
-class TakingPart(Party):
+class ParticipantHarness(Party):
     """The participant: node 4, the leader of cluster 2."""
 
     def __init__(self, machine: Machine | None = None) -> None:
@@ -109,12 +109,12 @@ class TakingPart(Party):
             self.ctx, self.groups, lambda: self.machine.state, self.waiting, self.queue
         )
 
-    def ask(self, message: TxPrepare) -> None:
+    def receive_prepare(self, message: TxPrepare) -> None:
         """Deliver a coordinator's prepare message, and send any immediate reply."""
         self.participant.on_prepare(message)
         self.participant.flush()
 
-    def slot(self) -> list[Entry]:
+    def apply_next_batch(self) -> list[Entry]:
         """Apply the next batch of queued entries, resume unblocked transactions, and return the entries."""
         entries, _ = self.queue.next_batch(self.ctx.now_us)
         freed_accounts: list[int] = []
@@ -130,11 +130,11 @@ class TakingPart(Party):
             elif isinstance(result, PartDecided):
                 self.participant.on_decided(result)
                 freed_accounts += result.freed
-        self.go_on(freed_accounts)
+        self.resume_waiters(freed_accounts)
         self.participant.flush()
         return entries
 
-    def go_on(self, freed_accounts: list[int]) -> None:
+    def resume_waiters(self, freed_accounts: list[int]) -> None:
         """Admit the waiting transactions that can run now that ``freed_accounts`` are released."""
         while (waiter := self.waiting.next_runnable(freed_accounts)) is not None:
             freed_accounts = [*freed_accounts, *waiter.accounts]

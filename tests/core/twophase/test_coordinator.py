@@ -23,7 +23,7 @@ from consensus.protocol.messages.txn import (
     VoteRow,
 )
 from consensus.protocol.types import Ballot, TxId
-from tests.core.bank.batches import ALICE, copy_of, cross, pay
+from tests.core.bank.batches import ALICE, copy_of, cross_prepare_entry, pay
 from tests.core.twophase.parties import CoordinatorHarness
 
 LEGS = (1, -30, 11, 10, 21, 20)
@@ -69,7 +69,7 @@ def test_prepares_are_sent_immediately_to_all_participants() -> None:
     leader = CoordinatorHarness()
     leader.begin(0, LEGS)
     leader.coordinator.flush()
-    assert leader.told(TxPrepare) == [
+    assert leader.take_messages(TxPrepare) == [
         ((4,), TxPrepare(1, 2, [PrepareRow(ALICE, 0, attempt_slot=2, age_us=5, legs=(11, 10))])),
         ((7,), TxPrepare(1, 2, [PrepareRow(ALICE, 0, attempt_slot=2, age_us=5, legs=(21, 20))])),
     ]
@@ -83,7 +83,7 @@ def test_unanswered_prepares_go_to_every_member_after_50_ms() -> None:
     leader.coordinator.on_votes(vote(2))
     for _ in range(3):
         leader.wait(50)
-        ((recipients, message),) = leader.told(TxPrepare)
+        ((recipients, message),) = leader.take_messages(TxPrepare)
         assert recipients == (7, 8, 9) and [row.legs for row in message.rows] == [(21, 20)]
     leader.wait(10)
     assert leader.take_sends() == []
@@ -95,7 +95,7 @@ def test_prepares_go_to_the_last_known_leader_of_each_cluster() -> None:
     leader.groups.note_leader(3, 5)
     leader.begin(0, LEGS)
     leader.coordinator.flush()
-    assert [recipients for recipients, _ in leader.told(TxPrepare)] == [(5,), (7,)], (
+    assert [recipients for recipients, _ in leader.take_messages(TxPrepare)] == [(5,), (7,)], (
         "node 5 is not in cluster 3"
     )
 
@@ -190,13 +190,16 @@ def test_participants_are_told_to_abort_if_the_coordinator_cannot_prepare() -> N
 def test_decision_is_resent_until_every_participant_acknowledges_it(status: int) -> None:
     leader = leader_after_decision(status)
     row = DecisionRow(ALICE, 0, 2, commit=not status)
-    assert leader.told(TxDecision) == [((4,), TxDecision(1, 2, [row])), ((7,), TxDecision(1, 2, [row]))]
+    assert leader.take_messages(TxDecision) == [
+        ((4,), TxDecision(1, 2, [row])),
+        ((7,), TxDecision(1, 2, [row])),
+    ]
     leader.coordinator.on_acks(ack(2))
     leader.coordinator.on_acks(ack(2))
     assert leader.finish_rows == []
     for _ in range(3):
         leader.wait(50)
-        assert leader.told(TxDecision) == [((7, 8, 9), TxDecision(1, 2, [row]))]
+        assert leader.take_messages(TxDecision) == [((7, 8, 9), TxDecision(1, 2, [row]))]
     leader.coordinator.on_acks(ack(3))
     assert leader.finish_rows == [TxRow(ALICE, 0, 2)] and not leader.coordinator.busy
     leader.coordinator.on_acks(ack(3))
@@ -211,7 +214,7 @@ def test_ack_for_an_earlier_attempt_does_not_count() -> None:
     leader.coordinator.on_acks(ack(3))
     leader.take_sends()
     leader.wait(50)
-    recipient_lists = [recipients for recipients, _ in leader.told(TxDecision)]
+    recipient_lists = [recipients for recipients, _ in leader.take_messages(TxDecision)]
     assert recipient_lists == [(4, 5, 6)] and leader.finish_rows == []
     leader.coordinator.on_acks(ack(2))
     assert leader.finish_rows == [TxRow(ALICE, 0, 2)]
@@ -225,11 +228,11 @@ def test_finished_below_rises_when_the_finish_entry_is_applied() -> None:
     leader.take_sends()
     leader.begin(1, pay(2, 12, 1))
     leader.coordinator.flush()
-    ((_, prepare_before_finish),) = leader.told(TxPrepare)
+    ((_, prepare_before_finish),) = leader.take_messages(TxPrepare)
     leader.apply(Finish(leader.finish_rows))
     leader.begin(2, pay(3, 13, 1))
     leader.coordinator.flush()
-    ((_, prepare_after_finish),) = leader.told(TxPrepare)
+    ((_, prepare_after_finish),) = leader.take_messages(TxPrepare)
     assert (prepare_before_finish.finished_below, prepare_after_finish.finished_below) == (2, 5)
 
 
@@ -237,7 +240,7 @@ def test_prepares_carry_the_latest_audit_number() -> None:
     leader = leader_awaiting_votes()
     leader.machine.state.audit = 6
     leader.wait(50)
-    assert {message.audit for _, message in leader.told(TxPrepare)} == {6}
+    assert {message.audit for _, message in leader.take_messages(TxPrepare)} == {6}
 
 
 def test_rows_beyond_the_limit_are_split_across_messages(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -246,7 +249,7 @@ def test_rows_beyond_the_limit_are_split_across_messages(monkeypatch: pytest.Mon
     for number in range(5):
         leader.begin(number, pay(number + 1, 11, 1))
     leader.coordinator.flush()
-    assert [[row.number for row in message.rows] for _, message in leader.told(TxPrepare)] == [
+    assert [[row.number for row in message.rows] for _, message in leader.take_messages(TxPrepare)] == [
         [0, 1],
         [2, 3],
         [4],
@@ -263,7 +266,7 @@ def test_new_leader_resends_prepares_with_a_fresh_deadline() -> None:
     new_leader.advance_clock_ms(10_000)
     new_leader.coordinator.adopt()
     new_leader.coordinator.flush()
-    prepares = new_leader.told(TxPrepare)
+    prepares = new_leader.take_messages(TxPrepare)
     assert [(to, message.rows[0].attempt_slot) for to, message in prepares] == [((4,), 2), ((7,), 2)]
     new_leader.wait(499)
     assert new_leader.decide_rows == []
@@ -277,7 +280,7 @@ def test_new_leader_resends_unacknowledged_decisions() -> None:
     new_leader = CoordinatorHarness(copy_of(old_leader.machine))
     new_leader.coordinator.adopt()
     new_leader.coordinator.flush()
-    decisions = new_leader.told(TxDecision)
+    decisions = new_leader.take_messages(TxDecision)
     assert [message.rows for _, message in decisions] == [[DecisionRow(ALICE, 0, 2, commit=True)]] * 2
     new_leader.coordinator.on_acks(ack(2))
     new_leader.coordinator.on_acks(ack(3))
@@ -286,10 +289,10 @@ def test_new_leader_resends_unacknowledged_decisions() -> None:
 
 def test_previous_leaders_prepare_entry_is_adopted_when_it_is_applied() -> None:
     leader = CoordinatorHarness()
-    leader.apply(cross(0, LEGS))
+    leader.apply(cross_prepare_entry(0, LEGS))
     assert leader.coordinator.is_open(TX)
     leader.coordinator.flush()
-    assert len(leader.told(TxPrepare)) == 2
+    assert len(leader.take_messages(TxPrepare)) == 2
 
 
 def test_losing_leadership_clears_all_coordinator_state() -> None:

@@ -26,8 +26,8 @@ from consensus.protocol.messages.txn import (
     TxVote,
 )
 from consensus.protocol.types import TxId
-from tests.core.bank.batches import ALICE, apply, balances, copy_of, cross, pay
-from tests.core.twophase.parties import TakingPart
+from tests.core.bank.batches import ALICE, apply, balances, copy_of, cross_prepare_entry, pay
+from tests.core.twophase.parties import ParticipantHarness
 
 YES = 0
 """The status of a yes vote."""
@@ -48,16 +48,18 @@ def decision(*numbers: int, commit: bool, attempt_slot: int = 5, finished_below:
     )
 
 
-def take_votes(leader: TakingPart) -> list[tuple[int, int]]:
+def take_votes(leader: ParticipantHarness) -> list[tuple[int, int]]:
     """(transaction number, status) of each vote sent since the sent messages were last collected."""
-    return [(vote.number, vote.status) for _, message in leader.told(TxVote) for vote in message.rows]
+    return [
+        (vote.number, vote.status) for _, message in leader.take_messages(TxVote) for vote in message.rows
+    ]
 
 
-def prepared_leader(*legs: int, number: int = 0, age: int = 100) -> TakingPart:
+def prepared_leader(*legs: int, number: int = 0, age: int = 100) -> ParticipantHarness:
     """A leader that has prepared one transaction and voted on it."""
-    leader = TakingPart()
-    leader.ask(prepare_message(prepare_row(number, *legs, age=age)))
-    leader.slot()
+    leader = ParticipantHarness()
+    leader.receive_prepare(prepare_message(prepare_row(number, *legs, age=age)))
+    leader.apply_next_batch()
     leader.take_sends()
     return leader
 
@@ -66,58 +68,58 @@ def prepared_leader(*legs: int, number: int = 0, age: int = 100) -> TakingPart:
 
 
 def test_a_yes_leaves_only_once_the_entry_is_applied() -> None:
-    leader = TakingPart()
-    leader.ask(prepare_message(prepare_row(0, 11, 20), finished_below=4))
+    leader = ParticipantHarness()
+    leader.receive_prepare(prepare_message(prepare_row(0, 11, 20), finished_below=4))
     assert leader.take_sends() == [] and leader.queue.queued == 1
-    assert leader.slot() == [PartPrepare(1, 4, [prepare_row(0, 11, 20)])]
-    ((receivers, message),) = leader.told(TxVote)
+    assert leader.apply_next_batch() == [PartPrepare(1, 4, [prepare_row(0, 11, 20)])]
+    ((receivers, message),) = leader.take_messages(TxVote)
     # In a yes vote, ``legs`` holds the account's version and balance after a commit.
     assert receivers == (1,) and message.participant == 2 and message.rows[0].legs == (1, 120)
     assert balances(leader.machine)[0] == 120
 
 
 def test_repeated_prepare_gets_the_same_vote_without_another_entry() -> None:
-    leader = TakingPart()
-    leader.ask(prepare_message(prepare_row(0, 11, 20)))
-    leader.ask(prepare_message(prepare_row(0, 11, 20)))
+    leader = ParticipantHarness()
+    leader.receive_prepare(prepare_message(prepare_row(0, 11, 20)))
+    leader.receive_prepare(prepare_message(prepare_row(0, 11, 20)))
     assert leader.queue.queued == 1, "a prepare that is already queued is not queued again"
-    leader.slot()
-    first_votes = leader.told(TxVote)
-    leader.ask(prepare_message(prepare_row(0, 11, 20)))
-    assert leader.told(TxVote) == first_votes and not leader.queue.pending
+    leader.apply_next_batch()
+    first_votes = leader.take_messages(TxVote)
+    leader.receive_prepare(prepare_message(prepare_row(0, 11, 20)))
+    assert leader.take_messages(TxVote) == first_votes and not leader.queue.pending
 
 
 def test_new_leader_repeats_the_same_vote() -> None:
-    leader = TakingPart()
-    leader.ask(prepare_message(prepare_row(0, 11, 20)))
-    leader.slot()
-    first_votes = leader.told(TxVote)
-    new_leader = TakingPart(copy_of(leader.machine))
-    new_leader.ask(prepare_message(prepare_row(0, 11, 20)))
-    assert new_leader.told(TxVote) == first_votes
+    leader = ParticipantHarness()
+    leader.receive_prepare(prepare_message(prepare_row(0, 11, 20)))
+    leader.apply_next_batch()
+    first_votes = leader.take_messages(TxVote)
+    new_leader = ParticipantHarness(copy_of(leader.machine))
+    new_leader.receive_prepare(prepare_message(prepare_row(0, 11, 20)))
+    assert new_leader.take_messages(TxVote) == first_votes
 
 
 def test_prepare_of_a_later_attempt_goes_through_the_log() -> None:
     leader = prepared_leader(11, 20)
-    leader.ask(prepare_message(prepare_row(0, 11, 20, attempt_slot=4)))
+    leader.receive_prepare(prepare_message(prepare_row(0, 11, 20, attempt_slot=4)))
     assert not leader.queue.pending and leader.take_sends() == [], (
         "the prepare of an earlier attempt is ignored"
     )
     for _ in range(2):
-        leader.ask(prepare_message(prepare_row(0, 11, 20, attempt_slot=9)))
+        leader.receive_prepare(prepare_message(prepare_row(0, 11, 20, attempt_slot=9)))
     assert leader.queue.queued == 1
-    leader.slot()
-    ((_, message),) = leader.told(TxVote)
+    leader.apply_next_batch()
+    ((_, message),) = leader.take_messages(TxVote)
     assert message.rows[0].attempt_slot == 9 and balances(leader.machine)[0] == 120
 
 
 def test_insufficient_funds_get_a_no_vote() -> None:
-    leader = TakingPart()
-    leader.ask(prepare_message(prepare_row(0, 11, -101), prepare_row(1, 12, -100)))
-    leader.slot()
+    leader = ParticipantHarness()
+    leader.receive_prepare(prepare_message(prepare_row(0, 11, -101), prepare_row(1, 12, -100)))
+    leader.apply_next_batch()
     assert take_votes(leader) == [(0, Status.INSUFFICIENT_FUNDS), (1, YES)]
     leader.wait(600)
-    assert [row.number for _, message in leader.told(TxResolve) for row in message.rows] == [1], (
+    assert [row.number for _, message in leader.take_messages(TxResolve) for row in message.rows] == [1], (
         "only the prepared transaction is in doubt"
     )
 
@@ -125,9 +127,9 @@ def test_insufficient_funds_get_a_no_vote() -> None:
 def test_prepares_below_the_mark_or_finished_are_ignored() -> None:
     leader = prepared_leader(11, 20)
     leader.participant.on_decision(decision(0, commit=True))
-    leader.slot()
+    leader.apply_next_batch()
     leader.take_sends()
-    leader.ask(
+    leader.receive_prepare(
         prepare_message(prepare_row(0, 11, 20), prepare_row(1, 12, 20, attempt_slot=3), finished_below=4)
     )
     assert not leader.queue.pending and leader.take_sends() == []
@@ -137,14 +139,16 @@ def test_transaction_prepared_for_another_coordinator_gets_a_moved_vote() -> Non
     """A MOVED vote makes the coordinator cancel the attempt, so that the client retries."""
     leader = prepared_leader(11, 20)
     for attempt_slot in (5, 9):
-        leader.ask(prepare_message(prepare_row(0, 12, 50, attempt_slot=attempt_slot), coordinator=3))
+        leader.receive_prepare(
+            prepare_message(prepare_row(0, 12, 50, attempt_slot=attempt_slot), coordinator=3)
+        )
         assert take_votes(leader) == [(0, MOVED)] and not leader.queue.pending
 
 
 def test_attempt_with_different_legs_than_the_prepared_one_gets_a_moved_vote() -> None:
     leader = prepared_leader(11, 20)
     for attempt_slot in (5, 9):
-        leader.ask(prepare_message(prepare_row(0, 11, 20, 12, -5, attempt_slot=attempt_slot)))
+        leader.receive_prepare(prepare_message(prepare_row(0, 11, 20, 12, -5, attempt_slot=attempt_slot)))
         assert take_votes(leader) == [(0, MOVED)] and not leader.queue.pending
 
 
@@ -153,49 +157,49 @@ def test_attempt_with_different_legs_than_the_prepared_one_gets_a_moved_vote() -
 
 def test_older_transaction_waits_for_a_younger_lock_holder() -> None:
     leader = prepared_leader(11, 20, age=100)
-    leader.ask(prepare_message(prepare_row(1, 11, 5, age=99)))
+    leader.receive_prepare(prepare_message(prepare_row(1, 11, 5, age=99)))
     assert leader.take_sends() == [] and not leader.queue.pending
     leader.participant.on_decision(decision(0, commit=False))
-    leader.slot()
+    leader.apply_next_batch()
     leader.take_sends()
     assert leader.queue.queued == 1, "the lock is free, so the waiting prepare is queued"
-    leader.slot()
+    leader.apply_next_batch()
     assert take_votes(leader) == [(1, YES)] and balances(leader.machine)[0] == 105
 
 
 @pytest.mark.parametrize(("age", "number"), [(101, 1), (100, 1)])
 def test_younger_transaction_is_refused(age: int, number: int) -> None:
     leader = prepared_leader(11, 20, age=100)
-    leader.ask(prepare_message(prepare_row(number, 11, 5, age=age)))
+    leader.receive_prepare(prepare_message(prepare_row(number, 11, 5, age=age)))
     assert take_votes(leader) == [(number, Status.LOCK_CONFLICT)] and not leader.waiting.waiters
 
 
 def test_transaction_id_breaks_ties_in_age() -> None:
     leader = prepared_leader(11, 20, number=7, age=100)
-    leader.ask(prepare_message(prepare_row(6, 11, 5, age=100)))
+    leader.receive_prepare(prepare_message(prepare_row(6, 11, 5, age=100)))
     assert leader.take_sends() == [] and TxId(ALICE, 6) in leader.waiting.waiters
-    leader.ask(prepare_message(prepare_row(8, 11, 5, age=100)))
+    leader.receive_prepare(prepare_message(prepare_row(8, 11, 5, age=100)))
     assert take_votes(leader) == [(8, Status.LOCK_CONFLICT)]
 
 
 def test_queued_prepares_and_waiters_count_as_lock_holders() -> None:
-    leader = TakingPart()
-    leader.ask(prepare_message(prepare_row(0, 11, 20, age=100)))
-    leader.ask(prepare_message(prepare_row(1, 11, 5, age=150)))
+    leader = ParticipantHarness()
+    leader.receive_prepare(prepare_message(prepare_row(0, 11, 20, age=100)))
+    leader.receive_prepare(prepare_message(prepare_row(1, 11, 5, age=150)))
     assert take_votes(leader) == [(1, Status.LOCK_CONFLICT)], "a queued prepare has claimed account 11"
-    leader.ask(prepare_message(prepare_row(2, 11, 5, 12, 5, age=50)))
-    leader.ask(prepare_message(prepare_row(3, 12, 5, age=70)))
+    leader.receive_prepare(prepare_message(prepare_row(2, 11, 5, 12, 5, age=50)))
+    leader.receive_prepare(prepare_message(prepare_row(3, 12, 5, age=70)))
     assert take_votes(leader) == [(3, Status.LOCK_CONFLICT)], (
         "account 12 is free, but an older transaction waits for it"
     )
-    leader.ask(prepare_message(prepare_row(4, 12, 5, age=20)))
+    leader.receive_prepare(prepare_message(prepare_row(4, 12, 5, age=20)))
     assert leader.take_sends() == [] and TxId(ALICE, 4) in leader.waiting.waiters
 
 
 def test_lock_timeout_gets_a_no_vote() -> None:
     leader = prepared_leader(11, 20, age=100)
-    leader.ask(prepare_message(prepare_row(1, 11, 5, age=99)))
-    leader.ask(prepare_message(prepare_row(1, 11, 5, age=99)))
+    leader.receive_prepare(prepare_message(prepare_row(1, 11, 5, age=99)))
+    leader.receive_prepare(prepare_message(prepare_row(1, 11, 5, age=99)))
     assert len(leader.waiting.waiters) == 1
     leader.wait(99)
     assert leader.take_sends() == []
@@ -205,10 +209,10 @@ def test_lock_timeout_gets_a_no_vote() -> None:
 
 def test_prepare_that_hits_a_lock_when_applied_goes_through_wait_die_again() -> None:
     """The previous leader's entry takes the locks after this leader has queued its own prepares."""
-    leader = TakingPart()
-    leader.ask(prepare_message(prepare_row(1, 11, 5, age=50), prepare_row(2, 12, 5, age=500)))
+    leader = ParticipantHarness()
+    leader.receive_prepare(prepare_message(prepare_row(1, 11, 5, age=50), prepare_row(2, 12, 5, age=500)))
     apply(leader.machine, PartPrepare(1, 0, [prepare_row(0, 11, 20, 12, 20, age=100)]))
-    leader.slot()
+    leader.apply_next_batch()
     assert take_votes(leader) == [(2, Status.LOCK_CONFLICT)], "the younger transaction is refused"
     assert list(leader.waiting.waiters) == [TxId(ALICE, 1)], "the older transaction waits"
     assert leader.waiting.claims == {}
@@ -224,61 +228,63 @@ def test_decision_is_acknowledged_only_after_it_is_applied(commit: bool, balance
         leader.participant.on_decision(decision(0, commit=commit, finished_below=3))
     leader.participant.flush()
     assert leader.take_sends() == [] and leader.queue.queued == 1
-    assert leader.slot() == [PartDecide(1, 3, [DecisionRow(ALICE, 0, 5, commit)])]
-    assert leader.told(TxAck) == [((1,), TxAck(2, [TxRow(ALICE, 0, 5)]))]
+    assert leader.apply_next_batch() == [PartDecide(1, 3, [DecisionRow(ALICE, 0, 5, commit)])]
+    assert leader.take_messages(TxAck) == [((1,), TxAck(2, [TxRow(ALICE, 0, 5)]))]
     assert balances(leader.machine)[0] == balance
 
 
 def test_repeated_decision_is_acknowledged_without_another_entry() -> None:
     leader = prepared_leader(11, 20)
     leader.participant.on_decision(decision(0, commit=True))
-    leader.slot()
+    leader.apply_next_batch()
     leader.take_sends()
     for _ in range(2):
         leader.participant.on_decision(decision(0, commit=True))
         leader.participant.flush()
-        assert leader.told(TxAck) == [((1,), TxAck(2, [TxRow(ALICE, 0, 5)]))]
+        assert leader.take_messages(TxAck) == [((1,), TxAck(2, [TxRow(ALICE, 0, 5)]))]
     leader.participant.on_decision(decision(8, commit=True, attempt_slot=2, finished_below=6))
     assert leader.queue.queued == 1, "finished_below=6 is not applied yet, so the decision must be logged"
-    leader.slot()
+    leader.apply_next_batch()
     leader.take_sends()
     leader.participant.on_decision(decision(8, commit=True, attempt_slot=2))
     leader.participant.flush()
-    assert len(leader.told(TxAck)) == 1 and not leader.queue.pending
+    assert len(leader.take_messages(TxAck)) == 1 and not leader.queue.pending
 
 
 def test_decision_that_arrives_before_its_prepare_cancels_the_prepare() -> None:
-    leader = TakingPart()
+    leader = ParticipantHarness()
     leader.participant.on_decision(decision(0, commit=False))
-    leader.ask(prepare_message(prepare_row(0, 11, 20)))
-    assert [type(entry) for entry in leader.slot()] == [PartDecide, PartPrepare], "decisions come first"
+    leader.receive_prepare(prepare_message(prepare_row(0, 11, 20)))
+    assert [type(entry) for entry in leader.apply_next_batch()] == [PartDecide, PartPrepare], (
+        "decisions come first"
+    )
     assert [type(send.message) for send in leader.take_sends()] == [TxAck]
-    leader.ask(prepare_message(prepare_row(0, 11, 20)))
+    leader.receive_prepare(prepare_message(prepare_row(0, 11, 20)))
     assert not leader.queue.pending and balances(leader.machine)[0] == 100
     assert leader.waiting.idle()
 
 
 def test_prepare_overtaken_by_its_decision_leaves_no_state_behind() -> None:
     """The prepare entry has no effect, because the decision is applied first."""
-    leader = TakingPart()
-    leader.ask(prepare_message(prepare_row(0, 11, 20)))
+    leader = ParticipantHarness()
+    leader.receive_prepare(prepare_message(prepare_row(0, 11, 20)))
     leader.participant.on_decision(decision(0, commit=False))
-    leader.slot()
+    leader.apply_next_batch()
     leader.take_sends()
     leader.participant.on_decision(decision(0, commit=False))
     leader.participant.flush()
-    assert len(leader.told(TxAck)) == 1 and not leader.queue.pending, (
+    assert len(leader.take_messages(TxAck)) == 1 and not leader.queue.pending, (
         "a finished transaction needs no new entry"
     )
 
 
 def test_decision_removes_a_waiter_and_unblocks_the_waiters_behind_it() -> None:
     leader = prepared_leader(11, 20, age=100)
-    leader.ask(prepare_message(prepare_row(1, 11, 5, 12, 5, age=50)))
-    leader.ask(prepare_message(prepare_row(2, 12, 5, age=20)))
+    leader.receive_prepare(prepare_message(prepare_row(1, 11, 5, 12, 5, age=50)))
+    leader.receive_prepare(prepare_message(prepare_row(2, 12, 5, age=20)))
     assert len(leader.waiting.waiters) == 2
-    leader.go_on(leader.participant.on_decision(decision(1, commit=False)))
-    leader.slot()
+    leader.resume_waiters(leader.participant.on_decision(decision(1, commit=False)))
+    leader.apply_next_batch()
     assert TxId(ALICE, 2) in leader.machine.state.cross.prepared, "account 12 was never locked"
     assert not leader.waiting.waiters
 
@@ -293,15 +299,15 @@ def test_in_doubt_it_asks_every_member_every_50_ms_after_500() -> None:
     assert leader.take_sends() == []
     leader.wait(1)
     expected_queries = [((1, 2, 3), TxResolve(2, [TxRow(ALICE, 0, 5)]))]
-    assert leader.told(TxResolve) == expected_queries
+    assert leader.take_messages(TxResolve) == expected_queries
     leader.wait(49)
     assert leader.take_sends() == []
     for delay_ms in (1, 50, 50):
         leader.wait(delay_ms)
-        assert leader.told(TxResolve) == expected_queries
+        assert leader.take_messages(TxResolve) == expected_queries
     assert leader.machine.state.cross.locks, "a timeout never releases the locks"
     leader.participant.on_decision(decision(0, commit=True))
-    leader.slot()
+    leader.apply_next_batch()
     leader.take_sends()
     leader.wait(600)
     assert leader.take_sends() == [] and not leader.participant.busy
@@ -311,27 +317,27 @@ def test_decision_from_another_coordinator_leaves_the_transaction_in_doubt() -> 
     """The payer's account moved from cluster 1 to cluster 3, and cluster 3's decision arrives first."""
     leader = prepared_leader(11, 20)
     leader.participant.on_decision(TxDecision(3, 0, [DecisionRow(ALICE, 0, 9, commit=False)]))
-    leader.slot()
+    leader.apply_next_batch()
     leader.take_sends()
     leader.wait(500)
-    assert leader.told(TxResolve) == [((1, 2, 3), TxResolve(2, [TxRow(ALICE, 0, 5)]))]
+    assert leader.take_messages(TxResolve) == [((1, 2, 3), TxResolve(2, [TxRow(ALICE, 0, 5)]))]
     leader.participant.on_decision(decision(0, commit=False))
-    leader.slot()
+    leader.apply_next_batch()
     assert not leader.machine.state.cross.locks and not leader.participant.busy
 
 
 def test_new_leader_asks_for_missing_decisions_after_50_ms() -> None:
-    new_leader = TakingPart(copy_of(prepared_leader(11, 20).machine))
+    new_leader = ParticipantHarness(copy_of(prepared_leader(11, 20).machine))
     new_leader.participant.adopt()
     new_leader.wait(49)
     assert new_leader.take_sends() == []
     new_leader.wait(1)
-    assert [receivers for receivers, _ in new_leader.told(TxResolve)] == [(1, 2, 3)]
+    assert [receivers for receivers, _ in new_leader.take_messages(TxResolve)] == [(1, 2, 3)]
 
 
 def test_transaction_that_this_cluster_coordinates_is_never_in_doubt() -> None:
-    leader = TakingPart()
-    apply(leader.machine, cross(0, pay(11, 1, 5)))
+    leader = ParticipantHarness()
+    apply(leader.machine, cross_prepare_entry(0, pay(11, 1, 5)))
     leader.participant.adopt()
     leader.wait(600)
     assert leader.take_sends() == [] and not leader.participant.busy
@@ -339,7 +345,7 @@ def test_transaction_that_this_cluster_coordinates_is_never_in_doubt() -> None:
 
 def test_losing_leadership_drops_all_pending_work() -> None:
     leader = prepared_leader(11, 20)
-    leader.ask(prepare_message(prepare_row(1, 12, 5)))
+    leader.receive_prepare(prepare_message(prepare_row(1, 12, 5)))
     leader.participant.on_decision(decision(0, commit=True))
     leader.participant.clear()
     leader.queue.clear()
@@ -348,8 +354,8 @@ def test_losing_leadership_drops_all_pending_work() -> None:
 
 
 def test_votes_carry_the_number_of_the_latest_audit() -> None:
-    leader = TakingPart()
+    leader = ParticipantHarness()
     leader.machine.state.audit = 6
-    leader.ask(prepare_message(prepare_row(0, 11, 20)))
-    leader.slot()
-    assert [message.audit for _, message in leader.told(TxVote)] == [6]
+    leader.receive_prepare(prepare_message(prepare_row(0, 11, 20)))
+    leader.apply_next_batch()
+    assert [message.audit for _, message in leader.take_messages(TxVote)] == [6]

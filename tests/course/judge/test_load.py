@@ -20,7 +20,7 @@ from consensus.cli.bench_engines import check
 from consensus.cli.command import UsageError
 from consensus.course.judge import load_check, program
 from consensus.course.judge.load_ledger import LoadLedger
-from tests.benchmark.test_command import parsed
+from tests.benchmark.test_command import parse_bench_arguments
 
 PROGRAMS = Path(__file__).parent / "programs"
 SMALL_RUN_OPTIONS = ("--accounts", "60", "--clients", "8", "--transactions", "300", "--warmup", "0")
@@ -55,7 +55,7 @@ def bench(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, t
 
 
 def parse_small_run(engine: str, *arguments: str) -> dict[str, Any]:
-    return parsed("--engine", engine, "--json", *SMALL_RUN_OPTIONS, *arguments)
+    return parse_bench_arguments("--engine", engine, "--json", *SMALL_RUN_OPTIONS, *arguments)
 
 
 def test_correct_program_is_measured_and_passes_the_checks(bench: Bench) -> None:
@@ -176,7 +176,7 @@ def test_program_that_fails_to_start_is_reported_with_its_stderr(bench: Bench) -
 def test_options_that_a_program_cannot_support_are_refused(
     arguments: tuple[str, ...], expected_text: str
 ) -> None:
-    options = parsed("--engine", f"command:{PROGRAMS / 'bank.py'}", *arguments)
+    options = parse_bench_arguments("--engine", f"command:{PROGRAMS / 'bank.py'}", *arguments)
     with pytest.raises(UsageError, match=f"^{expected_text}"):
         check(options, bench_options(options))
 

@@ -25,7 +25,7 @@ def genesis(account_count: int, balance: int = INITIAL_BALANCE) -> Event:
     )
 
 
-def serial(
+def random_correct_history(
     random: Random,
     operation_count: int,
     account_count: int,

@@ -34,7 +34,7 @@ from consensus.verification.checker.history import (
 )
 from consensus.verification.checker.judge import judge
 from consensus.verification.checker.linearizability import linearizable
-from tests.verification.checker.histories import genesis, serial, successful_op, to_history
+from tests.verification.checker.histories import genesis, random_correct_history, successful_op, to_history
 
 TRANSFER_LEGS = [(0, -5), (1, 5)]
 COMMITTED_TRANSFER = successful_op("t1", 10, 20, TRANSFER_LEGS, {0: (1, 95), 1: (1, 105)})
@@ -47,7 +47,9 @@ def anomaly_kinds(events: list[Event]) -> set[str]:
 @given(st.integers(0, 2**32), st.sampled_from([0.0, 0.1, 0.5]), st.integers(2, 6), st.integers(0, 200))
 @settings(deadline=None)
 def test_correct_executions_pass(seed: int, unknown_rate: float, account_count: int, spread_ns: int) -> None:
-    events = serial(Random(seed), 60, account_count, unknown_rate=unknown_rate, spread_ns=spread_ns)
+    events = random_correct_history(
+        Random(seed), 60, account_count, unknown_rate=unknown_rate, spread_ns=spread_ns
+    )
     assert judge(to_history(events)).anomalies == []
 
 
@@ -57,7 +59,7 @@ def test_both_checkers_agree_on_short_histories(
     seed: int, spread_ns: int, corrupt_one_event: bool, unknown_rate: float
 ) -> None:
     random = Random(seed)
-    events = serial(random, 8, 3, unknown_rate=unknown_rate, spread_ns=spread_ns)
+    events = random_correct_history(random, 8, 3, unknown_rate=unknown_rate, spread_ns=spread_ns)
     if corrupt_one_event:
         index = random.choice([index for index, event in enumerate(events) if event.op != "genesis"])
         event = events[index]
@@ -215,7 +217,7 @@ def test_smallest_cycle_gives_the_reason_for_each_of_its_two_edges() -> None:
 @pytest.mark.parametrize("operation_count", [3_000, pytest.param(10_000, marks=pytest.mark.deep)])
 def test_stale_read_is_found_in_a_long_history(operation_count: int) -> None:
     """Even the shorter history has more operations than Python's recursion limit."""
-    events = serial(Random(7), operation_count, 300, unknown_rate=0.001)
+    events = random_correct_history(Random(7), operation_count, 300, unknown_rate=0.001)
     assert anomaly_kinds(events) == set()
     end_ns = max(event.t_ns for event in events)
     first_commit = next(event for event in events if event.op == "transfer" and event.type == "ok")
