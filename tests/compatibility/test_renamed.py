@@ -38,6 +38,36 @@ def test_every_new_name_exists():
         assert importlib.util.find_spec(name) is not None, name
 
 
+@pytest.mark.long
+def test_every_former_member_is_an_alias_of_its_new_name():
+    assert renamed.MEMBERS
+    for module_name, new_by_old in renamed.MEMBERS.items():
+        module = importlib.import_module(module_name)
+        for old, new in new_by_old.items():
+            class_name, _, old_attribute = old.rpartition(".")
+            if not class_name:
+                new_module_name, _, new_name = new.rpartition(":")
+                new_module = importlib.import_module(new_module_name or module_name)
+                assert getattr(module, old) is getattr(new_module, new_name), old
+                continue
+            cls = getattr(module, class_name)
+            if hasattr(cls, new):
+                assert inspect.getattr_static(cls, old_attribute) is inspect.getattr_static(cls, new), old
+            else:
+                assert f"self.{new}" in inspect.getsource(module), old
+
+
+def test_former_name_of_an_instance_attribute_reads_and_writes_the_new_one():
+    class Counter:
+        def __init__(self) -> None:
+            self.count = 1
+
+    renamed._add_class_alias(Counter, "counted", "count")
+    counter = Counter()
+    counter.counted += 1
+    assert vars(counter) == {"count": 2}
+
+
 def test_missing_module_is_reported_under_the_new_package_name():
     with pytest.raises(ModuleNotFoundError, match=r"consensus\.benchmark\.never"):
         importlib.import_module("consensus.workload.never")
