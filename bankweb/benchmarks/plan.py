@@ -55,10 +55,9 @@ def _placeholders(load: BenchOptions) -> dict[str, str]:
         placeholders["duration"] = "until they end"
     if load.distribution != ZIPF:
         placeholders["skewness"] = "with zipf only"
-    if load.mix not in (
-        TRANSFERS,
-        CONFIGURABLE_WORKLOAD,
-    ):  # the other mixes have fixed shares of reads and writes
+    if load.mix not in (TRANSFERS, CONFIGURABLE_WORKLOAD):
+        # The other mixes have fixed shares of reads and writes. In place of a number, the two fields
+        # then say whose share applies: "of smallbank", for example.
         placeholders["read_only"] = placeholders["read_modify_write"] = f"of {load.mix}"
     return {**placeholders, "preset": NO_PRESET}
 

@@ -32,6 +32,7 @@ class RenameRecording(RequestBody):
 class Recording(Body):
     id: str
     name: Annotated[str, about("Chosen by a user, or else derived from the contents.")]
+    # A point in time (UTC microseconds): the position at which the player opens the recording.
     opens: Annotated[
         int, about("When playback starts: after all nodes have reported, shortly before any activity.")
     ]

@@ -66,7 +66,10 @@ class Processes(Generic[Row]):
         raise NotImplementedError
 
     def experiment(self, row: Row) -> Experiment | None:
-        """The experiment under which the run reserves the site's bank; None if it does not use that bank."""
+        """The run's reservation of the site's bank, which keeps other experiments out while it runs.
+
+        Returns None if the run does not use the site's bank.
+        """
         return None
 
     def log_entry(self, row: Row) -> tuple[str, dict[str, Any]]:

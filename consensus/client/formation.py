@@ -62,6 +62,7 @@ async def form(topology: Topology, secret: str) -> bool:
                 return False
         _require_all_replied(topology, replies)
         fingerprint = topology_hosts.fingerprint(topology)
+        # In a reply, "members" is the fingerprint of the topology that the node started with.
         mismatched_nodes = [node for node, reply in replies.items() if reply["members"] != fingerprint]
         if mismatched_nodes:
             raise FormationError(
@@ -93,13 +94,14 @@ def _added_clusters(topology: Topology, replies: dict[NodeId, Any]) -> list[Clus
     added_clusters = []
     for cluster in topology.clusters:
         cluster_replies = [replies[node] for node in cluster.members]
-        # For each node that replied: whether it waits for formation, and so has no data.
-        waiting_flags = [reply["waits"] for reply in cluster_replies if isinstance(reply, dict)]
-        if not all(waiting_flags):
+        received_replies = [reply for reply in cluster_replies if isinstance(reply, dict)]
+        # A node that no longer waits for formation has data, so its cluster is not new.
+        if any(not reply["waits"] for reply in received_replies):
             continue
+        # Either all nodes that replied have no data, or none replied.
         if cluster.id not in clusters_with_accounts:
             added_clusters.append(cluster)
-        elif waiting_flags:  # at least one node replied
+        elif received_replies:  # without a reply, nothing shows that data was lost
             raise FormationError(
                 f"the nodes of cluster {cluster.id} have no data, but the bank exists: restore a backup"
             )

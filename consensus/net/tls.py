@@ -119,7 +119,7 @@ def explain_tls_error(error: ssl.SSLError, host: str) -> str:
     if code in _UNTRUSTED_CHAIN_CODES:
         return (
             f"the certificate of {host} is not from this bank's authority; copy the files that "
-            f"{MAKE_CERTIFICATES} has made for {host} there, and those for this host here"
+            f"{MAKE_CERTIFICATES} has made: those for {host} to {host}, and those for this host to this host"
         )
     if code in _HOST_MISMATCH_CODES:
         return f"the certificate that {host} shows is for another host; copy the files made for {host} there"

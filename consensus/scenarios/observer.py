@@ -55,7 +55,7 @@ class ScenarioObserver:
         task.add_done_callback(self._tasks.discard)
 
     def add_event(self, kind: str, **fields: Any) -> None:
-        """Ignore the event. It says that a connection opened or closed, which no explanation needs."""
+        """Do nothing. Connections call this when they open or close, which no explanation mentions."""
 
     def add_report(self, node: NodeId, status: dict[str, Any], events: list[Event]) -> None:
         self._events.extend(events)

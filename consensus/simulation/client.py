@@ -61,7 +61,8 @@ class Transaction(msgspec.Struct):
 
     Attributes:
         item: the transaction as it is submitted, with its number and legs.
-        place: the client's state for the cluster that the transaction is sent to.
+        place: where the transaction is sent: the cluster, its presumed leader, and whether the client's
+            session is open there.
         resolving: whether the client now asks for the final outcome instead of submitting the transaction.
         again_us: if nonzero, the time of an early resend that does not wait for the usual timeout. This is
             used, for example, while the accounts are migrating.
@@ -355,7 +356,8 @@ class SimClient:
             self.committed += 1
             # Tell the checker which account versions the client has seen. ``legs[::2]`` are the accounts.
             self.checker.record_seen_versions(tx.item.legs[::2], outcome.legs, now_us)
-            # Only cross-cluster transactions have an ``age_us``, which is the time of their first attempt.
+            # ``age_us`` is not a duration, but the time of the first attempt. It is 0 unless the
+            # transaction is cross-cluster.
             if tx.item.age_us:
                 self.cross_cluster_commits += 1
                 self.slowest_us = max(self.slowest_us, now_us - tx.item.age_us)
@@ -396,7 +398,8 @@ class SimClient:
             # A cluster may forget a session with open transactions only by evicting it.
             if self.session not in self._checkers[place.cluster.id].bank.evicted:
                 raise Violation(
-                    "open numbers are remembered", f"{Refusal(reason).name} for {affected_numbers}"
+                    invariant="open numbers are remembered",
+                    detail=f"{Refusal(reason).name} for {affected_numbers}",
                 )
             self.sessions_lost += 1
             self._begin_session()

@@ -31,14 +31,15 @@ _PLACEHOLDER: Final = re.compile(r"\{(\w+)\}")
 _ELEMENT_PREFIX_BY_LIST_FIELD: Final = {"accounts": "", "again": "", "has": "", "quorum": "n"}
 """The event fields that hold lists, each with the prefix for its elements: node 3 is shown as "n3".
 
-A list in any other field is a ballot.
+The field "again" lists the slots that a new leader proposes again. The field "has" lists the kinds of log
+entries in a slot; it is unrelated to the key "has" of a template. A list in any other field is a ballot.
 """
 PLAN_CHARS: Final = 8
 """A migration plan's id is shortened to this many characters."""
 LIST_MAX: Final = 8
 """Maximum number of elements of a list that a sentence shows."""
 PLAIN: Final = "plain"
-"""The placeholder for the plain sentence in a template of another level."""
+"""The name of the placeholder ``{plain}``, by which other levels' templates include the plain sentence."""
 _ONE_DECIMAL_FIELDS: Final = frozenset({"ms", "since_ms"})
 
 

@@ -51,7 +51,8 @@ async def test_engine_runs_the_benchmark_and_conserves_money(engine: str, abort_
     transfer_options = BenchOptions(
         clients=8, transactions=400, warmup_s=0.0, cross_pct=40.0, read_pct=20.0, amount_max=40
     )
-    # With so few accounts, a client often writes an account that has changed since the client read it.
+    # SmallBank reads accounts and then writes them. With only 200 accounts, another client often changes
+    # an account in between, so this load also tests how the engine handles such conflicts.
     smallbank_options = BenchOptions(
         clients=8, transactions=200, warmup_s=0.0, cross_pct=40.0, mix="smallbank"
     )
@@ -81,5 +82,6 @@ async def _check_version_conditions(client: EngineClient) -> None:
     assert await client.transfer((1, -5, 2, 5), {1: 1, 2: 0}) == CONDITION_FAILED
     assert await client.transfer((1, -5, 101, 5), {1: 0}) == CONDITION_FAILED, "across shards, too"
     assert await client.transfer((1, -5, 101, 5), {1: 1, 101: 0}) is None
-    assert await client.transfer((1, -5, 2, 5), {102: 0}) is None, "a condition on an uninvolved account"
+    # A condition may name an account outside the transfer. This one holds, since 102 has never changed.
+    assert await client.transfer((1, -5, 2, 5), {102: 0}) is None
     await client.close()

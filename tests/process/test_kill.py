@@ -16,7 +16,7 @@ import pytest
 from consensus.supervisor.launcher import LocalBank
 from tests.process.load import Load, leader_of, verify
 
-# Arguments for ``load.progress``, which waits until each cluster has committed that many more transfers.
+# How many more transfers each cluster must commit before ``load.wait_for_commits`` returns.
 COMMITS_BEFORE_FAULT = 100
 COMMITS_AFTER_FAULT = 150
 

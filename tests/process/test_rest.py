@@ -149,13 +149,14 @@ def test_bank_recovers_from_faults_injected_over_rest(bank: RunningBank) -> None
     # Wait for a leader again. The site shows each node's last reported role, and on a busy machine
     # another election may be in progress.
     leader = until(leaders_of_cluster_1, "a leader is shown")[0]
+    # Unlike "kill", "fail" leaves the process running. The node only acts as if it were disconnected.
     assert bank.rest("POST", f"nodes/{leader}/fail/")[0] == 200
-    until(lambda: get_node(leader)["state"] == "failed", "the leader acts disconnected")
+    until(lambda: get_node(leader)["state"] == "failed", "the leader is shown as failed")
     until(transfer_commits, "the others elect a leader again")
     assert bank.rest("POST", f"nodes/{leader}/recover/")[0] == 200
     until(
-        lambda: (get_node(leader)["state"], get_node(leader)["role"] != "") == ("up", True),
-        "the old leader is back",
+        lambda: get_node(leader)["state"] == "up" and get_node(leader)["role"] != "",
+        "the old leader is up and has reported a role",
     )
 
     pid = bank.workers()[0]

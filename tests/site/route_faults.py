@@ -70,15 +70,15 @@ class FaultInjector:
 class Bank(FakeBank):
     """A fake bank in which every submit and every resolve is a point for faults."""
 
-    outside: FaultInjector
+    injector: FaultInjector
 
     def submit_nowait(self, legs: Any, on_done: Any, *args: Any, **kwargs: Any) -> TxId:
-        fault_before, fault_after = self.outside.reach_point("submit")
+        fault_before, fault_after = self.injector.reach_point("submit")
         if fault_before == KILLED:
-            self.outside.site_killed.set()
+            self.injector.site_killed.set()
             return TxId(b"", 0)
         if fault_after == KILLED:
-            site_killed = self.outside.site_killed
+            site_killed = self.injector.site_killed
             return super().submit_nowait(legs, lambda _: site_killed.set(), *args, **kwargs)
         if fault_before:
             self.verdicts = ["lost"]
@@ -89,13 +89,13 @@ class Bank(FakeBank):
         return super().submit_nowait(legs, on_done, *args, **kwargs)
 
     async def resolve(self, tx_id: TxId, **kwargs: Any) -> TxResult:
-        fault_before, fault_after = self.outside.reach_point("resolve")
+        fault_before, fault_after = self.injector.reach_point("resolve")
         if fault_before == KILLED:
-            await self.outside.kill_and_hang()
+            await self.injector.kill_and_hang()
         if not fault_before:
             result = await super().resolve(tx_id, **kwargs)
         if fault_after == KILLED:
-            await self.outside.kill_and_hang()
+            await self.injector.kill_and_hang()
         if fault_before or fault_after:
             return TxResult(tx_id, "unknown", "no_answer", (1,), (), None, 0, 1.0)
         return result
@@ -106,8 +106,8 @@ class Machines:
 
     MUTATING_COMMANDS = ("fail", "recover", "reset", "link", "heal", "counters")
 
-    def __init__(self, outside: FaultInjector) -> None:
-        self.outside = outside
+    def __init__(self, injector: FaultInjector) -> None:
+        self.injector = injector
         self.begin()
 
     def begin(self) -> None:
@@ -119,8 +119,8 @@ class Machines:
         self.counter_by_node: dict[int, int] = dict.fromkeys(range(1, 7), 5)
 
     def snapshot(self) -> dict[str, Any]:
-        """Return the state of each node. The key ``anew`` says whether the bank was reset at least once."""
-        state_snapshot: dict[str, Any] = {"anew": self.incarnation > 1}
+        """Return the state of each node, and whether the bank was reset at least once."""
+        state_snapshot: dict[str, Any] = {"was_reset": self.incarnation > 1}
         for node, state in self.states.items():
             links = {link for link in self.links if link[0] == node}
             state_snapshot[f"node {node}"] = (state, self.processes[node], links, self.counter_by_node[node])
@@ -149,14 +149,14 @@ class Machines:
             command.name != "counters" or "reset" in command.args
         )
         fault_before, fault_after = (
-            self.outside.reach_point(f"{command.name} {node}") if is_mutating else ("", "")
+            self.injector.reach_point(f"{command.name} {node}") if is_mutating else ("", "")
         )
         if fault_before == KILLED:
-            await self.outside.kill_and_hang()
+            await self.injector.kill_and_hang()
         if is_mutating and not fault_before:
             self._apply_command(node, command.name, command.args)
         if fault_after == KILLED:
-            await self.outside.kill_and_hang()
+            await self.injector.kill_and_hang()
         connection = connections().nodes[node].connection
         assert connection is not None
         if fault_before or fault_after:
@@ -182,14 +182,14 @@ class Machines:
         """Replaces :func:`consensus.supervisor.control_socket.ask`."""
         if op == "status":
             return {"nodes": {str(node_id): self._status(node_id) for node_id in self.processes}}
-        fault_before, fault_after = self.outside.reach_point(f"{op} {node}")
+        fault_before, fault_after = self.injector.reach_point(f"{op} {node}")
         if fault_before == KILLED:
-            await self.outside.kill_and_hang()
+            await self.injector.kill_and_hang()
         if not fault_before:
             state_by_operation = {"kill": ("down", "down"), "pause": ("paused", "up")}
             self.processes[node] = state_by_operation.get(op, ("running", "up"))
         if fault_after == KILLED:
-            await self.outside.kill_and_hang()
+            await self.injector.kill_and_hang()
         if fault_before or fault_after:
             raise control_socket.NoResponseError("the supervisor gives no answer")
         return self._status(node)
@@ -199,39 +199,39 @@ class Machines:
         return {"state": state, "wanted": wanted}
 
 
-def watch_writes(patch: pytest.MonkeyPatch, outside: FaultInjector) -> None:
+def watch_writes(patch: pytest.MonkeyPatch, injector: FaultInjector) -> None:
     """Make each write to the site's database a point for faults."""
     real_put = store.Writer.put
 
     def put_with_faults(self: Any, handler: Callable[..., Any], item: Any) -> asyncio.Future[Any]:
         never_done: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-        if outside.site_killed.is_set():
+        if injector.site_killed.is_set():
             never_done.cancel()
             return never_done
-        fault_before, fault_after = outside.reach_point(
+        fault_before, fault_after = injector.reach_point(
             f"write {handler.__module__.rpartition('.')[2]}.{handler.__name__}"
         )
         if fault_before == KILLED:
-            outside.site_killed.set()
+            injector.site_killed.set()
             return never_done
         write_future = real_put(self, handler, item)
         if fault_after != KILLED:
             return write_future
-        site_killed = outside.site_killed  # a restart may replace the event before the callback runs
+        site_killed = injector.site_killed  # a restart may replace the event before the callback runs
         write_future.add_done_callback(lambda _: site_killed.set())
         return never_done
 
     patch.setattr(store.Writer, "put", put_with_faults)
 
 
-async def kill_and_restart_site(outside: FaultInjector, machines: Machines) -> None:
+async def kill_and_restart_site(injector: FaultInjector, machines: Machines) -> None:
     """Simulate ``kill -9`` of the site, and start it again with the same database and bank."""
     from bankweb.benchmarks.records import records as benchmark_records
     from bankweb.lab.records import records as lab_records
     from bankweb.ledger import resolver
     from bankweb.redistribution import service
 
-    await end_process(outside)
+    await end_process(injector)
     await begin_process(
         machines, service.redistributions().resume_unfinished, resolver.resolve_inherited,
         benchmark_records.fail_unfinished, lab_records.fail_unfinished,
@@ -254,7 +254,7 @@ async def begin_process(machines: Machines, *recoveries: Callable[[], Awaitable[
         await start_service()
 
 
-async def end_process(outside: FaultInjector) -> None:
+async def end_process(injector: FaultInjector) -> None:
     """Simulate ``kill -9``: cancel all of the site's tasks, and discard its in-memory state."""
     from bankweb.benchmarks.service import benchmarks
     from bankweb.lab.service import lab
@@ -264,8 +264,8 @@ async def end_process(outside: FaultInjector) -> None:
     from bankweb.redistribution import latency, service, traffic, trigger
     from bankweb.testsets import runs
 
-    outside.plan()
-    outside.site_killed.set()
+    injector.plan()
+    injector.site_killed.set()
     while tasks := asyncio.all_tasks() - {asyncio.current_task()}:
         for task in tasks:
             task.cancel()
@@ -283,4 +283,4 @@ async def end_process(outside: FaultInjector) -> None:
         service.redistributions, trigger.trigger,
     ):  # fmt: skip
         cached_factory.cache_clear()
-    outside.site_killed = asyncio.Event()
+    injector.site_killed = asyncio.Event()

@@ -48,7 +48,7 @@ class World:
 
     def __init__(self, site: Site, bank: Bank, database: DatabaseFaults, machines: Machines) -> None:
         self.site, self.bank, self.database, self.machines = site, bank, database, machines
-        self.outside = bank.outside
+        self.injector = bank.injector
         self.run_number = 0
         """Counts the calls of :meth:`begin`. It is part of each idempotency key, so runs share no key."""
         self.uses = 0
@@ -59,7 +59,7 @@ class World:
         from bankweb import store
 
         self.run_number += 1
-        await end_process(self.outside)
+        await end_process(self.injector)
         await store.writer().write(_empty_tables, None)
         self.bank.balances = dict.fromkeys(self.bank.balances, 10)
         self.machines.begin()
@@ -91,10 +91,10 @@ class World:
             is_idle = not (
                 tasks._tasks or unstored() or redistributions().planning or is_busy or is_cancelling
             )
-            return is_idle or self.outside.site_killed.is_set()
+            return is_idle or self.injector.site_killed.is_set()
 
         await until(is_settled, "the site is idle")
-        if self.outside.site_killed.is_set():
+        if self.injector.site_killed.is_set():
             return None
         run_states = [(run.state, run.next_index, run.bank is not None) for run in runs().newest_first()]
         execution = redistributions().execution
@@ -120,15 +120,15 @@ class World:
             request_coroutine = self.site.request(
                 "POST", url, urlencode(fields).encode(), headers, token=None
             )
-        self.outside.has_pending_request = True
+        self.injector.has_pending_request = True
         request_task = asyncio.create_task(request_coroutine)
-        kill_task = asyncio.create_task(self.outside.site_killed.wait())
+        kill_task = asyncio.create_task(self.injector.site_killed.wait())
         heal_timer = asyncio.get_running_loop().call_later(OUTAGE_MAX_S, self.database.heal)
         await asyncio.wait((request_task, kill_task), return_when=asyncio.FIRST_COMPLETED)
         heal_timer.cancel()
-        self.outside.has_pending_request = False
-        if self.outside.site_killed.is_set():
-            await kill_and_restart_site(self.outside, self.machines)
+        self.injector.has_pending_request = False
+        if self.injector.site_killed.is_set():
+            await kill_and_restart_site(self.injector, self.machines)
             return None
         kill_task.cancel()
         return await request_task

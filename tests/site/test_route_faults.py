@@ -253,16 +253,16 @@ def bank() -> Bank:
 async def world(
     bank: Bank, site: Site, database: DatabaseFaults, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[World]:
-    bank.outside = FaultInjector()
-    machines = Machines(bank.outside)
-    install_fakes(monkeypatch, bank.outside, machines)
+    bank.injector = FaultInjector()
+    machines = Machines(bank.injector)
+    install_fakes(monkeypatch, bank.injector, machines)
     await site.sign_in()
     await site.get("/reset/", token=None)  # sets the CSRF cookie
     yield World(site, bank, database, machines)
-    await end_process(bank.outside)
+    await end_process(bank.injector)
 
 
-def install_fakes(monkeypatch: pytest.MonkeyPatch, outside: FaultInjector, machines: Machines) -> None:
+def install_fakes(monkeypatch: pytest.MonkeyPatch, injector: FaultInjector, machines: Machines) -> None:
     """Replace the processes and nodes that the site calls with fakes, and shorten the site's waits."""
     from bankweb.decisions import write_until_stored
     from bankweb.redistribution import pages, service
@@ -274,12 +274,12 @@ def install_fakes(monkeypatch: pytest.MonkeyPatch, outside: FaultInjector, machi
     async def run_job(self: Any, row: Any) -> None:
         await write_until_stored(lambda: self._records.change(row, status=RUNNING, started=now()))
         # A real job takes time to exit when cancelled. This one exits once the cancel request is answered.
-        while not self._cancelled or outside.has_pending_request:  # noqa: ASYNC110
+        while not self._cancelled or injector.has_pending_request:  # noqa: ASYNC110
             await asyncio.sleep(0.002)
         await self._store_end(row, status=CANCELLED)
 
     async def open_bench(topology: Any) -> FakeBench:
-        outside.reach_point("bench")
+        injector.reach_point("bench")
         return await FakeBench.open(topology)
 
     async def make_plan(*_: Any) -> tuple[dict[str, Any], list[Any]]:
@@ -293,7 +293,7 @@ def install_fakes(monkeypatch: pytest.MonkeyPatch, outside: FaultInjector, machi
     async def ask_node(node: int, name: str, **_: Any) -> Any:
         return {"leads": True, "over": False} if name == "move" else None
 
-    watch_writes(monkeypatch, outside)
+    watch_writes(monkeypatch, injector)
     monkeypatch.setattr("bankweb.orchestration.processes._socket_path", lambda: Path(__file__))
     monkeypatch.setattr(control_socket, "ask", machines.answer_as_supervisor)
     monkeypatch.setattr(Processes, "_run", run_job)
@@ -336,21 +336,21 @@ async def run_scenario(
     await world.begin()
     prepared_id = await scenario.setup(world) if scenario.setup else None
     world.database.heal()
-    world.outside.plan()
+    world.injector.plan()
     if fault is not None and fault.kind in KINDS:
         world.database.fail(fault.kind, fault.point, after=fault.after)
     elif fault is not None:
-        world.outside.plan(fault.kind, fault.point, after=fault.after)
+        world.injector.plan(fault.kind, fault.point, after=fault.after)
     answer = await world.send_with_retries(spec, prepared_id) if spec else None
     memory = await world.wait_for_idle_state()
     # This includes the points after the response, because a fault there must not make the response false.
-    points, database_uses = list(world.outside.reached_points), world.uses
+    points, database_uses = list(world.injector.reached_points), world.uses
     if answer is not None and scenario.transfers:
         outcomes = await world.transfer_outcomes(answer)
         transfer_outcomes = zip(scenario.transfers, outcomes, strict=True)
         committed_transfers = [transfer for transfer, outcome in transfer_outcomes if outcome == "committed"]
         assert world.bank.balances == balances_after(committed_transfers), f"the client was told {outcomes}"
-    await kill_and_restart_site(world.outside, world.machines)
+    await kill_and_restart_site(world.injector, world.machines)
     durable = await world.durable_state()
     log_results = durable.pop("log").get(scenario.log_command, [])
     return RunResult(answer, memory, durable, log_results, points, database_uses)

@@ -91,6 +91,7 @@ test("a refusal and an abort are marked as negative; phases and messages with mi
     txEvent("tx.vote", 4, 900, { yes: false, why: "lock_timeout" }),
     txEvent("tx.decide", 1, 2_000, { s: 3, outcome: "aborted" }),
   ], clusters);
+  // A mark has the flag `no` if it stands for a no vote or an abort. Its field `mark` is its kind.
   const negativeMarks = abortedChart.marks.filter((mark) => mark.no);
   assert.deepEqual(negativeMarks.map(({ mark }) => mark), ["vote", "decide"]);
   assert.deepEqual(Object.keys(barsOf(4, abortedChart)), ["prepare"]);

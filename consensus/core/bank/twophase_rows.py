@@ -1,12 +1,13 @@
 """Converts the two-phase-commit state to and from the rows of checkpoints and state transfers.
 
-In names, ``cross`` (for cross-cluster transactions) stands for this state. It has five tables:
+The code calls this state ``cross``, because it belongs to cross-cluster transactions. It has five tables:
 
 * ``prepared``: the transactions that wait for a decision.
 * ``undo``: for each locked account, the transaction that holds the lock, and the delta that an abort undoes.
 * ``unfinished``: this cluster's decisions as coordinator, until all participants have acknowledged them.
 * ``finished``: the decisions that this cluster has applied as a participant.
-* ``finished_below``: for each coordinator, the slot below which all its decisions are acknowledged.
+* ``finished_below``: for each coordinator, a slot of that coordinator's log. All participants have
+  acknowledged the decisions on the transactions that the coordinator prepared in earlier slots.
 
 ``attempt_slot`` is the slot of a transaction's prepare entry in the coordinator's log.
 """

@@ -260,7 +260,7 @@ export class SlotGrid {
     // The last column is empty, so a new cursor starts one column before it.
     const isUnplaced = this.#cursorColumn() < 0;
     const index = isUnplaced ? Math.max(0, lastColumn - 1) : this.#cursorColumn();
-    const step = isUnplaced ? 0 : 1;
+    const step = isUnplaced ? 0 : 1; // the first key press only places the cursor; later ones move it
     const row = this.cursor?.row ?? 0;
     const targets = {
       ArrowLeft: [index - step, row], ArrowRight: [index + step, row],
