@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import csv
 import random
-from decimal import Decimal
+from decimal import ROUND_DOWN, Context, Decimal
 
 import numpy as np
 import pytest
@@ -32,10 +32,10 @@ def test_parsed_numbers_match_decimal() -> None:
     block = Block("".join(f"x,  {cell} ,y\n" for cell in cells), ",")
     digits, powers, is_valid = block.parse_numbers(block.column(1), ".")
     assert is_valid.all()
-    # Each number is parsed as digits * 10**power. A positive power means that trailing digits were cut off.
+    # Each number is parsed as digits * 10**power. Only its first 17 digits are kept.
     for cell, cell_digits, power in zip(cells, digits.tolist(), powers.tolist(), strict=True):
-        assert cell_digits == int(Decimal(cell).scaleb(-power)) or power > 0
-        assert power > 0 or Decimal(cell_digits).scaleb(power) == Decimal(cell)
+        kept_value = Context(prec=17, rounding=ROUND_DOWN).create_decimal(cell)
+        assert Decimal(cell_digits).scaleb(power) == kept_value, cell
 
 
 @pytest.mark.parametrize(

@@ -218,8 +218,8 @@ async def test_load_next_and_skip_step_through_test_sets(session: Session) -> No
 )
 async def test_invalid_command_prints_an_error(session: Session, line: str, error_text: str) -> None:
     assert error_text in await session.type(line, fails=True)
-    # "send 1 1 1" reaches the backend, which rejects it. So calls whose first argument is 1 are allowed.
-    assert not [call for call in session.backend.calls if call[1:2] != (1,)]
+    # Only "send 1 1 1" reaches the backend, which rejects it.
+    assert session.backend.calls == ([("send", 1, 1, 1)] if line == "send 1 1 1" else [])
 
 
 async def test_printreshard_lists_moves_or_the_reason_for_none(session: Session) -> None:

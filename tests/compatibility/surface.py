@@ -28,8 +28,10 @@ MAX_SCHEMA_DEPTH = 9
 LIBRARY = tuple(
     f"consensus.{name}"
     for name in (
-        "checker", "client", "cluster", "messages.client", "scenarios", "sharding", "simulation", "storage",
-        "testset", "topology", "topology_file", "topology_keys", "trace", "types", "workload",
+        "benchmark", "client", "course.testset", "protocol.messages.client", "protocol.topology",
+        "protocol.topology_file", "protocol.topology_keys", "protocol.types", "redistribution.mover",
+        "redistribution.partitioner", "redistribution.plans", "redistribution.reshard", "scenarios",
+        "simulation", "storage", "supervisor", "trace", "verification.checker",
     )
 )  # fmt: skip
 """Packages and modules with a stable API. Elsewhere, only the names of the modules are stable."""
@@ -71,6 +73,11 @@ def _member_lines(path: str, cls: type) -> Iterator[str]:
             yield f"{path}.{name}"
 
 
+def is_in_library(module_name: str) -> bool:
+    """Whether the module, given by its present name, has a stable API."""
+    return f"{module_name}.".startswith(tuple(f"{name}." for name in LIBRARY))
+
+
 def python_lines() -> Iterator[str]:
     """Every module, and the public functions, classes, class members and constants in :data:`LIBRARY`."""
     import consensus
@@ -80,8 +87,7 @@ def python_lines() -> Iterator[str]:
             continue
         module = importlib.import_module(module_info.name)
         yield module_info.name
-        is_in_library = f"{module_info.name}.".startswith(tuple(f"{name}." for name in LIBRARY))
-        if not is_in_library:
+        if not is_in_library(module_info.name):
             continue
         constants = _constant_names(module)
         for name, obj in vars(module).items():

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import subprocess
 import sys
 from pathlib import Path
@@ -45,6 +46,17 @@ def test_released_commands_events_and_routes_still_exist(tmp_path):
 
 def test_library_calls_still_work():
     assert list(surface.python_breaks(released_lines("python"))) == []
+
+
+def test_modules_with_released_functions_are_still_listed_as_library():
+    """Otherwise, the list that is written for the next release would omit their members."""
+    lines = released_lines("python")
+    names_without_parameters = {line for line in lines if " " not in line}
+    parents = {line.partition(" ")[0].rpartition(".")[0] for line in lines if " " in line}
+    modules = [surface.find(name) for name in parents & names_without_parameters]
+    module_names = {module.__name__ for module in modules if inspect.ismodule(module)}
+    assert module_names
+    assert {name for name in module_names if not surface.is_in_library(name)} == set()
 
 
 def test_every_released_topology_key_keeps_its_meaning():

@@ -55,7 +55,10 @@ async def test_buffered_heartbeats_are_discarded_when_a_node_fails_and_recovers(
     bank: Bank, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node, inputs = await follower_with_buffered_heartbeat(bank, monkeypatch)
+    _, wire = node._server.peers[node.replica.acceptor.leader]
+    heartbeats = list(wire._idle_messages)
     node.fail()
+    wire._idle_messages += heartbeats  # as if more heartbeats had arrived during the failure
     node.recover()
     node.process_idle()
     assert not inputs

@@ -21,7 +21,7 @@ from consensus.net.wire import Wire
 from consensus.protocol import codec
 from consensus.protocol.messages.client import Leads, WhoLeads
 from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Role, Welcome
-from consensus.protocol.messages.paxos import Heartbeat
+from consensus.protocol.messages.paxos import Accepted, Heartbeat
 from consensus.protocol.messages.records import SegmentHead
 from consensus.protocol.types import BALLOT_NONE, Ballot
 from consensus.storage import writer
@@ -152,14 +152,25 @@ async def test_leader_with_cut_links_is_replaced_and_catches_up_after_healing(ba
     await wait_for_balances(bank, 90, 110)
 
 
-async def test_transfer_commits_over_slow_and_lossy_links(bank: Bank) -> None:
+async def test_transfer_commits_over_slow_and_lossy_links(
+    bank: Bank, monkeypatch: pytest.MonkeyPatch
+) -> None:
     leader = await bank.leader()
+    leader_node = bank.nodes[leader].node
+    transmit_delayed = leader_node._transmit_delayed
+    was_counted: list[bool] = []  # for each delayed message, whether ``delayed_bytes`` included it
+
+    def check_and_transmit(to: int, data: bytes, incarnation: int) -> None:
+        was_counted.append(leader_node.faults.delayed_bytes >= len(data))
+        transmit_delayed(to, data, incarnation)
+
+    monkeypatch.setattr(leader_node, "_transmit_delayed", check_and_transmit)
     for node_id in bank.nodes:
         if node_id != leader:
             await bank.call(leader, "link", to=node_id, delay_ms=10, loss=0.2)
             await bank.call(node_id, "link", to=leader, delay_ms=10, loss=0.2)
     assert await transfer(bank, 10) == "committed"
-    assert bank.nodes[leader].node.faults.delayed_bytes >= 0
+    assert was_counted and all(was_counted)
     for node_id in bank.nodes:
         await bank.call(node_id, "heal")
     await wait_for_balances(bank, 90, 110)
@@ -273,15 +284,29 @@ async def test_node_with_a_damaged_journal_becomes_a_learner_and_then_a_follower
 # --- the disk ---------------------------------------------------------------------------------------
 
 
-async def test_a_failing_disk_ends_the_node_and_nothing_more_is_promised(bank: Bank) -> None:
+async def test_a_failing_disk_ends_the_node_and_nothing_more_is_promised(
+    bank: Bank, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """A follower exits after a write error, and catches up when it is restarted."""
     leader = await bank.leader()
     victim = next(node_id for node_id in bank.nodes if node_id != leader)
     running = bank.nodes.pop(victim)
+    transmit = running.node.transmit
+    accepted_slots: list[int] = []
+
+    def record_and_transmit(to: tuple[int, ...], data: bytes, **options: bool) -> None:
+        _, (message,) = codec.decode_frame(codec.frame(1, [data], count=1))
+        if isinstance(message, Accepted):
+            accepted_slots.append(message.slot)
+        transmit(to, data, **options)
+
+    monkeypatch.setattr(running.node, "transmit", record_and_transmit)
+    last_slot_before_error = running.node.replica.acceptor.log.last
     running.files.error = errno.EIO
     assert await transfer(bank, 10) == "committed"
     async with asyncio.timeout(20):
         assert await running.task == 3  # the exit status for a disk error
+    assert [slot for slot in accepted_slots if slot > last_slot_before_error] == []
     running.folder.close()
     bank.start(victim, bootstrap=False)
     await wait_for_balances(bank, 90, 110)

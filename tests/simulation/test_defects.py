@@ -182,7 +182,6 @@ def test_07_gap_repair_tells_chosen_values_only() -> None:
     assert cluster.replica(2).acceptor.log.last == 2
     cluster.arrive(Flight(3, 2, Fetch(1, 2)))
     answers = in_flight_from(cluster, Chosen, 2)
-    answers = [f for f in cluster.in_flight if type(f.message) is Chosen] or answers
     assert [value.slot for value in answers[-1].message.entries] == [1]
 
 
@@ -479,7 +478,6 @@ def test_34_candidate_that_is_behind_fills_no_chosen_slot() -> None:
     cluster.run(30)
     floor = cluster.replica(2).acceptor.log.floor
     cluster.heal()
-    cluster.intercept = lambda f: f.source != 1
     notices: list[tuple[int, int]] = []  # (sender, watermark)
 
     def record_notice(flight: Flight) -> bool:

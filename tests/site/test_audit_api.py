@@ -83,9 +83,9 @@ async def test_superseded_cut_is_taken_again(site: Site, workers: Workers) -> No
     workers[4].answers["cut"] = supersede_first_cut
     for node in (5, 6):
         await workers[node].close()
-    await until(lambda: True)
     body = (await site.get("/api/audit/?totals=1")).json
     assert (body["total"], body["number"]) == (600, 3)
+    assert requested_numbers == [1, 3]
 
 
 async def test_audit_fails_if_a_cluster_is_unreachable(

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from bankweb.orchestration import hosts, processes
@@ -17,7 +19,9 @@ THREE_HOSTS = generate_hosts(["10.20.0.1", "10.20.0.2", "10.20.0.3"], clusters=2
 
 def is_host_notice_visible(page: str, nodes: str) -> bool:
     """Whether the notice of the host with ``nodes`` is visible without JavaScript."""
-    return "hidden" not in page.partition(f'data-host="{nodes}"')[2].partition(">")[0]
+    notice_tag = re.search(rf'<[^<>]*data-host="{nodes}"[^<>]*>', page)
+    assert notice_tag, f"the page has no notice for the host of nodes {nodes}"
+    return "hidden" not in notice_tag[0]
 
 
 async def test_cluster_page_names_a_lost_host_and_the_commands_to_recover_it(

@@ -178,11 +178,11 @@ async def test_transaction_with_unknown_outcome_later_shows_its_final_outcome(
 ) -> None:
     bank.verdicts = ["unknown"]
     answer = await browser.form("/transactions/", sender=1, receiver=2, amount=3)
-    assert "unknown" in await _get_page(browser, answer.headers["location"])
+    assert 'data-result="unknown"' in await _get_page(browser, answer.headers["location"])
     [tx_id] = re.findall(r"tx=(.*)", answer.headers["location"])
-    cluster_url, detail_url = f"/?tx={tx_id}", f"/transactions/{tx_id}/"
-    cluster_page = await _get_page(browser, cluster_url)
-    assert 'data-result="committed"' in cluster_page or "committed" in await _get_page(browser, detail_url)
+    detail_page = await _get_page(browser, f"/transactions/{tx_id}/")  # this page asks the bank
+    assert re.findall(r"<dt>Outcome</dt>\s*<dd>\s*(\w+)", detail_page) == ["committed"]
+    assert 'data-result="committed"' in await _get_page(browser, f"/?tx={tx_id}")
 
 
 async def test_refused_transfer_shows_the_reason(browser: Site, bank: FakeBank) -> None:

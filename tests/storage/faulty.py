@@ -28,7 +28,6 @@ class FaultyFiles(Files):
         self.gate.set()
         self.writes: list[tuple[int, bytes]] = []
         self.writers: list[int] = []
-        self.torn_sectors: set[int] | None = None
         self.write_started = threading.Event()
 
     def open(self, path: Path) -> int:

@@ -431,8 +431,7 @@ def write(name: str, events: list[dict[str, Any]], topology: dict[str, Any] = TO
         lines.append(numbered_event)
         if count % state_interval == 0 or count == len(events):
             states.append([state["q"], state])
-            lines.append({"q": state["q"], "ts": state["ts"], "state": state})
-    text = "".join(json.dumps(line, separators=(",", ":")) + "\n" for line in lines if "state" not in line)
+    text = "".join(json.dumps(line, separators=(",", ":")) + "\n" for line in lines)
     (TRACES / f"{name}.ndjson").write_text(text, encoding="utf-8")
     rows = ",\n".join(json.dumps(row, separators=(",", ":")) for row in states)
     (TRACES / f"{name}.states.json").write_text(f"[\n{rows}\n]\n", encoding="utf-8")

@@ -21,7 +21,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from consensus.trace import blocks
+from consensus.trace import blocks, index_file
 from consensus.trace.fold import begin, fold, fold_all
 from consensus.trace.reader import Recording
 from consensus.trace.recorder import Recorder, lines_of
@@ -292,7 +292,6 @@ def test_damaged_index_is_rebuilt(tmp_path: Path, write_recording: Writer) -> No
         b"\x00",
         intact_indexes[0][:-9],
         intact_indexes[0].replace(b"ts", b"tz"),
-        bytes([0x94, 9]) + intact_indexes[0][2:],
     ):
         for file in index_files:
             file.write_bytes(damaged_index)
@@ -300,6 +299,15 @@ def test_damaged_index_is_rebuilt(tmp_path: Path, write_recording: Writer) -> No
         assert query_rare_events_and_middle_state(path) == first_result
     clear_caches()
     assert [file.read_bytes() for file in index_files] == intact_indexes
+
+
+def test_index_of_another_version_is_ignored(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    file, stamp = tmp_path / "recording", (0, 1)
+    file.touch()
+    index_file.save(file, stamp, "index")
+    assert index_file.load(file, stamp, str) == "index"
+    monkeypatch.setattr(index_file, "VERSION", index_file.VERSION + 1)
+    assert index_file.load(file, stamp, str) is None
 
 
 @pytest.mark.parametrize("write_recording", WRITERS)

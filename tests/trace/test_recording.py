@@ -18,7 +18,7 @@ import pytest
 from consensus.trace.events import TraceError, header
 from consensus.trace.fold import begin, fold_all
 from consensus.trace.reader import Recording
-from consensus.trace.recorder import Recorder, lines_of
+from consensus.trace.recorder import SEGMENT_SUFFIX, Recorder, lines_of
 
 TRACES = Path(__file__).parent.parent / "data" / "traces"
 
@@ -90,8 +90,9 @@ def test_full_ring_drops_the_oldest_events_and_is_marked_truncated(tmp_path: Pat
     assert recording.state_at(events[-1]["q"]) == recorder.state
     with pytest.raises(TraceError, match="before the start"):
         recording.state_at(1)
-    file_sizes = [path.stat().st_size for path in (tmp_path / "r").iterdir()]
-    assert sum(file_sizes[:-1]) <= 40_000
+    # The limit is applied when a segment is opened, so the newest segment may grow beyond it.
+    *older_segments, _ = sorted((tmp_path / "r").glob(f"*{SEGMENT_SUFFIX}"))
+    assert 0 < sum(path.stat().st_size for path in older_segments) <= 30_000
 
 
 def test_cut_off_segment_is_read_up_to_the_cut(tmp_path: Path) -> None:

@@ -370,6 +370,8 @@ def test_an_audit_runs_once_and_reports_the_state_at_its_position_in_the_slot() 
     report = machine.audits[4]
     assert (report.number, report.cluster, report.slot, report.accounts) == (4, 1, 2, 10)
     assert report.balances == 10 * BALANCE
+    rows, _ = machine.account_cuts[4].rows(after=0, limit=2)
+    assert [row[:3] for row in rows] == [[1, BALANCE - 5, 1], [2, BALANCE + 5, 1]], "only the first payment"
     apply(machine, Audit(4), Audit(3))
     assert machine.audits == {4: report} and machine.state.audit == 4
     for number in range(5, 20):

@@ -442,6 +442,14 @@ def test_heartbeats_that_request_acknowledgements_continue_during_proposals() ->
     assert all(70 <= end - start <= 80 for start, end in pairwise(ask_times_ms)) and len(ask_times_ms) >= 4
 
 
+def test_proposals_replace_the_heartbeats_that_request_no_acknowledgement() -> None:
+    leader = make_leader()
+    for _ in range(30):
+        pass_time(leader, 10, acking=(2, 3))
+        propose_and_choose(leader)
+    assert {send.message.ask for send in take_sends(leader, Heartbeat)} == {True}
+
+
 def test_heartbeat_follows_a_proposal_within_one_heartbeat_interval() -> None:
     leader = make_leader()
     pass_time(leader, 10, acking=(2, 3))

@@ -15,7 +15,7 @@ import pytest
 
 from consensus.course.maelstrom.operations import Findings, Operation
 from consensus.course.maelstrom.partitions import random_partition
-from consensus.course.maelstrom.services import LinearizableStore, SequentialStore, services
+from consensus.course.maelstrom.services import SequentialStore, services
 from consensus.course.maelstrom.topologies import TOPOLOGIES
 from consensus.course.maelstrom.workloads.counters import Counter
 from consensus.course.maelstrom.workloads.list_order import MODELS, judge
@@ -294,13 +294,11 @@ def test_key_value_services_handle_reads_cas_and_bad_requests() -> None:
 
 
 def test_sequential_store_serves_stale_but_monotonic_reads() -> None:
-    store, linearizable_store = SequentialStore(random.Random(1)), LinearizableStore()
+    store = SequentialStore(random.Random(1))
     stale_read_count = 0
     last_value_by_client = {"n1": -1, "n2": -1}  # -1 until the client has read a value
     for number in range(300):
-        write_request = {"type": "write", "key": "k", "value": number}
-        store.answer("n0", write_request)
-        linearizable_store.answer("n0", write_request)
+        store.answer("n0", {"type": "write", "key": "k", "value": number})
         for client in last_value_by_client:
             reply = store.answer(client, {"type": "read", "key": "k"})
             if reply["type"] == "error":

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from consensus.course.testset.csvtext import BYTES_MAX, FaultError
+from consensus.course.testset.csvtext import BYTES_MAX, FaultError, rows
 from consensus.course.testset.parser import Command, parse
 from consensus.protocol.messages.client import Level
 
@@ -96,6 +96,11 @@ def test_course_file_has_the_expected_sets_and_commands() -> None:
     assert [test_set.number for test_set in sets] == [*range(1, 11), 15]
     assert [len(test_set.commands) for test_set in sets] == [5, 9, 12, 7, 6, 18, 9, 12, 13, 300, 10]
     assert sum(command.kind == "fail" for test_set in sets for command in test_set.commands) == 15
+
+
+def test_doubled_quote_in_a_quoted_cell_stands_for_one_quote() -> None:
+    _, row = rows(HEADER + '1,"say ""a, b"" twice",""""\n')
+    assert [cell.text for cell in row] == ["1", 'say "a, b" twice', '"']
 
 
 def test_quoted_cell_may_span_lines() -> None:
