@@ -510,9 +510,16 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
         "ModelMigration.out": "outgoing_batches", "ModelMoves": "ModelMigration",
         "NOWHERE": "UNKNOWN_BALANCE", "Out": "OutgoingBatch",
     },
-    "consensus.simulation.model_state": {"ModelSession.spans": "in_window", "ModelSession.takes": "accepts"},
+    "consensus.simulation.model_state": {
+        "ModelSession.spans": "in_window", "ModelSession.takes": "accepts",
+        "ModelState.is_news": "should_store_session", "ModelState.moved_in": "store_migrated_session",
+    },
     "consensus.simulation.multi_cluster": {"SEVERAL": "MULTI_CLUSTER_SHARE"},
     "consensus.simulation.node": {"SimNode.synced": "finish_sync"},
+    "consensus.simulation.reply_checker": {
+        "ReplyChecker.answered": "check_outcome", "ReplyChecker.read": "check_read",
+        "ReplyChecker.saw": "record_seen_versions",
+    },
     "consensus.simulation.run": {"LATER_US": "SHRINK_SLACK_US", "seen": "other_event_counts"},
     "consensus.simulation.schedule": {"BURST": "BURST_PROBABILITY"},
     "consensus.simulation.seeded_random": {"Draws": "SeededRandom"},

@@ -20,6 +20,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
+from consensus import renamed
 from consensus.core.bank.audit import AuditReport, total
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, SessionId, TxId
@@ -99,6 +100,7 @@ class WholeBank:
         """Record that ``cluster`` has prepared its part of ``tx``."""
         self._prepared_parts.setdefault(tx, {})[cluster] = part
 
+    @renamed.arguments(own="coordinator", at="attempt_slot")
     def decided(
         self,
         coordinator: ClusterId,
@@ -178,6 +180,7 @@ class WholeBank:
                         f"a client received {verdict} for {tx}, which committed in cluster {cluster}"
                     )
 
+    @renamed.arguments(own="cluster")
     def record_eviction(self, cluster: ClusterId, session: SessionId, numbers: Iterable[int]) -> None:
         """Record that ``cluster`` evicted a session whose outcomes the client may still ask for.
 
@@ -252,6 +255,7 @@ class WholeBank:
                 if number > report.number
             }
 
+    @renamed.arguments(balances="total_balance")
     def at_rest(self, total_balance: int) -> None:
         """Run the final checks, once all activity has ceased.
 
