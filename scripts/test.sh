@@ -25,7 +25,8 @@ phase() { # NAME COMMAND...
 py() { # NAME MARKERS EXTRA...
   local name=$1 markers=$2
   shift 2
-  phase "$name" .venv/bin/python -m pytest -q -p no:cacheprovider -m "$markers" --junitxml="$results/$name.xml" "$@"
+  phase "$name" nice -n "${niceness:-0}" .venv/bin/python -m pytest -q -p no:cacheprovider -m "$markers" \
+    --junitxml="$results/$name.xml" "$@"
 }
 
 # Each worker needs three seconds to import all tests, so the later phases name their own files.
@@ -36,16 +37,20 @@ compile_partitioner() { # once, instead of in every site that a test starts
     .venv/bin/python -m consensus.redistribution.partitioner.planning --warm
 }
 
-fast_in_parts() { # three processes, each of which imports only its own tests
-  local part markers="not process and not browser and not long"
-  local apart=(tests/client tests/core tests/net tests/node tests/storage tests/supervisor)
-  local -A running
-  py site "$markers" tests/site >"$results/site.log" 2>&1 &
-  running[site]=$!
-  py nodes "$markers" "${apart[@]}" >"$results/nodes.log" 2>&1 &
-  running[nodes]=$!
-  py others "$markers" "${apart[@]/#/--ignore=}" --ignore=tests/site --ignore=tests/browser --ignore=tests/process tests
-  for part in site nodes; do
+fast_in_parts() { # four processes, each of which imports only its own tests
+  local part markers="not process and not browser and not long and not deep"
+  local -A running folders=(
+    [site]="tests/site"
+    [nodes]="tests/client tests/net tests/node"
+    [tools]="tests/benchmark tests/course tests/supervisor"
+  )
+  local elsewhere=(${folders[@]} tests/browser tests/process)
+  for part in "${!folders[@]}"; do
+    py "$part" "$markers" ${folders[$part]} >"$results/$part.log" 2>&1 &
+    running[$part]=$!
+  done
+  py others "$markers" "${elsewhere[@]/#/--ignore=}" tests
+  for part in "${!folders[@]}"; do
     wait "${running[$part]}" || broken+=("$part")
     cat "$results/$part.log"
   done
@@ -62,13 +67,20 @@ elif [ "$1" = controls ]; then
   py browser-alone alone tests/browser
   phase controls .venv/bin/python scripts/check_controls.py "$BROWSER_CONTROLS"
 else
-  # Many tests wait for timers and disks, so it takes more than two workers to keep two cores busy.
+  computing=(tests/core tests/simulation tests/topology tests/transcripts)
   compile_partitioner &
-  py fast "not process and not browser and not deep" -n 4 --dist worksteal
+  # Many tests wait for timers and disks, so it takes more than two workers to keep two cores busy.
+  py fast "not process and not browser and not deep" -n 4 --dist worksteal "${computing[@]/#/--ignore=}" \
+    --ignore=tests/browser --ignore=tests/process tests
   wait
   [ -f package.json ] && phase javascript npm test --silent
+  # These fast tests never wait. At a low priority, they use the processor while the next two phases wait.
+  niceness=10 py computing "not deep" --timeout=900 "${computing[@]}" >"$results/computing.log" 2>&1 &
+  computing_pid=$!
   py process "process and not deep" -n 3 --dist worksteal "${process[@]}"
   py browser "not controls" "${parallel[@]}" tests/browser
+  wait "$computing_pid" || broken+=(computing)
+  cat "$results/computing.log"
 fi
 
 .venv/bin/python scripts/test_summary.py "$results" "$((SECONDS - started))" "${broken[@]}"

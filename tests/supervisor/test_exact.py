@@ -39,6 +39,7 @@ async def plan_moves(
         ([], []),
     ],
 )
+@pytest.mark.long
 async def test_only_accounts_in_cross_cluster_transactions_move(
     transactions: Transactions, expected_moves: list[tuple[int, int, int]]
 ) -> None:
