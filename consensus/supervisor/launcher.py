@@ -121,7 +121,8 @@ class LocalBank:
         self.prepare()
         try:
             await self.spawn_all()
-            await self.wait_ready(timeout_s=timeout_s)
+            # Wait for all nodes, so that a node that has already exited is reported.
+            await self._wait_for(set(self.children), set(self.topology.cluster_by_id), timeout_s)
         except OSError as error:
             await self.stop()
             raise StartError(f"the nodes cannot be started: {error}") from error
@@ -238,19 +239,25 @@ class LocalBank:
         """
         required_clusters = set(self.topology.cluster_by_id if clusters is None else clusters)
         running_nodes = {node for node, child in self.children.items() if child.running and not child.paused}
+        await self._wait_for(running_nodes, required_clusters, timeout_s)
+
+    async def _wait_for(
+        self, nodes: set[NodeId], required_clusters: set[ClusterId], timeout_s: float
+    ) -> None:
+        """Wait until ``nodes`` respond and ``required_clusters`` have leaders. Raises StartError."""
         deadline = time.monotonic() + timeout_s
         last_progress_line = ""
         while True:
-            for node in running_nodes:
+            for node in nodes:
                 self._require_alive(node)
-            statuses = await self.statuses(running_nodes)
+            statuses = await self.statuses(nodes)
             ready_clusters = self.clusters_with_leader(statuses)
-            silent_nodes = {node for node in running_nodes if node not in statuses}
+            silent_nodes = {node for node in nodes if node not in statuses}
             if not silent_nodes and required_clusters <= ready_clusters:
                 self.record_created_nodes()
                 return
             progress_line = (
-                f"{len(statuses)} of {len(running_nodes)} nodes answer, "
+                f"{len(statuses)} of {len(nodes)} nodes answer, "
                 f"{len(ready_clusters)} of {len(required_clusters)} clusters have a leader"
             )
             if progress_line != last_progress_line:

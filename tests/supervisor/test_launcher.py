@@ -18,6 +18,7 @@ from consensus.supervisor.folder import FolderError
 from consensus.supervisor.launcher import LocalBank, StartError
 from consensus.supervisor.ports import PortBusyError
 from tests.supervisor.conftest import is_process_alive, probe, small_topology
+from tests.waiting import until
 
 pytestmark = pytest.mark.process
 
@@ -117,6 +118,21 @@ async def test_node_that_exits_during_startup_is_reported_with_its_log(make_bank
     assert "stopped with status 2" in str(error_info.value)
     assert str(error_info.value).endswith("a first line\ntimings.heartbeat_ms: not to my taste")
     assert not any(child.running for child in bank.children.values())
+
+
+async def test_node_that_exits_before_the_wait_begins_is_reported_too(
+    make_bank: MakeBank, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    bank = make_bank(mode="refuse")
+    spawn_all = bank.spawn_all
+
+    async def spawn_and_wait_for_exits() -> None:
+        await spawn_all()
+        await until(lambda: not any(child.running for child in bank.children.values()))
+
+    monkeypatch.setattr(bank, "spawn_all", spawn_and_wait_for_exits)
+    with pytest.raises(StartError, match="stopped with status 2"):
+        await bank.start(timeout_s=0.5)
 
 
 async def test_cluster_without_a_leader_is_reported(make_bank: MakeBank) -> None:
