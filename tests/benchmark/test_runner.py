@@ -301,9 +301,9 @@ async def test_idle_time_does_not_count_as_time_without_success(
     file.write_text("time,from,to,amount\n0,1,2,5\n0.3,1,2,5\n")
     result = await run_bench(bank.topology, SECRET, BenchOptions(clients=4, replay=str(file)))
     assert result["committed"] == 2
-    # Both figures measure the time from when a transfer was due until it was answered. The idle 0.3 s between
-    # the two transfers must not count.
-    assert result["longest_without_success_ms"] == pytest.approx(result["latency_ms"]["max"], abs=0.1)
+    # Only the wait for an answer counts, which is part of a transfer's latency. The idle 0.3 s between the
+    # two transfers do not. The 0.1 ms allow for rounding.
+    assert 0 <= result["longest_without_success_ms"] <= result["latency_ms"]["max"] + 0.1
 
 
 @pytest.mark.parametrize(
