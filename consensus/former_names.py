@@ -222,7 +222,10 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
     "consensus.benchmark.floor_node": {
         "FloorNode.accepted": "on_accepted", "FloorNode.applied": "last_applied_slot",
         "FloorNode.beat_heard": "beat_received", "FloorNode.chosen": "on_chosen",
-        "FloorNode.hear": "receive_replies", "FloorNode.voted": "on_vote",
+        "FloorNode.crossing": "cross_transfers", "FloorNode.flush_due": "flush_scheduled",
+        "FloorNode.hear": "receive_replies", "FloorNode.numbers": "cross_transfer_count",
+        "FloorNode.range": "accounts_per_group", "FloorNode.round": "last_round",
+        "FloorNode.voted": "on_vote",
     },
     "consensus.benchmark.generator": {"Accounts.of": "of_cluster", "Accounts.others": "of_other_clusters"},
     "consensus.benchmark.generator_pool": {
@@ -309,7 +312,7 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
         "DEAF_S": "PROBE_AFTER_SILENCE_S", "Lane": "ClusterChannel", "PATIENCE_S": "EXTRA_RESEND_DELAY_S",
         "RETRY_PLAIN_S": "RETRY_DEFAULT_S",
     },
-    "consensus.client.connection": {"LinkOwner.heard": "link_frame"},
+    "consensus.client.connection": {"LinkOwner.heard": "link_frame", "NodeLink.heard_s": "last_frame_at"},
     "consensus.client.core": {"ClientCore.heard": "link_frame"},
     "consensus.client.operator": {"Operator.heard": "link_frame"},
     "consensus.client.reads": {
@@ -410,6 +413,7 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
         "MOVED_SHOWN": "consensus.course.report.resharding:MOVES_SHOWN_MAX",
     },
     "consensus.course.testset.agreement": {"FITS": "ALLOWED_OUTCOMES"},
+    "consensus.course.testset.oracle": {"Oracle.range": "_accounts_per_cluster"},
     "consensus.course.testset.runner": {"check": "check_nodes_exist"},
     "consensus.net.framing": {
         "Cut": "FrameBounds", "NOT_YET": "INCOMPLETE", "WRONG": "INVALID", "cut": "find_frame",
@@ -504,18 +508,25 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
     "consensus.simulation.invariants": {"Checker.chosen_top": "max_chosen_slot", "shown_at": "had_state_at"},
     "consensus.simulation.liveness": {"unrest": "unrest_reason"},
     "consensus.simulation.manual_cluster": {
-        "ManualCluster.quiet": "run_due_events", "ManualCluster.told": "replies", "Stage": "ManualCluster",
+        "ManualCluster.flying": "in_flight", "ManualCluster.quiet": "run_due_events",
+        "ManualCluster.told": "replies", "ManualCluster.unsaved": "stuck_checkpoints",
+        "Stage": "ManualCluster",
     },
     "consensus.simulation.model_migration": {
-        "ModelMigration.out": "outgoing_batches", "ModelMoves": "ModelMigration",
-        "NOWHERE": "UNKNOWN_BALANCE", "Out": "OutgoingBatch",
+        "ModelMigration.coming": "incoming_stages", "ModelMigration.out": "outgoing_batches",
+        "ModelMoves": "ModelMigration", "NOWHERE": "UNKNOWN_BALANCE", "Out": "OutgoingBatch",
     },
     "consensus.simulation.model_state": {
         "ModelSession.spans": "in_window", "ModelSession.takes": "accepts",
-        "ModelState.is_news": "should_store_session", "ModelState.moved_in": "store_migrated_session",
+        "ModelState.ended": "verdict_by_tx", "ModelState.is_news": "should_store_session",
+        "ModelState.moved_in": "store_migrated_session", "ModelState.own": "cluster_id",
+        "ModelState.owned": "ownership_history",
     },
     "consensus.simulation.multi_cluster": {"SEVERAL": "MULTI_CLUSTER_SHARE"},
-    "consensus.simulation.node": {"SimNode.synced": "finish_sync"},
+    "consensus.simulation.node": {
+        "SimNode.came": "inbox", "SimNode.slowness": "disk_slowdown", "SimNode.synced": "finish_sync",
+        "SimNode.wedged": "disk_stuck",
+    },
     "consensus.simulation.reply_checker": {
         "ReplyChecker.answered": "check_outcome", "ReplyChecker.read": "check_read",
         "ReplyChecker.saw": "record_seen_versions",
@@ -527,8 +538,8 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
         "SESSION_NAMES": "SESSION_LIMIT_NAMES", "draw_tight": "draw_small_limits",
     },
     "consensus.simulation.small_world": {
-        "Done": "EventEffect", "Local": "NodeSnapshot", "ReplicaDriver.found": "records_at_start",
-        "Run": "ReplicaDriver", "UNHEARD": "OMITTED_MESSAGE_TYPES",
+        "Done": "EventEffect", "Local": "NodeSnapshot", "NodeSnapshot.may_tell": "may_commit",
+        "ReplicaDriver.found": "records_at_start", "Run": "ReplicaDriver", "UNHEARD": "OMITTED_MESSAGE_TYPES",
     },
     "consensus.simulation.stale_messages": {"QUESTIONS": "REQUEST_TYPES", "unwanted": "is_answer_unneeded"},
     "consensus.simulation.tracing": {"Watched": "TracedWorld"},
@@ -561,7 +572,9 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
         "BACKOFF_MOST_S": "BACKOFF_MAX_S", "Charge": "SupervisedProcess", "STEADY_S": "BACKOFF_RESET_AFTER_S",
         "SupervisedProcess.wanted": "should_run",
     },
-    "consensus.supervisor.supervisor": {"Told": "Report"},
+    "consensus.supervisor.supervisor": {
+        "Supervisor.charges": "processes", "Supervisor.site_charge": "site_process", "Told": "Report",
+    },
     "consensus.supervisor.temporary_bank": {"Told": "Report"},
     "consensus.trace.checking": {"checked": "validate_recording"},
     "consensus.trace.copy_on_write": {"CopyOnWrite.own": "writable_child", "Draft": "CopyOnWrite"},
@@ -584,12 +597,13 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
     "consensus.trace.slottrace": {
         "AFTER_S": "OPEN_AFTER_APPLY_S", "Open": "OpenSlot", "OpenSlot.got": "accept_received_event",
         "OpenSlot.least": "min_level", "OpenSlot.owed": "outstanding_messages",
-        "SlotTrace.happened": "on_event", "SlotTrace.passed": "count_slots",
+        "SlotTrace.few": "light_traffic", "SlotTrace.happened": "on_event", "SlotTrace.passed": "count_slots",
         "SlotTrace.touched": "note_traced_transaction", "SlotTrace.was_told": "was_traced",
         "SlotTrace.watched": "set_watcher_level", "Tell": "EventReporter",
     },
     "consensus.trace.transactions": {
-        "Row.about": "json_fields", "Row.told": "to_json", "Rows.take": "add_events",
+        "Row.about": "json_fields", "Row.told": "to_json", "Row.told_at": "first_event",
+        "Rows.take": "add_events",
     },
     "consensus.verification.checker.graph": {
         "Graph.helper": "add_helper_node", "Graph.real_time": "add_real_time_edges",
