@@ -111,7 +111,7 @@ class _LoadConnection:
             receiver = receiver_first_account + rng.randrange(self._accounts_per_group)
             transfers.append((self._last_request_id, sender, receiver, 1))  # the amount is always 1
         messages = ((M_TRANSFERS, transfers), (M_READS, reads))
-        return encoder.encode([(message_type, rows) for message_type, rows in messages if rows])
+        return encoder.encode([message for message in messages if message[1]])  # those that have rows
 
     async def run(self, port: int, start_s: float, end_s: float) -> None:
         """Keep the operations in flight until ``end_s``; only replies after ``start_s`` are measured."""

@@ -148,9 +148,8 @@ class FloorNode:
         self.rounds: dict[int, list[Any]] = {}
         # For each transfer across groups, by its number: [client, vote count, transfer, receiver's leader].
         self.cross_transfers: dict[int, list[Any]] = {}
-        self.last_slot = self.last_applied_slot = self.in_flight = self.last_round = (
-            self.cross_transfer_count
-        ) = 0
+        self.last_slot = self.last_applied_slot = self.in_flight = 0
+        self.last_round = self.cross_transfer_count = 0
         self.flush_scheduled = False
         self.tasks: list[asyncio.Task[None]] = []
 
