@@ -44,7 +44,9 @@ def test_link_fault_is_described_in_plain_words() -> None:
 
 
 @pytest.mark.parametrize("kind", ["fail", "clock", "disk"])
-async def test_a_fault_that_is_not_confirmed_in_time_is_undone(kind: str) -> None:
+async def test_a_fault_that_is_not_confirmed_in_time_is_undone(
+    kind: str, caplog: pytest.LogCaptureFixture
+) -> None:
     bank, admin, random = Mock(), AsyncMock(), Mock(choice=lambda variants: variants[-1])
     admin.call.side_effect = TimeoutError
     with pytest.raises(TimeoutError):
@@ -52,6 +54,7 @@ async def test_a_fault_that_is_not_confirmed_in_time_is_undone(kind: str) -> Non
     # The node may have applied the fault despite the timeout, so the injector must undo it.
     if kind == "fail":
         assert admin.call.call_args.args == (2, "recover")
+        assert "n2 may still have the fault" in caplog.text, "the undoing has timed out, too"
     elif kind == "clock":
         assert admin.call.call_args.kwargs["skew_ms"] == 0.0
     else:

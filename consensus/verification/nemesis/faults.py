@@ -7,7 +7,7 @@ whole network are only named here; ``site.py`` and ``network.py`` inject them.
 from __future__ import annotations
 
 import asyncio
-import contextlib
+import logging
 import time
 from collections.abc import Awaitable, Callable
 from random import Random
@@ -19,6 +19,8 @@ from consensus.protocol import faults
 from consensus.protocol.faults import LINK_ARGUMENTS, LinkFault
 from consensus.protocol.types import NodeId
 from consensus.supervisor.launcher import LocalBank
+
+_log = logging.getLogger(__name__)
 
 SITE: Final = "site"
 DATABASE: Final = "database"
@@ -85,7 +87,7 @@ class Injector:
 
         Raises:
             TimeoutError, ConnectionError, OperatorError: a node did not confirm the fault. If it may have
-                taken effect all the same, it has been undone.
+                taken effect all the same, the injector has tried to undo it.
         """
         description, undo = await getattr(self, f"_{kind}")(node, span_s)
         return Injected(kind, description, node, undo)
@@ -119,8 +121,10 @@ class Injector:
         try:
             await self._admin.call(node, command, timeout_s=CALL_TIMEOUT_S, **arguments)
         except (TimeoutError, ConnectionError):
-            with contextlib.suppress(TimeoutError, ConnectionError, OperatorError):
+            try:
                 await undo()
+            except (TimeoutError, ConnectionError, OperatorError) as undo_error:
+                _log.warning("n%d may still have the fault: undoing it failed (%r)", node, undo_error)
             raise
 
     # --- one method for each kind of fault ---------------------------------------------
