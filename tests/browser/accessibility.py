@@ -2,18 +2,12 @@
 
 from __future__ import annotations
 
-import os
-
 from playwright.sync_api import Page
-
-from tests.browser.controls import REPORT_FOLDER_VARIABLE
 
 WIDE_VIEWPORT = {"width": 1280, "height": 900}
 NARROW_VIEWPORT = {"width": 390, "height": 844}
 COLOUR_RULES = ("color-contrast", "link-in-text-block")
 """The only rules of axe-core whose result depends on the theme."""
-IS_FULL_RUN = REPORT_FOLDER_VARIABLE in os.environ
-"""True under ``make controls``, which sets this environment variable."""
 
 
 def serious_violations(page: Page, axe: str, rules: tuple[str, ...] = (), within: str = "html") -> list[str]:
@@ -48,9 +42,8 @@ def serious_violations(page: Page, axe: str, rules: tuple[str, ...] = (), within
 
 
 def problems_by_layout(page: Page, axe: str, within: str = "html") -> dict[str, list[str]]:
-    """Check a page in a wide window with the light theme, and in a narrow window with the dark theme.
+    """Check a page in a wide and a narrow window, with both themes. The second theme can only change colours.
 
-    Under ``make controls``, the colours are also checked with the opposite theme at each width.
     The result has a key such as "1280 light" for each layout that has problems.
     """
     problems = {}
@@ -64,9 +57,6 @@ def problems_by_layout(page: Page, axe: str, within: str = "html") -> dict[str, 
         if not page.evaluate("document.documentElement.scrollWidth <= innerWidth"):
             violations.append("the page is wider than the window")
         problems[f"{viewport['width']} {theme}"] = violations
-        if IS_FULL_RUN:
-            page.emulate_media(color_scheme=other_theme)
-            problems[f"{viewport['width']} {other_theme}"] = serious_violations(
-                page, axe, COLOUR_RULES, within
-            )
+        page.emulate_media(color_scheme=other_theme)
+        problems[f"{viewport['width']} {other_theme}"] = serious_violations(page, axe, COLOUR_RULES, within)
     return {layout: violations for layout, violations in problems.items() if violations}

@@ -33,7 +33,7 @@ def test_sign_out_in_another_tab_shows_a_notice_and_keeps_the_input(visit: Visit
         expect(notice).to_contain_text("This page no longer updates")
         expect(page.locator("[data-live=mode]")).to_have_text("SIGNED OUT")
         if trigger == sign_in_triggers[0]:
-            assert serious_violations(page, axe, within="#signed-out, .shell-top") == []
+            assert serious_violations(page, axe) == []
         trigger.click()
         page.get_by_label("Token").fill(visitor.site.partition("?token=")[2])
         page.get_by_role("button", name="Sign in").click()
