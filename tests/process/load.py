@@ -17,10 +17,6 @@ from consensus.supervisor.launcher import LocalBank
 
 SETTLE_S = 40.0
 """The timeout for waits that must succeed. Ordinary runs need only a fraction of it."""
-BURST_COMMITS = 60
-"""How many more transfers a cluster commits at full speed, beyond those that a test has waited for."""
-PAUSE_S = 0.25
-"""A client's pause between two transfers, once a burst is over."""
 
 
 class Load:
@@ -30,19 +26,10 @@ class Load:
         clients: the number of tasks that send transfers, each one transfer at a time.
         deadline_s: how long a client waits for a transfer. None means the topology's deadline, which may be
             shorter than an outage of the whole bank.
-        paced: whether clients pause between transfers. If so, they run at full speed only
-            while :meth:`wait_for_commits` waits, and for a *burst* of ``BURST_COMMITS`` commits afterwards.
-            The burst ensures that transfers are in flight when the test injects its next fault.
     """
 
     def __init__(
-        self,
-        bank: LocalBank,
-        clients: int = 45,
-        seed: int = 1,
-        deadline_s: float | None = None,
-        *,
-        paced: bool = True,
+        self, bank: LocalBank, clients: int = 45, seed: int = 1, deadline_s: float | None = None
     ) -> None:
         self.bank = bank
         self.client = BankClient(bank.topology, bank.secret, name="load")
@@ -51,12 +38,9 @@ class Load:
         self._random = random.Random(seed)
         self._client_count = clients
         self._deadline_s = deadline_s
-        self._paced = paced
         self._tasks: list[asyncio.Task[None]] = []
         self._stopping = False
         self._commit_event = asyncio.Event()
-        self._burst_end_counts: Counter[ClusterId] = Counter()
-        self._burst_event = asyncio.Event()
 
     async def __aenter__(self) -> Self:
         await self.client.start()
@@ -80,18 +64,6 @@ class Load:
         accounts = range(cluster.first_account, cluster.last_account + 1)
         while not self._stopping:
             await self._pay(cluster_id, *self._random.sample(accounts, 2))
-            await self._pace(cluster_id)
-
-    async def _pace(self, cluster_id: ClusterId) -> None:
-        is_burst_over = self.committed[cluster_id] >= self._burst_end_counts[cluster_id]
-        if self._paced and not self._stopping and is_burst_over:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(PAUSE_S):
-                    await self._burst_event.wait()
-
-    def _wake_clients(self) -> None:
-        self._burst_event.set()
-        self._burst_event.clear()
 
     async def _pay(self, cluster_id: ClusterId, sender: AccountId, receiver: AccountId) -> None:
         amount = self._random.randint(1, 3)
@@ -104,17 +76,7 @@ class Load:
     async def wait_for_commits(self, count: int, clusters: set[ClusterId] | None = None) -> None:
         """Wait until each of ``clusters`` (default: all) has committed ``count`` more transfers."""
         awaited_clusters = set(self.bank.topology.cluster_by_id) if clusters is None else clusters
-        await self._run_until_commits(count, awaited_clusters)
-        # Clusters that finished early may have used up their burst, so start a new one.
-        await self._run_until_commits(1, awaited_clusters)
-
-    async def _run_until_commits(self, count: int, clusters: set[ClusterId]) -> None:
-        target_counts = {cluster: self.committed[cluster] + count for cluster in clusters}
-        for cluster in self.bank.topology.cluster_by_id:
-            self._burst_end_counts[cluster] = (
-                target_counts.get(cluster, self.committed[cluster]) + BURST_COMMITS
-            )
-        self._wake_clients()
+        target_counts = {cluster: self.committed[cluster] + count for cluster in awaited_clusters}
         deadline = time.monotonic() + SETTLE_S
         while any(self.committed[cluster] < target for cluster, target in target_counts.items()):
             for task in self._tasks:
@@ -131,7 +93,6 @@ class Load:
     async def stop(self) -> None:
         """Wait for the transfers in flight, and then resolve every unknown outcome."""
         self._stopping = True
-        self._wake_clients()
         await asyncio.gather(*self._tasks)
         deadline = time.monotonic() + SETTLE_S
         for index, result in enumerate(self.results):

@@ -24,7 +24,6 @@ class CrossClusterLoad(Load):
             other_cluster = self._random.choice([c for c in topology.clusters if c.id != cluster_id])
             receiver = self._random.choice(_account_ids(other_cluster))
             await self._pay(cluster_id, sender, receiver)
-            await self._pace(cluster_id)
 
 
 def _account_ids(cluster: Any) -> range:
@@ -47,8 +46,8 @@ async def _audit_and_check(bank: LocalBank, admin: AdminClient) -> BankCut:
 @pytest.mark.parametrize("audits", [12, pytest.param(40, marks=pytest.mark.deep)])
 async def test_the_total_is_exact_at_full_speed(bank: LocalBank, audits: int) -> None:
     async with (
-        Load(bank, clients=15, paced=False) as intra_load,
-        CrossClusterLoad(bank, clients=60, seed=2, paced=False) as cross_load,
+        Load(bank, clients=15) as intra_load,
+        CrossClusterLoad(bank, clients=60, seed=2) as cross_load,
     ):
         async with AdminClient(bank.topology, bank.secret) as admin:
             await cross_load.wait_for_commits(20)
@@ -85,5 +84,4 @@ async def test_the_total_is_exact_while_a_leader_dies(bank: LocalBank) -> None:
         await asyncio.gather(_audit_and_check(bank, admin), cross_load.wait_for_commits(20))
         bank.restart(leader)
         await bank.wait_ready()
-        await cross_load.wait_for_commits(1)
         await _audit_and_check(bank, admin)

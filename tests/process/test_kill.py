@@ -119,7 +119,6 @@ async def test_a_lost_disk_is_rebuilt_before_the_node_votes(bank: LocalBank) -> 
         await bank.wait_ready()
         await load.wait_for_commits(COMMITS_BEFORE_FAULT)
         await wait_until_no_learner(load, (1, 2, 3))
-        await load.wait_for_commits(1)
         # Now the rebuilt node is needed for a majority.
         bank.kill(other_follower)
         await load.wait_for_commits(COMMITS_AFTER_FAULT)
@@ -148,7 +147,6 @@ async def test_graceful_stop_loses_nothing(bank: LocalBank, nodes: tuple[int, ..
             assert child.exit_status == 0, f"node {node} {child.describe_exit()}: {child.tail()}"
             bank.restart(node)
             await bank.wait_ready()
-            await load.wait_for_commits(1)
         await load.wait_for_commits(COMMITS_AFTER_FAULT)
         await verify(load)
 

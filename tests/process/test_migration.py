@@ -94,7 +94,7 @@ def initial_owners(bank: LocalBank) -> dict[AccountId, ClusterId]:
 
 async def test_accounts_move_under_load_and_clients_follow(bank: LocalBank) -> None:
     owners = initial_owners(bank)
-    async with Load(bank, clients=12, paced=False) as load:
+    async with Load(bank, clients=12) as load:
         await load.wait_for_commits(50)
         await asyncio.gather(
             move_accounts(bank, part=0, source=1, target=2, accounts=set(range(1, 9))),
@@ -117,7 +117,7 @@ async def test_accounts_move_under_load_and_clients_follow(bank: LocalBank) -> N
 @pytest.mark.deep
 async def test_moves_complete_although_leaders_are_killed(bank: LocalBank) -> None:
     owners = initial_owners(bank)
-    async with Load(bank, clients=12, paced=False) as load:
+    async with Load(bank, clients=12) as load:
         await load.wait_for_commits(50)
         part = 0
         for round_number in range(6):

@@ -5,8 +5,6 @@ from __future__ import annotations
 import asyncio
 from copy import deepcopy
 
-import pytest
-
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.protocol.types import AccountId, ClusterId
@@ -21,13 +19,6 @@ from tests.process.test_migration import (
 )
 
 PLAN_ID = "5a" * 16
-
-
-@pytest.fixture(autouse=True)
-def short_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Shorten the mover's pauses, but not its number of attempts. No test here measures latency."""
-    monkeypatch.setattr("consensus.redistribution.mover.BASELINE_WAIT_S", 0.1)
-    monkeypatch.setattr("consensus.redistribution.mover.RETRY_DELAY_MAX_S", 0.15)
 
 
 class PartStore:
@@ -79,8 +70,6 @@ async def test_plan_survives_the_loss_of_its_mover_and_of_a_leader(bank: LocalBa
         second_mover.pause()
         mover_task = asyncio.create_task(second_mover.run())
         second_mover.resume()
-        while not mover_task.done():
-            await load.wait_for_commits(20)
         assert await mover_task == DONE
         assert (second_mover.moved, second_mover.given_up) == ({move.account for move in moves}, {})
         owners.update({move.account: move.target for move in moves})

@@ -99,7 +99,7 @@ def test_accounts_that_trade_together_move_to_the_same_cluster(tmp_path: Path) -
         until(
             lambda: bank.rest("GET", f"redistributions/{plan_id}/")[1]["progress"]["moved"], "accounts move"
         )
-        send_community_transfers(bank, traffic, 600)
+        send_community_transfers(bank, traffic, 2_000)
         body = until(finished_plan, "everything is moved")
         assert (body["status"], body["progress"]["moved"], body["reason"]) == (
             "done",
@@ -115,7 +115,7 @@ def test_accounts_that_trade_together_move_to_the_same_cluster(tmp_path: Path) -
         for account, _source, target in plan["moves"]:
             expected_owners[account] = target
         assert owners.tolist() == expected_owners.tolist()
-        send_community_transfers(bank, traffic, 400)
+        send_community_transfers(bank, traffic, 500)
         status, stats = bank.rest("GET", "access-stats/")
         assert stats["cross_shard_pct"] < 25
         status, audit = bank.rest("GET", "audit/?totals=1")
