@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import csv
 import io
 import json
@@ -17,6 +16,7 @@ import pytest
 
 from consensus.cli import bench_command
 from consensus.client import connect
+from tests.benchmark.test_command import parse_bench_arguments
 from tests.process.served import RunningBank, runbank, until
 
 
@@ -105,10 +105,8 @@ def test_benchmarks_can_be_queued_cancelled_and_downloaded(
     assert bank.rest("DELETE", f"benchmarks/{long_run['id']}/")[0] == 200
     assert wait_for_benchmark(bank, long_run["id"])["status"] == "cancelled"
 
-    parser = argparse.ArgumentParser()
-    bench_command.add_arguments(parser)
     options = ["--transactions", "200", "--clients", "5", "--amount", "1", "--warmup", "0", "--json"]
-    assert bench_command.main(vars(parser.parse_args(["--site", bank.url, *options]))) == 0
+    assert bench_command.main(parse_bench_arguments("--site", bank.url, *options)) == 0
     cli_result = json.loads(capsys.readouterr().out)
     assert cli_result["conserved"] and cli_result["parameters"]["accounts"] == 90
     for invalid_body in ({"bank": "shown", "accounts": 60}, {"clients": 0}, {"preset": "no"}, {"x": 1}):
