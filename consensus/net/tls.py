@@ -118,8 +118,8 @@ def explain_tls_error(error: ssl.SSLError, host: str) -> str:
         return f"the certificate of {host} is not valid yet; set the clocks of both hosts"
     if code in _UNTRUSTED_CHAIN_CODES:
         return (
-            f"the certificate of {host} is not from this bank's authority; give both {host} and this host "
-            f"the files that {MAKE_CERTIFICATES} has made for them"
+            f"the certificate of {host} is not from this bank's authority; copy the files that "
+            f"{MAKE_CERTIFICATES} has made to {host} and to this host, each from its own folder"
         )
     if code in _HOST_MISMATCH_CODES:
         return f"the certificate that {host} shows is for another host; copy the files made for {host} there"
