@@ -52,7 +52,7 @@ def parse_bench_arguments(*arguments: str) -> dict[str, Any]:
 def test_bench_measures_each_kind_of_operation_and_audits_the_bank() -> None:
     process = run_python(
         *WITH_SMALL_JOURNALS, "manage.py", "bench", "--clients", "20", "--accounts", "60",
-        "--transactions", "120", "--warmup", "0.1", "--clusters", "2",
+        "--transactions", "400", "--warmup", "0.1",
         "--cross-shard", "50", "--read-only", "20", "--distribution", "hotspot", "--json",
     )  # fmt: skip
     assert process.returncode == 0, process.stderr
@@ -60,21 +60,20 @@ def test_bench_measures_each_kind_of_operation_and_audits_the_bank() -> None:
     assert all(result["by_kind"][kind]["throughput_tps"] > 0 for kind in ("intra", "cross", "read"))
     finished_transfers = result["committed"] + sum(result["aborted"].values())
     assert result["transfers"] == finished_transfers
-    assert finished_transfers + result["reads"] == 120
+    assert finished_transfers + result["reads"] == 400
     assert (result["refused"], result["unknown"]) == ({}, 0)
     assert result["attempts"] >= result["transfers"]
     assert (result["conserved"], result["replicas_agree"]) == (True, True)
     assert result["audit"]["total"] == 60 * 100_000  # accounts times the default balance
     assert result["latency_ms"]["p999"] >= result["latency_ms"]["p50"] > 0
-    assert (result["parameters"]["clients"], result["parameters"]["connections"]) == (20, 2)
+    assert (result["parameters"]["clients"], result["parameters"]["connections"]) == (20, 3)
 
 
 @pytest.mark.process
 def test_floor_prints_one_json_line() -> None:
     process = run_python(
         "-m", "consensus.benchmark.floor",
-        "--clients", "12", "--seconds", "0.3", "--warmup", "0.05",
-        "--clusters", "2", "--cross", "50", "--read", "30",
+        "--clients", "12", "--seconds", "0.3", "--clusters", "2", "--cross", "50", "--read", "30",
     )  # fmt: skip
     assert process.returncode == 0, process.stderr
     result = json.loads(process.stdout)
@@ -184,10 +183,7 @@ def test_floor_comparison_runs_all_loads_unless_options_define_one() -> None:
 
 @pytest.mark.process
 @pytest.mark.usefixtures("small_journals")
-async def test_floor_comparison_reports_met_and_missed_targets(
-    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(against_floor, "WARMUP_S", 0.05)
+async def test_floor_comparison_reports_met_and_missed_targets(capsys: pytest.CaptureFixture[str]) -> None:
     # The first load has a throughput target that it cannot miss, and a p99 target that it cannot meet.
     loads = (
         against_floor.Load("small", 4, clusters=1, nodes=1, share=0.0001, p99_times=0.0),

@@ -69,9 +69,7 @@ async def test_error_of_a_generator_process_is_reported(bank: FakeBank, tmp_path
 @pytest.mark.long
 async def test_cancelling_the_run_stops_all_generator_processes(bank: FakeBank) -> None:
     pool = GeneratorPool(
-        bank.topology,
-        SECRET,
-        BenchOptions(clients=4, duration_s=600.0, warmup_s=0.0, generators=2, rate=100.0),
+        bank.topology, SECRET, BenchOptions(clients=4, duration_s=600.0, warmup_s=0.0, generators=2)
     )
 
     async def run() -> None:
@@ -187,7 +185,7 @@ async def test_progress_reports_are_ordered_and_end_with_the_measurement(
 ) -> None:
     """Progress is first reported when a rate can be computed, and last when the measurement ends."""
     progress_reports: list[tuple[float, int]] = []
-    options = BenchOptions(clients=4, duration_s=1.2, warmup_s=0.4, generators=processes, rate=100.0)
+    options = BenchOptions(clients=4, duration_s=1.2, warmup_s=0.4, generators=processes, rate=2_000.0)
     result = await run_bench(
         bank.topology,
         SECRET,

@@ -11,7 +11,6 @@ import asyncio
 import json
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager
-from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 from urllib.request import urlopen
@@ -159,7 +158,6 @@ async def test_programs_measure_a_bank_with_its_site(monkeypatch: pytest.MonkeyP
         for program in (against_floor, live_bench, memory_bench, rest_bench):
             monkeypatch.setattr(program, "served_bank", reuse_served_bank)
         monkeypatch.setattr(against_floor, "topology_of", lambda *_: topology)
-        monkeypatch.setattr(against_floor, "WARMUP_S", 0.0)
         await check_floor_comparison()
         assert requested_topologies == [topology], "the floor comparison runs the bank with its site"
         await check_live_bench(topology)
@@ -167,7 +165,6 @@ async def test_programs_measure_a_bank_with_its_site(monkeypatch: pytest.MonkeyP
         await check_memory_bench(topology)
         monkeypatch.setattr(rest_bench, "LOADS", ((2, 1), (1, 20)))  # (requests in flight, transfers each)
         monkeypatch.setattr(rest_bench, "RATE", 40.0)
-        monkeypatch.setattr(rest_bench, "WARMUP_S", 0.06)
         await check_rest_bench(topology)
 
 
@@ -181,13 +178,13 @@ async def check_floor_comparison() -> None:
     """The floor is a baseline: the bank's messages and disk writes without any protocol logic."""
     load = against_floor.Load("small", 4, clusters=1, nodes=1)
     report = await against_floor.against_floor(
-        accounts=90, balance=100_000, duration_s=0.1, loads=(load,), rounds=1
+        accounts=90, balance=100_000, duration_s=0.3, loads=(load,), rounds=1
     )
     assert report.conserved
 
 
 async def check_live_bench(topology: Topology) -> None:
-    bench_options = BenchOptions(clients=8, cross_pct=20.0, duration_s=0.5, warmup_s=0.0, rate=100.0)
+    bench_options = BenchOptions(clients=8, cross_pct=20.0, duration_s=0.5, warmup_s=0.0)
     report = Report()
     await live_bench.measure(report, topology, bench_options, rounds=1)
     # The first row has no readers of the site's live data. Each further row has readers at one level.
@@ -207,7 +204,6 @@ async def test_sizes_bench_measures_throughput_startup_and_latency(monkeypatch: 
     )
     monkeypatch.setattr(sizes_bench, "SECTIONS", {"rate": sizes})
     monkeypatch.setattr(sizes_bench, "NODES", 1)
-    monkeypatch.setattr(sizes_bench, "BenchOptions", partial(BenchOptions, warmup_s=0.0))
     report = Report()
     await sizes_bench.measure(report, ["rate"], rounds=1, duration_s=0.5)
     few_row, slow_row, latency_row = report.rows
@@ -216,7 +212,7 @@ async def test_sizes_bench_measures_throughput_startup_and_latency(monkeypatch: 
 
 
 async def check_memory_bench(topology: Topology) -> None:
-    bench_options = BenchOptions(clients=4, cross_pct=5.0, duration_s=1.0, warmup_s=0.0, rate=50.0)
+    bench_options = BenchOptions(clients=4, cross_pct=5.0, duration_s=1.0, warmup_s=0.0)
     result = await memory_bench.run_and_sample_memory(topology, bench_options)
     assert result["conserved"] and len(result["seen"]) >= 4
     nodes_figure, site_figure, transfers_figure = memory_bench.figures({memory_bench.LOAD: result})

@@ -11,12 +11,10 @@ import msgspec
 import psutil
 import pytest
 
-from consensus.benchmark import processor
 from consensus.benchmark.processor import Processes, calculation_ms, ended_children_s
 from consensus.cli import laptop_bench
 from consensus.cli.harness import Report
 from consensus.cli.live_reader import Counts
-from consensus.supervisor.temporary_bank import topology_of
 
 # Uses 0.12 s of CPU time, prints a line, and then waits until its input is closed.
 BUSY_PROGRAM = "import sys, time\nwhile time.process_time() < 0.12: pass\nprint(flush=True)\nsys.stdin.read()"
@@ -61,9 +59,6 @@ def test_live_reader_counts_frames_bytes_and_event_age() -> None:
 async def test_transfer_and_failover_are_measured_on_small_banks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(laptop_bench, "SETTLE_S", 0.2)
     monkeypatch.setattr(laptop_bench, "KILLS", 1)
-    # To save time, use one cluster, and measure the machine's speed only once.
-    monkeypatch.setattr(laptop_bench, "_nine_node_topology", lambda: topology_of(1, 3, 90, 10))
-    monkeypatch.setattr(processor, "_REPETITIONS", 1)
     report = Report()
     await laptop_bench.measure(report, ["transfer", "failover"], rounds=1, seconds=1.0)
     transfer_row, failover_row = report.rows

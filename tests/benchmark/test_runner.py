@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -297,13 +298,21 @@ async def test_replay_sends_the_transfers_in_the_file(
 async def test_idle_time_does_not_count_as_time_without_success(
     bank: FakeBank, admin_replies: FakeAdminReplies, tmp_path: Path
 ) -> None:
+    answer_delay_ms = 50
+
+    def delay_transfers(node: FakeNode, message: Any) -> list[Any] | None:
+        if isinstance(message, Submit):
+            time.sleep(answer_delay_ms / 1e3)
+        return admin_replies.script(node, message)
+
+    bank.nodes[1].script = delay_transfers
     file = tmp_path / "transfers.csv"
     file.write_text("time,from,to,amount\n0,1,2,5\n0.3,1,2,5\n")
     result = await run_bench(bank.topology, SECRET, BenchOptions(clients=4, replay=str(file)))
     assert result["committed"] == 2
-    # Only the wait for an answer counts, which is part of a transfer's latency. The idle 0.3 s between the
-    # two transfers do not. The 0.1 ms allow for rounding.
-    assert 0 <= result["longest_without_success_ms"] <= result["latency_ms"]["max"] + 0.1
+    # Only the wait for an answer counts, which is part of a transfer's latency. The idle time between the
+    # two transfers does not. The 0.1 ms allow for rounding.
+    assert answer_delay_ms <= result["longest_without_success_ms"] <= result["latency_ms"]["max"] + 0.1
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,6 @@ The data that it adds for display must be limited in size.
 
 from __future__ import annotations
 
-import io
 import subprocess
 import sys
 from dataclasses import replace
@@ -101,16 +100,17 @@ def test_cost_curve_runs_from_current_to_predicted_figures() -> None:
     assert len(table_rows) > 2 and all(km1_by_move_count[row["moves"]] == row["km1"] for row in table_rows)
 
 
-def test_invalid_request_is_reported_as_an_error(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_invalid_request_is_reported_as_an_error() -> None:
     sample, current_blocks = scattered_groups()
-    request = msgspec.msgpack.encode(request_of(sample, current_blocks, 3, max_moves=-1))
-    monkeypatch.setattr(sys, "argv", ["planning"])
-    monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(request)))
-    monkeypatch.setattr("os.nice", lambda by: 0)  # the tests' process keeps its priority
-    assert planning.main() == 1
-    assert "max_moves" in msgspec.json.decode(capsys.readouterr().out.splitlines()[-1])["error"]
+    request = request_of(sample, current_blocks, 3, max_moves=-1)
+    process = subprocess.run(
+        [sys.executable, "-m", "consensus.redistribution.partitioner.planning"],
+        input=msgspec.msgpack.encode(request),
+        capture_output=True,
+        check=False,
+    )
+    assert process.returncode == 1
+    assert "max_moves" in msgspec.json.decode(process.stdout.splitlines()[-1])["error"]
 
 
 def test_partners_of_a_move_reflect_all_earlier_moves() -> None:

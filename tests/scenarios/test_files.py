@@ -108,9 +108,7 @@ def test_question_must_be_answerable_and_must_not_state_its_answer(ask: str, mes
 
 
 @pytest.mark.parametrize(
-    # Each bracket is on a separate line, because the YAML scanner is slow if one line has many brackets.
-    "data",
-    [b"[\n" * 30_000, b"x" * 70_000, b"\xff\xfe\x00", b"", b"\x00\x01", b"title: 2021-99-99"],
+    "data", [b"[" * 30_000, b"x" * 70_000, b"\xff\xfe\x00", b"", b"\x00\x01", b"title: 2021-99-99"]
 )
 def test_arbitrary_bytes_are_refused_with_a_scenario_error(data: bytes) -> None:
     with pytest.raises(ScenarioError, match=r"^my\.yaml"):

@@ -10,7 +10,6 @@ from unittest.mock import Mock
 
 import pytest
 
-from consensus.simulation import liveness
 from consensus.simulation.exhaustive import SCOPES
 from consensus.simulation.run import run_seed
 from consensus.simulation.stepping.commit_search import NAME as COMMIT_SCOPE
@@ -85,9 +84,6 @@ def test_a_run_opens_one_event_before_it_fails(monkeypatch: pytest.MonkeyPatch) 
 def test_liveness_failure_opens_one_event_before_it_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     """Here no particular event breaks an invariant. The run fails because it does not settle in time."""
     mutations.lost_accepts_stay_lost(monkeypatch)
-    # The run is played to its deadline four times, so shorten the deadline from virtual minutes to seconds.
-    monkeypatch.setattr(liveness, "RECOVER_US", 3_000_000)
-    monkeypatch.setattr(liveness, "SETTLE_US", 3_000_000)
     run = find_failing_run(first_seed=1, steps=500, small=False)
     assert run.invariant == "liveness"
     check_opens_before_violation(run)

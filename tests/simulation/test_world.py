@@ -17,7 +17,7 @@ from consensus.simulation.clock import Clock
 from consensus.simulation.config import Config, draw_config, topology_of
 from consensus.simulation.liveness import settle
 from consensus.simulation.network import Network, Profile
-from consensus.simulation.run import COMMITS, play, run_seed, run_seeds
+from consensus.simulation.run import COMMITS, STEPS, play, run_seed, run_seeds
 from consensus.simulation.scenarios import SCENARIOS
 from consensus.simulation.schedule import Fault, ScheduleError
 from consensus.simulation.seeded_random import SeededRandom
@@ -27,7 +27,6 @@ from consensus.simulation.world import World
 from tests.mutations import cluster as mutations
 
 ROOT = Path(__file__).parents[2]
-SHRINK_TEST_STEPS = 1_100
 
 
 @pytest.mark.long
@@ -154,21 +153,28 @@ def test_parallel_jobs_do_not_change_results() -> None:
 
 
 @pytest.mark.long
-def test_failing_schedule_is_shrunk_and_still_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(
+    ("first_seed", "steps", "commits"),
+    [
+        # Seed 35 fails early and is quick to shrink. The defect appears while faults are being injected, so
+        # this case skips the fault-free phase that waits for commits.
+        (35, 1_100, 0),
+        pytest.param(4, STEPS, COMMITS, marks=pytest.mark.deep),
+    ],
+)
+def test_failing_schedule_is_shrunk_and_still_fails(
+    monkeypatch: pytest.MonkeyPatch, first_seed: int, steps: int, commits: int
+) -> None:
     mutations.promise_forgotten_at_restart(monkeypatch)
-    # The defect appears while faults are being injected, so skip the fault-free phase that waits for commits.
-    monkeypatch.setattr("consensus.simulation.run.COMMITS", 0)
-    # Seed 35 fails early and is quick to shrink.
-    runs = (run_seed(seed, SHRINK_TEST_STEPS) for seed in range(35, 100))
+    monkeypatch.setattr("consensus.simulation.run.COMMITS", commits)
+    runs = (run_seed(seed, steps) for seed in range(first_seed, 100))
     run = next(run for run in runs if run.failure is not None)
     failure = run.failure
-    assert failure is not None
-    assert failure.invariant == "promise never goes back"
-    original_faults = [fault for fault in draw_config(run.seed).schedule if fault.at_us < 10_000_000]
-    assert 0 < len(failure.schedule) < len(original_faults)
-    replayed_run = run_seed(
-        run.seed, SHRINK_TEST_STEPS, msgspec.convert(failure.schedule, list[Fault]), small=False
-    )
+    unshrunk_failure = run_seed(run.seed, steps, small=False).failure
+    assert failure is not None and unshrunk_failure is not None
+    assert failure.invariant == unshrunk_failure.invariant == "promise never goes back"
+    assert 0 < len(failure.schedule) < len(unshrunk_failure.schedule)
+    replayed_run = run_seed(run.seed, steps, msgspec.convert(failure.schedule, list[Fault]), small=False)
     assert replayed_run.failure is not None and replayed_run.failure.invariant == failure.invariant
 
 

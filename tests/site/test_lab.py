@@ -24,8 +24,8 @@ from consensus.scenarios.scenario import scenarios
 from consensus.simulation.run import record
 from consensus.simulation.scenarios import SCENARIOS
 from tests.site.fakes import Site, until
+from tests.trace.make_fixtures import TRACES
 
-TRACES = Path(__file__).parents[1] / "data" / "traces"
 FAKE_COMMAND = """
 import json, os, sys
 from pathlib import Path

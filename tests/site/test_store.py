@@ -116,12 +116,10 @@ async def test_failed_write_is_rolled_back(writer) -> None:
     assert await Action.objects.acount() == 0
 
 
-async def test_the_queue_is_bounded(writer, monkeypatch: pytest.MonkeyPatch) -> None:
-    from bankweb.store import StoreOverloadedError
+@pytest.mark.long
+async def test_the_queue_is_bounded(writer) -> None:
+    from bankweb.store import GROUP_MAX, QUEUE_MAX, StoreOverloadedError
 
-    queue_max, group_max = 200, 20
-    monkeypatch.setattr("bankweb.store.QUEUE_MAX", queue_max)
-    monkeypatch.setattr("bankweb.store.GROUP_MAX", group_max)
     may_finish, handler_started = threading.Event(), threading.Event()
 
     def block_writer(items: list[int]) -> list[int]:
@@ -131,13 +129,13 @@ async def test_the_queue_is_bounded(writer, monkeypatch: pytest.MonkeyPatch) -> 
 
     tasks = [asyncio.create_task(writer.write(block_writer, 0))]
     await asyncio.to_thread(handler_started.wait, 10)
-    tasks += [asyncio.create_task(writer.write(block_writer, number)) for number in range(queue_max)]
+    tasks += [asyncio.create_task(writer.write(block_writer, number)) for number in range(QUEUE_MAX)]
     await asyncio.sleep(0)
     with pytest.raises(StoreOverloadedError):
         await writer.write(block_writer, -1)
     may_finish.set()
     await asyncio.gather(*tasks)
-    assert writer.commits == 1 + queue_max // group_max
+    assert writer.commits == 1 + QUEUE_MAX // GROUP_MAX
 
 
 async def test_close_finishes_queued_writes_and_refuses_new_ones(writer) -> None:

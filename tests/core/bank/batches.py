@@ -131,6 +131,11 @@ def make_replicated_clusters(accounts_per_cluster: int, balance: int) -> dict[Cl
     return {cluster: [new_replica(cluster), new_replica(cluster)] for cluster in (1, 2)}
 
 
+def other_cluster(cluster: ClusterId) -> ClusterId:
+    """The other cluster in a bank of two clusters."""
+    return 3 - cluster
+
+
 def apply_to_both(replicas: list[Machine], *entries: Entry) -> list[Result]:
     """Apply the entries to both replicas of a cluster, and assert that the results are equal."""
     first, second = replicas

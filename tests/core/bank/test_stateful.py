@@ -47,7 +47,14 @@ from consensus.protocol.messages.entries import (
 from consensus.protocol.messages.rows import decode_rows, encode_rows
 from consensus.protocol.messages.txn import MOVED, DecisionRow, PrepareRow, TxRow
 from consensus.protocol.types import ClusterId, SessionId, Slot, TxId
-from tests.core.bank.batches import ALICE, BOB, apply_to_both, make_replicated_clusters, rows_of
+from tests.core.bank.batches import (
+    ALICE,
+    BOB,
+    apply_to_both,
+    make_replicated_clusters,
+    other_cluster,
+    rows_of,
+)
 from tests.core.bank.naive import NaiveBank
 
 ACCOUNTS_PER_CLUSTER = 3
@@ -89,10 +96,6 @@ def flatten(rows: list[Any]) -> tuple[int, ...]:
 
 def home_cluster(account: int) -> ClusterId:
     return 1 if account <= ACCOUNTS_PER_CLUSTER else 2
-
-
-def other_cluster(cluster: ClusterId) -> ClusterId:
-    return 3 - cluster
 
 
 class TwoClusters(RuleBasedStateMachine):

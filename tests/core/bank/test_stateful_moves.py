@@ -53,7 +53,7 @@ from consensus.protocol.messages.entries import (
 )
 from consensus.protocol.messages.migration import Step
 from consensus.protocol.types import ClusterId, Slot
-from tests.core.bank.batches import ALICE, apply_to_both, make_replicated_clusters, rows_of
+from tests.core.bank.batches import ALICE, apply_to_both, make_replicated_clusters, other_cluster, rows_of
 
 ACCOUNTS_PER_CLUSTER = 3
 ACCOUNT_COUNT = 2 * ACCOUNTS_PER_CLUSTER
@@ -65,10 +65,6 @@ PLAN_ID = b"p" * 16
 
 def initial_owner(account: int) -> ClusterId:
     return 1 if account <= ACCOUNTS_PER_CLUSTER else 2
-
-
-def other_cluster(cluster: ClusterId) -> ClusterId:
-    return 3 - cluster
 
 
 class MovingAccounts(RuleBasedStateMachine):

@@ -12,8 +12,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.supervisor.small_journals import WITH_SMALL_JOURNALS
-
 ROOT = Path(__file__).parents[3]
 HOWTO_TEXT = (ROOT / "docs" / "howto" / "judge.md").read_text(encoding="utf-8")
 (WRAPPER_SOURCE,) = re.findall(r"^```python\n(.*?)^```$", HOWTO_TEXT, re.MULTILINE | re.DOTALL)
@@ -27,7 +25,7 @@ def test_wrapper_has_at_most_60_nonblank_lines() -> None:
 def test_this_projects_bank_gets_full_marks(tmp_path: Path) -> None:
     program = tmp_path / "our_bank.py"
     program.write_text(WRAPPER_SOURCE, encoding="utf-8")
-    bank_command = shlex.join([sys.executable, *WITH_SMALL_JOURNALS, str(program)])
+    bank_command = shlex.join([sys.executable, str(program)])
     judge_command = [sys.executable, "manage.py", "judge", bank_command, "--json"]
     judge_run = subprocess.run(
         [*judge_command, "--sets", "3,7,106", "--seed", "1"],

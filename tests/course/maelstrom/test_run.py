@@ -116,6 +116,18 @@ async def test_broken_node_stops_the_run_with_an_explanation(
     assert expected_failure in result.failure
 
 
+@pytest.mark.deep
+@pytest.mark.process
+@pytest.mark.parametrize("name", ["floods a client", "floods a node that reads nothing"])
+async def test_flood_stops_the_run_at_the_real_limits(
+    name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(run_module, "START_S", 60.0)
+    script, expected_failure = BROKEN_NODES[name]
+    result, _ = await run_briefly(tmp_path, "echo", ["-c", script], nodes=1)
+    assert expected_failure in result.failure
+
+
 @pytest.mark.process
 async def test_recording_of_a_run_is_valid_and_contains_its_messages(tmp_path: Path) -> None:
     result, recording = await run_briefly(tmp_path, "lin-kv", [str(NODE_SCRIPT), "lin-kv"], recorded=True)
