@@ -231,8 +231,18 @@ export function leaderNews(state, cluster) {
   const silentId = silentLeaderId(views, view);
   if (!silentId) return "";
   const silence = `silent for ${count(view.since_ms)} ms`;
-  if (state.nodes[silentId].up === "up") return `n${view.n} leads now: n${silentId} was too slow, ${silence}`;
-  return `n${view.n} leads now, because n${silentId} was ${silence}`;
+  const silentSince = view.led - view.since_ms * 1_000;
+  if (hadFault(state, silentId, silentSince)) return `n${view.n} leads now, because n${silentId} was ${silence}`;
+  return `n${view.n} leads now: n${silentId} was too slow, ${silence}`;
+}
+
+/** Whether a node or one of its links has a fault, or had one that ended after the time `since`. */
+function hadFault(state, id, since) {
+  const touchesNode = ({ a, b }) => a === id || b === id;
+  const endsFault = (event) =>
+    event.k === "link.heal" ? touchesNode(event) : ["node.up", "node.recover"].includes(event.k) && event.n === id;
+  return state.nodes[id].up !== "up" || Object.values(state.cuts).some(touchesNode) ||
+    state.feed.some((event) => event.ts >= since && endsFault(event));
 }
 
 /**

@@ -244,7 +244,14 @@ test("a new leader is announced for 30 seconds, with the reason for the election
   const views = [{ n: 1, led: 1_000_000 }, { n: 3, led: 0, silent: 1 }, { n: 2, led: 5_000_000, silent: 1, since_ms: 156.4 }];
   const newsFor = (state, ts = 6_000_000) => leaderNews({ ...state, ts, paxos: { 1: { views } } }, { id: 1 });
   assert.equal(newsFor(withNodeStatus(1, "down")), "n2 leads now, because n1 was silent for 156 ms");
-  assert.equal(newsFor(failover), "n2 leads now: n1 was too slow, silent for 156 ms");
+  assert.equal(newsFor({ ...failover, feed: [] }), "n2 leads now: n1 was too slow, silent for 156 ms");
+  // A node that was stopped or cut off was not slow, even if the fault has ended since.
+  const becauseSilent = "n2 leads now, because n1 was silent for 156 ms";
+  const withFeed = (event) => ({ ...failover, feed: [event] });
+  assert.equal(newsFor(withFeed({ k: "node.recover", n: 1, ts: 5_500_000 })), becauseSilent);
+  assert.equal(newsFor(withFeed({ k: "link.heal", a: 1, b: 2, ts: 5_500_000 })), becauseSilent);
+  assert.equal(newsFor({ ...failover, feed: [], cuts: { "1>2": { a: 1, b: 2 } } }), becauseSilent);
+  assert.match(newsFor(withFeed({ k: "node.recover", n: 1, ts: 2_000_000 })), /too slow/, "it was back long before");
   assert.equal(newsFor(withNodeStatus(1, "down"), 36_000_000), "");
   assert.equal(newsFor(withNodeStatus(2, "failed")), "", "n2 no longer leads");
   views.splice(2, 0, { n: 2, led: 4_000_000 });
