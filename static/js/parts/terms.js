@@ -10,6 +10,8 @@ const SEARCHED_ELEMENTS = ".page-head p, .panel-head p, .scenarios > p, .cluster
 let glossary = null;
 let splitAtTerms = null;
 let tip = null;
+/** The term whose definition the tooltip shows, or null while the tooltip is hidden. */
+let shownTerm = null;
 
 /** Fetch the glossary, mark its terms, and handle hover and focus everywhere. */
 export async function startTerms() {
@@ -20,10 +22,11 @@ export async function startTerms() {
   document.body.append(tip);
   for (const [showEvent, hideEvent] of [["pointerover", "pointerout"], ["focusin", "focusout"]]) {
     document.addEventListener(showEvent, (event) => showTip(event.target.closest?.(".term")));
-    document.addEventListener(hideEvent, (event) => event.target.closest?.(".term") && hideTip());
+    document.addEventListener(hideEvent, (event) => shownTerm?.contains(event.target) && hideTip());
   }
   document.addEventListener("keydown", (event) => event.key === "Escape" && hideTip());
-  document.addEventListener("scroll", hideTip, { capture: true, passive: true });
+  // Scrolling must not close the tooltip: the page also scrolls by itself, after a live update or to show the focused term.
+  document.addEventListener("scroll", placeTip, { capture: true, passive: true });
   const main = find("main");
   findAll(SEARCHED_ELEMENTS).forEach((root) => markTerms(root, main));
 }
@@ -55,16 +58,27 @@ function termSpan(text, term, scope) {
   return span;
 }
 
-function showTip(element) {
-  if (!element) return;
+function showTip(term) {
+  // A term that a live update has removed gets no "pointerout".
+  if (term || !shownTerm?.isConnected) hideTip();
+  if (!term) return;
   // Most terms are in the glossary; some carry their own definition.
-  const definition = element.dataset.tip ?? glossary.terms[element.dataset.term];
-  tip.replaceChildren(make("strong", {}, element.dataset.term), ` ${definition}`);
+  const definition = term.dataset.tip ?? glossary.terms[term.dataset.term];
+  tip.replaceChildren(make("strong", {}, term.dataset.term), ` ${definition}`);
   // An open dialog would cover a tooltip outside it.
-  (element.closest("dialog") ?? document.body).append(tip);
+  (term.closest("dialog") ?? document.body).append(tip);
   tip.hidden = false;
-  element.setAttribute("aria-describedby", tip.id);
-  const termBox = element.getBoundingClientRect();
+  term.setAttribute("aria-describedby", tip.id);
+  shownTerm = term;
+  placeTip();
+}
+
+function placeTip() {
+  if (!shownTerm?.isConnected) {
+    hideTip();
+    return;
+  }
+  const termBox = shownTerm.getBoundingClientRect();
   const { offsetWidth, offsetHeight } = tip;
   const fitsBelow = termBox.bottom + GAP_PX + offsetHeight < innerHeight;
   tip.style.left = `${Math.max(GAP_PX, Math.min(termBox.left, innerWidth - offsetWidth - GAP_PX))}px`;
@@ -72,7 +86,8 @@ function showTip(element) {
 }
 
 function hideTip() {
-  if (tip.hidden) return;
+  if (!shownTerm) return;
   tip.hidden = true;
-  document.querySelector("[aria-describedby=term-tip]")?.removeAttribute("aria-describedby");
+  shownTerm.removeAttribute("aria-describedby");
+  shownTerm = null;
 }

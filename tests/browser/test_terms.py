@@ -1,0 +1,51 @@
+"""The tooltip that defines a term."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from playwright.sync_api import Page, expect
+
+from tests.browser.conftest import Visitor
+
+Visit = Callable[..., Visitor]
+
+SCROLL_BY = """(pixels) => new Promise((resolve) => {
+  addEventListener("scroll", resolve, { once: true });
+  scrollBy(0, pixels);
+})"""
+"""Scrolls the page, and returns after the page's own listeners have run."""
+
+
+def distance_to_tooltip(page: Page, term_selector: str) -> float:
+    term = page.locator(term_selector).bounding_box()
+    tooltip = page.get_by_role("tooltip").bounding_box()
+    assert term and tooltip
+    return tooltip["y"] - term["y"]
+
+
+def test_tooltip_stays_with_its_term_until_the_visitor_leaves_it(visit: Visit) -> None:
+    page = visit(width=390).open_live_page()
+    tooltip = page.get_by_role("tooltip")
+    described = page.locator("[aria-describedby=term-tip]")
+    first_term, second_term = (page.locator("main .term[tabindex]:visible").nth(index) for index in (0, 1))
+
+    first_term.focus()
+    distance = distance_to_tooltip(page, ".term:focus")
+    page.evaluate(SCROLL_BY, 40)
+    expect(tooltip).to_be_visible()
+    expect(first_term).to_have_attribute("aria-describedby", "term-tip")
+    assert distance_to_tooltip(page, ".term:focus") == distance
+
+    # The pointer takes the tooltip over, and the first term's loss of focus does not close it.
+    second_term.hover()
+    expect(second_term).to_have_attribute("aria-describedby", "term-tip")
+    expect(described).to_have_count(1)
+    first_term.blur()
+    expect(tooltip).to_be_visible()
+
+    # Live updates remove terms, and a removed element gets no "pointerout".
+    second_term.evaluate("term => term.remove()")
+    page.mouse.move(1, 1)
+    expect(tooltip).to_be_hidden()
+    expect(described).to_have_count(0)
