@@ -6,13 +6,23 @@
 from typing import Final
 
 MODULES: Final = {
+    "bankweb.benchmarks.serializers": "bankweb.former.benchmarks",
     "bankweb.identity.audit": "bankweb.identity.action_log",
+    "bankweb.lab.serializers": "bankweb.former.lab",
+    "bankweb.ledger.bodies": "bankweb.ledger.results",
     "bankweb.ledger.doubts": "bankweb.ledger.resolver",
     "bankweb.ledger.kept": "bankweb.ledger.history",
+    "bankweb.ledger.orders": "bankweb.ledger.requests",
+    "bankweb.ledger.serializers": "bankweb.former.ledger",
     "bankweb.observatory.relief": "bankweb.observatory.backpressure",
+    "bankweb.observatory.serializers": "bankweb.former.observatory",
     "bankweb.orchestration.beginnings": "bankweb.orchestration.startup",
     "bankweb.orchestration.hub": "bankweb.orchestration.node_connections",
+    "bankweb.orchestration.serializers": "bankweb.former.orchestration",
+    "bankweb.redistribution.serializers": "bankweb.former.redistribution",
+    "bankweb.rest.serializers": "bankweb.former.rest",
     "bankweb.testsets.private": "bankweb.testsets.temporary_bank",
+    "bankweb.testsets.serializers": "bankweb.former.testsets",
     "bankweb.testsets.shown": "bankweb.testsets.live_bank",
     "consensus.bank": "consensus.core.bank",
     "consensus.bank.cross": "consensus.core.bank.twophase_state",
@@ -119,7 +129,12 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
         "Claimed": "StoredClaim", "end": "store_transactions", "end_batch": "store_batches",
         "keep_steps": "store_steps",
     },
+    "bankweb.ledger.requests": {
+        "batch": "check_batch", "key": "idempotency_key", "order": "check_transaction",
+        "transfer": "check_transfer",
+    },
     "bankweb.ledger.resolver": {"DOUBTS_MAX": "RESOLVING_MAX"},
+    "bankweb.ledger.results": {"ended": "to_record", "position": "format_session_position"},
     "bankweb.ledger.sending": {
         "batch": "send_batch", "from_form": "send_from_form", "look_up": "bankweb.ledger.lookup:look_up",
         "single": "send_single",

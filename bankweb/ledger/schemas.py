@@ -46,23 +46,19 @@ class Batch(RequestBody):
     items: Any
 
 
-_TRANSACTION_LIST_SCHEMA: Final[dict[str, Any]] = {
-    "type": "array",
-    "items": {"$ref": "#/components/schemas/TransactionRequest"},
-    "minItems": 1,
-    "maxItems": BATCH_MAX,
-}
-BATCH_SCHEMA: Final[dict[str, Any]] = {
-    "oneOf": [
-        _TRANSACTION_LIST_SCHEMA,
-        {
-            "type": "object",
-            "properties": {"items": _TRANSACTION_LIST_SCHEMA},
-            "required": ["items"],
-            "additionalProperties": False,
-        },
-    ]
-}
+def batch_schema(transaction_schema: dict[str, Any]) -> dict[str, Any]:
+    """The schema of a batch: a list of transactions, or an object with such a list."""
+    as_list = {"type": "array", "items": transaction_schema, "minItems": 1, "maxItems": BATCH_MAX}
+    as_object = {
+        "type": "object",
+        "properties": {"items": as_list},
+        "required": ["items"],
+        "additionalProperties": False,
+    }
+    return {"oneOf": [as_list, as_object]}
+
+
+BATCH_SCHEMA: Final = batch_schema({"$ref": "#/components/schemas/TransactionRequest"})
 
 
 class Position(Body):

@@ -67,7 +67,7 @@ class _BodyExtension(OpenApiSerializerExtension):
         # Register the nested structs as components too.
         for name in schemas.keys() - {self.target.__name__}:
             auto_schema.resolve_serializer(BY_NAME[name], direction)
-        schema: dict[str, Any] = _to_openapi(schemas[self.target.__name__])
+        schema: dict[str, Any] = to_openapi(schemas[self.target.__name__])
         return schema
 
 
@@ -83,15 +83,15 @@ class _OneOfExtension(OpenApiSerializerExtension):
         return {"oneOf": [auto_schema.resolve_serializer(kind, direction).ref for kind in self.target.kinds]}
 
 
-def _to_openapi(schema: dict[str, Any]) -> dict[str, Any]:
+def to_openapi(schema: dict[str, Any]) -> dict[str, Any]:
     """Convert a JSON schema from msgspec to OpenAPI 3.0, which has no type "null"."""
     # Drop the title, which repeats the name. Also drop a default of null, which "nullable" already implies.
     schema = {key: value for key, value in schema.items() if key != "title" and value is not None}
     if "properties" in schema:
-        schema["properties"] = {name: _to_openapi(part) for name, part in schema["properties"].items()}
+        schema["properties"] = {name: to_openapi(part) for name, part in schema["properties"].items()}
     for name in ("items", "additionalProperties"):
         if isinstance(schema.get(name), dict):
-            schema[name] = _to_openapi(schema[name])
+            schema[name] = to_openapi(schema[name])
     if "enum" in schema:
         schema.setdefault("type", "string")
     # OpenAPI 3.0 ignores the siblings of a $ref, so move the reference into an allOf.
@@ -99,7 +99,7 @@ def _to_openapi(schema: dict[str, Any]) -> dict[str, Any]:
         schema["allOf"] = [{"$ref": schema.pop("$ref")}]
     # msgspec writes an optional type as anyOf [type, null]. OpenAPI 3.0 marks the type as nullable instead.
     if "anyOf" in schema:
-        (non_null,) = (_to_openapi(part) for part in schema.pop("anyOf") if part != {"type": "null"})
+        (non_null,) = (to_openapi(part) for part in schema.pop("anyOf") if part != {"type": "null"})
         non_null = {"allOf": [non_null]} if "$ref" in non_null else non_null
         schema = {"nullable": True, **non_null, **schema}
         if "enum" in schema:

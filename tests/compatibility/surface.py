@@ -103,6 +103,13 @@ def python_lines() -> Iterator[str]:
                 yield path
 
 
+def site_lines() -> Iterator[str]:
+    """Every module of the site, except for the settings, which need an environment of their own."""
+    for file in Path("bankweb").rglob("*.py"):
+        if "settings" not in file.parts:
+            yield ".".join(file.with_suffix("").parts).removesuffix(".__init__")
+
+
 def _constant_names(module: ModuleType) -> set[str]:
     """The constants that the module itself defines, without those that it imports."""
     targets: list[ast.expr] = []
@@ -396,6 +403,7 @@ def json_member_paths(value: Any, path: str = "") -> Iterator[str]:
 
 PARTS: dict[str, Callable[[], Iterable[str]]] = {
     "python": python_lines,
+    "site": site_lines,
     "commands": command_lines,
     "make": make_lines,
     "environment": environment_lines,

@@ -1,0 +1,35 @@
+"""Formerly ``bankweb.orchestration.serializers``."""
+
+from bankweb.former.rest import choices_of, schema_of, serializer_of
+from bankweb.orchestration import schemas
+
+NodeSerializer = serializer_of(schemas.Node)
+NodeDetailSerializer = serializer_of(schemas.NodeDetail)
+ClusterSerializer = serializer_of(schemas.Cluster)
+StoredAccountSerializer = serializer_of(schemas.StoredAccount)
+DatabaseSerializer = serializer_of(schemas.NodeDatabase)
+LogEntrySerializer = serializer_of(schemas.LogEntry)
+LockSerializer = serializer_of(schemas.Lock)
+WaiterSerializer = serializer_of(schemas.LockWaiter)
+LocksSerializer = serializer_of(schemas.NodeLocks)
+UndoSerializer = serializer_of(schemas.UndoRecord)
+UnfinishedSerializer = serializer_of(schemas.UnfinishedDecision)
+WalSerializer = serializer_of(schemas.NodeWal)
+ExportSerializer = serializer_of(schemas.NodeExport)
+DoneSerializer = serializer_of(schemas.Done)
+ResetSerializer = serializer_of(schemas.ResetDone)
+NewViewSerializer = serializer_of(schemas.NewView)
+NodePlaceSerializer = serializer_of(schemas.NodeProgress)
+ClusterViewsSerializer = serializer_of(schemas.ClusterViews)
+PerformanceSerializer = serializer_of(schemas.Performance)
+HealthSerializer = serializer_of(schemas.Health)
+ReadinessSerializer = serializer_of(schemas.Readiness)
+NodePage = serializer_of(schemas.NodePage)
+ClusterPage = serializer_of(schemas.ClusterPage)
+LogPage = serializer_of(schemas.LogPage)
+ViewsPage = serializer_of(schemas.ViewsPage)
+ExperimentSerializer = serializer_of(schemas.Experiment)
+ExperimentsSerializer = serializer_of(schemas.Experiments)
+
+LINK_SCHEMA = schema_of(schemas.Link)
+STATES = choices_of(schemas.Node, "state")
