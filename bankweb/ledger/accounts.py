@@ -73,11 +73,9 @@ class Accounts(BankView):
         last_account, limit = min(query["to"] or INT64_MAX, topology().accounts), query["limit"]
         after_account = max(query["from"] - 1, query["cursor"] or 0)
         owners = _possible_owners(after_account + 1, min(last_account, after_account + limit))
+        nodes = [best_node(owner.id) for owner in owners]
         node_replies = await asyncio.gather(
-            *(
-                connections().call(best_node(owner.id), "accounts", after=after_account, limit=limit)
-                for owner in owners
-            )
+            *(connections().call(node, "accounts", after=after_account, limit=limit) for node in nodes)
         )
         # A node that truncates its reply sets `next` and omits all accounts above that number. So the merged
         # list is complete only up to the lowest `next`.
@@ -137,10 +135,10 @@ class AccountSummary(BankView):
         """
         query = read_query(request, FROM, TO)
         first, last = query["from"], min(query["to"] or INT64_MAX, topology().accounts)
-        calls = [
-            connections().call(best_node(owner.id), "summary", **_range_within(owner, first, last))
-            for owner in _possible_owners(first, last)
-        ]
+        range_by_node = {
+            best_node(owner.id): _range_within(owner, first, last) for owner in _possible_owners(first, last)
+        }
+        calls = [connections().call(node, "summary", **bounds) for node, bounds in range_by_node.items()]
         cluster_summaries = [summary for summary in await asyncio.gather(*calls) if summary["count"]]
         body = {
             "count": sum(summary["count"] for summary in cluster_summaries),

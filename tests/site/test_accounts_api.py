@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from typing import Any
 
 import pytest
@@ -164,6 +165,20 @@ async def test_summary_combines_all_clusters(site: Site, nodes: Workers) -> None
     assert nodes[4].received("summary") == [{"from": 31, "to": 40}]
     empty_summary = (await site.get("/api/accounts/summary/?from=9&to=3")).json
     assert empty_summary == {"count": 0, "min": None, "max": None, "total": 0}
+
+
+@pytest.mark.parametrize("path", ["/api/accounts/", "/api/accounts/summary/"])
+async def test_no_node_is_called_if_a_cluster_is_unreachable(site: Site, nodes: Workers, path: str) -> None:
+    from bankweb.orchestration.node_connections import connections
+
+    for node in (4, 5, 6):
+        await nodes.pop(node).close()
+    await until(lambda: connections().connected() == [1, 2, 3])
+    response = await site.get(path)
+    assert response.status == 503
+    assert response.json["detail"] == "no node of cluster 2 is connected to the site"
+    assert nodes[1].received("accounts") == nodes[1].received("summary") == []
+    gc.collect()  # a call that was created but never awaited now raises a warning, which fails the test
 
 
 async def test_moved_accounts_are_listed_and_counted_in_their_new_cluster(site: Site, nodes: Workers) -> None:
