@@ -135,7 +135,15 @@ def database(site: Site) -> Iterator[database_faults.DatabaseFaults]:
 
 @pytest.fixture
 async def workers(site: Site) -> AsyncIterator[dict[int, FakeWorker]]:
-    """Six workers that have connected and sent a first status report. Nodes 1 and 4 are the leaders."""
+    """Six workers that have connected and sent a first status report. Nodes 1 and 4 are the leaders.
+
+    They report again only when a test tells them to. So the clock that measures their silence stands still;
+    otherwise, they would count as down in a test that takes a few seconds.
+    """
+    from bankweb.orchestration.liveness import UnblockedClock
+    from bankweb.orchestration.node_connections import connections
+
+    connections().silence_clock = UnblockedClock(now=lambda: 0.0)
     worker_by_node = {
         node: FakeWorker(site.application, node, leader=1 if node < 4 else 4) for node in range(1, 7)
     }

@@ -109,10 +109,7 @@ async def test_no_odd_request_causes_a_server_error(
     }
     requests += [("GET", path, {}, "the-token") for path in sorted(odd_paths)]
     paths_with_content = set()
-    for number, (method, path, headers, token) in enumerate(requests):
-        if number % 50 == 0:
-            for worker in workers.values():
-                await worker.report()  # a node that stops reporting is considered down
+    for method, path, headers, token in requests:
         response = await site.request(method, path, headers=headers, token=token)
         assert response.status != 500, (method, path, headers, token)
         if response.status == 200 and method == "GET":
