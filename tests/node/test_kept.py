@@ -136,7 +136,8 @@ async def test_kept_transaction_that_aborts_traces_the_no_vote_and_its_reason(tw
     voter = next(node for node in participant_nodes if two_clusters.nodes[node].node.replica.leads)
     await _wait_for_event_kinds(watchers, {voter: {"tx.vote"}})
     votes = [e for e in watchers[voter].events if e["k"] == "tx.vote" and e["tx"] == str(overdraft.id)]
-    assert [(e["yes"], e["why"]) for e in votes] == [(False, "insufficient_funds")]
+    # If the vote is late, the coordinator repeats its prepare, and gets the same vote again.
+    assert {(e["yes"], e["why"]) for e in votes} == {(False, "insufficient_funds")}
     await _close_watchers(watchers)
 
 
