@@ -137,7 +137,9 @@ async def test_kept_transaction_that_aborts_traces_the_no_vote_and_its_reason(tw
     await _wait_for_event_kinds(watchers, {voter: {"tx.vote"}})
     votes = [e for e in watchers[voter].events if e["k"] == "tx.vote" and e["tx"] == str(overdraft.id)]
     # If the vote is late, the coordinator repeats its prepare, and gets the same vote again.
+    prepares = [e for e in watchers[voter].events if e["k"] == "msg.recv" and e["m"] == "tx.prepare"]
     assert {(e["yes"], e["why"]) for e in votes} == {(False, "insufficient_funds")}
+    assert len(votes) <= len(prepares)
     await _close_watchers(watchers)
 
 

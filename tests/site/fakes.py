@@ -23,8 +23,7 @@ from consensus.protocol.messages.client import Level, Outcome
 from consensus.protocol.messages.control import Command, CommandReply, Hello, Role, Telemetry, Welcome
 from consensus.protocol.types import AMBIENT_PREFIX, Ballot, TxId, payer_of
 
-TIMEOUT_S = 60
-"""Only ends a test that hangs. It is long enough for a large upload on an overloaded machine."""
+TIMEOUT_S = 10
 _OnDone = Callable[[TxResult], None]
 
 
