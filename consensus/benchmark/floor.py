@@ -111,7 +111,8 @@ class _LoadConnection:
             receiver = receiver_first_account + rng.randrange(self._accounts_per_group)
             transfers.append((self._last_request_id, sender, receiver, 1))  # the amount is always 1
         messages = ((M_TRANSFERS, transfers), (M_READS, reads))
-        return encoder.encode([message for message in messages if message[1]])  # those that have rows
+        # The second element of a message is its list of operations. Empty messages are not sent.
+        return encoder.encode([message for message in messages if message[1]])
 
     async def run(self, port: int, start_s: float, end_s: float) -> None:
         """Keep the operations in flight until ``end_s``; only replies after ``start_s`` are measured."""
