@@ -30,12 +30,12 @@ const CELL_MEANINGS = {
 };
 
 /** A `title` is the mark's tooltip, and its name for a screen reader. */
-const mark = (tag, key, { title, ...attributes }, ...children) => ({
+export const mark = (tag, key, { title, ...attributes }, ...children) => ({
   tag, key, attributes, children: [title && mark("title", "title", {}, title), ...children.flat()].filter(Boolean),
 });
-const words = (key, x, y, content, className, size) => content && mark("text", key, { x: round(x), y: round(y), class: className, "font-size": size }, String(content));
-const group = (key, { x, y, scale = 1 }, attributes, ...children) => mark("g", key, { ...attributes, place: `translate(${round(x)}px, ${round(y)}px) scale(${scale})` }, ...children);
-const box = (key, x, y, width, height, rx, className) => mark("rect", key, { x: round(x), y: round(y), width: round(Math.max(0, width)), height: round(Math.max(0, height)), rx, class: className });
+export const words = (key, x, y, content, className, size) => content && mark("text", key, { x: round(x), y: round(y), class: className, "font-size": size }, String(content));
+export const group = (key, { x, y, scale = 1 }, attributes, ...children) => mark("g", key, { ...attributes, place: `translate(${round(x)}px, ${round(y)}px) scale(${scale})` }, ...children);
+export const box = (key, x, y, width, height, rx, className) => mark("rect", key, { x: round(x), y: round(y), width: round(Math.max(0, width)), height: round(Math.max(0, height)), rx, class: className });
 const round = (value) => Math.round(value * 10) / 10;
 const curve = ([a, ...rest]) => `M${round(a.x)} ${round(a.y)}C${rest.map(({ x, y }) => `${round(x)} ${round(y)}`).join(" ")}`;
 /** An estimate, because measuring text would make the browser lay out the page. */

@@ -66,18 +66,24 @@ export class Picture {
     this.root.dispatchEvent(new Event("opened", { bubbles: true }));
   }
 
+  /** The marks of the scene in a room of this size, and the size that they take. A picture of other things overrides it. */
+  describe(width, height) {
+    const layout = layOut(this.scene, width, height, this.opened);
+    return { width: layout.width, height: layout.height, marks: marksOf(this.scene, layout, new Set(Object.keys(this.onPick))) };
+  }
+
   #draw(travels) {
     if (!this.scene || !this.size?.width || !this.size.height) return;
     if (!this.svg.isConnected) this.root.prepend(this.svg);
     const scale = scaleOf(this.size.width, this.size.height);
-    const layout = layOut(this.scene, this.size.width / scale, this.size.height / scale, this.opened);
-    attribute(this.svg, "viewBox", `0 0 ${layout.width} ${layout.height}`);
+    const { width, height, marks } = this.describe(this.size.width / scale, this.size.height / scale);
+    attribute(this.svg, "viewBox", `0 0 ${width} ${height}`);
     if (scale !== this.scale) this.root.style.setProperty("--unit", `${scale}px`);
     this.scale = scale;
     const old = new Set(findAll(".pill", this.svg));
     for (const pill of old) for (const animation of pill.getAnimations()) animation.cancel();
     const hadFocus = this.svg.contains(document.activeElement);
-    patch(this.svg, marksOf(this.scene, layout, new Set(Object.keys(this.onPick))));
+    patch(this.svg, marks);
     for (const pill of travels ? findAll(".pill", this.svg).filter((other) => !old.has(other)) : []) {
       pill.animate(framesOf(drawn.get(pill).trip, 0), { duration: LEAVE_MS, easing: "ease-in", direction: "reverse" });
     }

@@ -33,10 +33,10 @@ async function markupOf(root) {
 }
 
 /** @param {string} entry the module, relative to this one, whose `start(root, beats)` plays the beats */
-export async function save(root, beats, entry = "./standalone.js") {
+export async function save(root, beats, entry = "./standalone.js", ownStyles = []) {
   const imports = {};
   const main = await inlineModule(new URL(entry, import.meta.url), imports);
-  const styles = await Promise.all(STYLES.map((name) => fetchText(new URL(`../../css/${name}.css`, import.meta.url))));
+  const styles = await Promise.all([...STYLES, ...ownStyles].map((name) => fetchText(new URL(`../../css/${name}.css`, import.meta.url))));
   const css = [...styles.map((style) => style.replace(/@font-face \{.*?\}/s, "")), ...await inlineFonts(), "body{height:100dvh}"].join("\n");
   const json = (value) => JSON.stringify(value).replaceAll("<", "\\u003c");
   const title = make("title", {}, `${beats[0].scene?.client?.text ?? beats[0].caption} · Paxos Bank`);
