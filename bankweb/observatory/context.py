@@ -93,6 +93,7 @@ NAVIGATION: Final = (
         (
             Link("Map", "shards", "m"),
             Link("Redistribution", "redistributions", "r", ("redistribution", "partitions", "partition")),
+            Link("Partitioner by hand", "by-hand"),
         ),
     ),
     Entry(

@@ -5,13 +5,14 @@ from __future__ import annotations
 from django.urls import path
 
 from bankweb.identity.roles import open_to_operators, open_to_viewers
-from bankweb.redistribution import pages, partition_pages
+from bankweb.redistribution import by_hand, pages, partition_pages
 from bankweb.redistribution.api_urls import COMMANDS
 
 DETAIL_PATH = "redistributions/<str:redistribution>/"
 
 urlpatterns = [
     path("shards/", open_to_viewers(pages.shards), name="shards"),
+    path("shards/by-hand/", open_to_viewers(by_hand.page), name="by-hand"),
     path("redistributions/", open_to_viewers(pages.redistributions), name="redistributions"),
     path("partitions/", open_to_viewers(partition_pages.start), name="partitions"),
     path("partitions/<int:partition>/", open_to_viewers(partition_pages.result), name="partition"),

@@ -48,6 +48,7 @@ const PAGES = {
   scenario_run: "bank/pages/scenario.js",
   testset: "bank/pages/testset.js",
   step: "bank/pages/step.js",
+  "by-hand": "bank/pages/byhand.js",
 };
 const BADGE_UPDATE_MS = 200;
 

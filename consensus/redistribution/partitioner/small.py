@@ -1,0 +1,181 @@
+"""Hypergraphs that are small enough to partition by hand: how one is cut out of a large one, and stepped."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from collections import Counter
+from collections.abc import Callable, Sequence
+from typing import Final
+
+import msgspec
+import numpy as np
+
+from consensus import project
+from consensus.redistribution.partitioner.traffic import Ids, Ints
+
+VERTICES_MIN: Final = 6
+VERTICES_MAX: Final = 30
+NETS_MAX: Final = 120
+WEIGHT_MAX: Final = 2**40
+PIECE_HALF: Final = 7
+"""A piece of a large graph consists of two neighbourhoods of this many vertices."""
+TIMEOUT_S: Final = 60.0
+
+
+class Net(msgspec.Struct):
+    pins: list[int]
+    weight: int = 1
+
+
+class SmallGraph(msgspec.Struct):
+    """A hypergraph whose vertices each lie on side 0 or 1. One that cannot be stepped raises ValueError."""
+
+    sides: list[int]
+    nets: list[Net]
+
+    def __post_init__(self) -> None:
+        count = len(self.sides)
+        if not VERTICES_MIN <= count <= VERTICES_MAX:
+            raise ValueError(f"{count} accounts; it takes {VERTICES_MIN} to {VERTICES_MAX}")
+        if not 1 <= len(self.nets) <= NETS_MAX:
+            raise ValueError(f"{len(self.nets)} nets; it takes 1 to {NETS_MAX}")
+        if not set(self.sides) <= {0, 1} or not count - self.limit <= sum(self.sides) <= self.limit:
+            raise ValueError(f"the sides are 0 and 1, and each holds at most {self.limit} accounts")
+        for net in self.nets:
+            if len(set(net.pins)) < 2 or not all(0 <= pin < count for pin in net.pins):
+                raise ValueError(f"a net joins two or more of the {count} accounts")
+            if not 1 <= net.weight <= WEIGHT_MAX:
+                raise ValueError(f"a net weighs 1 to {WEIGHT_MAX:,}")
+
+    @property
+    def limit(self) -> int:
+        """The most vertices on one side: the least that lets a single vertex move."""
+        return len(self.sides) // 2 + 1
+
+
+class Position(msgspec.Struct):
+    """What FM sees before a move.
+
+    Attributes:
+        buckets: the vertices that may still move, the highest gain first. As in every pass of the planner, a
+            vertex enters a bucket only once one of its nets is cut.
+        blocked: the vertices for which the other side has no room.
+        chosen: the vertex that moves next; None at the end of the pass.
+    """
+
+    sides: list[int]
+    cut: int
+    gains: list[int]
+    buckets: list[list[int]]
+    blocked: list[int]
+    chosen: int | None
+
+
+class Pass(msgspec.Struct):
+    """``kept`` is the length of the best prefix, so the pass ends at ``positions[kept]``."""
+
+    positions: list[Position]
+    kept: int
+
+
+class Level(msgspec.Struct):
+    """``members`` has, for each vertex of the level, the vertices of the input that are fused in it."""
+
+    members: list[list[int]]
+    nets: list[Net]
+    passes: list[Pass]
+
+
+class Steps(msgspec.Struct):
+    """``flat`` is FM alone from the given sides. ``levels`` is a multilevel run from nothing, the finest first."""
+
+    limit: int
+    flat: Level
+    levels: list[Level]
+
+
+def step(graphs: Sequence[SmallGraph]) -> list[Steps]:
+    """Run :mod:`.stepped` on each graph."""
+    finished = subprocess.run(
+        [sys.executable, "-m", f"{__package__}.stepped"],
+        input=b"".join(msgspec.json.encode(graph) + b"\n" for graph in graphs),
+        stdout=subprocess.PIPE,
+        cwd=project.folder(),
+        env={**os.environ, "NUMBA_DISABLE_JIT": "1"},
+        timeout=TIMEOUT_S,
+        check=True,
+    )
+    return [msgspec.json.decode(line, type=Steps) for line in finished.stdout.splitlines()]
+
+
+class Large:
+    """A hypergraph of any size, in which net e has the pins ``pins[start[e]:start[e + 1]]``."""
+
+    def __init__(self, vertices: int, start: Ints, pins: Ids, weight: Ints | None = None) -> None:
+        self.vertices, self.pins = vertices, pins
+        self.net_of_pin = np.repeat(np.arange(len(start) - 1), np.diff(start))
+        self.weight = np.ones(len(start) - 1, dtype=np.int64) if weight is None else weight
+
+    def ties(self, chosen: Sequence[int]) -> Ints:
+        """For each other vertex, the weight of the nets that it shares with each of ``chosen``, summed."""
+        touching = np.bincount(self.net_of_pin[np.isin(self.pins, chosen)], minlength=len(self.weight))
+        ties = np.bincount(self.pins, (touching * self.weight)[self.net_of_pin], self.vertices).astype(
+            np.int64
+        )
+        ties[list(chosen)] = 0
+        return ties
+
+    def busiest(self) -> int:
+        return int(np.bincount(self.pins, self.weight[self.net_of_pin], self.vertices).argmax())
+
+    def piece(self, around: int, blocks: Ids | None = None) -> tuple[list[int], list[int]]:
+        """The closest partners of ``around``, and those of a stranger who trades with one of them.
+
+        With the ``blocks`` of a partition, they come in equal numbers from the block of ``around`` and from the
+        block that it trades with most. Returns the vertices, and those two blocks.
+        """
+        pair: list[int] = []
+        if blocks is not None:
+            by_block = np.bincount(blocks, self.ties([around]))
+            by_block[blocks[around]] = -1
+            pair = [int(blocks[around]), int(by_block.argmax())]
+        chosen, neighbourhood = [around], [around]
+        while len(chosen) < 2 * PIECE_HALF:
+            ties = self.ties(neighbourhood)
+            ties[chosen] = 0
+            if blocks is not None:
+                held = Counter(blocks[chosen].tolist())
+                ties[~np.isin(blocks, [block for block in pair if held[block] < PIECE_HALF])] = 0
+            if not ties.any():
+                if len(neighbourhood) == len(chosen):
+                    break
+                neighbourhood = chosen.copy()
+                continue
+            if len(chosen) == PIECE_HALF:
+                neighbourhood = []
+                vertex = min(np.flatnonzero(ties == ties[ties > 0].min())[:8], key=self._overlap_with(ties))
+            else:
+                vertex = ties.argmax()
+            chosen.append(int(vertex))
+            neighbourhood.append(int(vertex))
+        while blocks is not None and max(Counter(blocks[chosen].tolist()).values()) > len(chosen) // 2 + 1:
+            chosen.pop()  # one block ran out of partners
+        return sorted(chosen), pair
+
+    def _overlap_with(self, ties: Ints) -> Callable[[int], int]:
+        return lambda vertex: int(self.ties([vertex]) @ ties)
+
+    def nets_among(self, chosen: Sequence[int]) -> list[Net]:
+        """The nets, the heaviest first, with only their pins in ``chosen`` and those numbered as there."""
+        number = {vertex: index for index, vertex in enumerate(chosen)}
+        inside = np.isin(self.pins, chosen)
+        pins_of: dict[int, set[int]] = {}
+        for net, pin in zip(self.net_of_pin[inside].tolist(), self.pins[inside].tolist(), strict=True):
+            pins_of.setdefault(net, set()).add(number[pin])
+        weights: Counter[tuple[int, ...]] = Counter()
+        for net, pins in pins_of.items():
+            if len(pins) > 1:
+                weights[tuple(sorted(pins))] += int(self.weight[net])
+        return [Net(list(pins), weight) for pins, weight in weights.most_common()]

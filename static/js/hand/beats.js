@@ -1,0 +1,145 @@
+/**
+ * The beats of the partitioner by hand, from the steps that the real partitioner took (partitioner/stepped.py), and the
+ * beats of a visitor's own moves.
+ *
+ * A scene has the `members` and `nets` of a level and, once it is divided, a position: `sides`, `cut`, `gains`, `buckets`,
+ * `blocked` and `chosen`. `curve` is the cut after each move of a pass, and `records` what each method reached.
+ */
+
+export const signed = (number) => (number > 0 ? `+${number}` : String(number).replace("-", "−"));
+export const isCut = ({ pins }, sides) => pins.some((pin) => sides[pin] !== sides[pins[0]]);
+export const nameOf = ({ members, names }, vertex) => members[vertex].map((account) => names[account]).join("");
+const endOf = ({ passes }) => passes.at(-1).positions[passes.at(-1).kept];
+const flipped = (sides, vertex) => sides.with(vertex, 1 - sides[vertex]);
+const moves = (count) => (count === 1 ? "1 move" : `${count} moves`);
+
+function baseOf({ names, accounts, clusters, limit, flat }, { members, nets }) {
+  const highest = Math.max(...flat.passes.flatMap(({ positions }) => positions.map(({ cut }) => cut)));
+  return { names, accounts, clusters, limit, members, nets, highest };
+}
+
+const recordsOf = ({ flat, levels }) => [{ name: "FM alone", cut: endOf(flat).cut }, { name: "multilevel", cut: endOf(levels[0]).cut }];
+
+/** The scene after the first `count` moves of a pass. */
+function sceneAfter(base, { positions }, count) {
+  const moved = positions.slice(0, count).map(({ chosen }) => chosen);
+  const curve = { cuts: positions.slice(0, count + 1).map(({ cut }) => cut), names: moved.map((vertex) => nameOf(base, vertex)) };
+  return { ...base, ...positions[count], locked: moved, gainsBefore: positions[count - 1]?.gains, curve };
+}
+
+/** The scene of a pass that has been wound back. */
+function woundBack(base, pass) {
+  const { sides, cut } = pass.positions[pass.kept];
+  return { ...base, sides, cut, curve: { ...sceneAfter(base, pass, pass.positions.length - 1).curve, kept: pass.kept } };
+}
+
+function whyChosen(scene) {
+  const { chosen, gains, buckets, blocked, sides, clusters } = scene;
+  const [name, gain] = [nameOf(scene, chosen), gains[chosen]];
+  const effect = gain === 0 ? "leaves the cut as it is" : `${gain > 0 ? "lowers" : "raises"} the cut by ${Math.abs(gain)}`;
+  const [best] = buckets[0];
+  if (gains[best] > gain && blocked.includes(best)) {
+    return `Cluster ${clusters[1 - sides[best]]} has no room for ${nameOf(scene, best)}. The best move that fits is ${name}: it ${effect}.`;
+  }
+  if (gain > 0) return `${name} is in the top bucket: moving it ${effect}.`;
+  return `No move gains. FM goes on all the same: moving ${name} ${effect}.`;
+}
+
+function* beatsOfPass(base, pass, explains) {
+  const last = pass.positions.length - 1;
+  for (let count = 0; count < last; count += 1) {
+    const scene = sceneAfter(base, pass, count);
+    if (explains && count === 1) {
+      const caption = `${nameOf(base, scene.locked[0])} has moved, and is locked for this pass. Only its neighbours’ gains change.`;
+      yield { kind: "moved", caption, scene: { ...scene, chosen: null } };
+    }
+    yield { kind: "choose", caption: whyChosen(scene), scene };
+  }
+  const end = sceneAfter(base, pass, last);
+  const best = pass.positions[pass.kept].cut;
+  yield { kind: "stuck", caption: `No move is left. The cut was lowest, at ${best}, after ${moves(pass.kept)}.`, scene: end };
+  const caption = pass.kept < last ? `FM winds back to that best prefix: it keeps ${moves(pass.kept)} and undoes ${last - pass.kept}.` : "So FM keeps all moves.";
+  yield { kind: "rewind", caption, scene: woundBack(base, pass) };
+}
+
+function* beatsOfFm(lesson) {
+  const base = baseOf(lesson, lesson.flat);
+  const { passes } = lesson.flat;
+  const { sides, cut } = passes[0].positions[0];
+  const phase = "Nets";
+  yield { phase, kind: "nets", caption: `A net joins the accounts of a transaction. The red ones cross clusters, and weigh ${cut}: the cut.`, scene: { ...base, sides, cut } };
+  yield { phase, kind: "gains", caption: "An account’s gain is how far the cut falls if it changes sides. Buckets sort the gains.", scene: { ...sceneAfter(base, passes[0], 0), chosen: null } };
+  for (const [index, pass] of passes.entries()) {
+    const name = `Pass ${index + 1}`;
+    if (pass.kept > 0) for (const beat of beatsOfPass(base, pass, index === 0)) yield { ...beat, phase: name };
+  }
+  const end = endOf(lesson.flat).cut;
+  const caption = end === 0 ? "No net crosses clusters: nothing is left to gain." : `${passes.length > 1 ? "Another" : "A whole"} pass finds nothing lower. FM alone ends at ${end}.`;
+  yield { phase: `Pass ${passes.length}`, kind: "fm", caption, scene: { ...woundBack(base, passes.at(-1)), records: recordsOf(lesson).slice(0, 1) } };
+}
+
+function* beatsOfLevels(lesson) {
+  const { levels } = lesson;
+  const [alone, multilevel] = recordsOf(lesson);
+  const baseAt = (depth) => ({ ...baseOf(lesson, levels[depth]), ladder: levels.map(({ members }) => members), depth, records: [alone] });
+  yield { phase: "Fuse", kind: "free", caption: "Single moves hardly shift a whole group. So forget the clusters, and look for groups first.", scene: baseAt(0) };
+  for (let depth = 1; depth < levels.length; depth += 1) {
+    const [from, to] = [levels[depth - 1].members.length, levels[depth].members.length];
+    const caption = depth === 1 ? `Accounts fuse along their heaviest nets: ${from} become ${to}. Nets inside a group vanish.` : `The groups fuse again: ${from} become ${to}.`;
+    yield { phase: "Fuse", kind: "fuse", caption, scene: baseAt(depth) };
+  }
+  for (let depth = levels.length - 1; depth >= 0; depth -= 1) {
+    const [base, { passes }] = [baseAt(depth), levels[depth]];
+    const { sides, cut } = passes[0].positions[0];
+    const isCoarsest = depth === levels.length - 1;
+    const phase = isCoarsest ? "Divide" : "Unfold";
+    const useful = passes.filter(({ kept }) => kept > 0);
+    const caption = isCoarsest
+      ? `A graph this small is quickly divided. The best of a few tries has a cut of ${cut}.`
+      : `It unfolds to ${base.members.length} ${depth ? "groups" : "accounts"}, and FM refines it${useful.length ? "" : `: no pass gets below ${cut}`}.`;
+    const scene = useful.length || isCoarsest ? { ...base, sides, cut } : woundBack(base, passes[0]);
+    yield { phase, kind: phase.toLowerCase(), caption, scene };
+    for (const pass of useful) for (const beat of beatsOfPass(base, pass, false)) yield { ...beat, phase };
+  }
+  const start = lesson.flat.passes[0].positions[0].cut;
+  const caption = `From a cut of ${start}, FM alone reached ${alone.cut}. With coarsening it reached ${multilevel.cut}${multilevel.cut === alone.cut ? ", too" : ""}.`;
+  const { sides, cut } = endOf(levels[0]);
+  yield { phase: "Result", kind: "result", caption, scene: { ...baseAt(0), sides, cut, records: [{ name: "start", cut: start }, alone, multilevel] } };
+}
+
+export const beatsOf = (lesson) => [...beatsOfFm(lesson), ...beatsOfLevels(lesson)];
+
+/** The position of a graph without fused vertices, counted from its nets. */
+export function recount({ nets, limit }, sides) {
+  const cutOf = (someSides) => nets.reduce((sum, net) => sum + (isCut(net, someSides) ? net.weight : 0), 0);
+  const cut = cutOf(sides);
+  const vertices = [...sides.keys()];
+  const gains = vertices.map((vertex) => cut - cutOf(flipped(sides, vertex)));
+  const border = vertices.filter((vertex) => nets.some((net) => net.pins.includes(vertex) && isCut(net, sides)));
+  const buckets = [...new Set(border.map((vertex) => gains[vertex]))].sort((a, b) => b - a).map((gain) => border.filter((vertex) => gains[vertex] === gain));
+  const blocked = vertices.filter((vertex) => sides.filter((side) => side !== sides[vertex]).length >= limit);
+  return { sides, cut, gains, buckets, blocked };
+}
+
+/** The beats of a visitor who starts at `start` and moves these vertices. */
+export function ownBeats(lesson, start, moved) {
+  const base = baseOf(lesson, lesson.flat);
+  const positions = [recount(base, start)];
+  for (const vertex of moved) {
+    positions.at(-1).chosen = vertex;
+    positions.push(recount(base, flipped(positions.at(-1).sides, vertex)));
+  }
+  const records = recordsOf(lesson);
+  const [alone, multilevel] = records.map(({ cut }) => cut);
+  const verdict = (cut) => {
+    if (cut < Math.min(alone, multilevel)) return "You have beaten the partitioner.";
+    if (cut === Math.min(alone, multilevel)) return "That equals the partitioner’s best.";
+    return cut < alone ? `That beats FM alone; coarsening reached ${multilevel}.` : `FM alone reached ${alone}.`;
+  };
+  return positions.map(({ cut }, count) => ({
+    phase: "Your moves",
+    kind: "own",
+    caption: count ? `Your cut is ${cut}. ${verdict(cut)}` : `Click or drag an account to move it. Can you get the cut from ${cut} to below ${alone}?`,
+    scene: { ...sceneAfter(base, { positions }, count), chosen: null, locked: [], records },
+  }));
+}
