@@ -89,7 +89,7 @@ class Level(msgspec.Struct):
 
 
 class Steps(msgspec.Struct):
-    """``flat`` is FM alone from the given sides. ``levels`` is a multilevel run from nothing, the finest first."""
+    """``flat`` is FM alone from the given sides; ``levels`` is a multilevel run, the finest level first."""
 
     limit: int
     flat: Level
@@ -133,8 +133,8 @@ class Large:
     def piece(self, around: int, blocks: Ids | None = None) -> tuple[list[int], list[int]]:
         """The closest partners of ``around``, and those of a stranger who trades with one of them.
 
-        With the ``blocks`` of a partition, they come in equal numbers from the block of ``around`` and from the
-        block that it trades with most. Returns the vertices, and those two blocks.
+        With the ``blocks`` of a partition, they come in equal numbers from the block of ``around`` and from
+        the block that it trades with most. Returns the vertices, and those two blocks.
         """
         pair: list[int] = []
         if blocks is not None:

@@ -1,9 +1,9 @@
 """Runs the partitioner on a small hypergraph in two blocks, and records what it sees before each move.
 
-Nothing is imitated: :func:`~.fm.fm_pass`, :func:`~.refine.refine` and :func:`~.multilevel.multilevel` run as they
-are, with listeners in place of a few of the functions that they call. Compiled code cannot be listened to, so
-this is a program of its own, for ``NUMBA_DISABLE_JIT=1``. It reads a :class:`~.small.SmallGraph` from each line
-of its input and writes a line of :class:`Steps`, both as JSON.
+Nothing is imitated: :func:`~.fm.fm_pass`, :func:`~.refine.refine` and :func:`~.multilevel.multilevel` run as
+they are, with listeners in place of a few of the functions that they call. Compiled code cannot be listened
+to, so this is a program of its own, for ``NUMBA_DISABLE_JIT=1``. It reads a :class:`~.small.SmallGraph` from
+each line of its input and writes a line of :class:`~.small.Steps`, both as JSON.
 """
 
 from __future__ import annotations
