@@ -32,6 +32,7 @@ PATH_BY_PAGE = {
     "scenario": "/lab/scenarios/first-transfer/",
     "account": "/accounts/1/",
     "partitions": "/partitions/",
+    "by-hand": "/shards/by-hand/",
     "report": "/report/",
     "recordings": "/recordings/",
 }

@@ -233,7 +233,7 @@ EXEMPT_ROUTES = {
     "api-recordings", "api-recording", "recordings", "recording-save", "recording-delete", "recording",
     "recording-upload", "recording-rename", "step-record",
     "lessons", "lesson-delete", "verdict-next", "verdict-answer", "api-verdict-next",
-    "api-partitions", "api-partition", "partitions", "partition", "partition-cancel",
+    "api-partitions", "api-partition", "partitions", "partition", "partition-cancel", "by-hand",
     "sign-in", "sign-out", "tokens", "token-revoke", "cluster", "consensus-first", "consensus", "help",
 }  # fmt: skip
 """Routes that need no scenario: they do not change the bank, or they treat a POST like a GET.

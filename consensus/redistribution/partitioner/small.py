@@ -138,7 +138,7 @@ class Large:
         """
         pair: list[int] = []
         if blocks is not None:
-            by_block = np.bincount(blocks, self.ties([around]))
+            by_block = np.bincount(blocks, self.ties([around]), minlength=2)
             by_block[blocks[around]] = -1
             pair = [int(blocks[around]), int(by_block.argmax())]
         chosen, neighbourhood = [around], [around]
@@ -160,8 +160,9 @@ class Large:
                 vertex = ties.argmax()
             chosen.append(int(vertex))
             neighbourhood.append(int(vertex))
-        while blocks is not None and max(Counter(blocks[chosen].tolist()).values()) > len(chosen) // 2 + 1:
-            chosen.pop()  # one block ran out of partners
+        if blocks is not None:  # one block may have run out of partners
+            fewer, more = sorted(([v for v in chosen if blocks[v] == block] for block in pair), key=len)
+            chosen = fewer + more[: len(fewer) + 2]
         return sorted(chosen), pair
 
     def _overlap_with(self, ties: Ints) -> Callable[[int], int]:

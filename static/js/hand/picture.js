@@ -115,6 +115,14 @@ function cutSign({ scene, layout: { board, isNarrow } }) {
 /** Hulls below lines, and the weights on top. */
 function nets({ scene, layout: { radius }, seats }) {
   const heaviest = Math.max(3, ...scene.nets.map(({ weight }) => weight));
+  const taken = seats.flatMap((seat, vertex) => [{ ...seat, radius: radiiOf(scene.members[vertex], radius).outer }, { x: seat.x + radius, y: seat.y - radius, radius: 14 }]);
+  /** The first of these places that is clear of accounts and other weights, or else the clearest. */
+  const claim = (places) => {
+    const room = ({ x, y }) => Math.min(16, ...taken.map((other) => Math.hypot(x - other.x, y - other.y) - other.radius));
+    const place = places.reduce((best, other) => (room(other) > room(best) ? other : best));
+    taken.push({ ...place, radius: 14 });
+    return place;
+  };
   const drawn = scene.nets.map((net) => {
     const corners = net.pins.map((pin) => seats[pin]);
     const centre = mean(corners);
@@ -130,7 +138,7 @@ function nets({ scene, layout: { radius }, seats }) {
         "stroke-width": isHull ? 2 * radius + 16 : 1 + 4.5 * net.weight / heaviest,
         title: `Net of ${net.pins.map((pin) => nameOf(scene, pin)).join(", ")}, weight ${net.weight}${crossing ? ", cut" : ""}`,
       }),
-      label: (net.weight > 1 || isHull) && group(key, centre, { class: `weight ${state}` }, words("weight", 0, 5, `×${net.weight}`, "centred", 15)),
+      label: (net.weight > 1 || isHull) && group(key, claim([centre, ...corners.flatMap((corner) => [mean([corner, centre, centre]), mean([corner, centre])])]), { class: `weight ${state}` }, words("weight", 0, 5, `×${net.weight}`, "centred", 15)),
     };
   });
   return [
@@ -160,6 +168,7 @@ function accounts({ scene, layout: { radius }, seats, canPick }) {
       title: [scene.names[account], ...facts.filter(Boolean)].join(", "),
     },
     mark("circle", "focus", { class: "focus", r: radius + 6 }), mark("circle", "body", { class: "body", r: radius }),
+    vertex === scene.chosen && scale === 1 && mark("path", "arrow", { class: "arrow", d: `M${radius + 12} 0h24m-9-8l9 8-9 8`, transform: side ? "scale(-1 1)" : null }),
     words("name", 0, radius * 0.31, scene.names[account], "centred", Math.max(16, radius * 0.86)),
     scale === 1 && words("number", 0, radius + 15, scene.accounts[account], "centred number", 13));
   }));
@@ -206,7 +215,7 @@ function buckets({ scene, layout: { isNarrow } }, panel) {
   const hidden = all.length - shown.length;
   return group("buckets", panel, { class: scene.buckets ? "buckets" : "buckets is-unused", title: "The accounts on a cut net that are not locked, by gain." },
     heading("Gain buckets", isNarrow),
-    mark("g", "rows", {}, Array.from({ length: scene.buckets ? shown.length : Math.min(rowCount, 5) }, (_, row) => {
+    mark("g", "rows", {}, Array.from({ length: hidden > 0 ? shown.length : rowCount }, (_, row) => {
       const gain = scene.gains?.[shown[row]?.[0]];
       return group(row, { x: 0, y: top + row * pitch }, { class: `bucket ${tone(gain)}` },
         box("row", left, 0, panel.width - left, pitch - 4, 8), gain !== undefined && words("gain", left - 8, pitch / 2 + 3.5, signed(gain), "ended strong", isNarrow ? 14 : 16));
@@ -222,13 +231,17 @@ function ladder({ scene, layout: { isNarrow } }, panel) {
   const pitch = (panel.width - left) / order.length;
   const rowHeight = Math.min(62, (panel.height - top) / levels.length);
   const height = Math.min(30, rowHeight - 8);
-  const sideOf = (members) => scene.sides?.[scene.members.findIndex((own) => members.every((account) => own.includes(account)))];
+  const sideOf = (members) => {
+    const sides = new Set(members.map((account) => scene.sides?.[scene.members.findIndex((own) => own.includes(account))]));
+    return sides.size === 1 ? [...sides][0] : undefined;
+  };
+  const gap = Math.min(8, pitch / 4);
   return group("ladder", panel, { class: "ladder", title: "Each row is a level. A bar is one of its vertices." }, heading("Levels", isNarrow),
     levels.map((level, depth) => (scene.sides || depth <= scene.depth) && group(depth, { x: 0, y: top + depth * rowHeight }, { class: depth === scene.depth ? "level is-current" : "level" },
       words("count", left - 9, height / 2 + 5.5, level.length, "ended strong", isNarrow ? 14 : 16),
       level.map((members) => mark("g", members[0], { "data-hue": hue(scene, sideOf(members)) },
-        box("bar", left + pitch * Math.min(...members.map((account) => order.indexOf(account))), 0, pitch * members.length - Math.min(4, pitch / 4), height, Math.min(9, pitch / 3)),
-        pitch > 19 && members.map((account) => words(account, left + pitch * (order.indexOf(account) + 0.5) - 2, height / 2 + 5, scene.names[account], "centred", 14)))))));
+        box("bar", left + pitch * Math.min(...members.map((account) => order.indexOf(account))), 0, pitch * members.length - gap, height, Math.min(6, pitch / 4)),
+        pitch > 19 && members.map((account) => words(account, left + pitch * (order.indexOf(account) + 0.5) - gap / 2, height / 2 + 5, scene.names[account], "centred", 14)))))));
 }
 
 function curve({ scene, layout: { isNarrow } }, panel) {
@@ -273,6 +286,6 @@ function records({ scene, layout: { isNarrow } }, panel) {
 export function start(root, beats, onPick) {
   const picture = new HandPicture(find("[data-picture]", root), onPick);
   const player = new BeatPlayer(root, ({ scene }) => picture.show(scene));
-  player.open(beats, { plays: false });
+  player.open(beats, { plays: !onPick });
   return { picture, player };
 }

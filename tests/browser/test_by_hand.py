@@ -1,0 +1,96 @@
+"""The partitioner by hand: what the picture shows is recounted from the example's nets."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import Page, expect
+
+from bankweb.redistribution.by_hand import EXAMPLE, LETTERS
+from tests.browser.accessibility import serious_violations
+from tests.browser.conftest import Visitor
+from tests.browser.stage import beats, save
+
+Visit = Callable[..., Visitor]
+PATH = "/shards/by-hand/"
+NETS = [
+    ([LETTERS[int(pin) - 1] for pin in word.partition("x")[0].split("-")], int(word.partition("x")[2] or 1))
+    for word in EXAMPLE["nets"].split(",")
+]
+SHOWN = """() => Object.fromEntries([...document.querySelectorAll(".account")].map((account) => {
+  const border = document.querySelector(".ground").getBoundingClientRect().right;
+  const gain = account.querySelector("title").textContent.match(/gain (.*)/)?.[1].replace("−", "-");
+  return [account.dataset.account, [account.querySelector(".body").getBoundingClientRect().x > border, gain]];
+}))"""
+
+
+def cut_of(is_right: dict[str, bool]) -> int:
+    return sum(weight for pins, weight in NETS if len({is_right[pin] for pin in pins}) > 1)
+
+
+def checked_cut(page: Page) -> int:
+    """The cut that the places of the accounts give, which must be the one shown; likewise the gains."""
+    shown = page.evaluate(SHOWN)
+    is_right = {name: side for name, (side, _) in shown.items()}
+    cut = cut_of(is_right)
+    assert page.locator(".cut-sign text").text_content() == f"cut {cut}"
+    for name, (side, gain) in shown.items():
+        assert gain is None or int(gain) == cut - cut_of(is_right | {name: not side}), name
+    return cut
+
+
+def test_each_beat_shows_its_cut_and_gains_and_the_saved_file_plays(visit: Visit, tmp_path: Path) -> None:
+    page = visit().open_live_page(PATH)
+    cuts = {kind: checked_cut(page) for kind in beats(page) if kind not in ("free", "fuse")}
+    assert cuts["nets"] > cuts["rewind"] == cuts["fm"] > cuts["divide"] == cuts["result"]
+
+    page.goto(save(page, tmp_path).as_uri())
+    page.get_by_role("button", name="Result").click()
+    assert checked_cut(page) == cuts["result"]
+
+
+def test_visitor_moves_by_click_key_and_drag_and_fm_goes_on_from_there(visit: Visit, axe: str) -> None:
+    page = visit().open_live_page(PATH)
+    page.get_by_role("button", name="Next step").click()
+    assert serious_violations(page, axe) == []
+    page.get_by_role("button", name="Try it yourself").click()
+    page.locator("[data-account=J]").click()
+    assert checked_cut(page) == 10
+    page.locator("[data-account=I]").click()
+    expect(page.locator("[data-caption]")).to_contain_text("full")
+    assert checked_cut(page) == 10
+    page.locator("[data-account=C]").focus()
+    page.keyboard.press("Enter")
+    assert checked_cut(page) == 11
+    page.locator("[data-account=E] .body").drag_to(page.locator(".ground").last, force=True)
+    assert checked_cut(page) == 8
+
+    page.get_by_role("button", name="Let FM go on").click()
+    expect(page).to_have_url(re.compile("sides=001010111011"))
+    page.reload()
+    page.locator(".cut-sign").wait_for()
+    assert checked_cut(page) == 8
+
+
+@pytest.mark.controls
+def test_it_opens_on_an_uploaded_graph_and_on_the_banks_traffic(visit: Visit, tmp_path: Path) -> None:
+    visitor = visit()
+    page = visitor.open_live_page(PATH)
+    (tmp_path / "ring.hgr").write_text("\n".join(["8 8", *(f"{v} {v % 8 + 1}" for v in range(1, 9))]))
+    page.get_by_role("link", name="Other accounts").click()
+    page.get_by_label("hMETIS file").set_input_files(tmp_path / "ring.hgr")
+    page.get_by_role("button", name="Use this graph").click()
+    expect(page.locator(".account")).to_have_count(8)
+
+    headers = {"Authorization": f"Token {visitor.site.partition('?token=')[2]}"}
+    accounts = [2801, 5801, 2802, 5802, 2803, 5803]
+    for sender, receiver in zip(accounts, [*accounts[1:], accounts[0]], strict=True):
+        transfer = {"sender": sender, "receiver": receiver, "amount": 1}
+        assert page.request.post("/api/transactions/", data=transfer, headers=headers).ok
+    page.get_by_label("Around account").fill("2801")
+    page.get_by_role("button", name="Use this bank").click()
+    for account in accounts:
+        expect(page.locator(".account .number", has_text=str(account))).to_be_visible()

@@ -1,0 +1,53 @@
+"""What ``/shards/by-hand/`` does with addresses and files."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.site.fakes import Site
+
+PATH = "/shards/by-hand/"
+
+
+@pytest.mark.parametrize(
+    ("query", "named"),
+    [
+        ("nets=1-2,3_4&sides=000111", "3_4"),
+        ("nets=1-7&sides=000111", "6 accounts"),
+        ("nets=1-1&sides=000111", "two or more"),
+        ("nets=1-2x0&sides=000111", "weighs"),
+        ("nets=1-2&sides=000001", "at most 4"),
+        ("nets=1-2&sides=00011x", "0 and 1"),
+        ("nets=1-2", "0 accounts"),
+        ("nets=1-2&sides=000111&accounts=1,2", "6 numbers"),
+        ("account=0", "no account 0"),
+        ("account=%C2%B2", "no account"),
+        ("account=", "Too few"),
+    ],
+)
+async def test_address_that_cannot_be_stepped_gets_its_reason_and_the_example(
+    site: Site, query: str, named: str
+) -> None:
+    await site.sign_in()
+    answer = await site.get(f"{PATH}?{query}")
+    assert answer.status == 422
+    assert named in answer.text.partition('role="alert">')[2].partition("</p>")[0]
+    assert "hand-lesson" in answer.text
+
+
+def test_large_file_is_represented_by_a_connected_piece() -> None:
+    from bankweb.redistribution.by_hand import _query_of_file
+
+    chain = "\n".join(["999 1000", *(f"{vertex} {vertex + 1}" for vertex in range(1, 1000))])
+    query = _query_of_file(chain.encode(), "chain.hgr")
+    assert (len(query["sides"]), len(query["nets"].split(","))) == (14, 13)
+
+
+@pytest.mark.parametrize(
+    ("text", "named"), [("1 6\n1 9\n", "g.hgr:2"), ("1 3\n1 2\n", "3 vertices"), ("1 8\n1\n", "0 nets")]
+)
+def test_file_that_cannot_be_stepped_is_refused_with_its_reason(text: str, named: str) -> None:
+    from bankweb.redistribution.by_hand import _query_of_file
+
+    with pytest.raises(ValueError, match=named):
+        _query_of_file(text.encode(), "g.hgr")
