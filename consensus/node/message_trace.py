@@ -24,7 +24,8 @@ from consensus.protocol.messages import migration, paxos, txn
 from consensus.protocol.messages.base import Message
 from consensus.protocol.types import KEPT_PREFIX, NodeId
 from consensus.trace.electiontrace import ElectionTrace
-from consensus.trace.message_summary import ELECTION_KINDS, ELECTION_TAGS
+from consensus.trace.message_summary import ELECTION_KINDS, ELECTION_TAGS, batch_fields
+from consensus.trace.readtrace import ReadTrace
 from consensus.trace.slottrace import SlotTrace
 
 _NAME_BY_TYPE: Final = {**paxos.TRACE_NAMES, **txn.TRACE_NAMES, **migration.TRACE_NAMES}
@@ -36,11 +37,14 @@ _TWO_PHASE_BY_TAG: Final = {
     for message_type in (txn.TxPrepare, txn.TxVote, txn.TxDecision, txn.TxAck)
 }
 _TWO_PHASE_KINDS: Final = frozenset(_TWO_PHASE_BY_TAG.values())
-_INSPECTED_TAGS: Final = ELECTION_TAGS | _TWO_PHASE_BY_TAG.keys()
-_INSPECTED_KINDS: Final = ELECTION_KINDS | _TWO_PHASE_KINDS
+_MOVE_KINDS: Final = frozenset(migration.TRACE_NAMES) - {migration.MapNews}
+_MOVE_TAGS: Final = frozenset(kind.__struct_config__.tag for kind in _MOVE_KINDS)
+_INSPECTED_TAGS: Final = ELECTION_TAGS | _TWO_PHASE_BY_TAG.keys() | _MOVE_TAGS
+_INSPECTED_KINDS: Final = ELECTION_KINDS | _TWO_PHASE_KINDS | _MOVE_KINDS
 """The classes of the messages that are inspected one by one, even in heavy traffic."""
 _HEARTBEAT_TAGS: Final = bytes(tag for tag, name in _NAME_BY_TAG.items() if name == "heartbeat")
 _two_phase_decoder: Final = msgspec.msgpack.Decoder(txn.TxnMessage)
+_move_decoder: Final = msgspec.msgpack.Decoder(migration.MigrationMessage)
 
 
 class MessageTrace:
@@ -57,6 +61,7 @@ class MessageTrace:
 
     Attributes:
         level: the highest level among the watchers, or -1 if there are none.
+        reads: records reads, and the messages that confirm them.
     """
 
     def __init__(
@@ -73,6 +78,7 @@ class MessageTrace:
         self._admit_kept = admit_kept
         self._slot_trace = slots
         self._election_trace = elections
+        self.reads = ReadTrace(node, lambda kind, min_level, fields, ts: note(kind, min_level, fields))
         self._tags_by_receiver: dict[NodeId, bytearray] = {}
         """The tags of the messages sent since the last :meth:`take_counts`."""
 
@@ -106,6 +112,7 @@ class MessageTrace:
         tags = bytes([message[1] for message in messages])
         if self.level >= 1:
             self._tags_by_receiver.setdefault(to, bytearray()).extend(tags)
+            self.reads.passed(self._node, to, connection, messages, first)
         needs_inspection = not _INSPECTED_TAGS.isdisjoint(tags)
         recorded_indices = self._inspect_sent(to, connection, messages, first) if needs_inspection else ()
         self._slot_trace.sent(to, connection, messages, first)
@@ -131,6 +138,10 @@ class MessageTrace:
                 fields = self._sent_fields(to, connection, index, message)
                 self._record_for_kept_txs("msg.send", kept_ids_in(_two_phase_decoder.decode(message)), fields)
                 recorded_indices.add(index)
+            elif tag in _MOVE_TAGS and self.level >= 1:
+                fields = self._sent_fields(to, connection, index, message)
+                self._record_for_batches("msg.send", _move_decoder.decode(message), fields)
+                recorded_indices.add(index)
         return recorded_indices
 
     def _sent_fields(self, to: NodeId, connection: str, index: int, message: bytes) -> dict[str, Any]:
@@ -140,6 +151,8 @@ class MessageTrace:
 
     def received(self, sender: NodeId, connection: str, messages: list[Message], first: int) -> None:
         """Trace the messages of one frame from node ``sender``. ``first`` is as in :meth:`sent`."""
+        if self.level >= 1:
+            self.reads.passed(sender, self._node, connection, messages, first)
         needs_inspection = not _INSPECTED_KINDS.isdisjoint(map(type, messages))
         recorded_indices = (
             self._inspect_received(sender, connection, messages, first) if needs_inspection else ()
@@ -168,6 +181,10 @@ class MessageTrace:
                     "msg.recv", kept_txs, self._received_fields(sender, connection, index, message)
                 )
                 recorded_indices.add(index)
+            elif message_type in _MOVE_KINDS and self.level >= 1:
+                fields = self._received_fields(sender, connection, index, message)
+                self._record_for_batches("msg.recv", message, fields)
+                recorded_indices.add(index)
         return recorded_indices
 
     def _received_fields(
@@ -190,6 +207,12 @@ class MessageTrace:
             if self._admit_kept(tx):
                 self._record_event(event_kind, 0, {**fields, "tx": tx})
 
+    def _record_for_batches(self, event_kind: str, message: Message, fields: dict[str, Any]) -> None:
+        """Record a message of a migration once for each batch in it."""
+        for number, own_fields in batch_fields(message).items():
+            is_traced = self._slot_trace.light_traffic or migration.is_traced_batch(number)
+            self._record_event(event_kind, 1 if is_traced else 2, {**fields, **own_fields})
+
     def _record_at_level_2(self, event_kind: str, fields: dict[str, Any]) -> None:
         """Record a message for watchers of level 2, unless it is in the trace already."""
         has_trace_name = fields["m"] != ""
@@ -206,6 +229,10 @@ class MessageTrace:
         if message[1] in _TWO_PHASE_BY_TAG and KEPT_PREFIX in message:
             fields = {"mid": "", "to": to, "m": _NAME_BY_TAG[message[1]], "bytes": len(message), "why": why}
             self._record_for_kept_txs("msg.drop", kept_ids_in(_two_phase_decoder.decode(message)), fields)
+            return
+        if message[1] in _MOVE_TAGS:
+            fields = {"mid": "", "to": to, "m": _NAME_BY_TAG[message[1]], "bytes": len(message), "why": why}
+            self._record_for_batches("msg.drop", _move_decoder.decode(message), fields)
             return
         was_recorded = self._slot_trace.lost(to, message, why)
         if not was_recorded and self.level >= 2:

@@ -112,14 +112,19 @@ class ReplyTrace:
         self._record_event("tx.reply", min_level, fields)
 
     def refused(self, message: Refused) -> None:
-        """Record transactions that were refused because of a migrating account."""
-        if self.level < _SAMPLE_LEVEL or message.reason != Refusal.MIGRATING:
+        """Record refusals of traced transactions, and others that a migrating account has caused."""
+        arrivals_by_number = self._arrivals_by_session.get(message.session, {})
+        is_migrating = self.level >= _SAMPLE_LEVEL and message.reason == Refusal.MIGRATING
+        if not arrivals_by_number and not is_migrating:
             return
         for number in message.numbers:
-            if self._class_limits.admits("moving"):
+            is_traced = arrivals_by_number.pop(number, None) is not None
+            self._arrival_count -= is_traced
+            if is_traced or (is_migrating and self._class_limits.admits("moving")):
                 tx = str(TxId(message.session, number))
-                self._record_event(
-                    "tx.reply", _SAMPLE_LEVEL, {"tx": tx, "outcome": "refused", "why": "migrating"}
-                )
-            else:
+                fields = {"tx": tx, "outcome": "refused", "why": Refusal(message.reason).name.lower()}
+                self._record_event("tx.reply", 0 if is_kept(tx) else _SAMPLE_LEVEL, fields)
+            elif is_migrating:
                 self._count_dropped(_SAMPLE_LEVEL)
+        if not arrivals_by_number:
+            self._arrivals_by_session.pop(message.session, None)

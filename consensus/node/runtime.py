@@ -41,7 +41,7 @@ from consensus.node.operator import CommandHandler
 from consensus.node.operator_actions import EXIT_STOPPED, NOT_FORMED, OperatorActions
 from consensus.node.telemetry import Telemetry
 from consensus.protocol.codec import encode
-from consensus.protocol.messages.client import Read, Refused, Replies, Submit
+from consensus.protocol.messages.client import Read, ReadRefused, ReadReplies, Refused, Replies, Submit
 from consensus.protocol.messages.control import Place
 from consensus.protocol.messages.paxos import PreVote
 from consensus.protocol.topology import Topology
@@ -286,6 +286,8 @@ class Node(OperatorActions):
             elif type(message) is Refused:
                 self._latencies.refused(connection, message)
                 self._telemetry.replies.refused(message)
+            elif isinstance(message, (ReadReplies, ReadRefused)):
+                self._telemetry.messages.reads.answered(connection, message)
 
     def record(self, events: list[Event]) -> None:
         for event in events:
@@ -394,6 +396,8 @@ class Node(OperatorActions):
                     self.access.submitted(message.items, now_us)
             elif type(message) is Read:
                 self.access.read(message.items, now_us)
+                if self._telemetry.level >= 1:
+                    self._telemetry.messages.reads.asked(connection, message)
         self._engine.enqueue(Requests(connection, messages))
 
     def client_lost(self, connection: int) -> None:

@@ -219,7 +219,9 @@ class Questions:
         tx_id = str(result.id)
 
         def is_reply(event: Event) -> bool:
-            return event["k"] == "tx.reply" and event.get("tx") == tx_id
+            return (
+                event["k"] == "tx.reply" and event.get("tx") == tx_id and event["outcome"] == result.outcome
+            )
 
         events = await self._observer.until(since_us, is_reply, REPORT_TIMEOUT_S)
         votes_and_decisions = [

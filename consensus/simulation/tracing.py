@@ -26,7 +26,7 @@ from consensus.core.step_io import Event
 from consensus.protocol import codec
 from consensus.protocol.messages import migration, paxos, txn
 from consensus.protocol.messages.base import Message
-from consensus.protocol.messages.client import Replies, Status
+from consensus.protocol.messages.client import Refusal, Refused, Replies, Status
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId, TxId
 from consensus.simulation.node import SimNode
@@ -34,7 +34,7 @@ from consensus.trace import events as trace
 from consensus.trace.causes import Causes
 from consensus.trace.electiontrace import KINDS as ELECTION_EVENTS
 from consensus.trace.electiontrace import ElectionTrace
-from consensus.trace.message_summary import ELECTION_KINDS, SLOT_KINDS
+from consensus.trace.message_summary import ELECTION_KINDS, SLOT_KINDS, batch_fields
 from consensus.trace.slottrace import SlotTrace
 
 T0_US: Final = 946_684_800_000_000
@@ -132,6 +132,12 @@ class Tracer:
 
     def replied(self, world: TracedWorld, node: NodeId, message: Message) -> None:
         """Trace a node's reply to a client, even if the client never receives it."""
+        if isinstance(message, Refused):
+            for number in message.numbers:
+                tx = str(TxId(message.session, number))
+                if self._submitted_at_us.pop((node, tx), None) is not None:
+                    refusal = {"tx": tx, "outcome": "refused", "why": Refusal(message.reason).name.lower()}
+                    self._write_event(node, "tx.reply", min_level=0, fields=refusal)
         if not isinstance(message, Replies):
             return
         for number, outcome in zip(message.numbers, message.outcomes, strict=True):
@@ -244,9 +250,9 @@ class Tracer:
         fields["m"] = _NAME_BY_MESSAGE_TYPE.get(type(message), "")
         rows = getattr(message, "rows", ()) if isinstance(message, txn.TxnMessage) else ()
         tx_ids = [str(TxId(row.session, row.number)) for row in islice(rows, TX_MAX)]
-        tx_fields = [{"tx": tx} for tx in tx_ids] or [{}]  # a message without transactions gets one event
-        for tx_field in tx_fields:
-            self._write_event(reporter, kind, min_level=0, fields={**fields, **tx_field})
+        subjects = [{"tx": tx} for tx in tx_ids] or list(batch_fields(message).values())
+        for subject in subjects or [{}]:
+            self._write_event(reporter, kind, min_level=0, fields={**fields, **subject})
 
     def _write_process_changes(self, world: TracedWorld) -> None:
         """Write which processes have started or crashed since the last step."""

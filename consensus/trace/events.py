@@ -125,9 +125,12 @@ _MESSAGE_DETAILS: Final = {
     "last": "int",
     "granted": "flag",
     "body": "text",
+    "move": "text",
+    "step": "text",
+    "round": "int",
 }
 _NODE: Final = {"n": "int"}
-_VALUE: Final = {"value": "text", "txs": "list"}
+_VALUE: Final = {"value": "text", "txs": "list", "does": "list", "holds": "map"}
 _BALANCES: Final = {"accounts": "list", "before": "list", "after": "list", "locked": "list"}
 _TRANSFER: Final = {"from": "int", "to": "int", "amt": "int"}
 _LINK: Final = {"a": "int", "b": "int"}
@@ -144,6 +147,8 @@ KINDS: Final[dict[str, Kind]] = {
     #   `again`: in a promise, the slots that have accepted values
     #   `first`, `last`: in a NEW-VIEW, the range of slots that the new leader re-proposes; in a catch-up, the
     #     slots that are asked for or, with `w`, sent
+    #   `round`: the heartbeat round that confirms a read
+    # A message of a migration names its batch in `move` ("<source>.<number>"), and a reply has its `step`.
     # `body` is the text of a message between nodes of a third-party program.
     "msg.send": Kind(_MESSAGE, _MESSAGE_DETAILS, step=True),
     "msg.recv": Kind(_MESSAGE, _MESSAGE_DETAILS, step=True),
@@ -155,6 +160,8 @@ KINDS: Final[dict[str, Kind]] = {
     #   `count`, `has`: the number of transactions in the slot, and the kinds of its log entries
     #   `adopted`: the node has taken over the ballot of a leader, and has not answered a Prepare
     #   `value`, `txs`: what the slot holds in a word, and its first transactions
+    #   `does`: a word for each of `txs`. `holds`: how many entries of each kind a slot with several has
+    #   `batches`: the state here, after the slot, of each migrating batch that it has advanced
     #   `before`, `after`: the balances of `accounts` around the slot. `locked`: those that are locked now
     "paxos.ballot": Kind(
         {"n": "int", "b": "ballot"},
@@ -169,7 +176,9 @@ KINDS: Final[dict[str, Kind]] = {
     "paxos.accepted": Kind({"n": "int", "s": "int", "b": "ballot"}, {"count": "int"} | _VALUE, step=True),
     "paxos.chosen": Kind({"n": "int", "s": "int", "b": "ballot"}, step=True),
     "paxos.applied": Kind(
-        {"n": "int", "s": "int"}, {"count": "int", "has": "list"} | _VALUE | _BALANCES, step=True
+        {"n": "int", "s": "int"},
+        {"count": "int", "has": "list", "batches": "map"} | _VALUE | _BALANCES,
+        step=True,
     ),
     "timer.set": Kind({"n": "int", "name": "text"}, {"due": "int"}, step=True),
     "timer.fire": Kind(
@@ -198,6 +207,13 @@ KINDS: Final[dict[str, Kind]] = {
         {"tx": "text", "outcome": "text"},
         {"ms": "number", "n": "int", "s": "int", "b": "ballot", "why": "text", "keep": "flag"} | _TRANSFER,
         notable=True,
+    ),
+    # Reads. `balances` are those of `accounts` in the state after the slot `applied`.
+    "read.ask": Kind({"n": "int", "read": "text", "accounts": "list", "level": "text"}, step=True),
+    "read.reply": Kind(
+        {"n": "int", "read": "text", "outcome": "text"},
+        {"ms": "number", "why": "text", "balances": "list", "applied": "int"},
+        step=True,
     ),
     # Processes and faults.
     "node.up": Kind(_NODE, {"why": "text"}, notable=True),
@@ -305,6 +321,7 @@ NODE_STATUS: Final = (
     "queue",
     "in_flight",
     "timeout_ms",
+    "unchosen",
 )
 """The fields of a node's status that events contain (in ``agg.nodes``) and pages show."""
 

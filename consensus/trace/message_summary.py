@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from consensus.protocol.messages import paxos
+from consensus.protocol.messages import migration, paxos
 from consensus.protocol.messages.base import Message
 from consensus.protocol.types import Ballot, Slot
 
@@ -118,6 +118,18 @@ ELECTION_KINDS: Final = frozenset(_ELECTION_SUMMARIZERS)
 # A tag is the number that identifies the class of an encoded message.
 SLOT_TAGS: Final = frozenset(kind.__struct_config__.tag for kind in SLOT_KINDS)
 ELECTION_TAGS: Final = frozenset(kind.__struct_config__.tag for kind in ELECTION_KINDS)
+
+
+def batch_fields(message: Message) -> dict[int, dict[str, str]]:
+    """The fields for ``msg.*`` events, by the number of each migrating batch that a message is about."""
+    if not isinstance(message, migration.MigrationMessage) or isinstance(message, migration.MapNews):
+        return {}
+    numbers = message.numbers if isinstance(message, migration.MoveResolve) else [message.number]
+    step = migration.STEP_NAMES.get(message.step) if isinstance(message, migration.MoveReply) else None
+    return {
+        number: {"move": f"{message.source}.{number}", **({"step": step} if step else {})}
+        for number in numbers
+    }
 
 
 def head_of(message: Message | bytes) -> Head:

@@ -96,6 +96,7 @@ class NodeStatus(Struct):
     queue: Int | None = None
     in_flight: Int | None = None
     timeout_ms: Int | None = None
+    unchosen: list[Int] | None = None
 
 
 class LinkFault(Struct):
@@ -141,6 +142,10 @@ _ONE_LINE_FIELDS: Final = (
     "method",
     "mode",
     "value",
+    "move",
+    "step",
+    "read",
+    "level",
 )
 _STRICTER_TYPES: Final[dict[tuple[str, str], Any]] = {
     **{("text", name): Word for name in _ONE_LINE_FIELDS},
@@ -148,6 +153,8 @@ _STRICTER_TYPES: Final[dict[tuple[str, str], Any]] = {
     ("int", "ts"): Time,
     ("list", "has"): list[Word],
     ("list", "txs"): list[Word],
+    ("list", "does"): list[Word],
+    ("map", "batches"): dict[Word, Word],
     ("list", "moves"): list[list[Int]],
     ("list", "topk"): list[tuple[Int, Int]],
     ("map", "links"): dict[Word, Counts],

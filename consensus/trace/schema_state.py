@@ -67,6 +67,7 @@ class Node(Struct):
     ts: Time
     timers: dict[Word, Timer] = {}
     timeout_ms: Int | UnsetType = UNSET
+    unchosen: list[Int] | UnsetType = UNSET
 
 
 class LinkTraffic(Struct):

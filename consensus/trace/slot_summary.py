@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final
@@ -19,23 +20,66 @@ _WORDS: Final[dict[type, str]] = {
     entries.NewView: "NEW-VIEW",
     entries.Finish: "finish",
     entries.Audit: "audit",
+    entries.MovePrepare: "freeze",
+    entries.MoveReserve: "reserve",
+    entries.MoveInstall: "copy",
+    entries.MoveInstallOpen: "copy",
+    entries.MoveFlip: "flip",
+    entries.MoveActivate: "activate",
+    entries.MoveRollback: "rollback",
+    entries.MoveDrop: "drop",
+    entries.MoveFinish: "finish",
 }
-"""The entries that are not listed here or in :func:`_rows` belong to a migration."""
+"""The entries that are not listed here hold transactions; see :func:`_rows`."""
+_INCIDENTAL: Final = ("session", "reserve", "finish")
+"""These name a slot only if it holds nothing else."""
 
 
 def slot_fields(batch: entries.Batch | bytes) -> dict[str, Any]:
-    """``value``, such as "21→700" or "prepare +3", and ``txs``. Kept transactions come first in both."""
+    """The fields ``value``, ``txs``, ``does`` and ``holds``. Kept transactions come first.
+
+    A slot with several entries is called "12 transfers", "12 entries" or, after its first kept transaction,
+    "21→700 +11".
+    """
     if isinstance(batch, bytes):
         batch = decode_batch(batch)
-    with_rows = [entry for entry in batch.entries if _row_count(entry)]
-    if not with_rows:
-        words = [_WORDS.get(type(entry), "move") for entry in batch.entries]
-        return {"value": min(words, key=lambda word: word == "finish", default="no-op")}
+    holds: Counter[str] = Counter()
+    for entry in batch.entries:
+        holds.update(_counts(entry))
+    with_rows = [entry for entry in batch.entries if type(entry) not in _WORDS]
     kept = (row for entry in with_rows if _has_kept(entry) for row in _rows(entry) if _is_kept(row[0]))
     others = (row for entry in with_rows for row in _rows(entry) if not _is_kept(row[0]))
     rows = [*islice(kept, TXS_MAX), *islice(others, TXS_MAX)][:TXS_MAX]
-    more = sum(map(_row_count, with_rows)) - 1
-    return {"value": f"{rows[0][1]} +{more}" if more else rows[0][1], "txs": [str(tx) for tx, _ in rows]}
+    main = {word: count for word, count in holds.items() if word not in _INCIDENTAL and count}
+    total = sum(main.values())
+    if total <= 1:
+        value = rows[0][1] if rows else next((word for word in (*main, *_INCIDENTAL) if holds[word]), "no-op")
+    elif rows and _is_kept(rows[0][0]):
+        value = f"{rows[0][1]} +{total - 1:,}"
+    elif len(main) == 1 and rows:
+        value = f"{total:,} {next(iter(main))}s"
+    else:
+        value = f"{total:,} entries"
+    fields: dict[str, Any] = {"value": value}
+    if rows:
+        fields["txs"] = [str(tx) for tx, _ in rows]
+    if total > 1:
+        fields |= {"holds": main, "does": [word for _, word in rows]}
+    return fields
+
+
+def _counts(entry: entries.Entry) -> dict[str, int]:
+    if isinstance(entry, entries.Transact):
+        return {"transfer": len(entry.items)}
+    if isinstance(entry, entries.CrossPrepare):
+        return {"prepare": len(entry.items)}
+    if isinstance(entry, entries.PartPrepare):
+        return {"prepare": len(entry.rows)}
+    if isinstance(entry, entries.Decide):
+        return Counter("abort" if row.status else "commit" for row in entry.rows)
+    if isinstance(entry, entries.PartDecide):
+        return Counter("commit" if row.commit else "abort" for row in entry.rows)
+    return {_WORDS[type(entry)]: 1}
 
 
 def _is_kept(tx: TxId) -> bool:
@@ -46,14 +90,6 @@ def _has_kept(entry: Any) -> bool:
     if isinstance(entry, entries.Transact | entries.CrossPrepare):
         return entry.session.startswith(KEPT_PREFIX)
     return any(row.session.startswith(KEPT_PREFIX) for row in entry.rows)
-
-
-def _row_count(entry: entries.Entry) -> int:
-    if isinstance(entry, entries.Transact | entries.CrossPrepare):
-        return len(entry.items)
-    return (
-        len(entry.rows) if isinstance(entry, entries.PartPrepare | entries.Decide | entries.PartDecide) else 0
-    )
 
 
 def _rows(entry: entries.Entry) -> Iterator[tuple[TxId, str]]:

@@ -30,6 +30,7 @@ const LATE_BUCKETS_MAX = 5;
 const COUNT_FIELDS = ["committed", "aborted", "reads", "refused"];
 const STATUS_FIELDS = [
   "ballot", "leader", "watermark", "applied", "proposed", "checkpoint", "lag", "queue", "in_flight", "timeout_ms",
+  "unchosen",
 ];
 
 /** The state before anything is known. */

@@ -168,3 +168,23 @@ async def test_one_client_creates_both_plain_and_kept_transaction_ids(two_cluste
         result = await client.submit((3, -1, 4, 1), tx_id=kept_id, deadline_s=15.0)
         assert (result.outcome, result.id) == (COMMITTED, kept_id)
         assert client.new_tx_id(keep=True).session == kept_id.session
+
+
+async def test_a_read_is_traced_with_the_round_that_confirms_it(two_clusters: Bank) -> None:
+    watchers = await _watch_all_nodes(two_clusters, level=1)
+    async with BankClient(two_clusters.topology, SECRET) as client:
+        read = await client.read([3], deadline_s=15.0)
+
+    def find(**fields: Any) -> list[dict[str, Any]]:
+        reported = (event for watcher in watchers.values() for event in watcher.events)
+        return [event for event in reported if fields.items() <= event.items()]
+
+    await until(lambda: bool(find(k="read.reply", outcome="answered")))
+    (reply,) = find(k="read.reply", outcome="answered")
+    assert reply["balances"] == [read.values[3][1]]
+    assert find(k="read.ask", read=reply["read"], accounts=[3], level="linearizable")
+    ack = find(k="msg.recv", m="read.ack", to=reply["n"])[-1]
+    await until(lambda: bool(find(k="msg.send", mid=ack["mid"])))
+    assert find(k="msg.recv", m="read.confirm", to=ack["n"], round=ack["round"])
+    assert [problem for event in find() for problem in events.problems(event)] == []
+    await _close_watchers(watchers)

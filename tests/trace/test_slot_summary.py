@@ -28,6 +28,9 @@ def batch(*held: entries.Entry) -> bytes:
         ([entries.Transact(PLAIN, 0, [entries.Item(1, (1, -2, 2, 1, 3, 1))])], "3 legs"),
         ([FINISH, entries.Decide([entries.DecideRow(PLAIN, 1, 0)])], "commit"),
         ([entries.PartDecide(1, 0, [DecisionRow(PLAIN, 1, 1, False)])], "abort"),
+        ([entries.MoveReserve(1, 1, 0), entries.MoveInstall(1, 1, [], [])], "copy"),
+        ([entries.Transact(PLAIN, 0, [entries.Item(1, (1, -1, 2, 1))] * 1200)], "1,200 transfers"),
+        ([entries.MoveFlip(1), entries.Decide([entries.DecideRow(PLAIN, 1, 0)])], "2 entries"),
     ],
 )
 def test_value_names_what_the_slot_does(held: list[entries.Entry], value: str) -> None:
@@ -38,4 +41,5 @@ def test_kept_transaction_is_named_before_any_number_of_others() -> None:
     load = entries.Transact(PLAIN, 0, [entries.Item(number, (1, -1, 2, 1)) for number in range(100)])
     fields = slot_fields(batch(load, entries.Transact(KEPT, 0, [entries.Item(5, (21, -1, 700, 1))])))
     assert fields["value"] == "21→700 +100"
+    assert (fields["holds"], fields["does"][:2]) == ({"transfer": 101}, ["21→700", "1→2"])
     assert (fields["txs"][0], len(fields["txs"])) == (str(TxId(KEPT, 5)), TXS_MAX)

@@ -135,6 +135,7 @@ class Admission:
                 continue
             if number in outcomes:
                 decided_numbers.append(number)
+                self._trace_if_sampled(message.session, item)
             elif not settled_below <= number < settled_below + OPEN_NUMBERS_MAX:
                 reason = Refusal.SESSION_EXPIRED if number < settled_below else Refusal.OVERLOADED
                 numbers_by_refusal.setdefault(reason, []).append(number)
@@ -145,6 +146,7 @@ class Admission:
             ):
                 # An earlier leader prepared this transaction. Propose nothing; reply when it is decided.
                 open_numbers.add(number)
+                self._trace_if_sampled(message.session, item)
             elif is_all_unlocked and _is_local(accounts, item):  # fast path: there is nothing to wait for
                 open_numbers.add(number)
                 ready_items.append(item)
@@ -197,6 +199,7 @@ class Admission:
         leg_clusters = self._leg_clusters(state, item)
         this_cluster = self.ctx.cluster.id
         if leg_clusters.count(this_cluster) < len(leg_clusters):  # another cluster is involved
+            self._trace_if_sampled(message.session, item)
             if coordinator_of(item.legs, leg_clusters) != this_cluster:
                 return Refusal.WRONG_OWNER
             # Despite its name, ``age_us`` is a timestamp: the wall-clock time of the first attempt.
@@ -209,7 +212,6 @@ class Admission:
             if not state.moves.migrating.keys().isdisjoint(accounts):
                 # Refuse early. At apply time, the other clusters would already have prepared in vain.
                 return Refusal.MIGRATING
-            self._trace_if_sampled(message.session, item)
         item_wait = ItemWait(item, cross_item, message.settled_below, self.ctx.now_us)
         if self.waiting.free(accounts):
             if cross_item is None:

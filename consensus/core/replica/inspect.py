@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 ACCOUNTS_MAX: Final = 10_000
 LOG_MAX: Final = 500
 OUTCOMES_MAX: Final = 500
+UNCHOSEN_SHOWN = 8
+"""A status lists the values in this many slots above the watermark."""
 
 
 def status(replica: Replica) -> dict[str, Any]:
@@ -46,6 +48,12 @@ def status(replica: Replica) -> dict[str, Any]:
         "watermark": log.watermark,
         "applied": state.slot,
         "proposed": leader.next_slot - 1 if leader is not None else log.last,
+        "unchosen": [
+            number
+            for slot in range(log.watermark + 1, log.watermark + 1 + UNCHOSEN_SHOWN)
+            if (entry := log.get(slot)) is not None
+            for number in (slot, *entry.ballot)
+        ],
         "checkpoint": replica.checkpoint,
         "lag": max(0, max(replica.catchup.target, log.watermark) - state.slot),
         "queue": replica.queue.queued,

@@ -11,13 +11,16 @@ from itertools import islice
 from typing import Any, Final
 
 from consensus.core.bank.machine import Applied, Result
+from consensus.core.bank.migration_rules import BatchEnded, BatchProgress, BatchStarted
+from consensus.core.bank.migration_state import Phase
 from consensus.core.bank.twophase_results import CrossPrepared, PartDecided, PartPrepared
 from consensus.core.paxos.context import Context
 from consensus.core.replica.parts import Parts
 from consensus.core.step_io import Event
 from consensus.protocol.messages import entries
 from consensus.protocol.messages.client import Status
-from consensus.protocol.types import AccountId, Slot, TxId
+from consensus.protocol.messages.migration import STEP_NAMES, is_traced_batch
+from consensus.protocol.types import AccountId, ClusterId, Slot, TxId
 
 ACCOUNTS_MAX: Final = 64
 """How many accounts the event of an applied slot describes."""
@@ -36,10 +39,19 @@ _ENTRY_NAMES: Final[dict[type, str]] = {
     entries.Audit: "audit",
 }
 """Names of entries in the trace; an entry that is not listed here is named ``move``."""
+_PHASE_NAMES: Final = {Phase.MIGRATING: "frozen", Phase.FLIPPED: "flipped", Phase.ROLLED_BACK: "rolled back"}
+_BATCH_ENTRIES: Final = (
+    entries.MoveReserve,
+    entries.MoveInstall,
+    entries.MoveFlip,
+    entries.MoveActivate,
+    entries.MoveRollback,
+    entries.MoveDrop,
+)
 
 
 def is_traced(ctx: Context, batch: entries.Batch) -> bool:
-    """Whether a batch holds a traced transaction."""
+    """Whether a batch holds a traced transaction, or a step of a traced migration."""
     for entry in batch.entries:
         if isinstance(entry, (entries.Transact, entries.CrossPrepare)):
             if ctx.traces(entry.session) and ctx.traced_indexes(
@@ -49,9 +61,19 @@ def is_traced(ctx: Context, batch: entries.Batch) -> bool:
         elif isinstance(entry, (entries.PartPrepare, entries.Decide, entries.PartDecide)):
             if ctx.traced_rows(entry.rows):
                 return True
-        elif isinstance(entry, entries.Abort) and ctx.traces_tx(entry.session, entry.number):
+        elif isinstance(entry, entries.Abort):
+            if ctx.traces_tx(entry.session, entry.number):
+                return True
+        elif ctx.trace_level > 0 and _is_traced_move(entry):
             return True
     return False
+
+
+def _is_traced_move(entry: entries.Entry) -> bool:
+    # A batch has no number before its MovePrepare is applied, so all of those are traced.
+    return isinstance(entry, entries.MovePrepare) or (
+        isinstance(entry, _BATCH_ENTRIES) and is_traced_batch(entry.number)
+    )
 
 
 def traced_balances(replica: Parts, slot: Slot, batch: entries.Batch) -> dict[AccountId, int]:
@@ -92,7 +114,19 @@ def trace_applied(
     has_tx_events = len(events) > first_new_index
     if is_slot_traced or replica.ctx.traces_every_slot() or has_tx_events:
         fields = {"s": slot, "batch": batch, **_slot_fields(batch), **_account_fields(replica, balances)}
+        fields["batches"] = dict(_batch_states(replica.ctx.cluster.id, results)) or None
         events.insert(first_new_index, Event("paxos.applied", fields))
+
+
+def _batch_states(own: ClusterId, results: list[Result]) -> Iterator[tuple[str, str]]:
+    """The migrations that a slot has advanced, each as "<source>.<number>" and its state here."""
+    for result in results:
+        if isinstance(result, BatchStarted) and result.answer.phase == Phase.MIGRATING:
+            yield f"{own}.{result.answer.number}", _PHASE_NAMES[Phase.MIGRATING]
+        elif isinstance(result, BatchEnded):
+            yield f"{own}.{result.number}", _PHASE_NAMES[result.phase]
+        elif isinstance(result, BatchProgress) and result.step in STEP_NAMES:
+            yield f"{result.source}.{result.number}", STEP_NAMES[result.step]
 
 
 def _account_fields(replica: Parts, before: dict[AccountId, int]) -> dict[str, Any]:

@@ -146,6 +146,20 @@ class Step:
     DROPPED = 4
 
 
+STEP_NAMES: dict[int, str] = {
+    Step.RESERVED: "reserved",
+    Step.INSTALLED: "copied",
+    Step.ACTIVE: "active",
+    Step.DROPPED: "dropped",
+}
+"""The name of each step in the trace."""
+
+
+def is_traced_batch(number: int) -> bool:
+    """Whether a batch's slots and messages are traced even in heavy traffic."""
+    return number % 8 == 1
+
+
 MigrationMessage = (
     MoveReserve | MoveInstall | MoveFlip | MoveActivate | MoveReply | MoveRollback | MoveResolve | MapNews
 )

@@ -1,0 +1,117 @@
+"""Traces the first few reads of each second at one node, and the messages that confirm them.
+
+A read has no log slot and no session, so nothing marks it for the other nodes. Each node therefore records
+the first confirming messages of each second, which are all of them while reads are few.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Any, Final
+
+import msgspec
+
+from consensus.protocol import codec
+from consensus.protocol.messages import paxos
+from consensus.protocol.messages.base import Message
+from consensus.protocol.messages.client import Level, Read, ReadRefused, ReadReplies, Refusal, Status
+from consensus.protocol.types import NodeId
+from consensus.trace.clock import SYSTEM, Clock
+from consensus.trace.slottrace import EventReporter
+
+READS_PER_S: Final = 5
+MESSAGES_PER_S: Final = 60
+ACCOUNTS_MAX: Final = 8
+WAITING_MAX: Final = 64
+"""Reads whose client has gone are never answered, so the oldest are forgotten."""
+_LEVEL: Final = 1
+_NAMES: Final[dict[type[Message], str]] = {
+    paxos.Heartbeat: "read.confirm",
+    paxos.HeartbeatAck: "read.ack",
+    paxos.IndexQuery: "read.query",
+    paxos.IndexReply: "read.index",
+}
+_TAGS: Final = frozenset(kind.__struct_config__.tag for kind in _NAMES)
+_decode: Final = msgspec.msgpack.Decoder(
+    paxos.Heartbeat | paxos.HeartbeatAck | paxos.IndexQuery | paxos.IndexReply
+).decode
+_LEVEL_NAMES: Final = {int(level): level.name.lower() for level in Level}
+
+
+class ReadTrace:
+    """Call it only while a watcher has level 1 or above."""
+
+    def __init__(self, me: NodeId, tell: EventReporter, clock: Clock = SYSTEM) -> None:
+        self._me = me
+        self._tell = tell
+        self._clock = clock
+        self._waiting: dict[tuple[int, int], tuple[str, int]] = {}
+        """The id and arrival time of each unanswered read, by connection and request."""
+        self._urgent_round = 0
+        """The last heartbeat round that reads waited for."""
+        self._second = 0
+        self._counts: Counter[str] = Counter()
+
+    def asked(self, connection: int, message: Read) -> None:
+        for item in message.items[: self._room("reads", READS_PER_S)]:
+            key = (connection, item.request)
+            if key in self._waiting or item.level not in _LEVEL_NAMES:
+                continue
+            if len(self._waiting) >= WAITING_MAX:
+                del self._waiting[next(iter(self._waiting))]
+            self._counts["reads"] += 1
+            read, now_us = f"{self._me}.{connection}.{item.request}", self._clock.wall_us()
+            self._waiting[key] = (read, now_us)
+            accounts = list(item.accounts[:ACCOUNTS_MAX])
+            fields = {"read": read, "accounts": accounts, "level": _LEVEL_NAMES[item.level]}
+            self._tell("read.ask", _LEVEL, fields, now_us)
+
+    def answered(self, connection: int, message: ReadReplies | ReadRefused) -> None:
+        if not self._waiting:
+            return
+        if isinstance(message, ReadRefused):
+            reason = Refusal(message.reason) if message.reason > 0 else Status(-message.reason)
+            for request in message.requests:
+                self._reply((connection, request), outcome="refused", why=reason.name.lower())
+            return
+        for result in message.results:
+            if (key := (connection, result.request)) in self._waiting:
+                balances = list(result.values[1::2][:ACCOUNTS_MAX])
+                self._reply(key, outcome="answered", balances=balances, applied=result.slot)
+
+    def _reply(self, key: tuple[int, int], **fields: Any) -> None:
+        if key in self._waiting:
+            (read, asked_us), now_us = self._waiting.pop(key), self._clock.wall_us()
+            self._tell(
+                "read.reply", _LEVEL, {"read": read, "ms": (now_us - asked_us) / 1e3, **fields}, now_us
+            )
+
+    def passed(
+        self, sender: NodeId, to: NodeId, connection: str, messages: Sequence[Message | bytes], first: int
+    ) -> None:
+        """Look through a frame that this node has sent (encoded) or received (decoded)."""
+        if not self._room("messages", MESSAGES_PER_S):
+            return
+        for index, given in enumerate(messages, first):
+            if not (given[1] in _TAGS if isinstance(given, bytes) else type(given) in _NAMES):
+                continue
+            message = _decode(given) if isinstance(given, bytes) else given
+            fields: dict[str, Any] = {"n": sender, "to": to, "m": _NAMES[type(message)]}
+            if isinstance(message, paxos.Heartbeat) and message.ask and message.urgent:
+                self._urgent_round = message.round
+            if isinstance(message, paxos.Heartbeat | paxos.HeartbeatAck):
+                if message.round != self._urgent_round:
+                    continue
+                fields["round"] = message.round
+            self._counts["messages"] += 1
+            # The same heartbeat may be recorded for a slot too, so this record has an id of its own.
+            fields |= {"mid": f"{connection}.{sender}.{to}.{index}.read", "bytes": len(codec.encode(message))}
+            self._tell("msg.send" if sender == self._me else "msg.recv", _LEVEL, fields, 0)
+
+    def _room(self, name: str, limit: int) -> int:
+        second = int(self._clock.steady_s())
+        if second != self._second:
+            self._second = second
+            self._counts.clear()
+        return max(0, limit - self._counts[name])
