@@ -33,8 +33,10 @@ MODULES: Final = {
     "consensus.cli.served": "consensus.cli.served_bank",
     "consensus.cli.shell.teller": "consensus.cli.shell.backend",
     "consensus.cli.site_stage": "consensus.cli.site_target",
+    "consensus.client.core": "consensus.client.bank",
     "consensus.client.fleet": "consensus.client.admin_client",
     "consensus.client.lane": "consensus.client.cluster_channel",
+    "consensus.client.reading": "consensus.client.bank",
     "consensus.client.seen": "consensus.client.seen_versions",
     "consensus.cluster": "consensus.supervisor",
     "consensus.cluster.charge": "consensus.supervisor.supervised_process",
@@ -320,6 +322,9 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
     "consensus.cli.testset_tables": {"STYLES": "OUTCOME_STYLES"},
     "consensus.cli.verify_command": {"judged": "build_verdict_document"},
     "consensus.client.admin_client": {"Fleet": "AdminClient"},
+    "consensus.client.bank": {
+        "BankClient.heard": "link_frame", "ClientCore": "BankClient", "ReadingClient": "BankClient",
+    },
     "consensus.client.cluster_channel": {
         "ClusterChannel.heard_leads": "on_leads", "ClusterChannel.heard_opened": "on_opened",
         "ClusterChannel.heard_redirect": "on_redirect", "ClusterChannel.heard_refused": "on_refused",
@@ -328,7 +333,6 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
         "RETRY_PLAIN_S": "RETRY_DEFAULT_S",
     },
     "consensus.client.connection": {"LinkOwner.heard": "link_frame", "NodeLink.heard_s": "last_frame_at"},
-    "consensus.client.core": {"ClientCore.heard": "link_frame"},
     "consensus.client.operator": {"Operator.heard": "link_frame"},
     "consensus.client.reads": {
         "Reads.heard_refused": "on_refused", "Reads.heard_replies": "on_replies",

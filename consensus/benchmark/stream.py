@@ -20,8 +20,7 @@ from typing import Final, Protocol
 
 from consensus.benchmark.metrics import RunMetrics
 from consensus.benchmark.pace import Pace
-from consensus.client.bank import BankClient
-from consensus.client.core import age_now_us
+from consensus.client.bank import BankClient, age_now_us
 from consensus.client.results import ABORTED, COMMITTED, ReadValues, TxResult
 from consensus.protocol.messages.client import Level
 from consensus.protocol.types import AccountId, ClusterId

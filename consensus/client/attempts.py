@@ -7,8 +7,7 @@ from typing import Final
 
 import msgspec
 
-from consensus.client.bank import BankClient
-from consensus.client.core import age_now_us
+from consensus.client.bank import BankClient, age_now_us
 from consensus.client.results import ABORTED, TRANSIENT, TxResult
 
 PAUSE_FIRST_S: Final = 0.005

@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 from consensus.client import Level, ReadError, SyncBankClient, errors
-from consensus.client.reading import READS_AT_ONCE
+from consensus.client.bank import READS_AT_ONCE
 from consensus.client.results import ReadValues, TxResult
 from consensus.protocol.messages.client import Read
 from consensus.protocol.types import TransferError, TxId
