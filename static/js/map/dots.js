@@ -1,0 +1,89 @@
+/**
+ * What the map knows about its dots. A `picture` is the body of /api/map/ or of a redistribution's picture: arrays with
+ * an entry for each dot. An `owners` array holds the id of each dot's cluster.
+ */
+
+import { OWNERS_MAX } from "../fold/moves.js";
+
+const DOTS_MAX = 20_000;
+const SAMPLED_DOTS = 12_000;
+/** A hub is used this many times as often as the median account. */
+const HUB_FACTOR = 12;
+const HUBS_MAX = 12;
+
+/** The owner of an account in a state of reducer.js; undefined if the state has lost count of the moves. */
+export function ownerReader(state) {
+  const clusters = Object.values(state.clusters);
+  const moved = state.owners ?? {};
+  const isFull = Object.keys(moved).length >= OWNERS_MAX;
+  return (account) => moved[account]?.[0] ?? (isFull ? undefined : clusters.find(({ first, last }) => first <= account && account <= last)?.id);
+}
+
+/** The owners of a picture's dots in `state`. Where it does not know, those of `known` count. */
+export function ownersIn(state, { dots }, known) {
+  const ownerOf = ownerReader(state);
+  return dots.map((account, dot) => ownerOf(account) ?? known[dot]);
+}
+
+/** The picture of a bank whose traffic is not known. */
+export function plainPicture(state) {
+  const clusters = Object.values(state.clusters);
+  const accounts = Math.max(...clusters.map(({ last }) => last));
+  const perDot = accounts <= DOTS_MAX ? 1 : Math.ceil(accounts / SAMPLED_DOTS);
+  const dots = Array.from({ length: Math.ceil(accounts / perDot) }, (_, dot) => dot * perDot + 1);
+  const homeOf = ownerReader({ clusters, owners: {} });
+  const sizes = new Map(clusters.map(({ id, first, last }) => [id, last - first + 1]));
+  for (const [account, [owner]] of Object.entries(state.owners ?? {})) {
+    const home = homeOf(Number(account));
+    sizes.set(home, sizes.get(home) - 1).set(owner, sizes.get(owner) + 1);
+  }
+  return {
+    accounts, dots, clusters: clusters.map(({ id }) => id), sizes: clusters.map(({ id }) => sizes.get(id)), per_dot: perDot, per_idle_dot: perDot,
+    owners: ownersIn(state, { dots }, dots.map(homeOf)), targets: null, groups: dots.map(() => -1), loads: dots.map(() => 0), ties: [],
+    group_count: 0, transactions: 0, cross_shard_pct: null, verdict: "too_little",
+  };
+}
+
+/** The dot of `account`, or the next one above it. */
+export function dotNear({ dots }, account) {
+  let [low, high] = [0, dots.length - 1];
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    if (dots[middle] < account) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+/** The dot that is, or stands for, an account of `cluster`. */
+export function dotOf(picture, owners, account, cluster) {
+  const near = dotNear(picture, account);
+  if (picture.dots[near] === account) return near;
+  const next = owners.indexOf(cluster, near);
+  return next < 0 ? Math.max(0, owners.lastIndexOf(cluster)) : next;
+}
+
+export const flippedAt = (batch) => batch.began_us + 1_000 * batch.took_ms;
+
+/** The batches that had flipped at the time `until`. */
+export const flippedBy = (batches, until = Infinity) => batches.filter((batch) => batch.phase === "flipped" && flippedAt(batch) <= until);
+
+export function ownersAfter(picture, flipped) {
+  const owners = [...picture.owners];
+  for (const { dots, to } of flipped) for (const dot of dots) owners[dot] = to;
+  return owners;
+}
+
+/** The number of accounts in each cluster. */
+export function sizesAfter({ clusters, sizes }, flipped) {
+  const change = (cluster, { from, to, count }) => (to === cluster ? count : 0) - (from === cluster ? count : 0);
+  return clusters.map((cluster, index) => flipped.reduce((size, batch) => size + change(cluster, batch), sizes[index]));
+}
+
+export const crossing = (ties, owners) => ties.filter(([payer, payee]) => owners[payer] !== owners[payee]).length;
+
+/** The dots that are used far more than the others, busiest first. */
+export function hubsOf({ loads }) {
+  const used = [...loads.keys()].filter((dot) => loads[dot] > 0).sort((a, b) => loads[b] - loads[a]);
+  return used.slice(0, HUBS_MAX).filter((dot) => loads[dot] >= HUB_FACTOR * loads[used[used.length >> 1]]);
+}

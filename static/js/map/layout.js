@@ -1,0 +1,262 @@
+/**
+ * Where the dots of a picture (dots.js) stand. Pure: the same picture and size give the same layout.
+ *
+ * @typedef {{x: number, y: number, r: number}} Circle
+ * @typedef {Circle & {pale?: boolean}} Seat
+ * @typedef {object} Layout
+ * @property {Map<number, Circle>} lands the territory of each cluster; none in the layout "groups"
+ * @property {(Circle & {dots: number[], cluster?: number})[]} discs one around each group, or its part in one cluster
+ * @property {(dot: number, owner: number) => Seat} seat
+ * @property {(from: number, to: number, a: Circle, b: Circle) => {x: number, y: number}} bend the control point of a way
+ *   from `a` in one cluster to `b` in another
+ */
+
+import { packSiblings } from "../../vendor/d3-hierarchy/d3-hierarchy.min.js";
+import { hubsOf } from "./dots.js";
+
+const GOLDEN_ANGLE = Math.PI * (3 - Math.sqrt(5));
+/** In a sunflower each dot has the area of a circle of radius 1, its "pitch". A dot fills this much of that radius. */
+const FILL = 0.7;
+/** The distance between the centres of territories, in radii. */
+const APART = 2.36;
+/** The room around a group's dots, and between groups, in pitches. */
+const MARGIN = 0.55;
+const GAP = 0.35;
+
+/** A fixed number from 0 to 1 for each integer, in no order. */
+function scatter(number) {
+  const mixed = Math.imul(number ^ (number >>> 15), 0x2c1b3c6d);
+  const twice = Math.imul(mixed ^ (mixed >>> 12), 0x297a2d39);
+  return ((twice ^ (twice >>> 15)) >>> 0) / 2 ** 32;
+}
+
+function groupBy(items, keyOf) {
+  const groups = new Map();
+  for (const item of items) {
+    const key = keyOf(item);
+    if (groups.has(key)) groups.get(key).push(item);
+    else groups.set(key, [item]);
+  }
+  return groups;
+}
+
+const polar = ({ x, y }, distance, angle) => ({ x: x + distance * Math.cos(angle), y: y + distance * Math.sin(angle) });
+const middle = (a, b) => ({ x: (a.x + b.x) / 2, y: (a.y + b.y) / 2 });
+
+/** `count` seats that fill a circle evenly, or the ring outside `inner`, from the centre outwards. */
+function sunflower(centre, count, outer, inner = 0, pitchMax = Infinity) {
+  const pitch = Math.sqrt((outer ** 2 - inner ** 2) / count);
+  return Array.from({ length: count }, (_, index) => ({
+    ...polar(centre, count === 1 && !inner ? 0 : Math.sqrt(inner ** 2 + pitch ** 2 * (index + 0.5)), index * GOLDEN_ANGLE),
+    r: FILL * Math.min(pitch, pitchMax),
+  }));
+}
+
+/** `count` equal circles, as large as the box allows: in a row or column, in a zigzag, or in a grid. */
+export function territories(count, { width, height, unit }) {
+  const top = (width > height ? 5 : 4.6) * unit;
+  const label = 2 * unit;
+  const room = [width, height - top - label];
+  const candidates = [];
+  for (let rows = 1; rows <= count; rows += 1) {
+    const columns = Math.ceil(count / rows);
+    const r = Math.min(room[0] / (2 + (columns - 1) * APART), (room[1] - (rows - 1) * label) / (2 * rows));
+    const step = [Math.min(3.2 * r, (room[0] - 2 * r) / (columns - 1 || 1)), 2 * r + label];
+    const inRow = (index) => Math.min(columns, count - (index - (index % columns)));
+    const at = (index) => [((index % columns) - (inRow(index) - 1) / 2) * step[0], (Math.floor(index / columns) - (Math.ceil(count / columns) - 1) / 2) * step[1]];
+    candidates.push({ r, at, worth: r * (rows === 1 ? 1.12 : 1) });
+  }
+  const [long, short] = width > height ? [0, 1] : [1, 0];
+  for (let r = Math.min(...room) / 2; count > 1 && r > 4; r -= 1) {
+    const step = (room[long] - 2 * r) / (count - 1);
+    const swing = room[short] - 2 * r;
+    if (Math.hypot(step, swing) < (APART - 0.16) * r || 2 * step < 2 * r + label) continue;
+    const at = (index) => Object.assign([], { [long]: (index - (count - 1) / 2) * step, [short]: (index % 2 ? -0.5 : 0.5) * swing * (long ? -1 : 1) });
+    candidates.push({ r, at, worth: r });
+    break;
+  }
+  const { r, at } = candidates.reduce((best, other) => (other.worth > best.worth ? other : best));
+  return Array.from({ length: count }, (_, index) => ({ x: width / 2 + at(index)[0], y: top + room[1] / 2 + at(index)[1], r: Math.max(4, r) }));
+}
+
+/** The point that the ways between two territories pass: halfway, or beside a territory that lies between them. */
+function passOf(from, to, lands) {
+  const half = middle(from, to);
+  const length = Math.hypot(to.x - from.x, to.y - from.y);
+  const along = { x: (to.x - from.x) / length, y: (to.y - from.y) / length };
+  const isBetween = (land) => {
+    const [x, y] = [land.x - half.x, land.y - half.y];
+    return land !== from && land !== to && Math.abs(x * along.x + y * along.y) < length / 2 && Math.abs(x * along.y - y * along.x) < 0.8 * land.r;
+  };
+  if (!lands.some(isBetween)) return { ...half, spread: 0.5 };
+  const side = Math.sign(along.x || along.y) * 1.24 * from.r;
+  return { x: half.x + side * along.y, y: half.y - side * along.x, spread: 0.24 };
+}
+
+function landsOf({ clusters }, box) {
+  const circles = territories(clusters.length, box);
+  const lands = new Map(clusters.map((cluster, index) => [cluster, circles[index]]));
+  const passes = new Map(clusters.map((from) => [from, new Map(clusters.map((to) => [to, passOf(lands.get(from), lands.get(to), circles)]))]));
+  const bend = (from, to, a, b) => {
+    const half = middle(a, b);
+    if (from === to) return half;
+    const pass = passes.get(from).get(to);
+    const centre = middle(lands.get(from), lands.get(to));
+    return { x: 2 * (pass.x + pass.spread * (half.x - centre.x)) - half.x, y: 2 * (pass.y + pass.spread * (half.y - centre.y)) - half.y };
+  };
+  return { lands, bend, radius: circles[0].r, heading: (from, to) => Math.atan2(passes.get(from).get(to).y - lands.get(from).y, passes.get(from).get(to).x - lands.get(from).x) };
+}
+
+/** A seat for a dot that is in a cluster where the layout did not expect it. */
+const guestSeat = (account, land, seat, inner = 0) => ({
+  ...seat, ...polar(land, Math.sqrt(inner ** 2 + scatter(account + 1e7) * ((0.96 * land.r) ** 2 - inner ** 2)), 2 * Math.PI * scatter(account + 2e7)),
+});
+
+const shuffled = (picture, dots) => dots.map((dot) => [scatter(picture.dots[dot]), dot]).sort(([a], [b]) => a - b).map(([, dot]) => dot);
+
+/** The largest pitch: with it a dot has room for its number. */
+const pitchMaxOf = ({ unit, width }) => (width < 600 ? 1.25 : 1.75) * unit;
+
+/** Each cluster's dots, spread evenly over its territory. Of a few transfers, the accounts stand large before the rest. */
+function trafficLayout(picture, box, owners) {
+  const { lands, bend, radius } = landsOf(picture, box);
+  const seats = [];
+  const isBehind = (dot) => picture.verdict === "few" && picture.loads[dot] === 0;
+  const byOwner = groupBy(shuffled(picture, [...picture.dots.keys()]), (dot) => owners[dot]);
+  const most = Math.max(...[...byOwner.values()].map((dots) => dots.length));
+  for (const [cluster, all] of byOwner) {
+    for (const [pale, dots] of groupBy(all, isBehind)) {
+      const isSpread = picture.verdict === "few" && !pale;
+      const outer = radius * (isSpread ? 0.86 : 0.97 * Math.sqrt(all.length / most));
+      sunflower(lands.get(cluster), dots.length, outer, 0, pitchMaxOf(box)).forEach((seat, index) => {
+        seats[dots[index]] = { ...seat, pale };
+      });
+    }
+  }
+  const seat = (dot, owner) => (owner === owners[dot] ? seats[dot] : guestSeat(picture.dots[dot], lands.get(owner), seats[dot]));
+  return { lands, bend, discs: [], seat };
+}
+
+/** Discs for the lists of dots in `byGroup`, largest first, in pitches. Dots that are in no group share one without an outline. */
+function discsOf(byGroup) {
+  const loose = [...byGroup].flatMap(([group, dots]) => (group < 0 || dots.length < 2 ? dots : []));
+  const lists = [...byGroup].filter(([group, dots]) => group >= 0 && dots.length > 1).map(([, dots]) => ({ dots }));
+  if (loose.length) lists.push({ dots: loose, isLoose: true });
+  return lists.map((disc) => ({ ...disc, r: Math.sqrt(disc.dots.length) + MARGIN + GAP })).sort((a, b) => b.dots.length - a.dots.length);
+}
+
+/** Scale `discs` from pitches to pixels around `centre`, and seat their dots. Hubs stand apart, near the middle. */
+function seatInDiscs(discs, centre, pitch, seats, hubs) {
+  return discs.flatMap(({ x, y, r, dots, isLoose }) => {
+    const disc = { x: centre.x + pitch * x, y: centre.y + pitch * y, r: pitch * (r - GAP), dots };
+    const order = dots.filter((dot) => !hubs.includes(dot));
+    const ownHubs = hubs.filter((dot) => dots.includes(dot));
+    ownHubs.forEach((dot, rank) => order.splice(Math.floor((rank * dots.length) / (2.5 * ownHubs.length)), 0, dot));
+    sunflower(disc, dots.length, pitch * Math.sqrt(dots.length)).forEach((seat, index) => {
+      seats[order[index]] = seat;
+    });
+    return isLoose ? [] : [disc];
+  });
+}
+
+/** Like d3's packSiblings, but into an ellipse: each disc takes the first point of a spiral at which it is free. */
+function packWide(discs, aspect) {
+  const area = discs.reduce((sum, { r }) => sum + r * r, 0);
+  const reach = Math.max(Math.sqrt(2.2 * area), (3.2 * discs[0].r) / Math.sqrt(Math.max(aspect, 1 / aspect)));
+  const points = sunflower({ x: 0, y: 0 }, Math.min(40_000, 6_000 + 60 * discs.length), reach)
+    .map(({ x, y }) => ({ x: x * Math.sqrt(aspect), y: y / Math.sqrt(aspect), room: Infinity }));
+  let open = points;
+  const smallest = discs.at(-1).r;
+  for (const [index, disc] of discs.entries()) {
+    const { x, y } = open.find(({ room }) => room >= disc.r) ?? points.at(-1);
+    Object.assign(disc, { x, y });
+    for (const point of open) {
+      if (Math.abs(point.x - x) < 2 * disc.r) point.room = Math.min(point.room, Math.sqrt((point.x - x) ** 2 + (point.y - y) ** 2) - disc.r);
+    }
+    if (index % 16 === 0) open = open.filter(({ room }) => room >= smallest);
+  }
+}
+
+/** Dots stand with those that they trade with, whoever owns them. Accounts without traffic fade away. */
+function groupsLayout(picture, box, hubs) {
+  const { width, height, unit } = box;
+  const trading = shuffled(picture, [...picture.dots.keys()].filter((dot) => picture.loads[dot] > 0));
+  const discs = discsOf(groupBy(trading, (dot) => picture.groups[dot]));
+  const top = width > height ? 0.6 * unit : 5 * unit;
+  const room = { x: width / 2, y: (height - top) / 2 };
+  const seats = [];
+  const behind = trafficLayout(picture, box, picture.owners);
+  const seat = (dot, owner) => seats[dot] ?? { ...behind.seat(dot, owner), r: 0 };
+  const layout = { lands: new Map(), discs: [], seat, bend: (from, to, a, b) => middle(a, b) };
+  if (discs.length === 0) return layout;
+  packWide(discs, room.x / room.y);
+  const span = (axis) => [Math.min(...discs.map((disc) => disc[axis] - disc.r)), Math.max(...discs.map((disc) => disc[axis] + disc.r))];
+  const [[left, right], [upper, lower]] = [span("x"), span("y")];
+  const pitch = Math.min(pitchMaxOf(box), (2 * room.x) / (right - left), (2 * room.y) / (lower - upper));
+  const centre = { x: room.x - (pitch * (left + right)) / 2, y: top + room.y - (pitch * (upper + lower)) / 2 };
+  return { ...layout, discs: seatInDiscs(discs, centre, pitch, seats, hubs) };
+}
+
+/** The dots that leave a cluster queue along its rim, on the side of their target, in the plan's order. */
+function seatAtRim(leaving, ring, { targets }, heading, seats) {
+  const byTarget = [...groupBy(leaving, (dot) => targets[dot])].sort(([a], [b]) => heading(a) - heading(b));
+  const start = heading(byTarget[0][0]) - (Math.PI * byTarget[0][1].length) / leaving.length;
+  const turn = ({ x, y }) => (Math.atan2(y - ring.y, x - ring.x) - start + 4 * Math.PI) % (2 * Math.PI);
+  const queue = byTarget.flatMap(([, dots]) => dots);
+  const isOneRow = queue.length * 2 * ring.pitch < 2 * Math.PI * ring.inner;
+  const places = isOneRow
+    ? queue.map((_, index) => ({ ...polar(ring, ring.outer - ring.pitch, heading(byTarget[0][0]) + ((index - (queue.length - 1) / 2) * 2 * ring.pitch) / ring.inner), r: FILL * ring.pitch }))
+    : sunflower(ring, queue.length, ring.outer, ring.inner, ring.pitch).map((seat) => [turn(seat), seat]).sort(([a], [b]) => a - b).map(([, seat]) => seat);
+  places.forEach((seat, index) => {
+    seats[queue[index]] = seat;
+  });
+}
+
+/** Each group has a disc in the cluster that the plan gives it. Without `hasRim`, the discs fill the territory. */
+function homesLayout(picture, box, hubs, hasRim) {
+  const { owners, targets, loads, groups, clusters } = picture;
+  const { lands, bend, radius, heading } = landsOf(picture, box);
+  const all = shuffled(picture, [...picture.dots.keys()]);
+  const staying = all.filter((dot) => owners[dot] === targets[dot]);
+  const leaving = picture.order ?? all.filter((dot) => owners[dot] !== targets[dot]).sort((a, b) => groups[a] - groups[b]);
+  const leavingFrom = groupBy(leaving, (dot) => owners[dot]);
+  const idleIn = groupBy(staying.filter((dot) => loads[dot] === 0), (dot) => owners[dot]);
+  const settling = groupBy([...staying.filter((dot) => loads[dot] > 0), ...leaving], (dot) => targets[dot]);
+  const packs = clusters.map((cluster) => {
+    const discs = packSiblings(discsOf(groupBy(settling.get(cluster) ?? [], (dot) => groups[dot])));
+    const inner = Math.max(0, ...discs.map(({ x, y, r }) => Math.hypot(x, y) + r));
+    const waiting = hasRim ? leavingFrom.get(cluster)?.length ?? 0 : 0;
+    return { cluster, discs, inner, waiting, outer: waiting ? Math.max(inner + 2, Math.sqrt((inner + 1) ** 2 + 0.8 * waiting)) : inner };
+  });
+  const outer = 0.97 * radius;
+  const pitch = Math.min(pitchMaxOf(box), outer / Math.max(...packs.map((pack) => pack.outer)));
+  const [homes, waits] = [[], []];
+  const discs = packs.flatMap(({ cluster, discs: packed, inner, waiting }) => {
+    const land = lands.get(cluster);
+    const idle = idleIn.get(cluster) ?? [];
+    const behind = picture.verdict === "few" ? 0 : Math.min(inner * pitch, 0.92 * outer);
+    sunflower(land, idle.length, outer, behind, pitch).forEach((seat, index) => {
+      homes[idle[index]] = { ...seat, pale: true };
+    });
+    const ring = { ...land, pitch, outer, inner: Math.sqrt(Math.max(0, Math.min((outer - 2 * pitch) ** 2, outer ** 2 - 0.8 * waiting * pitch ** 2))) };
+    if (waiting) seatAtRim(leavingFrom.get(cluster), ring, picture, (to) => heading(cluster, to), waits);
+    return seatInDiscs(packed, land, pitch, homes, hubs).map((disc) => ({ ...disc, cluster }));
+  });
+  const seat = (dot, owner) => {
+    if (owner === targets[dot]) return homes[dot];
+    return (owner === owners[dot] && waits[dot]) || guestSeat(picture.dots[dot], lands.get(owner), homes[dot], 0.9 * radius);
+  };
+  return { lands, bend, discs, seat };
+}
+
+/**
+ * @param {"traffic" | "groups" | "plan" | "result"} name
+ * @param {{width: number, height: number, unit: number}} box `unit` is the size of the labels
+ * @param {number[]} owners those that the layout "traffic" is made for
+ * @returns {Layout}
+ */
+export function layoutOf(name, picture, box, owners = picture.owners) {
+  if (name === "traffic") return trafficLayout(picture, box, owners);
+  const hubs = hubsOf(picture);
+  return name === "groups" ? groupsLayout(picture, box, hubs) : homesLayout(picture, box, hubs, name === "plan");
+}

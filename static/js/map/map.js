@@ -1,0 +1,181 @@
+/**
+ * The map: a picture of who owns which account and who pays whom, and one sentence, in five states. It tells a tale
+ * (story.js), and needs no site and no store. Its markup is templates/partials/stage.html.
+ */
+
+import { attribute, find, make, show, text } from "../dom.js";
+import { count } from "../format.js";
+import { BeatPlayer } from "../stage/player.js";
+import { AccountCard } from "./card.js";
+import { crossing, flippedAt, flippedBy, ownersAfter, sizesAfter } from "./dots.js";
+import { hueOf } from "./paint.js";
+import { MapPicture } from "./picture.js";
+import { beatsOf, factsOf, figuresOf, isOver, originalOf, PHASES, replayOf } from "./story.js";
+
+const REPLAY_TICK_MS = 50;
+const SLIDER_STEPS = 200;
+
+/** The picture with its figures, the names of its clusters and the card of an account. */
+export class MapView {
+  /** @param {object} [sources] see `AccountCard` */
+  constructor(root, sources) {
+    this.root = root;
+    root.classList.add("map-picture");
+    this.picture = new MapPicture(root);
+    this.names = make("div", { class: "map-names" });
+    this.figures = ["share", "rate"].map((name) => make("p", { class: "map-figure", "data-figure": name }, make("strong"), make("i", { class: "map-meter" }, make("i"), make("i")), make("span")));
+    root.append(this.names, ...this.figures);
+    this.card = new AccountCard(root, this.picture, sources);
+    this.picture.addEventListener("layout", () => this.#placeNames());
+    /** For the console, and for tests. */
+    root.map = this.picture;
+  }
+
+  /** @param {import("./picture.js").Scene & {state: string, sizes: number[]}} scene `sizes` count if dots are a sample */
+  show(scene, { share = null, rate = null, meters = [] } = {}) {
+    const { picture, owners } = scene;
+    attribute(this.root, "data-state", scene.state);
+    attribute(this.root, "data-layout", scene.layout);
+    const isWhole = picture.dots.length === picture.accounts;
+    const sizes = isWhole ? picture.clusters.map((cluster) => owners.reduce((sum, owner) => sum + (owner === cluster), 0)) : scene.sizes;
+    if (this.names.children.length !== sizes.length) {
+      this.names.replaceChildren(...picture.clusters.map((cluster) => make("p", { "data-hue": hueOf(cluster) }, make("strong", {}, `Cluster ${cluster}`), " ", make("span"))));
+    }
+    sizes.forEach((size, index) => text(this.names.children[index].lastChild, count(size)));
+    [share, rate].forEach((figure, index) => this.#showFigure(this.figures[index], figure, meters[index]));
+    this.picture.show(scene);
+    this.card.update();
+    const owned = picture.clusters.map((cluster, index) => `cluster ${cluster} owns ${count(sizes[index])}`).join(", ");
+    const ties = picture.ties.length ? ` Of ${count(picture.ties.length)} transfers, ${count(crossing(picture.ties, owners))} cross clusters.` : "";
+    attribute(this.picture.surface, "aria-label", `Map of ${count(picture.accounts)} accounts: ${owned}.${ties} Arrow keys choose an account, Enter zooms.`);
+  }
+
+  #showFigure(element, figure, meter) {
+    show(element, figure !== null);
+    if (!figure) return;
+    const [number, bar, label] = element.children;
+    if (number.textContent !== figure.values.join(" → ")) {
+      number.replaceChildren(...(figure.values.length > 1 ? [make("span", {}, `${figure.values[0]} → `)] : []), make("b", {}, figure.values.at(-1)));
+    }
+    attribute(element, "data-predicted", figure.isPredicted ? "" : null);
+    attribute(element, "data-share", meter ? "" : null);
+    text(label, figure.label);
+    if (meter) [meter.was, meter.value].forEach((share, index) => bar.children[index].style.setProperty("width", `${share}%`));
+  }
+
+  #placeNames() {
+    const { layout, scene } = this.picture;
+    scene.picture.clusters.forEach((cluster, index) => {
+      const land = layout.lands.get(cluster);
+      const at = land && this.picture.onScreen({ x: land.x, y: land.y + land.r });
+      Object.assign(this.names.children[index].style, { left: at ? `${at.x}px` : "", top: at ? `${at.y}px` : "" });
+    });
+  }
+}
+
+/** The map with its sentence, stepped through the states of a tale. */
+export class BankMap {
+  constructor(root, sources) {
+    this.root = root;
+    root.classList.add("map");
+    this.view = new MapView(find("[data-picture]", root), sources);
+    this.player = new BeatPlayer(root, (beat, isNext) => this.#onBeat(beat, isNext));
+    /** `{owners, frozen}` of the bank's present, or of the moment shown. Null in a tale of the past. */
+    this.present = null;
+    this.ahead = make("span", { class: "map-ahead", "aria-hidden": "true" });
+    this.slider = make("input", { type: "range", name: "moment", max: SLIDER_STEPS, "aria-label": "Moment of the move", hidden: "" });
+    this.facts = make("span", { class: "map-facts" });
+    // A saved file has copies of these.
+    while (this.player.parts.phases.nextSibling) this.player.parts.phases.nextSibling.remove();
+    this.player.parts.controls.append(this.ahead, this.slider, this.facts);
+    this.slider.addEventListener("input", () => {
+      const share = this.slider.value / SLIDER_STEPS;
+      this.player.play(false);
+      this.#replayTo(share, false);
+    });
+  }
+
+  get state() {
+    return this.player.beats[this.player.index]?.kind;
+  }
+
+  /** Start a tale at `state`, or at the last one that it has. */
+  open(tale, { state = "", plays = false } = {}) {
+    const beats = this.#take(tale);
+    const index = beats.findIndex(({ kind }) => kind === state);
+    this.player.open(beats, { index: index < 0 ? beats.length - 1 : index, plays, grows: Boolean(tale.run) && !isOver(tale.run) });
+  }
+
+  /** The same tale, with what has happened since. */
+  update(tale) {
+    const { player, state } = this;
+    const beats = this.#take(tale);
+    if (beats[player.index]?.kind !== state) {
+      this.open(tale, { state, plays: player.isPlaying });
+      return;
+    }
+    // Moves that were watched as they happened have been seen.
+    if (state === "move" && !this.replay) beats[player.index].lasts = player.beats[player.index].lasts;
+    player.extend(beats, Boolean(tale.run) && !isOver(tale.run));
+    player.say(beats[player.index].caption);
+    this.draw();
+  }
+
+  #take(tale) {
+    if (tale.picture !== this.tale?.picture) this.original = originalOf(tale);
+    if (tale.picture !== this.tale?.picture || tale.batches !== this.tale.batches) this.flipped = null;
+    this.tale = tale;
+    const beats = beatsOf(tale);
+    const later = isOver(tale.run) ? [] : Object.keys(PHASES).slice(Object.keys(PHASES).indexOf(beats.at(-1).kind) + 1);
+    if (this.ahead.children.length !== later.length) this.ahead.replaceChildren(...later.map((state) => make("span", {}, PHASES[state])));
+    return beats;
+  }
+
+  #onBeat({ kind }, isNext) {
+    const { run, batches } = this.tale;
+    clearInterval(this.ticker);
+    this.replay = kind === "move" && isOver(run) && batches.length ? { ...replayOf(batches), share: 0 } : null;
+    show(this.slider, this.replay !== null);
+    if (this.replay) this.#replayTo(0, true);
+    else this.draw();
+    if (!isNext && this.tale.picture.ties.length && this.view.picture.box) this.view.picture.resetTies();
+  }
+
+  /** Show the moves up to `share` of their time, and with `goesOn` play the rest. Pausing the beats stops them too. */
+  #replayTo(share, goesOn) {
+    const { replay, player } = this;
+    clearInterval(this.ticker);
+    replay.share = share;
+    this.slider.value = share * SLIDER_STEPS;
+    this.draw();
+    if (!goesOn || share === 1) return;
+    const [began, wasPlaying] = [performance.now(), player.isPlaying];
+    this.ticker = setTimeout(() => {
+      if (!wasPlaying || player.isPlaying) this.#replayTo(Math.min(1, share + (performance.now() - began) / replay.ms), true);
+    }, REPLAY_TICK_MS);
+  }
+
+  /** The batches that have flipped by `time`, and the owners after them. The same arrays, until another flips. */
+  #flippedBy(time) {
+    const batches = flippedBy(this.tale.batches ?? [], time);
+    if (this.flipped?.batches.length !== batches.length) this.flipped = { batches, owners: ownersAfter(this.tale.picture, batches) };
+    return this.flipped;
+  }
+
+  draw() {
+    const { tale, replay, present, state } = this;
+    const { picture, run, now, batches = [] } = tale;
+    const isAfter = state === "move" || state === "result";
+    const time = replay ? replay.from + replay.share * (replay.to - replay.from) : Infinity;
+    const flipped = this.#flippedBy(isAfter ? time : 0);
+    const isPresent = present && !replay && (state === "move" || !run?.progress.total);
+    const { owners, frozen } = isPresent ? present : {
+      owners: flipped.owners, frozen: replay ? batches.filter((batch) => batch.began_us <= time && time < flippedAt(batch)).flatMap(({ dots }) => dots) : [],
+    };
+    const sizes = (isPresent && now?.sizes) || sizesAfter(picture, flipped.batches);
+    const { layout } = this.player.beats[this.player.index];
+    const seating = layout === "plan" ? this.original ?? picture : picture;
+    this.view.show({ picture, seating, state, layout, owners, frozen, sizes }, figuresOf(tale, state, owners, time));
+    text(this.facts, factsOf(tale, state, flipped.batches.reduce((sum, batch) => sum + batch.count, 0)));
+  }
+}

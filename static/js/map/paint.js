@@ -1,0 +1,104 @@
+/** Paints the map's marks on three canvases, so that what stands still is not painted again. All sizes are CSS pixels. */
+
+import { colour, make } from "../dom.js";
+import { channels } from "../parts/heat.js";
+
+const HUE_COUNT = 6;
+export const hueOf = (cluster) => ((cluster - 1) % HUE_COUNT) + 1;
+const TURN = 2 * Math.PI;
+/** More device pixels than these for each CSS pixel cost time and show nothing more. */
+const RATIO_MAX = 2;
+
+/** The point at `t` from 0 to 1 on the way from `a` to `b` with the control point `c`. */
+export const along = (a, c, b, t) => (1 - t) * (1 - t) * a + 2 * t * (1 - t) * c + t * t * b;
+
+export class Paint {
+  constructor(root) {
+    this.root = root;
+    this.canvases = ["ground", "dots", "air"].map((name) => make("canvas", { class: `map-${name}`, "aria-hidden": "true" }));
+    [this.ground, this.dots, this.air] = this.canvases.map((canvas) => canvas.getContext("2d"));
+    root.prepend(...this.canvases);
+  }
+
+  /** Call it when the size or the theme has changed. */
+  prepare({ width, height }) {
+    this.ratio = Math.min(RATIO_MAX, devicePixelRatio);
+    for (const canvas of this.canvases) Object.assign(canvas, { width: Math.ceil(width * this.ratio), height: Math.ceil(height * this.ratio) });
+    this.image = new ImageData(this.canvases[0].width, this.canvases[0].height);
+    this.pixels = new Uint32Array(this.image.data.buffer);
+    const named = (name) => colour(`--${name}`, this.root);
+    this.colours = { crosses: named("twopc"), surface: named("surface"), text: named("text"), line: named("line-strong") };
+    this.hues = Array.from({ length: HUE_COUNT + 1 }, (_, hue) => hue && named(`c${hue}`));
+    this.packedHues = this.hues.map((hue) => hue && new Uint32Array(Uint8Array.of(...channels(hue), 0).buffer)[0]);
+    this.font = getComputedStyle(this.root).fontFamily;
+  }
+
+  hue(cluster) {
+    return this.hues[hueOf(cluster)];
+  }
+
+  clear(context) {
+    context.reset();
+    context.scale(this.ratio, this.ratio);
+    return context;
+  }
+
+  circle(context, { x, y, r }, { fill, stroke, alpha = 1, width = 1 }) {
+    Object.assign(context, { globalAlpha: alpha, lineWidth: width });
+    context.beginPath();
+    context.arc(x, y, r, 0, TURN);
+    if (fill) {
+      context.fillStyle = fill;
+      context.fill();
+    }
+    if (stroke) {
+      context.strokeStyle = stroke;
+      context.stroke();
+    }
+  }
+
+  /** The part from `start` to `end` (0 to 1) of the way from `a` to `b`. */
+  way(a, c, b, { stroke, alpha, width, start = 0, end = 1 }) {
+    const { air } = this;
+    const blossom = (axis, s, t) => (1 - s) * (1 - t) * a[axis] + (s + t - 2 * s * t) * c[axis] + s * t * b[axis];
+    Object.assign(air, { strokeStyle: stroke, globalAlpha: alpha, lineWidth: width });
+    air.beginPath();
+    air.moveTo(blossom("x", start, start), blossom("y", start, start));
+    air.quadraticCurveTo(blossom("x", start, end), blossom("y", start, end), blossom("x", end, end), blossom("y", end, end));
+    air.stroke();
+  }
+
+  /** A number that fits into a circle. */
+  number(value, { x, y, r }) {
+    const label = String(value);
+    const size = Math.min(r, (2.85 * r) / label.length);
+    Object.assign(this.air, { globalAlpha: 1, fillStyle: this.colours.surface, textAlign: "center", textBaseline: "middle", font: `650 ${size.toFixed(0)}px ${this.font}` });
+    this.air.fillText(label, x, y + 0.05 * size);
+  }
+
+  beginDots() {
+    this.pixels.fill(0);
+  }
+
+  /** Writes the pixels itself: without a GPU, a path of 9,000 arcs takes longer than a frame. */
+  dot(cssX, cssY, cssRadius, cluster, alpha) {
+    const { pixels, ratio, image: { width, height, data } } = this;
+    const [x, y, r] = [cssX * ratio - 0.5, cssY * ratio - 0.5, cssRadius * ratio + 0.5];
+    const rgb = this.packedHues[hueOf(cluster)];
+    const right = Math.min(width - 1, x + r);
+    const bottom = Math.min(height - 1, y + r);
+    for (let row = Math.max(0, Math.ceil(y - r)); row <= bottom; row += 1) {
+      for (let column = Math.max(0, Math.ceil(x - r)); column <= right; column += 1) {
+        const opacity = 255 * alpha * Math.min(1, r - Math.sqrt((column - x) * (column - x) + (row - y) * (row - y)));
+        const at = row * width + column;
+        if (opacity < data[4 * at + 3]) continue;
+        pixels[at] = rgb;
+        data[4 * at + 3] = opacity;
+      }
+    }
+  }
+
+  endDots() {
+    this.dots.putImageData(this.image, 0, 0);
+  }
+}

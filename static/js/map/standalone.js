@@ -1,0 +1,19 @@
+/** The script of a map that stage/save.js has made a file of. The first beat carries the tale. */
+
+import { BankMap } from "./map.js";
+
+export function start(root, [{ tale }]) {
+  const map = new BankMap(root);
+  addEventListener("keydown", ({ key }) => {
+    if (key.toLowerCase() === "p" || key === "Escape") document.documentElement.toggleAttribute("data-presenting", key === "Escape" ? false : undefined);
+  });
+  const state = tale.run?.origin === "rollback" ? "move" : "traffic";
+  map.open(tale, { state });
+  // In a deck of slides, the beats start when their slide is shown.
+  const observer = new IntersectionObserver(([{ isIntersecting }]) => {
+    if (!isIntersecting) return;
+    observer.disconnect();
+    map.open(tale, { state, plays: true });
+  });
+  observer.observe(root);
+}

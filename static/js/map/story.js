@@ -1,0 +1,190 @@
+/**
+ * What the map says. Pure functions of a tale.
+ *
+ * @typedef {object} Tale
+ * @property {object} picture see dots.js
+ * @property {object | null} [run] the summary of a redistribution
+ * @property {object[]} [batches] its batches so far
+ * @property {(number | null)[][]} [series] its measurements
+ * @property {object | null} [now] the body of /api/map/now/, while the tale is of the present
+ */
+
+import { count } from "../format.js";
+import { crossing, flippedAt, flippedBy, ownersAfter } from "./dots.js";
+
+export const PHASES = { traffic: "Traffic", groups: "Groups", plan: "Plan", move: "Move", result: "Result" };
+const STATES = Object.keys(PHASES);
+const LASTS_MS = { traffic: 2_400, groups: 3_400, plan: 3_000, result: 3_000 };
+/** Moves that are over play again in their real time, within these bounds. */
+const REPLAY_MS = { least: 1_200, most: 9_000 };
+const LANDING_MS = 1_700;
+/** Groups are whole if this share of their accounts is in their group's main cluster. */
+const WHOLE = 0.93;
+const REFUSALS = {
+  too_little: "Nothing moves: there were too few transfers to learn from.",
+  no_groups: "Nothing moves: where everybody pays everybody, no placement is better than another.",
+  hubs: "Nothing moves: wherever a hub lives, most of its partners live elsewhere.",
+  together: "Nothing needs to move: those who trade already share a cluster.",
+};
+
+export const percent = (value) => `${value > 0 && value < 0.95 ? value.toFixed(1) : Math.round(value)} %`;
+const accounts = (number) => `${count(number)} account${number === 1 ? "" : "s"}`;
+const sentence = (words) => `${words[0].toUpperCase()}${words.slice(1)}${words.endsWith(".") ? "" : "."}`;
+export const isOver = (run) => run?.step === "over";
+
+function areGroupsWhole({ groups }, owners) {
+  const tallies = new Map();
+  groups.forEach((group, dot) => {
+    if (group < 0) return;
+    if (!tallies.has(group)) tallies.set(group, new Map());
+    tallies.get(group).set(owners[dot], (tallies.get(group).get(owners[dot]) ?? 0) + 1);
+  });
+  const atHome = [...tallies.values()].reduce((sum, tally) => sum + Math.max(...tally.values()), 0);
+  return tallies.size > 0 && atHome >= WHOLE * groups.filter((group) => group >= 0).length;
+}
+
+function trafficCaption({ picture, run, now }) {
+  const dots = picture.per_dot > 1 ? `A dot stands for ${accounts(picture.per_dot)}.` : picture.per_idle_dot > 1 ? "Dots are a sample of the accounts." : "Each dot is an account.";
+  if (run?.own_traffic && run.step === "observing") return "There was too little traffic, so the bank brings its own. Red transfers cross clusters.";
+  if (picture.verdict === "few") {
+    const crossed = crossing(picture.ties, picture.owners);
+    return crossed ? "A red transfer crosses clusters, and needs two-phase commit." : "Each of these transfers stays inside one cluster.";
+  }
+  const share = run?.before?.cross_shard_pct ?? now?.cross_shard_pct ?? picture.cross_shard_pct;
+  if (share === null) return `${dots} Its colour is the cluster that owns it.`;
+  return `${dots} ${share < 25 ? "Only the few red transfers cross" : "Red transfers cross"} clusters, and need two-phase commit.`;
+}
+
+function groupsCaption({ picture }) {
+  if (picture.group_count === 0) {
+    if (picture.verdict === "too_little") return "So few transfers show no groups yet.";
+    return picture.verdict === "hubs" ? "There are no groups. A few hubs trade with everybody." : "There are no groups. Everybody pays everybody alike.";
+  }
+  const groups = picture.group_count === 1 ? "one group" : `${count(picture.group_count)} groups`;
+  const where = areGroupsWhole(picture, picture.owners) ? "Each lives in one cluster." : "Their members are scattered over the clusters.";
+  return `Sorted by who pays whom, the accounts form ${groups}. ${where}`;
+}
+
+function planCaption({ picture, run }) {
+  const { total } = run.progress;
+  const waiting = `${accounts(total)} wait${total === 1 ? "s" : ""} at the rim to leave.`;
+  if (run.method === "uploaded") return `Under your partition, ${waiting}`;
+  return areGroupsWhole(picture, picture.targets) ? `The plan gives each group one home. ${waiting}` : `The plan is made. ${waiting}`;
+}
+
+function moveCaption({ run }) {
+  if (run.status === "paused") return "Paused. What has moved stays moved, and the bank keeps serving.";
+  if (run.step === "measuring") return "The last batch has arrived. The bank measures what it has gained.";
+  return run.origin === "rollback" ? "The accounts go back in batches, while the bank keeps serving." : "Accounts move in batches, while the bank keeps serving.";
+}
+
+function resultCaption({ picture, run, batches }) {
+  const { moved, total } = run.progress;
+  if (run.status === "refused") return REFUSALS[run.cause] ?? sentence(run.reason);
+  if (run.status === "failed" || !run.started) return sentence(run.reason ?? `it has ${run.status}`);
+  const change = run.before && run.observed ? `: ${percent(run.before.cross_shard_pct)} → ${percent(run.observed.cross_shard_pct)} across clusters.` : ".";
+  if (moved < total) return `${run.status === "aborted" ? "Stopped after" : "The bank could move"} ${count(moved)} of ${accounts(total)}${change}`;
+  if (run.origin === "rollback") return `${accounts(moved)} went back${change}`;
+  return areGroupsWhole(picture, ownersAfter(picture, flippedBy(batches))) ? `Each group now lives in one cluster${change}` : `${accounts(moved)} moved${change}`;
+}
+
+/** The real times (µs) of the first and the last batch, and how long they take to play again. */
+export function replayOf(batches) {
+  const from = batches.reduce((least, batch) => Math.min(least, batch.began_us), Infinity);
+  const to = batches.reduce((most, batch) => Math.max(most, flippedAt(batch)), 0);
+  return { from, to, ms: Math.max(REPLAY_MS.least, Math.min(REPLAY_MS.most, (to - from) / 1_000)) };
+}
+
+/** A take-back leaves the homes that its original has filled, so it is laid out as that one. Null for other tales. */
+export function originalOf({ picture, run }) {
+  if (run?.origin !== "rollback" || !picture.targets || crossing(picture.ties, picture.targets) < crossing(picture.ties, picture.owners)) return null;
+  return { ...picture, owners: picture.targets, targets: picture.owners, order: undefined };
+}
+
+/** The states that the tale has come to. */
+function statesOf({ picture, run }) {
+  const hasGroups = picture.transactions > 0 && picture.verdict !== "too_little";
+  if (!run) return hasGroups ? ["traffic", "groups"] : ["traffic"];
+  const isPlanned = Boolean(picture.targets) && run.progress.total > 0;
+  const has = {
+    traffic: run.origin !== "rollback",
+    groups: run.origin !== "rollback" && hasGroups && run.state !== "traffic",
+    plan: run.origin !== "rollback" && isPlanned,
+    move: isPlanned && Boolean(run.started),
+    result: isOver(run),
+  };
+  return STATES.filter((state) => has[state]);
+}
+
+/** One beat of stage/player.js for each state so far. */
+export function beatsOf(tale) {
+  const { picture, run, batches = [] } = tale;
+  const captions = { traffic: trafficCaption, groups: groupsCaption, plan: planCaption, move: moveCaption, result: resultCaption };
+  const moveMs = isOver(run) && batches.length ? replayOf(batches).ms + LANDING_MS : LANDING_MS;
+  const isHomeless = !picture.targets || !run?.progress.moved || originalOf(tale);
+  const layouts = { move: "plan", result: isHomeless ? "traffic" : run.progress.moved < run.progress.total ? "plan" : "result" };
+  return statesOf(tale).map((state) => ({
+    kind: state, phase: PHASES[state], caption: captions[state]({ batches, ...tale }), layout: layouts[state] ?? state, lasts: LASTS_MS[state] ?? moveMs,
+  }));
+}
+
+/** The measurement of a finished redistribution that was taken last before `time` (µs). */
+function measuredAt({ run, series = [] }, time) {
+  const second = (time / 1_000 - Date.parse(run.started)) / 1_000;
+  const [, share = null, , rate = null] = series.findLast(([at]) => at <= second) ?? [];
+  return { cross_shard_pct: share, throughput_tps: rate };
+}
+
+/**
+ * The two large figures. Each is null or `{values, label}`: one value, or the value before and the value after.
+ * `meters` are the same shares as bars. `time` is the real time shown of moves that play again.
+ */
+export function figuresOf(tale, state, owners, time) {
+  const { picture, run, now } = tale;
+  const isPredicted = state === "plan" || (state === "result" && !run.observed);
+  const after = isPredicted ? run.predicted : run?.observed;
+  const isCompared = state === "plan" || state === "result";
+  let measured = run?.before ?? now ?? picture;
+  if (state === "move") measured = isOver(run) ? measuredAt(tale, time) : now ?? {};
+  const figures = { share: null, rate: null, meters: [] };
+  if (picture.verdict === "few" || (state === "move" && (!measured.throughput_tps || now?.source === "ambient") && picture.ties.length)) {
+    const counts = [...(isCompared ? [picture.owners] : []), state === "plan" ? picture.targets : owners].map((some) => crossing(picture.ties, some));
+    const shares = counts.map((crossed) => (100 * crossed) / picture.ties.length);
+    const verb = state === "plan" ? "would cross" : "cross";
+    figures.share = picture.verdict === "few"
+      ? { values: counts.map(count), label: `of these ${count(picture.ties.length)} transfers ${verb} clusters`, isPredicted: state === "plan" }
+      : { values: shares.map(percent), label: "of the plan's transfers cross clusters" };
+    return { ...figures, meters: [{ was: shares[0], value: shares.at(-1) }] };
+  }
+  const shares = [measured.cross_shard_pct ?? picture.cross_shard_pct, isCompared ? after?.cross_shard_pct : null].filter(Number.isFinite);
+  const isGuess = isPredicted && shares.length > 1;
+  if (shares.length) {
+    const guess = run?.status === "refused" ? "would cross clusters with the best plan" : "would cross clusters, as predicted";
+    figures.share = { values: shares.map(percent), label: isGuess ? guess : "of transfers cross clusters", isPredicted: isGuess };
+    figures.meters = [{ was: shares[0], value: shares.at(-1) }];
+  }
+  if (run?.ours && state === "plan") {
+    figures.rate = { values: [percent(run.ours.cross_shard_pct)], label: `with our plan, which moves ${accounts(run.ours.moves)}`, isPredicted: true };
+    figures.share.label = "would cross clusters with yours";
+    figures.meters.push({ was: shares[0], value: run.ours.cross_shard_pct });
+    return figures;
+  }
+  // Throughputs under different loads cannot be compared.
+  const rates = state === "result" && run.observed
+    ? [run.before?.load === run.observed.load ? run.before?.throughput_tps : null, run.observed.throughput_tps] : [measured.throughput_tps];
+  if (rates.at(-1)) figures.rate = { values: rates.filter(Boolean).map(count), label: "transfers a second" };
+  return figures;
+}
+
+/** The small print beside the phases. */
+export function factsOf({ picture, run }, state, moved) {
+  const scale = [picture.per_dot > 1 && `a dot is ${accounts(picture.per_dot)}`, picture.per_dot <= 1 && picture.per_idle_dot > 1 && `an idle dot is ${accounts(picture.per_idle_dot)}`];
+  const facts = {
+    traffic: () => run?.observing && `${count(run.observing.transactions)} of about ${count(run.observing.needed)} transfers seen`,
+    groups: () => (run?.step === "searching" ? "searching for a plan…" : picture.group_count > 0 && picture.inside_pct !== null && `${percent(picture.inside_pct)} of transfers stay in their group`),
+    plan: () => run.method && run.method !== "uploaded" && `by ${run.method}`,
+    move: () => `${count(moved)} of ${count(run.progress.total)} moved`,
+    result: () => run.started && `${accounts(run.progress.moved)} moved${run.own_traffic ? ", under the bank's own load" : ""}`,
+  };
+  return [facts[state](), ...scale].filter(Boolean).join(" · ");
+}
