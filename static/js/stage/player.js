@@ -1,6 +1,6 @@
 /**
  * The sentence below a picture, and stepping through beats. It knows nothing of what is drawn: a beat is
- * `{caption, phase?, note?, ms?}` and whatever else `draw` needs. The markup is templates/partials/stage.html.
+ * `{caption, phase?, note?, ms?, lasts?}` and whatever else `draw` needs. The markup is templates/partials/stage.html.
  */
 
 import { attribute, find, findAll, iconAddress, make, show, text } from "../dom.js";
@@ -88,7 +88,7 @@ export class BeatPlayer extends EventTarget {
     this.say(beat.caption, beat.note);
     this.draw(beat, isNext && index === this.index);
     clearTimeout(this.timer);
-    const ms = Math.max(BEAT_MS.least, Math.min(BEAT_MS.most, BEAT_MS.perLetter * beat.caption.length));
+    const ms = beat.lasts ?? Math.max(BEAT_MS.least, Math.min(BEAT_MS.most, BEAT_MS.perLetter * beat.caption.length));
     this.timer = setTimeout(() => this.#advance(), ms);
     this.#showControls();
     this.dispatchEvent(new Event("beat"));
