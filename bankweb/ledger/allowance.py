@@ -1,7 +1,7 @@
 """Decides which transactions are traced in full, so that their pages can show every step.
 
 All transactions from forms are traced. REST calls with a single transaction are traced up to a rate limit,
-because tracing them all would slow the site down (ADR 75).
+because tracing them all would slow the site down (ADR 18).
 """
 
 from __future__ import annotations

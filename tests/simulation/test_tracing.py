@@ -86,8 +86,7 @@ def test_received_messages_are_linked_to_their_sends(head_and_events: HeadAndEve
         assert (send_event["n"], send_event["to"], send_event["m"]) == (event["n"], event["to"], event["m"])
         assert send_event["ts"] <= event["ts"]
         if send_event["q"] > event["q"]:
-            # Under heavy load, each node traces a slot only after applying it (ADR 61). A receipt can
-            # therefore appear in the trace before its send, and then has no cause.
+            # A receipt that is reported before its send has no cause.
             assert "cause" not in event
             continue
         assert event_by_number[event["cause"]]["mid"] == event["mid"]
