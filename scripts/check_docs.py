@@ -3,14 +3,22 @@
 A relative link must point to an existing file, and its ``#anchor`` to a heading in that file. Each page under
 ``docs/`` must be linked from another page. Code fences must be closed. A Mermaid fence must begin with a
 known kind of diagram and have balanced brackets.
+
+A source path in backticks must exist. A link to a Python file whose text is a name in backticks, such as
+``Replica.step``, needs that name to be defined there. The README's figures of speed must be those of
+``docs/performance.md``.
 """
 
 from __future__ import annotations
 
+import ast
 import re
 import subprocess
 import sys
 from collections.abc import Iterator
+from fnmatch import fnmatchcase
+from functools import cache
+from itertools import groupby
 from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import unquote
@@ -28,6 +36,15 @@ MERMAID_KINDS = (
 _LINK = re.compile(r"(?<!\\)!?\[(?:[^\]\[]|\[[^\]]*\])*\]\(\s*<?([^)\s>]+)>?(?:\s+\"[^\"]*\")?\s*\)")
 """Matches a link or an image, such as ``[text](target "title")``. The only group is the target."""
 _INLINE_CODE = re.compile(r"`[^`]*`")
+_SOURCE_PATH = re.compile(
+    r"`((?:bankweb|config|consensus|docs|scripts|static|templates|testcases|tests)/[\w./*@-]*"
+    r"|[\w*][\w./*-]*\.(?:py|js|mjs|sh))(?:::\w+)?`"
+)
+"""Matches a path in backticks that begins with a top folder of the project, or ends like a source file."""
+_CODE_LINK = re.compile(r"\[`([A-Za-z_][\w.]*)(?<!\.py)`\]\(([^):\s]+\.py)\)")
+"""Matches a link from a Python name to a Python file. The groups are the name and the file."""
+READERS_FILES = {"wrapper.py"}
+"""Source files that the docs tell the reader to write."""
 _FENCE = re.compile(r"^ {0,3}(`{3,}|~{3,})\s*([\w-]*)")
 """Matches the line that opens or closes a code fence. The groups are the marker and the language."""
 
@@ -40,13 +57,17 @@ class Fence(NamedTuple):
     lines: list[str]
 
 
-def documents(root: Path = ROOT) -> list[Path]:
-    """The Markdown files that git tracks, plus untracked ones that are not ignored."""
+def project_files(root: Path = ROOT) -> list[str]:
+    """The files that git tracks, plus untracked ones that are not ignored."""
     git_result = subprocess.run(
-        ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", "*.md"],
+        ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"],
         cwd=root, capture_output=True, check=True, text=True,
     )  # fmt: skip
-    return sorted({root / name for name in git_result.stdout.split("\0") if name and (root / name).exists()})
+    return sorted({name for name in git_result.stdout.split("\0") if name and (root / name).exists()})
+
+
+def documents(root: Path = ROOT) -> list[Path]:
+    return [root / name for name in project_files(root) if name.endswith(".md")]
 
 
 def split_prose_and_fences(text: str) -> tuple[list[tuple[int, str]], list[Fence], int]:
@@ -103,10 +124,68 @@ def problems(path: Path, root: Path = ROOT) -> Iterator[str]:
         for target in _LINK.findall(_INLINE_CODE.sub("", line)):
             if problem := link_problem(path, unquote(target), root):
                 yield f"{relative_path}:{line_number}: {target}: {problem}"
+        for name, target in _CODE_LINK.findall(line):
+            source = path.parent / target
+            if source.is_file() and name not in defined_names(source.read_text(encoding="utf-8")):
+                yield f"{relative_path}:{line_number}: {target}: does not define {name}"
     for line_number, language, lines in fences:
         if language == "mermaid":
             for problem in mermaid_problems(lines):
                 yield f"{relative_path}:{line_number}: diagram: {problem}"
+
+
+@cache
+def defined_names(source: str) -> set[str]:
+    """A module's classes, functions and constants, and its classes' members with and without the class."""
+
+    def names(body: list[ast.stmt]) -> Iterator[str]:
+        for node in body:
+            if isinstance(node, ast.ClassDef):
+                for member in names(node.body):
+                    yield from (member, f"{node.name}.{member}")
+            if isinstance(node, ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef):
+                yield node.name
+            elif isinstance(node, ast.Assign | ast.AnnAssign):
+                targets = node.targets if isinstance(node, ast.Assign) else [node.target]
+                yield from (target.id for target in targets if isinstance(target, ast.Name))
+
+    return set(names(ast.parse(source).body))
+
+
+def missing_sources(paths: list[Path], files: list[str], root: Path = ROOT) -> Iterator[str]:
+    """Yield a message for each source path that matches none of ``files``. Leading folders may be omitted."""
+    known = set(READERS_FILES)
+    for parts in (name.split("/") for name in files):
+        known.update("/".join(parts[start:]) for start in range(len(parts)))
+        known.update("/".join(parts[:end]) for end in range(1, len(parts)))
+    for path in paths:
+        if path.name == "CHANGELOG.md":  # it describes earlier releases, too
+            continue
+        prose, _, _ = split_prose_and_fences(path.read_text(encoding="utf-8"))
+        for line_number, line in prose:
+            for named in _SOURCE_PATH.findall(line):
+                if named.rstrip("/") not in known and not any(fnmatchcase(name, named) for name in known):
+                    yield f"{path.relative_to(root)}:{line_number}: {named}: there is no such source file"
+
+
+def table_rows(text: str) -> Iterator[dict[str, str]]:
+    """The rows of all tables, each as its cells by column heading, without emphasis."""
+    for is_table, lines in groupby(text.splitlines(), key=lambda line: line.startswith("|")):
+        if is_table:
+            table = [[cell.strip(" *") for cell in line.strip().split("|")[1:-1]] for line in lines]
+            yield from (dict(zip(table[0], cells, strict=False)) for cells in table[2:])
+
+
+def headline_problems(root: Path = ROOT) -> Iterator[str]:
+    """Yield a message for each row of the README's table of speed that is not part of a measured row."""
+    section = (root / "README.md").read_text(encoding="utf-8").partition("\n## Speed\n")[2]
+    headline = list(table_rows(section.partition("\n## ")[0]))
+    measured = list(table_rows((root / "docs" / "performance.md").read_text(encoding="utf-8")))
+    if not headline:
+        yield "README.md: there is no table under the heading Speed"
+    for row in headline:
+        if not any(row.items() <= other.items() for other in measured):
+            yield f"README.md: no table of docs/performance.md has the row {row}"
 
 
 def orphans(paths: list[Path], root: Path = ROOT) -> Iterator[str]:
@@ -171,10 +250,15 @@ def mermaid_problems(lines: list[str]) -> Iterator[str]:
         yield f"{opened_blocks} blocks are opened but {closed_blocks} closed"
 
 
+def project_problems(paths: list[Path]) -> list[str]:
+    in_files = [line for path in paths for line in problems(path)]
+    return [*in_files, *orphans(paths), *missing_sources(paths, project_files()), *headline_problems()]
+
+
 def main() -> int:
     """Check every document and return the exit status."""
     paths = documents()
-    messages = [line for path in paths for line in problems(path)] + list(orphans(paths))
+    messages = project_problems(paths)
     for line in messages:
         print(line)
     print(f"{len(paths)} documents, {len(messages)} faults")

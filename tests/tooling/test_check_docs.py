@@ -83,10 +83,52 @@ def test_page_without_incoming_links_is_reported(folder: Path) -> None:
     assert list(check_docs.orphans(paths, folder)) == []
 
 
+@pytest.mark.parametrize(
+    ("named", "exists"),
+    [
+        ("consensus/core/log.py", True),
+        ("consensus/core/", True),
+        ("core/log.py::test_it", True),
+        ("consensus/*/log.py", True),
+        ("consensus/node/", False),
+        ("node/log.py", False),
+        ("og.py", False),
+        ("consensus/*.js", False),
+    ],
+)
+def test_source_paths_must_exist(folder: Path, named: str, exists: bool) -> None:
+    page = folder / "a.md"
+    page.write_text(f"See `{named}` and `var/logs/`.")
+    messages = list(check_docs.missing_sources([page], ["consensus/core/log.py"], folder))
+    assert len(messages) == (0 if exists else 1)
+
+
+@pytest.mark.parametrize(
+    ("name", "is_defined"),
+    [("Log.add", True), ("add", True), ("SIZE", True), ("log.py", True), ("Log.SIZE", False), ("x", False)],
+)
+def test_a_name_that_links_to_code_must_be_defined_there(folder: Path, name: str, is_defined: bool) -> None:
+    (folder / "log.py").write_text("SIZE: int = 1\nclass Log:\n    def add(self):\n        x = 1\n")
+    assert len(find_problems(folder, f"[`{name}`](log.py)")) == (0 if is_defined else 1)
+
+
+@pytest.mark.parametrize(
+    ("row", "agrees"),
+    [("| reads | 30 |", True), ("| reads | 31 |", False), ("| reads | 40 |", False), ("", False)],
+)
+def test_the_readme_has_the_measured_figures(folder: Path, row: str, agrees: bool) -> None:
+    (folder / "docs").mkdir()
+    (folder / "docs" / "performance.md").write_text(
+        "| load | floor | bank |\n|---|---|---|\n| reads | 40 | **30** |\n| writes | 50 | 31 |\n"
+    )
+    (folder / "README.md").write_text(
+        f"# A\n\n## Speed\n\n| load | bank |\n|---|---|\n{row}\n\n## B\n\n| a |\n|---|\n| b |\n"
+    )
+    assert len(list(check_docs.headline_problems(folder))) == (0 if agrees else 1)
+
+
 def test_project_documents_have_no_problems() -> None:
-    paths = check_docs.documents()
-    problems = [line for path in paths for line in check_docs.problems(path)]
-    assert problems + list(check_docs.orphans(paths)) == []
+    assert check_docs.project_problems(check_docs.documents()) == []
 
 
 @pytest.mark.parametrize("diagram_type", ["graph;", "flowchart;"])
