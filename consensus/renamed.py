@@ -53,7 +53,7 @@ def new_name(name: str) -> str:
     prefix, suffix = name, ""
     while prefix:
         if prefix in MODULES:
-            return MODULES[prefix] + suffix
+            return new_name(MODULES[prefix] + suffix)  # it may have moved again
         prefix, _, last = prefix.rpartition(".")
         suffix = f".{last}{suffix}"
     return name

@@ -3,7 +3,7 @@
 The replica does no I/O. Its caller, the package ``node`` or ``simulation``, passes one input to each step and
 carries out the :class:`Outputs` that the step returns. The caller:
 
-* appends the records in ``persist`` to the *journal*, the node's write-ahead log;
+* appends the records in ``persist`` to the journal;
 * sends each message in ``sends`` once the journal is synced up to that message's ``after`` position;
 * sends ``replies`` to clients;
 * reports back with the inputs :class:`Persisted`, :class:`Wake` and :class:`CheckpointDone`.
@@ -29,7 +29,7 @@ class Recovered(msgspec.Struct):
     """The contents of a node's disk when its process starts.
 
     ``rows`` is the last checkpoint; an empty list means the initial state. ``records`` is the journal in
-    order. ``incarnation`` is a number that increases with each reset of the bank.
+    order.
     """
 
     incarnation: int
@@ -50,9 +50,7 @@ class Recovered(msgspec.Struct):
 class Receive(msgspec.Struct, frozen=True, gc=False):
     """The messages of one network frame from another node, in order.
 
-    ``arrived_us`` is their arrival time if they were buffered, or 0 if they have just arrived. ``life`` is
-    the sender's generation number: a node that replaces a lost machine keeps the node id, but gets the next
-    number (``core/paxos/lives.py``).
+    ``arrived_us`` is their arrival time if they were buffered, or 0 if they have just arrived.
     """
 
     sender: NodeId
@@ -111,7 +109,7 @@ class Hold(msgspec.Struct, frozen=True, gc=False):
 
 
 class Cut(msgspec.Struct, frozen=True, gc=False):
-    """Start a *cut*: a consistent snapshot across all clusters, on which the bank's money is audited.
+    """Start an audit cut.
 
     The leader logs the cut's ``number``. Its later messages carry that number to the other clusters, which
     then take the same cut.
@@ -121,11 +119,7 @@ class Cut(msgspec.Struct, frozen=True, gc=False):
 
 
 class Move(msgspec.Struct, frozen=True, gc=False):
-    """Start to move ``accounts`` to the cluster ``destination``. Only a leader acts on this input.
-
-    The move is one step of a plan that redistributes accounts. ``plan`` is the id of that plan, and ``part``
-    is the number of the step.
-    """
+    """Start to migrate ``accounts``, as ``part`` of a ``plan``. Only a leader acts on this input."""
 
     plan: bytes
     part: int
@@ -167,8 +161,8 @@ class Append(msgspec.Struct, frozen=True, gc=False):
 class Send(msgspec.Struct, frozen=True, gc=False):
     """A message for the nodes in ``to``. Send it once the journal is synced up to the position ``after``.
 
-    ``is_idle`` marks a message that only shows that the sender is alive. The receiver need not wake up for
-    such a message, and may handle it later.
+    An *idle* message (``is_idle``) only shows that the sender is alive. The receiver need not wake up for it,
+    and may handle it later.
     """
 
     to: tuple[NodeId, ...]

@@ -1,34 +1,44 @@
-"""Validates and executes the commands that operators send to a node.
+"""The commands that operators send to a node: their arguments, and what each does.
 
-An *operator* is a program that controls or inspects nodes, such as the bank's Django site. A node executes
-commands even while it simulates a failure. The body of every reply is a JSON-like document. If the node
-refuses a command, the reply's ``ok`` is false and its body is ``{"error": sentence}``.
-
-The structs below declare the arguments of each command. docs/protocol/operator-commands.md describes all
-commands, with their arguments and replies. A command with the arguments ``after`` and ``limit`` returns one
-page of rows.
+A node executes commands even while it simulates a failure. docs/protocol/operator-commands.md describes every
+command and its reply.
 """
 
 from __future__ import annotations
 
 import logging
+import secrets
 import time
 from collections.abc import Callable
-from typing import Annotated, Any, Final, NamedTuple
+from typing import Annotated, Any, Final, NamedTuple, Protocol
 
 import msgspec
 
+from consensus import project
 from consensus.core.bank import audit
-from consensus.core.replica import inspect, inspect_moves
-from consensus.core.step_io import Move
+from consensus.core.replica import inspect
+from consensus.core.replica.replica import Replica
+from consensus.core.replica.transfer import StateReader
+from consensus.core.step_io import Cut, Hold, Move
 from consensus.net.wire import Wire
-from consensus.node.access_stats import ROWS_MAX
-from consensus.node.operator_actions import CommandError, OperatorActions
-from consensus.protocol import codec
+from consensus.node.access_stats import ROWS_MAX, AccessRecords
+from consensus.node.clock import read_us
+from consensus.node.engine import Engine
+from consensus.node.faults import Faults
+from consensus.node.telemetry import Telemetry
+from consensus.protocol import codec, topology_hosts
 from consensus.protocol.faults import LINK_ARGUMENTS, LinkFault, Tampering
 from consensus.protocol.messages.control import Command, CommandReply
+from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId
+from consensus.storage.breakable_files import BreakableFiles
+from consensus.storage.errors import StorageError
+from consensus.storage.folder import NodeFolder
 
+FIRST_INCARNATION: Final = 1
+NOT_FORMED: Final = (
+    f"this node has no data and has found no bank; once all nodes run, `{project.command('init')}` forms it"
+)
 HOLD_MS_MAX: Final = 60_000
 """Maximum time to suspend elections, in case the operator never resumes them."""
 
@@ -42,13 +52,41 @@ Count = Annotated[int, msgspec.Meta(ge=0)]
 """A non-negative integer, such as an id or a position."""
 
 
+class CommandError(Exception):
+    """The node cannot carry out the command; the text says why."""
+
+
+class Operated(Protocol):
+    """What commands act on; see :class:`~consensus.node.runtime.Node`."""
+
+    me: NodeId
+    topology: Topology
+    incarnation: int
+    engine: Engine
+    folder: NodeFolder
+    faults: Faults
+    telemetry: Telemetry
+    access: AccessRecords
+
+    @property
+    def replica(self) -> Replica: ...
+    @property
+    def waits_for_formation(self) -> bool: ...
+    def status(self) -> dict[str, Any]: ...
+    def counters(self, reset: bool) -> dict[str, float]: ...
+    def latency(self) -> dict[str, Any]: ...
+    def skew_clock(self, offset_ms: float) -> None: ...
+    def fail(self) -> None: ...
+    def recover(self) -> None: ...
+    def stop(self) -> None: ...
+    def switch_incarnation(self, incarnation: int, learner: bool) -> None: ...
+
+
 class _Args(msgspec.Struct, forbid_unknown_fields=True):
     """The base of the argument structs. Commands without arguments use it directly."""
 
 
 class _AllowFormationArgs(_Args):
-    """*Formation* is the first start of a bank. ``process`` is the random name of the node's process."""
-
     process: str
 
 
@@ -69,14 +107,10 @@ class _Claim(NamedTuple):
 
 
 class _HoldArgs(_Args):
-    """A *hold* suspends elections for ``span_ms``."""
-
     span_ms: Annotated[float, msgspec.Meta(ge=0, le=HOLD_MS_MAX)]
 
 
 class _ResetArgs(_Args):
-    """``incarnation`` is a number that increases with each reset of the bank."""
-
     incarnation: Annotated[int, msgspec.Meta(ge=1, lt=2**53)]
     hold_ms: Annotated[float, msgspec.Meta(ge=0, le=HOLD_MS_MAX)] = 0.0
 
@@ -125,8 +159,6 @@ class _RestoreArgs(_Args):
 
 
 class _CutArgs(_Args):
-    """An audit *cut* is a numbered, consistent snapshot across all clusters."""
-
     number: Annotated[int, msgspec.Meta(ge=1, lt=2**53)]
 
 
@@ -156,8 +188,6 @@ class _CountersArgs(_Args):
 
 
 class _MoveArgs(_Args):
-    """A *part* is one step of a redistribution plan: ``accounts`` migrate together to the cluster ``to``."""
-
     plan: Annotated[str, msgspec.Meta(pattern=r"^([0-9a-f]{2}){1,32}$")]
     part: Annotated[int, msgspec.Meta(ge=0, lt=2**53)]
     to: int
@@ -167,7 +197,7 @@ class _MoveArgs(_Args):
 
 class _MapArgs(_Args):
     after: Count = 0
-    limit: Annotated[int, msgspec.Meta(ge=1, le=inspect_moves.MAP_MAX)] = inspect_moves.MAP_MAX
+    limit: Annotated[int, msgspec.Meta(ge=1, le=inspect.MAP_MAX)] = inspect.MAP_MAX
 
 
 class _FormArgs(_Args):
@@ -186,25 +216,28 @@ class _AccessArgs(_Args):
 class CommandHandler:
     """Executes each command, and sends the reply on the connection (``wire``) that delivered the command."""
 
-    def __init__(self, node: OperatorActions) -> None:
+    def __init__(self, node: Operated) -> None:
         self._node = node
+        self._process_name = secrets.token_hex(8)
+        """Distinguishes this process from a later one."""
+        self._restore_reader: StateReader | None = None
         self._claim: _Claim | None = None
         self._commands: dict[str, tuple[type[msgspec.Struct], Callable[[Any, Wire], Any]]] = {
             "status": (_Args, lambda args, wire: node.status()),
             "fail": (_Args, lambda args, wire: node.fail()),
             "recover": (_Args, lambda args, wire: node.recover()),
             "stop": (_Args, lambda args, wire: node.stop()),
-            "formation": (_Args, lambda args, wire: node.formation()),
-            "allow_formation": (_AllowFormationArgs, lambda args, wire: node.allow_formation(args.process)),
-            "form": (_FormArgs, lambda args, wire: node.form(args.incarnation)),
+            "formation": (_Args, self._formation),
+            "allow_formation": (_AllowFormationArgs, self._allow_formation),
+            "form": (_FormArgs, self._form),
             "claim": (_ClaimArgs, self._take_claim),
             "unclaim": (_UnclaimArgs, self._drop_claim),
             "origin": (_Args, self._origin),
-            "hold": (_HoldArgs, lambda args, wire: node.hold(args.span_ms)),
+            "hold": (_HoldArgs, lambda args, wire: self._hold(args.span_ms)),
             "reset": (_ResetArgs, self._reset),
-            "link": (_LinkArgs, self._link),
-            "heal": (_Args, lambda args, wire: node.heal()),
-            "watch": (_WatchArgs, lambda args, wire: node.watch(wire, args.hz, args.level)),
+            "link": (_LinkArgs, lambda args, wire: self._set_link(args.to, args.fault)),
+            "heal": (_Args, self._heal),
+            "watch": (_WatchArgs, lambda args, wire: node.telemetry.watch(wire, args.hz, args.level)),
             "accounts": (_AccountsArgs, self._accounts),
             "summary": (
                 _SummaryArgs,
@@ -215,20 +248,20 @@ class CommandHandler:
             "locks": (_Args, lambda args, wire: inspect.locks(node.replica)),
             "wal": (_Args, lambda args, wire: inspect.wal(node.replica)),
             "ends": (_EndsArgs, lambda args, wire: inspect.cross_cluster_outcomes(node.replica, args.txs)),
-            "cut": (_CutArgs, lambda args, wire: node.cut(args.number)),
+            "cut": (_CutArgs, lambda args, wire: node.engine.step(Cut(args.number))),
             "audit": (_CutArgs, self._audit),
             "cut_accounts": (_CutAccountsArgs, self._cut_accounts),
-            "snapshot": (_SnapshotArgs, lambda args, wire: node.expect_snapshot(args.number)),
-            "snapshot_rows": (_SnapshotRowsArgs, lambda args, wire: node.snapshot_rows(args.index)),
-            "restore": (
-                _RestoreArgs,
-                lambda args, wire: node.restore(args.incarnation, args.index, args.last, args.rows),
+            "snapshot": (
+                _SnapshotArgs,
+                lambda args, wire: node.replica.snapshot.expect(args.number, read_us()),
             ),
+            "snapshot_rows": (_SnapshotRowsArgs, self._snapshot_rows),
+            "restore": (_RestoreArgs, self._restore),
             "move": (_MoveArgs, self._move),
-            "batches": (_Args, lambda args, wire: inspect_moves.batches(node.replica)),
+            "batches": (_Args, lambda args, wire: inspect.batches(node.replica)),
             "map": (
                 _MapArgs,
-                lambda args, wire: inspect_moves.shard_map(node.replica, args.after, args.limit),
+                lambda args, wire: inspect.shard_map(node.replica, args.after, args.limit),
             ),
             "access": (
                 _AccessArgs,
@@ -242,7 +275,6 @@ class CommandHandler:
         }
 
     def execute(self, wire: Wire, commands: list[Command]) -> None:
-        """Execute the commands of one frame."""
         for command in commands:
             reply = codec.encode(self._answer(wire, command))
             if len(reply) > REPLY_BYTES_MAX:
@@ -290,6 +322,8 @@ class CommandHandler:
                 body = {**body, "views": second_half, "truncated": True}
         return body
 
+    # --- claims ----------------------------------------------------------------------
+
     def _take_claim(self, args: _ClaimArgs, wire: Wire) -> dict[str, Any]:
         if self._claim is None or self._claim.owner == args.owner:
             self._claim = _Claim(args.owner, args.title, wire)
@@ -300,31 +334,120 @@ class CommandHandler:
         if self._claim is not None and self._claim.owner == args.owner:
             self._claim = None
 
+    # --- formation, reset, backup and restore ------------------------------------------
+
+    def _formation(self, args: _Args, wire: Wire) -> dict[str, Any]:
+        """What ``paxos-bank init`` checks before it forms the bank."""
+        node = self._node
+        return {
+            "waits": node.waits_for_formation,
+            "incarnation": node.incarnation,
+            "destinations": sorted(node.replica.shards.destinations()),  # clusters that accounts moved to
+            "process": self._process_name,
+            "members": topology_hosts.fingerprint(node.topology),
+        }
+
+    def _allow_formation(self, args: _AllowFormationArgs, wire: Wire) -> None:
+        """Record that the whole bank was empty, so that this node may vote as soon as the bank is formed."""
+        if not self._node.waits_for_formation:
+            raise CommandError("this node belongs to a bank already")
+        if args.process != self._process_name:  # it may have lost its disk since it was found empty
+            raise CommandError("this node has been restarted during formation")
+        try:
+            self._node.folder.allow_begin()
+        except StorageError as error:
+            raise CommandError(str(error)) from error
+
+    def _form(self, args: _FormArgs, wire: Wire) -> None:
+        """Start this node's first incarnation, in a new bank or in a newly added cluster."""
+        node = self._node
+        if node.waits_for_formation:
+            if not node.folder.may_begin():  # allow_formation has not run on this node
+                raise CommandError("not every node is known to be empty")
+            node.switch_incarnation(args.incarnation, learner=False)
+
+    def _reset(self, args: _ResetArgs, wire: Wire) -> None:
+        node = self._node
+        if args.incarnation < node.incarnation:
+            raise CommandError(f"the node is in incarnation {node.incarnation} already")
+        if node.waits_for_formation and args.incarnation == FIRST_INCARNATION:
+            raise CommandError(f"not formed: {NOT_FORMED}")
+        if args.incarnation > node.incarnation:
+            node.switch_incarnation(args.incarnation, learner=False)
+        if args.hold_ms:
+            self._hold(args.hold_ms)
+
     def _origin(self, args: _Args, wire: Wire) -> dict[str, Any]:
         """``origin`` is null at a learner, whose state may be a placeholder."""
         replica = self._node.replica
         origin = None if replica.acceptor.learner else msgspec.to_builtins(replica.machine.state.origin)
         return {"incarnation": replica.incarnation, "origin": origin}
 
-    def _reset(self, args: _ResetArgs, wire: Wire) -> None:
-        self._node.reset(args.incarnation)
-        if args.hold_ms:
-            self._node.hold(args.hold_ms)
+    def _snapshot_rows(self, args: _SnapshotRowsArgs, wire: Wire) -> dict[str, Any]:
+        """A chunk of the state before cut ``number``. ``rows`` is null until that is captured."""
+        snapshot = self._node.replica.snapshot
+        chunk = snapshot.chunk(args.index, read_us())
+        if chunk is None:
+            return {"number": snapshot.number, "rows": None}
+        return {"number": snapshot.number, "slot": chunk.slot, "rows": chunk.rows, "last": chunk.last}
 
-    def _link(self, args: _LinkArgs, wire: Wire) -> None:
-        self._node.set_link(args.to, args.fault)
+    def _restore(self, args: _RestoreArgs, wire: Wire) -> None:
+        """Receive a chunk of the backup with which an incarnation will start; store it after the last."""
+        node = self._node
+        if args.incarnation <= node.incarnation:
+            raise CommandError(f"the node is in incarnation {node.incarnation} already")
+        if args.index == 0:
+            self._restore_reader = StateReader()
+        reader = self._restore_reader
+        if reader is None or reader.chunks != args.index:
+            raise CommandError("a part of the state is missing; start again")
+        try:
+            reader.add(args.rows)
+            if args.last:
+                self._restore_reader = None
+                reader.finish()
+                node.folder.restore(args.incarnation, reader.rows)
+        except ValueError as error:
+            raise CommandError(f"the state is damaged: {error}") from error
+        except StorageError as error:
+            raise CommandError(str(error)) from error
+
+    # --- faults ------------------------------------------------------------------------
+
+    def _hold(self, span_ms: float) -> None:
+        self._node.engine.step(Hold(int(span_ms * 1_000)))
+
+    def _set_link(self, to: NodeId, fault: LinkFault) -> None:
+        node = self._node
+        if to == node.me or to not in node.topology.nodes:
+            raise CommandError(f"node {node.me} has no link to node {to}")
+        node.faults.set_link(to, fault)
+        if to in node.faults.links:
+            node.telemetry.note(
+                "link.cut", a=node.me, b=to, delay=fault.delay_ms, loss=fault.loss, what=str(fault)
+            )
+        else:
+            node.telemetry.note("link.heal", a=node.me, b=to)
+
+    def _heal(self, args: _Args, wire: Wire) -> None:
+        for to in list(self._node.faults.links):
+            self._set_link(to, LinkFault())
 
     def _nemesis(self, args: Tampering, wire: Wire) -> None:
         """Simulate a disk or wall-clock fault, if the process was started with such faults enabled."""
-        is_allowed = True
-        if args.disk is not None:
-            is_allowed = self._node.break_disk(args.disk, args.span_ms)
-        if is_allowed and args.skew_ms is not None:
-            is_allowed = self._node.skew_clock(args.skew_ms)
-        if not is_allowed:
+        files = self._node.folder.files
+        if args.disk is None and args.skew_ms is None:
+            return
+        if not isinstance(files, BreakableFiles):  # one setting enables both kinds
             raise CommandError(
                 "this bank does not allow disk and clock faults; the command verify starts one that does"
             )
+        if args.disk is not None:
+            files.break_(args.disk, args.span_ms)
+        if args.skew_ms is not None:
+            self._node.skew_clock(args.skew_ms)
+
+    # --- audits, migrations and accounts -------------------------------------------------
 
     def _audit(self, args: _CutArgs, wire: Wire) -> dict[str, Any]:
         """The report of an audit cut, and the number of the latest cut (``last``).
@@ -347,15 +470,14 @@ class CommandHandler:
         plan = bytes.fromhex(args.plan)
         leads = replica.established and args.incarnation in (0, replica.incarnation)
         if leads:
-            # ``replica.source`` manages the migrations out of this cluster.
             reason = replica.source.refusal(plan, args.part, args.to, len(args.accounts))
             if reason is not None:
                 raise CommandError(reason)
-            self._node.move(Move(plan, args.part, args.to, tuple(args.accounts)))
+            self._node.engine.step(Move(plan, args.part, args.to, tuple(args.accounts)))
         return {
             "leads": leads,
             "incarnation": replica.incarnation,
-            **inspect_moves.part(replica, plan, args.part),
+            **inspect.part(replica, plan, args.part),
         }
 
     def _cut_accounts(self, args: _CutAccountsArgs, wire: Wire) -> dict[str, Any]:

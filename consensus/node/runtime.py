@@ -2,13 +2,7 @@
 
 Everything runs on one event loop, and a *turn* is one iteration of that loop. At the end of a turn, the
 replica processes all messages of that turn in one step. Then the connections are flushed, and the journal
-(the write-ahead log) starts to write. So a turn costs one frame per connection and one disk sync.
-
-* An *incarnation* is the period between two resets of the bank.
-* A node's *life* is its generation number, which increases when its machine is replaced.
-* A ``Place`` holds a node's life and address. A ``Wire`` is one connection.
-* *Idle messages* are heartbeats and their acknowledgements in a cluster without traffic. The receiver
-  buffers them and processes them later.
+starts to write. So a turn costs one frame per connection and one disk sync.
 """
 
 from __future__ import annotations
@@ -16,14 +10,17 @@ from __future__ import annotations
 import asyncio
 import gc
 import logging
-import secrets
 import time
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
-from consensus.core.step_io import Disconnected, Event, Freeze, Receive, ReplyTo, Requests, Wake
+import msgspec
+
+from consensus.core.replica import inspect
+from consensus.core.replica.replica import Replica
+from consensus.core.step_io import Disconnected, Event, Freeze, Receive, ReplyTo, Requests, Thaw, Wake
 from consensus.net.control import Control
 from consensus.net.lamport import LamportClock
 from consensus.net.peers import Peers
@@ -33,12 +30,11 @@ from consensus.net.wire import ALIVE_CHECK_S, Wire
 from consensus.node import reachability
 from consensus.node.access_stats import AccessRecords
 from consensus.node.clock import read_us
-from consensus.node.engine import STOP_TIMEOUT_S, Engine, wall_offset_us
+from consensus.node.engine import STOP_TIMEOUT_S, Engine, describe_journal, wall_offset_us
 from consensus.node.faults import Faults
 from consensus.node.heat import Heat
 from consensus.node.latency import Latencies
-from consensus.node.operator import CommandHandler
-from consensus.node.operator_actions import EXIT_STOPPED, NOT_FORMED, OperatorActions
+from consensus.node.operator import NOT_FORMED, CommandHandler
 from consensus.node.telemetry import Telemetry
 from consensus.protocol.codec import encode
 from consensus.protocol.messages.client import Read, ReadRefused, ReadReplies, Refused, Replies, Submit
@@ -49,6 +45,7 @@ from consensus.protocol.types import NodeId
 from consensus.storage.errors import StorageError
 from consensus.storage.folder import UNKNOWN_INCARNATION, NodeFolder, OpenedIncarnation
 
+EXIT_STOPPED: Final = 0
 EXIT_REPLICA_FAILED: Final = 1
 EXIT_CONFIG: Final = 2
 EXIT_DISK: Final = 3
@@ -58,18 +55,16 @@ GC_THRESHOLDS: Final = (50_000, 20, 50)
 _log = logging.getLogger(__name__)
 
 
-class Node(OperatorActions):
+class Node:
     """One node of one cluster.
 
     Most methods are callbacks. They are documented in the protocols that this class implements:
-    ``ServerOwner``, ``PeersOwner`` and ``ControlOwner`` for the connections, and ``Host`` for the engine.
+    ``ServerOwner``, ``PeersOwner`` and ``ControlOwner`` for the connections, ``Host`` for the engine, and
+    ``Operated`` for the commands of operators.
 
     Args:
-        me: the node's id.
-        topology: the clusters, nodes and settings of the bank.
         folder: the node's data folder, already locked by this process.
         bootstrap: whether the node may start a new bank (incarnation 1) if its folder is empty.
-        secret: the cluster secret.
         sites: the addresses of the sites that the node reports to.
 
     Raises:
@@ -92,12 +87,13 @@ class Node(OperatorActions):
         self._loop = asyncio.get_running_loop()
         self._exit_status: asyncio.Future[int] = self._loop.create_future()
         self._started_s = time.monotonic()
-        self._folder = folder
+        self.folder = folder
         self._node_counters: Counter[str] = Counter()
+        """Counters of connections and frames. The replica has its own."""
         self._latencies = Latencies()
         self.access = AccessRecords()
-        self._process_name = secrets.token_hex(8)
         self._exposed = False
+        """Whether other machines can reach this node without TLS."""
         self._skew_us = 0
         """Simulated error of the wall clock."""
         self._unflushed_wires: list[Wire] = []
@@ -120,7 +116,7 @@ class Node(OperatorActions):
         self._sites = [Control(site, secret, me, self, place) for site in sites]
         self._site_hosts = [site.host for site in sites]
         self._command_handler = CommandHandler(self)
-        self._telemetry = Telemetry(
+        self.telemetry = Telemetry(
             me,
             topology.cluster_by_node[me].id,
             tuple(node for node in topology.cluster_by_node[me].members if node != me),
@@ -128,7 +124,7 @@ class Node(OperatorActions):
             status=self.status,
             counts=self._transaction_totals,
             on_level=self._set_trace_level,
-            applied=lambda: self.replica.ctx.outcomes_applied,
+            applied=lambda: self.replica.ctx.trace.outcomes_applied,
             slot=lambda: self.replica.machine.state.slot,
             on_sample=self._set_sampling,
             heat=Heat(lambda: self.access, topology.accounts),
@@ -140,18 +136,26 @@ class Node(OperatorActions):
             # The ``init`` command has yet to form (bootstrap) the bank, so an empty folder is not data loss.
             stored_state = stored_state._replace(loss="")
             _log.warning("not formed: %s", NOT_FORMED)
-        self._engine = self._start_engine(stored_state)
+        self.engine = self._start_engine(stored_state)
 
     def _start_engine(self, stored_state: OpenedIncarnation) -> Engine:
-        """Create the engine for the incarnation in ``stored_state``."""
-        engine = Engine(self.me, self.topology, self._folder.files, stored_state, self)
+        engine = Engine(self.me, self.topology, self.folder.files, stored_state, self)
         self.incarnation = stored_state.recovered.incarnation
-        self._telemetry.set_incarnation(self.incarnation)
-        engine.replica.trace_level = self._telemetry.level
-        engine.replica.sample(*self._telemetry.sample)
+        self.telemetry.set_incarnation(self.incarnation)
+        engine.replica.trace_level = self.telemetry.level
+        engine.replica.sample(*self.telemetry.sample)
         slot = engine.replica.machine.state.slot
         _log.info("incarnation %d, checkpoint of slot %d", self.incarnation, slot)
         return engine
+
+    @property
+    def replica(self) -> Replica:
+        return self.engine.replica
+
+    @property
+    def waits_for_formation(self) -> bool:
+        """Whether this node has no data and has found no bank to join."""
+        return self.topology.init and self.incarnation == UNKNOWN_INCARNATION
 
     # --- start and stop --------------------------------------------------------------
 
@@ -166,7 +170,7 @@ class Node(OperatorActions):
         for site in self._sites:
             site.start()
         self._loop.call_later(ALIVE_CHECK_S, self._check_alive)
-        self._engine.step(Wake())
+        self.engine.step(Wake())
         gc.collect()
         gc.freeze()
         gc.set_threshold(*GC_THRESHOLDS)
@@ -183,12 +187,20 @@ class Node(OperatorActions):
         await self._peers.stop()
         for site in self._sites:
             await site.stop()
-        closed_in_time = await asyncio.to_thread(self._engine.close)
+        closed_in_time = await asyncio.to_thread(self.engine.close)
         if not closed_in_time and exit_status == EXIT_STOPPED:
             _log.critical("the disk did not finish writing within %g s", STOP_TIMEOUT_S)
             return EXIT_DISK
         _log.info("stopped")
         return exit_status
+
+    def stop(self) -> None:
+        """Stop the process with status 0 after this event-loop iteration."""
+        self._exit(EXIT_STOPPED)
+
+    def _exit(self, status: int) -> None:
+        if not self._exit_status.done():
+            self._exit_status.set_result(status)
 
     def disk_failed(self, error: StorageError) -> None:
         _log.critical("%s", error)
@@ -224,13 +236,13 @@ class Node(OperatorActions):
         The connections are flushed first, so that the followers' disk writes overlap with the leader's.
         """
         self._end_turn_pending = True  # keeps the next two calls from scheduling end_turn again
-        self._engine.process_queued()
-        self._engine.wake_if_due()
+        self.engine.process_queued()
+        self.engine.wake_if_due()
         wires, self._unflushed_wires = self._unflushed_wires, []
         self._end_turn_pending = False
         for wire in wires:
             wire.flush()
-        self._engine.flush_journal()
+        self.engine.flush_journal()
 
     # --- outgoing messages and trace events ------------------------------------------
 
@@ -257,7 +269,7 @@ class Node(OperatorActions):
     def _transmit_with_fault(self, node: NodeId, data: bytes) -> None:
         loss_reason, delay_s = self.faults.decide(node, len(data))
         if loss_reason:
-            self._telemetry.messages.lost(node, data, loss_reason)
+            self.telemetry.messages.lost(node, data, loss_reason)
         elif delay_s:
             self.faults.delayed_bytes += len(data)
             self._loop.call_later(delay_s, self._transmit_delayed, node, data, self.incarnation)
@@ -278,41 +290,40 @@ class Node(OperatorActions):
                 continue  # the client is gone, or the reply's lease has expired (the client will retry)
             wire.send(encode(message))
             if type(message) is Replies:
-                if self._telemetry.level >= 0:  # an operator is watching
-                    self._telemetry.replies.replied(message, now_us)
+                if self.telemetry.level >= 0:  # an operator is watching
+                    self.telemetry.replies.replied(message, now_us)
                 bucket = self._latencies.replied(connection, message, now_us)
                 if bucket >= 0:  # a histogram bucket; -1 if none of these transactions was timed
-                    self._telemetry.count_latency(bucket)
+                    self.telemetry.count_latency(bucket)
             elif type(message) is Refused:
                 self._latencies.refused(connection, message)
-                self._telemetry.replies.refused(message)
+                self.telemetry.replies.refused(message)
             elif isinstance(message, (ReadReplies, ReadRefused)):
-                self._telemetry.messages.reads.answered(connection, message)
+                self.telemetry.messages.reads.answered(connection, message)
 
     def record(self, events: list[Event]) -> None:
         for event in events:
             if event.kind == "paxos.leader":
                 ballot, leader = tuple(event.fields["b"]), event.fields["leader"]  # "b" is the ballot
                 _log.info("ballot %s: node %s leads", ballot, leader or "unknown")
-        self._telemetry.record(events)
+        self.telemetry.record(events)
 
     # --- input from peers ------------------------------------------------------------
 
     def peer_incarnation(self, node: NodeId, incarnation: int) -> None:
         """Switch to the incarnation that ``node`` has reported, if it is newer than this node's.
 
-        A learner is a node that does not vote, because it may have lost data. It stays a learner after the
-        switch, since the lost data may include votes in the new incarnation. The exception is a node that has
-        received the command ``allow_formation``, which confirms that the whole bank was empty.
+        A learner stays a learner, since the data that it lost may include votes in the new incarnation. The
+        exception is a node that has received the command ``allow_formation``: the whole bank was empty.
 
         Until that command arrives, a node that waits for the bank to be formed accepts an incarnation only
         from members of its own cluster. The whole cluster may be new, and must then wait to be formed too.
         """
         if incarnation > self.incarnation and not self.faults.failed:
-            stays_learner = self.replica.acceptor.learner and not self._folder.may_begin()
+            stays_learner = self.replica.acceptor.learner and not self.folder.may_begin()
             if stays_learner and self.waits_for_formation and node not in self.replica.ctx.others:
                 return
-            self._switch_incarnation(incarnation, stays_learner)
+            self.switch_incarnation(incarnation, stays_learner)
 
     @property
     def places(self) -> tuple[Place, ...]:
@@ -364,16 +375,16 @@ class Node(OperatorActions):
             if incarnation != self.incarnation:  # this node has not switched
                 return
         connection_name, wire = self._server.peers[node]
-        if self._telemetry.level >= 0:
+        if self.telemetry.level >= 0:
             first_index = wire.received - len(messages)
-            self._telemetry.messages.received(node, connection_name, messages, first_index)
+            self.telemetry.messages.received(node, connection_name, messages, first_index)
         arrived_us = 0
         if wire.idle_arrived_s:  # a buffered idle message: pass on the time at which it really arrived
             buffered_us = int(1e6 * (time.monotonic() - wire.idle_arrived_s))
             arrived_us = read_us() - buffered_us
         elif PreVote in map(type, messages):
             self.process_idle()  # a buffered heartbeat may show that the leader is still alive
-        self._engine.enqueue(Receive(node, messages, arrived_us, wire.life))
+        self.engine.enqueue(Receive(node, messages, arrived_us, wire.life))
 
     # --- input from clients ----------------------------------------------------------
 
@@ -391,18 +402,18 @@ class Node(OperatorActions):
         for message in messages:
             if type(message) is Submit:
                 self._latencies.submitted(connection, message, now_us)
-                self._telemetry.replies.submitted(message, now_us)
+                self.telemetry.replies.submitted(message, now_us)
                 if is_leader:
                     self.access.submitted(message.items, now_us)
             elif type(message) is Read:
                 self.access.read(message.items, now_us)
-                if self._telemetry.level >= 1:
-                    self._telemetry.messages.reads.asked(connection, message)
-        self._engine.enqueue(Requests(connection, messages))
+                if self.telemetry.level >= 1:
+                    self.telemetry.messages.reads.asked(connection, message)
+        self.engine.enqueue(Requests(connection, messages))
 
     def client_lost(self, connection: int) -> None:
         self._latencies.forget(connection)
-        self._engine.step(Disconnected(connection))
+        self.engine.step(Disconnected(connection))
 
     # --- input from operators --------------------------------------------------------
 
@@ -410,21 +421,78 @@ class Node(OperatorActions):
         self._command_handler.execute(wire, messages)
 
     def operator_lost(self, wire: Wire) -> None:
-        self._telemetry.forget(wire)
+        self.telemetry.forget(wire)
         self._command_handler.forget(wire)
+
+    def status(self) -> dict[str, Any]:
+        """The reply to the ``status`` command; docs/protocol/operator-commands.md lists its fields."""
+        return {
+            **inspect.status(self.replica),
+            **({"note": NOT_FORMED} if self.waits_for_formation else {}),
+            **describe_journal(self.engine),
+            "counters": self.counters(reset=False),
+            "uptime_s": round(time.monotonic() - self._started_s, 3),
+            "exposed": self._exposed,
+            "clusters": len(self.topology.clusters),
+            "formed": not self.waits_for_formation,
+            "links": {str(to): msgspec.structs.asdict(fault) for to, fault in self.faults.links.items()},
+        }
+
+    def counters(self, reset: bool) -> dict[str, float]:
+        """Return the values of all counters. If ``reset`` is true, set the counters to zero afterwards."""
+        replica_counters = self.replica.ctx.counters
+        values: dict[str, float] = {**replica_counters, **self._node_counters}
+        values["uptime_s"] = round(time.monotonic() - self._started_s, 3)
+        if reset:
+            for name in replica_counters:
+                replica_counters[name] = 0
+            self._node_counters.clear()
+            self._latencies = Latencies()
+        return values
+
+    def latency(self) -> dict[str, Any]:
+        """The throughput and latency measured while this node was leading, since the last counter reset."""
+        elapsed_s = time.monotonic() - self._latencies.since
+        committed_count = self.replica.ctx.counters["transactions_committed"]
+        return {
+            "throughput_tps": round(committed_count / max(elapsed_s, 0.001), 1),
+            "latency_ms": self._latencies.figures(),
+            "since_s": round(elapsed_s, 3),
+        }
+
+    def skew_clock(self, offset_ms: float) -> None:
+        self._skew_us = int(offset_ms * 1_000)
+        self.replica.ctx.wall_offset_us = wall_offset_us() + self._skew_us
+
+    def fail(self) -> None:
+        """Act as if disconnected from peers and clients, and drop all unsent messages."""
+        if not self.faults.failed:
+            self.engine.step(Freeze())
+            self.faults.failed = self._server.silent = True
+            self.engine.clear_gate()
+            self._peers.discard()
+            self._server.discard()
+
+    def recover(self) -> None:
+        if self.faults.failed:
+            # Discard the heartbeats that were buffered meanwhile: they are ignored while ``failed`` is set.
+            self.process_idle()
+            self.faults.failed = False
+            self.engine.step(Thaw())
+            self._server.resume()
 
     # --- incarnations and tracing ----------------------------------------------------
 
-    def _switch_incarnation(self, incarnation: int, learner: bool) -> None:
+    def switch_incarnation(self, incarnation: int, learner: bool) -> None:
         """Discard the state, record the new ``incarnation`` on disk and announce it on every connection.
 
         This blocks the event loop for about 20 ms, but the node can do no other work during a switch anyway.
         """
         _log.info("leaving incarnation %d for %d", self.incarnation, incarnation)
-        self._engine.close()
+        self.engine.close()
         lives = self.replica.lives.known
         try:
-            self._engine = self._start_engine(self._folder.begin(incarnation, learner, lives))
+            self.engine = self._start_engine(self.folder.begin(incarnation, learner, lives))
         except StorageError as error:
             self.disk_failed(error)
             return
@@ -435,8 +503,8 @@ class Node(OperatorActions):
         for site in self._sites:
             site.set_incarnation(incarnation)
         if self.faults.failed:
-            self._engine.step(Freeze())  # the injected fault also applies to the new replica
-        self._engine.step(Wake())
+            self.engine.step(Freeze())  # the injected fault also applies to the new replica
+        self.engine.step(Wake())
 
     def _transaction_totals(self) -> Mapping[str, float]:
         counters = self.replica.ctx.counters
@@ -453,5 +521,5 @@ class Node(OperatorActions):
 
     def _update_send_tracing(self, node: NodeId, name: str, wire: Wire) -> None:
         """Trace the frames sent to ``node`` if an operator watches this node; otherwise stop tracing them."""
-        is_watched = self._telemetry.level >= 0
-        wire.on_sent = partial(self._telemetry.messages.sent, node, name) if is_watched else None
+        is_watched = self.telemetry.level >= 0
+        wire.on_sent = partial(self.telemetry.messages.sent, node, name) if is_watched else None

@@ -17,7 +17,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from consensus.core.paxos.context import in_sample
+from consensus.core.tracing import in_sample
 from consensus.protocol.types import KEPT_PREFIX, TxId, parse_tx_id
 
 SAMPLED_PER_S: Final = 20
@@ -111,7 +111,7 @@ class Sampler:
     Args:
         applied: returns the number of transaction outcomes applied so far.
         on_change: called with the new value of ``every`` when it changes
-            (see :func:`~consensus.core.paxos.context.in_sample`).
+            (see :func:`~consensus.core.tracing.in_sample`).
     """
 
     def __init__(self, applied: Callable[[], int], on_change: Callable[[int], None]) -> None:

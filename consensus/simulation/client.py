@@ -1,7 +1,7 @@
 """A simulated client, which submits transactions, resends them under the same TxId, and reads balances.
 
 It follows the rules of the client library, but has no event loop. The simulator
-(:class:`~consensus.simulation.hosts.Hosts`) calls ``tick`` periodically and ``receive`` for each reply. A
+(:class:`~consensus.simulation.world.World`) calls ``tick`` periodically and ``receive`` for each reply. A
 :class:`Checker` compares every reply with its model of the cluster that sent the reply.
 
 A transaction is sent to the cluster that, as far as the client knows, owns the paying account. It is *open*

@@ -12,9 +12,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
-from consensus.simulation.hosts import Hosts
+from consensus.core.step_io import Input
+from consensus.protocol.types import NodeId
+from consensus.simulation.client import SimClient
+from consensus.simulation.config import Config
+from consensus.simulation.invariants import Checker
+from consensus.simulation.network import Network
 from consensus.simulation.node import SimNode
 from consensus.simulation.schedule import Fault
 
@@ -24,6 +29,23 @@ SLOW_DISK_FACTOR: Final = 200
 """Slowdown of a slow disk if ``Fault.strength`` is 1."""
 
 
+class FaultyWorld(Protocol):
+    """What faults act on; see :class:`~consensus.simulation.world.World`."""
+
+    config: Config
+    now_us: int
+    network: Network
+    nodes: dict[NodeId, SimNode]
+    clients: dict[int, SimClient]
+    checkers: dict[int, Checker]
+
+    def push(self, at_us: int, act: Callable[[Any], None], argument: Any) -> None: ...
+    def step(self, node: SimNode, input: Input) -> None: ...
+    def boot(self, node: SimNode) -> None: ...
+    def start_write(self, node: SimNode) -> None: ...
+    def reset_connection(self, client: int, node: NodeId) -> None: ...
+
+
 class Injector:
     """Injects the faults of one run.
 
@@ -31,7 +53,7 @@ class Injector:
     were impossible, such as a crash of a node that is already down. ``ended`` is set by :meth:`end_all`.
     """
 
-    def __init__(self, world: Hosts) -> None:
+    def __init__(self, world: FaultyWorld) -> None:
         self.world = world
         self.done: Counter[str] = Counter()
         self.left_out: Counter[str] = Counter()

@@ -234,8 +234,8 @@ class ManualCluster:
         """
         for other in self.nodes.values():
             if other.replica is not None:
-                other.replica.election.leader_seen_us = -FAR_US  # long ago
-        self.replica(node).election.deadline_us = self.now_us
+                other.replica.paxos.timer.leader_seen_us = -FAR_US  # long ago
+        self.replica(node).paxos.timer.deadline_us = self.now_us
         self.replica(node).wake_at_us = self.now_us
 
     # --- time --------------------------------------------------------------------------

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
-from consensus.core.paxos.election import Phase
+from consensus.core.paxos.paxos import Phase
 from consensus.core.replica.recovery import rebuild
 from consensus.core.replica.replica import Replica
 from consensus.core.step_io import Input, Persisted, Receive, Recovered, Requests, Send, Wake
@@ -88,9 +88,9 @@ class NodeSnapshot:
         self.leads = replica.leads
         self.watermark = replica.acceptor.log.watermark
         self.accepted = {slot: entry.ballot for slot, entry in _entry_by_slot(replica).items()}
-        self.preparing = replica.election._ballot if replica.election.phase is Phase.PREPARE else None
+        self.preparing = replica.election.ballot if replica.election.phase is Phase.PREPARE else None
         """The ballot for which this node is collecting promises, if any."""
-        self.promises = frozenset(replica.election._promises) if self.preparing else frozenset()
+        self.promises = frozenset(replica.election.promises) if self.preparing else frozenset()
         """The nodes whose promises for that ballot have arrived."""
         leader = replica.leader
         self.ballot = leader.ballot if leader is not None else None
@@ -250,7 +250,7 @@ def _campaign(run: ReplicaDriver) -> None:
     election = run.replica.election
     run.wake_until(lambda: election.phase is Phase.PREVOTE)
     peer = run.replica.ctx.others[0]
-    granted_reply = PreVoteReply(election._ballot, True, run.replica.acceptor.promised)
+    granted_reply = PreVoteReply(election.ballot, True, run.replica.acceptor.promised)
     run.feed(run.now_us, Receive(peer, [granted_reply]))
 
 
@@ -284,9 +284,9 @@ def _memory_key(replica: Replica) -> tuple[Any, ...]:
     if election.phase is not Phase.IDLE:
         promises = tuple(
             (sender, tuple(encode(part) for part in parts))
-            for sender, parts in sorted(election._promises.items())
+            for sender, parts in sorted(election.promises.items())
         )
-        election_key = (election.phase, election._ballot, election.target, election.source, promises)
+        election_key = (election.phase, election.ballot, election.target, election.source, promises)
     leader_key = None
     if leader is not None:
         # Once a slot is chosen, it no longer matters which nodes accepted it.

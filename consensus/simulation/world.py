@@ -1,25 +1,49 @@
-"""A simulated run: processes the event queue, injects faults, starts audits and migrations.
+"""A simulated bank: nodes with disks and clocks, clients and the network, all driven by one event queue.
 
-A run is fully determined by its :class:`Config`. Each cluster has its own clients and invariant checker. The
-invariants that span clusters are checked by ``World.whole``, a ``WholeBank``.
+A run is fully determined by its :class:`Config`. An event is a callback with one argument, due at a virtual
+time. A node's events carry its count of starts (``SimNode.life``), so that a new process ignores old ones.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from heapq import heappop
-from typing import Final
+from collections.abc import Callable, Iterable
+from hashlib import blake2b
+from heapq import heappop, heappush
+from itertools import count
+from struct import Struct
+from typing import Any, Final
 
 from consensus.core.step_io import (
     Cut,
+    Disconnected,
+    Input,
+    InputGroup,
     Move,
+    Persisted,
+    Receive,
+    ReplyTo,
+    Requests,
+    Wake,
 )
+from consensus.protocol.codec import encode
+from consensus.protocol.messages.base import Message
+from consensus.protocol.messages.paxos import PreVote
+from consensus.protocol.topology import Cluster
+from consensus.protocol.types import SESSIONS_MAX, NodeId
+from consensus.simulation.client import SimClient
+from consensus.simulation.clock import Clock
 from consensus.simulation.config import Config
+from consensus.simulation.crash_points import Moment
+from consensus.simulation.disk import Disk
 from consensus.simulation.faults import Injector
-from consensus.simulation.hosts import Hosts
-from consensus.simulation.node import FAR_US
+from consensus.simulation.invariants import Checker
+from consensus.simulation.network import Network, decoded
+from consensus.simulation.node import FAR_US, Idle, SimNode
 from consensus.simulation.schedule import Fault
 from consensus.simulation.seeded_random import SeededRandom
+from consensus.simulation.small_limits import SESSION_LIMIT_NAMES
+from consensus.simulation.tracing import Tracer
+from consensus.simulation.whole_bank import WholeBank
 
 POLL_INTERVAL_US: Final = 20_000
 """Interval, in virtual time, at which :meth:`World.run_until` polls its condition."""
@@ -27,13 +51,47 @@ STEPS_MAX: Final = 1 << 60
 """A step limit that no run reaches."""
 PLAN: Final = b"moves of the run"
 """The id of the redistribution plan that all migrations of a run belong to."""
+_STEP_HASH_FORMAT: Final = Struct("<qii")
+"""What each step adds to the run's hash: the time, the node, and the number of records to persist."""
+_HASH_BUFFER_BYTES: Final = 1 << 16
+_ALL_SENDERS: Final = 0
+_WAKE: Final = Wake()
 
 
-class World(Hosts):
-    """A whole simulated bank: :class:`Hosts` plus scheduled faults, audits and migrations."""
+class World:
+    """Runs the steps of nodes, and schedules the resulting messages, disk writes and timers.
+
+    ``steps`` counts ``Replica.step`` calls. ``now_us`` is the virtual time. ``checkers`` check the invariants
+    of each cluster, and ``whole`` checks those of the whole bank.
+    """
 
     def __init__(self, config: Config) -> None:
-        super().__init__(config)
+        self.config = config
+        self.now_us = 0
+        self.steps = 0
+        self.hook: Callable[[Moment], None] | None = None
+        """Called before and after every message and write; it may crash nodes."""
+        self.tracer: Tracer | None = None
+        """Records every step, without affecting the run."""
+        self.network = Network(config.seed, config.profile)
+        self.whole = WholeBank(config.topology)
+        self.checkers: dict[int, Checker] = {}
+        self.nodes: dict[NodeId, SimNode] = {}
+        self.clients: dict[int, SimClient] = {}
+        self._queue: list[tuple[int, int, Callable[[Any], None], Any]] = []
+        """A heap of events: (time, sequence number, callback, argument)."""
+        self._event_numbers = count()
+        self._disk_rngs: dict[NodeId, SeededRandom] = {}
+        self._timer_rngs: dict[NodeId, SeededRandom] = {}
+        self._turn_rngs: dict[NodeId, SeededRandom] = {}
+        self._connections: dict[tuple[int, NodeId], int] = {}
+        self._client_by_connection: dict[int, int] = {}
+        self._connection_ids = count(1)
+        self._hash = blake2b(digest_size=16)
+        """A fingerprint of the run. Its input is buffered in ``_pending_hash``."""
+        self._pending_hash = bytearray()
+        for cluster in config.topology.clusters:
+            self._build_cluster(cluster)
         self.injector = Injector(self)
         self.events = 0
         """Number of queue events processed so far, including the current one."""
@@ -45,7 +103,56 @@ class World(Hosts):
         if config.move_every_us:
             self.push(config.move_every_us, self._move, 1)
 
+    def _build_cluster(self, cluster: Cluster) -> None:
+        config = self.config
+        # ``config.tight`` may lower the limit on sessions. The checker's model must use the same limit.
+        sessions_max = config.tight.get(SESSION_LIMIT_NAMES[0], SESSIONS_MAX)
+        checker = Checker(config.topology, cluster, self.whole, config.hash_every, sessions_max)
+        self.checkers[cluster.id] = checker
+        for member in cluster.members:
+            rng = SeededRandom(config.seed, "clock", member)
+            clock = Clock(
+                offset_us=rng.below(1 << 40), drift_ppm=rng.between(-config.drift_ppm, config.drift_ppm)
+            )
+            disk = Disk(config.seed, member, config.segment_bytes)
+            node = SimNode(config.seed, member, config.topology, disk, clock, checker)
+            self.nodes[member] = node
+            self._disk_rngs[member] = SeededRandom(config.seed, "sync", member)
+            self._timer_rngs[member] = SeededRandom(config.seed, "timer", member)
+            self._turn_rngs[member] = SeededRandom(config.seed, "turn", member)
+            node.format()
+            node.boot(bootstrap=True)
+            self.push(0, self._wake, (node, node.life, 0))
+        other_clusters = tuple(other for other in config.topology.clusters if other is not cluster)
+        for _ in range(config.clients):
+            if config.habits.alone and self.clients:
+                break
+            number = len(self.clients) + 1
+            self.add(SimClient(config.seed, number, cluster, config.habits, self.checkers, other_clusters))
+
+    def add(self, client: SimClient) -> None:
+        """Start a client, whose number must be unused."""
+        assert client.number not in self.clients
+        self.clients[client.number] = client
+        self.push(self.now_us, self._tick, client)
+
+    @property
+    def committed(self) -> int:
+        """Number of committed transactions, according to the replies that clients received."""
+        return sum(client.committed for client in self.clients.values())
+
+    @property
+    def trace_hash(self) -> str:
+        """Hash of all inputs and outputs of the replicas so far."""
+        self._hash.update(self._pending_hash)
+        self._pending_hash.clear()
+        return self._hash.hexdigest()
+
     # --- running ---------------------------------------------------------------------
+
+    def push(self, at_us: int, act: Callable[[Any], None], argument: Any) -> None:
+        """Schedule ``act(argument)`` at ``at_us``. Simultaneous events run in the order scheduled."""
+        heappush(self._queue, (at_us, next(self._event_numbers), act, argument))
 
     def run(self, steps: int, end_us: int = FAR_US) -> None:
         """Process events until the replicas have made ``steps`` steps in total, or time passes ``end_us``.
@@ -81,6 +188,323 @@ class World(Hosts):
         self.run(STEPS_MAX, end_us)
         self.now_us = end_us
 
+    # --- nodes -----------------------------------------------------------------------
+
+    def step(self, node: SimNode, input: Input) -> None:
+        """Run one step of a node, and schedule the effects of its outputs."""
+        now_us = self.now_us
+        replica = node.replica
+        assert replica is not None
+        outputs, sends = node.step(now_us, input)
+        self.steps += 1
+        tracer = self.tracer
+        if tracer is not None:
+            tracer.stepped(self, node, outputs.events)
+        hash_input = self._pending_hash
+        hash_input += _STEP_HASH_FORMAT.pack(now_us, node.id, len(outputs.persist))
+        has_hook = self.hook is not None
+        if has_hook and outputs.persist:
+            records = [append.record for append in outputs.persist]
+            if self._crashed_by_hook("persist", "before", node, records):
+                return
+        push = self.push
+        draw_delays = self.network.delays
+        sends_bytes = self.config.wire
+        defers_idle = self.config.lazy
+        for send in sends:
+            data = encode(send.message)
+            hash_input += data
+            message = data if sends_bytes else send.message
+            deliver = self._store_idle if defers_idle and send.is_idle else self._deliver
+            for target in send.to:
+                if has_hook and self._crashed_by_hook("send", "before", node, send.message, target):
+                    return
+                delays_us = draw_delays(node.id, target)  # one per copy; none if the message is lost
+                trace_number = 0
+                if tracer is not None:
+                    trace_number = tracer.sent(self, node.id, target, data, send.message, lost=not delays_us)
+                for delay_us in delays_us:
+                    push(now_us + delay_us, deliver, (node.id, target, message, trace_number))
+                    trace_number = 0  # a duplicate is not traced
+                if has_hook and self._crashed_by_hook("send", "after", node, send.message, target):
+                    return
+        for reply in outputs.replies:
+            hash_input += encode(reply.message)
+            if not replica.frozen:  # a frozen node simulates a disconnection
+                if tracer is not None:
+                    tracer.replied(self, node.id, reply.message)
+                self._send_reply(node, reply)
+        if outputs.checkpoint is not None:
+            hash_input += outputs.checkpoint.state_hash
+            push(now_us + self._draw_sync_us(node), self._checkpoint, (node, node.life))
+        if outputs.persist or type(input) is Persisted:
+            self.start_write(node)
+        if replica.wake_at_us < node.wake_due_us:  # otherwise an earlier timer is pending
+            self._schedule_wake(node, replica.wake_at_us)
+        if len(hash_input) > _HASH_BUFFER_BYTES:
+            self._hash.update(hash_input)
+            hash_input.clear()
+
+    def _add_input(self, node: SimNode, input: Input, idle_inputs: Iterable[Input] = ()) -> None:
+        """Add inputs to the node's current turn. If ``turn_us`` is 0, step the node immediately."""
+        if not self.config.turn_us:
+            node.inbox += idle_inputs
+            self.step(node, input)
+            return
+        starts_turn = not node.inbox
+        node.inbox += (*idle_inputs, input)
+        if starts_turn:
+            turn_duration_us = self._turn_rngs[node.id].below(self.config.turn_us)
+            self.push(self.now_us + turn_duration_us, self._end_turn, (node, node.life))
+
+    def _end_turn(self, argument: tuple[SimNode, int]) -> None:
+        node, life = argument
+        if node.life != life or node.replica is None or self._defer_if_paused(node, self._end_turn, argument):
+            return
+        if node.inbox:
+            inputs, node.inbox = node.inbox, []
+            self.step(node, InputGroup(inputs))
+
+    def _crashed_by_hook(self, act: str, phase: str, node: SimNode, subject: Any, other: NodeId = 0) -> bool:
+        """Call the hook, which must be set. Returns whether it crashed the node."""
+        assert self.hook is not None
+        life = node.life
+        self.hook(Moment(act, phase, node.id, subject, other))
+        return node.replica is None or node.life != life
+
+    def start_write(self, node: SimNode) -> None:
+        """Start to write appended records, unless a write is in flight or the disk is stuck."""
+        if not node.disk_stuck and node.disk.start_write():
+            self.push(self.now_us + self._draw_sync_us(node), self._synced, (node, node.life))
+
+    def _draw_sync_us(self, node: SimNode) -> int:
+        rng = self._disk_rngs[node.id]
+        duration_us = self.config.sync_us + rng.below(self.config.sync_us)
+        if rng.chance(0.02):  # an occasional slow sync
+            duration_us += rng.below(20_000)
+        return duration_us * node.disk_slowdown
+
+    def _schedule_wake(self, node: SimNode, wake_at_us: int) -> None:
+        """Schedule a timer for when the node's clock shows ``wake_at_us``.
+
+        Like a real timer, it fires slightly late. Call this only if no earlier timer is scheduled.
+        """
+        clock = node.clock
+        now_us = self.now_us
+        fires_at_us = max(now_us, clock.world(wake_at_us)) if wake_at_us > clock.local(now_us) else now_us
+        if fires_at_us < node.wake_us:
+            # ``wake_us`` is in the simulator's time, and ``wake_due_us`` is on the node's clock.
+            node.wake_us, node.wake_due_us = fires_at_us, wake_at_us
+            rng = self._timer_rngs[node.id]
+            lateness_us = rng.below(60_000) if rng.chance(0.002) else rng.below(40)
+            self.push(fires_at_us + lateness_us, self._wake, (node, node.life, fires_at_us))
+
+    def _defer_if_paused(self, node: SimNode, callback: Callable[[Any], None], argument: Any) -> bool:
+        """If the node's process is paused, reschedule the event for the end of the pause and return True."""
+        paused_until_us = node.clock.paused_until_us
+        if paused_until_us > self.now_us:
+            self.push(paused_until_us, callback, argument)
+            return True
+        return False
+
+    def _wake(self, argument: tuple[SimNode, int, int]) -> None:
+        node, life, fires_at_us = argument
+        if node.life != life or node.replica is None or self._defer_if_paused(node, self._wake, argument):
+            return
+        if node.wake_us == fires_at_us:  # this was the earliest timer, so record that none is scheduled
+            node.wake_us = node.wake_due_us = FAR_US
+        due_us = node.replica.wake_at_us
+        if node.clock.local(self.now_us) >= due_us:
+            node.inbox += self._take_idle_inputs(node)
+            self.step(node, _WAKE)
+        elif due_us < node.wake_due_us:
+            self._schedule_wake(node, due_us)
+
+    def _deliver(self, argument: tuple[NodeId, NodeId, Any, int]) -> None:
+        """Deliver a message. ``argument`` is (source, target, message, its number in the trace or 0)."""
+        source, target, message, trace_number = argument
+        node = self.nodes[target]
+        if node.replica is None:
+            self._trace_undelivered(argument, "down")
+            return
+        if self._defer_if_paused(node, self._deliver, argument):
+            return
+        messages = decoded(message)
+        if node.replica.frozen:
+            self._trace_undelivered(argument, "failed")
+            return
+        has_hook = self.hook is not None
+        if has_hook and self._crashed_by_hook("receive", "before", node, messages[0], source):
+            return
+        if self.tracer is not None and trace_number:
+            self.tracer.received(self, source, target, messages[0], trace_number)
+        # Before a PreVote, process the idle messages of all senders: they may show that the leader is alive.
+        only_from = _ALL_SENDERS if type(messages[0]) is PreVote else source
+        self._add_input(node, Receive(source, messages), self._take_idle_inputs(node, only_from))
+        if has_hook and node.replica is not None:
+            self._crashed_by_hook("receive", "after", node, messages[0], source)
+
+    def _store_idle(self, argument: tuple[NodeId, NodeId, Any, int]) -> None:
+        """Store an arriving idle message until the receiver has other work, as a real node does."""
+        _, target, _, _ = argument
+        node = self.nodes[target]
+        if node.replica is None or node.replica.frozen:
+            self._deliver(argument)
+        elif not self._defer_if_paused(node, self._store_idle, argument):
+            node.idle.append(Idle(*argument, node.clock.local(self.now_us)))
+
+    def _take_idle_inputs(self, node: SimNode, only_from: NodeId = _ALL_SENDERS) -> list[Input]:
+        """Dequeue the idle messages from the sender ``only_from``, as inputs for the node's next step."""
+        inputs: list[Input] = []
+        if not node.idle:
+            return inputs
+        idle_messages, node.idle = node.idle, []
+        for idle in idle_messages:
+            if only_from != _ALL_SENDERS and idle.source != only_from:
+                node.idle.append(idle)
+                continue
+            messages = decoded(idle.message)
+            if self.tracer is not None and idle.number:
+                self.tracer.received(self, idle.source, node.id, messages[0], idle.number)
+            inputs.append(Receive(idle.source, messages, idle.arrived_us))
+        return inputs
+
+    def _trace_undelivered(self, argument: tuple[NodeId, NodeId, Any, int], reason: str) -> None:
+        """Trace a message that arrives at a node that has crashed or is simulating a disconnection."""
+        source, target, message, trace_number = argument
+        if self.tracer is not None and trace_number:
+            data = message if type(message) is bytes else encode(message)
+            self.tracer.lost(self, source, target, data, decoded(data)[0], trace_number, reason)
+
+    def _synced(self, argument: tuple[SimNode, int]) -> None:
+        """Complete the node's disk write. If the disk is stuck, try again later."""
+        node, life = argument
+        if node.life != life or node.replica is None or self._defer_if_paused(node, self._synced, argument):
+            return
+        if node.disk_stuck:
+            self.push(self.now_us + 10_000, self._synced, argument)
+            return
+        records = node.disk.writing.records if node.disk.writing is not None else []
+        has_hook = self.hook is not None
+        if has_hook and self._crashed_by_hook("persist", "during", node, records):
+            return
+        persisted_input = node.finish_sync()
+        if not (has_hook and self._crashed_by_hook("persist", "after", node, records)):
+            self.step(node, persisted_input)
+
+    def _checkpoint(self, argument: tuple[SimNode, int]) -> None:
+        """Write the next piece of the node's checkpoint."""
+        node, life = argument
+        if (
+            node.life != life
+            or node.replica is None
+            or self._defer_if_paused(node, self._checkpoint, argument)
+        ):
+            return
+        completion = node.write_checkpoint(self.config.checkpoint_rows)
+        if completion is None:
+            self.push(self.now_us + self._draw_sync_us(node), self._checkpoint, argument)
+        else:
+            self.push(self.now_us + self._draw_sync_us(node), self._checkpoint_done, (node, life, completion))
+
+    def _checkpoint_done(self, argument: tuple[SimNode, int, Input]) -> None:
+        node, life, completion = argument
+        if (
+            node.life != life
+            or node.replica is None
+            or self._defer_if_paused(node, self._checkpoint_done, argument)
+        ):
+            return
+        self.step(node, completion)
+
+    def boot(self, node: SimNode) -> None:
+        """Restart a node's process, unless it is already running."""
+        if node.replica is None:
+            node.clock.paused_until_us = 0
+            node.boot()
+            self.push(self.now_us, self._wake, (node, node.life, self.now_us))
+
+    # --- clients ---------------------------------------------------------------------
+
+    def connection(self, client: int, node: NodeId) -> int:
+        """The id of the client's connection to the node. After a reset, a new connection is made."""
+        connection = self._connections.get((client, node))
+        if connection is None:
+            connection = self._connections[client, node] = next(self._connection_ids)
+            self._client_by_connection[connection] = client
+        return connection
+
+    def client_of(self, connection: int) -> int:
+        """The number of the client that owns the connection; 0 if the connection was reset."""
+        return self._client_by_connection.get(connection, 0)
+
+    def reset_connection(self, client: int, node: NodeId) -> None:
+        """Break a connection and notify the node. Requests in transit are lost; the client reconnects."""
+        connection = self._connections.pop((client, node), None)
+        if connection is None:
+            return
+        del self._client_by_connection[connection]
+        target = self.nodes[node]
+        self.push(self.now_us, self._disconnect, (target, target.life, connection))
+
+    def _disconnect(self, argument: tuple[SimNode, int, int]) -> None:
+        node, life, connection = argument
+        if (
+            node.life != life
+            or node.replica is None
+            or self._defer_if_paused(node, self._disconnect, argument)
+        ):
+            return
+        self.step(node, Disconnected(connection))
+
+    def _tick(self, client: SimClient) -> None:
+        """Let the client send its requests. Schedule its next tick, unless it has finished for good."""
+        frames, wait_us = client.tick(self.now_us)
+        if frames:
+            self._send_frames(client, frames)
+        has_finished = client.draining and client.idle
+        if not has_finished:
+            self.push(self.now_us + wait_us, self._tick, client)
+
+    def _tick_once(self, client: SimClient) -> None:
+        """Run an extra tick after a reply, without scheduling the next tick."""
+        frames, _ = client.tick(self.now_us)
+        self._send_frames(client, frames)
+
+    def _send_frames(self, client: SimClient, frames: list[tuple[NodeId, list[Message]]]) -> None:
+        for target, messages in frames:
+            connection = self.connection(client.number, target)
+            # On the network, a client's address is its negated number.
+            for delay_us in self.network.delays(-client.number, target):
+                self.push(self.now_us + delay_us, self._request, (target, connection, messages))
+
+    def _request(self, argument: tuple[NodeId, int, list[Message]]) -> None:
+        """Deliver a client's requests to a node."""
+        target, connection, messages = argument
+        node = self.nodes[target]
+        if node.replica is None or connection not in self._client_by_connection:
+            return
+        if not self._defer_if_paused(node, self._request, argument) and not node.replica.frozen:
+            idle_inputs = () if node.replica.leads else self._take_idle_inputs(node)
+            self._add_input(node, Requests(connection, messages), idle_inputs)
+
+    def _send_reply(self, node: SimNode, reply: ReplyTo) -> None:
+        client_number = self._client_by_connection.get(reply.connection)
+        if client_number is None:
+            return
+        for delay_us in self.network.delays(node.id, -client_number):
+            self.push(self.now_us + delay_us, self._reply, (client_number, node.id, reply.message))
+
+    def _reply(self, argument: tuple[int, NodeId, Message]) -> None:
+        """Deliver a node's reply to a client."""
+        client_number, node, message = argument
+        client = self.clients[client_number]
+        needs_tick = client.receive(self.now_us, node, message)
+        if needs_tick:
+            self.push(self.now_us, self._tick_once, client)
+
+    # --- faults, audits and migrations -------------------------------------------------
+
     def _queue_next_fault(self) -> None:
         """Queue the next fault of the schedule. Queuing one fault at a time keeps the queue short."""
         fault = next(self._faults, None)
@@ -92,11 +516,7 @@ class World(Hosts):
         self.injector.inject(fault)
 
     def _audit(self, number: int) -> None:
-        """Start audit ``number`` at one cluster, unless the faults have ended.
-
-        An audit takes a *cut*, a consistent snapshot of all money. The other clusters join the audit when
-        they receive the first cluster's messages.
-        """
+        """Start audit ``number`` at one cluster. The others join when they receive its messages."""
         if self.injector.ended:
             return
         clusters = self.config.topology.clusters
@@ -133,15 +553,3 @@ class World(Hosts):
                 )
                 break
         self.push(self.now_us + self.config.move_every_us, self._move, part + 1)
-
-    @property
-    def committed(self) -> int:
-        """Number of committed transactions, according to the replies that clients received."""
-        return sum(client.committed for client in self.clients.values())
-
-    @property
-    def trace_hash(self) -> str:
-        """Hash of all inputs and outputs of the replicas so far."""
-        self._hash.update(self._pending_hash)
-        self._pending_hash.clear()
-        return self._hash.hexdigest()

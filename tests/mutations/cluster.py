@@ -14,17 +14,12 @@ import pytest
 from consensus.core.bank.sessions import Session
 from consensus.core.bank.state import BankState, StateCapture
 from consensus.core.paxos.acceptor import Acceptor
-from consensus.core.paxos.catchup import Catchup
-from consensus.core.paxos.election import Elected, Election
-from consensus.core.paxos.freshness import Freshness
-from consensus.core.paxos.indexquery import IndexQueries
-from consensus.core.paxos.leader import Leader
-from consensus.core.paxos.learner import Learner
-from consensus.core.paxos.lives import Lives
-from consensus.core.paxos.readindex import ReadIndex
-from consensus.core.replica import parts as replica_parts
+from consensus.core.paxos.learner import Learner, Lives
+from consensus.core.paxos.paxos import Catchup, Paxos
+from consensus.core.paxos.reads import Freshness, IndexQueries, ReadIndex
+from consensus.core.paxos.timers import Heartbeats
 from consensus.core.replica import recovery, replica
-from consensus.core.replica.apply import Applier
+from consensus.core.replica.checkpoints import Checkpoints
 from consensus.core.replica.reads import Reads, evaluate
 from consensus.protocol.codec import CHUNK_BYTES
 from consensus.protocol.messages.client import Level
@@ -56,18 +51,17 @@ ENDLESS_LEASE_US = 1 << 61
 
 def own_vote_only_in_memory(patch: Patch) -> None:
     """Defect 1: the leader counts its own acceptance before that acceptance is on disk."""
-    original_propose = Leader.propose
-    on_persisted = Leader.on_persisted
+    original_propose = Paxos.propose
 
-    def propose(self: Leader, value: bytes, work: Any = None, traced: bool = False) -> int:
-        slot = original_propose(self, value, work, traced)
+    def propose(self: Paxos, *args: Any) -> int:
+        slot = original_propose(self, *args)
         # Pretend for a moment that everything written so far is on disk.
         real_synced, self.ctx.synced = self.ctx.synced, self.ctx.position
-        on_persisted(self)
+        self.on_persisted()
         self.ctx.synced = real_synced
         return slot
 
-    patch.setattr(Leader, "propose", propose)
+    patch.setattr(Paxos, "propose", propose)
 
 
 def promise_forgotten_at_restart(patch: Patch) -> None:
@@ -83,23 +77,20 @@ def promise_forgotten_at_restart(patch: Patch) -> None:
         ]
         return rebuilt._replace(promised=max(accepted_ballots, default=BALLOT_NONE))
 
-    patch.setattr(replica_parts, "rebuild", rebuild)
+    patch.setattr(replica, "rebuild", rebuild)
 
 
 def merged_values_are_chosen(patch: Patch) -> None:
     """Defect 5: a new leader treats the accepted values that its election collected as chosen."""
-    original_on_elected = replica.Replica.on_elected
+    original_become_leader = Paxos._become_leader
 
-    def on_elected(self: replica.Replica, result: Elected | None) -> None:
-        original_on_elected(self, result)
-        if result is not None and self.leader is not None:
-            for slot in result.values:
-                entry = self.acceptor.log.get(slot)
-                if entry is not None:
-                    entry.chosen = True
-            self.acceptor.log.advance()
+    def become_leader(self: Paxos, values: dict[int, SlotValue], quorum: list[int]) -> None:
+        original_become_leader(self, values, quorum)
+        for slot in values:
+            self.log.get(slot).chosen = True
+        self.log.advance()
 
-    patch.setattr(replica.Replica, "on_elected", on_elected)
+    patch.setattr(Paxos, "_become_leader", become_leader)
 
 
 def gap_repair_tells_accepted_values(patch: Patch) -> None:
@@ -193,7 +184,7 @@ def decisions_are_not_waited_for(patch: Patch) -> None:
 def leases_do_not_end(patch: Patch) -> None:
     """Defect 12: a leader's lease never expires."""
     patch.setattr(
-        Leader, "lease_until_us", property(lambda self: ENDLESS_LEASE_US if self.confirmed_us else 0)
+        Heartbeats, "lease_until_us", property(lambda self: ENDLESS_LEASE_US if self.confirmed_us else 0)
     )
 
 
@@ -209,13 +200,13 @@ def checkpoint_of_a_moving_state(patch: Patch) -> None:
 
 def gaps_above_the_own_watermark(patch: Patch) -> None:
     """Defect 34: a candidate that is behind becomes leader without first fetching the chosen slots."""
-    original_on_progress = Election.on_progress
+    original_recover = Paxos._recover
 
-    def on_progress(self: Election) -> Elected | None:
-        self.target = 0  # the slot up to which the candidate must catch up
-        return original_on_progress(self)
+    def recover(self: Paxos) -> None:
+        self.election.target = 0  # the slot up to which the candidate must catch up
+        original_recover(self)
 
-    patch.setattr(Election, "on_progress", on_progress)
+    patch.setattr(Paxos, "_recover", recover)
 
 
 def lost_disk_votes_on(patch: Patch) -> None:
@@ -225,6 +216,7 @@ def lost_disk_votes_on(patch: Patch) -> None:
     def start(self: Learner) -> None:
         original_start(self)
         self.acceptor.learner = False
+        self.timer.deadline_us = FAR_FUTURE_US  # until it hears from a leader
 
     patch.setattr(Learner, "start", start)
 
@@ -251,7 +243,7 @@ def damaged_checkpoint_is_no_hurry(patch: Patch) -> None:
 
 def old_lives_count(patch: Patch) -> None:
     """Defect 46: a member records that a node was replaced, but still accepts the old node's messages."""
-    # A "life" is one incarnation of a node. The original method still runs, to record the new life.
+    # The original method still runs, to record the new life.
     original_admits = Lives.admits
     patch.setattr(Lives, "admits", lambda self, sender, life: original_admits(self, sender, life) or True)
 
@@ -266,48 +258,49 @@ def lives_only_in_memory(patch: Patch) -> None:
 
 def truncation_of_unchosen_slots(patch: Patch) -> None:
     """Defect 40: the log is truncated as if the checkpoint covered all of its slots."""
-    original_checkpoint_done = Applier.checkpoint_done
+    original_on_done = Checkpoints.on_done
 
-    def checkpoint_done(self: Applier, slot: int) -> None:
-        original_checkpoint_done(self, slot)
-        if self._replica.ctx.out.truncate_to:
-            self._replica.ctx.out.truncate_to = self._replica.acceptor.log.last
+    def on_done(self: Checkpoints, slot: int) -> None:
+        original_on_done(self, slot)
+        if self._ctx.out.truncate_to:
+            self._ctx.out.truncate_to = self._acceptor.log.last
 
-    patch.setattr(Applier, "checkpoint_done", checkpoint_done)
+    patch.setattr(Checkpoints, "on_done", on_done)
 
 
 def lost_accepts_stay_lost(patch: Patch) -> None:
     """Defect 8: the leader never resends an Accept."""
-    patch.setattr(Leader, "_resend", lambda self: None)
+    patch.setattr(Paxos, "_resend", lambda self, leader: None)
 
 
 def leader_stays_without_a_majority(patch: Patch) -> None:
     """Defects 4 and 12: a leader does not step down when it stops hearing from a majority."""
-    patch.setattr(Leader, "_majority_seen_within", lambda self, span_us: True)
+    patch.setattr(Heartbeats, "majority_seen_within", lambda self, span_us: True)
 
 
 def stuck_disk_goes_unnoticed(patch: Patch) -> None:
     """Defect 31: a leader whose disk has stalled keeps sending heartbeats."""
-    original_propose = Leader.propose
+    original_propose = Paxos.propose
 
-    def propose(self: Leader, value: bytes, work: Any = None, traced: bool = False) -> int:
-        slot = original_propose(self, value, work, traced)
+    def propose(self: Paxos, *args: Any) -> int:
+        slot = original_propose(self, *args)
         # Date the proposal in the future, so that its disk write never looks overdue.
-        position, unsynced_slot, _ = self._unsynced.pop()
-        self._unsynced.append((position, unsynced_slot, FAR_FUTURE_US))
+        position, unsynced_slot, _ = self.leader.unsynced.pop()
+        self.leader.unsynced.append((position, unsynced_slot, FAR_FUTURE_US))
         return slot
 
-    patch.setattr(Leader, "propose", propose)
+    patch.setattr(Paxos, "propose", propose)
 
 
 def no_prevote(patch: Patch) -> None:
     """Defect 32: a node that hears from no leader sends Prepare without a pre-vote, raising all promises."""
-    original_on_timer = Election.on_timer
+    original_campaign = Paxos.campaign
 
-    def on_timer(self: Election) -> Elected | None:
-        return original_on_timer(self) or self._prepare()
+    def campaign(self: Paxos) -> None:
+        original_campaign(self)
+        self._prepare()
 
-    patch.setattr(Election, "on_timer", on_timer)
+    patch.setattr(Paxos, "campaign", campaign)
 
 
 FOUND_BY_SEEDS: dict[Mutation, int] = {

@@ -16,11 +16,10 @@ from consensus.core.bank.state import BankState
 from consensus.core.bank.twophase import TwoPhase
 from consensus.core.bank.twophase_results import PartDecided, PartPrepared
 from consensus.core.bank.twophase_state import TwoPhaseState
+from consensus.core.context import Groups
+from consensus.core.proposal_queue import ProposalQueue
 from consensus.core.twophase.coordinator import Coordinator, OpenTx
-from consensus.core.twophase.doubts import Doubts
-from consensus.core.twophase.groups import Groups
 from consensus.core.twophase.participant import Participant
-from consensus.core.twophase.queue import ProposalQueue
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.entries import Audit, PartDecide, PartPrepare
 from consensus.protocol.messages.txn import DecisionRow, TxDecision, TxResolve, TxRow
@@ -97,9 +96,9 @@ def late_prepares_run_again(patch: Patch) -> None:
 
 def ended_means_committed_again(patch: Patch) -> None:
     """Defect 35: a participant that asks about a completed commit is told to commit again."""
-    original_on_resolve = Doubts.on_resolve
+    original_on_resolve = Coordinator.on_resolve
 
-    def answer_from_outcomes(self: Doubts, message: TxResolve) -> None:
+    def answer_from_outcomes(self: Coordinator, message: TxResolve) -> None:
         state: BankState = self._state()
         unanswered_rows: list[TxRow] = []
         for row in message.rows:
@@ -112,7 +111,7 @@ def ended_means_committed_again(patch: Patch) -> None:
             self._groups.send(message.participant, TxDecision(self._ctx.cluster.id, 0, [commit_row]))
         original_on_resolve(self, TxResolve(message.participant, unanswered_rows))
 
-    patch.setattr(Doubts, "on_resolve", answer_from_outcomes)
+    patch.setattr(Coordinator, "on_resolve", answer_from_outcomes)
 
 
 def acknowledged_before_it_is_chosen(patch: Patch) -> None:

@@ -45,7 +45,7 @@ async def test_lease_expires_while_the_machine_is_suspended(
         node.reply([ReplyTo(connection, ReadReplies([], 0), lease_until_us)], clock.read_us())
         node._clients[connection].flush()
         assert node._clients[connection].sent == sent_before, "no reply is sent after the lease has expired"
-        node._engine.step(Wake())
+        node.engine.step(Wake())
         assert node.replica.ctx.now_us >= before_us + HOUR_US
 
 

@@ -32,7 +32,7 @@ async def follower_with_buffered_heartbeat(
     node = next(running.node for node_id, running in bank.nodes.items() if node_id != leader)
     await until(lambda: leader in node._server.peers and node._server.peers[leader][1]._idle_messages)
     inputs: list[Any] = []
-    monkeypatch.setattr(node._engine, "enqueue", inputs.append)
+    monkeypatch.setattr(node.engine, "enqueue", inputs.append)
     return node, inputs
 
 

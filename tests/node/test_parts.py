@@ -11,7 +11,7 @@ import sys
 
 import pytest
 
-from consensus.core.paxos.context import in_sample
+from consensus.core.tracing import in_sample
 from consensus.node import sampling
 from consensus.node.faults import DELAYED_BYTES_MAX, Faults, LinkFault
 from consensus.node.gate import Gate

@@ -64,7 +64,7 @@ async def test_each_consistency_level_is_served_by_the_expected_role(
     result = await client.transfer(1, 2, 5)
     version = result.accounts[2]["version"]
     follower_freshness = [
-        running.node.replica.reads.freshness
+        running.node.replica.paxos.freshness
         for node_id, running in cluster.nodes.items()
         if node_id != leader
     ]

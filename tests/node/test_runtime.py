@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 
 from consensus.client.bank import BankClient
-from consensus.core.paxos.leader import Leader
-from consensus.core.replica.leadership import FAR_US
+from consensus.core.context import FAR_US
+from consensus.core.paxos.timers import Heartbeats
 from consensus.net.dial import dial
 from consensus.net.wire import Wire
 from consensus.protocol import codec
@@ -377,15 +377,15 @@ async def test_transfer_does_not_commit_until_a_majority_has_synced_it(
 async def test_idle_heartbeats_alone_prevent_elections(bank: Bank, monkeypatch: pytest.MonkeyPatch) -> None:
     """Followers process idle heartbeats only when their election timers fire."""
     # This patch and ``_ask_us`` below keep the leader from asking for acknowledgements.
-    monkeypatch.setattr(Leader, "_majority_seen_within", lambda *_: True)
+    monkeypatch.setattr(Heartbeats, "majority_seen_within", lambda *_: True)
     leader_id = await bank.leader()
     leader = bank.nodes[leader_id].node.replica.leader
     assert leader is not None
-    leader._ask_us = FAR_US
+    leader.heartbeats._ask_us = FAR_US
     await asyncio.sleep(0.1)
-    round_before = leader.round
+    round_before = leader.heartbeats.round
     await asyncio.sleep(3 * bank.topology.timings.election_max_ms / 1e3)
-    assert leader.round > round_before + 20
+    assert leader.heartbeats.round > round_before + 20
     assert bank.nodes[leader_id].node.replica.leader is leader
     election_counts = [
         running.node.replica.ctx.counters["elections_started"] for running in bank.nodes.values()

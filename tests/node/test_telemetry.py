@@ -102,7 +102,7 @@ async def test_idle_node_runs_no_window_timer(bank: Bank) -> None:
     leader = await bank.leader()
     watcher = Watcher(bank, leader)
     await watcher.operator.call("watch", hz=50.0, level=0)
-    telemetry = bank.nodes[leader].node._telemetry
+    telemetry = bank.nodes[leader].node.telemetry
     await until(lambda: telemetry._window_timer is None)
     telemetry.count_latency(bucket=3)
     assert telemetry._window_timer is not None, "a reply starts a window"
@@ -123,7 +123,7 @@ async def test_second_watcher_does_not_restart_the_window(bank: Bank) -> None:
     leader = await bank.leader()
     watcher, second_watcher = Watcher(bank, leader), Watcher(bank, leader)
     await watcher.operator.call("watch", hz=50.0, level=0)
-    telemetry = bank.nodes[leader].node._telemetry
+    telemetry = bank.nodes[leader].node.telemetry
     await until(lambda: telemetry._window_timer is None)
     totals_at_start = telemetry._totals_at_window_start
     await second_watcher.operator.call("watch", hz=50.0, level=0)
@@ -325,7 +325,7 @@ async def test_events_beyond_the_buffer_limit_are_counted_as_dropped(
     await watcher.operator.call("watch", hz=5.0, level=1)
     node = bank.nodes[1].node
     for number in range(25):
-        node._telemetry.note("mark", text=str(number))
+        node.telemetry.note("mark", text=str(number))
     await until(lambda: sum(message.dropped for message in watcher.messages) >= 15)
     assert max(len(message.events) for message in watcher.messages) == 4
     marks = [event["text"] for event in watcher.events if event["k"] == "mark"]
@@ -341,5 +341,5 @@ async def test_two_watchers_each_get_their_own_level(bank: Bank) -> None:
     await level_2_watcher.until_kinds("msg.send")
     assert {event["k"] for event in level_0_watcher.events} <= {"agg"}, "every watcher gets the counters"
     await level_2_watcher.operator.close()
-    await until(lambda: bank.nodes[1].node._telemetry.level == 0)
+    await until(lambda: bank.nodes[1].node.telemetry.level == 0)
     await level_0_watcher.operator.close()

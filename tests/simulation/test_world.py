@@ -234,14 +234,14 @@ def test_random_streams_are_reproducible_and_differ_by_name() -> None:
 
 
 def test_lowered_limits_are_restored() -> None:
-    from consensus.core.paxos import catchup
+    from consensus.core.paxos import paxos
 
-    production_value = catchup.FETCH_SLOTS_MAX
-    with tightened({"consensus.core.paxos.catchup:FETCH_SLOTS_MAX": 3}):
-        assert catchup.FETCH_SLOTS_MAX == 3
-    assert production_value == catchup.FETCH_SLOTS_MAX
+    production_value = paxos.FETCH_SLOTS_MAX
+    with tightened({"consensus.core.paxos.paxos:FETCH_SLOTS_MAX": 3}):
+        assert paxos.FETCH_SLOTS_MAX == 3
+    assert production_value == paxos.FETCH_SLOTS_MAX
     with tightened({name: choices[-1] for name, choices in CHOICES.items()}):
-        assert production_value == catchup.FETCH_SLOTS_MAX, "the last choice is the production value"
+        assert production_value == paxos.FETCH_SLOTS_MAX, "the last choice is the production value"
 
 
 def test_schedule_files_load_in_every_format_and_invalid_ones_are_rejected(tmp_path: Path) -> None:

@@ -57,6 +57,8 @@ VIOLATIONS = (
     ("client/__init__.py", "import consensus.storage", "Imports run downward"),
     ("core/replica/__init__.py", "import time", "The core does no input or output"),
     ("core/paxos/__init__.py", "import asyncio", "The core does no input or output"),
+    ("core/twophase/__init__.py", "import random", "The core does no input or output"),
+    ("core/paxos/log.py", "import consensus.core.bank.state", "Paxos knows nothing of the bank"),
     ("redistribution/partitioner/__init__.py", "import consensus.trace", "The partitioner stands alone"),
     ("supervisor/__init__.py", "import django", "consensus never imports Django"),
 )
@@ -88,7 +90,9 @@ def test_each_forbidden_import_is_reported(project_copy: Path) -> None:
 @pytest.mark.long
 def test_import_cycle_is_reported(project_copy: Path) -> None:
     """This is a separate run, because ``VIOLATIONS`` creates larger cycles that would hide this one."""
-    with (project_copy / "consensus" / "core" / "replica" / "parts.py").open("a", encoding="utf-8") as file:
+    with (project_copy / "consensus" / "core" / "replica" / "admission.py").open(
+        "a", encoding="utf-8"
+    ) as file:
         file.write("\nimport consensus.core.replica.replica\n")
     result = run_import_linter(project_copy)
     assert result.returncode == 1

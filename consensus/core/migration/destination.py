@@ -1,16 +1,6 @@
-"""Account migration at the destination cluster's leader: logs the source's messages and reports progress.
+"""Migration at the leader of the destination cluster: it logs what the source asks for, and reports back.
 
-A *batch* is a group of accounts that migrates together. It goes through these steps:
-
-1. The destination reserves the batch.
-2. The destination installs a copy of the batch, which arrives in chunks.
-3. The source decides: it either hands over ownership (the *flip*) or rolls back.
-4. The destination activates the copy after a flip, or drops it after a rollback.
-
-If the decision is overdue, the destination asks the source for it.
-
-Messages carry two more numbers. ``below`` means that the source has finished all batches with lower numbers.
-``audit`` is the number of the sender's last audit cut, a consistent snapshot across all clusters.
+It never decides. A message's ``below`` says that the source has finished all batches with lower numbers.
 """
 
 from __future__ import annotations
@@ -21,8 +11,7 @@ from typing import Final
 from consensus.core.bank.migration_rules import BatchProgress
 from consensus.core.bank.migration_state import BatchId
 from consensus.core.bank.state import BankState
-from consensus.core.paxos.context import Context
-from consensus.core.twophase.groups import Groups
+from consensus.core.context import Context, Groups
 from consensus.protocol.messages.entries import Entry, MoveDrop
 from consensus.protocol.messages.entries import MoveActivate as ActivateEntry
 from consensus.protocol.messages.entries import MoveInstall as InstallEntry
@@ -48,8 +37,7 @@ OPEN_STEPS: Final = (Step.RESERVED, Step.INSTALLED)
 class Destination:
     """The incoming batches during one leader's term.
 
-    ``groups`` sends messages to other clusters. ``state`` returns the bank state, whose ``moves`` attribute
-    holds the replicated state of migrations. ``propose`` queues a log entry, or returns False if it cannot.
+    ``propose`` queues a log entry, or returns False if it cannot.
     """
 
     def __init__(
@@ -142,7 +130,7 @@ class Destination:
         else:
             self._query_at_us.pop(batch, None)
         if progress.accounts:
-            # This cluster owns these accounts now. An account's epoch counts its migrations.
+            # This cluster owns these accounts now.
             cluster_id = self._ctx.cluster.id
             accounts = self._state().accounts
             epochs = [accounts[account_id].epoch for account_id in progress.accounts]

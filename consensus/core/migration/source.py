@@ -1,14 +1,8 @@
-"""Account migration at the leader of the source cluster.
+"""Migration at the leader of the source cluster, whose log alone decides between flip and rollback.
 
-A redistribution plan says which accounts move to which cluster. It is divided into numbered *parts*, and the
-accounts of one part migrate together as a *batch*.
-
-The source asks the destination to reserve the batch and to install a copy. The copy is sent in chunks. It
-holds the accounts, and the client sessions with their transaction outcomes. The source then logs the *flip*,
-which hands over ownership. If the copy is not installed in time, the source logs a rollback instead.
-
-The state in this module is volatile; only the log holds the decisions. A new leader restarts undecided
-batches with a new deadline, and sends flips and rollbacks to the destination again.
+The copy of a batch holds its accounts, and the sessions with the outcomes that these accounts have paid for.
+The state here is volatile: a new leader restarts undecided batches with a new deadline, and sends flips and
+rollbacks again.
 """
 
 from __future__ import annotations
@@ -19,8 +13,7 @@ from typing import Final
 from consensus.core.bank.migration_rules import BatchEnded, BatchStarted, accounts_to_send, sessions_to_send
 from consensus.core.bank.migration_state import Part, Phase
 from consensus.core.bank.state import BankState
-from consensus.core.paxos.context import Context
-from consensus.core.twophase.groups import Groups
+from consensus.core.context import Context, Groups
 from consensus.protocol.messages.entries import Entry, MoveFinish, MovePrepare
 from consensus.protocol.messages.entries import MoveFlip as FlipEntry
 from consensus.protocol.messages.entries import MoveRollback as RollbackEntry
@@ -90,8 +83,7 @@ class OutgoingBatch:
 class Source:
     """The outgoing batches during one leader's term.
 
-    ``groups`` sends messages to other clusters. ``state`` returns the bank state, whose ``moves`` attribute
-    holds the replicated state of migrations. ``propose`` queues a log entry, or returns False if it cannot.
+    ``propose`` queues a log entry, or returns False if it cannot.
     """
 
     def __init__(
@@ -119,6 +111,8 @@ class Source:
         self.unavailable_ms: dict[int, float] = {}
         """For each recent batch, how long its accounts were unavailable until activation or rollback."""
 
+    # --- step 1: stop the accounts ---------------------------------------------------------
+
     def refusal(self, plan: bytes, part: int, destination: ClusterId, count: int) -> str | None:
         """The reason why a part with ``count`` accounts cannot start now, or None if it can."""
         if self._is_started((plan, part)):
@@ -143,8 +137,6 @@ class Source:
     def _is_started(self, part: Part) -> bool:
         return part in self._state().moves.parts or part in self._proposed_parts
 
-    # --- applied entries -----------------------------------------------------------------
-
     def on_batch_started(self, started: BatchStarted) -> None:
         self._proposed_parts.discard((started.plan, started.part))
         number = started.answer.number
@@ -154,15 +146,7 @@ class Source:
         self._migrating_since_us[number] = self._ctx.now_us
         self._start_sending(number)
 
-    def on_batch_ended(self, ended: BatchEnded) -> None:
-        """Report a flip or rollback to the destination, repeatedly until it confirms."""
-        is_flipped = ended.phase == Phase.FLIPPED
-        self._emit_event("mig.flip" if is_flipped else "mig.abort", ended.number)
-        if is_flipped:
-            self._announce_new_owners(ended.accounts)
-        else:
-            self._record_unavailability(ended.number)
-        self._start_sending(ended.number)
+    # --- step 2: send the copy ---------------------------------------------------------------
 
     def _start_sending(self, number: int) -> None:
         """Send the first message of the batch's current phase: the copy, the flip or the rollback."""
@@ -178,27 +162,46 @@ class Source:
         self._outgoing[number] = outgoing
         self._send(number, outgoing)
 
-    def _announce_new_owners(self, accounts: tuple[AccountId, ...]) -> None:
-        """Send the new owners to every node of the other clusters.
+    def _split_into_chunks(self, number: int, since_slot: Slot) -> list[Chunk]:
+        """Split the batch's sessions into chunks, usually just one. The last chunk also has the accounts.
 
-        A node that misses the message learns the new owners when the old owner refuses a request.
+        The destination already has a copy of the sessions as of ``since_slot``, so some can be left out.
         """
-        # A *forward* holds a departed account's new cluster, and its epoch (the count of its migrations).
-        forwards = self._state().moves.forwards
-        owner_triples: list[int] = []
-        for account in accounts:
-            forward = forwards[account]
-            self._shards.update(account, forward.cluster, forward.epoch)
-            owner_triples += (account, forward.cluster, forward.epoch)
-        nodes = tuple(
-            node
-            for cluster in self._ctx.topology.clusters
-            if cluster.id != self._ctx.cluster.id
-            for node in cluster.members
-        )
-        self._ctx.send(nodes, MapNews(self._ctx.cluster.id, tuple(owner_triples)))
+        state = self._state()
+        chunk_bytes = self._ctx.limits.batch_bytes // 4
+        session_lists = sessions_to_send(state, number, chunk_bytes, since_slot) or [[]]
+        chunks: list[Chunk] = [([], sessions) for sessions in session_lists[:-1]]
+        chunks.append((accounts_to_send(state, number), session_lists[-1]))
+        return chunks
 
-    # --- messages from the destination ----------------------------------------------------------
+    def _send(self, number: int, outgoing: OutgoingBatch, is_retry: bool = False) -> None:
+        """Send the batch's next message. A retry goes to all nodes of the destination."""
+        cluster_id = self._ctx.cluster.id
+        audit = self._state().audit
+        outgoing.sent_us = self._ctx.now_us
+        message: MoveInstall | MoveFlip | MoveRollback
+        if outgoing.phase == Phase.FLIPPED:
+            message = MoveFlip(cluster_id, number, self._below, audit)
+        elif outgoing.phase == Phase.ROLLED_BACK:
+            message = MoveRollback(cluster_id, number, self._below, audit)
+        else:
+            accounts, sessions = outgoing.chunks[outgoing.chunk_index]
+            chunk_number = self._chunk_number_base + outgoing.chunk_index
+            message = MoveInstall(cluster_id, number, self._below, accounts, sessions, audit, chunk_number)
+            if not outgoing.is_reserved:
+                account_count = len(self._state().moves.batches[number].accounts)
+                reserve = MoveReserve(cluster_id, number, self._below, account_count, audit)
+                self._groups.send(outgoing.destination, reserve, everyone=is_retry)
+                if len(outgoing.chunks) > 1:
+                    return  # a batch with several chunks waits until the reservation is confirmed
+        self._groups.send(outgoing.destination, message, everyone=is_retry)
+
+    @property
+    def _below(self) -> int:
+        """Every batch of this source with a lower number is finished."""
+        return self._state().moves.finished_below
+
+    # --- step 3: flip or roll back -------------------------------------------------------------
 
     def on_reply(self, message: MoveReply) -> None:
         outgoing = self._outgoing.get(message.number)
@@ -230,17 +233,36 @@ class Source:
                     outgoing.chunk_index += 1
                     self._send(number, outgoing)
 
-    def _split_into_chunks(self, number: int, since_slot: Slot) -> list[Chunk]:
-        """Split the batch's sessions into chunks, usually just one. The last chunk also has the accounts.
+    def on_batch_ended(self, ended: BatchEnded) -> None:
+        """Report a flip or rollback to the destination, repeatedly until it confirms."""
+        is_flipped = ended.phase == Phase.FLIPPED
+        self._emit_event("mig.flip" if is_flipped else "mig.abort", ended.number)
+        if is_flipped:
+            self._announce_new_owners(ended.accounts)
+        else:
+            self._record_unavailability(ended.number)
+        self._start_sending(ended.number)
 
-        The destination already has a copy of the sessions as of ``since_slot``, so some can be left out.
+    def _announce_new_owners(self, accounts: tuple[AccountId, ...]) -> None:
+        """Send the new owners to every node of the other clusters.
+
+        A node that misses the message learns the new owners when the old owner refuses a request.
         """
-        state = self._state()
-        chunk_bytes = self._ctx.limits.batch_bytes // 4
-        session_lists = sessions_to_send(state, number, chunk_bytes, since_slot) or [[]]
-        chunks: list[Chunk] = [([], sessions) for sessions in session_lists[:-1]]
-        chunks.append((accounts_to_send(state, number), session_lists[-1]))
-        return chunks
+        forwards = self._state().moves.forwards
+        owner_triples: list[int] = []
+        for account in accounts:
+            forward = forwards[account]
+            self._shards.update(account, forward.cluster, forward.epoch)
+            owner_triples += (account, forward.cluster, forward.epoch)
+        nodes = tuple(
+            node
+            for cluster in self._ctx.topology.clusters
+            if cluster.id != self._ctx.cluster.id
+            for node in cluster.members
+        )
+        self._ctx.send(nodes, MapNews(self._ctx.cluster.id, tuple(owner_triples)))
+
+    # --- step 5: finish, once the destination has activated (step 4) or dropped the batch --------
 
     def on_activate(self, message: MoveActivate) -> None:
         outgoing = self._outgoing.get(message.number)
@@ -250,17 +272,26 @@ class Source:
         self._record_unavailability(message.number)
         self._finish(message.number)
 
-    def _record_unavailability(self, number: int) -> None:
-        since_us = self._migrating_since_us.pop(number, None)
-        if since_us is not None:
-            self.unavailable_ms[number] = (self._ctx.now_us - since_us) / 1_000
-            if len(self.unavailable_ms) > UNAVAILABLE_HISTORY_MAX:
-                oldest_number = next(iter(self.unavailable_ms))
-                del self.unavailable_ms[oldest_number]
-
     def _finish(self, number: int) -> None:
         if self._propose(MoveFinish([number])):
             del self._outgoing[number]
+
+    # --- lost messages, and the start and end of a term -------------------------------------------
+
+    def on_timer(self) -> None:
+        """Repeat unanswered messages, and roll back batches whose deadline has passed."""
+        now_us = self._ctx.now_us
+        batches = self._state().moves.batches
+        for number, outgoing in list(self._outgoing.items()):
+            if number not in batches:
+                # An earlier leader of this cluster proposed the batch's MoveFinish.
+                del self._outgoing[number]
+            elif (
+                outgoing.phase == Phase.MIGRATING and now_us >= outgoing.deadline_us and not outgoing.deciding
+            ):
+                outgoing.deciding = self._propose(RollbackEntry(number))
+            elif now_us - outgoing.sent_us >= self._ctx.resend_us:
+                self._send(number, outgoing, is_retry=True)
 
     def on_resolve(self, message: MoveResolve) -> None:
         """Answer a destination that asks for the decision on batches.
@@ -280,23 +311,6 @@ class Source:
                 rollback = MoveRollback(self._ctx.cluster.id, number, self._below, self._state().audit)
                 self._groups.send(message.destination, rollback)
 
-    # --- timer; start and end of a term -------------------------------------------------------------
-
-    def on_timer(self) -> None:
-        """Repeat unanswered messages, and roll back batches whose deadline has passed."""
-        now_us = self._ctx.now_us
-        batches = self._state().moves.batches
-        for number, outgoing in list(self._outgoing.items()):
-            if number not in batches:
-                # An earlier leader of this cluster proposed the batch's MoveFinish.
-                del self._outgoing[number]
-            elif (
-                outgoing.phase == Phase.MIGRATING and now_us >= outgoing.deadline_us and not outgoing.deciding
-            ):
-                outgoing.deciding = self._propose(RollbackEntry(number))
-            elif now_us - outgoing.sent_us >= self._ctx.resend_us:
-                self._send(number, outgoing, is_retry=True)
-
     def adopt(self, ballot: Ballot) -> None:
         """As a new leader, add migrated accounts to the shard map, and resume open batches."""
         moves = self._state().moves
@@ -313,12 +327,15 @@ class Source:
         self._sessions_installed_slot.clear()
         self._migrating_since_us.clear()
 
-    # --- sending ------------------------------------------------------------------------------------
+    # --- for observers ------------------------------------------------------------------------------
 
-    @property
-    def _below(self) -> int:
-        """Every batch of this source with a lower number is finished."""
-        return self._state().moves.finished_below
+    def _record_unavailability(self, number: int) -> None:
+        since_us = self._migrating_since_us.pop(number, None)
+        if since_us is not None:
+            self.unavailable_ms[number] = (self._ctx.now_us - since_us) / 1_000
+            if len(self.unavailable_ms) > UNAVAILABLE_HISTORY_MAX:
+                oldest_number = next(iter(self.unavailable_ms))
+                del self.unavailable_ms[oldest_number]
 
     def _emit_event(self, kind: str, number: int) -> None:
         batch = self._state().moves.batches.get(number)
@@ -329,25 +346,3 @@ class Source:
                 forwards = self._state().moves.forwards
                 fields["epochs"] = [forwards[account].epoch for account in batch.accounts]
             self._ctx.event(kind, **fields, accounts=list(batch.accounts))
-
-    def _send(self, number: int, outgoing: OutgoingBatch, is_retry: bool = False) -> None:
-        """Send the batch's next message. A retry goes to all nodes of the destination."""
-        cluster_id = self._ctx.cluster.id
-        audit = self._state().audit  # the number of the last audit cut, a snapshot across all clusters
-        outgoing.sent_us = self._ctx.now_us
-        message: MoveInstall | MoveFlip | MoveRollback
-        if outgoing.phase == Phase.FLIPPED:
-            message = MoveFlip(cluster_id, number, self._below, audit)
-        elif outgoing.phase == Phase.ROLLED_BACK:
-            message = MoveRollback(cluster_id, number, self._below, audit)
-        else:
-            accounts, sessions = outgoing.chunks[outgoing.chunk_index]
-            chunk_number = self._chunk_number_base + outgoing.chunk_index
-            message = MoveInstall(cluster_id, number, self._below, accounts, sessions, audit, chunk_number)
-            if not outgoing.is_reserved:
-                account_count = len(self._state().moves.batches[number].accounts)
-                reserve = MoveReserve(cluster_id, number, self._below, account_count, audit)
-                self._groups.send(outgoing.destination, reserve, everyone=is_retry)
-                if len(outgoing.chunks) > 1:
-                    return  # a batch with several chunks waits until the reservation is confirmed
-        self._groups.send(outgoing.destination, message, everyone=is_retry)

@@ -6,23 +6,18 @@ It follows Lamport, Paxos Made Simple (2001), sections 2.2 and 3. Two rules make
   of b every value that can ever be chosen in a lower ballot.
 * A promise or an acceptance is synced to disk before its message is sent, so a crash cannot lose a vote that
   another node has counted.
-
-The log is complete and chosen up to its *watermark*. The slots up to its *floor* have been truncated. The
-*journal* is the write-ahead log on disk. A *learner* is a node that may have lost its disk and therefore does
-not vote yet.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
-from consensus.core.paxos.context import Context
+from consensus.core.context import Context
 from consensus.core.paxos.log import Log
-from consensus.core.paxos.traced_slots import TracedSlots
 from consensus.protocol.codec import CHUNK_BYTES
 from consensus.protocol.messages.paxos import Accept, Accepted, Nack, Prepare, Promise, SlotValue
 from consensus.protocol.messages.records import AcceptedValue, ChosenValue, Promised, Watermark
-from consensus.protocol.types import KEPT_PREFIX, Ballot, NodeId, Position, Slot
+from consensus.protocol.types import Ballot, NodeId, Position, Slot
 
 AHEAD_SLOTS_MAX = 4_096
 """How far above its watermark an acceptor accepts values. It fetches later slots once they are chosen."""
@@ -49,20 +44,17 @@ class Acceptor:
         self.no_promise_before_us = 0
         """With leases, the acceptor gives no promise before this time (:meth:`defer_promises`)."""
         self._recorded_watermark = log.watermark
-        self.traced = TracedSlots()
-        """The slots for which trace events are emitted."""
 
     # --- promises ----------------------------------------------------------
 
     def promise(self, ballot: Ballot, **why: Any) -> Position:
         """Promise ``ballot``. Returns the journal position that must be synced before the promise is sent.
 
-        ``why`` holds the reason for the promise, as extra fields for the trace event.
+        ``why`` goes into the trace event.
         """
         assert ballot > self.promised, f"promise {ballot} after {self.promised}"
         self.promised = ballot
         self.leader = 0
-        # In trace events, ``b`` is the ballot and ``s`` the slot.
         self.ctx.event("paxos.ballot", b=list(ballot), **why)
         return self.ctx.persist(Promised(ballot))
 
@@ -154,10 +146,7 @@ class Acceptor:
         return True
 
     def accept(self, ballot: Ballot, slot: Slot, value: bytes, traced: bool = False) -> Position:
-        """Accept ``value`` for ``slot``. Returns the journal position to sync before the acceptance is sent.
-
-        ``traced`` means that the value holds a traced transaction, so the slot is traced too.
-        """
+        """Returns the journal position that must be synced before the acceptance counts."""
         assert ballot >= self.promised and not self.learner
         log = self.log
         existing_entry = log.get(slot)
@@ -169,25 +158,13 @@ class Acceptor:
             self.ctx.event("paxos.ballot", b=list(ballot), adopted=True)
         log.accept(slot, ballot, value)
         self._recorded_watermark = self.durable_watermark  # the AcceptedValue record below carries it
-        if traced or self.ctx.traces_every_slot():
-            self.traced.note(slot)
-            # A session whose id starts with KEPT_PREFIX is always traced. The value is still encoded, so
-            # search its bytes for the prefix.
-            always_traced = (traced and KEPT_PREFIX in value) or None
-            self.ctx.event(
-                "paxos.accepted",
-                s=slot,
-                b=list(ballot),
-                traced=traced or None,
-                keep=always_traced,
-                batch=value,
-            )
+        self.ctx.trace.accepted(slot, ballot, value, traced)
         return self.ctx.persist(AcceptedValue(ballot, slot, value, self._recorded_watermark), slot)
 
     # --- chosen values ---------------------------------------------------------
 
     def on_watermark(self, ballot: Ballot, watermark: Slot) -> bool:
-        """Mark slots as chosen up to the leader's ``watermark``. Returns whether the log has all of them.
+        """The slots up to the leader's ``watermark`` are chosen. Returns whether the log has all of them.
 
         A value counts as chosen only if it was accepted in ``ballot``, the leader's ballot. A value from a
         lower ballot might not be the chosen one, because this node may have missed a later Accept. Such a
@@ -205,8 +182,7 @@ class Acceptor:
             else:
                 break
             slot += 1
-        if log.advance():
-            self.on_watermark_moved()
+        self.advance()
         return log.watermark >= watermark
 
     def learn(self, slot: Slot, ballot: Ballot, value: bytes) -> None:
@@ -214,20 +190,21 @@ class Acceptor:
         if slot > self.log.watermark and self.log.learn(slot, ballot, value):
             self.ctx.persist(ChosenValue(ballot, slot, value), slot)
 
-    def on_watermark_moved(self) -> None:
-        """Called when the watermark has advanced. Records it periodically, and prunes :attr:`proposed`."""
+    def advance(self) -> bool:
+        """Move the watermark over the chosen slots that follow it. Returns whether it has moved."""
         log = self.log
-        if self.traced.chosen(log.watermark) or self.ctx.traces_every_slot():
-            self.ctx.event("paxos.chosen", s=log.watermark, b=list(self.promised))
+        if not log.advance():
+            return False
+        self.ctx.trace.chosen(log.watermark, self.promised)
         if self.proposed:
             self.proposed = {
                 slot: proposal for slot, proposal in self.proposed.items() if slot > log.watermark
             }
-        if self.installing:
-            return
-        self.durable_watermark = log.watermark
-        if log.watermark - self._recorded_watermark >= WATERMARK_RECORD_SLOTS:
-            self.record_watermark()
+        if not self.installing:  # otherwise a restart would trust in slots that are not on disk
+            self.durable_watermark = log.watermark
+            if log.watermark - self._recorded_watermark >= WATERMARK_RECORD_SLOTS:
+                self.record_watermark()
+        return True
 
     def record_watermark(self, checkpoint: Slot = 0) -> None:
         """Record the watermark in the journal if it has advanced since the last record.

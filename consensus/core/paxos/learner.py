@@ -1,7 +1,7 @@
-"""Recovery of a node that lost its disk.
+"""How a node that lost its disk, or replaces another, earns its vote back.
 
 Such a node may have forgotten a promise or an acceptance that it sent, and could now cast a conflicting vote.
-So it runs as a *learner*, which follows the log but does not vote until three conditions hold:
+So it follows the log as a learner, and does not vote until three conditions hold:
 
 1. The node has queried *every* other member and adopted the highest promise among the answers. The members
    with intact disks must be a majority of the cluster.
@@ -21,14 +21,14 @@ Queries carry a random nonce that changes at each restart, so answers to an earl
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Final
 
+from consensus.core.context import Context
 from consensus.core.paxos.acceptor import Acceptor
-from consensus.core.paxos.context import Context
-from consensus.core.paxos.election import Election
-from consensus.core.paxos.lives import Lives
+from consensus.core.paxos.timers import ElectionTimer
 from consensus.protocol.messages.paxos import Heartbeat, LearnerQuery, LearnerReply
-from consensus.protocol.messages.records import LearnerMark
+from consensus.protocol.messages.records import LearnerMark, MemberLife
 from consensus.protocol.types import Ballot, NodeId, Slot
 
 _QUERY_RESEND_FACTOR: Final = 4
@@ -42,14 +42,13 @@ class Learner:
         self,
         ctx: Context,
         acceptor: Acceptor,
-        election: Election,
+        timer: ElectionTimer,
         lives: Lives,
         checkpoint_damaged: bool = False,
     ) -> None:
         self.ctx = ctx
         self.lives = lives
-        """Each member's *life*: a generation number that increases whenever the member is replaced."""
-        self.election = election
+        self.timer = timer
         self.acceptor = acceptor
         self.retry_us = 0
         """When to send the next query; 0 if none is due."""
@@ -58,14 +57,14 @@ class Learner:
         self._nonce = ctx.draw()
         self._answers: dict[NodeId, LearnerReply] = {}
         self._round_at_answer_by_ballot: dict[Ballot, int] = {}
-        """The *round* (heartbeat number) that each leader had reached when it answered, by ballot."""
+        """The heartbeat round that each leader had reached when it answered, by ballot."""
         self._has_adopted_promise = False
         self._goal: Slot | None = None
         self.checkpoint_damaged = checkpoint_damaged
         """Whether the checkpoint on disk is damaged. It is replaced once the node reaches the goal."""
 
     def start(self) -> None:
-        """Start the recovery; called once, when the process starts."""
+        self.ctx.persist(LearnerMark(True))  # or a restart would take the new disk for a complete one
         self.reason = "asking the other members for their promises"
         self.retry_us = self.ctx.now_us
         if len(self.ctx.members) == 1:
@@ -78,7 +77,7 @@ class Learner:
             self.retry_us = 0
             return
         self.retry_us = self.ctx.now_us + _QUERY_RESEND_FACTOR * self.ctx.resend_us
-        self.election.quorum.on_campaign()  # starts no election; only tracks which members are reachable
+        self.timer.quorum.on_campaign()  # starts no election; only tracks which members are reachable
         self.ctx.send(self.ctx.others, LearnerQuery(self._nonce))
 
     def on_query(self, sender: NodeId, message: LearnerQuery, leading_round: int) -> None:
@@ -131,14 +130,12 @@ class Learner:
             return
         if self._goal is None:
             round_at_answer = self._round_at_answer_by_ballot.get(message.ballot)
-            # ``confirmed`` is the highest round that a majority has acknowledged.
             if round_at_answer is not None and message.confirmed > round_at_answer:
                 self._goal = message.last
                 self.reason = f"catching up to slot {message.last}"
         self.vote_if_caught_up()
 
     def has_reached(self, slot: Slot) -> bool:
-        """Whether the goal is known and ``slot`` is at or above it."""
         return self._goal is not None and slot >= self._goal
 
     def vote_if_caught_up(self) -> None:
@@ -152,6 +149,46 @@ class Learner:
         self.acceptor.learner = False
         self.acceptor.proposed.clear()  # the proposals that it buffered as a learner
         self.reason = ""
-        self.election.restart_timer()
+        self.timer.restart()
         self.ctx.persist(LearnerMark(False))
         self.ctx.event("node.recover", why="rebuilt from its peers")
+
+
+class Lives:
+    """The highest known life of each member, which fences off the old process of a replaced one.
+
+    That process may still run, or return with its disk, and its votes must not count beside those of its
+    replacement. Each member writes the new life to disk before it answers the replacement's query, and from
+    then on ignores lower lives. By the time the replacement votes, every member has answered.
+    """
+
+    def __init__(self, ctx: Context, known: Mapping[NodeId, int]) -> None:
+        self.ctx = ctx
+        self.known = dict(known)
+
+    @property
+    def own_life(self) -> int:
+        return self.known.get(self.ctx.me, 0)
+
+    def admits(self, sender: NodeId, life: int) -> bool:
+        """Whether to accept messages from this life of ``sender``.
+
+        If ``life`` is the sender's highest so far, it is also written to disk.
+        """
+        highest_life = self.known.get(sender, 0)
+        if life > highest_life:
+            self.known[sender] = life
+            self.ctx.persist(MemberLife(sender, life))
+        return life >= highest_life
+
+    def adopt(self, others: Mapping[NodeId, int]) -> bool:
+        """Merge ``others``, the lives that another member reported, into the known lives.
+
+        Returns False, and merges nothing, if they show that this node has been replaced.
+        """
+        if others.get(self.ctx.me, 0) > self.own_life:
+            return False
+        for node, life in others.items():
+            if node != self.ctx.me:
+                self.admits(node, life)  # records the life if it is the highest so far
+        return True

@@ -1,8 +1,5 @@
 """One node's copy of the replicated log: accepted and chosen values by slot.
 
-Slots up to the ``floor`` have been truncated. The ``watermark`` is the slot up to which the log is complete
-and chosen. The invariants are:
-
 * Every slot in ``floor < slot <= watermark`` is present and chosen.
 * A chosen value never changes.
 * ``watermark`` and ``floor`` never decrease.
@@ -25,12 +22,11 @@ class LogEntry:
 
 
 class Log:
-    """The slots above ``floor``. The effects of truncated slots survive only in the checkpointed state."""
+    """The slots above ``floor``. Those up to it are truncated; their effects are in a checkpoint."""
 
     def __init__(self, floor: Slot) -> None:
         self.floor = floor
         self.watermark = floor
-        """The slot up to which the log is complete and chosen."""
         self.last = floor
         """Highest slot with a value."""
         self.size_bytes = 0

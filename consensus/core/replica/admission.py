@@ -1,13 +1,10 @@
 """Admits client requests at the leader: detects duplicates, checks owners and locks, and queues log entries.
 
-A transaction is identified by its session and its *number* in that session. It is *open* while it waits for
-locks, is queued or is proposed. It gets its outcome only when its log entry is applied. A refusal is not an
-outcome: it has no effect and is not stored, so the client may retry under the same number.
+A transaction is *open* while it waits for locks, is queued or is proposed. It gets its outcome only when its
+log entry is applied.
 
 A transaction's ``legs`` are a flat tuple (account, delta, account, delta, …), so ``legs[::2]`` are its
-accounts. Its *payer* is the first account that it debits.
-
-With ``settled_below``, a client confirms that it has received the outcomes of all lower numbers.
+accounts.
 """
 
 from __future__ import annotations
@@ -25,10 +22,10 @@ from consensus.core.bank.rules import (
     well_formed,
 )
 from consensus.core.bank.state import BankState
-from consensus.core.paxos.context import Context
+from consensus.core.context import Context
+from consensus.core.lock_queues import Age, Waiter, Waiting
+from consensus.core.proposal_queue import Group, ProposalQueue, resolve_numbers_max
 from consensus.core.step_io import ReplyTo
-from consensus.core.twophase.queue import Group, ProposalQueue, resolve_numbers_max
-from consensus.core.twophase.waiting import Age, Waiter, Waiting
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import (
     Open,
@@ -43,7 +40,6 @@ from consensus.protocol.messages.client import (
 from consensus.protocol.messages.entries import Abort, CrossItem, EvictSessions, Item, OpenSession, Resolve
 from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.types import (
-    KEPT_PREFIX,
     OPEN_NUMBERS_MAX,
     SESSION_BYTES,
     SESSIONS_MAX,
@@ -98,7 +94,6 @@ class Admission:
         self.shards = shards
         self.queue = queue
         self.waiting = waiting
-        """The lock queues."""
         self._lock_wait_us = int(ctx.topology.timings.lock_wait_ms * 1000)
         self._open_by_session: dict[SessionId, set[int]] = {}
         """The numbers of the open transactions. A duplicate of one of these is not proposed again."""
@@ -135,7 +130,7 @@ class Admission:
                 continue
             if number in outcomes:
                 decided_numbers.append(number)
-                self._trace_if_sampled(message.session, item)
+                self.ctx.trace.submitted(message.session, item)
             elif not settled_below <= number < settled_below + OPEN_NUMBERS_MAX:
                 reason = Refusal.SESSION_EXPIRED if number < settled_below else Refusal.OVERLOADED
                 numbers_by_refusal.setdefault(reason, []).append(number)
@@ -146,7 +141,7 @@ class Admission:
             ):
                 # An earlier leader prepared this transaction. Propose nothing; reply when it is decided.
                 open_numbers.add(number)
-                self._trace_if_sampled(message.session, item)
+                self.ctx.trace.submitted(message.session, item)
             elif is_all_unlocked and _is_local(accounts, item):  # fast path: there is nothing to wait for
                 open_numbers.add(number)
                 ready_items.append(item)
@@ -160,7 +155,10 @@ class Admission:
                     if refusal == Refusal.WRONG_OWNER:
                         wrong_owner_accounts += item.legs[::2]
         if ready_items:
-            self._queue_and_trace(message, ready_items)
+            self.queue.add_transactions(
+                Group(message.session, message.settled_below, ready_items, self.ctx.now_us)
+            )
+            self.ctx.trace.submitted_all(message.session, ready_items)
         if decided_numbers:
             stored_outcomes = [outcomes[number] for number in decided_numbers]
             self._reply(connection, Replies(message.session, decided_numbers, stored_outcomes, state.epoch))
@@ -172,13 +170,6 @@ class Admission:
         """Whether ``count`` further transactions would exceed the queue's limit."""
         backlog = self.queue.queued + len(self.waiting.waiters)
         return backlog + count > self.ctx.limits.queue_transactions
-
-    def _queue_and_trace(self, message: Submit, items: list[Item]) -> None:
-        """Queue single-cluster transactions that need not wait, and trace those that are sampled."""
-        self.queue.add_transactions(Group(message.session, message.settled_below, items, self.ctx.now_us))
-        if self.ctx.traces(message.session):
-            for index in self.ctx.traced_indexes(message.session, [item.number for item in items]):
-                self._trace(message.session, items[index])
 
     def _route(
         self, state: BankState, message: Submit, item: Item, ready_items: list[Item]
@@ -199,11 +190,11 @@ class Admission:
         leg_clusters = self._leg_clusters(state, item)
         this_cluster = self.ctx.cluster.id
         if leg_clusters.count(this_cluster) < len(leg_clusters):  # another cluster is involved
-            self._trace_if_sampled(message.session, item)
+            self.ctx.trace.submitted(message.session, item)
             if coordinator_of(item.legs, leg_clusters) != this_cluster:
                 return Refusal.WRONG_OWNER
             # Despite its name, ``age_us`` is a timestamp: the wall-clock time of the first attempt.
-            first_attempt_us = item.age_us or (self.ctx.now_us + self.ctx.wall_offset_us)
+            first_attempt_us = item.age_us or self.ctx.wall_us
             cross_item = CrossItem(item.number, first_attempt_us, item.legs, leg_clusters, item.conditions)
             # Keep only this cluster's accounts, since only those are locked here.
             accounts = tuple(
@@ -221,10 +212,9 @@ class Admission:
             return None
         age = Age(cross_item.age_us, tx) if cross_item is not None else None
         deadline_us = self.ctx.now_us + self._lock_wait_us
-        arrived_wall_us = self.ctx.now_us + self.ctx.wall_offset_us
-        waiter = Waiter(tx, tuple(sorted(set(accounts))), age, deadline_us, item_wait, arrived_wall_us)
+        waiter = Waiter(tx, tuple(sorted(set(accounts))), age, deadline_us, item_wait, self.ctx.wall_us)
         if cross_item is None:
-            self._trace_if_sampled(message.session, item)
+            self.ctx.trace.submitted(message.session, item)
         return None if self.waiting.enter(waiter) else Refusal.OVERLOADED
 
     def _leg_clusters(self, state: BankState, item: Item) -> tuple[int, ...]:
@@ -341,23 +331,6 @@ class Admission:
             in_doubt.extend(to_abort)
         if in_doubt:
             self._refuse(connection, session_id, in_doubt, Refusal.IN_DOUBT)
-
-    def _trace_if_sampled(self, session: SessionId, item: Item) -> None:
-        if self.ctx.traces_tx(session, item.number):
-            self._trace(session, item)
-
-    def _trace(self, session: SessionId, item: Item) -> None:
-        """Trace a submitted transaction: its payer, its first payee, and the sum of all debits."""
-        leg_pairs = list(zip(item.legs[::2], item.legs[1::2], strict=False))
-        payer = next((account for account, delta in leg_pairs if delta < 0), None)
-        payee = next((account for account, delta in leg_pairs if delta > 0), None)
-        if payer is None or payee is None:
-            return
-        amount = -sum(delta for _, delta in leg_pairs if delta < 0)
-        transfer_fields = {"from": payer, "to": payee, "amt": amount}
-        tx = str(TxId(session, item.number))
-        keep = session.startswith(KEPT_PREFIX) or None  # marks a session that is always traced in full
-        self.ctx.event("tx.submit", tx=tx, legs=list(item.legs), keep=keep, **transfer_fields)
 
     # --- connections ---------------------------------------------------------------
 

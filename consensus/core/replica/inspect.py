@@ -4,22 +4,42 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
+from consensus.core.bank.migration_state import Phase
 from consensus.core.bank.state import Account, BankState
 from consensus.core.replica import log_format
+from consensus.core.replica.replica import Replica
 from consensus.protocol.codec import CodecError, decode_batch
+from consensus.protocol.messages.migration import Step
 from consensus.protocol.types import AccountId, Slot, parse_tx_id
 
-if TYPE_CHECKING:
-    from consensus.core.replica.replica import Replica
-
-# Limits on the number of accounts, log slots and outcomes in one answer.
+# Limits on the number of accounts, log slots, outcomes and rows of the shard map in one answer.
 ACCOUNTS_MAX: Final = 10_000
 LOG_MAX: Final = 500
 OUTCOMES_MAX: Final = 500
+MAP_MAX: Final = 2_000
 UNCHOSEN_SHOWN = 8
 """A status lists the values in this many slots above the watermark."""
+
+PHASES: Final = {
+    0: "nothing_taken",
+    Phase.MIGRATING: "taken",
+    Phase.FLIPPED: "flipped",
+    Phase.ROLLED_BACK: "rolled_back",
+}
+"""The reported name of each phase of a batch at its source.
+
+A batch is "taken" while it migrates, and "flipped" once the source has handed over ownership. The phase is
+"nothing_taken" if none of the part's accounts could migrate.
+"""
+STEPS: Final = {
+    Step.RESERVED: "reserved",
+    Step.INSTALLED: "installed",
+    Step.ACTIVE: "active",
+    Step.DROPPED: "dropped",
+}
+"""The reported name of each step of a batch at its destination."""
 
 
 def status(replica: Replica) -> dict[str, Any]:
@@ -34,7 +54,6 @@ def status(replica: Replica) -> dict[str, Any]:
         role = "leader"
     else:
         role = "follower" if acceptor.leader else "candidate"
-    # ``hashes`` holds the stored state hashes by slot.
     newest_hash_slot = max(replica.machine.hashes, default=0)
     return {
         "node": replica.ctx.me,
@@ -58,7 +77,7 @@ def status(replica: Replica) -> dict[str, Any]:
         "lag": max(0, max(replica.catchup.target, log.watermark) - state.slot),
         "queue": replica.queue.queued,
         "in_flight": len(leader.in_flight) if leader is not None else 0,
-        "timeout_ms": replica.election.timeout_ms,
+        "timeout_ms": replica.paxos.timer.timeout_us // 1000,
         "sessions": len(state.sessions),
         "epoch": state.epoch,
         "counters": dict(replica.ctx.counters),
@@ -75,8 +94,6 @@ def accounts(
     changed: bool = False,
 ) -> dict[str, Any]:
     """Rows ``[id, balance, version, epoch]`` of this replica's applied state.
-
-    ``version`` counts an account's committed changes, and ``epoch`` counts its moves between clusters.
 
     With ``ids``, returns these accounts and skips missing ones. Otherwise, returns one page: up to ``limit``
     accounts with ids above ``after``, in ascending order. If ``changed`` is set, the page omits accounts with
@@ -157,10 +174,7 @@ def _batch_fields(value: bytes) -> dict[str, Any]:
 
 
 def views(replica: Replica) -> dict[str, Any]:
-    """The last 1,000 views (leader terms) since the bank was last reset.
-
-    Each comes from a NEW-VIEW entry, with which a new leader lists the slots that it proposes again.
-    """
+    """The last 1,000 views since the bank was reset, from their NewView entries."""
     return {
         "views": [
             {
@@ -268,3 +282,64 @@ def cross_cluster_outcomes(replica: Replica, txs: list[str]) -> dict[str, Any]:
             is_committed = not outcome.status
             coordinator_rows.append({"tx": tx_text, "number": None, "commit": is_committed})
     return {"applied": state.slot, "finished": participant_rows, "known": coordinator_rows}
+
+
+def part(replica: Replica, plan: bytes, number: int) -> dict[str, Any]:
+    """The progress of part ``number`` of a plan, according to the applied state of its source cluster.
+
+    * ``phase``: a name from :data:`PHASES`, or "unknown" until the part's log entry is applied.
+    * ``taken``: the accounts in the batch.
+    * ``over``: whether the destination has activated or dropped the batch.
+    * ``out_ms``: how long the accounts were unavailable. It is None if another leader started the batch.
+    """
+    moves = replica.machine.state.moves
+    progress = moves.parts.get((plan, number))
+    if progress is None:
+        return {"batch": None, "phase": "unknown", "taken": [], "over": False, "out_ms": None}
+    batch_number = progress.number
+    is_over = batch_number not in moves.batches
+    return {
+        "batch": batch_number,
+        "phase": PHASES[progress.phase],
+        "taken": list(progress.taken),
+        "over": is_over,
+        "out_ms": replica.source.unavailable_ms.get(batch_number),
+    }
+
+
+def batches(replica: Replica) -> dict[str, Any]:
+    """Batches that leave this cluster and batches that arrive, with their phases."""
+    moves = replica.machine.state.moves
+    leaving = []
+    for number, leaving_batch in sorted(moves.batches.items()):
+        plan_id, part_number = leaving_batch.part
+        leaving.append(
+            {
+                "batch": number,
+                "plan": plan_id.hex(),
+                "part": part_number,
+                "to": leaving_batch.destination,
+                "phase": PHASES[leaving_batch.phase],
+                "accounts": list(leaving_batch.accounts),
+            }
+        )
+    arriving = [
+        {
+            "from": source,
+            "batch": number,
+            "step": STEPS[batch.step],
+            "accounts": [account.id for account in batch.accounts],
+        }
+        for (source, number), batch in sorted(moves.incoming.items())
+    ]
+    return {"leaving": leaving, "arriving": arriving, "epoch": replica.machine.state.epoch}
+
+
+def shard_map(replica: Replica, after: int, limit: int) -> dict[str, Any]:
+    """One page of the accounts that this node knows to have moved, as (account, cluster, epoch) rows.
+
+    ``moved`` is the number of rows on all pages. To get the next page, pass ``next`` as ``after``.
+    """
+    rows = replica.shards.rows(after, limit)
+    next_after = rows[-1][0] if len(rows) == limit else None  # the last account on a full page
+    return {"moved": len(replica.shards), "rows": [list(row) for row in rows], "next": next_after}

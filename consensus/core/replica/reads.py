@@ -1,36 +1,31 @@
 """Decides which replica may answer a read, when, and from which state.
 
-A read asks for one of five consistency levels:
-
-* linearizable: The leader answers after a *heartbeat round*: it sends a heartbeat after the read has arrived,
-  and a majority acknowledges it (``paxos.readindex``). A follower sends the leader an *index query*, which
-  returns a slot. The follower answers once it has applied that slot (``paxos.indexquery``).
+* linearizable: The leader answers after a heartbeat round (``ReadIndex``), a follower after it has asked the
+  leader for an index (``IndexQueries``).
 * lease: The leader answers immediately while its lease holds. Otherwise the read is linearizable.
-* bounded: Any replica answers, if its state is provably recent enough (``paxos.freshness``).
-* ryw (read your writes): Any replica answers, if it has the account versions that the client has seen.
+* bounded: Any replica answers, if its state is provably recent enough (``Freshness``).
+* ryw: Any replica answers, if it has the account versions that the client has seen.
 * eventual: Any replica answers immediately.
 
 If the leader cannot answer a lease, bounded or ryw read immediately, it treats the read as linearizable. A
 ryw read may require a version that is still missing after the heartbeat round. That version is lost: the bank
 was restored from an older backup.
 
-Every level returns committed balances only. An account is *in doubt* while it is locked by a transaction that
-another cluster coordinates. A linearizable read of such an account waits for the decision, since the
-coordinator may already have told its client the outcome. At the leader, lease and bounded reads wait as well.
-A follower refuses a bounded read of such an account, and the client then asks the leader.
+Every level returns committed balances only. A linearizable read of an account that is locked by a transaction
+in doubt waits for the decision, since the coordinator may already have told its client the outcome.
+At the leader, lease and bounded reads wait as well. A follower refuses a bounded read of such an account, and
+the client then asks the leader.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from consensus.core.bank.state import BankState
-from consensus.core.paxos.context import Context
-from consensus.core.paxos.freshness import Freshness
-from consensus.core.paxos.indexquery import FAR_US, IndexQueries
-from consensus.core.paxos.leader import Leader
-from consensus.core.paxos.readindex import ReadIndex
+from consensus.core.context import FAR_US, Context
+from consensus.core.paxos.paxos import Paxos
+from consensus.core.paxos.reads import IndexQueries, ReadIndex
 from consensus.core.step_io import ReplyTo
 from consensus.protocol.messages.client import (
     Level,
@@ -82,18 +77,16 @@ class HeldRead(NamedTuple):
 class Reads:
     """Serves the reads that arrive at one node.
 
-    ``leadership`` returns the node's :class:`Leader` object, or None while the node does not lead. In the
-    methods, ``leads`` says whether this node leads, and the argument ``leader`` is the id of the node that is
-    believed to lead (0 if unknown).
+    In the methods, ``leads`` says whether this node is an established leader, and ``leader`` is the node that
+    it believes to lead (0 if unknown).
     """
 
-    def __init__(self, ctx: Context, leadership: Callable[[], Leader | None], shards: ShardMap) -> None:
+    def __init__(self, ctx: Context, paxos: Paxos, shards: ShardMap) -> None:
         self.ctx = ctx
         self._shards = shards
         self.index = ReadIndex()
         self.queries = IndexQueries(ctx)
-        self.freshness = Freshness(ctx)
-        self._get_leadership = leadership
+        self._paxos = paxos
         self._awaiting_round_count = 0
         """Number of reads and index queries in ``index``, where they wait for a heartbeat round."""
         self._query_nonce_by_follower: dict[NodeId, int] = {}
@@ -108,7 +101,7 @@ class Reads:
     def on_read(
         self, state: BankState, connection: int, message: Read, leads: bool, leader: NodeId, watermark: Slot
     ) -> None:
-        """Answer, queue, or refuse each read in ``message``. The log is chosen up to slot ``watermark``."""
+        """Answer, queue, or refuse each read in ``message``."""
         results: list[ReadResult] = []
         lease_results: list[ReadResult] = []
         awaiting_round: list[tuple[ReadItem, int]] = []
@@ -151,10 +144,10 @@ class Reads:
         self.queries.send_query(leader)
         self._reply(connection, results, state)
         if lease_results:
-            leadership = self._get_leadership()
-            assert leadership is not None
+            assert self._paxos.leader is not None
+            until_us = self._paxos.leader.heartbeats.lease_until_us
             replies = ReadReplies(lease_results, state.epoch)
-            self.ctx.out.replies.append(ReplyTo(connection, replies, leadership.lease_until_us))
+            self.ctx.out.replies.append(ReplyTo(connection, replies, until_us))
         for reason, requests in refused_by_reason.items():
             self._refuse(connection, requests, reason, leader, refused_accounts)
 
@@ -171,7 +164,7 @@ class Reads:
         """Handle the leader's reply to an index query: send the next query, and answer the ready reads."""
         if self.queries.on_reply(message):
             self.queries.send_query(leader)
-            self.answer(state, confirmed=0)
+            self.answer(state)
 
     # --- conditions of the levels ------------------------------------------------------
 
@@ -194,15 +187,15 @@ class Reads:
             return _has_versions(state, item)
         if level != Level.BOUNDED:
             return level == Level.EVENTUAL
-        leadership = self._get_leadership() if leads else None
-        freshness = self.freshness if leadership is None else leadership
+        leader = self._paxos.leader
+        freshness = leader.heartbeats if leads and leader is not None else self._paxos.freshness
         max_age_us = item.bound * 1000
         return freshness.within(max_age_us, state.slot) and not self._in_doubt(state, item)
 
     def _covered_by_lease(self, state: BankState, item: ReadItem) -> bool:
         """Whether this is a lease read that the leader's lease covers."""
-        leadership = self._get_leadership()
-        if item.level != Level.LEASE or leadership is None or self.ctx.now_us >= leadership.lease_until_us:
+        leader = self._paxos.leader
+        if item.level != Level.LEASE or leader is None or self.ctx.now_us >= leader.heartbeats.lease_until_us:
             return False
         return not self._in_doubt(state, item)
 
@@ -235,11 +228,16 @@ class Reads:
         self._held_reads.setdefault((connection, held_read.item.request), held_read)
         self._first_expiry_us = min(self._first_expiry_us, held_read.until_us)
 
-    def answer(self, state: BankState, confirmed: int) -> None:
-        """Answer the reads that are ready.
+    def start_round(self, state: BankState) -> None:
+        """At the leader, send a heartbeat for the reads that have arrived, unless earlier ones still wait."""
+        if not self.index.round_open:
+            self.index.start(self._paxos.beat())
+            self.answer(state)
 
-        ``confirmed`` is the last heartbeat round acknowledged by a majority.
-        """
+    def answer(self, state: BankState) -> None:
+        """Answer the reads that are ready."""
+        leader = self._paxos.leader
+        confirmed = leader.heartbeats.confirmed if leader is not None else 0
         results_by_connection: dict[int, list[ReadResult]] = {}
         for entry in self.index.ready(confirmed, state.slot):
             if isinstance(entry, WaitingQuery):
@@ -317,8 +315,7 @@ class Reads:
 
     def on_timer(self, state: BankState, leader: NodeId) -> None:
         """Repeat an unanswered index query, and refuse reads that have waited too long."""
-        leadership = self._get_leadership()
-        self.answer(state, leadership.confirmed if leadership is not None else 0)
+        self.answer(state)
         for connection, item, _ in self.queries.expired():
             self._refuse(connection, [item.request], Refusal.UNAVAILABLE, leader)
         self.queries.send_query(leader)

@@ -1,7 +1,6 @@
 """Rebuilds a replica's state, log and promise from its checkpoint and journal.
 
-The *watermark* is the slot up to which the log is complete and chosen. If the stored data is damaged, the
-node becomes a *learner*, which does not vote until it has caught up.
+If the stored data is damaged, the node starts as a learner.
 """
 
 from __future__ import annotations
@@ -25,17 +24,13 @@ from consensus.protocol.types import BALLOT_NONE, Ballot, NodeId
 
 
 class Rebuilt(NamedTuple):
-    """What :func:`rebuild` has restored from the disk."""
-
     state: BankState
     log: Log
     promised: Ballot
     learner: bool
-    """Whether the node must start as a learner."""
     damage: str
     """A description of the damage found; empty if there is none."""
     lives: dict[NodeId, int]
-    """The generation number of each member that has been replaced. Each replacement increases it."""
 
 
 def rebuild(recovered: Recovered, topology: Topology, cluster: Cluster) -> Rebuilt:
@@ -78,19 +73,19 @@ def rebuild(recovered: Recovered, topology: Topology, cluster: Cluster) -> Rebui
         elif isinstance(record, MemberLife):
             lives[record.node] = record.life
         elif isinstance(record, LearnerMark):
-            # The mark may say that the node had caught up and stopped being a learner. Ignore that
+            # The record may say that the node had caught up and stopped being a learner. Ignore that
             # if data was found damaged or lost during this startup.
             is_learner = record.learner or bool(damage) or recovered.learner
     if state.slot < required_slot and not damage:
         damage = f"the checkpoint is at slot {state.slot}, but the journal builds on one at {required_slot}"
         is_learner = True
     if not damage:
-        mark_chosen(log, watermark)
+        restore_watermark(log, watermark)
     return Rebuilt(state, log, promised, is_learner, damage, lives)
 
 
-def mark_chosen(log: Log, watermark: int) -> None:
-    """Mark slots up to the recorded watermark as chosen, as long as none is missing.
+def restore_watermark(log: Log, watermark: int) -> None:
+    """Take the slots up to the recorded watermark as chosen, as long as none is missing.
 
     This is safe for two reasons. A watermark is recorded only when every slot up to it is in the log or in a
     durable checkpoint. And if such a slot is accepted again later, its value is the same.

@@ -1,10 +1,7 @@
 """The replica: one node of one cluster, as a pure function of its inputs.
 
-``step(now_us, input) -> Outputs`` is its only entry point. The same inputs give the same outputs, byte for
-byte: the replica has no clock, randomness or I/O. The types of input are described in ``core/step_io.py``.
-
-Other modules of this package do much of the work: ``dispatch`` routes messages from other nodes, ``apply``
-applies chosen entries, and ``admission`` and ``reads`` serve clients.
+The same inputs give the same outputs, byte for byte. The protocols are elsewhere; this class passes inputs to
+them, proposes what they have queued, applies what Paxos has chosen, and tells them the results.
 """
 
 from __future__ import annotations
@@ -12,8 +9,23 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from consensus.core.replica.dispatch import foreign_handlers, handlers
-from consensus.core.replica.leadership import EARLY_REQUESTS_MAX, FAR_US, Leadership
+from consensus.core.bank.machine import Applied, Machine, Result
+from consensus.core.bank.migration_rules import BatchEnded, BatchProgress, BatchStarted
+from consensus.core.bank.state import BankState
+from consensus.core.bank.twophase_results import CrossPrepared, Decided, PartDecided, PartPrepared
+from consensus.core.context import FAR_US, Context, Groups
+from consensus.core.lock_queues import Waiter, Waiting
+from consensus.core.migration.destination import Destination
+from consensus.core.migration.source import Source
+from consensus.core.paxos.acceptor import Acceptor
+from consensus.core.paxos.paxos import Leader, Paxos
+from consensus.core.proposal_queue import Group, ProposalQueue
+from consensus.core.replica.admission import Admission
+from consensus.core.replica.checkpoints import Checkpoints
+from consensus.core.replica.reads import Reads
+from consensus.core.replica.recovery import rebuild
+from consensus.core.replica.snapshot import Snapshot
+from consensus.core.replica.transfer import Transfer
 from consensus.core.step_io import (
     CheckpointDone,
     Cut,
@@ -27,31 +39,100 @@ from consensus.core.step_io import (
     Persisted,
     Receive,
     Recovered,
+    ReplyTo,
     Requests,
     Thaw,
     Wake,
 )
-from consensus.protocol.messages.records import LearnerMark
+from consensus.core.twophase.coordinator import Coordinator
+from consensus.core.twophase.participant import Participant, PartWait
+from consensus.protocol.codec import decode_batch, encode_batch
+from consensus.protocol.messages import migration, txn
+from consensus.protocol.messages.client import (
+    Leads,
+    Open,
+    Read,
+    Refusal,
+    Refused,
+    ResolveRequest,
+    Submit,
+    WhoLeads,
+)
+from consensus.protocol.messages.entries import (
+    Batch,
+    CrossPrepare,
+    Finish,
+    Item,
+    PartPrepare,
+    Resolve,
+    Transact,
+)
+from consensus.protocol.messages.paxos import IndexQuery, IndexReply, StateChunk, StateRequest
+from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.topology import Topology
-from consensus.protocol.types import NodeId
+from consensus.protocol.types import AccountId, Ballot, NodeId, SessionId, Slot, TxId
 
 STARTUP_GRACE_US: Final = 3_000_000
-"""Startup grace period in a new or reset bank. Followers wait this much longer before they campaign, and the
-first leader waits this much longer before it steps down.
-"""
+"""In a new or reset bank, followers wait this much longer to campaign, and the first leader to step down."""
+EARLY_REQUESTS_MAX: Final = 2_000
+"""How many frames of requests a new leader holds until it is established."""
+APPLY_SLOTS_MAX: Final = 64
+"""Slots applied in one step. A node that is further behind continues in the next step."""
 
 
-class Replica(Leadership):
-    """One replica.
-
-    At ``trace_level`` 0 it traces elections, and the transactions that are marked for tracing. Level 1 adds
-    slots and a sample of the other transactions.
-    """
+class Replica:
+    """One replica, and the ``Host`` of its :class:`Paxos`."""
 
     def __init__(
         self, node: NodeId, topology: Topology, recovered: Recovered, seed: int, wall_offset_us: int = 0
     ) -> None:
-        super().__init__(node, topology, recovered, seed, wall_offset_us)
+        ctx = self.ctx = Context(node, topology, seed, wall_offset_us)
+        self.topology = topology
+        self.incarnation = recovered.incarnation
+        rebuilt = rebuild(recovered, topology, ctx.cluster)
+        self.damage = rebuilt.damage
+        self.machine = Machine(rebuilt.state, ctx.cluster.id)
+        self.checkpoint: Slot = rebuilt.state.slot
+        """The slot of the last durable checkpoint."""
+
+        def state() -> BankState:  # a state transfer replaces the machine
+            return self.machine.state
+
+        # The log.
+        promised = Ballot(1, ctx.cluster.first_leader) if recovered.bootstrap else rebuilt.promised
+        self.acceptor = Acceptor(ctx, rebuilt.log, promised, rebuilt.learner)
+        paxos = self.paxos = Paxos(ctx, self, self.acceptor, rebuilt.lives, bool(self.damage))
+        self.election, self.catchup = paxos.election, paxos.catchup
+        self.learner, self.lives = paxos.learner, paxos.lives
+        self.checkpoints = Checkpoints(ctx, self.acceptor, self.learner, state)
+        self.transfer = Transfer(ctx)
+        self.snapshot = Snapshot()
+
+        # Clients.
+        self.shards = ShardMap(topology)
+        queue = self.queue = ProposalQueue(topology.limits)
+        self.waiting = Waiting(lambda: self.machine.state.cross.locks)
+        self.waiting.on_give_way = self._on_give_way
+        self.admission = Admission(ctx, queue, self.waiting, self.shards)
+        self.reads = Reads(ctx, paxos, self.shards)
+
+        # Other clusters.
+        groups = self.groups = Groups(ctx)
+        self.coordinator = Coordinator(
+            ctx,
+            groups,
+            state,
+            lambda row: queue.add_decide(row, ctx.now_us),
+            queue.add_finish,
+            self.shards,
+            self._advance_log,
+        )
+        self.participant = Participant(ctx, groups, state, self.waiting, queue)
+        self.source = Source(ctx, groups, state, self.shards, queue.add_control)
+        self.destination = Destination(ctx, groups, state, self.shards, queue.add_control)
+
+        self.established = False
+        """Whether this node :attr:`leads` and has resumed the open transactions and migrations."""
         self.frozen = False
         """Whether the node simulates a failure: it ignores messages and timers, but keeps its state."""
         self.wake_at_us = 0
@@ -60,14 +141,20 @@ class Replica(Leadership):
         If this time has already passed, the caller must do so in the current event-loop iteration.
         """
         self._is_started = False
+        self._is_new_bank = recovered.bootstrap
         self._is_flush_deferred = False
         """Whether proposing is put off until the :class:`Wake` at the end of this event-loop iteration.
 
         All requests that arrive in the iteration can then share a batch.
         """
-        self._foreign_handlers = foreign_handlers(self)
-        """Handlers of messages that nodes of other clusters may send."""
-        self._member_handlers = handlers(self) | self._foreign_handlers
+        self._batch_delay_us = int(topology.timings.batch_delay_ms * 1000)
+        self._may_propose_finishes = False
+        """Finish rows wait to join other entries. After a timer tick, they may have a slot of their own."""
+        self._accounts_to_recheck: list[AccountId] = []
+        """Accounts whose lock queues lost a waiter in this step. Their next waiter may be able to run."""
+        self._early_requests: list[Requests] = []
+        self._client_connections: set[int] = set()
+
         self._input_handlers: dict[type, Callable[[Any], None]] = {
             Receive: self._on_receive,
             Persisted: self._on_persisted,
@@ -77,29 +164,53 @@ class Replica(Leadership):
             CheckpointDone: self._on_checkpoint_done,
             Freeze: self._on_freeze,
             Thaw: self._on_thaw,
-            Hold: self._on_hold,
+            Hold: lambda input: paxos.hold(input.span_us),
             Cut: self._on_cut,
             Move: self._on_move,
             InputGroup: self._on_input_group,
         }
+        self._leader_handlers: dict[type, Callable[[Any], None]] = {
+            txn.TxPrepare: self.participant.on_prepare,
+            txn.TxVote: self.coordinator.on_votes,
+            txn.TxDecision: lambda message: self._resume_waiters(self.participant.on_decision(message)),
+            txn.TxAck: self.coordinator.on_acks,
+            txn.TxResolve: self.coordinator.on_resolve,
+            migration.MoveReserve: self.destination.on_reserve,
+            migration.MoveInstall: self.destination.on_install,
+            migration.MoveReply: self.source.on_reply,
+            migration.MoveFlip: self.destination.on_flip,
+            migration.MoveActivate: self.source.on_activate,
+            migration.MoveRollback: self.destination.on_rollback,
+            migration.MoveResolve: self.source.on_resolve,
+        }
+        self._foreign_handlers: dict[type, Callable[[NodeId, Any], object]] = {
+            **dict.fromkeys(self._leader_handlers, self._on_message_for_leader),
+            txn.TxPending: self._on_pending,
+            migration.MapNews: lambda sender, message: self.shards.update_all(message.rows),
+        }
+        """Nodes of other clusters may send only these."""
+        self._member_handlers: dict[type, Callable[[NodeId, Any], object]] = {
+            **paxos.handlers,
+            StateRequest: lambda sender, message: self.transfer.on_request(sender, message, state()),
+            StateChunk: self._on_state_chunk,
+            IndexQuery: self._on_index_query,
+            IndexReply: self._on_index_reply,
+            **self._foreign_handlers,
+        }
 
-    # --- stepping --------------------------------------------------------------------
+    @property
+    def leader(self) -> Leader | None:
+        return self.paxos.leader
 
-    def step(self, now_us: int, input: Input) -> Outputs:
-        """Process one input at ``now_us``, which never decreases, and return the outputs."""
-        ctx = self.ctx
-        assert now_us >= ctx.now_us, "the clock went back"
-        ctx.now_us = now_us
-        out = ctx.out = Outputs()
-        if not self._is_started:
-            self._start()
-        self._input_handlers[type(input)](input)
-        if self.machine.state.slot < self.acceptor.log.watermark:
-            self.applier.run()
-        if self.leader is not None and not self.frozen and not self._is_flush_deferred:
-            self._flush()
-        self.wake_at_us = self._next_wake_us()
-        return out
+    @property
+    def leads(self) -> bool:
+        """Whether this node leads and has applied its NewView entry. Only then does it serve requests."""
+        leader = self.paxos.leader
+        return leader is not None and self.machine.state.slot >= leader.view_slot
+
+    @property
+    def applied(self) -> Slot:
+        return self.machine.state.slot
 
     @property
     def position(self) -> int:
@@ -108,73 +219,57 @@ class Replica(Leadership):
 
     @property
     def trace_level(self) -> int:
-        return self.ctx.trace_level
+        return self.ctx.trace.level
 
     @trace_level.setter
     def trace_level(self, level: int) -> None:
-        self.ctx.trace_level = level
+        self.ctx.trace.level = level
 
     def sample(self, every: int, slots: bool = True) -> None:
-        """Trace one transaction in ``every`` (see :func:`~consensus.core.paxos.context.in_sample`).
+        """At trace level 1, trace one transaction in ``every``, and with ``slots`` every slot."""
+        self.ctx.trace.sample_every = every
+        self.ctx.trace.all_slots = slots
 
-        If ``slots`` is true, also trace all slots. Otherwise trace only the slots with a traced transaction.
-        """
-        self.ctx.sample_every = every
-        self.ctx.trace_all_slots = slots
+    # --- a step ------------------------------------------------------------------------
 
-    # --- start and time ----------------------------------------------------------------
+    def step(self, now_us: int, input: Input) -> Outputs:
+        """Process one input at ``now_us``, which never decreases."""
+        ctx, paxos = self.ctx, self.paxos
+        assert now_us >= ctx.now_us, "the clock went back"
+        ctx.now_us = now_us
+        out = ctx.out = Outputs()
+        if not self._is_started:
+            self._is_started = True
+            paxos.start(self._is_new_bank, STARTUP_GRACE_US)
+        self._input_handlers[type(input)](input)
+        if self.machine.state.slot < paxos.log.watermark:
+            self._apply()
+        if paxos.leader is not None and not self.frozen and not self._is_flush_deferred:
+            self._flush(paxos.leader)
+        self.wake_at_us = self._next_wake_us()
+        return out
 
-    def _start(self) -> None:
-        self._is_started = True
-        self.acceptor.defer_promises()
-        ctx = self.ctx
-        if self.acceptor.learner:  # the node has lost data, and may not vote until it has caught up
-            ctx.persist(LearnerMark(True))
-            self.learner.start()
-            self.election.deadline_us = FAR_US
-            return
-        if not self._is_new_bank:
-            self.election.restart_timer()
-            return
-        ctx.event("paxos.ballot", b=list(self.acceptor.promised))
-        if ctx.me == ctx.cluster.first_leader:
-            leader = self._lead(self.acceptor.promised)
-            leader.wait_for_others(STARTUP_GRACE_US)
-        else:
-            self.acceptor.leader = ctx.cluster.first_leader
-            self.election.restart_timer(STARTUP_GRACE_US)
+    def _on_input_group(self, input: InputGroup) -> None:
+        """Process all inputs of one event-loop iteration. Proposing then need not wait for a Wake."""
+        handler_by_type = self._input_handlers
+        for item in input.inputs:
+            handler_by_type[type(item)](item)
+        self._is_flush_deferred = False
 
     def _on_wake(self, _: Wake) -> None:
-        late_us = self.ctx.now_us - self.wake_at_us
         self._is_flush_deferred = False
         if self.frozen:
             return
-        now = self.ctx.now_us
-        if self.leader is not None:
-            if self.election.held:  # elections are suspended, so the leader must not step down
-                self.leader.restart_timers()
-            may_keep_leading = self.leader.on_timer(is_late=late_us > self.ctx.heartbeat_us)
-            if not may_keep_leading:
-                self.step_down()
-            elif self.established:
-                self._may_propose_finishes = True
-                self.coordinator.on_timer()
-                self.participant.on_timer()
-                self.source.on_timer()
-                self.destination.on_timer()
-                self._abort_expired_waiters()
-        elif self.acceptor.learner:
-            if self.learner.retry_us and now >= self.learner.retry_us:
-                self.learner.on_timer()
-        elif now >= self.election.deadline_us:
-            if self.wake_at_us and late_us > self.ctx.heartbeat_us:
-                # This process was paused: heartbeats may be waiting in its socket buffers.
-                self.election.restart_timer()
-            else:
-                self.on_elected(self.election.on_timer())
-        if self.catchup.retry_us and now >= self.catchup.retry_us:
-            self.catchup.on_timer()
-        if self.transfer.retry_us and now >= self.transfer.retry_us:
+        now_us = self.ctx.now_us
+        self.paxos.tick(is_late=now_us - self.wake_at_us > self.ctx.heartbeat_us)
+        if self.established:
+            self._may_propose_finishes = True
+            self.coordinator.on_timer()
+            self.participant.on_timer()
+            self.source.on_timer()
+            self.destination.on_timer()
+            self._abort_expired_waiters()
+        if self.transfer.retry_us and now_us >= self.transfer.retry_us:
             self.transfer.on_timer()
         if self.reads.pending:
             self.reads.on_timer(self.machine.state, self.acceptor.leader)
@@ -182,27 +277,376 @@ class Replica(Leadership):
     def _next_wake_us(self) -> int:
         if self.frozen:
             return FAR_US
-        now = self.ctx.now_us
-        if self._is_flush_deferred or self.machine.state.slot < self.acceptor.log.watermark:
-            return now  # the next step proposes the queued requests, or applies further chosen slots
-        leader = self.leader
-        if leader is not None:
-            wake_us = leader.wake_us()
-            if self.queue.pending and 0 < len(leader.in_flight) < self.ctx.limits.window_slots:
+        paxos = self.paxos
+        if self._is_flush_deferred or self.machine.state.slot < paxos.log.watermark:
+            return self.ctx.now_us  # the next step proposes the queued requests, or applies further slots
+        wake_us = paxos.wake_us()
+        if paxos.leader is not None:
+            if self.queue.pending and 0 < len(paxos.leader.in_flight) < self.ctx.limits.window_slots:
                 wake_us = min(wake_us, self.queue.oldest_us + self._batch_delay_us)
             if self.waiting.waiters:
                 wake_us = min(wake_us, self.waiting.wake_us())
-        elif self.acceptor.learner:
-            wake_us = self.learner.retry_us or FAR_US
-        else:
-            wake_us = self.election.deadline_us
-        if self.catchup.retry_us:
-            wake_us = min(wake_us, self.catchup.retry_us)
         if self.transfer.retry_us:
             wake_us = min(wake_us, self.transfer.retry_us)
         if self.reads.pending:
             wake_us = min(wake_us, self.reads.wake_us())
-        return max(wake_us, now)
+        return max(wake_us, self.ctx.now_us)
+
+    def _on_persisted(self, input: Persisted) -> None:
+        ctx = self.ctx
+        assert ctx.synced <= input.position <= ctx.position
+        ctx.synced = input.position
+        self.paxos.on_persisted()
+
+    def _on_receive(self, input: Receive) -> None:
+        if self.frozen:
+            return
+        self.ctx.buffered_us = max(0, self.ctx.now_us - input.arrived_us) if input.arrived_us else 0
+        handler_by_type = self._foreign_handlers
+        if input.sender in self.ctx.others:
+            if not self.paxos.admits(input.sender, input.life):
+                return
+            handler_by_type = self._member_handlers
+        for message in input.messages:
+            handler = handler_by_type.get(type(message))
+            if handler is not None:
+                handler(input.sender, message)
+
+    # --- requests of clients -------------------------------------------------------------
+
+    def _on_requests(self, input: Requests) -> None:
+        """Queue requests. They are proposed together at the end of this event-loop iteration."""
+        if self.frozen:
+            return
+        self._client_connections.add(input.connection)
+        if (
+            self.paxos.leader is not None
+            and not self.leads
+            and len(self._early_requests) < EARLY_REQUESTS_MAX
+        ):
+            self._early_requests.append(input)
+            return
+        self._serve(input)
+        if self.paxos.leader is not None:
+            self._is_flush_deferred = True
+
+    def _serve(self, requests: Requests) -> None:
+        connection = requests.connection
+        state = self.machine.state
+        leads = self.leads
+        for message in requests.messages:
+            kind = type(message)
+            if kind is Read:
+                leader_hint = self.acceptor.leader
+                watermark = self.acceptor.log.watermark
+                self.reads.on_read(state, connection, message, leads, leader_hint, watermark)
+            elif kind is WhoLeads:
+                self.ctx.out.replies.append(ReplyTo(connection, self._leads_message()))
+            elif not leads:
+                self._refuse(connection, message)
+            elif kind is Submit:
+                self.admission.submit(state, connection, message)
+            elif kind is Open:
+                self.admission.open(state, connection, message)
+            elif kind is ResolveRequest:
+                self.admission.resolve(state, connection, message)
+
+    def _refuse(self, connection: int, message: Any) -> None:
+        tx_numbers = [item.number for item in message.items] if type(message) is Submit else []
+        if type(message) is ResolveRequest:
+            tx_numbers = message.numbers
+        leader_hint = self.acceptor.leader
+        if type(message) in (Submit, Open, ResolveRequest):
+            refusal = Refused(message.session, tx_numbers, Refusal.NOT_LEADER, leader_hint)
+            self.ctx.out.replies.append(ReplyTo(connection, refusal))
+
+    def _leads_message(self) -> Leads:
+        """The message that tells a client who leads.
+
+        If this node knows no leader and cannot reach a majority, the message lists the members it can reach.
+        """
+        leader = self.acceptor.leader
+        minority = () if leader else self.paxos.timer.quorum.minority
+        return Leads(self.ctx.cluster.id, self.acceptor.promised, leader, minority)
+
+    def _on_disconnected(self, input: Disconnected) -> None:
+        self._client_connections.discard(input.connection)
+        self.admission.disconnected(input.connection)
+
+    def answer_reads(self) -> None:
+        if self.reads.pending:
+            self.reads.answer(self.machine.state)
+
+    def _on_index_query(self, sender: NodeId, message: IndexQuery) -> None:
+        if self.leads:
+            self.reads.on_query(sender, message, self.acceptor.log.watermark)
+
+    def _on_index_reply(self, sender: NodeId, message: IndexReply) -> None:
+        self.reads.on_index(message, self.machine.state, self.acceptor.leader)
+
+    # --- messages of other clusters --------------------------------------------------------
+
+    def _on_message_for_leader(
+        self, sender: NodeId, message: txn.TxnMessage | migration.MigrationMessage
+    ) -> None:
+        """An established leader handles the message. Any other node forwards it, but only once."""
+        if self.established:
+            self.groups.note_leader(sender)
+            if message.audit > self.machine.state.audit:
+                # The sender has logged a newer audit cut. Unless that is logged here before the message has
+                # any effect, the cut would hold an effect without its cause.
+                self.queue.request_audit(message.audit)
+            self._leader_handlers[type(message)](message)
+        elif self.acceptor.leader not in (0, self.ctx.me) and sender not in self.ctx.others:
+            self.ctx.send((self.acceptor.leader,), message)
+
+    def _on_pending(self, sender: NodeId, message: txn.TxPending) -> None:
+        """Not forwarded: only the leader that has asked has a use for the answer."""
+        if self.established:
+            self.groups.note_leader(sender)
+            self.participant.on_pending(message)
+
+    # --- proposing ---------------------------------------------------------------------------
+
+    def _flush(self, leader: Leader) -> None:
+        """Propose the queued entries that are due, and start a heartbeat round for waiting reads."""
+        if not self.leads:
+            return
+        if not self.established:
+            self._establish(leader)
+        while self._accounts_to_recheck:
+            accounts, self._accounts_to_recheck = self._accounts_to_recheck, []
+            self._resume_waiters(accounts)
+        queue = self.queue
+        while queue.pending and len(leader.in_flight) < self.ctx.limits.window_slots:
+            is_delay_over = self.ctx.now_us - queue.oldest_us >= self._batch_delay_us
+            if leader.in_flight and not queue.full and not is_delay_over:
+                break
+            self._propose(leader)
+        if self._may_propose_finishes and queue.finish_count and not leader.in_flight:
+            self._propose(leader)
+        self._may_propose_finishes = False
+        self.coordinator.flush()
+        self.participant.flush()
+        if self.reads.index.waiting:
+            self.reads.start_round(self.machine.state)
+
+    def _propose(self, leader: Leader) -> None:
+        """Propose the next batch of entries, and start two-phase commit for its cross-cluster prepares."""
+        entries, groups = self.queue.next_batch(self.ctx.now_us)
+        batch = Batch(leader.ballot, self.ctx.wall_us, entries)
+        slot = self.paxos.propose(encode_batch(batch), batch, groups)
+        for entry in entries:
+            if type(entry) is CrossPrepare:
+                for item in entry.items:
+                    self.coordinator.begin(entry.session, item, slot)
+
+    def _advance_log(self) -> None:
+        """Make the log advance by one slot, with an empty entry if nothing else is queued or in flight."""
+        if not self.queue.pending and not (self.leader and self.leader.in_flight):
+            self.queue.add_control(Finish([]))
+
+    # --- applying ------------------------------------------------------------------------------
+
+    def _apply(self) -> None:
+        """Apply chosen slots in order, at most :data:`APPLY_SLOTS_MAX`."""
+        machine, log, leader, trace = self.machine, self.paxos.log, self.paxos.leader, self.ctx.trace
+        slots = range(machine.state.slot + 1, min(log.watermark, machine.state.slot + APPLY_SLOTS_MAX) + 1)
+        size_bytes = 0
+        for slot in slots:
+            entry = log.get(slot)
+            assert entry is not None and entry.chosen
+            size_bytes += len(entry.value)
+            proposal = leader.in_flight.pop(slot, None) if leader is not None else None
+            if proposal is not None and proposal.batch is not None:
+                batch = proposal.batch
+                self._count_latency(proposal.work)
+            else:
+                batch = decode_batch(entry.value)
+            if self.snapshot.number:  # a backup is in progress
+                self.snapshot.before_slot(machine.state, batch, self.ctx.now_us)
+            balances = trace.before_apply(machine.state, slot, batch)
+            results = machine.apply(slot, batch)
+            trace.applied(machine.state, slot, batch, results, balances)
+            if leader is not None:
+                self._on_results(batch, results)
+        self.answer_reads()
+        self.checkpoints.on_applied(len(slots), size_bytes)
+
+    def _count_latency(self, groups: list[Group]) -> None:
+        counters = self.ctx.counters
+        for group in groups:
+            count = len(group.items)
+            counters["transaction_time_ms_count"] += count
+            counters["transaction_time_ms_sum"] += count * (self.ctx.now_us - group.arrived_us) / 1000
+
+    def _on_results(self, batch: Batch, results: list[Result]) -> None:
+        """What the leader does after it has applied ``batch``. This changes volatile state only."""
+        if not self.established:
+            # This leader is still taking over, so it only replies to clients. It resumes two-phase commits
+            # and migrations once the takeover is complete.
+            for result in results:
+                if type(result) is Applied:
+                    self.admission.answer(self.machine.state, result, items=None)
+            return
+        freed_accounts: list[AccountId] = []
+        if not self.waiting.idle():  # some account is locked, claimed by a prepare, or waited for
+            self._release_claims(batch, freed_accounts)
+        for result in results:
+            if type(result) is Applied:
+                has_refusals = bool(result.refused)
+                items = _items_by_number(batch, result.session) if has_refusals else None
+                payers = _payers_by_number(batch, result.session) if has_refusals else {}
+                self.admission.answer(self.machine.state, result, items, payers)
+            elif isinstance(result, CrossPrepared):  # a prepare at the coordinator
+                for tx in result.prepared:
+                    self.coordinator.on_prepared(tx)
+                for session, item in result.locked:  # blocked by another transaction's lock
+                    self.admission.requeue(self.machine.state, session, item)
+            elif isinstance(result, PartPrepared):  # a prepare at a participant
+                self.participant.on_prepared(result)
+            elif isinstance(result, Decided):
+                self.coordinator.on_decided(result.decided)
+                freed_accounts.extend(result.freed)
+            elif isinstance(result, PartDecided):
+                self.participant.on_decided(result)
+                freed_accounts.extend(result.freed)
+            elif isinstance(result, BatchStarted):
+                # In this branch and the next two, a batch is a group of migrating accounts, not of entries.
+                self.source.on_batch_started(result)
+            elif isinstance(result, BatchEnded):
+                self.source.on_batch_ended(result)
+                freed_accounts.extend(result.accounts)
+            elif isinstance(result, BatchProgress):
+                self.destination.on_batch_progress(result)
+        if freed_accounts:
+            self._resume_waiters(freed_accounts)
+
+    def _release_claims(self, batch: Batch, freed_accounts: list[AccountId]) -> None:
+        """Release the claims of the prepare entries in ``batch``, and add the accounts to ``freed_accounts``.
+
+        If a coordinator's entry failed to prepare a transaction, the coordinator drops the transaction and
+        cancels it at the participants.
+        """
+        waiting = self.waiting
+        coordinator = self.coordinator
+        prepared = self.machine.state.cross.prepared
+        for entry in batch.entries:
+            if type(entry) is CrossPrepare:
+                for item in entry.items:
+                    tx = TxId(entry.session, item.number)
+                    accounts = item.legs[::2]
+                    waiting.unclaim(accounts, tx)
+                    prepared_tx = prepared.get(tx)
+                    if prepared_tx is None or not prepared_tx.coordinates:
+                        coordinator.drop(tx)
+                        coordinator.cancel(tx, item)
+                    freed_accounts.extend(accounts)
+            elif type(entry) is PartPrepare:
+                for row in entry.rows:
+                    accounts = row.legs[::2]
+                    waiting.unclaim(accounts, TxId(row.session, row.number))
+                    freed_accounts.extend(accounts)
+
+    # --- waiting for locks -----------------------------------------------------------------------
+
+    def _resume_waiters(self, accounts: list[AccountId]) -> None:
+        """Resume each transaction that waits for one of ``accounts`` and can now get all its locks."""
+        while self.waiting.waiters and (waiter := self.waiting.next_runnable(accounts)) is not None:
+            accounts = [*accounts, *waiter.accounts]
+            if isinstance(waiter.payload, PartWait):
+                # The waiter is this cluster's part of a transaction that another cluster coordinates.
+                self.participant.admit(waiter.payload.coordinator, waiter.payload.row)
+            else:
+                self.admission.resume(waiter)
+
+    def _on_give_way(self, waiter: Waiter) -> None:
+        """Vote no for a waiter that must abort because it is behind an older transaction (wait-die)."""
+        self.participant.give_way(waiter.payload)
+        self._accounts_to_recheck.extend(waiter.accounts)
+
+    def _abort_expired_waiters(self) -> None:
+        """Abort the transactions whose lock wait has expired, unless they wait only for decided ones."""
+        for waiter in self.waiting.pop_expired(self.ctx.now_us):
+            if self.participant.awaits_only_decisions(waiter):
+                waiter.deadline_us = self.ctx.now_us + int(self.topology.timings.lock_wait_ms * 1000)
+                self.waiting.enter(waiter)
+                continue
+            if isinstance(waiter.payload, PartWait):
+                self.participant.timed_out(waiter.payload)
+            else:
+                self.admission.timed_out(waiter)
+            self._resume_waiters(list(waiter.accounts))
+
+    # --- the start and the end of a term -----------------------------------------------------------
+
+    def on_lead(self) -> None:
+        self.reads.clear(self.ctx.me)  # they wait for an answer from the old leader
+        self.transfer.stop()  # it could truncate the slots that this leader is about to propose again
+
+    def _establish(self, leader: Leader) -> None:
+        """The NewView entry is applied: resume open transactions and migrations, and serve early requests."""
+        self.established = True
+        self.coordinator.adopt()
+        self.participant.adopt()
+        self.source.adopt(leader.ballot)
+        self.destination.adopt()
+        early_requests, self._early_requests = self._early_requests, []
+        for requests in early_requests:
+            self._serve(requests)
+
+    def on_step_down(self) -> None:
+        """Refuse the requests that were not proposed yet. The next leader answers the others."""
+        self.established = False
+        leader_hint = self.acceptor.leader
+        self.admission.clear(leader_hint)
+        self.coordinator.clear()
+        self._accounts_to_recheck.clear()
+        self.participant.clear()
+        self.source.clear()
+        self.destination.clear()
+        self.reads.clear(leader_hint)
+        early_requests, self._early_requests = self._early_requests, []
+        for requests in early_requests:
+            for message in requests.messages:
+                self._refuse(requests.connection, message)
+
+    def on_leader_change(self) -> None:
+        """Tell all clients who leads now, so that they stop waiting for replies from a deposed leader."""
+        message = self._leads_message()
+        self.ctx.out.replies.extend(
+            ReplyTo(connection, message) for connection in sorted(self._client_connections)
+        )
+
+    # --- checkpoints and state transfer --------------------------------------------------------------
+
+    def _on_checkpoint_done(self, input: CheckpointDone) -> None:
+        self.checkpoint = max(self.checkpoint, input.slot)
+        self.checkpoints.on_done(input.slot)
+
+    def replace_damaged_checkpoint(self) -> None:
+        self.checkpoints.replace_damaged()
+
+    @property
+    def is_receiving_state(self) -> bool:
+        return self.transfer.active
+
+    def receive_state(self, source: NodeId) -> None:
+        self.transfer.begin(source)
+
+    def _on_state_chunk(self, sender: NodeId, message: StateChunk) -> None:
+        state = self.transfer.on_chunk(sender, message)
+        if state is None:
+            return
+        self.catchup.needs_state_transfer = False
+        if state.slot > self.acceptor.log.watermark:
+            self.machine = Machine(state, self.ctx.cluster.id)
+            self.checkpoints.on_installed()
+            self.paxos.on_progress()
+        if self.catchup.target > self.acceptor.log.watermark:
+            self.catchup.fetch_up_to(self.catchup.target, sender)
+
+    # --- commands of operators -------------------------------------------------------------------------
 
     def _on_freeze(self, _: Freeze) -> None:
         if not self.frozen:
@@ -214,77 +658,32 @@ class Replica(Leadership):
             return
         self.frozen = False
         self.ctx.event("node.recover", why="asked to")
-        if self.leader is not None:
-            self.leader.restart_timers()
-        elif not self.acceptor.learner:
-            self.election.restart_timer()
-
-    def _on_hold(self, input: Hold) -> None:
-        """Suspend elections for ``input.span_us``."""
-        if not self.acceptor.learner:
-            self.election.hold(input.span_us)
-
-    def _on_input_group(self, input: InputGroup) -> None:
-        """Process all inputs of one event-loop iteration. Proposing then need not wait for a Wake."""
-        handler_by_type = self._input_handlers
-        for item in input.inputs:
-            handler_by_type[type(item)](item)
-        self._is_flush_deferred = False
-
-    # --- other nodes and the disk --------------------------------------------------------
-
-    def _on_receive(self, input: Receive) -> None:
-        if self.frozen:
-            return
-        self.ctx.buffered_us = max(0, self.ctx.now_us - input.arrived_us) if input.arrived_us else 0
-        handler_by_type = self._foreign_handlers
-        if input.sender in self.ctx.others:
-            if not self.lives.admits(input.sender, input.life):
-                return  # the sender is an old process of a member that has been replaced
-            handler_by_type = self._member_handlers
-            self.election.quorum.answered.add(input.sender)
-        for message in input.messages:
-            handler = handler_by_type.get(type(message))
-            if handler is not None:
-                handler(input.sender, message)
-
-    def _on_persisted(self, input: Persisted) -> None:
-        ctx = self.ctx
-        assert ctx.synced <= input.position <= ctx.position
-        ctx.synced = input.position
-        if self.leader is not None:
-            self.leader.on_persisted()
-        else:
-            self.on_elected(self.election.on_persisted())
-
-    def _on_checkpoint_done(self, input: CheckpointDone) -> None:
-        self.checkpoint = max(self.checkpoint, input.slot)
-        self.applier.checkpoint_done(input.slot)
-
-    # --- clients ---------------------------------------------------------------------------
-
-    def _on_requests(self, input: Requests) -> None:
-        """Queue requests. They are proposed together at the end of this event-loop iteration."""
-        if self.frozen:
-            return
-        self._client_connections.add(input.connection)
-        if self.leader is not None and not self.leads and len(self._early_requests) < EARLY_REQUESTS_MAX:
-            self._early_requests.append(input)
-            return
-        self._serve(input)
-        if self.leader is not None:
-            self._is_flush_deferred = True
+        self.paxos.resume()
 
     def _on_cut(self, input: Cut) -> None:
-        """Log a new audit cut: a numbered marker for a consistent snapshot across all clusters."""
         if self.established and input.number > self.machine.state.audit:
             self.queue.request_audit(input.number)
 
     def _on_move(self, input: Move) -> None:
-        """Request a migration of accounts. Whether it was started or refused shows in the applied state."""
         if self.established:
             self.source.request(input.plan, input.part, input.destination, input.accounts)
 
-    def _on_disconnected(self, input: Disconnected) -> None:
-        self._client_connections.discard(input.connection)
-        self.admission.disconnected(input.connection)
+
+def _items_by_number(batch: Batch, session: SessionId) -> dict[int, Item]:
+    """The transactions of ``session`` in a batch, by number."""
+    return {
+        item.number: item
+        for entry in batch.entries
+        if type(entry) is Transact and entry.session == session
+        for item in entry.items
+    }
+
+
+def _payers_by_number(batch: Batch, session: SessionId) -> dict[int, AccountId]:
+    """The paying accounts that the :class:`Resolve` entries of ``session`` name, by number."""
+    return {
+        number: payer
+        for entry in batch.entries
+        if type(entry) is Resolve and entry.session == session
+        for number, payer in zip(entry.numbers, entry.payers, strict=False)
+    }

@@ -1,7 +1,6 @@
 """The state of this cluster just before an audit cut, for a backup of the whole bank.
 
-An audit *cut* is a numbered marker that every cluster writes to its log. For a backup, every cluster captures
-its state just before the same cut.
+Every cluster captures its state just before the same cut.
 
 Together, these states are consistent: they never contain an effect without its cause. The reason is that each
 message between clusters carries the number of the sender's last cut, and the receiver logs that cut before it

@@ -10,7 +10,7 @@ promise, so a transfer never lowers the receiver's promise.
 from __future__ import annotations
 
 from consensus.core.bank.state import BankState, StateCapture, StateError
-from consensus.core.paxos.context import Context
+from consensus.core.context import Context
 from consensus.protocol.messages.paxos import StateChunk, StateRequest
 from consensus.protocol.messages.rows import Row, decode_rows, encode_rows
 from consensus.protocol.types import NodeId, Slot
@@ -113,7 +113,6 @@ class Transfer:
         return bool(self.retry_us)
 
     def begin(self, source: NodeId) -> None:
-        """Start to receive the state of ``source``."""
         self._source = source
         self._slot = self._next_index = self._unanswered_requests = 0
         self._has_restarted = False
@@ -129,9 +128,7 @@ class Transfer:
         if self._next_index and self._unanswered_requests < TRIES_MAX:
             self._request_chunk()
             return
-        others = self.ctx.others
-        source_index = others.index(self._source) if self._source in others else -1
-        self.begin(others[(source_index + 1) % len(others)])
+        self.begin(self.ctx.member_after(self._source))
 
     def _start_over(self) -> None:
         """Restart the transfer: immediately the first time, then only on the timer, to avoid a busy loop."""
@@ -151,7 +148,7 @@ class Transfer:
         """Receive a chunk. Returns the whole state after the last one, else None."""
         if not self.active or sender != self._source or message.index != self._next_index:
             return None
-        # Slot 0 marks a refusal. A slot that differs from that of the earlier chunks means a different state.
+        # Slot 0 is a refusal. A slot that differs from that of the earlier chunks means a different state.
         if message.slot == 0 or (self._next_index and message.slot != self._slot):
             self._start_over()
             return None

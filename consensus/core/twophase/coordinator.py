@@ -3,10 +3,6 @@
 The log holds the durable part of a transaction: a prepare entry, then a decision to commit or abort. The
 state in this module is volatile, and a new leader rebuilds it from the applied state. That leader resends the
 unacknowledged decisions, and restarts the vote on undecided transactions with a new deadline.
-
-A transaction consists of *legs*, each of which changes the balance of one account. Messages carry one
-*row* per transaction. A transaction may need several attempts, and each attempt is identified by its
-*attempt slot*, the slot of its prepare entry.
 """
 
 from __future__ import annotations
@@ -17,9 +13,7 @@ from typing import Final
 from consensus.core.bank.state import BankState
 from consensus.core.bank.twophase_messages import decision_row, prepare_rows_by_participant
 from consensus.core.bank.twophase_state import Prepared, Unfinished, clusters_other_than
-from consensus.core.paxos.context import Context
-from consensus.core.twophase.doubts import verdict
-from consensus.core.twophase.groups import Groups
+from consensus.core.context import Context, Groups
 from consensus.protocol.messages.client import Status
 from consensus.protocol.messages.entries import CrossItem, DecideRow
 from consensus.protocol.messages.txn import (
@@ -28,7 +22,9 @@ from consensus.protocol.messages.txn import (
     PrepareRow,
     TxAck,
     TxDecision,
+    TxPending,
     TxPrepare,
+    TxResolve,
     TxRow,
     TxVote,
     VoteRow,
@@ -77,8 +73,7 @@ class Unacked:
 class Coordinator:
     """The transactions that this leader is coordinating.
 
-    ``groups`` sends messages to other clusters. ``decide`` queues a decision for the log. ``finish`` queues a
-    log record which says that all participants have acknowledged a decision.
+    ``decide`` and ``finish`` queue a row of a Decide or a Finish entry. ``advance`` adds a slot to the log.
     """
 
     def __init__(
@@ -89,6 +84,7 @@ class Coordinator:
         decide: Callable[[DecideRow], None],
         finish: Callable[[TxRow], None],
         shards: ShardMap,
+        advance: Callable[[], None],
     ) -> None:
         self._ctx = ctx
         self._shards = shards
@@ -96,6 +92,7 @@ class Coordinator:
         self._state = state
         self._queue_decision = decide
         self._queue_finish = finish
+        self._advance_log = advance
         self._vote_timeout_us = int(ctx.topology.timings.twopc_ms * 1000)
         self._open: dict[TxId, OpenTx] = {}
         self._unacked: dict[TxId, Unacked] = {}
@@ -155,9 +152,7 @@ class Coordinator:
         unfinished = state.cross.unfinished.get(tx)
         if unfinished is not None and unfinished.attempt_slot == attempt_slot:
             return
-        for cluster in clusters_other_than(
-            item.homes, self._ctx.cluster.id
-        ):  # homes has the cluster of each leg
+        for cluster in clusters_other_than(item.homes, self._ctx.cluster.id):
             if verdict(state, tx, cluster, attempt_slot) is False:  # aborted; None would mean still open
                 row = DecisionRow(tx.session, tx.number, attempt_slot, commit=False)
                 self._decisions.setdefault((cluster, False), []).append(row)
@@ -210,14 +205,11 @@ class Coordinator:
 
     def on_decided(self, decided: list[tuple[TxId, Unfinished]]) -> None:
         """Send the participants the decisions that this cluster has just applied."""
-        traced_txs = set(self._ctx.traced_rows([tx for tx, _ in decided]))
+        self._ctx.trace.decided(self._state().slot, decided)
         commit_count = 0
         for tx, unfinished in decided:
             self._open.pop(tx, None)
             commit_count += unfinished.commit
-            if tx in traced_txs:
-                outcome = "committed" if unfinished.commit else "aborted"
-                self._ctx.event("tx.decide", tx=str(tx), s=self._state().slot, outcome=outcome)
             self._send_decision(tx, unfinished)
         self._ctx.counters["twopc_commits"] += commit_count
         self._ctx.counters["twopc_aborts"] += len(decided) - commit_count
@@ -242,6 +234,38 @@ class Coordinator:
             if not unacked.waiting:
                 del self._unacked[tx]
                 self._queue_finish(TxRow(tx.session, tx.number, unacked.row.attempt_slot))
+
+    # --- participants in doubt ---------------------------------------------------------
+
+    def on_resolve(self, message: TxResolve) -> None:
+        """Answer a participant that asks for decisions. If it gets none, it asks again."""
+        decisions: list[DecisionRow] = []
+        pending_rows: list[TxRow] = []
+        is_ahead_of_log = False
+        for row in message.rows:
+            is_committed = verdict(
+                self._state(), TxId(row.session, row.number), message.participant, row.attempt_slot
+            )
+            if is_committed is None:
+                pending_rows.append(row)
+                is_ahead_of_log = is_ahead_of_log or row.attempt_slot > self._state().slot
+            else:
+                decisions.append(DecisionRow(row.session, row.number, row.attempt_slot, is_committed))
+        if is_ahead_of_log:
+            # A deposed leader gave the attempt a slot that this log has not reached; its entry was not
+            # chosen. The query can be answered once the log reaches that slot, so advance the log. The gap
+            # is at most the number of slots that a leader may have in flight.
+            self._advance_log()
+        own_cluster = self._ctx.cluster.id
+        state = self._state()
+        if decisions:
+            # All attempts below this slot are decided and fully acknowledged.
+            finished_below = state.cross.own_finished_below(state.slot + 1)
+            self._groups.send(
+                message.participant, TxDecision(own_cluster, finished_below, decisions, state.audit)
+            )
+        if pending_rows:
+            self._groups.send(message.participant, TxPending(own_cluster, pending_rows, state.audit))
 
     # --- takeover, timer, sending, step-down -------------------------------------------
 
@@ -306,7 +330,7 @@ class Coordinator:
         # All attempts below this slot are decided and fully acknowledged.
         finished_below = self._state().cross.own_finished_below(self._state().slot + 1)
         own_cluster = self._ctx.cluster.id
-        audit_number = self._state().audit  # every message carries the number of the last audit snapshot
+        audit_number = self._state().audit
         for (cluster, to_all_members), prepares in self._prepares.items():
             for i in range(0, len(prepares), ROWS_MAX):
                 self._groups.send(
@@ -330,6 +354,31 @@ class Coordinator:
         self._due_us = 0
         self._prepares.clear()
         self._decisions.clear()
+
+
+def verdict(state: BankState, tx: TxId, participant: ClusterId, attempt_slot: Slot) -> bool | None:
+    """How an attempt ended for ``participant``: True if committed, False if aborted, None while open.
+
+    Only the entry in ``attempt_slot`` can prepare the attempt. So once that slot is applied, the attempt is
+    prepared, or has a decision that someone has yet to acknowledge, or is over. Whoever asks about one that
+    is over got a stale TxPrepare (delayed, or from a deposed leader), or one whose entry had no effect. It
+    must abort that attempt even if the transaction commits in another, or it would apply it twice.
+
+    Applied entries are final, so the answer is right even from a leader that has been deposed.
+    """
+    unacked_decision = state.cross.unfinished.get(tx)
+    if unacked_decision is not None and unacked_decision.commit:
+        return participant in unacked_decision.participants
+    prepared = state.cross.prepared.get(tx)
+    if prepared is not None and prepared.coordinates:
+        return None
+    if attempt_slot <= state.slot:
+        return False  # the slot is applied, and the attempt is neither prepared nor committing
+    session = state.sessions.get(tx.session)
+    if session is not None and (tx.number in session.outcomes or tx.number < session.settled_below):
+        # The transaction has an outcome, so no entry can prepare it any more.
+        return False
+    return None
 
 
 def _pairs(flat_values: tuple[int, ...]) -> list[tuple[int, int]]:

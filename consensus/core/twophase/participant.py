@@ -1,17 +1,14 @@
 """Two-phase commit at the leader of a participating cluster: votes, acknowledgements, decision queries.
 
 A yes vote is sent only after its prepare entry is applied, so every later leader gives the same vote. A
-prepared transaction without a decision is *in doubt*. A participant never decides by timeout: it asks the
-coordinating cluster until it gets the decision.
+participant in doubt never decides by timeout: it asks the coordinator until it gets the decision.
 
 Lock conflicts follow the wait-die rule: an older transaction waits, and a younger one gets a no vote. But a
 decided transaction needs no further lock, so anyone may wait for it. Its client may already have the outcome
 while the decision is still on its way here. So the younger transaction waits while this leader asks the older
 one's coordinator, and gets the no vote only if the answer is "pending".
 
-A transaction may need several attempts. Each is identified by its *attempt slot*, the slot of the prepare
-entry in the coordinator's log. All attempts below a coordinator's ``finished_below`` slot are decided and
-fully acknowledged. Messages carry one *row* per transaction.
+All attempts below a coordinator's ``finished_below`` slot are decided and fully acknowledged.
 """
 
 from __future__ import annotations
@@ -22,10 +19,9 @@ from typing import Final
 from consensus.core.bank.state import BankState
 from consensus.core.bank.twophase_messages import no_vote, same_part, yes_vote
 from consensus.core.bank.twophase_results import PartDecided, PartPrepared
-from consensus.core.paxos.context import Context
-from consensus.core.twophase.groups import Groups
-from consensus.core.twophase.queue import ProposalQueue
-from consensus.core.twophase.waiting import Age, Waiter, Waiting
+from consensus.core.context import Context, Groups
+from consensus.core.lock_queues import Age, Waiter, Waiting
+from consensus.core.proposal_queue import ProposalQueue
 from consensus.protocol.messages.client import Status
 from consensus.protocol.messages.txn import (
     MOVED,
@@ -141,6 +137,96 @@ class Participant:
         for request in older_requests:
             self._ask_whether_decided(request)
 
+    def admit(self, coordinator: ClusterId, row: PrepareRow) -> None:
+        """Claim the accounts, which must be free, and queue the prepare entry."""
+        tx = TxId(row.session, row.number)
+        accounts, age, request = row.legs[::2], Age(row.age_us, tx), PartWait(coordinator, row)
+        self._lock_queues.claim(accounts, age, request)
+        if self._lock_queues.waiters and self._lock_queues.younger_than(age, accounts):
+            self._ask_whether_decided(request)
+        self._proposed[tx] = row.attempt_slot
+        self._queue.add_part(coordinator, row, self._ctx.now_us)
+
+    def on_prepared(self, result: PartPrepared) -> None:
+        """Send the votes of a prepare entry that has just been applied.
+
+        The transactions in ``result.locked`` were blocked by a lock, and are tried again.
+        """
+        yes_count = 0
+        query_at_us = self._ctx.now_us + self._decision_timeout_us
+        for vote in result.votes:
+            tx = TxId(vote.session, vote.number)
+            self._proposed.pop(tx, None)
+            if not vote.status:  # a yes vote
+                yes_count += 1
+                self._query_at_us[tx] = query_at_us
+        self._ctx.counters["locks_acquired"] += yes_count
+        self._ctx.trace.voted(result.votes)
+        if result.votes:
+            self._votes.setdefault(result.coordinator, []).extend(result.votes)
+        for row in result.locked:
+            tx = TxId(row.session, row.number)
+            self._proposed.pop(tx, None)
+            self._lock_queues.unclaim(row.legs[::2], tx)
+            self._on_new_attempt(result.coordinator, tx, row)
+
+    def _vote_no(self, coordinator: ClusterId, row: PrepareRow, status: int) -> None:
+        vote = no_vote(row, status)
+        self._votes.setdefault(coordinator, []).append(vote)
+        self._ctx.trace.voted([vote])
+
+    # --- decisions -------------------------------------------------------------------
+
+    def on_decision(self, message: TxDecision) -> list[AccountId]:
+        """Queue decisions that are not applied yet.
+
+        A decided transaction that still waits for locks leaves the lock queues. Returns the accounts of such
+        transactions, since other waiters may now get them.
+        """
+        cross = self._state().cross
+        freed_accounts: list[AccountId] = []
+        self._queue.note_finished_below(message.coordinator, message.finished_below)
+        for row in message.rows:
+            tx = TxId(row.session, row.number)
+            waiter = self._lock_queues.waiters.get(tx)
+            if waiter is not None and isinstance(waiter.payload, PartWait):
+                self._lock_queues.leave(waiter)
+                freed_accounts.extend(waiter.accounts)
+            if tx in self._deciding:
+                continue
+            if tx not in cross.prepared and tx not in self._proposed:
+                finished_below = cross.finished_below.get(message.coordinator, 0)
+                is_already_applied = tx in cross.finished or row.attempt_slot < finished_below
+                if is_already_applied:
+                    self._ack(message.coordinator, row)
+                    continue
+            self._deciding[tx] = (message.coordinator, row.attempt_slot)
+            self._queue.add_part_decide(message.coordinator, row, self._ctx.now_us)
+        return freed_accounts
+
+    def _ack(self, coordinator: ClusterId, row: DecisionRow) -> None:
+        self._acks.setdefault(coordinator, []).append(TxRow(row.session, row.number, row.attempt_slot))
+
+    def on_decided(self, result: PartDecided) -> None:
+        """Acknowledge decisions that have just been applied.
+
+        A transaction may still be prepared afterwards, if its paying account has moved and another
+        coordinator has started a new attempt. It then stays in doubt.
+        """
+        prepared = self._state().cross.prepared
+        for row in result.acks:
+            tx = TxId(row.session, row.number)
+            self._deciding.pop(tx, None)
+            self._proposed.pop(tx, None)
+            if tx not in prepared:
+                self._query_at_us.pop(tx, None)
+        for tx in result.stale:  # decisions that were ignored because a later attempt is prepared
+            self._deciding.pop(tx, None)
+            self._ask_whether_decided(self._request_of(tx))  # a younger transaction may count on them
+        self._acks.setdefault(result.coordinator, []).extend(result.acks)
+
+    # --- lock conflicts: wait-die ------------------------------------------------------
+
     def _request_of(self, tx: TxId) -> PartWait | None:
         """The request for which ``tx`` holds, claims or awaits locks; None if this cluster coordinates."""
         prepared = self._state().cross.prepared.get(tx)
@@ -195,19 +281,6 @@ class Participant:
                 ages.append(self._lock_queues.claims[account])
         return ages
 
-    def admit(self, coordinator: ClusterId, row: PrepareRow) -> None:
-        """Claim the accounts, which must be free, and queue the prepare entry.
-
-        A claim reserves an account at this leader until the entry is applied and takes the real lock.
-        """
-        tx = TxId(row.session, row.number)
-        accounts, age, request = row.legs[::2], Age(row.age_us, tx), PartWait(coordinator, row)
-        self._lock_queues.claim(accounts, age, request)
-        if self._lock_queues.waiters and self._lock_queues.younger_than(age, accounts):
-            self._ask_whether_decided(request)
-        self._proposed[tx] = row.attempt_slot
-        self._queue.add_part(coordinator, row, self._ctx.now_us)
-
     def timed_out(self, wait: PartWait) -> None:
         """Vote no, because the transaction has waited too long for its locks."""
         self._ctx.counters["locks_timed_out"] += 1
@@ -216,97 +289,6 @@ class Participant:
     def give_way(self, wait: PartWait) -> None:
         """Vote no, because this transaction waits for an older one that is undecided."""
         self._vote_no(wait.coordinator, wait.row, Status.LOCK_CONFLICT)
-
-    def _vote_no(self, coordinator: ClusterId, row: PrepareRow, status: int) -> None:
-        vote = no_vote(row, status)
-        self._votes.setdefault(coordinator, []).append(vote)
-        if self._ctx.traces_tx(vote.session, vote.number):
-            self._trace_vote(vote)
-
-    def on_prepared(self, result: PartPrepared) -> None:
-        """Send the votes of a prepare entry that has just been applied.
-
-        The transactions in ``result.locked`` were blocked by a lock, and are tried again.
-        """
-        yes_count = 0
-        query_at_us = self._ctx.now_us + self._decision_timeout_us
-        for vote in result.votes:
-            tx = TxId(vote.session, vote.number)
-            self._proposed.pop(tx, None)
-            if not vote.status:  # a yes vote
-                yes_count += 1
-                self._query_at_us[tx] = query_at_us
-        self._ctx.counters["locks_acquired"] += yes_count
-        for vote in self._ctx.traced_rows(result.votes):
-            self._trace_vote(vote)
-        if result.votes:
-            self._votes.setdefault(result.coordinator, []).extend(result.votes)
-        for row in result.locked:
-            tx = TxId(row.session, row.number)
-            self._proposed.pop(tx, None)
-            self._lock_queues.unclaim(row.legs[::2], tx)
-            self._on_new_attempt(result.coordinator, tx, row)
-
-    def _trace_vote(self, vote: VoteRow) -> None:
-        tx = TxId(vote.session, vote.number)
-        if vote.status == MOVED:
-            reason_field = {"why": "moved"}
-        elif vote.status:
-            reason_field = {"why": Status(vote.status).name.lower()}
-        else:
-            reason_field = {}
-        slot_field = {"s": vote.slot} if vote.slot else {}
-        self._ctx.event("tx.vote", tx=str(tx), yes=not vote.status, **slot_field, **reason_field)
-
-    # --- decisions -------------------------------------------------------------------
-
-    def on_decision(self, message: TxDecision) -> list[AccountId]:
-        """Queue decisions that are not applied yet.
-
-        A decided transaction that still waits for locks leaves the lock queues. Returns the accounts of such
-        transactions, since other waiters may now get them.
-        """
-        cross = self._state().cross
-        freed_accounts: list[AccountId] = []
-        self._queue.note_finished_below(message.coordinator, message.finished_below)
-        for row in message.rows:
-            tx = TxId(row.session, row.number)
-            waiter = self._lock_queues.waiters.get(tx)
-            if waiter is not None and isinstance(waiter.payload, PartWait):
-                self._lock_queues.leave(waiter)
-                freed_accounts.extend(waiter.accounts)
-            if tx in self._deciding:
-                continue
-            if tx not in cross.prepared and tx not in self._proposed:
-                finished_below = cross.finished_below.get(message.coordinator, 0)
-                is_already_applied = tx in cross.finished or row.attempt_slot < finished_below
-                if is_already_applied:
-                    self._ack(message.coordinator, row)
-                    continue
-            self._deciding[tx] = (message.coordinator, row.attempt_slot)
-            self._queue.add_part_decide(message.coordinator, row, self._ctx.now_us)
-        return freed_accounts
-
-    def _ack(self, coordinator: ClusterId, row: DecisionRow) -> None:
-        self._acks.setdefault(coordinator, []).append(TxRow(row.session, row.number, row.attempt_slot))
-
-    def on_decided(self, result: PartDecided) -> None:
-        """Acknowledge decisions that have just been applied.
-
-        A transaction may still be prepared afterwards, if its paying account has moved and another
-        coordinator has started a new attempt. It then stays in doubt.
-        """
-        prepared = self._state().cross.prepared
-        for row in result.acks:
-            tx = TxId(row.session, row.number)
-            self._deciding.pop(tx, None)
-            self._proposed.pop(tx, None)
-            if tx not in prepared:
-                self._query_at_us.pop(tx, None)
-        for tx in result.stale:  # decisions that were ignored because a later attempt is prepared
-            self._deciding.pop(tx, None)
-            self._ask_whether_decided(self._request_of(tx))  # a younger transaction may count on them
-        self._acks.setdefault(result.coordinator, []).extend(result.acks)
 
     # --- takeover, timer, sending, step-down -------------------------------------------
 
@@ -345,7 +327,7 @@ class Participant:
         if not (self._votes or self._acks or self._queries):
             return
         own_cluster = self._ctx.cluster.id
-        audit_number = self._state().audit  # every message carries the number of the last audit snapshot
+        audit_number = self._state().audit
         for coordinator, votes in self._votes.items():
             for i in range(0, len(votes), ROWS_MAX):
                 self._groups.send(coordinator, TxVote(own_cluster, votes[i : i + ROWS_MAX], audit_number))

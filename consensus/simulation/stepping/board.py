@@ -9,8 +9,8 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
-from consensus.core.paxos.election import Phase
 from consensus.core.paxos.log import LogEntry
+from consensus.core.paxos.paxos import Phase
 from consensus.core.replica.replica import Replica
 from consensus.protocol.messages import paxos
 from consensus.protocol.messages.base import Message
@@ -179,7 +179,7 @@ def _node(node: NodeId, replica: Replica | None, slots: list[Slot], is_lone: boo
         if open_slots := [slot for slot in leader.in_flight if slot > replica.acceptor.log.watermark]:
             votes = sorted(leader.in_flight[min(open_slots)].accepted_by)
     elif election.phase in (Phase.PREPARE, Phase.RECOVER):
-        role, votes = "candidate", sorted(election._promises)
+        role, votes = "candidate", sorted(election.promises)
     cells = {
         slot: {
             "label": labels.of_value(entry.value),

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
-from consensus.core.paxos.election import Phase
+from consensus.core.paxos.paxos import Phase
 from consensus.core.step_io import Event, Input, Receive, Wake
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import Open, Submit
@@ -167,7 +167,7 @@ class SteppedCluster(ManualCluster):
             node, lambda: self.replica(node).leader is not None or election.phase is not Phase.IDLE
         )
         if election.phase is Phase.PREVOTE:
-            granted_reply = PreVoteReply(election._ballot, True, replica.acceptor.promised)
+            granted_reply = PreVoteReply(election.ballot, True, replica.acceptor.promised)
             self.step(node, Receive(replica.ctx.others[0], [granted_reply]))
             self._run_due_events(node)
 

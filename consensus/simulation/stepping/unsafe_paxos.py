@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from typing import Any, Protocol
 
+from consensus.core import context
 from consensus.core.bank.sessions import Session
-from consensus.core.paxos import context
+from consensus.core.context import Context
 from consensus.core.paxos.acceptor import Acceptor
-from consensus.core.paxos.context import Context
-from consensus.core.paxos.election import Elected, Election
+from consensus.core.paxos.paxos import Paxos
 from consensus.protocol.messages.paxos import Accepted, Promise, SlotValue
 from consensus.protocol.types import Ballot
 
@@ -51,40 +51,26 @@ def minority_decides(patch: Patch) -> None:
 
 def values_of_the_quorum_ignored(patch: Patch) -> None:
     """A new leader ignores the accepted values that the promises report."""
-    original_on_progress = Election.on_progress
-
-    def without_values(self: Election) -> Elected | None:
-        elected = original_on_progress(self)
-        return None if elected is None else elected._replace(values={})
-
-    patch.setattr(Election, "on_progress", without_values)
+    patch.setattr(Paxos, "_values_to_keep", lambda self: {})
 
 
 def lowest_ballot_wins(patch: Patch) -> None:
     """Given two values for a slot, a new leader proposes the one with the lower ballot."""
-    original_on_progress = Election.on_progress
 
-    def with_lowest_ballots(self: Election) -> Elected | None:
-        lowest_by_slot: dict[int, SlotValue] = {}
-        for promise_parts in self._promises.values():
-            # A promise may arrive in several messages.
-            reported_values = [value for part in promise_parts for value in part.entries]
-            for value in reported_values:
-                if value.slot not in lowest_by_slot or value.ballot < lowest_by_slot[value.slot].ballot:
-                    lowest_by_slot[value.slot] = value
-        elected = original_on_progress(self)
-        if elected is None:
-            return None
-        return elected._replace(values={slot: lowest_by_slot[slot] for slot in elected.values})
+    def of_the_lowest_ballots(self: Paxos) -> dict[int, SlotValue]:
+        values: dict[int, SlotValue] = {}
+        for reported in sorted(self.election.reported_values(), key=lambda value: value.ballot):
+            if reported.slot > self.log.watermark:
+                values.setdefault(reported.slot, reported)
+        return values
 
-    patch.setattr(Election, "on_progress", with_lowest_ballots)
+    patch.setattr(Paxos, "_values_to_keep", of_the_lowest_ballots)
 
 
 def commit_by_slot_alone(patch: Patch) -> None:
     """Defect 6: a follower considers its accepted value chosen, whatever the ballot of that value.
 
-    The leader announces a *watermark*: the slot up to which the log is chosen. A correct follower applies
-    the watermark only to values that it accepted in the leader's ballot.
+    A correct follower applies the leader's watermark only to values that it accepted in the leader's ballot.
     """
     original_on_watermark = Acceptor.on_watermark
 

@@ -177,7 +177,7 @@ def node_view(
     return NodeView(
         node,
         leads=leader is not None,
-        stands=leader is None and replica.election._ballot == replica.acceptor.promised,
+        stands=leader is None and replica.election.ballot == replica.acceptor.promised,
         promised=str(replica.acceptor.promised),
         log=entries,
         balances=dict(sorted(balances.items())),

@@ -1,7 +1,5 @@
 """The acceptor in isolation: what it promises, what it accepts, and which values it treats as chosen.
 
-A log is complete and chosen up to its *watermark*, and truncated up to its *floor*.
-
 The tests build these values with positional arguments:
 
 * ``Ballot(round, node)``, ``Prepare(ballot, watermark)`` and ``Accept(ballot, slot, watermark, value)``.
@@ -13,13 +11,15 @@ from __future__ import annotations
 
 import pytest
 
+from consensus.core.bank.state import BankState
+from consensus.core.context import Context
 from consensus.core.paxos.acceptor import AHEAD_SLOTS_MAX, WATERMARK_RECORD_SLOTS, Acceptor
-from consensus.core.paxos.context import Context
 from consensus.core.paxos.log import Log
-from consensus.core.paxos.traced_slots import TRACED_MAX, TracedSlots
 from consensus.core.step_io import Append, Outputs, Send
+from consensus.core.tracing import TRACED_MAX
 from consensus.protocol import codec
 from consensus.protocol.codec import CHUNK_BYTES
+from consensus.protocol.messages.entries import Batch
 from consensus.protocol.messages.paxos import Accept, Accepted, Nack, Prepare, Promise
 from consensus.protocol.messages.records import AcceptedValue, ChosenValue, Promised, Watermark
 from consensus.protocol.topology_file import generate
@@ -262,14 +262,11 @@ def test_learned_value_is_recorded_once_and_only_above_the_watermark() -> None:
 
 def test_watermark_record_is_written_only_after_many_slots() -> None:
     acceptor = make_acceptor()
-    for slot in range(1, WATERMARK_RECORD_SLOTS + 1):
+    for slot in range(1, WATERMARK_RECORD_SLOTS):
         acceptor.log.learn(slot, B1, b"v")
-    take_outputs(acceptor)
-    acceptor.log.watermark = WATERMARK_RECORD_SLOTS - 1
-    acceptor.on_watermark_moved()
-    assert take_outputs(acceptor).persist == []
-    acceptor.log.advance()
-    acceptor.on_watermark_moved()
+    assert acceptor.advance() and take_outputs(acceptor).persist == []
+    acceptor.log.learn(WATERMARK_RECORD_SLOTS, B1, b"v")
+    acceptor.advance()
     assert take_outputs(acceptor).persist == [Append(Watermark(WATERMARK_RECORD_SLOTS, 0), 0)]
     acceptor.record_watermark()
     assert take_outputs(acceptor).persist == [], "this watermark is already recorded"
@@ -279,14 +276,14 @@ def test_durable_watermark_does_not_advance_during_snapshot_installation() -> No
     """Until the snapshot is on disk, recovery must not treat accepted values in its slots as chosen."""
     acceptor = make_acceptor(chosen_up_to=2)
     acceptor.installing = True
-    acceptor.log.jump(1_000)
-    acceptor.on_watermark_moved()
-    assert acceptor.durable_watermark == 2
+    acceptor.log.jump(999)
+    acceptor.log.learn(1_000, B1, b"v")
+    assert acceptor.advance() and acceptor.durable_watermark == 2
     acceptor.accept(B1, 1_001, b"v")
     assert take_outputs(acceptor).persist == [Append(AcceptedValue(B1, 1_001, b"v", 2), 1_001)]
     acceptor.installing = False
-    acceptor.on_watermark_moved()
-    assert acceptor.durable_watermark == 1_000
+    acceptor.on_watermark(B1, 1_001)
+    assert acceptor.durable_watermark == 1_001
 
 
 # --- learners: nodes that lost their disk and may not vote yet --------------------------
@@ -331,19 +328,24 @@ def take_events(acceptor: Acceptor) -> list[tuple[str, int, object]]:
     return [(event.kind[len("paxos.") :], event.fields["s"], event.fields.get("keep")) for event in events]
 
 
-def test_only_slots_marked_as_traced_emit_events_when_not_all_slots_are_traced() -> None:
+def is_traced_when_applied(acceptor: Acceptor, slot: int) -> bool:
+    take_outputs(acceptor)
+    acceptor.ctx.trace.applied(BankState.genesis(1, 1, 1, 0), slot, Batch(B1, 0, []), [], {})
+    return take_events(acceptor) == [("applied", slot, None)]
+
+
+def test_only_slots_flagged_as_traced_emit_events_when_not_all_slots_are_traced() -> None:
     acceptor = make_acceptor()
-    acceptor.ctx.trace_level, acceptor.ctx.trace_all_slots = 1, False
+    acceptor.ctx.trace.level, acceptor.ctx.trace.all_slots = 1, False
     acceptor.on_accept(1, Accept(B1, 1, 0, b"v"))
     acceptor.on_watermark(B1, 1)
-    assert take_events(acceptor) == [] and not acceptor.traced.applied(1)
+    assert take_events(acceptor) == [] and not is_traced_when_applied(acceptor, 1)
     acceptor.on_accept(1, Accept(B1, 2, 1, b"v", traced=True))
     # A value that contains KEPT_PREFIX is always traced, and its event gets the ``keep`` field.
     acceptor.on_accept(1, Accept(B1, 3, 1, b"v" + KEPT_PREFIX, traced=True))
     acceptor.on_watermark(B1, 3)
     assert take_events(acceptor) == [("accepted", 2, None), ("accepted", 3, True), ("chosen", 3, None)]
-    # ``applied`` returns whether the slot was traced, and then forgets the slot.
-    assert [acceptor.traced.applied(slot) for slot in (2, 3, 3, 4)] == [True, True, False, False]
+    assert [is_traced_when_applied(acceptor, slot) for slot in (2, 3, 3, 4)] == [True, True, False, False]
     acceptor.on_accept(1, Accept(B1, 4, 3, b"v"))
     acceptor.on_watermark(B1, 4)
     assert take_events(acceptor) == []
@@ -351,14 +353,14 @@ def test_only_slots_marked_as_traced_emit_events_when_not_all_slots_are_traced()
 
 def test_every_slot_emits_events_when_all_slots_are_traced() -> None:
     acceptor = make_acceptor()
-    acceptor.ctx.trace_level = 1
+    acceptor.ctx.trace.level = 1
     acceptor.on_accept(1, Accept(B1, 1, 0, b"v"))
     acceptor.on_watermark(B1, 1)
     assert take_events(acceptor) == [("accepted", 1, None), ("chosen", 1, None)]
 
 
 def test_traced_slots_that_are_never_applied_are_forgotten() -> None:
-    traced_slots = TracedSlots()
+    acceptor = make_acceptor()
     for slot in range(1, TRACED_MAX + 2):
-        traced_slots.note(slot)
-    assert not traced_slots.applied(1) and traced_slots.applied(TRACED_MAX + 1)
+        acceptor.accept(B1, slot, b"v", traced=True)
+    assert not is_traced_when_applied(acceptor, 1) and is_traced_when_applied(acceptor, TRACED_MAX + 1)

@@ -6,10 +6,10 @@ requests a range of slots, and ``Chosen(watermark, floor, values)`` is the answe
 
 from __future__ import annotations
 
+from consensus.core.context import Context
 from consensus.core.paxos.acceptor import Acceptor
-from consensus.core.paxos.catchup import FETCH_SLOTS_MAX, Catchup
-from consensus.core.paxos.context import Context
 from consensus.core.paxos.log import Log
+from consensus.core.paxos.paxos import FETCH_SLOTS_MAX, Catchup
 from consensus.core.step_io import Outputs, Send
 from consensus.protocol import codec
 from consensus.protocol.codec import CHUNK_BYTES

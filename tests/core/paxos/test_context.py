@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from consensus.core.paxos.context import COUNTERS, Context
+from consensus.core.context import COUNTERS, Context
 from consensus.core.step_io import Append, Event, Send
 from consensus.protocol.messages.paxos import Commit
 from consensus.protocol.messages.records import LearnerMark, Promised

@@ -7,9 +7,9 @@ a heartbeat, the age of the state counts from the time when the follower sent th
 
 from __future__ import annotations
 
-from consensus.core.paxos import freshness
-from consensus.core.paxos.context import Context
-from consensus.core.paxos.freshness import Freshness
+from consensus.core.context import Context
+from consensus.core.paxos import reads
+from consensus.core.paxos.reads import Freshness
 from consensus.protocol.messages.paxos import Heartbeat
 from consensus.protocol.types import Ballot
 from consensus.simulation.config import topology_of
@@ -74,7 +74,7 @@ def test_an_older_mark_never_replaces_a_newer_one() -> None:
 def test_history_of_marks_and_heartbeats_is_bounded() -> None:
     _, tracker = make_follower()
     forgotten_mark = tracker.mark()
-    for round_number in range(freshness.HISTORY_MAX):
+    for round_number in range(reads.HISTORY_MAX):
         tracker.on_heartbeat(make_heartbeat(round_number, 0, 1, tracker.mark()))
     tracker.on_heartbeat(make_heartbeat(9_999, 9_999, 1, forgotten_mark))
-    assert len(tracker._sent) == freshness.HISTORY_MAX and not tracker._beats
+    assert len(tracker._sent) == reads.HISTORY_MAX and not tracker._beats

@@ -98,8 +98,8 @@ def test_learner_waits_for_a_candidate_that_holds_its_forgotten_promise() -> Non
     cluster.isolate(1)
     # Delay the elections of the other followers, so that node 2 becomes the candidate.
     for node in (4, 5):
-        cluster.nodes[node].replica.election.deadline_us += 10_000_000  # type: ignore[union-attr]
-    cluster.nodes[3].replica.election.deadline_us += 10_000_000  # type: ignore[union-attr]
+        cluster.nodes[node].replica.paxos.timer.deadline_us += 10_000_000  # type: ignore[union-attr]
+    cluster.nodes[3].replica.paxos.timer.deadline_us += 10_000_000  # type: ignore[union-attr]
     prepares: list[Flight] = []
 
     def deliver_prepares_only_to_node_3(flight: Flight) -> bool:

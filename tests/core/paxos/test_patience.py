@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from consensus.core.paxos.patience import DELAY_FACTOR, EXTENSION_TIMEOUTS_MAX, WINDOW_US, Patience
+from consensus.core.paxos.timers import DELAY_FACTOR, EXTENSION_TIMEOUTS_MAX, WINDOW_US, Patience
 
 ELECTION_TIMEOUT_US = 200_000
 

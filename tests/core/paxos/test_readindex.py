@@ -7,7 +7,7 @@ that round and the log is applied up to the read's *index*. ``add(index, read)``
 
 from __future__ import annotations
 
-from consensus.core.paxos.readindex import ReadIndex
+from consensus.core.paxos.reads import ReadIndex
 
 
 def test_a_read_joins_only_a_round_started_after_it_arrived() -> None:

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import pytest
 
+from consensus.core import proposal_queue as queue_module
 from consensus.core.bank.sessions import Session
 from consensus.core.replica import admission as admission_module
-from consensus.core.twophase import queue as queue_module
 from consensus.protocol.codec import decode_batch
 from consensus.protocol.messages.client import (
     Open,

@@ -54,9 +54,9 @@ def test_messages_from_earlier_lives_are_ignored() -> None:
 
 def test_accepted_messages_from_an_earlier_life_do_not_count_towards_a_majority() -> None:
     replica = start_replica(1, SegmentHead(1, FIRST_BALLOT, 0, learner=False))
-    leader = replica._lead(FIRST_BALLOT)
+    replica.paxos._lead(FIRST_BALLOT)
     replica.step(1, Receive(3, [LearnerQuery(nonce=7)], life=1))
-    slot = leader.propose(encode_batch(Batch(FIRST_BALLOT, 1, [])), traced=False)
+    slot = replica.paxos.propose(encode_batch(Batch(FIRST_BALLOT, 1, [])))
     replica.step(2, Persisted(replica.position))
     replica.step(2, Receive(3, [Accepted(FIRST_BALLOT, slot)]))  # from life 0
     assert replica.acceptor.log.watermark == 0

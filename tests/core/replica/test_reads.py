@@ -12,8 +12,8 @@ from __future__ import annotations
 
 import pytest
 
-from consensus.core.paxos.context import Context
-from consensus.core.paxos.readindex import ReadIndex
+from consensus.core.context import Context
+from consensus.core.paxos.reads import ReadIndex
 from consensus.core.replica import reads as reads_module
 from consensus.protocol.messages.client import (
     Leads,
@@ -83,12 +83,12 @@ def test_strong_reads_wait_for_a_round_that_starts_after_they_arrive(level: Leve
     assert take_read_values(node) == {}
     leader = node.replica.leader
     assert leader is not None
-    node.receive_from(2, HeartbeatAck(leader.ballot, leader.round - 1, 0, 0))
+    node.receive_from(2, HeartbeatAck(leader.ballot, leader.heartbeats.round - 1, 0, 0))
     assert take_read_values(node) == {}, "an earlier round does not count"
-    node.receive_from(2, HeartbeatAck(LATER_BALLOT, leader.round, 0, 0))
-    node.receive_from(5, HeartbeatAck(leader.ballot, leader.round, 0, 0))
+    node.receive_from(2, HeartbeatAck(LATER_BALLOT, leader.heartbeats.round, 0, 0))
+    node.receive_from(5, HeartbeatAck(leader.ballot, leader.heartbeats.round, 0, 0))
     assert take_read_values(node) == {}, "acks in another ballot or from another cluster do not count"
-    node.receive_from(2, HeartbeatAck(leader.ballot, leader.round, 0, 0))
+    node.receive_from(2, HeartbeatAck(leader.ballot, leader.heartbeats.round, 0, 0))
     assert take_read_values(node) == {1: (0, 100)}
 
 
@@ -98,13 +98,13 @@ def test_reads_that_arrive_during_a_round_join_the_next_round() -> None:
     read(node, 1, request=1)
     leader = node.replica.leader
     assert leader is not None
-    first_round = leader.round
+    first_round = leader.heartbeats.round
     read(node, 2, request=2)
     read(node, 3, request=3)
-    assert leader.round == first_round
+    assert leader.heartbeats.round == first_round
     node.receive_from(3, HeartbeatAck(leader.ballot, first_round, 0, 0))
-    assert set(take_read_values(node)) == {1} and leader.round == first_round + 1
-    node.receive_from(2, HeartbeatAck(leader.ballot, leader.round, 0, 0))
+    assert set(take_read_values(node)) == {1} and leader.heartbeats.round == first_round + 1
+    node.receive_from(2, HeartbeatAck(leader.ballot, leader.heartbeats.round, 0, 0))
     assert set(take_read_values(node)) == {2, 3}
 
 
@@ -263,9 +263,9 @@ def test_leader_answers_an_index_query_after_a_round_that_starts_later() -> None
     node.receive_from(2, IndexQuery(nonce=5))
     leader = node.replica.leader
     assert leader is not None
-    node.receive_from(3, HeartbeatAck(leader.ballot, leader.round - 1, 0, 0))
+    node.receive_from(3, HeartbeatAck(leader.ballot, leader.heartbeats.round - 1, 0, 0))
     assert not [send for send in node.sent if isinstance(send.message, IndexReply)]
-    node.receive_from(3, HeartbeatAck(leader.ballot, leader.round, 0, 0))
+    node.receive_from(3, HeartbeatAck(leader.ballot, leader.heartbeats.round, 0, 0))
     watermark = node.replica.acceptor.log.watermark
     (reply,) = [send for send in node.sent if isinstance(send.message, IndexReply)]
     assert (reply.to, reply.message) == ((2,), IndexReply(5, watermark))

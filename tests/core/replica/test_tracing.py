@@ -13,7 +13,8 @@ from collections.abc import Sequence
 from hypothesis import given
 from hypothesis import strategies as st
 
-from consensus.core.paxos.context import SAMPLE_RUN, Context, in_sample
+from consensus.core.context import Context
+from consensus.core.tracing import SAMPLE_RUN, in_sample
 from consensus.protocol.messages.client import Submit
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.types import KEPT_PREFIX, TxId
@@ -76,7 +77,7 @@ def test_level_0_traces_only_kept_transactions() -> None:
 
 
 def test_untraced_transactions_are_counted_too() -> None:
-    assert run_transfers(SAMPLE_NOTHING).replica.ctx.outcomes_applied == 2 * TX_COUNT
+    assert run_transfers(SAMPLE_NOTHING).replica.ctx.trace.outcomes_applied == 2 * TX_COUNT
 
 
 @given(
@@ -88,12 +89,12 @@ def test_sampling_a_batch_agrees_with_sampling_each_transaction(
     session: bytes, numbers: Sequence[int], log2_every: int
 ) -> None:
     ctx = Context(1, TOPOLOGY, 0)
-    ctx.trace_level = 1
-    ctx.sample_every = 1 << log2_every
-    traced_indexes = [index for index, number in enumerate(numbers) if ctx.traces_tx(session, number)]
-    assert ctx.traced_indexes(session, numbers) == traced_indexes
+    ctx.trace.level = 1
+    ctx.trace.sample_every = 1 << log2_every
+    traced_indexes = [index for index, number in enumerate(numbers) if ctx.trace.includes(session, number)]
+    assert ctx.trace.included_indexes(session, numbers) == traced_indexes
     rows = [TxId(session, number) for number in numbers]
-    assert ctx.traced_rows(rows) == [rows[index] for index in traced_indexes]
+    assert ctx.trace.included_rows(rows) == [rows[index] for index in traced_indexes]
     if isinstance(numbers, range) and not session.startswith(KEPT_PREFIX):
         # Each full period of the sample contributes one run of SAMPLE_RUN consecutive numbers.
         full_runs_total = len(numbers) // (SAMPLE_RUN << log2_every) * SAMPLE_RUN
@@ -104,9 +105,9 @@ def test_rows_of_mixed_sessions_are_sampled_individually() -> None:
     ctx = Context(1, TOPOLOGY, 0)
     rows = [TxId(session, number) for number in range(TX_COUNT) for session in (ALICE, KEPT_SESSION)]
     for level in (0, 1):
-        ctx.trace_level, ctx.sample_every = level, 8
-        assert ctx.traced_rows(rows) == [row for row in rows if ctx.traces_tx(*row)]
-    assert ctx.traced_rows([]) == []
+        ctx.trace.level, ctx.trace.sample_every = level, 8
+        assert ctx.trace.included_rows(rows) == [row for row in rows if ctx.trace.includes(*row)]
+    assert ctx.trace.included_rows([]) == []
 
 
 def test_consecutive_transactions_are_sampled_together() -> None:

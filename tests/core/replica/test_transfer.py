@@ -11,7 +11,7 @@ import pytest
 
 from consensus.core.bank.machine import Machine
 from consensus.core.bank.state import BankState
-from consensus.core.paxos.context import Context
+from consensus.core.context import Context
 from consensus.core.replica import transfer as transfer_module
 from consensus.core.replica.transfer import OUTGOING_TRANSFERS_MAX, SEND_IDLE_US, Transfer
 from consensus.core.step_io import Outputs

@@ -9,13 +9,12 @@ from typing import TypeVar
 
 from consensus.core.bank.machine import Machine, Result
 from consensus.core.bank.twophase import Decided, PartDecided, PartPrepared
-from consensus.core.paxos.context import Context
+from consensus.core.context import Context, Groups
+from consensus.core.lock_queues import Waiting
+from consensus.core.proposal_queue import ProposalQueue
 from consensus.core.step_io import Outputs, Send
 from consensus.core.twophase.coordinator import Coordinator
-from consensus.core.twophase.groups import Groups
 from consensus.core.twophase.participant import Participant, PartWait
-from consensus.core.twophase.queue import ProposalQueue
-from consensus.core.twophase.waiting import Waiting
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.entries import CrossPrepare, DecideRow, Entry
 from consensus.protocol.messages.txn import PrepareRow, TxPrepare, TxRow
@@ -34,7 +33,7 @@ class Party:
     def __init__(self, node: NodeId, cluster: ClusterId, machine: Machine | None = None) -> None:
         self.ctx = Context(node, TOPOLOGY, seed=1)
         self.ctx.now_us = 1_000_000
-        self.ctx.trace_level = 1
+        self.ctx.trace.level = 1
         self.groups = Groups(self.ctx)
         self.machine = machine or make_machine(cluster)
 
@@ -68,6 +67,7 @@ class CoordinatorHarness(Party):
             self.decide_rows.append,
             self.finish_rows.append,
             ShardMap(self.ctx.topology),
+            advance=lambda: self.apply(),
         )
 
     def begin(self, number: int, legs: tuple[int, ...]) -> CrossPrepare:

@@ -91,13 +91,11 @@ def test_unanswered_prepares_go_to_every_member_after_50_ms() -> None:
 
 def test_prepares_go_to_the_last_known_leader_of_each_cluster() -> None:
     leader = CoordinatorHarness()
-    leader.groups.note_leader(2, 5)
-    leader.groups.note_leader(3, 5)
+    leader.groups.note_leader(5)
+    leader.groups.note_leader(2)  # a follower of this cluster, which has forwarded a message
     leader.begin(0, LEGS)
     leader.coordinator.flush()
-    assert [recipients for recipients, _ in leader.take_messages(TxPrepare)] == [(5,), (7,)], (
-        "node 5 is not in cluster 3"
-    )
+    assert [recipients for recipients, _ in leader.take_messages(TxPrepare)] == [(5,), (7,)]
 
 
 def test_commits_when_every_vote_is_yes() -> None:

@@ -7,8 +7,8 @@ participant's side. A *finish* lets the coordinator delete a decision that all p
 
 from __future__ import annotations
 
-from consensus.core.twophase import queue as queue_module
-from consensus.core.twophase.queue import Group, ProposalQueue
+from consensus.core import proposal_queue as queue_module
+from consensus.core.proposal_queue import Group, ProposalQueue
 from consensus.protocol.messages.entries import (
     Audit,
     CrossItem,

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import pytest
 
-from consensus.core.twophase import waiting as waiting_module
-from consensus.core.twophase.waiting import Age, Waiter, Waiting
+from consensus.core import lock_queues as waiting_module
+from consensus.core.lock_queues import Age, Waiter, Waiting
 from consensus.protocol.types import TxId
 
 

@@ -70,9 +70,8 @@ class Waiter:
 
 
 class Waiting:
-    """The leader's lock queues.
+    """The lock queues. ``locks`` returns the locked accounts of the replicated state, with their holders.
 
-    ``locks`` is a function that returns the locked accounts of the replicated state, each with its holder.
     ``on_give_way`` is called with each waiter that must abort because it is behind an older transaction.
     """
 

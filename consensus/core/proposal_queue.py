@@ -1,7 +1,7 @@
 """The leader's queue of entries to propose, and the batches made from it.
 
-A batch is the list of entries for one log slot. Most entries hold several *rows*, one per transaction. A
-batch has a limit on its rows and on its bytes, and is filled in this order:
+Most entries hold several *rows*, one per transaction. A batch has a limit on its rows and on its bytes, and
+is filled in this order:
 
 1. Decisions of two-phase commit, because they release locks.
 2. Single-cluster transactions.
@@ -65,10 +65,7 @@ def resolve_numbers_max(batch_bytes: int) -> int:
 
 
 class Group:
-    """Consecutive transactions (``items``) of one session in the queue.
-
-    The client has received the outcomes of all its transactions with a number below ``settled_below``.
-    """
+    """Consecutive transactions (``items``) of one session in the queue."""
 
     __slots__ = ("arrived_us", "items", "session", "settled_below")
 
@@ -144,7 +141,7 @@ class ProposalQueue:
         """Control entries in arrival order, keyed by their encoding so that a duplicate is stored once."""
         self._finished_below: dict[ClusterId, Slot] = {}
         self._audit_cut = 0
-        """The number of the audit cut (a snapshot across clusters) to log next; 0 for none."""
+        """The number of the audit cut to log next; 0 for none."""
 
     # --- adding --------------------------------------------------------------------
 

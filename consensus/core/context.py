@@ -1,0 +1,144 @@
+"""What all parts of a replica share during a step: who it is, the time, and the outputs so far."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from consensus.core.step_io import Append, Event, Outputs, Send
+from consensus.core.tracing import Tracer
+from consensus.protocol.messages.base import Message
+from consensus.protocol.messages.records import Record
+from consensus.protocol.topology import Cluster, Topology
+from consensus.protocol.types import ClusterId, NodeId, Position, Slot, majority
+
+FAR_US: Final = 1 << 62
+"""A time that is never reached, which stands for "no deadline"."""
+LEASE_SHARE: Final = 0.6
+"""Lease duration as a fraction of the minimum election timeout; the rest is a margin for clock drift."""
+_MASK_64 = (1 << 64) - 1
+
+
+class Context:
+    """Every step sets ``now_us`` and ``out``."""
+
+    def __init__(self, node: NodeId, topology: Topology, seed: int, wall_offset_us: int = 0) -> None:
+        self.wall_offset_us = wall_offset_us
+        self.me = node
+        self.topology = topology
+        self.cluster: Cluster = topology.cluster_by_node[node]
+        self.members = self.cluster.members
+        self.others = tuple(member for member in self.members if member != node)
+        self.majority = majority(len(self.members))
+        timings = topology.timings
+        self.heartbeat_us = int(timings.heartbeat_ms * 1000)
+        self.election_min_us = int(timings.election_min_ms * 1000)
+        self.election_max_us = int(timings.election_max_ms * 1000)
+        self.resend_us = int(timings.resend_ms * 1000)
+        self.limits = topology.limits
+        self.lease_us = int(timings.election_min_ms * 1000 * LEASE_SHARE) if topology.lease else 0
+        """Duration of a lease, counted from when its heartbeat was sent; 0 if leases are off."""
+        self.now_us = 0
+        self.buffered_us = 0
+        """How long the current message was buffered before this step. Timeouts count from its arrival."""
+        self.out = Outputs()
+        self.position: Position = 0
+        """Journal position of the last appended record."""
+        self.synced: Position = 0
+        """The position up to which the journal is synced to disk."""
+        self.trace = Tracer(self.cluster.id, self.event)
+        self.counters: dict[str, float] = dict.fromkeys(COUNTERS, 0)
+        self._seed = seed & _MASK_64
+        # The XOR with an arbitrary constant separates this number from those of draw().
+        self.first_nonce = _mix(self._seed ^ 0x5851F42D4C957F2D) >> 2
+        """Where this process starts to number its queries. After a restart, a node uses a different range."""
+        self._draw_count = 0
+
+    @property
+    def wall_us(self) -> int:
+        """The wall clock. Only the timestamps of batches and the age of transactions depend on it."""
+        return self.now_us + self.wall_offset_us
+
+    def persist(self, record: Record, slot: Slot = 0) -> Position:
+        """Append a record to the journal; returns its position."""
+        self.position += 1
+        self.out.persist.append(Append(record, slot))
+        return self.position
+
+    def send(
+        self, to: tuple[NodeId, ...], message: Message, after: Position = 0, is_idle: bool = False
+    ) -> None:
+        """Send to the nodes ``to`` once the journal is synced up to ``after`` (0: immediately)."""
+        self.out.sends.append(Send(to, message, after, is_idle))
+
+    def event(self, kind: str, **fields: Any) -> None:
+        self.out.events.append(Event(kind, fields))
+
+    def member_after(self, node: NodeId) -> NodeId:
+        """The next of the other members to ask, when ``node`` has not answered."""
+        index = self.others.index(node) if node in self.others else -1
+        return self.others[(index + 1) % len(self.others)]
+
+    def election_timeout_us(self) -> int:
+        """A random election timeout, uniform in [election_min, election_max)."""
+        span_us = max(1, self.election_max_us - self.election_min_us)
+        return self.election_min_us + self.draw() % span_us
+
+    def draw(self) -> int:
+        """The next 63-bit number of this node's deterministic pseudo-random sequence."""
+        self._draw_count += 1
+        return _mix(self._seed + self._draw_count * 0x9E3779B97F4A7C15) >> 1  # SplitMix64's increment
+
+
+class Groups:
+    """The way to the leaders of the other clusters."""
+
+    def __init__(self, ctx: Context) -> None:
+        self._ctx = ctx
+        self._leader_by_cluster = {cluster.id: cluster.first_leader for cluster in ctx.topology.clusters}
+
+    def note_leader(self, sender: NodeId) -> None:
+        """``sender`` has sent a message that only leaders send, unless it has forwarded it to this one."""
+        cluster = self._ctx.topology.cluster_by_node.get(sender)
+        if cluster is not None and sender not in self._ctx.members:
+            self._leader_by_cluster[cluster.id] = sender
+
+    def send(self, cluster: ClusterId, message: Message, everyone: bool = False) -> None:
+        """Send ``message`` to the last known leader of ``cluster``.
+
+        With ``everyone``, send it to all members instead. Retries do that, since the leader may have changed.
+        Only the current leader handles the message.
+        """
+        target_cluster = self._ctx.topology.cluster_by_id.get(cluster)
+        if target_cluster is not None:
+            recipients = target_cluster.members if everyone else (self._leader_by_cluster[cluster],)
+            self._ctx.send(recipients, message)
+
+
+def _mix(x: int) -> int:
+    """SplitMix64's finaliser (Steele, Lea, Flood 2014): 64 well mixed bits of ``x``."""
+    x &= _MASK_64
+    x = (x ^ (x >> 30)) * 0xBF58476D1CE4E5B9 & _MASK_64
+    x = (x ^ (x >> 27)) * 0x94D049BB133111EB & _MASK_64
+    return x ^ (x >> 31)
+
+
+COUNTERS = (
+    "transactions_total",
+    "transactions_committed",
+    "transactions_failed",
+    "twopc_coordinator",
+    "twopc_participant",
+    "twopc_commits",
+    "twopc_aborts",
+    "transaction_time_ms_sum",
+    "transaction_time_ms_count",
+    "twopc_time_ms_sum",
+    "twopc_time_ms_count",
+    "elections_started",
+    "elections_won",
+    "proposals_made",
+    "proposals_accepted",
+    "locks_acquired",
+    "locks_timed_out",
+)
+"""The counters that a node reports and that an operator can reset. The report also has ``uptime_s``."""

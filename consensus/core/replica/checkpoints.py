@@ -1,0 +1,86 @@
+"""When a replica writes a checkpoint, and what it may forget once that is durable."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from consensus.core.bank.state import BankState
+from consensus.core.context import Context
+from consensus.core.paxos.acceptor import Acceptor
+from consensus.core.paxos.learner import Learner
+from consensus.protocol.types import Slot
+
+
+class Checkpoints:
+    """Has one checkpoint written at a time: of the changed rows, or of all if the one on disk is useless."""
+
+    def __init__(
+        self, ctx: Context, acceptor: Acceptor, learner: Learner, state: Callable[[], BankState]
+    ) -> None:
+        self._ctx = ctx
+        self._acceptor = acceptor
+        self._learner = learner
+        self._state = state
+        self._slots_since = 0
+        self._bytes_since = 0
+        self._writing: Slot = 0
+        """Slot of the checkpoint that is being written; 0 while none is."""
+        self._installed: Slot = 0
+        """Slot of the last state that came from another node."""
+
+    def on_applied(self, slot_count: int, size_bytes: int) -> None:
+        self._slots_since += slot_count
+        self._bytes_since += size_bytes
+        if self._learner.checkpoint_damaged:
+            self.replace_damaged()
+            return
+        limits = self._ctx.limits
+        is_due = self._slots_since >= limits.checkpoint_slots or self._bytes_since >= limits.checkpoint_bytes
+        if is_due and not self._writing and not self._acceptor.installing:
+            self._begin(is_full=False)
+
+    def replace_damaged(self) -> None:
+        """Replace a damaged checkpoint once the learner has caught up.
+
+        Before that, a new one could be incomplete: the effects of some slots may have existed only in the
+        damaged checkpoint, and not in the journal.
+        """
+        if not self._learner.checkpoint_damaged or self._writing or self._acceptor.installing:
+            return
+        if self._learner.has_reached(self._state().slot):
+            self._begin(is_full=True)
+
+    def on_installed(self) -> None:
+        """The state has been replaced by another node's. Skip the slots that it covers, and write it out."""
+        acceptor = self._acceptor
+        acceptor.installing = True
+        self._installed = self._state().slot
+        acceptor.log.jump(self._installed)
+        self._ctx.trace.installed(acceptor.log.watermark, acceptor.promised)
+        if not self._writing:
+            self._begin(is_full=True)
+
+    def _begin(self, is_full: bool) -> None:
+        capture = self._ctx.out.checkpoint = self._state().capture(is_full)
+        self._writing = capture.slot
+        self._slots_since = self._bytes_since = 0
+
+    def on_done(self, slot: Slot) -> None:
+        """The checkpoint is durable. Truncate the log, except for recent slots that followers may need."""
+        assert slot == self._writing, f"checkpoint of slot {slot} done, {self._writing} was begun"
+        self._writing = 0
+        acceptor, learner, log = self._acceptor, self._learner, self._acceptor.log
+        if learner.checkpoint_damaged and learner.has_reached(slot):
+            learner.checkpoint_damaged = False
+            learner.vote_if_caught_up()
+        if acceptor.installing:
+            if self._installed > slot:  # this checkpoint was begun before the state arrived
+                self._begin(is_full=True)
+                return
+            acceptor.installing = False
+            acceptor.durable_watermark = log.watermark
+            acceptor.record_watermark(checkpoint=slot)
+            learner.vote_if_caught_up()
+        limits = self._ctx.limits
+        log.truncate(log.floor_after_checkpoint(slot, limits.retain_slots, limits.retain_bytes))
+        self._ctx.out.truncate_to = slot

@@ -1,0 +1,368 @@
+"""Decides what a replica traces. Nothing here affects the protocol.
+
+The protocol tells its :class:`Tracer` about every slot and transaction, and the tracer emits the events of:
+
+* every kept transaction;
+* at level 1, a sample of the others, the same on all nodes;
+* the slots that hold such a transaction or begin a term, which the leader flags in its Accept;
+* at level 1, the slots of some migrations;
+* at level 1 with ``all_slots``, every slot;
+* at level 1, every abort.
+
+Rare events, such as those of elections and migrations, need no decision and go straight to ``Context.event``.
+The node sets the level and the size of the sample, and limits the rate of what it passes on to its watchers
+(``node/sampling.py``). In an event, ``s`` is the slot and ``b`` the ballot.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import islice
+from typing import Any, Final, Protocol, TypeVar
+from zlib import crc32
+
+from consensus.core.bank.machine import Applied, Result
+from consensus.core.bank.migration_rules import BatchEnded, BatchProgress, BatchStarted
+from consensus.core.bank.migration_state import Phase
+from consensus.core.bank.state import BankState
+from consensus.core.bank.twophase_results import CrossPrepared, PartDecided, PartPrepared
+from consensus.core.bank.twophase_state import Unfinished
+from consensus.protocol.messages import entries
+from consensus.protocol.messages.client import Status
+from consensus.protocol.messages.migration import STEP_NAMES, is_traced_batch
+from consensus.protocol.messages.txn import MOVED, VoteRow
+from consensus.protocol.types import KEPT_PREFIX, AccountId, Ballot, ClusterId, SessionId, Slot, TxId
+
+SAMPLE_RUN: Final = 4
+"""This many consecutive transactions of a session are sampled together. A power of two."""
+_SAMPLE_RUN_BITS: Final = SAMPLE_RUN.bit_length() - 1
+TRACED_MAX: Final = 256
+"""When this many traced slots wait to be applied, all are forgotten: a state transfer has skipped them."""
+TRACED_SLOTS_MAX: Final = 32
+"""How many of the slots that a new leader proposes again its event lists."""
+ACCOUNTS_MAX: Final = 64
+"""How many accounts the event of an applied slot describes."""
+_ENTRY_NAMES: Final[dict[type, str]] = {
+    entries.OpenSession: "session",
+    entries.Transact: "transfer",
+    entries.Abort: "abort",
+    entries.NewView: "new view",
+    entries.EvictSessions: "session",
+    entries.Resolve: "resolve",
+    entries.CrossPrepare: "prepare",
+    entries.PartPrepare: "prepare",
+    entries.Decide: "decision",
+    entries.PartDecide: "decision",
+    entries.Finish: "finish",
+    entries.Audit: "audit",
+}
+"""Names of entries in the trace; an entry that is not listed here is named ``move``."""
+_PHASE_NAMES: Final = {Phase.MIGRATING: "frozen", Phase.FLIPPED: "flipped", Phase.ROLLED_BACK: "rolled back"}
+_BATCH_ENTRIES: Final = (
+    entries.MoveReserve,
+    entries.MoveInstall,
+    entries.MoveFlip,
+    entries.MoveActivate,
+    entries.MoveRollback,
+    entries.MoveDrop,
+)
+
+
+class TxReference(Protocol):
+    """A row of a message or log entry. It identifies a transaction by session and number."""
+
+    @property
+    def session(self) -> SessionId: ...
+
+    @property
+    def number(self) -> int: ...
+
+
+RowT = TypeVar("RowT", bound=TxReference)
+_TxEvent = tuple[str, dict[str, Any]]
+
+
+def in_sample(session: SessionId, number: int, every: int) -> bool:
+    """Whether a transaction is in the 1-in-``every`` sample; ``every`` is a power of two.
+
+    Runs of :data:`SAMPLE_RUN` consecutive transactions of a session are sampled together. They usually share
+    a slot, so the slot's messages are traced once for all of them.
+
+    The checksum of the session id is added as an offset, so the sampled numbers differ between sessions.
+    All nodes select the same transactions, and a larger sample contains every smaller one.
+    """
+    # The mask skips the low bits (the position within a run), and selects the run's number modulo ``every``.
+    mask = (every << _SAMPLE_RUN_BITS) - SAMPLE_RUN
+    return not (crc32(session) + number) & mask
+
+
+class Tracer:
+    """The trace of one replica. ``emit(kind, **fields)`` adds an event to the step's outputs."""
+
+    def __init__(self, cluster: ClusterId, emit: Callable[..., None]) -> None:
+        self._cluster = cluster
+        self._emit = emit
+        self.level = 0
+        """The highest level among the node's watchers; -1 if there are none."""
+        self.sample_every = 1
+        self.all_slots = True
+        self.outcomes_applied = 0
+        """Counted since the process started. The node adapts ``sample_every`` to it."""
+        self._slots: set[Slot] = set()
+        """The traced slots that are accepted and not yet applied."""
+        self._highest_unchosen: Slot = 0
+        """The highest of them that is not chosen yet; 0 if there is none."""
+
+    # --- the decision ------------------------------------------------------------------
+
+    def includes(self, session: SessionId, number: int) -> bool:
+        if self.level > 0 and in_sample(session, number, self.sample_every):
+            return True
+        return session.startswith(KEPT_PREFIX)
+
+    def included_indexes(self, session: SessionId, numbers: Sequence[int]) -> list[int]:
+        """:meth:`includes` for many numbers of one session, as indexes into ``numbers``."""
+        mask = (self.sample_every << _SAMPLE_RUN_BITS) - SAMPLE_RUN  # as in in_sample()
+        is_sampling_all = self.level > 0 and not mask
+        if session.startswith(KEPT_PREFIX) or is_sampling_all:
+            return list(range(len(numbers)))
+        if self.level <= 0:
+            return []
+        session_offset = crc32(session)
+        # Shortcut: find the first number (plus offset) that could be sampled, and see whether it is in range.
+        first_candidate = session_offset + min(numbers, default=0)
+        if first_candidate & mask:
+            # Round up to a multiple of the sampling period, where the next sampled run starts.
+            period_mask = mask | (SAMPLE_RUN - 1)
+            first_candidate += -first_candidate & period_mask
+        if first_candidate > session_offset + max(numbers, default=-1):
+            return []
+        return [index for index, number in enumerate(numbers) if not (session_offset + number) & mask]
+
+    def included_rows(self, rows: Iterable[RowT]) -> list[RowT]:
+        """:meth:`includes` for many rows."""
+        is_sampling = self.level > 0
+        mask = (self.sample_every << _SAMPLE_RUN_BITS) - SAMPLE_RUN  # as in in_sample()
+        traced: list[RowT] = []
+        previous_session = b""
+        is_kept, session_offset = False, 0
+        for row in rows:
+            session = row.session
+            if session != previous_session:
+                previous_session = session
+                is_kept = session.startswith(KEPT_PREFIX)
+                session_offset = crc32(session) if is_sampling else 0
+            if is_kept or (is_sampling and not (session_offset + row.number) & mask):
+                traced.append(row)
+        return traced
+
+    def _included_items(self, session: SessionId, items: Sequence[Any]) -> list[Any]:
+        if not self._may_include(session):
+            return []
+        return [items[index] for index in self.included_indexes(session, [item.number for item in items])]
+
+    def _may_include(self, session: SessionId) -> bool:
+        return self.level > 0 or session.startswith(KEPT_PREFIX)
+
+    def includes_proposal(self, batch: entries.Batch | None) -> bool:
+        """Whether all nodes trace the slot of ``batch``. None stands for a slot that begins a term."""
+        if batch is None:
+            return True
+        for entry in batch.entries:
+            if isinstance(entry, (entries.Transact, entries.CrossPrepare)):
+                if self._included_items(entry.session, entry.items):
+                    return True
+            elif isinstance(entry, (entries.PartPrepare, entries.Decide, entries.PartDecide)):
+                if self.included_rows(entry.rows):
+                    return True
+            elif isinstance(entry, entries.Abort):
+                if self.includes(entry.session, entry.number):
+                    return True
+            elif self.level > 0 and _is_traced_move(entry):
+                return True
+        return False
+
+    def _includes_every_slot(self) -> bool:
+        return self.level > 0 and self.all_slots
+
+    # --- transactions at the leader ------------------------------------------------------
+
+    def submitted(self, session: SessionId, item: entries.Item) -> None:
+        if self.includes(session, item.number):
+            self._emit_submit(session, item)
+
+    def submitted_all(self, session: SessionId, items: list[entries.Item]) -> None:
+        for item in self._included_items(session, items):
+            self._emit_submit(session, item)
+
+    def _emit_submit(self, session: SessionId, item: entries.Item) -> None:
+        """The event names the payer, the first payee, and the sum of all debits."""
+        leg_pairs = list(zip(item.legs[::2], item.legs[1::2], strict=False))
+        payer = next((account for account, delta in leg_pairs if delta < 0), None)
+        payee = next((account for account, delta in leg_pairs if delta > 0), None)
+        if payer is None or payee is None:
+            return
+        amount = -sum(delta for _, delta in leg_pairs if delta < 0)
+        transfer_fields = {"from": payer, "to": payee, "amt": amount}
+        tx = str(TxId(session, item.number))
+        keep = session.startswith(KEPT_PREFIX) or None
+        self._emit("tx.submit", tx=tx, legs=list(item.legs), keep=keep, **transfer_fields)
+
+    def voted(self, votes: list[VoteRow]) -> None:
+        for vote in self.included_rows(votes):
+            fields: dict[str, Any] = {"s": vote.slot} if vote.slot else {}
+            if vote.status:
+                fields["why"] = "moved" if vote.status == MOVED else Status(vote.status).name.lower()
+            self._emit("tx.vote", tx=str(TxId(vote.session, vote.number)), yes=not vote.status, **fields)
+
+    def decided(self, slot: Slot, decisions: list[tuple[TxId, Unfinished]]) -> None:
+        if included := set(self.included_rows([tx for tx, _ in decisions])):
+            for tx, decision in decisions:
+                if tx in included:
+                    self._emit("tx.decide", tx=str(tx), s=slot, outcome=_outcome(decision.commit))
+
+    # --- slots -----------------------------------------------------------------------------
+
+    def accepted(self, slot: Slot, ballot: Ballot, value: bytes, flagged: bool) -> None:
+        """``flagged`` is what :meth:`includes_proposal` said at the leader."""
+        if not flagged and not self._includes_every_slot():
+            return
+        if len(self._slots) >= TRACED_MAX:
+            self._slots.clear()
+        self._slots.add(slot)
+        self._highest_unchosen = max(self._highest_unchosen, slot)
+        keep = (flagged and KEPT_PREFIX in value) or None  # searching the bytes saves decoding them
+        self._emit("paxos.accepted", s=slot, b=list(ballot), traced=flagged or None, keep=keep, batch=value)
+
+    def chosen(self, watermark: Slot, ballot: Ballot) -> None:
+        if self._highest_unchosen or self._includes_every_slot():
+            self._emit("paxos.chosen", s=watermark, b=list(ballot))
+        if watermark >= self._highest_unchosen:
+            self._highest_unchosen = 0
+
+    def installed(self, watermark: Slot, ballot: Ballot) -> None:
+        """A state transfer has moved the watermark."""
+        if self._includes_every_slot():
+            self._emit("paxos.chosen", s=watermark, b=list(ballot))
+
+    def before_apply(self, state: BankState, slot: Slot, batch: entries.Batch) -> dict[AccountId, int]:
+        """The balances of the accounts that the slot's traced transactions name, for :meth:`applied`."""
+        if slot not in self._slots and not self._includes_every_slot():
+            return {}
+        accounts = state.accounts
+        named = (account for legs in self._legs(state, batch) for account in legs[::2] if account in accounts)
+        return {account: accounts[account].balance for account in islice(named, ACCOUNTS_MAX)}
+
+    def _legs(self, state: BankState, batch: entries.Batch) -> Iterator[tuple[int, ...]]:
+        for entry in batch.entries:
+            if isinstance(entry, (entries.Transact, entries.CrossPrepare)):
+                yield from (item.legs for item in self._included_items(entry.session, entry.items))
+            elif isinstance(entry, entries.PartPrepare):
+                yield from (row.legs for row in self.included_rows(entry.rows))
+            elif isinstance(entry, (entries.Decide, entries.PartDecide)):
+                for row in self.included_rows(entry.rows):
+                    if prepared := state.cross.prepared.get(TxId(row.session, row.number)):
+                        yield prepared.legs
+
+    def applied(
+        self,
+        state: BankState,
+        slot: Slot,
+        batch: entries.Batch,
+        results: list[Result],
+        before: dict[AccountId, int],
+    ) -> None:
+        """Emit the slot's event, if the slot or one of its transactions is traced, and then theirs."""
+        tx_events: list[_TxEvent] = []
+        for result in results:
+            self._add_events(state, slot, result, tx_events)
+        if tx_events or slot in self._slots or self._includes_every_slot():
+            self._slots.discard(slot)
+            slot_fields = {**_slot_fields(batch), **_account_fields(state, before)}
+            batches = dict(_batch_states(self._cluster, results)) or None
+            self._emit("paxos.applied", s=slot, batch=batch, **slot_fields, batches=batches)
+            for kind, fields in tx_events:
+                self._emit(kind, **fields)
+
+    def _add_events(self, state: BankState, slot: Slot, result: Result, events: list[_TxEvent]) -> None:
+        if isinstance(result, Applied):
+            self.outcomes_applied += len(result.numbers)
+            if result.numbers and self._may_include(result.session):
+                events += self._outcome_events(slot, result)
+        elif isinstance(result, CrossPrepared):
+            events += _lock_events(state, self.included_rows(result.prepared))
+        elif isinstance(result, PartPrepared):
+            events += _lock_events(
+                state, [vote for vote in self.included_rows(result.votes) if not vote.status]
+            )
+        elif isinstance(result, PartDecided):
+            self.outcomes_applied += len(result.acks)
+            for row in self.included_rows(result.acks):
+                tx = TxId(row.session, row.number)
+                decision = state.cross.finished.get(tx)
+                outcome = _outcome(decision is not None and decision.commit)
+                events.append(("tx.apply", {"tx": str(tx), "s": slot, "outcome": outcome}))
+
+    def _outcome_events(self, slot: Slot, applied: Applied) -> Iterator[_TxEvent]:
+        included = self.included_indexes(applied.session, applied.numbers)
+        aborted = [i for i, outcome in enumerate(applied.outcomes) if outcome.status]
+        for i in sorted({*included, *aborted}) if aborted else included:
+            tx, status = str(TxId(applied.session, applied.numbers[i])), applied.outcomes[i].status
+            reason = Status(status).name.lower() if status else None
+            yield "tx.apply", {"tx": tx, "s": slot, "outcome": _outcome(not status), "why": reason}
+
+
+def _is_traced_move(entry: entries.Entry) -> bool:
+    # A batch has no number before its MovePrepare is applied, so all of those are traced.
+    return isinstance(entry, entries.MovePrepare) or (
+        isinstance(entry, _BATCH_ENTRIES) and is_traced_batch(entry.number)
+    )
+
+
+def _batch_states(own: ClusterId, results: list[Result]) -> Iterator[tuple[str, str]]:
+    """The migrations that a slot has advanced, each as "<source>.<number>" and its state here."""
+    for result in results:
+        if isinstance(result, BatchStarted) and result.answer.phase == Phase.MIGRATING:
+            yield f"{own}.{result.answer.number}", _PHASE_NAMES[Phase.MIGRATING]
+        elif isinstance(result, BatchEnded):
+            yield f"{own}.{result.number}", _PHASE_NAMES[result.phase]
+        elif isinstance(result, BatchProgress) and result.step in STEP_NAMES:
+            yield f"{result.source}.{result.number}", STEP_NAMES[result.step]
+
+
+def _outcome(is_committed: bool) -> str:
+    return "committed" if is_committed else "aborted"
+
+
+def _lock_events(state: BankState, rows: Sequence[TxReference]) -> list[_TxEvent]:
+    """Every replica reports the locks of a prepared transaction, since every replica holds them."""
+    return [
+        ("tx.lock", {"tx": str(prepared.tx), "s": prepared.slot, "accounts": list(prepared.legs[::2])})
+        for row in rows
+        if (prepared := state.cross.prepared.get(TxId(row.session, row.number))) is not None
+    ]
+
+
+def _account_fields(state: BankState, before: dict[AccountId, int]) -> dict[str, Any]:
+    accounts = [account for account in before if account in state.accounts]  # the slot may move one away
+    if not accounts:
+        return {}
+    return {
+        "accounts": accounts,
+        "before": [before[account] for account in accounts],
+        "after": [state.accounts[account].balance for account in accounts],
+        "locked": [account for account in accounts if account in state.cross.locks],
+    }
+
+
+def _slot_fields(batch: entries.Batch) -> dict[str, Any]:
+    """The trace fields of a slot: the names of its entries (``has``) and its number of transactions."""
+    names: dict[str, None] = {}  # an ordered set
+    tx_count = 0
+    for entry in batch.entries:
+        names[_ENTRY_NAMES.get(type(entry), "move")] = None
+        if isinstance(entry, (entries.Transact, entries.CrossPrepare)):
+            tx_count += len(entry.items)
+        elif isinstance(entry, (entries.PartPrepare, entries.Decide, entries.PartDecide)):
+            tx_count += len(entry.rows)
+    return {"has": list(names) or ["no-op"], "count": tx_count}
