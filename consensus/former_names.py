@@ -76,8 +76,11 @@ MODULES: Final = {
     "consensus.nemesis": "consensus.verification.nemesis",
     "consensus.net.redial": "consensus.net.reconnect",
     "consensus.node.access": "consensus.node.access_stats",
-    "consensus.node.late": "consensus.node.slow_replies",
+    "consensus.node.gate": "consensus.node.engine",
+    "consensus.node.heat": "consensus.node.access_stats",
+    "consensus.node.late": "consensus.node.reply_trace",
     "consensus.node.operator_actions": "consensus.node.operator",
+    "consensus.node.slow_replies": "consensus.node.reply_trace",
     "consensus.paxos": "consensus.core.paxos",
     "consensus.paxos.traced": "consensus.core.tracing",
     "consensus.replica": "consensus.core.replica",
@@ -418,7 +421,8 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
     },
     "consensus.core.paxos.learner": {"Learner.check": "vote_if_caught_up"},
     "consensus.core.paxos.log": {
-        "Log.missing_from": "gap_end_from", "Log.retained_from": "floor_after_checkpoint",
+        "Log.floor": "truncated", "Log.floor_after_checkpoint": "truncation_point",
+        "Log.missing_from": "gap_end_from", "Log.retained_from": "truncation_point",
     },
     "consensus.core.paxos.paxos": {
         "ASK_EVERY": "consensus.core.paxos.timers:HEARTBEATS_PER_ACK_REQUEST", "Catchup.need": "fetch_up_to",
@@ -471,22 +475,21 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
     "consensus.node.access_stats": {
         "Access": "AccessRecords", "MARKS": "MARKS_MAX", "MARK_US": "MARK_INTERVAL_US",
         "PAIRS": "PAIR_CAPACITY", "READS": "READ_CAPACITY", "SETS": "SET_CAPACITY", "SHIFT": "ACCOUNT_BITS",
+        "TOP": "TOP_ACCOUNT_COUNT",
     },
-    "consensus.node.engine": {"describe": "describe_journal"},
-    "consensus.node.gate": {"Held": "HeldMessage"},
-    "consensus.node.heat": {"TOP": "TOP_ACCOUNT_COUNT"},
+    "consensus.node.engine": {"Held": "HeldMessage", "describe": "describe_journal"},
     "consensus.node.operator": {
         "DELAY_MS_MAX": "consensus.protocol.faults:SPAN_MS_MAX",
         "EXIT_STOPPED": "consensus.node.runtime:EXIT_STOPPED",
         "OperatorActions": "consensus.node.runtime:Node", "Operators": "CommandHandler",
         "SKEW_MS_MAX": "consensus.protocol.faults:SKEW_MS_MAX",
     },
+    "consensus.node.reply_trace": {"ANSWERS_MIN": "SAMPLES_MIN", "Late": "SlowReplies", "SHARE": "QUANTILE"},
     "consensus.node.runtime": {"EXIT_BROKEN": "EXIT_REPLICA_FAILED"},
     "consensus.node.sampling": {
         "Classes": "ClassLimits", "Sampler.roll": "adapt_to_traffic", "TIMEOUTS": "TIMEOUT_REASONS",
         "kept_in": "kept_ids_in",
     },
-    "consensus.node.slow_replies": {"ANSWERS_MIN": "SAMPLES_MIN", "Late": "SlowReplies", "SHARE": "QUANTILE"},
     "consensus.node.telemetry": {
         "SUBMITTED_MAX": "consensus.node.reply_trace:SUBMITTED_MAX", "Telemetry.latency": "count_latency",
         "Watch": "Watcher",

@@ -1,10 +1,7 @@
 """``python -m consensus.node --node 1 --config FILE --data DIR``: runs one node until SIGTERM or SIGINT.
 
-``paxos-bank node`` does the same. FILE is the topology file, which lists the bank's clusters and nodes.
-The shared secret comes from the environment variable ``PAXOS_BANK_SECRET``, or from the file ``secret`` next
-to the topology file.
-
-A *site* is a Django process that serves the bank's web pages. The node connects to every configured site.
+``paxos-bank node`` does the same. The shared secret comes from the environment variable
+``PAXOS_BANK_SECRET``, or from the file ``secret`` next to the topology FILE.
 
 Exit status: 0 stopped on request, 2 wrong configuration, 3 disk failure, 1 any other error. The node logs
 JSON lines to stderr. If it cannot start, it prints the reason as one line of plain text.

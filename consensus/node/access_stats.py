@@ -1,6 +1,4 @@
-"""Records which accounts are used together.
-
-The redistribution *planner* uses these records to decide which accounts to move to another cluster.
+"""Records which accounts are used together, for the planner of redistributions and for the heat map.
 
 Ring buffers hold this node's most recent transactions and reads, without sampling. Their size is fixed, so
 heavier traffic means a shorter history. The data stays on the node until the planner requests it.
@@ -9,7 +7,7 @@ A transaction is recorded by the leader that receives it from the client. For a 
 that is the leader of the coordinating cluster. A retry counts as another transaction.
 
 A *pair* is a transaction with two accounts, and a *set* is one with more. Entries have no timestamps.
-Instead, the node periodically stores a *mark*: the current time and the write position of each buffer.
+Instead, the node periodically stores the time and the write position of each buffer (``marks``).
 """
 
 from __future__ import annotations
@@ -17,13 +15,15 @@ from __future__ import annotations
 import time
 from array import array
 from collections import Counter, deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from heapq import nlargest
 from itertools import islice
 from typing import Any, Final
 
 from consensus.protocol.messages.client import ReadItem
 from consensus.protocol.messages.entries import Item
-from consensus.protocol.types import LEGS_MAX
+from consensus.protocol.types import LEGS_MAX, AccountId
+from consensus.trace.events import HEAT_WINDOW_US, heat_bins
 
 PAIR_CAPACITY: Final = 1 << 17
 """Number of pairs that are stored; they take 1 MiB."""
@@ -41,6 +41,8 @@ ACCOUNT_BITS: Final = 32
 
 The first account is usually the payer, but the planner does not depend on that.
 """
+TOP_ACCOUNT_COUNT: Final = 10
+"""How many of the most used accounts a trace event lists."""
 
 Position = tuple[int, int, int]
 """The write positions of the three buffers: the numbers of (pairs, sets, read accounts) added so far."""
@@ -194,4 +196,64 @@ class AccessRecords:
                 for time_ms, pair_position, set_position, read_position in self._marks
                 if pair_position >= first_pair or read_position >= first_read
             ],
+        }
+
+
+class Heat:
+    """Counts the uses of accounts per window, by ranges of ids (*bins*), for ``agg`` trace events.
+
+    The counts are exact unless the ring buffers of the access records overflow between two calls of
+    :meth:`collect`.
+
+    Args:
+        access: returns the node's current access records. A reset of the bank replaces that object.
+        accounts: the number of accounts in the bank; higher account numbers are ignored.
+    """
+
+    def __init__(self, access: Callable[[], AccessRecords], accounts: int) -> None:
+        self._get_records = access
+        self._account_count = accounts
+        self._bin_count = heat_bins(accounts)
+        self._records = access()
+        self._counted_up_to: Position = self._records.position
+        self._uses: Counter[AccountId] = Counter()
+        self._window_index = 0
+
+    def restart(self) -> None:
+        """Discard all uses so far. Called when the node's telemetry gets its first subscriber."""
+        self._records = self._get_records()
+        self._counted_up_to = self._records.position
+        self._uses.clear()
+
+    def collect(self, now_us: int, ending: bool) -> dict[str, Any] | None:
+        """Count the uses since the last call.
+
+        Once the window is over, returns the fields of its trace event. ``ending`` closes the window early.
+        Returns None if the window is still open, or if no account was used in it.
+
+        Call this method several times per window, to spread the counting over time.
+        """
+        if self._records is not self._get_records():
+            # The bank was reset: count the new records from their beginning.
+            self.restart()
+            self._counted_up_to = (0, 0, 0)
+        self._counted_up_to = self._records.count(self._uses, self._counted_up_to)
+        window_index = now_us // HEAT_WINDOW_US
+        if window_index == self._window_index and not ending:
+            return None
+        self._window_index = window_index
+        uses, self._uses = self._uses, Counter()
+        uses_by_bin: dict[int, int] = {}
+        account_count, bin_count = self._account_count, self._bin_count
+        for account, count in uses.items():
+            if 0 < account <= account_count:
+                bin_index = (account - 1) * bin_count // account_count
+                uses_by_bin[bin_index] = uses_by_bin.get(bin_index, 0) + count
+        if not uses_by_bin:
+            return None
+        # Account ids are negated so that the lower id wins a tie.
+        sort_keys = ((count, -account) for account, count in uses.items() if 0 < account <= account_count)
+        return {
+            "heat": {str(bin_index): count for bin_index, count in sorted(uses_by_bin.items())},
+            "topk": [[-negated_id, count] for count, negated_id in nlargest(TOP_ACCOUNT_COUNT, sort_keys)],
         }

@@ -1,7 +1,7 @@
 """Connects the sans-I/O replica to its journal, its checkpoints, its timer and the network.
 
-An engine lasts for one *incarnation*, the period between two resets of the bank. A *turn* is one iteration of
-the event loop. All messages that arrive in a turn become one input of :meth:`Replica.step`.
+An engine lasts for one incarnation. A *turn* is one iteration of the event loop. All messages that arrive in
+a turn become one input of :meth:`Replica.step`.
 
 The engine executes the replica's outputs immediately: it appends records to the journal, sends messages to
 peers, and sends replies to clients. A message that depends on an unsynced record waits in the :class:`Gate`
@@ -14,12 +14,15 @@ import asyncio
 import logging
 import os
 import time
+from bisect import insort
+from collections import deque
+from collections.abc import Iterator
+from operator import itemgetter
 from typing import Any, Final, Protocol
 
 from consensus.core.replica.replica import Replica
 from consensus.core.step_io import CheckpointDone, Event, Input, InputGroup, Persisted, ReplyTo, Wake
 from consensus.node.clock import read_us
-from consensus.node.gate import Gate
 from consensus.protocol.codec import encode
 from consensus.protocol.messages.paxos import Heartbeat, HeartbeatAck
 from consensus.protocol.topology import Topology
@@ -40,6 +43,9 @@ _REARM_WITHIN_US: Final = 80_000
 A leader's messages arrive at shorter intervals, so a follower normally re-arms its timer before it fires.
 """
 _URGENT_TYPES: Final = frozenset((Heartbeat, HeartbeatAck))
+HeldMessage = tuple[Position, tuple[NodeId, ...], bytes]
+"""A waiting message: the journal position that it waits for, its destinations, and its encoded bytes."""
+_awaited_position: Final = itemgetter(0)
 
 _log = logging.getLogger(__name__)
 
@@ -52,18 +58,15 @@ class Host(Protocol):
     ) -> None:
         """Send an encoded message to other nodes.
 
-        An ``urgent`` message overtakes those that are queued for a slow peer. ``is_idle`` marks an *idle
-        message*: a heartbeat or acknowledgement in a cluster without traffic, which the receiver may buffer.
+        An ``urgent`` message overtakes those that are queued for a slow peer. ``is_idle`` is as in ``Send``.
         """
 
     def process_idle(self) -> None:
         """Pass the idle messages that the connections have buffered to :meth:`Engine.enqueue`."""
 
-    def reply(self, replies: list[ReplyTo], now_us: int) -> None:
-        """Send replies to clients."""
+    def reply(self, replies: list[ReplyTo], now_us: int) -> None: ...
 
-    def record(self, events: list[Event]) -> None:
-        """Record the replica's trace events."""
+    def record(self, events: list[Event]) -> None: ...
 
     def end_turn_soon(self) -> None:
         """Schedule :meth:`end_turn` for the end of this turn."""
@@ -276,6 +279,32 @@ class Engine:
             self._host.end_turn()
         elif deadline_us < _NO_DEADLINE_US:
             self._arm_timer(deadline_us, now_us)
+
+
+class Gate:
+    """The messages that wait for the journal to be synced, ordered by position and then by arrival."""
+
+    def __init__(self) -> None:
+        self._queue: deque[HeldMessage] = deque()
+
+    def __len__(self) -> int:
+        return len(self._queue)
+
+    def hold(self, after: Position, to: tuple[NodeId, ...], message: bytes) -> None:
+        queue = self._queue
+        if queue and queue[-1][0] > after:  # the last message waits for a later position
+            insort(queue, (after, to, message), key=_awaited_position)
+        else:
+            queue.append((after, to, message))
+
+    def release(self, synced: Position) -> Iterator[HeldMessage]:
+        """Remove and yield the messages that wait for a position up to ``synced``, in order."""
+        queue = self._queue
+        while queue and queue[0][0] <= synced:  # the first message's position is synced
+            yield queue.popleft()
+
+    def clear(self) -> None:
+        self._queue.clear()
 
 
 def wall_offset_us() -> int:

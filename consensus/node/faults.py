@@ -1,7 +1,7 @@
 """Simulated network faults of a node: disconnection, and links that block, delay or lose messages.
 
 The faults are injected between the replica and the network. Link faults affect only messages to other nodes,
-and a disconnection also affects clients. Neither affects *operators*, the programs that control the nodes.
+and a disconnection also affects clients. Neither affects operators.
 """
 
 from __future__ import annotations

@@ -1,11 +1,5 @@
 """Records trace events for the messages between a node and its peers.
 
-Events are recorded for *watchers*, which are connections that subscribe to the node's telemetry. Each watcher
-chooses a *level* of detail from 0 to 2, and each event has a minimum level.
-
-Below level 2, a node traces only its elections and a selection of its log slots and transactions. A *kept*
-transaction, such as one sent from a web form, is always traced.
-
 Outgoing messages are already encoded when they get here. Their type is identified by their *tag*, which is
 the second byte of the encoding. Incoming messages are already decoded, so their class identifies them.
 """

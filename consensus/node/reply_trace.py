@@ -1,27 +1,28 @@
-"""Records trace events for a node's replies to clients.
-
-Events are recorded for *watchers*, which are connections that subscribe to the node's telemetry. Each watcher
-chooses a *level* of detail from 0 to 2, and each event has a minimum level.
-
-A node traces only a sample of the transactions. The exception is a *kept* transaction, such as one sent from
-a web form: it is always traced.
-"""
+"""Records a node's replies to traced transactions, and its slowest replies to the others."""
 
 from __future__ import annotations
 
+from bisect import bisect_left
+from collections import Counter, deque
 from collections.abc import Callable, Mapping
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from consensus.node.clock import read_us
-from consensus.node.sampling import ClassLimits, Sampler, is_kept
-from consensus.node.slow_replies import SlowReplies
+from consensus.node.sampling import SAMPLE_LEVEL, ClassLimits, Sampler, is_kept, level_of
 from consensus.protocol.messages.client import Refusal, Refused, Replies, Status, Submit
 from consensus.protocol.types import SessionId, TxId
+from consensus.trace.events import hist_bound_us
 
 SUBMITTED_MAX: Final = 1_000
 """Maximum number of traced transactions that are waiting for a reply."""
-_SAMPLE_LEVEL: Final = 1
-"""The minimum level of all reply events, except those of kept transactions, which have level 0."""
+SESSIONS_MAX: Final = 1_000
+"""Maximum number of client sessions whose frames are timed; the oldest are dropped first."""
+FRAMES_MAX: Final = 64
+"""Maximum number of timed frames per session; the oldest are dropped first."""
+SAMPLES_MIN: Final = 200
+"""Number of latencies that are measured before the 99th percentile is recomputed."""
+QUANTILE: Final = 0.99
+"""A reply is slow if it is slower than this share of the measured replies."""
 
 
 class ReplyTrace:
@@ -36,7 +37,6 @@ class ReplyTrace:
 
     Attributes:
         level: the highest level among the watchers, or -1 if there are none.
-        slow: finds slow replies.
     """
 
     def __init__(
@@ -69,20 +69,20 @@ class ReplyTrace:
 
     def submitted(self, message: Submit, now_us: int) -> None:
         """Store the arrival time of a client's transactions, so that slow replies can be detected."""
-        if self.level >= _SAMPLE_LEVEL and not self._sampler.includes_all():
+        if self.level >= SAMPLE_LEVEL and not self._sampler.includes_all():
             self.slow.submitted(message, now_us)
 
     def replied(self, message: Replies, now_us: int) -> None:
         """Record outgoing replies that are slow or belong to traced transactions."""
         arrivals_by_number = self._arrivals_by_session.get(message.session)
-        if self.level >= _SAMPLE_LEVEL and not self._sampler.includes_all():
+        if self.level >= SAMPLE_LEVEL and not self._sampler.includes_all():
             for index, latency_us in self.slow.replied(message, now_us):
                 if arrivals_by_number is not None and message.numbers[index] in arrivals_by_number:
                     continue  # it is traced anyway, and recorded below
                 if self._class_limits.admits("late"):
                     self._record_reply(message, index, latency_us)
                 else:
-                    self._count_dropped(_SAMPLE_LEVEL)
+                    self._count_dropped(SAMPLE_LEVEL)
         if arrivals_by_number is None or arrivals_by_number.keys().isdisjoint(message.numbers):
             return
         for index, number in enumerate(message.numbers):
@@ -97,7 +97,6 @@ class ReplyTrace:
         """Record one of the replies in ``message``."""
         tx = str(TxId(message.session, message.numbers[index]))
         outcome = message.outcomes[index]
-        is_kept_tx = is_kept(tx)
         is_aborted = outcome.status != Status.COMMITTED
         fields = {
             "tx": tx,
@@ -106,15 +105,14 @@ class ReplyTrace:
             "ms": round(latency_us / 1e3, 3),
             "s": outcome.slot,
             "b": list(outcome.ballot),
-            "keep": is_kept_tx or None,
+            "keep": is_kept(tx) or None,
         }
-        min_level = 0 if is_kept_tx else _SAMPLE_LEVEL
-        self._record_event("tx.reply", min_level, fields)
+        self._record_event("tx.reply", level_of(tx), fields)
 
     def refused(self, message: Refused) -> None:
         """Record refusals of traced transactions, and others that a migrating account has caused."""
         arrivals_by_number = self._arrivals_by_session.get(message.session, {})
-        is_migrating = self.level >= _SAMPLE_LEVEL and message.reason == Refusal.MIGRATING
+        is_migrating = self.level >= SAMPLE_LEVEL and message.reason == Refusal.MIGRATING
         if not arrivals_by_number and not is_migrating:
             return
         for number in message.numbers:
@@ -123,8 +121,91 @@ class ReplyTrace:
             if is_traced or (is_migrating and self._class_limits.admits("moving")):
                 tx = str(TxId(message.session, number))
                 fields = {"tx": tx, "outcome": "refused", "why": Refusal(message.reason).name.lower()}
-                self._record_event("tx.reply", 0 if is_kept(tx) else _SAMPLE_LEVEL, fields)
+                self._record_event("tx.reply", level_of(tx), fields)
             elif is_migrating:
-                self._count_dropped(_SAMPLE_LEVEL)
+                self._count_dropped(SAMPLE_LEVEL)
         if not arrivals_by_number:
             self._arrivals_by_session.pop(message.session, None)
+
+
+class _Frame(NamedTuple):
+    """The arrival of one ``Submit`` message, which carries several transactions of a session.
+
+    Transaction numbers increase from frame to frame, except for retries.
+    """
+
+    last_number: int
+    """The highest transaction number in the frame."""
+    arrived_us: int
+
+
+class SlowReplies:
+    """Finds replies that are slower than 99 % of the measured ones.
+
+    It stores one arrival time per frame, not per transaction.
+    """
+
+    def __init__(self) -> None:
+        self._frames: dict[SessionId, deque[_Frame]] = {}
+        self.threshold_us = 0
+        """The latency above which a reply is slow; 0 until enough latencies were measured."""
+        self._histogram: Counter[int] = Counter()
+        self._latency_count = 0
+
+    def add_sample(self, bucket: int) -> None:
+        """Add a measured latency. ``bucket`` is its histogram bucket, from ``trace.events.hist_index``."""
+        self._histogram[bucket] += 1
+        self._latency_count += 1
+        if self._latency_count >= SAMPLES_MIN:
+            self.threshold_us = self._quantile_us()
+            self._histogram.clear()
+            self._latency_count = 0
+
+    def _quantile_us(self) -> int:
+        """The upper bound of the histogram bucket that contains the 99th percentile."""
+        slow_latencies_left = self._latency_count * (1 - QUANTILE)
+        for bucket in sorted(self._histogram, reverse=True):
+            slow_latencies_left -= self._histogram[bucket]
+            if slow_latencies_left < 0:
+                return int(hist_bound_us(bucket))
+        raise AssertionError("the histogram has fewer samples than were counted")
+
+    def submitted(self, message: Submit, now_us: int) -> None:
+        """Record the arrival time of a frame of transactions."""
+        if not message.items:
+            return
+        frames = self._frames.get(message.session)
+        if frames is None:
+            if len(self._frames) >= SESSIONS_MAX:
+                del self._frames[next(iter(self._frames))]  # the oldest session
+            frames = self._frames[message.session] = deque(maxlen=FRAMES_MAX)
+        last_number = message.items[-1].number
+        # The client already has the outcome of every number below ``settled_below``.
+        while frames and frames[0].last_number < message.settled_below:
+            frames.popleft()
+        # A frame with only retries is not stored, so retries are timed from their first attempt.
+        if not frames or last_number > frames[-1].last_number:
+            frames.append(_Frame(last_number, now_us))
+
+    def replied(self, message: Replies, now_us: int) -> list[tuple[int, int]]:
+        """Check outgoing replies. Returns (index in the message, latency in µs) for each slow one."""
+        frames = self._frames.get(message.session)
+        if not frames or not self.threshold_us:
+            return []
+        if now_us - frames[0].arrived_us <= self.threshold_us:  # even the oldest frame is recent
+            return []
+        slow_replies = []
+        last_numbers = [frame.last_number for frame in frames]
+        for index, number in enumerate(message.numbers):
+            frame_index = bisect_left(last_numbers, number)
+            if frame_index < len(last_numbers):
+                latency_us = now_us - frames[frame_index].arrived_us
+                if latency_us > self.threshold_us:
+                    slow_replies.append((index, latency_us))
+        return slow_replies
+
+    def forget(self) -> None:
+        """Drop all measurements. Called when slow replies are no longer traced."""
+        self._frames.clear()
+        self._histogram.clear()
+        self._latency_count = self.threshold_us = 0

@@ -28,11 +28,10 @@ from consensus.net.reconnect import Target
 from consensus.net.server import Server
 from consensus.net.wire import ALIVE_CHECK_S, Wire
 from consensus.node import reachability
-from consensus.node.access_stats import AccessRecords
+from consensus.node.access_stats import AccessRecords, Heat
 from consensus.node.clock import read_us
 from consensus.node.engine import STOP_TIMEOUT_S, Engine, describe_journal, wall_offset_us
 from consensus.node.faults import Faults
-from consensus.node.heat import Heat
 from consensus.node.latency import Latencies
 from consensus.node.operator import NOT_FORMED, CommandHandler
 from consensus.node.telemetry import Telemetry

@@ -1,11 +1,8 @@
-"""Selects the transactions that a node traces.
+"""Bounds what tracing costs a node.
 
-A node traces three groups of transactions:
-
-* *Kept* transactions, whose session id starts with ``KEPT_PREFIX``. A client uses this prefix to ask for a
-  full trace. They are traced up to a rate limit (:class:`KeptLimit`).
-* A sample of the other transactions (:class:`Sampler`).
-* A few more from each *class* of special interest, such as aborts and slow replies (:class:`ClassLimits`).
+:mod:`consensus.core.tracing` decides what is traced. This module gives it the size of the sample, which
+follows the traffic (:class:`Sampler`). It also limits the rate of the events that no sample bounds: those of
+kept transactions (:class:`KeptLimit`), and of aborts, slow replies and the like (:class:`ClassLimits`).
 """
 
 from __future__ import annotations
@@ -20,6 +17,8 @@ from typing import Any, Final
 from consensus.core.tracing import in_sample
 from consensus.protocol.types import KEPT_PREFIX, TxId, parse_tx_id
 
+SAMPLE_LEVEL: Final = 1
+"""Watchers of this level get the sample. Kept transactions go to all watchers."""
 SAMPLED_PER_S: Final = 20
 """Target number of sampled transactions per second; with fewer transactions, all are recorded."""
 KEPT_EVENTS_PER_S: Final = 1_000
@@ -33,8 +32,12 @@ _CRC32_VALUE_COUNT: Final = 1 << 32
 
 
 def is_kept(tx: str) -> bool:
-    """Whether a transaction is kept, and so is exempt from sampling. ``tx`` is its id as text."""
     return tx.startswith(_KEPT_PREFIX_HEX)
+
+
+def level_of(tx: str) -> int:
+    """The lowest level of the watchers that get the events of a traced transaction."""
+    return 0 if is_kept(tx) else SAMPLE_LEVEL
 
 
 def kept_ids_in(message: Any) -> list[str]:
@@ -141,9 +144,7 @@ class Sampler:
             self._on_change(every)
 
     def includes(self, tx: str) -> bool:
-        """Whether a transaction is in the sample."""
         return in_sample(*parse_tx_id(tx), self.every)
 
     def includes_all(self) -> bool:
-        """Whether every transaction is recorded."""
         return self.every == 1

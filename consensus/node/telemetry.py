@@ -4,9 +4,6 @@ A *watcher* is a connection, usually from the Django site, that has subscribed w
 *level* (0 to 2) selects how much detail it receives. Without watchers, the node records, counts and encodes
 nothing. With watchers, the cost is bounded: each watcher has a buffer of limited size, and events that do not
 fit are only counted.
-
-Transactions are sampled by a hash of their ids, so that all nodes of a cluster trace the same ones. *Kept*
-transactions, which are marked by a prefix of their session id, are traced regardless of the sample.
 """
 
 from __future__ import annotations
@@ -20,10 +17,10 @@ from typing import Any, Final
 from consensus.core.step_io import Event
 from consensus.net.lamport import LamportClock
 from consensus.net.wire import Wire
-from consensus.node.heat import Heat
+from consensus.node.access_stats import Heat
 from consensus.node.message_trace import MessageTrace
 from consensus.node.reply_trace import ReplyTrace
-from consensus.node.sampling import ClassLimits, KeptLimit, Sampler, class_of, is_kept
+from consensus.node.sampling import ClassLimits, KeptLimit, Sampler, class_of, is_kept, level_of
 from consensus.protocol import codec
 from consensus.protocol.messages.control import Telemetry as TelemetryMessage
 from consensus.protocol.types import ClusterId, NodeId, parse_tx_id
@@ -211,7 +208,7 @@ class Telemetry:
     # --- events ----------------------------------------------------------------------
 
     def record(self, events: Sequence[Event]) -> None:
-        """Record events of the replica. Events that concern a single transaction are sampled."""
+        """Record the events of the replica, within the rate limits."""
         if self.level < 0:
             return
         self._adapt_sampling()
@@ -237,13 +234,11 @@ class Telemetry:
             self._on_sample(*self.sample)
 
     def _record_transaction_event(self, kind: str, fields: Mapping[str, Any]) -> None:
-        """Record an event of a transaction if the transaction is kept or sampled."""
         tx: str = fields["tx"]
-        is_kept_tx = is_kept(tx)
-        is_admitted = self._admit_kept(tx) if is_kept_tx else self._admit_ordinary(tx, class_of(fields))
+        is_admitted = self._admit_kept(tx) if is_kept(tx) else self._admit_ordinary(tx, class_of(fields))
         if not is_admitted:
             return
-        min_level = 0 if is_kept_tx else 1
+        min_level = level_of(tx)
         if kind == "tx.submit":
             self.replies.expect(parse_tx_id(tx))
         elif kind in ("tx.apply", "tx.lock"):
@@ -251,13 +246,7 @@ class Telemetry:
         self._record_event(kind, min_level, fields)
 
     def _admit_ordinary(self, tx: str, class_name: str) -> bool:
-        """Whether to record an event of a transaction that is not a kept one.
-
-        ``class_name`` is "abort" or "timeout" for an event that reports such an outcome, and otherwise empty.
-        An event without a class is always recorded, because the replica has already done the sampling.
-        An event with a class is recorded if it is within the rate limit of that class or in the sample.
-        Otherwise it counts as dropped.
-        """
+        """The replica traces the sample and every abort. Aborts outside the sample have a rate limit."""
         if (
             not class_name
             or self._sampler.includes_all()

@@ -8,7 +8,6 @@ chosen slots, applied state, and replies.
 This module uses these terms:
 
 * The *watermark* of a log is the slot up to which the log is complete and known to be chosen.
-* The *floor* of a log is the slot up to which its entries have been discarded.
 * A *learner* is a node that may have lost data. It must not vote until it has caught up.
 * A node is *rebuilt* once it has caught up and is no longer a learner.
 """
@@ -59,19 +58,19 @@ class Watched:
     __slots__ = (
         "applied",
         "damaged",
-        "floor",
         "leads",
         "marked",
         "promised",
         "sent_promise",
         "synced_promise",
+        "truncated",
         "watermark",
     )
 
     def __init__(self) -> None:
         self.promised: Ballot = BALLOT_NONE
         self.watermark: Slot = 0
-        self.floor: Slot = 0
+        self.truncated: Slot = 0
         self.applied: Slot = 0
         self.leads: Ballot = BALLOT_NONE
         """The last ballot in which this process was the leader."""
@@ -219,12 +218,16 @@ class Checker(ReplyChecker):
                     "promise never goes back", f"n{node}: {observed.synced_promise} to {acceptor.promised}"
                 )
             for slot, record in self._synced_accepts[node].items():
-                if slot > log.floor:
+                if slot > log.truncated:
                     entry = log.get(slot)
                     # Only a higher ballot may replace an accepted value.
                     if entry is None or (entry.ballot <= record.ballot and entry.value != record.value):
                         raise Violation("disk", f"n{node} forgot that it accepted slot {slot}")
-        observed.promised, observed.watermark, observed.floor = acceptor.promised, log.watermark, log.floor
+        observed.promised, observed.watermark, observed.truncated = (
+            acceptor.promised,
+            log.watermark,
+            log.truncated,
+        )
         observed.applied = replica.machine.state.slot
         observed.leads = BALLOT_NONE
         self._check_log(node, replica, checked_to=0)
@@ -247,13 +250,13 @@ class Checker(ReplyChecker):
                     "watermark never goes back", f"n{node}: {observed.watermark} to {log.watermark}"
                 )
             old_watermark, observed.watermark = observed.watermark, log.watermark
-            # If the floor has passed the old watermark, the node skipped those slots by a state transfer.
-            self.state_transfers += log.floor > old_watermark
+            # If the old watermark is truncated, the node skipped those slots by a state transfer.
+            self.state_transfers += log.truncated > old_watermark
             self._check_log(node, replica, old_watermark)
-        if log.floor != observed.floor:
-            if log.floor < observed.floor:
-                raise Violation("floor never goes back", f"n{node}: {observed.floor} to {log.floor}")
-            observed.floor = log.floor
+        if log.truncated != observed.truncated:
+            if log.truncated < observed.truncated:
+                raise Violation("floor never goes back", f"n{node}: {observed.truncated} to {log.truncated}")
+            observed.truncated = log.truncated
         applied_slot = replica.machine.state.slot
         if applied_slot != observed.applied:
             if applied_slot < observed.applied:
@@ -276,7 +279,7 @@ class Checker(ReplyChecker):
             raise Violation(
                 "chosen by a majority", f"n{node} says {log.watermark}, chosen is {self.chosen_to}"
             )
-        for slot in range(max(checked_to, log.floor) + 1, log.watermark + 1):
+        for slot in range(max(checked_to, log.truncated) + 1, log.watermark + 1):
             entry = log.get(slot)
             if entry is None or not entry.chosen:
                 raise Violation("log", f"n{node}: slot {slot} is missing below the watermark {log.watermark}")

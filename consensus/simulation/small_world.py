@@ -270,7 +270,7 @@ def _searched_messages(sends: list[Send]) -> list[tuple[NodeId, Message]]:
 def _entry_by_slot(replica: Replica) -> dict[Slot, Any]:
     """The entries of the replica's log."""
     log = replica.acceptor.log
-    slots = range(log.floor + 1, log.last + 1)
+    slots = range(log.truncated + 1, log.last + 1)
     return {slot: entry for slot in slots if (entry := log.get(slot)) is not None}
 
 
@@ -316,7 +316,9 @@ def _disk_key(records: tuple[Record, ...], topology: Topology, node: NodeId) -> 
     )
     log = recovered.log
     entries = [
-        (slot, entry) for slot in range(log.floor + 1, log.last + 1) if (entry := log.get(slot)) is not None
+        (slot, entry)
+        for slot in range(log.truncated + 1, log.last + 1)
+        if (entry := log.get(slot)) is not None
     ]
     log_key = tuple((slot, entry.ballot, entry.chosen, entry.value) for slot, entry in entries)
     return (recovered.promised, log.watermark, log_key)

@@ -103,7 +103,7 @@ def gap_repair_tells_accepted_values(patch: Patch) -> None:
             entry = log.get(slot)
             if entry is not None and sum(len(slot_value.value) for slot_value in values) < CHUNK_BYTES:
                 values.append(SlotValue(slot, entry.ballot, True, entry.value))
-        self.ctx.send((sender,), Chosen(log.watermark, log.floor, values))
+        self.ctx.send((sender,), Chosen(log.watermark, log.truncated, values))
 
     patch.setattr(Catchup, "on_fetch", on_fetch)
 

@@ -12,10 +12,9 @@ import pytest
 
 from consensus.core.step_io import Event
 from consensus.net.lamport import LamportClock
-from consensus.node.access_stats import AccessRecords
-from consensus.node.heat import Heat
+from consensus.node.access_stats import AccessRecords, Heat
+from consensus.node.reply_trace import SAMPLES_MIN
 from consensus.node.sampling import CLASS_PER_S
-from consensus.node.slow_replies import SAMPLES_MIN
 from consensus.node.telemetry import Telemetry
 from consensus.protocol.messages.client import Item, Outcome, Refusal, Refused, Replies, Status, Submit
 from consensus.protocol.types import Ballot, TxId

@@ -6,8 +6,7 @@ account ids). ``topk`` lists the most used accounts as [account, uses].
 
 from __future__ import annotations
 
-from consensus.node.access_stats import AccessRecords
-from consensus.node.heat import TOP_ACCOUNT_COUNT, Heat
+from consensus.node.access_stats import TOP_ACCOUNT_COUNT, AccessRecords, Heat
 from consensus.protocol.messages.client import ReadItem
 from consensus.protocol.messages.entries import Item
 from consensus.trace.events import HEAT_WINDOW_US, heat_bins

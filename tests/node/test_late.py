@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import pytest
 
-from consensus.node.slow_replies import FRAMES_MAX, SAMPLES_MIN, SESSIONS_MAX, SlowReplies
+from consensus.node.reply_trace import FRAMES_MAX, SAMPLES_MIN, SESSIONS_MAX, SlowReplies
 from consensus.protocol.messages.client import Item, Outcome, Replies, Submit
 from consensus.protocol.types import Ballot
 from consensus.trace.events import hist_bound_us, hist_index

@@ -13,8 +13,8 @@ import pytest
 
 from consensus.core.tracing import in_sample
 from consensus.node import sampling
+from consensus.node.engine import Gate
 from consensus.node.faults import DELAYED_BYTES_MAX, Faults, LinkFault
-from consensus.node.gate import Gate
 from consensus.node.latency import Latencies
 from consensus.node.sampling import CLASS_PER_S, KEPT_EVENTS_PER_S, KeptLimit
 from consensus.protocol.messages.client import Outcome, Refusal, Refused, Replies, Submit

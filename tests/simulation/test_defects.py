@@ -476,7 +476,7 @@ def test_34_candidate_that_is_behind_fills_no_chosen_slot() -> None:
     cluster.isolate(3)
     client.commit_transfers(1, 11)
     cluster.run(30)
-    floor = cluster.replica(2).acceptor.log.floor
+    floor = cluster.replica(2).acceptor.log.truncated
     cluster.heal()
     notices: list[tuple[int, int]] = []  # (sender, watermark)
 

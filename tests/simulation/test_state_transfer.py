@@ -24,7 +24,7 @@ def leave_node_behind(cluster: ManualCluster, node: int, transfers: int = 12) ->
     cluster.isolate(node)
     client.commit_transfers(1, transfers)
     cluster.run(50)
-    assert cluster.replica(1).acceptor.log.floor > cluster.replica(node).acceptor.log.watermark
+    assert cluster.replica(1).acceptor.log.truncated > cluster.replica(node).acceptor.log.watermark
     return client
 
 
@@ -133,8 +133,8 @@ def test_snapshot_that_arrives_at_a_new_leader_is_ignored() -> None:
         cluster.run(3)
     cluster.deliver(2, 1)
     cluster.run(1)
-    assert cluster.replica(1).acceptor.log.floor > cluster.replica(3).acceptor.log.watermark
-    floor = cluster.replica(1).acceptor.log.floor
+    assert cluster.replica(1).acceptor.log.truncated > cluster.replica(3).acceptor.log.watermark
+    floor = cluster.replica(1).acceptor.log.truncated
     cluster.hold(1, 3)
     cluster.intercept = lambda flight: type(flight.message) is not Accept
     cluster.arrive(Flight(1, 3, Chosen(watermark=floor, checkpoint=floor, entries=[])))

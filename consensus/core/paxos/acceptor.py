@@ -95,7 +95,7 @@ class Acceptor:
         parts: list[list[SlotValue]] = [[]]
         part_bytes = 0
         chosen_bytes = 0
-        for slot in range(max(above, log.floor) + 1, log.last + 1):
+        for slot in range(max(above, log.truncated) + 1, log.last + 1):
             entry = log.get(slot)
             if entry is None:
                 continue
@@ -111,7 +111,7 @@ class Acceptor:
         # A resent Prepare gets a second answer. The random id shows which parts belong to the same answer.
         answer_id = self.ctx.draw() if len(parts) > 1 else 0
         return [
-            Promise(self.promised, part_index, len(parts), log.watermark, log.floor, entries, answer_id)
+            Promise(self.promised, part_index, len(parts), log.watermark, log.truncated, entries, answer_id)
             for part_index, entries in enumerate(parts)
         ]
 
@@ -135,7 +135,7 @@ class Acceptor:
                 # that were chosen in this ballot, so it must reject lower ballots.
                 self.promise(ballot, adopted=True)
             return True
-        if slot <= log.floor:
+        if slot <= log.truncated:
             # The slot is chosen and truncated. Any later leader proposes the chosen value again, so this
             # node can acknowledge the proposal without storing it.
             is_higher = ballot > self.promised

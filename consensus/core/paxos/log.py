@@ -1,8 +1,8 @@
 """One node's copy of the replicated log: accepted and chosen values by slot.
 
-* Every slot in ``floor < slot <= watermark`` is present and chosen.
+* Every slot in ``truncated < slot <= watermark`` is present and chosen.
 * A chosen value never changes.
-* ``watermark`` and ``floor`` never decrease.
+* ``watermark`` and ``truncated`` never decrease.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ class LogEntry:
 
 
 class Log:
-    """The slots above ``floor``. Those up to it are truncated; their effects are in a checkpoint."""
+    """The slots above ``truncated``. The effects of those up to it are in a checkpoint."""
 
-    def __init__(self, floor: Slot) -> None:
-        self.floor = floor
-        self.watermark = floor
-        self.last = floor
+    def __init__(self, truncated: Slot) -> None:
+        self.truncated = truncated
+        self.watermark = truncated
+        self.last = truncated
         """Highest slot with a value."""
         self.size_bytes = 0
         self._entries: dict[Slot, LogEntry] = {}
@@ -51,7 +51,7 @@ class Log:
         """Store ``value`` as chosen. Returns False if the slot was chosen already."""
         entry = self._entries.get(slot)
         if entry is None:
-            if slot <= self.floor:
+            if slot <= self.truncated:
                 return False
             self._insert(slot, LogEntry(ballot, value, True))
             return True
@@ -83,28 +83,27 @@ class Log:
             gap_end += 1
         return gap_end
 
-    def truncate(self, floor: Slot) -> None:
-        """Drop slots up to ``floor``, which a durable checkpoint covers."""
-        for slot in range(self.floor + 1, min(floor, self.last) + 1):
+    def truncate(self, up_to: Slot) -> None:
+        for slot in range(self.truncated + 1, min(up_to, self.last) + 1):
             entry = self._entries.pop(slot, None)
             if entry is not None:
                 self.size_bytes -= len(entry.value)
-        self.floor = max(self.floor, floor)
+        self.truncated = max(self.truncated, up_to)
 
-    def floor_after_checkpoint(self, slot: Slot, slots_max: int, bytes_max: int) -> Slot:
-        """The floor to truncate to after a checkpoint at ``slot``.
+    def truncation_point(self, slot: Slot, slots_max: int, bytes_max: int) -> Slot:
+        """How far to truncate after a checkpoint at ``slot``.
 
         Of the slots up to ``slot``, the log then retains at most ``slots_max`` slots and ``bytes_max`` bytes.
         """
-        new_floor = slot
+        up_to = slot
         retained_bytes = 0
-        while new_floor > self.floor and slot - new_floor < slots_max:
-            entry = self._entries.get(new_floor)
+        while up_to > self.truncated and slot - up_to < slots_max:
+            entry = self._entries.get(up_to)
             retained_bytes += len(entry.value) if entry is not None else 0
             if retained_bytes > bytes_max:
                 break
-            new_floor -= 1
-        return new_floor
+            up_to -= 1
+        return up_to
 
     def jump(self, slot: Slot) -> None:
         """Skip ahead to ``slot``, because this node has received the state at that slot from another node."""
@@ -115,7 +114,7 @@ class Log:
         self.advance()
 
     def _insert(self, slot: Slot, entry: LogEntry) -> None:
-        assert slot > self.floor, f"slot {slot} is at or below the floor {self.floor}"
+        assert slot > self.truncated, f"slot {slot} is truncated, like all up to {self.truncated}"
         self._entries[slot] = entry
         self.size_bytes += len(entry.value)
         if slot > self.last:

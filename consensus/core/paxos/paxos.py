@@ -702,23 +702,23 @@ class Catchup:
         values: list[SlotValue] = []
         size_bytes = 0
         last_slot = min(message.last, log.watermark, message.first + FETCH_SLOTS_MAX - 1)
-        for slot in range(max(message.first, log.floor + 1), last_slot + 1):
+        for slot in range(max(message.first, log.truncated + 1), last_slot + 1):
             entry = log.get(slot)
             assert entry is not None and entry.chosen
             size_bytes += len(entry.value) + 32  # 32 bytes for the other fields of a SlotValue
             if size_bytes > CHUNK_BYTES and values:
                 break
             values.append(SlotValue(slot, entry.ballot, chosen=True, value=entry.value))
-        if message.first <= log.floor:
+        if message.first <= log.truncated:
             values = []  # the first slot is truncated, so the asking node needs a state transfer
-        self.ctx.send((sender,), Chosen(log.watermark, log.floor, values))
+        self.ctx.send((sender,), Chosen(log.watermark, log.truncated, values))
 
     def on_chosen(self, sender: NodeId, message: Chosen) -> bool:
         """Store chosen values. Returns whether the watermark advanced."""
         log = self.acceptor.log
         if not message.entries:
             if message.checkpoint > log.watermark and message.watermark > log.watermark:
-                # ``checkpoint`` is the sender's floor, so the sender has truncated the first missing slot.
+                # The sender has truncated its log up to ``checkpoint``, past the first missing slot.
                 self.needs_state_transfer = True
                 self.source = sender
                 self.retry_us = 0

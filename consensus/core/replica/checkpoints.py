@@ -82,5 +82,5 @@ class Checkpoints:
             acceptor.record_watermark(checkpoint=slot)
             learner.vote_if_caught_up()
         limits = self._ctx.limits
-        log.truncate(log.floor_after_checkpoint(slot, limits.retain_slots, limits.retain_bytes))
+        log.truncate(log.truncation_point(slot, limits.retain_slots, limits.retain_bytes))
         self._ctx.out.truncate_to = slot

@@ -142,7 +142,7 @@ def log(replica: Replica, after: Slot = 0, limit: int = 100) -> dict[str, Any]:
     paxos_log = replica.acceptor.log
     limit = max(1, min(limit, LOG_MAX))
     rows: list[dict[str, Any]] = []
-    slot = max(after, paxos_log.floor)
+    slot = max(after, paxos_log.truncated)
     while slot < paxos_log.last and len(rows) < limit:
         slot += 1
         entry = paxos_log.get(slot)
@@ -157,7 +157,7 @@ def log(replica: Replica, after: Slot = 0, limit: int = 100) -> dict[str, Any]:
         rows.append(
             {"slot": slot, "ballot": list(entry.ballot), "state": slot_state, **_batch_fields(entry.value)}
         )
-    return {"floor": paxos_log.floor, "entries": rows, "next": slot if slot < paxos_log.last else None}
+    return {"floor": paxos_log.truncated, "entries": rows, "next": slot if slot < paxos_log.last else None}
 
 
 def _batch_fields(value: bytes) -> dict[str, Any]:

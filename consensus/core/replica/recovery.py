@@ -53,12 +53,12 @@ def rebuild(recovered: Recovered, topology: Topology, cluster: Cluster) -> Rebui
     lives: dict[NodeId, int] = {}
     for record in recovered.records:
         if isinstance(record, AcceptedValue):
-            if record.slot > log.floor:
+            if record.slot > log.truncated:
                 log.accept(record.slot, record.ballot, record.value)
             promised = max(promised, record.ballot)
             watermark = max(watermark, record.watermark)
         elif isinstance(record, ChosenValue):
-            if record.slot > log.floor:
+            if record.slot > log.truncated:
                 log.learn(record.slot, record.ballot, record.value)
         elif isinstance(record, Promised):
             promised = max(promised, record.ballot)

@@ -192,7 +192,7 @@ def _node(node: NodeId, replica: Replica | None, slots: list[Slot], is_lone: boo
         if (entry := replica.acceptor.log.get(slot)) is not None
     }
     for slot in slots:
-        if slot <= replica.acceptor.log.floor:
+        if slot <= replica.acceptor.log.truncated:
             cells[slot] = {"label": "", "state": "chosen", "title": "its value has gone into a checkpoint"}
     return {
         "id": node,

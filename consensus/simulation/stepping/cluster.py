@@ -304,7 +304,7 @@ class SteppedCluster(ManualCluster):
                     f" Its client asked for {requested_total}."
                 )
         log = replica.acceptor.log
-        for slot in range(log.floor + 1, log.last + 1):
+        for slot in range(log.truncated + 1, log.last + 1):
             entry = log.get(slot)
             if entry is None or not entry.chosen:
                 continue

@@ -211,7 +211,7 @@ class _OneNode(TwoClusters):
         log, coordinator, participant = replica.acceptor.log, replica.coordinator, replica.participant
         return (
             replica.acceptor.promised,
-            tuple(entry.value for slot in range(log.floor + 1, log.last + 1) if (entry := log.get(slot))),
+            tuple(entry.value for slot in range(log.truncated + 1, log.last + 1) if (entry := log.get(slot))),
             replica.machine.state.slot,
             replica.queue.pending,
             tuple(

@@ -60,7 +60,7 @@ class SearchChecker(Unchecked):
     def record_state(self, node: NodeId, replica: Any) -> NodeState:
         """Store the current state of ``node``, and return it."""
         log = replica.acceptor.log
-        entries = {slot: log.get(slot) for slot in range(log.floor + 1, log.last + 1)}
+        entries = {slot: log.get(slot) for slot in range(log.truncated + 1, log.last + 1)}
         chosen = {slot: entry.value for slot, entry in entries.items() if entry is not None and entry.chosen}
         state = self._node_states[node] = NodeState(node, replica.acceptor.promised, chosen)
         return state

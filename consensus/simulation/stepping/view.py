@@ -161,7 +161,7 @@ def node_view(
             node, leads=False, stands=False, promised="", log=[], balances={}, moves=moves, up=False
         )
     log, leader = replica.acceptor.log, replica.leader
-    first_slot, last_slot = log.floor + 1, log.last
+    first_slot, last_slot = log.truncated + 1, log.last
     if slots_shown:
         # Show the end of the log, but start no later than one slot before the last chosen slot.
         first_slot = max(first_slot, min(last_slot - slots_shown + 1, log.watermark - 1))

@@ -29,11 +29,11 @@ B1, B2, B3 = Ballot(1, 1), Ballot(2, 3), Ballot(3, 1)
 
 
 def make_acceptor(
-    promised: Ballot = B1, learner: bool = False, chosen_up_to: int = 0, floor: int = 0
+    promised: Ballot = B1, learner: bool = False, chosen_up_to: int = 0, truncated: int = 0
 ) -> Acceptor:
-    """The acceptor of node 2 of three. Slots ``floor + 1..chosen_up_to`` are chosen in ballot ``B1``."""
-    log = Log(floor)
-    for slot in range(floor + 1, chosen_up_to + 1):
+    """The acceptor of node 2 of three. Slots ``truncated + 1..chosen_up_to`` are chosen in ballot ``B1``."""
+    log = Log(truncated)
+    for slot in range(truncated + 1, chosen_up_to + 1):
         log.learn(slot, B1, b"%d" % slot)
     log.advance()
     return Acceptor(Context(2, generate(1, 3), seed=1), log, promised, learner)
@@ -94,7 +94,7 @@ def test_promising_a_new_ballot_forgets_the_leader() -> None:
 
 
 def test_promise_reports_accepted_values_and_the_chosen_values_that_the_candidate_lacks() -> None:
-    acceptor = make_acceptor(chosen_up_to=4, floor=1)
+    acceptor = make_acceptor(chosen_up_to=4, truncated=1)
     acceptor.accept(B1, 5, b"five")
     acceptor.accept(B1, 7, b"seven")
     take_outputs(acceptor)
@@ -193,7 +193,7 @@ def test_two_values_for_one_slot_in_one_ballot_stop_the_node() -> None:
 
 
 def test_accept_for_a_truncated_slot_is_acknowledged_but_not_stored() -> None:
-    acceptor = make_acceptor(floor=5)
+    acceptor = make_acceptor(truncated=5)
     assert acceptor.on_accept(3, Accept(B2, 5, 0, b"5"))
     out = take_outputs(acceptor)
     assert out.persist == [Append(Promised(B2), 0)], "the ballot is still promised"

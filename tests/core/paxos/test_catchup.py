@@ -1,7 +1,7 @@
 """Catch-up: how a node fetches missing chosen values, and how it answers the fetches of other members.
 
-A log is complete and chosen up to its *watermark*, and truncated up to its *floor*. ``Fetch(first, last)``
-requests a range of slots, and ``Chosen(watermark, floor, values)`` is the answer.
+``Fetch(first, last)``
+requests a range of slots, and ``Chosen(watermark, truncated, values)`` is the answer.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ from consensus.protocol.types import Ballot
 B1, B2 = Ballot(1, 1), Ballot(2, 3)
 
 
-def make_catchup(chosen_up_to: int = 0, floor: int = 0, value: bytes = b"v") -> Catchup:
-    """The catch-up of node 2 of four, whose log holds chosen values in slots ``floor + 1..chosen_up_to``."""
+def make_catchup(chosen_up_to: int = 0, truncated: int = 0, value: bytes = b"v") -> Catchup:
+    """The catch-up of node 2 of four, with chosen values in slots ``truncated + 1..chosen_up_to``."""
     log = Log(0)
     for slot in range(1, chosen_up_to + 1):
         log.learn(slot, B1, value)
     log.advance()
-    log.truncate(floor)
+    log.truncate(truncated)
     ctx = Context(2, generate(1, 4), seed=1)
     ctx.now_us = 1_000_000
     return Catchup(ctx, Acceptor(ctx, log, B1, learner=False))
@@ -165,7 +165,7 @@ def test_an_answer_holds_a_bounded_number_of_slots() -> None:
 
 
 def test_fetch_of_truncated_slots_returns_the_floor_and_no_values() -> None:
-    catchup = make_catchup(chosen_up_to=9, floor=5)
+    catchup = make_catchup(chosen_up_to=9, truncated=5)
     catchup.on_fetch(4, Fetch(5, 9))
     catchup.on_fetch(4, Fetch(6, 9))
     assert [send.message for send in take_sends(catchup)] == [

@@ -1,6 +1,6 @@
 """The log of one node: single operations, and its invariants under random sequences of operations.
 
-The log is complete and chosen up to its *watermark*, and truncated up to its *floor*. ``jump(slot)`` moves
+``jump(slot)`` moves
 the log forward to a snapshot of the state at that slot.
 """
 
@@ -81,11 +81,11 @@ def test_truncate_drops_slots_up_to_the_floor_and_never_lowers_the_floor() -> No
     log = chosen_log(5)
     log.truncate(3)
     assert [log.get(slot) is None for slot in range(1, 6)] == [True, True, True, False, False]
-    assert (log.floor, log.watermark, log.last, log.size_bytes) == (3, 5, 5, 8)
+    assert (log.truncated, log.watermark, log.last, log.size_bytes) == (3, 5, 5, 8)
     log.truncate(1)
-    assert log.floor == 3
+    assert log.truncated == 3
     assert not log.learn(3, B1, b"late"), "a truncated slot is not learned"
-    with pytest.raises(AssertionError, match="floor"):
+    with pytest.raises(AssertionError, match="truncated"):
         log.accept(3, B1, b"late")
 
 
@@ -95,7 +95,7 @@ def test_jump_truncates_to_the_snapshot_and_advances_over_later_chosen_slots() -
     log.learn(11, B1, b"next")
     log.learn(13, B1, b"later")
     log.jump(10)
-    assert (log.floor, log.watermark, log.last) == (10, 11, 13)
+    assert (log.truncated, log.watermark, log.last) == (10, 11, 13)
     assert log.get(8) is None and log.size_bytes == len(b"next") + len(b"later")
     with pytest.raises(AssertionError, match="older than the watermark"):
         log.jump(11)
@@ -104,7 +104,7 @@ def test_jump_truncates_to_the_snapshot_and_advances_over_later_chosen_slots() -
 def test_jump_beyond_all_entries_also_moves_the_last_slot() -> None:
     log = chosen_log(2)
     log.jump(10)
-    assert (log.floor, log.watermark, log.last, log.size_bytes) == (10, 10, 10, 0)
+    assert (log.truncated, log.watermark, log.last, log.size_bytes) == (10, 10, 10, 0)
 
 
 def test_gap_ends_before_the_next_chosen_slot() -> None:
@@ -117,15 +117,15 @@ def test_gap_ends_before_the_next_chosen_slot() -> None:
 
 
 @pytest.mark.parametrize(
-    ("slots_max", "bytes_max", "floor"),
+    ("slots_max", "bytes_max", "truncated"),
     [(100, 10_000, 2), (3, 10_000, 7), (100, 12, 7), (100, 11, 8), (0, 10_000, 10), (100, 3, 10)],
 )
 def test_floor_after_a_checkpoint_respects_the_slot_and_byte_limits(
-    slots_max: int, bytes_max: int, floor: int
+    slots_max: int, bytes_max: int, truncated: int
 ) -> None:
     log = chosen_log(12)
     log.truncate(2)
-    assert log.floor_after_checkpoint(10, slots_max, bytes_max) == floor
+    assert log.truncation_point(10, slots_max, bytes_max) == truncated
 
 
 # A Hypothesis state machine that compares the log with a simple model. Each slot has a fixed value,
@@ -137,7 +137,7 @@ class AnyHistory(RuleBasedStateMachine):
         super().__init__()
         self.log = Log(0)
         self.held: dict[int, tuple[bytes, bool]] = {}  # the model: (value, is chosen) by slot
-        self.before = (0, 0, 0)  # (floor, watermark, last slot) at the previous step
+        self.before = (0, 0, 0)  # (truncated, watermark, last slot) at the previous step
 
     @staticmethod
     def fate(slot: int) -> bytes:
@@ -146,7 +146,7 @@ class AnyHistory(RuleBasedStateMachine):
 
     @rule(slot=st.integers(1, 30), ballot=st.integers(1, 3), other=st.booleans())
     def accept(self, slot: int, ballot: int, other: bool) -> None:
-        if slot <= self.log.floor:
+        if slot <= self.log.truncated:
             return
         chosen = self.held.get(slot, (b"", False))[1]
         # ``other`` selects a value that will never be chosen. A chosen slot may not accept such a value.
@@ -157,7 +157,7 @@ class AnyHistory(RuleBasedStateMachine):
     @rule(slot=st.integers(1, 30), ballot=st.integers(1, 3))
     def learn(self, slot: int, ballot: int) -> None:
         # ``news``: whether the log has yet to learn this slot.
-        news = slot > self.log.floor and not self.held.get(slot, (b"", False))[1]
+        news = slot > self.log.truncated and not self.held.get(slot, (b"", False))[1]
         assert self.log.learn(slot, Ballot(ballot, 1), self.fate(slot)) == news
         if news:
             self.held[slot] = (self.fate(slot), True)
@@ -169,20 +169,20 @@ class AnyHistory(RuleBasedStateMachine):
         # The slot after the watermark is not chosen.
         assert not self.held.get(self.log.watermark + 1, (b"", False))[1]
 
-    @precondition(lambda self: self.log.watermark > self.log.floor)
+    @precondition(lambda self: self.log.watermark > self.log.truncated)
     @rule(data=st.data())
     def truncate(self, data: st.DataObject) -> None:
         self.log.truncate(data.draw(st.integers(0, self.log.watermark)))
-        self.held = {slot: held for slot, held in self.held.items() if slot > self.log.floor}
+        self.held = {slot: held for slot, held in self.held.items() if slot > self.log.truncated}
 
     @rule(beyond=st.integers(1, 8))
     def jump(self, beyond: int) -> None:
         self.log.jump(self.log.watermark + beyond)
-        self.held = {slot: held for slot, held in self.held.items() if slot > self.log.floor}
+        self.held = {slot: held for slot, held in self.held.items() if slot > self.log.truncated}
 
     @invariant()
     def every_slot_up_to_the_watermark_is_held_and_chosen(self) -> None:
-        for slot in range(self.log.floor + 1, self.log.watermark + 1):
+        for slot in range(self.log.truncated + 1, self.log.watermark + 1):
             entry = self.log.get(slot)
             assert entry is not None and entry.chosen and entry.value == self.fate(slot)
 
@@ -194,8 +194,8 @@ class AnyHistory(RuleBasedStateMachine):
         assert log.size_bytes == sum(len(value) for value, _ in self.held.values())
 
     @invariant()
-    def floor_watermark_and_last_never_go_back(self) -> None:
-        now = (self.log.floor, self.log.watermark, self.log.last)
+    def truncated_watermark_and_last_never_go_back(self) -> None:
+        now = (self.log.truncated, self.log.watermark, self.log.last)
         assert now[0] <= now[1] <= now[2]
         assert all(new >= old for new, old in zip(now, self.before, strict=True))
         self.before = now

@@ -84,7 +84,12 @@ def test_chosen_value_records_advance_the_watermark_in_any_order() -> None:
 def test_checkpoint_replaces_the_log_up_to_its_slot() -> None:
     records = [AcceptedValue(FIRST_BALLOT, slot, batch_value(slot)) for slot in range(1, 8)]
     rebuilt = recover([*records, Watermark(6)], checkpoint_at(4))
-    assert (rebuilt.state.slot, rebuilt.log.floor, rebuilt.log.watermark, rebuilt.log.last) == (4, 4, 6, 7)
+    assert (rebuilt.state.slot, rebuilt.log.truncated, rebuilt.log.watermark, rebuilt.log.last) == (
+        4,
+        4,
+        6,
+        7,
+    )
     assert not rebuilt.learner
 
 
