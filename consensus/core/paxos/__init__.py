@@ -1,8 +1,11 @@
 """Multi-Paxos (Lamport, Paxos Made Simple, 2001): the members of a cluster agree on a log of values.
 
-Read ``paxos.py`` from top to bottom, with ``acceptor.py`` beside it. It holds one class, ``Paxos``, whose
-methods stand in protocol order. Nothing here does I/O or knows what a value means: records and messages are
-left in the step's ``Context``, and a message sent with a journal position leaves only once that is synced.
+Read ``paxos.py`` from top to bottom, with ``acceptor.py`` beside it. The methods of its class ``Paxos``
+stand in protocol order. Nothing here does I/O or applies a value: records and messages are left in the step's
+``Context``, and a message that is sent ``after`` a journal position leaves only once that is synced.
+
+In Raft's words, a ballot is a term, a slot an index, and the watermark the commit index. Unlike in Raft, any
+member may win an election, however short its log, and slots are accepted in any order.
 
 An election::
 
@@ -14,11 +17,11 @@ An election::
     Paxos.on_prepare          phase 1b: Acceptor.on_prepare            <- Promise
     Paxos.on_promise          a majority has promised
 
-The winner's recovery, which keeps every chosen value::
+The winner's recovery, which loses no chosen value::
 
-    Paxos._count_promises     how far is the log known to be chosen?   Fetch ->
-    Paxos._recover            wait until this node has all that        <- Chosen
-    Paxos._values_to_keep     above it, the value of the highest ballot
+    Paxos._count_promises     find their highest watermark             Fetch ->
+    Paxos._recover            wait until this log has reached it       <- Chosen
+    Paxos._safe_values        above it, the value of the highest ballot
     Paxos._become_leader      propose these values again, and no-ops for the gaps
 
 A proposal::
@@ -43,6 +46,8 @@ The other files can wait:
 * ``timers.py``: when a follower campaigns, and whether a leader still has a majority.
 * ``learner.py``: how a node that lost its disk, or replaces another, earns its vote back.
 * ``reads.py``: when a read may be answered without a log entry.
+
+After a crash, ``replica/recovery.py`` rebuilds the acceptor's promise and log from the journal.
 
 docs/protocol/paxos.md states the rules and proves them; docs/glossary.md has the terms.
 """

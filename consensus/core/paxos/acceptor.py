@@ -81,7 +81,7 @@ class Acceptor:
         if message.ballot > self.promised:
             sync_position = self.promise(message.ballot)
         for part in self.promise_parts(message.watermark):
-            self.ctx.send((sender,), part, sync_position)
+            self.ctx.send((sender,), part, after=sync_position)
         return True
 
     def promise_parts(self, above: Slot) -> list[Promise]:
@@ -142,7 +142,7 @@ class Acceptor:
             sync_position = self.promise(ballot, adopted=True) if is_higher else self.ctx.position
         else:
             sync_position = self.accept(ballot, slot, message.value, message.traced)
-        self.ctx.send((sender,), Accepted(ballot, slot), sync_position)
+        self.ctx.send((sender,), Accepted(ballot, slot), after=sync_position)
         return True
 
     def accept(self, ballot: Ballot, slot: Slot, value: bytes, traced: bool = False) -> Position:
@@ -200,7 +200,7 @@ class Acceptor:
             self.proposed = {
                 slot: proposal for slot, proposal in self.proposed.items() if slot > log.watermark
             }
-        if not self.installing:  # otherwise a restart would trust in slots that are not on disk
+        if not self.installing:  # otherwise a restart would count on slots that are not on disk
             self.durable_watermark = log.watermark
             if log.watermark - self._recorded_watermark >= WATERMARK_RECORD_SLOTS:
                 self.record_watermark()

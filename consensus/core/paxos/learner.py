@@ -89,7 +89,7 @@ class Learner:
         reply = LearnerReply(
             message.nonce, acceptor.promised, acceptor.learner, leading_round, self.lives.known
         )
-        self.ctx.send((sender,), reply, self.ctx.position)
+        self.ctx.send((sender,), reply, after=self.ctx.position)
 
     def on_reply(self, sender: NodeId, message: LearnerReply) -> None:
         if not self.acceptor.learner or message.nonce != self._nonce:

@@ -56,14 +56,25 @@ class Host(Protocol):
 
     @property
     def applied(self) -> Slot: ...
+
+    def answer_reads(self) -> None:
+        """A round has been confirmed, or the watermark has advanced."""
+
+    def on_lead(self) -> None: ...
+
+    def on_step_down(self) -> None: ...
+
+    def on_leader_change(self) -> None:
+        """This node has begun or ceased to lead, or follows a new leader."""
+
+    def receive_state(self, source: NodeId) -> None:
+        """The missing slots are truncated at ``source``: copy its state, then call ``on_progress``."""
+
     @property
     def is_receiving_state(self) -> bool: ...
-    def receive_state(self, source: NodeId) -> None: ...
-    def replace_damaged_checkpoint(self) -> None: ...
-    def answer_reads(self) -> None: ...
-    def on_lead(self) -> None: ...
-    def on_step_down(self) -> None: ...
-    def on_leader_change(self) -> None: ...
+
+    def replace_damaged_checkpoint(self) -> None:
+        """A learner may have caught up far enough for that."""
 
 
 class Phase(Enum):
@@ -112,7 +123,7 @@ class Proposal:
 
 
 class Leader:
-    """What a leader knows during one term. It is dropped at step-down, so a slot is never given out twice."""
+    """What a leader knows during one term. A ballot has only one term, so it gives out no slot twice."""
 
     def __init__(self, ballot: Ballot, watermark: Slot, heartbeats: Heartbeats) -> None:
         self.ballot = ballot
@@ -131,7 +142,10 @@ class Leader:
 
 
 class Paxos:
-    """A follower, a candidate (``election.phase``) or the leader (``leader``), and always an acceptor."""
+    """A follower, a candidate (``election.phase``) or the leader (``leader``), and always an acceptor.
+
+    ``acceptor.learner`` is set while the node may have lost data and must not vote (``learner.py``).
+    """
 
     def __init__(
         self,
@@ -262,6 +276,7 @@ class Paxos:
             self._prepare()
 
     def on_prevote(self, sender: NodeId, message: PreVote) -> None:
+        """Grant it if this node would promise the ballot, and has not heard from a leader lately either."""
         ctx, acceptor = self.ctx, self.acceptor
         if self.leader is not None or acceptor.learner:
             return
@@ -346,13 +361,13 @@ class Paxos:
         self.timer.extend()
         if self.log.watermark < election.target:
             return
-        values, quorum = self._values_to_keep(), sorted(election.promises)
+        values, quorum = self._safe_values(), sorted(election.promises)
         election.phase = Phase.IDLE
         election.parts, election.promises = {}, {}
         if election.ballot == self.acceptor.promised:
             self._become_leader(values, quorum)
 
-    def _values_to_keep(self) -> dict[Slot, SlotValue]:
+    def _safe_values(self) -> dict[Slot, SlotValue]:
         """For each slot above the watermark, the only value that may have been chosen there.
 
         This is the step that makes Paxos safe. If a value was chosen, a majority accepted it, and one of them
@@ -429,12 +444,13 @@ class Paxos:
         return slot
 
     def on_accept(self, sender: NodeId, message: Accept) -> None:
-        """Phase 2b."""
+        """Phase 2b. An Accept is also a heartbeat, and announces the leader's watermark."""
         if message.ballot.node == sender and self.acceptor.on_accept(sender, message):
             self._follow(sender, message.ballot)
             self._learn_watermark(sender, message.ballot, message.watermark)
 
     def on_accepted(self, sender: NodeId, message: Accepted) -> None:
+        """An acceptance in another ballot does not count: it may be of another value."""
         leader = self.leader
         if leader is not None and message.ballot == leader.ballot and sender in self.ctx.others:
             leader.heartbeats.peers[sender].seen_us = self.ctx.now_us
@@ -454,6 +470,7 @@ class Paxos:
                 self.ctx.counters["proposals_accepted"] += 1
 
     def _resend(self, leader: Leader) -> None:
+        """Without this, one lost Accept could leave a gap that holds back every later slot."""
         ctx = self.ctx
         for slot, proposal in leader.in_flight.items():
             if ctx.now_us - proposal.sent_us >= ctx.resend_us:

@@ -51,7 +51,7 @@ def minority_decides(patch: Patch) -> None:
 
 def values_of_the_quorum_ignored(patch: Patch) -> None:
     """A new leader ignores the accepted values that the promises report."""
-    patch.setattr(Paxos, "_values_to_keep", lambda self: {})
+    patch.setattr(Paxos, "_safe_values", lambda self: {})
 
 
 def lowest_ballot_wins(patch: Patch) -> None:
@@ -64,7 +64,7 @@ def lowest_ballot_wins(patch: Patch) -> None:
                 values.setdefault(reported.slot, reported)
         return values
 
-    patch.setattr(Paxos, "_values_to_keep", of_the_lowest_ballots)
+    patch.setattr(Paxos, "_safe_values", of_the_lowest_ballots)
 
 
 def commit_by_slot_alone(patch: Patch) -> None:
