@@ -99,6 +99,7 @@ MODULES: Final = {
     "consensus.simulation.small": "consensus.simulation.small_world",
     "consensus.simulation.stage": "consensus.simulation.manual_cluster",
     "consensus.simulation.stale": "consensus.simulation.stale_messages",
+    "consensus.simulation.stepping.unchecked": "consensus.simulation.stepping.cluster",
     "consensus.simulation.tight": "consensus.simulation.small_limits",
     "consensus.simulation.whole": "consensus.simulation.whole_bank",
     "consensus.simulation.wishes": "consensus.simulation.client_requests",

@@ -4,8 +4,8 @@ A message is *spent* if its arrival can no longer matter, now or in any later st
 receiver, and any reply to it changes nothing either.
 
 The detection assumes that three values of a node never decrease: its promise, its accepted ballots, and its
-watermark (the slot up to which it knows that the log is chosen). The search verifies that assumption. In
-addition, ``tests/simulation/test_exhaustive.py`` compares searches with and without spent messages.
+watermark. The search verifies that, and ``tests/simulation/test_exhaustive.py`` compares searches with and
+without spent messages.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Nodes trace every step of a *kept* transaction, which is one for which the client requests a trace.
+"""Nodes trace every step of a kept transaction.
 
 These events reach even a watcher (an operator that receives telemetry) at the lowest trace level, 0.
 Events have short keys: ``k`` is the kind, ``n`` the node, ``m`` the message type and ``mid`` the message id.

@@ -18,6 +18,7 @@ from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import Open, Submit
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.messages.paxos import Accept, PreVoteReply
+from consensus.protocol.messages.records import Record
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, NodeId, Slot
 from consensus.simulation.config import topology_of
@@ -27,7 +28,6 @@ from consensus.simulation.manual_cluster import Flight, ManualCluster, Note
 from consensus.simulation.small_world import OMITTED_MESSAGE_TYPES
 from consensus.simulation.stepping import words
 from consensus.simulation.stepping.film import Film
-from consensus.simulation.stepping.unchecked import Unchecked
 
 CLIENT: Final = b"client".ljust(16, b".")
 """The session id of the only client."""
@@ -59,6 +59,16 @@ class Sent(NamedTuple):
     source: NodeId
     target: NodeId
     message: Message
+
+
+class Unchecked(Checker):
+    """Checks nothing, so that a cluster with a safety rule switched off runs on until the damage shows."""
+
+    def appended(self, record: Any) -> None: ...
+    def synced(self, node: NodeId, records: list[Record]) -> None: ...
+    def booted(self, node: NodeId, replica: Any) -> None: ...
+    def stepped(self, node: NodeId, life: int, replica: Any) -> None: ...
+    def leaving(self, node: NodeId, replica: Any, message: Message) -> None: ...
 
 
 class SteppedCluster(ManualCluster):

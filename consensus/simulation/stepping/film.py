@@ -1,7 +1,6 @@
 """Records a visitor's moves on a stepped cluster as a trace, which the site's trace viewer can play.
 
-A move is one action of the visitor, such as delivering a message. It may cause several steps of a replica. In
-the trace, the moves are one second apart.
+A move may cause several steps of a replica. In the trace, the moves are one second apart.
 """
 
 from __future__ import annotations

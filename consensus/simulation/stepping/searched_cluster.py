@@ -1,7 +1,6 @@
 """A cluster with the same initial state and checks as the exhaustive search for Paxos violations.
 
-On the site's stepping page, a visitor makes one *move* at a time, such as delivering a message or restarting
-a node. With this cluster, the visitor can replay moves that the search found, and gets the same violation.
+On it, a visitor of the stepping page replays the moves that the search found, and gets the same violation.
 """
 
 from __future__ import annotations
@@ -18,8 +17,7 @@ from consensus.simulation.invariants import Checker
 from consensus.simulation.manual_cluster import Flight
 from consensus.simulation.small_invariants import ViolationError, check_chosen, check_node, find_chosen_values
 from consensus.simulation.small_world import Vote
-from consensus.simulation.stepping.cluster import BrokenError, MoveError, SteppedCluster
-from consensus.simulation.stepping.unchecked import Unchecked
+from consensus.simulation.stepping.cluster import BrokenError, MoveError, SteppedCluster, Unchecked
 
 
 class NodeState(NamedTuple):

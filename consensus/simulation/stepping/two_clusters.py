@@ -1,7 +1,4 @@
-"""Two one-node clusters and a payment between them, for the site's stepping page.
-
-A visitor steps through two-phase commit one *move* at a time, such as delivering a message or waiting.
-"""
+"""Two one-node clusters and a payment between them, for the site's stepping page."""
 
 from __future__ import annotations
 

@@ -1,7 +1,6 @@
 """The data that the stepping page shows: nodes, messages, and the visitor's moves with their effects.
 
-A *move* is one action of the visitor, such as delivering a message or restarting a node. The cluster runs in
-a subprocess (:mod:`consensus.simulation.stepping.process`), which sends this data to the site.
+The cluster runs in a subprocess (:mod:`consensus.simulation.stepping.process`), which sends this to the site.
 """
 
 from __future__ import annotations

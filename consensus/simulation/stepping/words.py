@@ -1,8 +1,4 @@
-"""Describes slot values, messages, moves and their effects in plain English, for the stepping page.
-
-On that page of the site, a visitor makes one *move* at a time, such as delivering a message or restarting a
-node. The texts call node 1 ``n1``, and so on.
-"""
+"""Describes slot values, messages, moves and their effects in plain English, for the stepping page."""
 
 from __future__ import annotations
 

@@ -1,7 +1,6 @@
 """Catch-up: how a node fetches missing chosen values, and how it answers the fetches of other members.
 
-``Fetch(first, last)``
-requests a range of slots, and ``Chosen(watermark, truncated, values)`` is the answer.
+``Fetch(first, last)`` requests a range of slots, and ``Chosen(watermark, truncated, values)`` is the answer.
 """
 
 from __future__ import annotations

@@ -1,9 +1,4 @@
-"""How a follower computes an upper bound for the age of its state.
-
-The follower puts a sequence number, the *mark*, on each heartbeat acknowledgement, and the leader echoes the
-mark in later heartbeats. Heartbeats are numbered by *round*. Once a majority has confirmed the round of such
-a heartbeat, the age of the state counts from the time when the follower sent the mark.
-"""
+"""How a follower computes an upper bound for the age of its state."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
 """When a node that lost its disk may vote again (defect 37 in docs/testing.md).
 
-Such a node restarts as a *learner*: it follows the log, but does not vote until it has been rebuilt from the
-other members. A ``Flight`` is a message in transit. ``cluster.intercept`` sees each one, and drops it by
-returning False. Node 1 is the first leader.
+A ``Flight`` is a message in transit. ``cluster.intercept`` sees each one, and drops it by returning False.
+Node 1 is the first leader.
 """
 
 from __future__ import annotations

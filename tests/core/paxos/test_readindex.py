@@ -1,9 +1,4 @@
-"""Read-index: when a linearizable read may be answered.
-
-A read joins the next *round*, which is a numbered heartbeat. The read is ready once a majority has confirmed
-that round and the log is applied up to the read's *index*. ``add(index, read)`` queues a read, and
-``start(round)`` begins a round.
-"""
+"""Read-index: when a linearizable read may be answered."""
 
 from __future__ import annotations
 

@@ -1,8 +1,5 @@
 """How the coordinator's leader answers retrying clients, and participants that ask for a decision.
 
-A participant that has prepared a transaction and lacks the decision is *in doubt*. A transaction may need
-several *attempts*. Each is identified by its ``attempt_slot``, the slot of the coordinator's prepare entry.
-
 Node 1 leads the coordinator, cluster 1. Node 4 leads cluster 2, and node 7 leads cluster 3.
 """
 

@@ -1,8 +1,4 @@
-"""Replacing a cluster member: whose messages count afterwards, and what each node stores about it.
-
-A replacement has the same node id as the lost member, and the next higher *life* (a generation number that
-starts at 0). ``lives`` maps node ids to lives. A replacement starts as a *learner*, which does not vote.
-"""
+"""Replacing a cluster member: whose messages count afterwards, and what each node stores about it."""
 
 from __future__ import annotations
 

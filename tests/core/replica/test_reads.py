@@ -1,10 +1,5 @@
 """When a replica answers, delays or refuses a read, at each consistency level.
 
-* A *round* is a numbered heartbeat. Once a majority acknowledges it, the leader knows that it had not been
-  replaced before the round began.
-* The *index* is the slot that a node must apply before it answers, as in Raft's ReadIndex.
-* A read is *in doubt* if its account is prepared for a transaction that another cluster has yet to decide.
-
 Node 1, the node under test, starts as the leader of nodes 1–3. Node 4 leads cluster 2.
 """
 

@@ -1,8 +1,4 @@
-"""How a starting node rebuilds its state from its journal and checkpoint.
-
-The *watermark* is the slot up to which the log is complete and known to be chosen. A node that may have lost
-data starts as a *learner*, and does not vote until it has caught up.
-"""
+"""How a starting node rebuilds its state from its journal and checkpoint."""
 
 from __future__ import annotations
 

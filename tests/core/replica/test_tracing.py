@@ -1,10 +1,4 @@
-"""Which transactions and slots a replica reports in its trace events.
-
-A replica traces a sample of the transactions. It also traces every *kept* transaction: one whose client has
-asked for a trace, by using a session id that starts with ``KEPT_PREFIX``.
-
-At trace level 1, sampled and kept transactions are traced. Level 0 omits the sample, and -1 traces nothing.
-"""
+"""Which transactions and slots a replica reports in its trace events."""
 
 from __future__ import annotations
 
