@@ -554,7 +554,9 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
     "consensus.simulation.config": {"SESSION_NAMES": "SESSION_LIMIT_NAMES"},
     "consensus.simulation.crash_points": {"Points": "CrashPoints"},
     "consensus.simulation.exhaustive": {"QUESTIONS": "REQUEST_TYPES", "name_of": "hash_of_state"},
-    "consensus.simulation.invariants": {"Checker.chosen_top": "max_chosen_slot", "shown_at": "had_state_at"},
+    "consensus.simulation.invariants": {
+        "Checker.chosen_top": "max_chosen_slot", "Watched.floor": "truncated", "shown_at": "had_state_at",
+    },
     "consensus.simulation.liveness": {"unrest": "unrest_reason"},
     "consensus.simulation.manual_cluster": {
         "ManualCluster.flying": "in_flight", "ManualCluster.quiet": "run_due_events",
