@@ -9,6 +9,7 @@ from consensus.client.connecting import connect
 from consensus.client.errors import (
     AbortedError,
     ClientError,
+    IncompleteError,
     OutcomeUnknownError,
     ReadError,
     RefusedError,
@@ -18,14 +19,16 @@ from consensus.client.errors import (
     UnknownTransactionError,
     UnreachableError,
 )
-from consensus.client.results import ReadValues, TxResult
+from consensus.client.results import BulkResult, ReadValues, TxResult
 from consensus.client.sync import SyncBankClient
 from consensus.protocol.messages.client import Level
 
 __all__ = [
     "AbortedError",
     "BankClient",
+    "BulkResult",
     "ClientError",
+    "IncompleteError",
     "Level",
     "OutcomeUnknownError",
     "ReadError",

@@ -7,11 +7,19 @@ from __future__ import annotations
 
 import math
 import operator
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 from typing import Any, Final
 
 from consensus.protocol.messages.client import Level
-from consensus.protocol.types import LEGS_MAX, SESSION_BYTES, TxId, parse_tx_id
+from consensus.protocol.types import (
+    AMOUNT_MAX,
+    LEGS_MAX,
+    SESSION_BYTES,
+    TransferError,
+    TxId,
+    parse_tx_id,
+    transfer_legs,
+)
 
 INT_MAX: Final = 2**62
 """The largest absolute value that a message can carry as an account id or as the change of a balance."""
@@ -73,6 +81,39 @@ def check_flat(values: tuple[int, ...], width: int, name: str) -> tuple[int, ...
         if type(value) is not int or not -INT_MAX <= value <= INT_MAX:
             return flatten(values, width, name)
     return values
+
+
+def check_columns(
+    senders: object, receivers: object, amounts: object
+) -> tuple[list[int], list[int], list[int]]:
+    """Copies of the columns of ``transfer_many``. A TransferError names a bad value, as ``amounts[17]``."""
+    froms, tos = _column(senders, "senders"), _column(receivers, "receivers")
+    sums = _column(amounts, "amounts")
+    if not len(froms) == len(tos) == len(sums):
+        lengths = f"{len(froms)}, {len(tos)} and {len(sums)}"
+        raise ValueError(f"senders, receivers and amounts must have the same length, not {lengths}")
+    if sums and (min(sums) < 1 or max(sums) > AMOUNT_MAX or any(map(operator.eq, froms, tos))):
+        for row, transfer in enumerate(zip(froms, tos, sums, strict=True)):
+            try:
+                transfer_legs(*transfer)
+            except TransferError as error:
+                raise TransferError(f"{error.field}s[{row}]", error.detail) from None
+    return froms, tos, sums
+
+
+def _column(values: object, name: str) -> list[int]:
+    values = plain(values)
+    # A set has no order, so its values would be paired with the wrong rows.
+    if not isinstance(values, Iterable) or isinstance(values, str | bytes | bytearray | Mapping | Set):
+        raise ValueError(f"{name}: must be a list or an array, not {values!r:.40}")
+    column = list(values)
+    if {*map(type, column)} == {int} and min(column) >= -INT_MAX and max(column) <= INT_MAX:
+        return column
+    for row, value in enumerate(column):
+        column[row] = number = plain(value)
+        if type(number) is not int or abs(number) > INT_MAX:
+            raise TransferError(f"{name}[{row}]", f"must be an integer within ±2**62, not {value!r:.40}")
+    return column
 
 
 def check_level(level: Level | str) -> Level:

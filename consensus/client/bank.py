@@ -12,6 +12,7 @@ from typing import Any, Final, Self, TypeVar
 from consensus.client import checks
 from consensus.client.arguments import INT_MAX as INT_MAX  # ``X as X`` re-exports a name
 from consensus.client.arguments import (
+    check_columns,
     check_flat,
     check_integer,
     check_level,
@@ -20,6 +21,7 @@ from consensus.client.arguments import (
     flatten,
     plain,
 )
+from consensus.client.bulks import Bulks, Call, Save
 from consensus.client.cluster_channel import ClusterChannel
 from consensus.client.connection import NodeLink
 from consensus.client.errors import (
@@ -38,6 +40,7 @@ from consensus.client.results import (
     REFUSED,
     UNKNOWN,
     WRONG_SECRET,
+    BulkResult,
     ReadValues,
     TxResult,
     from_outcome,
@@ -146,6 +149,7 @@ class BankClient:
         self._reads = Reads(self, self._channels)
         self._resolves = Resolves(self, self._channels)
         self._sessions = Sessions()
+        self._bulks = Bulks(self, self._channels, self._sessions, self._resolves)
         self._eager_clusters: set[ClusterId] = set()
         """The clusters that are asked to open each new session ahead of its first transaction."""
         self._readiness_changed = asyncio.Event()
@@ -238,6 +242,7 @@ class BankClient:
             self._timer = None
         self._resolves.reset()
         self._reads.reset()
+        self._bulks.release_outcomes()
         for session in self._sessions.all():
             for pending in list(session.pending.values()):
                 self.give_up(pending)
@@ -277,6 +282,43 @@ class BankClient:
         """
         legs = transfer_legs(plain(sender), plain(receiver), plain(amount))
         return await self.submit(legs, deadline_s=deadline_s, tx_id=tx_id)
+
+    async def transfer_many(
+        self,
+        senders: Iterable[AccountId],
+        receivers: Iterable[AccountId],
+        amounts: Iterable[int],
+        *,
+        deadline_s: float | None = None,
+        save: Save | None = None,
+        resume: bytes | None = None,
+        keep: bool = False,
+    ) -> BulkResult:
+        """Run many transfers, given as lists or arrays. Each commits or aborts by itself, exactly once.
+
+        Transfers with the same sender and receiver run in the order given. docs/protocol/bulks.md says which
+        others do.
+
+        Args:
+            deadline_s: limits the whole call. Without it, the call lasts as long as the bank makes progress.
+            save: awaited with the call's progress before each step and at the end, to store it durably.
+            resume: the latest progress of a call with the same transfers, which must have ended. Only what
+                that call did not run is run now.
+            keep: make the nodes trace every bulk.
+
+        Raises:
+            ValueError: an argument is malformed; nothing was sent. For one bad value it is a TransferError.
+            IncompleteError: a transfer was not run or has no known outcome, and ``raises`` is true.
+        """
+        columns = check_columns(senders, receivers, amounts)
+        self.require_running()
+        result = await Call(self._bulks, columns, resume, deadline_s, save, keep).run()
+        return checks.require_complete(result) if self._raises else result
+
+    async def resolve_many(self, progress: bytes, *, deadline_s: float | None = None) -> BulkResult:
+        """Make final what a :meth:`transfer_many` of any client had in flight. Runs nothing new."""
+        self.require_running()
+        return await Call(self._bulks, None, progress, deadline_s).run()
 
     async def submit(
         self,
@@ -503,10 +545,13 @@ class BankClient:
             prefix = KEPT_PREFIX
         else:
             prefix = AMBIENT_PREFIX if ambient else b""
-        session = self._sessions.in_use_for_prefix(prefix)
-        if session is None or session.full:
-            session = self._new_session_unless_saturated(prefix)
+        session = self.session_for(prefix)
         return TxId(session.id, session.reserve())
+
+    def session_for(self, prefix: bytes) -> Session:
+        """A session whose id starts with ``prefix``, and that has room for further transactions."""
+        session = self._sessions.in_use_for_prefix(prefix)
+        return self._new_session_unless_saturated(prefix) if session is None or session.full else session
 
     def drop_tx_id(self, tx_id: TxId | str) -> None:
         """Release a reserved id that was not used."""
@@ -824,6 +869,8 @@ class BankClient:
         session = self._sessions.get(message.session)
         now = self.now()
         epoch = message.epoch
+        if message.owners:
+            self.directory.update_all(message.owners)
         self._channel_by_node[link.node.id].leadership.on_outcome()
         resolve_count = len(self._resolves)
         for number, outcome in zip(message.numbers, message.outcomes, strict=False):
@@ -861,7 +908,8 @@ class BankClient:
         return self.directory.clusters_of_accounts(accounts)
 
     def route(self, pending: Pending) -> None:
-        pending.clusters = self.directory.clusters_of(pending.item.legs)
+        if pending.bulk is None:  # a bulk stays with its cluster
+            pending.clusters = self.directory.clusters_of(pending.item.legs)
         self._channels[pending.clusters[0]].submit(pending)
 
     def _deliver(self, pending: Pending, result: TxResult) -> None:

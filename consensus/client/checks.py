@@ -7,6 +7,7 @@ from typing import Final
 from consensus.client.errors import (
     AbortedError,
     ClientError,
+    IncompleteError,
     OutcomeUnknownError,
     ReadError,
     RefusedError,
@@ -18,7 +19,9 @@ from consensus.client.results import (
     NO_MAJORITY,
     REFUSED,
     TRANSIENT,
+    UNKNOWN,
     WRONG_SECRET,
+    BulkResult,
     ReadValues,
     TxResult,
     refusal_name,
@@ -62,6 +65,19 @@ def require_committed(result: TxResult) -> TxResult:
     raise OutcomeUnknownError(
         f"no answer about transaction {result.id} in time{detail_suffix}: it may have committed; "
         "resolve(error.result.id) finds out",
+        result,
+    )
+
+
+def require_complete(result: BulkResult) -> BulkResult:
+    """Return ``result`` if every transfer has committed or aborted; otherwise raise IncompleteError."""
+    if result.complete:
+        return result
+    counts = result.counts
+    raise IncompleteError(
+        f"of {len(result):,} transfers, {counts.get('not_run', 0):,} were not run and "
+        f"{counts.get(UNKNOWN, 0):,} may have run: {result.detail or _reason_text(result.reason or '')}; "
+        "repeat the call once with resume=error.result.progress",
         result,
     )
 

@@ -13,11 +13,14 @@ import random
 from collections.abc import Callable, Iterable
 from typing import Final, Protocol
 
+from msgspec.structs import replace
+
 from consensus.client.connection import NodeLink
 from consensus.client.outage import Outage
 from consensus.client.routing import Leadership
 from consensus.client.session import Pending, Session
 from consensus.protocol import codec
+from consensus.protocol.messages.bulk import BULK_LEVEL, SubmitBulk
 from consensus.protocol.messages.client import Leads, Open, Opened, Refusal, Refused, Submit, WhoLeads
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.topology import Cluster
@@ -216,13 +219,18 @@ class ClusterChannel:
                 self._queue.append(pending)
                 self._send_open(link, pending_session, now)
                 continue
-            item = pending.item
-            # A Submit message holds transactions of one session only.
-            if pending_session is not batch_session or integer_count > SUBMIT_INTS_MAX:
-                self._send_submit(link, batch_session, batch)
-                batch_session, batch, integer_count = pending_session, [], 0
-            batch.append(item)
-            integer_count += 1 + len(item.legs) + len(item.conditions)
+            if pending.bulk is None:
+                item = pending.item
+                # A Submit message holds transactions of one session only.
+                if pending_session is not batch_session or integer_count > SUBMIT_INTS_MAX:
+                    self._send_submit(link, batch_session, batch)
+                    batch_session, batch, integer_count = pending_session, [], 0
+                batch.append(item)
+                integer_count += 1 + len(item.legs) + len(item.conditions)
+            elif not self.send_bulk(pending_session, pending.bulk):
+                pending.refusal = Refusal.UNSUPPORTED
+                self._host.give_up(pending)
+                continue
             pending.queued = False
             pending.sent_to = link.node.id
             pending.resend_s = now + RESEND_S * (1 << min(pending.attempts, _DOUBLINGS_MAX))
@@ -233,6 +241,13 @@ class ClusterChannel:
     def _send_submit(self, link: NodeLink, session: Session | None, items: list[Item]) -> None:
         if session is not None and items:
             link.send(codec.encode(Submit(session.id, session.settled_below, items)))
+
+    def send_bulk(self, session: Session, bulk: SubmitBulk) -> bool:
+        """Send a bulk to the leader, unless that is an older node, which would close the connection."""
+        link = self.leader_link
+        if link is None or link.welcome is None or link.welcome.feature_level < BULK_LEVEL:
+            return False
+        return link.send(codec.encode(replace(bulk, settled_below=session.settled_below)))
 
     def _send_open(self, link: NodeLink, session: Session, now: float) -> None:
         if now - self._open_sent_at.get(session.id, 0.0) >= RESEND_S:
@@ -322,7 +337,7 @@ class ClusterChannel:
             # If the payer has a new owner, send the transaction there now. Retry the others here later.
             retry_here: list[Pending] = []
             for pending in refused:
-                if self._host.clusters_of(pending.item.legs)[0] == self.id:
+                if pending.bulk is not None or self._host.clusters_of(pending.item.legs)[0] == self.id:
                     retry_here.append(pending)
                 else:
                     pending.queued = True

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from consensus.protocol.types import AccountId, ClusterId
 
 if TYPE_CHECKING:
-    from consensus.client.results import ReadValues, TxResult
+    from consensus.client.results import BulkResult, ReadValues, TxResult
 
 
 class ClientError(Exception):
@@ -91,6 +91,14 @@ class RefusedError(TransactionError):
 
 class OutcomeUnknownError(TransactionError):
     """The transaction may have committed or may still commit; ``resolve(error.result.id)`` finds out."""
+
+
+class IncompleteError(ClientError):
+    """Some transfers of ``transfer_many`` were not run, or have no known outcome; ``result`` says which."""
+
+    def __init__(self, text: str, result: BulkResult) -> None:
+        self.result = result
+        super().__init__(text)
 
 
 class ReadError(ClientError):

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, Final
+from collections.abc import Mapping, Sequence
+from functools import cached_property
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from consensus.protocol.messages.client import Outcome, Refusal, Status
+from consensus.protocol.messages.bulk import NOT_RUN, changed_accounts
+from consensus.protocol.messages.client import Outcome, Refusal, Status, reason_name
+from consensus.protocol.messages.txn import MOVED
 from consensus.protocol.types import AccountId, Ballot, ClusterId, Slot, TxId, parse_tx_id
 
 COMMITTED: Final = "committed"
@@ -31,9 +34,12 @@ TRANSIENT: Final = frozenset(("lock_conflict", "lock_timeout", "participant_unav
 VERSION_UNKNOWN: Final = Refusal.VERSION_UNKNOWN.name.lower()
 """The bank does not have the version that a read requires, or no longer has it."""
 
-_STATUS_NAMES: Final = {int(status): status.name.lower() for status in Status}
+_STATUS_NAMES: Final = {int(status): reason_name(status) for status in (*Status, MOVED)}
 _STATUS_NUMBERS: Final = {name: status for status, name in _STATUS_NAMES.items()}
 _REFUSAL_NAMES: Final = {int(refusal): refusal.name.lower() for refusal in Refusal}
+IN_DOUBT: Final = 101
+"""The code of a transfer of ``transfer_many`` that was sent and has no known outcome."""
+STATUS_NAMES: Final = {**_STATUS_NAMES, NOT_RUN: "not_run", IN_DOUBT: UNKNOWN}
 
 
 def status_name(status: int) -> str:
@@ -138,6 +144,76 @@ class TxResult(msgspec.Struct, frozen=True):
 
 def _position(cluster: int, slot: int, index: int, ballot_round: int, node: int) -> dict[str, Any]:
     return {"cluster": cluster, "ballot": [ballot_round, node], "slot": slot, "index": index}
+
+
+class Run(NamedTuple):
+    """One transaction of a ``transfer_many``: a bulk or a single transfer.
+
+    ``rows`` are its indexes into ``senders`` and ``receivers``, the columns of the whole call. These are
+    empty after ``resolve_many``.
+    """
+
+    rows: Sequence[int]
+    result: TxResult
+    is_bulk: bool
+    senders: Sequence[AccountId]
+    receivers: Sequence[AccountId]
+
+
+class BulkResult(msgspec.Struct, frozen=True, dict=True):
+    """The result of ``transfer_many``.
+
+    Attributes:
+        codes: a byte for each transfer, in the order given; see :data:`STATUS_NAMES`.
+        reason, detail: why the result is not :attr:`complete`; as in :class:`TxResult`.
+        progress: what ``resume`` and ``resolve_many`` need.
+        runs: the transactions whose outcomes this call received.
+    """
+
+    codes: bytes
+    reason: str | None = None
+    detail: str = ""
+    progress: bytes = b""
+    runs: Sequence[Run] = ()
+    latency_ms: float = 0.0
+
+    def __len__(self) -> int:
+        return len(self.codes)
+
+    def __repr__(self) -> str:
+        return f"BulkResult({self.counts})"
+
+    @cached_property
+    def statuses(self) -> list[str]:
+        """``committed``, the reason of an abort, ``not_run`` (and never will) or ``unknown``."""
+        return [STATUS_NAMES[code] for code in self.codes]
+
+    @property
+    def counts(self) -> dict[str, int]:
+        return {name: count for code, name in STATUS_NAMES.items() if (count := self.codes.count(code))}
+
+    @property
+    def committed(self) -> int:
+        return self.codes.count(Status.COMMITTED)
+
+    @property
+    def complete(self) -> bool:
+        """Whether every transfer has committed or aborted."""
+        return NOT_RUN not in self.codes and IN_DOUBT not in self.codes
+
+    @cached_property
+    def versions(self) -> dict[AccountId, int]:
+        """The versions that a read must require in order to see the committed transfers of :attr:`runs`."""
+        versions: dict[AccountId, int] = {}
+        for run in self.runs:
+            stored = run.result.stored
+            if stored is not None and not stored.status and run.senders:
+                senders = [run.senders[row] for row in run.rows]
+                receivers = [run.receivers[row] for row in run.rows]
+                accounts = changed_accounts(senders, receivers, stored.statuses or b"\0")
+                for account, version in zip(accounts, stored.legs[::2], strict=True):
+                    versions[account] = max(version, versions.get(account, 0))
+        return versions
 
 
 class ReadValues(msgspec.Struct, frozen=True):

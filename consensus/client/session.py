@@ -18,6 +18,7 @@ from typing import Final
 import msgspec
 
 from consensus.client.results import TxResult
+from consensus.protocol.messages.bulk import SubmitBulk
 from consensus.protocol.messages.client import Outcome
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.types import OPEN_NUMBERS_MAX, SESSION_BYTES, ClusterId, NodeId, SessionId
@@ -49,6 +50,7 @@ class Pending(msgspec.Struct, gc=False, eq=False):
         refusal: the reason of the last refusal; 0 if there was none.
         queued: whether the transaction is waiting to be sent, in its cluster's queue or after a delay.
         done: whether ``on_done`` was called.
+        bulk: the request, if the transaction is a bulk. ``item`` then has only the number.
     """
 
     item: Item
@@ -64,6 +66,7 @@ class Pending(msgspec.Struct, gc=False, eq=False):
     refusal: int = 0
     queued: bool = True
     done: bool = False
+    bulk: SubmitBulk | None = None
 
 
 class Unsettled(msgspec.Struct, gc=False):

@@ -12,7 +12,16 @@ from consensus.client.arguments import check_flat, check_integer, check_level, c
 from consensus.client.bank import BankClient
 from consensus.client.errors import ClientError, SecretError, UnknownTransactionError, UnreachableError
 from consensus.client.rest import Answer, RestApi
-from consensus.client.results import ABORTED, REFUSED, UNKNOWN, WRONG_SECRET, ReadValues, TxResult, from_json
+from consensus.client.results import (
+    ABORTED,
+    REFUSED,
+    UNKNOWN,
+    WRONG_SECRET,
+    BulkResult,
+    ReadValues,
+    TxResult,
+    from_json,
+)
 from consensus.client.session import OnDone
 from consensus.protocol.messages.client import Level
 from consensus.protocol.topology import Cluster, Node, Timings, Topology
@@ -146,6 +155,9 @@ class SiteClient(BankClient):
         fallback = _non_final_result(tx_id, UNKNOWN, "no_answer", "the client was closed", legs)
         self._spawn(self._transact(tx_id, legs, until_s, was_sent_before=not is_unused), on_done, fallback)
         return tx_id
+
+    async def transfer_many(self, *columns: Iterable[int], **options: Any) -> BulkResult:
+        raise ClientError("this client cannot send bulks through a site; connect to the bank's data folder")
 
     async def _transact(
         self, tx_id: TxId, legs: tuple[int, ...], until_s: float, was_sent_before: bool = False

@@ -10,7 +10,7 @@ from typing import Any, Self, TypeVar
 
 from consensus.client.bank import BankClient
 from consensus.client.errors import ClientError
-from consensus.client.results import ReadValues, TxResult
+from consensus.client.results import BulkResult, ReadValues, TxResult
 from consensus.protocol.messages.client import Level
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, TxId
@@ -117,6 +117,35 @@ class SyncBankClient:
         return self._call(
             lambda client: client.transfer(sender, receiver, amount, deadline_s=deadline_s, tx_id=tx_id)
         )
+
+    def transfer_many(
+        self,
+        senders: Iterable[AccountId],
+        receivers: Iterable[AccountId],
+        amounts: Iterable[int],
+        *,
+        deadline_s: float | None = None,
+        save: Callable[[bytes], object] | None = None,
+        resume: bytes | None = None,
+        keep: bool = False,
+    ) -> BulkResult:
+        """See :meth:`BankClient.transfer_many`. ``save`` may block; it is called in another thread."""
+        save_in_thread = None if save is None else lambda progress: asyncio.to_thread(save, progress)
+        return self._call(
+            lambda client: client.transfer_many(
+                senders,
+                receivers,
+                amounts,
+                deadline_s=deadline_s,
+                save=save_in_thread,
+                resume=resume,
+                keep=keep,
+            )
+        )
+
+    def resolve_many(self, progress: bytes, *, deadline_s: float | None = None) -> BulkResult:
+        """See :meth:`BankClient.resolve_many`."""
+        return self._call(lambda client: client.resolve_many(progress, deadline_s=deadline_s))
 
     def submit(
         self,

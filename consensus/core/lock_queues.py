@@ -152,9 +152,10 @@ class Waiting:
         Waiters are returned one at a time, because admitting one may claim locks that the next one needs.
         """
         locks = self._locks()
+        blocked: set[Waiter] = set()  # a bulk is first in a thousand queues, and is checked only once
         for account in accounts:
             queue = self._queues.get(account)
-            if queue is None:
+            if queue is None or queue[0] in blocked:
                 continue
             waiter = queue[0]
             is_blocked = any(
@@ -166,6 +167,7 @@ class Waiting:
             if not is_blocked:
                 self.leave(waiter)
                 return waiter
+            blocked.add(waiter)
         return None
 
     def pop_expired(self, now_us: int) -> list[Waiter]:

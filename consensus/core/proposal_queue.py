@@ -79,15 +79,16 @@ class Group:
 class Room:
     """The remaining capacity of a batch, in rows and bytes."""
 
-    __slots__ = ("bytes", "rows")
+    __slots__ = ("_bytes_max", "bytes", "rows")
 
     def __init__(self, limits: Limits) -> None:
         self.rows = limits.batch_transactions
-        self.bytes = limits.batch_bytes
+        self.bytes = self._bytes_max = limits.batch_bytes
 
     def take(self, numbers: int) -> bool:
         """Use up room for a row; ``numbers`` is its count of integers. Returns False if it does not fit."""
-        size = ROW_BYTES + INTEGER_BYTES * numbers
+        # The row of a bulk exceeds a whole batch if it was prepared under a higher limit. It then goes alone.
+        size = min(ROW_BYTES + INTEGER_BYTES * numbers, self._bytes_max)
         if self.rows <= 0 or self.bytes < size:
             return False
         self.rows -= 1

@@ -18,6 +18,7 @@ from typing import Any, Protocol
 import msgspec
 
 from consensus.protocol.messages.base import Message
+from consensus.protocol.messages.control import FEATURE_LEVEL
 from consensus.protocol.messages.records import Record
 from consensus.protocol.messages.rows import Row
 from consensus.protocol.types import AccountId, ClusterId, NodeId, Position, Slot
@@ -60,10 +61,14 @@ class Receive(msgspec.Struct, frozen=True, gc=False):
 
 
 class Requests(msgspec.Struct, frozen=True, gc=False):
-    """The messages of one network frame from a client. ``connection`` is the id of its connection."""
+    """The messages of one network frame from a client. ``connection`` is the id of its connection.
+
+    ``bank_level`` is the feature level that every node of the bank has announced.
+    """
 
     connection: int
     messages: list[Any]
+    bank_level: int = FEATURE_LEVEL
 
 
 class Disconnected(msgspec.Struct, frozen=True, gc=False):

@@ -28,9 +28,10 @@ from consensus.core.bank.state import BankState
 from consensus.core.bank.twophase_results import CrossPrepared, PartDecided, PartPrepared
 from consensus.core.bank.twophase_state import Unfinished
 from consensus.protocol.messages import entries
-from consensus.protocol.messages.client import Status
+from consensus.protocol.messages.bulk import Bulk
+from consensus.protocol.messages.client import Status, reason_name
 from consensus.protocol.messages.migration import STEP_NAMES, is_traced_batch
-from consensus.protocol.messages.txn import MOVED, VoteRow
+from consensus.protocol.messages.txn import VoteRow
 from consensus.protocol.types import KEPT_PREFIX, AccountId, Ballot, ClusterId, SessionId, Slot, TxId
 
 SAMPLE_RUN: Final = 4
@@ -45,6 +46,7 @@ ACCOUNTS_MAX: Final = 64
 _ENTRY_NAMES: Final[dict[type, str]] = {
     entries.OpenSession: "session",
     entries.Transact: "transfer",
+    Bulk: "bulk",
     entries.Abort: "abort",
     entries.NewView: "new view",
     entries.EvictSessions: "session",
@@ -175,7 +177,7 @@ class Tracer:
             elif isinstance(entry, (entries.PartPrepare, entries.Decide, entries.PartDecide)):
                 if self.included_rows(entry.rows):
                     return True
-            elif isinstance(entry, entries.Abort):
+            elif isinstance(entry, (entries.Abort, Bulk)):
                 if self.includes(entry.session, entry.number):
                     return True
             elif self.level > 0 and _is_traced_move(entry):
@@ -195,7 +197,12 @@ class Tracer:
         for item in self._included_items(session, items):
             self._emit_submit(session, item)
 
-    def _emit_submit(self, session: SessionId, item: entries.Item) -> None:
+    def submitted_bulk(self, bulk: Bulk) -> None:
+        if self.includes(bulk.session, bulk.number):
+            first = (bulk.senders[0], -bulk.amounts[0], bulk.receivers[0], bulk.amounts[0])
+            self._emit_submit(bulk.session, entries.Item(bulk.number, first), len(bulk.senders))
+
+    def _emit_submit(self, session: SessionId, item: entries.Item, bulk: int | None = None) -> None:
         """The event names the payer, the first payee, and the sum of all debits."""
         leg_pairs = list(zip(item.legs[::2], item.legs[1::2], strict=False))
         payer = next((account for account, delta in leg_pairs if delta < 0), None)
@@ -206,13 +213,13 @@ class Tracer:
         transfer_fields = {"from": payer, "to": payee, "amt": amount}
         tx = str(TxId(session, item.number))
         keep = session.startswith(KEPT_PREFIX) or None
-        self._emit("tx.submit", tx=tx, legs=list(item.legs), keep=keep, **transfer_fields)
+        self._emit("tx.submit", tx=tx, legs=list(item.legs), keep=keep, bulk=bulk, **transfer_fields)
 
     def voted(self, votes: list[VoteRow]) -> None:
         for vote in self.included_rows(votes):
             fields: dict[str, Any] = {"s": vote.slot} if vote.slot else {}
             if vote.status:
-                fields["why"] = "moved" if vote.status == MOVED else Status(vote.status).name.lower()
+                fields["why"] = reason_name(vote.status)
             self._emit("tx.vote", tx=str(TxId(vote.session, vote.number)), yes=not vote.status, **fields)
 
     def decided(self, slot: Slot, decisions: list[tuple[TxId, Unfinished]]) -> None:
@@ -257,6 +264,8 @@ class Tracer:
         for entry in batch.entries:
             if isinstance(entry, (entries.Transact, entries.CrossPrepare)):
                 yield from (item.legs for item in self._included_items(entry.session, entry.items))
+            elif isinstance(entry, Bulk) and entry.senders and self.includes(entry.session, entry.number):
+                yield (entry.senders[0], 0, entry.receivers[0], 0)
             elif isinstance(entry, entries.PartPrepare):
                 yield from (row.legs for row in self.included_rows(entry.rows))
             elif isinstance(entry, (entries.Decide, entries.PartDecide)):
@@ -308,8 +317,11 @@ class Tracer:
         aborted = [i for i, outcome in enumerate(applied.outcomes) if outcome.status]
         for i in sorted({*included, *aborted}) if aborted else included:
             tx, status = str(TxId(applied.session, applied.numbers[i])), applied.outcomes[i].status
-            reason = Status(status).name.lower() if status else None
-            yield "tx.apply", {"tx": tx, "s": slot, "outcome": _outcome(not status), "why": reason}
+            reason = reason_name(status) if status else None
+            fields = {"tx": tx, "s": slot, "outcome": _outcome(not status), "why": reason}
+            if statuses := applied.outcomes[i].statuses:
+                fields["bulk"] = statuses.count(Status.COMMITTED)
+            yield "tx.apply", fields
 
 
 def _is_traced_move(entry: entries.Entry) -> bool:
@@ -337,7 +349,14 @@ def _outcome(is_committed: bool) -> str:
 def _lock_events(state: BankState, rows: Sequence[TxReference]) -> list[_TxEvent]:
     """Every replica reports the locks of a prepared transaction, since every replica holds them."""
     return [
-        ("tx.lock", {"tx": str(prepared.tx), "s": prepared.slot, "accounts": list(prepared.legs[::2])})
+        (
+            "tx.lock",
+            {
+                "tx": str(prepared.tx),
+                "s": prepared.slot,
+                "accounts": list(prepared.legs[: 2 * ACCOUNTS_MAX : 2]),
+            },
+        )
         for row in rows
         if (prepared := state.cross.prepared.get(TxId(row.session, row.number))) is not None
     ]
@@ -365,4 +384,6 @@ def _slot_fields(batch: entries.Batch) -> dict[str, Any]:
             tx_count += len(entry.items)
         elif isinstance(entry, (entries.PartPrepare, entries.Decide, entries.PartDecide)):
             tx_count += len(entry.rows)
+        elif isinstance(entry, Bulk):
+            tx_count += len(entry.senders)
     return {"has": list(names) or ["no-op"], "count": tx_count}

@@ -40,7 +40,15 @@ from consensus.net.tls import CertificateError, ServerCertificate
 from consensus.net.wire import Wire
 from consensus.protocol import codec
 from consensus.protocol.messages.client import ClientRequest
-from consensus.protocol.messages.control import PROTOCOL_VERSION, Command, Hello, Place, Role, Welcome
+from consensus.protocol.messages.control import (
+    FEATURE_LEVEL,
+    PROTOCOL_VERSION,
+    Command,
+    Hello,
+    Place,
+    Role,
+    Welcome,
+)
 from consensus.protocol.messages.migration import MigrationMessage
 from consensus.protocol.messages.paxos import PaxosMessage
 from consensus.protocol.messages.txn import TxnMessage
@@ -125,6 +133,7 @@ class Server:
         peers: connections that other nodes dialled, each as (connection name from its hello, wire).
         silent: whether the node simulates a disconnection. If so, the hellos of peers and clients stay
             unanswered until :meth:`resume` is called.
+        bank_level: the lowest feature level that a node of the bank has last announced; 0 until all have.
     """
 
     def __init__(
@@ -140,6 +149,8 @@ class Server:
         self.clients: dict[int, Wire] = {}
         self.peers: dict[NodeId, tuple[str, Wire]] = {}
         self.silent = False
+        self._levels = {**dict.fromkeys(topology.nodes, 0), me.id: FEATURE_LEVEL}
+        self.bank_level = min(self._levels.values())
         self._me = me
         self._cluster = topology.cluster_by_node[me.id]
         self._nodes = topology.nodes
@@ -367,6 +378,8 @@ class Server:
                 self._owner.learn_places([hello.place])
             self._owner.peer_incarnation(hello.node, hello.incarnation)
             wire.life = self._sender_life(hello)
+            self._levels[hello.node] = hello.feature_level
+            self.bank_level = min(self._levels.values())
             previous_connection = self.peers.get(hello.node)
             if previous_connection is not None:
                 _, old_wire = previous_connection
@@ -400,6 +413,7 @@ class Server:
                 takes_pongs=True,
                 places=self._owner.places,
                 added=self._added_clusters,
+                feature_level=FEATURE_LEVEL,
             )
         )
 

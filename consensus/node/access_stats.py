@@ -12,6 +12,7 @@ Instead, the node periodically stores the time and the write position of each bu
 
 from __future__ import annotations
 
+import sys
 import time
 from array import array
 from collections import Counter, deque
@@ -20,6 +21,7 @@ from heapq import nlargest
 from itertools import islice
 from typing import Any, Final
 
+from consensus.protocol.messages.bulk import Bulk
 from consensus.protocol.messages.client import ReadItem
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.types import LEGS_MAX, AccountId
@@ -73,6 +75,14 @@ class Ring:
             position += 1
         self.position = position
 
+    def extend(self, values: array[int]) -> None:
+        """Like :meth:`add`, for an array of the ring's type."""
+        while values:
+            start = self.position & (self._capacity - 1)
+            fitting, values = values[: self._capacity - start], values[self._capacity - start :]
+            self._values[start : start + len(fitting)] = fitting
+            self.position += len(fitting)
+
     def since(self, position: int, limit: int) -> tuple[int, bytes]:
         """Read up to ``limit`` integers, starting at ``position``.
 
@@ -120,6 +130,18 @@ class AccessRecords:
                 self._sets.append(tuple(legs[::2]))
                 self._sets_position += 1
         self._pairs.add(pairs)
+
+    def submitted_bulk(self, bulk: Bulk, now_us: int) -> None:
+        """Record each transfer of a bulk as a pair, unless the bulk is malformed."""
+        if now_us >= self._next_mark_us:
+            self._add_mark(now_us)
+        halves = array("I", bytes(8 * len(bulk.senders)))
+        upper = int(sys.byteorder == "little")
+        try:
+            halves[upper::2], halves[1 - upper :: 2] = array("I", bulk.senders), array("I", bulk.receivers)
+        except (OverflowError, ValueError):
+            return
+        self._pairs.extend(array("Q", halves.tobytes()))
 
     def read(self, items: list[ReadItem], now_us: int) -> None:
         """Record reads that arrived at this node."""

@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 
 from consensus.node.clock import read_us
 from consensus.node.sampling import SAMPLE_LEVEL, ClassLimits, Sampler, is_kept, level_of
-from consensus.protocol.messages.client import Refusal, Refused, Replies, Status, Submit
+from consensus.protocol.messages.client import Refusal, Refused, Replies, Status, Submit, reason_name
 from consensus.protocol.types import SessionId, TxId
 from consensus.trace.events import hist_bound_us
 
@@ -101,7 +101,7 @@ class ReplyTrace:
         fields = {
             "tx": tx,
             "outcome": "aborted" if is_aborted else "committed",
-            "why": Status(outcome.status).name.lower() if is_aborted else None,
+            "why": reason_name(outcome.status) if is_aborted else None,
             "ms": round(latency_us / 1e3, 3),
             "s": outcome.slot,
             "b": list(outcome.ballot),

@@ -36,6 +36,7 @@ from consensus.node.latency import Latencies
 from consensus.node.operator import NOT_FORMED, CommandHandler
 from consensus.node.telemetry import Telemetry
 from consensus.protocol.codec import encode
+from consensus.protocol.messages.bulk import SubmitBulk
 from consensus.protocol.messages.client import Read, ReadRefused, ReadReplies, Refused, Replies, Submit
 from consensus.protocol.messages.control import Place
 from consensus.protocol.messages.paxos import PreVote
@@ -404,11 +405,13 @@ class Node:
                 self.telemetry.replies.submitted(message, now_us)
                 if is_leader:
                     self.access.submitted(message.items, now_us)
+            elif type(message) is SubmitBulk and is_leader:
+                self.access.submitted_bulk(message, now_us)
             elif type(message) is Read:
                 self.access.read(message.items, now_us)
                 if self.telemetry.level >= 1:
                     self.telemetry.messages.reads.asked(connection, message)
-        self.engine.enqueue(Requests(connection, messages))
+        self.engine.enqueue(Requests(connection, messages, self._server.bank_level))
 
     def client_lost(self, connection: int) -> None:
         self._latencies.forget(connection)

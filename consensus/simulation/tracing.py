@@ -26,7 +26,7 @@ from consensus.core.step_io import Event
 from consensus.protocol import codec
 from consensus.protocol.messages import migration, paxos, txn
 from consensus.protocol.messages.base import Message
-from consensus.protocol.messages.client import Refusal, Refused, Replies, Status
+from consensus.protocol.messages.client import Refusal, Refused, Replies, reason_name
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId, TxId
 from consensus.simulation.node import SimNode
@@ -148,7 +148,7 @@ class Tracer:
                 fields = {
                     "tx": tx,
                     "outcome": "aborted" if outcome.status else "committed",
-                    "why": Status(outcome.status).name.lower() if outcome.status else None,
+                    "why": reason_name(outcome.status) if outcome.status else None,
                     "ms": round((world.now_us - submitted_us) / 1e3, 3),
                     "s": outcome.slot,
                     "b": list(outcome.ballot),

@@ -190,7 +190,7 @@ KINDS: Final[dict[str, Kind]] = {
     # `legs` is a flat list of (account, amount) pairs.
     "tx.submit": Kind(
         {"tx": "text", "from": "int", "to": "int", "amt": "int"},
-        {"n": "int", "keep": "flag", "legs": "list"},
+        {"n": "int", "keep": "flag", "legs": "list", "bulk": "int"},
         notable=True,
     ),
     # In two-phase commit, each node that has applied the prepare holds the locks, but only leaders vote and
@@ -200,7 +200,7 @@ KINDS: Final[dict[str, Kind]] = {
     "tx.decide": Kind({"n": "int", "tx": "text", "outcome": "text"}, {"why": "text"}, step=True),
     "tx.apply": Kind(
         {"n": "int", "tx": "text", "s": "int", "outcome": "text"},
-        {"why": "text", "index": "int"} | _TRANSFER,
+        {"why": "text", "index": "int", "bulk": "int"} | _TRANSFER,
         step=True,
     ),
     "tx.reply": Kind(

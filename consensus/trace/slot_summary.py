@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from consensus.protocol.codec import decode_batch
 from consensus.protocol.messages import entries
+from consensus.protocol.messages.bulk import Bulk
 from consensus.protocol.types import KEPT_PREFIX, TxId
 
 TXS_MAX: Final = 8
@@ -71,6 +72,8 @@ def slot_fields(batch: entries.Batch | bytes) -> dict[str, Any]:
 def _counts(entry: entries.Entry) -> dict[str, int]:
     if isinstance(entry, entries.Transact):
         return {"transfer": len(entry.items)}
+    if isinstance(entry, Bulk):
+        return {"transfer": len(entry.senders)} if entry.senders else {"session": 1}
     if isinstance(entry, entries.CrossPrepare):
         return {"prepare": len(entry.items)}
     if isinstance(entry, entries.PartPrepare):
@@ -87,7 +90,7 @@ def _is_kept(tx: TxId) -> bool:
 
 
 def _has_kept(entry: Any) -> bool:
-    if isinstance(entry, entries.Transact | entries.CrossPrepare):
+    if isinstance(entry, entries.Transact | entries.CrossPrepare | Bulk):
         return entry.session.startswith(KEPT_PREFIX)
     return any(row.session.startswith(KEPT_PREFIX) for row in entry.rows)
 
@@ -96,6 +99,9 @@ def _rows(entry: entries.Entry) -> Iterator[tuple[TxId, str]]:
     """Each transaction of an entry, with what the entry does to it."""
     if isinstance(entry, entries.Transact):
         return ((TxId(entry.session, item.number), _transfer(item.legs)) for item in entry.items)
+    if isinstance(entry, Bulk):
+        first = zip(entry.senders[:1], entry.receivers, strict=False)
+        return ((TxId(entry.session, entry.number), f"{sender}→{receiver}") for sender, receiver in first)
     if isinstance(entry, entries.CrossPrepare):
         return ((TxId(entry.session, item.number), "prepare") for item in entry.items)
     if isinstance(entry, entries.PartPrepare):

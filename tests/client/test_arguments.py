@@ -12,7 +12,7 @@ import pytest
 
 from consensus.client import Level, ReadError, SyncBankClient, errors
 from consensus.client.bank import READS_AT_ONCE
-from consensus.client.results import ReadValues, TxResult
+from consensus.client.results import BulkResult, ReadValues, TxResult
 from consensus.protocol.messages.client import Read
 from consensus.protocol.types import TransferError, TxId
 from tests.client.fake_node import SECRET, FakeBank, FakeNode
@@ -77,6 +77,7 @@ def test_every_error_survives_pickling() -> None:
             TxResult(TxId(b"x" * 16, 1), "unknown", "", (1,), (), None, 0, 1.0),
         ),
         errors.ReadError: ("text", ReadValues("refused", "no_majority", 1, 0, {}, 0, 1.0)),
+        errors.IncompleteError: ("text", BulkResult(b"\0\x64", "locked")),
         TransferError: ("amount", "must be 1"),
     }
     kinds = [kind for kind in vars(errors).values() if isinstance(kind, type) and issubclass(kind, Exception)]

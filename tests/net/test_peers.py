@@ -172,7 +172,7 @@ async def test_node_connects_to_the_site_as_operator_and_receives_commands() -> 
             f"Bearer {SECRET}",
             "/ws/worker/",
             3,  # the incarnation, which precedes the messages of each frame
-            Hello(PROTOCOL_VERSION, Role.OPERATOR, 5, 3, "node-5", feature_level=2),
+            Hello(PROTOCOL_VERSION, Role.OPERATOR, 5, 3, "node-5", feature_level=3),
             3,
             CommandReply(1, True, {}),
         ]

@@ -96,7 +96,7 @@ async def test_a_failed_leader_is_replaced_and_follows_when_it_recovers(bank: Ba
 
 async def test_failed_node_ignores_clients_until_it_recovers(bank: Bank) -> None:
     address = bank.topology.nodes[2]
-    welcome = Welcome(PROTOCOL_VERSION, node=2, cluster=1, incarnation=1, takes_pongs=True)
+    welcome = Welcome(PROTOCOL_VERSION, node=2, cluster=1, incarnation=1, takes_pongs=True, feature_level=3)
     received: list[Any] = []
     wire = await dial(
         address.host, address.port, SECRET, lambda _, messages: received.extend(messages), lambda _: None
@@ -239,7 +239,7 @@ async def test_frames_of_an_earlier_incarnation_have_no_effect(bank: Bank) -> No
     client = await send_stale_message(Role.CLIENT, 0, WhoLeads())
     await bank.wait_status(lambda statuses: statuses[1]["counters"].get("frames_stale") == stale_before + 2)
     await until(lambda: len(received) == 3)
-    welcome = Welcome(PROTOCOL_VERSION, node=1, cluster=1, incarnation=2, takes_pongs=True)
+    welcome = Welcome(PROTOCOL_VERSION, node=1, cluster=1, incarnation=2, takes_pongs=True, feature_level=3)
     assert received == [(2, welcome)] * 3, (
         "each Hello gets a Welcome, and the client gets another for its stale request"
     )

@@ -1,12 +1,7 @@
 """The replicated state machine: applies chosen batches in slot order, with the same result on every replica.
 
-A *batch* is the list of log entries in one slot. The machine uses no clock and no randomness, and never
-waits: an entry that cannot run now has no effect. docs/protocol/log-entries.md has the rules of every entry.
-
-A transaction's *legs* are a flat tuple (account, delta, account, delta, …). Its *payer* is the first debited
-account. A transaction that runs gets an *outcome*, committed or aborted, which the payer's cluster stores in
-the client's session. If the payer migrates to another cluster, the outcome migrates too. A transaction that
-cannot run gets a *refusal*, which is not stored.
+The machine uses no clock and no randomness, and never waits: an entry that cannot run now has no effect.
+docs/protocol/log-entries.md has the rules of every entry.
 """
 
 from __future__ import annotations
@@ -15,12 +10,14 @@ from itertools import zip_longest
 from typing import NamedTuple
 
 from consensus.core.bank.audit import AccountCut, AuditReport, report
+from consensus.core.bank.bulk import apply_bulk
 from consensus.core.bank.migration_rules import MigrationRules, MoveEntry, MoveResult
 from consensus.core.bank.rules import check_balances_and_conditions, first_debited, well_formed
 from consensus.core.bank.sessions import Session
 from consensus.core.bank.state import Account, BankState
 from consensus.core.bank.twophase import TwoPhase
 from consensus.core.bank.twophase_results import CrossPrepared, Decided, PartDecided, PartPrepared
+from consensus.protocol.messages.bulk import BULK_LEVEL, Bulk
 from consensus.protocol.messages.client import Outcome, Refusal, Status
 from consensus.protocol.messages.entries import (
     Abort,
@@ -280,6 +277,8 @@ class Machine:
             move_result = self.migration.apply(slot, entry)
             if move_result is not None:
                 results.append(move_result)
+        elif isinstance(entry, Bulk):
+            results += self._apply_bulk(slot, ballot, index, entry)
         elif isinstance(entry, OpenSession):
             results.append(self._open_session(slot, entry.session))
         elif isinstance(entry, Abort):
@@ -311,6 +310,22 @@ class Machine:
         else:
             raise AssertionError(f"entry without a rule: {entry!r}")
         return index + 1
+
+    def _apply_bulk(self, slot: Slot, ballot: Ballot, index: int, bulk: Bulk) -> list[Result]:
+        self.state.level = max(self.state.level, BULK_LEVEL)
+        session = self.state.sessions.get(bulk.session)
+        answer: Outcome | Refusal | None = Refusal.SESSION_EXPIRED
+        if session is not None:
+            session.settle(bulk.settled_below)
+            self._mark_used(session, slot)
+            if not bulk.senders:
+                return []
+            answer = apply_bulk(self.state, self.own, slot, index, ballot, bulk, session)
+        if answer is None:
+            return [CrossPrepared([TxId(bulk.session, bulk.number)], [])]
+        if isinstance(answer, Refusal):
+            return [Applied(bulk.session, [], [], [(bulk.number, answer)], False)]
+        return [Applied(bulk.session, [bulk.number], [answer], [], False)]
 
     def _apply_two_phase(
         self, slot: Slot, ballot: Ballot, index: int, entry: Entry, results: list[Result]

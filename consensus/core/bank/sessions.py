@@ -11,6 +11,7 @@ requests in flight instead of one at a time.
 from __future__ import annotations
 
 import msgspec
+from msgspec.structs import astuple
 
 from consensus.protocol.messages.client import Outcome
 from consensus.protocol.types import OPEN_NUMBERS_MAX, SessionId, Slot
@@ -65,7 +66,9 @@ class Session:
 
     def pack(self) -> bytes:
         """Encode the outcomes, sorted by number so that all replicas produce the same bytes."""
-        return _encoder.encode(dict(sorted(self.outcomes.items())))
+        # Only a bulk's outcome has the last field. The others keep the bytes that earlier releases hash.
+        outcomes = sorted(self.outcomes.items())
+        return _encoder.encode({n: item if item.statuses else astuple(item)[:-1] for n, item in outcomes})
 
     def columns(self) -> tuple[int, int, bytes]:
         """The values of the session's row in a checkpoint.

@@ -77,6 +77,8 @@ class BankState:
         """The number of views so far, including those that ``views`` has dropped."""
         self.audit = 0
         """Number of the last audit cut, a consistent snapshot across all clusters."""
+        self.level = 0
+        """The feature level that a node needs for this log; 0 while every release can apply it."""
         self.origin = Origin()
         self.cross = TwoPhaseState()
         """The state of cross-cluster transactions."""
@@ -162,7 +164,8 @@ class BankState:
         yield from migration_row_keys(self.moves)
 
     def _meta_items(self) -> list[tuple[str, int]]:
-        return [(name, getattr(self, name)) for name in META]
+        items = [(name, getattr(self, name)) for name in META]
+        return [*items, ("level", self.level)] if self.level else items
 
     def add_view(self, slot: Slot, body: NewView) -> None:
         """Store a NEW-VIEW entry. If :data:`VIEWS_MAX` views are stored already, the oldest is dropped."""
@@ -212,7 +215,7 @@ class BankState:
             except (KeyError, TypeError, ValueError, OverflowError, msgspec.DecodeError) as error:
                 raise StateError(f"row {row.table}[{row.key!r}] is damaged: {error}") from error
         try:
-            for name in META:
+            for name in (*META, "level") if "level" in meta else META:
                 number = meta[name]
                 if not isinstance(number, int):
                     raise StateError(f"the meta row {name} is not a number")

@@ -4,10 +4,8 @@ Each cluster acts as one reliable process, because its steps are log entries (Gr
 Transaction Commit, 2006, section 3). Votes, decisions and acknowledgements are sent only after their entry is
 applied.
 
-A transaction consists of *legs*, each of which adds a delta to the balance of one account. The first debited
-account is the *payer*, and the payer's cluster coordinates. If an account is migrating, the status ``MOVED``
-cancels the current *attempt* without aborting the transaction, and the client tries again. An attempt is
-identified by the slot of the coordinator's prepare entry.
+If an account is migrating, the status ``MOVED`` cancels the attempt without aborting the transaction, and the
+client tries again.
 
 Conventions in this module:
 
@@ -34,6 +32,7 @@ from consensus.core.bank.twophase_results import (
     PartPrepared,
 )
 from consensus.core.bank.twophase_state import FinishedTx, Prepared, Unfinished, clusters_other_than
+from consensus.protocol.messages.bulk import NOT_RUN
 from consensus.protocol.messages.client import Outcome, Refusal, Status
 from consensus.protocol.messages.entries import (
     CrossItem,
@@ -207,11 +206,16 @@ class TwoPhase:
                     answer = answers[row.session] = CrossAnswer(row.session, [], [], [])
                 if session is not None:
                     self.state.touch_session(row.session)
-            if row.status == MOVED:
+            if row.status == MOVED and not prepared.statuses:
                 answer.refused.append((row.number, Refusal.MIGRATING))
             elif session is not None and session.in_window(row.number):
-                payer = first_debited(prepared.all_legs)
-                outcome = Outcome(row.status, slot, index, ballot, row.legs, row.parts, payer)
+                if prepared.statuses:  # a bulk, which has one attempt and no payer
+                    legs = row.legs if is_commit else ()
+                    statuses = prepared.statuses if is_commit else bytes([NOT_RUN]) * len(prepared.statuses)
+                    outcome = Outcome(row.status, slot, index, ballot, legs, row.parts, 0, statuses)
+                else:
+                    payer = first_debited(prepared.all_legs)
+                    outcome = Outcome(row.status, slot, index, ballot, row.legs, row.parts, payer)
                 session.outcomes[row.number] = outcome
                 answer.numbers.append(row.number)
                 answer.outcomes.append(outcome)

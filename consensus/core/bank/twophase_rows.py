@@ -66,9 +66,9 @@ def _prepared_row(cross: TwoPhaseState, tx: TxId) -> Row:
     if prepared is None:
         return Row("prepared", tx_key(tx), None)
     role = "coordinator" if prepared.coordinates else "participant"
-    return Row(
-        "prepared", tx_key(tx), (role, prepared.coordinator, prepared.attempt_slot, _encoder.encode(prepared))
-    )
+    # Only a bulk has the last field. The others keep the bytes that earlier releases hash.
+    body = _encoder.encode(prepared if prepared.statuses else msgspec.structs.astuple(prepared)[:-1])
+    return Row("prepared", tx_key(tx), (role, prepared.coordinator, prepared.attempt_slot, body))
 
 
 def _undo_row(cross: TwoPhaseState, account: AccountId) -> Row:

@@ -59,6 +59,7 @@ class Prepared(msgspec.Struct, array_like=True, gc=False):
     * ``all_legs``: the legs in all clusters, in the order of the request.
     * ``homes``: the cluster of each of these legs.
     * ``conditions``: the conditions of the whole transaction.
+    * ``statuses``: for a bulk, the status that each transfer will have after a commit.
     """
 
     session: bytes
@@ -74,6 +75,7 @@ class Prepared(msgspec.Struct, array_like=True, gc=False):
     all_legs: tuple[int, ...] = ()
     homes: tuple[ClusterId, ...] = ()
     conditions: tuple[int, ...] = ()
+    statuses: bytes = b""
 
     @property
     def tx(self) -> TxId:

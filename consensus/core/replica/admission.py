@@ -25,11 +25,14 @@ from consensus.core.bank.state import BankState
 from consensus.core.context import Context
 from consensus.core.lock_queues import Age, Waiter, Waiting
 from consensus.core.proposal_queue import Group, ProposalQueue, resolve_numbers_max
+from consensus.core.replica.bulk_queue import BulkQueue
 from consensus.core.step_io import ReplyTo
 from consensus.protocol.messages.base import Message
+from consensus.protocol.messages.bulk import BULK_LEVEL, NOT_RUN, Bulk, SubmitBulk
 from consensus.protocol.messages.client import (
     Open,
     Opened,
+    Outcome,
     Refusal,
     Refused,
     Replies,
@@ -94,6 +97,8 @@ class Admission:
         self.shards = shards
         self.queue = queue
         self.waiting = waiting
+        self.bulks = BulkQueue(ctx, waiting)
+        self._open_bulks: dict[TxId, Bulk] = {}
         self._lock_wait_us = int(ctx.topology.timings.lock_wait_ms * 1000)
         self._open_by_session: dict[SessionId, set[int]] = {}
         """The numbers of the open transactions. A duplicate of one of these is not proposed again."""
@@ -165,6 +170,35 @@ class Admission:
         for reason, numbers in numbers_by_refusal.items():
             owner_hints = self.shards.hints(wrong_owner_accounts) if reason == Refusal.WRONG_OWNER else ()
             self._refuse(connection, message.session, numbers, reason, owners=owner_hints)
+
+    def submit_bulk(self, state: BankState, connection: int, message: SubmitBulk, bank_level: int) -> None:
+        """``bank_level`` is the feature level that every node of the bank has announced."""
+        tx = session_id, number = TxId(message.session, message.number)
+        is_well_formed = (
+            len(session_id) == SESSION_BYTES
+            and max(message.settled_below, number) <= NUMBER_MAX
+            and len(message.senders) == len(message.receivers) == len(message.amounts)
+            and message.to in self.ctx.topology.cluster_by_id
+        )
+        if not is_well_formed or max(bank_level, state.level) < BULK_LEVEL:
+            self._refuse(connection, session_id, [number], Refusal.UNSUPPORTED)
+            return
+        if not message.senders:  # it only settles, and gets no answer
+            self.bulks.add(message)
+            return
+        self.attach(connection, session_id)
+        session = state.sessions.get(session_id)
+        if session is not None and number in session.outcomes:
+            self._reply_to_bulk(state, connection, tx, session.outcomes[number], message)
+        elif number not in self._open_by_session.get(session_id, ()):
+            # If an earlier leader has prepared the bulk, the decision will be the answer.
+            bulk = message if tx in state.cross.prepared else self.bulks.add(message)
+            if bulk is None:
+                self._refuse(connection, session_id, [number], Refusal.OVERLOADED)
+                return
+            self._open_by_session.setdefault(session_id, set()).add(number)
+            self._open_bulks[tx] = bulk
+            self.ctx.trace.submitted_bulk(bulk)
 
     def _would_overflow(self, count: int) -> bool:
         """Whether ``count`` further transactions would exceed the queue's limit."""
@@ -323,7 +357,7 @@ class Admission:
         in_doubt = [n for n in payers if n not in outcomes and n in open_numbers]
         if decided_numbers:
             stored_outcomes = [outcomes[number] for number in decided_numbers]
-            self._reply(connection, Replies(session_id, decided_numbers, stored_outcomes, state.epoch))
+            self._reply_outcomes(state, connection, session_id, decided_numbers, stored_outcomes)
         # If the queue has no room for the abort, these transactions stay in doubt too.
         if to_abort and not self.queue.add_control(
             Resolve(session_id, to_abort, tuple([payers[n] for n in to_abort]))
@@ -371,7 +405,10 @@ class Admission:
                 open_numbers.difference_update(numbers)
             self._count_outcomes(applied)
             if connection is not None:
-                self._reply(connection, Replies(session, numbers, applied.outcomes, state.epoch))
+                self._reply_outcomes(state, connection, session, numbers, applied.outcomes)
+        if self._open_bulks:
+            for number in (*numbers, *dict(applied.refused)):
+                self._open_bulks.pop(TxId(session, number), None)
         for number, reason in applied.refused:
             if reason == Refusal.LOCKED and items is not None and number in items:
                 self.requeue(state, session, items[number])
@@ -396,16 +433,45 @@ class Admission:
         if open_numbers is not None and not open_numbers:
             del self._open_by_session[session]
 
+    def _reply_outcomes(
+        self,
+        state: BankState,
+        connection: int,
+        session: SessionId,
+        numbers: list[int],
+        outcomes: list[Outcome],
+    ) -> None:
+        if not any([outcome.statuses for outcome in outcomes]):  # noqa: C419  (faster than a generator)
+            self._reply(connection, Replies(session, numbers, outcomes, state.epoch))
+            return
+        for number, outcome in zip(numbers, outcomes, strict=True):  # together they could exceed a frame
+            tx = TxId(session, number)
+            self._reply_to_bulk(state, connection, tx, outcome, self._open_bulks.get(tx))
+
+    def _reply_to_bulk(
+        self, state: BankState, connection: int, tx: TxId, outcome: Outcome, bulk: Bulk | None
+    ) -> None:
+        """If transfers were left out, the reply says which of the bulk's accounts have moved."""
+        owners: tuple[int, ...] = ()
+        if bulk is not None and self.shards and NOT_RUN in outcome.statuses:
+            size = len(outcome.statuses)
+            owners = self.shards.hints(dict.fromkeys([*bulk.senders[:size], *bulk.receivers[:size]]))
+        self._reply(connection, Replies(tx.session, [tx.number], [outcome], state.epoch, owners))
+
     def _count_outcomes(self, applied: Applied) -> None:
+        statuses = bytes([outcome.status for outcome in applied.outcomes if not outcome.statuses])
+        if len(statuses) < len(applied.outcomes):
+            statuses += b"".join([outcome.statuses for outcome in applied.outcomes])
+        total, committed = len(statuses) - statuses.count(NOT_RUN), statuses.count(Status.COMMITTED)
         counters = self.ctx.counters
-        failed_count = sum([1 for outcome in applied.outcomes if outcome.status])  # status 0 is "committed"
-        counters["transactions_total"] += len(applied.numbers)
-        counters["transactions_failed"] += failed_count
-        counters["transactions_committed"] += len(applied.numbers) - failed_count
+        counters["transactions_total"] += total
+        counters["transactions_failed"] += total - committed
+        counters["transactions_committed"] += committed
 
     def clear(self, leader: NodeId) -> None:
         """On step-down, refuse the requests that were not proposed. The next leader answers the others."""
         unproposed_requests = self.queue.clear()
+        unproposed_requests += [(bulk.session, [bulk.number]) for bulk in self.bulks.clear() if bulk.senders]
         unproposed_requests.extend(
             (waiter.tx.session, [waiter.tx.number])
             for waiter in self.waiting.clear()
@@ -416,6 +482,7 @@ class Admission:
             if connection is not None:
                 self._refuse(connection, session, numbers, Refusal.NOT_LEADER, leader)
         self._open_by_session.clear()
+        self._open_bulks.clear()
 
     def _reply(self, connection: int, message: Message) -> None:
         self.ctx.out.replies.append(ReplyTo(connection, message))

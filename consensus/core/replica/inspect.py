@@ -10,7 +10,7 @@ from consensus.core.bank.migration_state import Phase
 from consensus.core.bank.state import Account, BankState
 from consensus.core.replica import log_format
 from consensus.core.replica.replica import Replica
-from consensus.protocol.codec import CodecError, decode_batch
+from consensus.protocol.codec import CHUNK_BYTES, CodecError, decode_batch
 from consensus.protocol.messages.migration import Step
 from consensus.protocol.types import AccountId, Slot, parse_tx_id
 
@@ -19,6 +19,7 @@ ACCOUNTS_MAX: Final = 10_000
 LOG_MAX: Final = 500
 OUTCOMES_MAX: Final = 500
 MAP_MAX: Final = 2_000
+LOCKS_MAX: Final = 2_000
 UNCHOSEN_SHOWN = 8
 """A status lists the values in this many slots above the watermark."""
 
@@ -143,11 +144,13 @@ def log(replica: Replica, after: Slot = 0, limit: int = 100) -> dict[str, Any]:
     limit = max(1, min(limit, LOG_MAX))
     rows: list[dict[str, Any]] = []
     slot = max(after, paxos_log.truncated)
-    while slot < paxos_log.last and len(rows) < limit:
+    size_bytes = 0
+    while slot < paxos_log.last and len(rows) < limit and size_bytes < CHUNK_BYTES:
         slot += 1
         entry = paxos_log.get(slot)
         if entry is None:
             continue
+        size_bytes += len(entry.value)
         if slot <= replica.machine.state.slot:
             slot_state = "applied"
         elif entry.chosen:
@@ -214,7 +217,7 @@ def locks(replica: Replica) -> dict[str, Any]:
     cross_state = replica.machine.state.cross
     held_locks = [
         {"account": account, "tx": str(tx), "coordinator": cross_state.prepared[tx].coordinator}
-        for account, tx in sorted(cross_state.locks.items())
+        for account, tx in sorted(cross_state.locks.items())[:LOCKS_MAX]
     ]
     waiting_txs = [
         {"tx": str(waiter.tx), "accounts": list(waiter.accounts)}
@@ -239,7 +242,7 @@ def wal(replica: Replica) -> dict[str, Any]:
                 "tx": str(cross_state.locks[account]),
                 "prepared_in": cross_state.prepared[cross_state.locks[account]].slot,
             }
-            for account, delta in sorted(cross_state.undo.items())
+            for account, delta in sorted(cross_state.undo.items())[:LOCKS_MAX]
         ],
         "unfinished": [
             {

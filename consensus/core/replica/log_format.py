@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from consensus.protocol.messages import entries, migration, txn
+from consensus.protocol.messages import bulk, entries, migration, txn
 
 KINDS: Final[dict[type[Struct], tuple[str, tuple[str, ...]]]] = {
     entries.OpenSession: ("OpenSession", ("session",)),
@@ -34,6 +34,10 @@ KINDS: Final[dict[type[Struct], tuple[str, tuple[str, ...]]]] = {
     entries.MoveRollback: ("MoveRollback", ("number",)),
     entries.MoveDrop: ("MoveDrop", ("source", "number", "below")),
     entries.MoveFinish: ("MoveFinish", ("numbers",)),
+    bulk.Bulk: (
+        "Bulk",
+        ("session", "settled_below", "number", "to", "age_us", "senders", "receivers", "amounts"),
+    ),
     # Rows: the structs that are nested inside entries.
     entries.Item: ("Item", ("number", "legs", "conditions", "age_us")),
     entries.ViewSlot: ("ViewSlot", ("slot", "accepted", "size_bytes")),

@@ -14,7 +14,7 @@ from consensus.core.bank.migration_rules import BatchEnded, BatchProgress, Batch
 from consensus.core.bank.state import BankState
 from consensus.core.bank.twophase_results import CrossPrepared, Decided, PartDecided, PartPrepared
 from consensus.core.context import FAR_US, Context, Groups
-from consensus.core.lock_queues import Waiter, Waiting
+from consensus.core.lock_queues import Age, Waiter, Waiting
 from consensus.core.migration.destination import Destination
 from consensus.core.migration.source import Source
 from consensus.core.paxos.acceptor import Acceptor
@@ -48,6 +48,7 @@ from consensus.core.twophase.coordinator import Coordinator
 from consensus.core.twophase.participant import Participant, PartWait
 from consensus.protocol.codec import decode_batch, encode_batch
 from consensus.protocol.messages import migration, txn
+from consensus.protocol.messages.bulk import Bulk, SubmitBulk
 from consensus.protocol.messages.client import (
     Leads,
     Open,
@@ -346,6 +347,8 @@ class Replica:
                 self._refuse(connection, message)
             elif kind is Submit:
                 self.admission.submit(state, connection, message)
+            elif kind is SubmitBulk:
+                self.admission.submit_bulk(state, connection, message, requests.bank_level)
             elif kind is Open:
                 self.admission.open(state, connection, message)
             elif kind is ResolveRequest:
@@ -355,8 +358,10 @@ class Replica:
         tx_numbers = [item.number for item in message.items] if type(message) is Submit else []
         if type(message) is ResolveRequest:
             tx_numbers = message.numbers
+        elif type(message) is SubmitBulk:
+            tx_numbers = [message.number]
         leader_hint = self.acceptor.leader
-        if type(message) in (Submit, Open, ResolveRequest):
+        if type(message) in (Submit, SubmitBulk, Open, ResolveRequest):
             refusal = Refused(message.session, tx_numbers, Refusal.NOT_LEADER, leader_hint)
             self.ctx.out.replies.append(ReplyTo(connection, refusal))
 
@@ -417,12 +422,16 @@ class Replica:
         while self._accounts_to_recheck:
             accounts, self._accounts_to_recheck = self._accounts_to_recheck, []
             self._resume_waiters(accounts)
-        queue = self.queue
+        queue, bulks = self.queue, self.admission.bulks
+        is_bulk_due = bulks.is_due(self.machine.state.slot)
         while queue.pending and len(leader.in_flight) < self.ctx.limits.window_slots:
             is_delay_over = self.ctx.now_us - queue.oldest_us >= self._batch_delay_us
-            if leader.in_flight and not queue.full and not is_delay_over:
+            if leader.in_flight and not queue.full and not is_delay_over and not is_bulk_due:
                 break
             self._propose(leader)
+        if is_bulk_due:  # after the single transfers, but even if these have filled the window
+            batch = Batch(leader.ballot, self.ctx.wall_us, [bulks.pop()])
+            bulks.proposed_slot = self.paxos.propose(encode_batch(batch), batch, [])
         if self._may_propose_finishes and queue.finish_count and not leader.in_flight:
             self._propose(leader)
         self._may_propose_finishes = False
@@ -547,6 +556,9 @@ class Replica:
                     accounts = row.legs[::2]
                     waiting.unclaim(accounts, TxId(row.session, row.number))
                     freed_accounts.extend(accounts)
+            elif type(entry) is Bulk and (bulk := prepared.get(TxId(entry.session, entry.number))):
+                # A bulk takes its locks without a claim, so wait-die applies only now.
+                waiting.give_way_to(Age(bulk.age_us, bulk.tx), bulk.legs[::2])
 
     # --- waiting for locks -----------------------------------------------------------------------
 

@@ -28,6 +28,7 @@ from consensus.protocol.messages.txn import (
     TxRow,
     TxVote,
     VoteRow,
+    split_rows,
 )
 from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.types import ClusterId, SessionId, Slot, TxId
@@ -332,10 +333,10 @@ class Coordinator:
         own_cluster = self._ctx.cluster.id
         audit_number = self._state().audit
         for (cluster, to_all_members), prepares in self._prepares.items():
-            for i in range(0, len(prepares), ROWS_MAX):
+            for rows in split_rows(prepares, ROWS_MAX):
                 self._groups.send(
                     cluster,
-                    TxPrepare(own_cluster, finished_below, prepares[i : i + ROWS_MAX], audit_number),
+                    TxPrepare(own_cluster, finished_below, rows, audit_number),
                     to_all_members,
                 )
         for (cluster, to_all_members), decisions in self._decisions.items():

@@ -35,6 +35,7 @@ from consensus.protocol.messages.txn import (
     TxRow,
     TxVote,
     VoteRow,
+    split_rows,
 )
 from consensus.protocol.types import AccountId, ClusterId, Slot, TxId
 
@@ -122,7 +123,7 @@ class Participant:
             self.admit(coordinator, row)
             return
         age = Age(row.age_us, tx)
-        rivals = [*self._holder_ages(accounts), *self._lock_queues.waiting_ages(accounts)]
+        rivals = dict.fromkeys([*self._holder_ages(accounts), *self._lock_queues.waiting_ages(accounts)])
         # An Age is an arrival time, so smaller is older.
         older_requests = [self._request_of(rival.tx) for rival in rivals if rival < age]
         if None in older_requests:  # this cluster coordinates an older one, and has not decided it
@@ -329,8 +330,8 @@ class Participant:
         own_cluster = self._ctx.cluster.id
         audit_number = self._state().audit
         for coordinator, votes in self._votes.items():
-            for i in range(0, len(votes), ROWS_MAX):
-                self._groups.send(coordinator, TxVote(own_cluster, votes[i : i + ROWS_MAX], audit_number))
+            for rows in split_rows(votes, ROWS_MAX):
+                self._groups.send(coordinator, TxVote(own_cluster, rows, audit_number))
         for coordinator, acks in self._acks.items():
             for i in range(0, len(acks), ROWS_MAX):
                 self._groups.send(coordinator, TxAck(own_cluster, acks[i : i + ROWS_MAX], audit_number))

@@ -1,8 +1,5 @@
 """Messages between a client and a node (tags 80–119).
 
-A transaction is identified by its client's ``session`` and a ``number``. It consists of *legs*, each of which
-is an account and the change to its balance. An account's *version* counts the committed changes to it.
-
 Accounts can move from one cluster to another. An account's *epoch* counts its moves. A cluster has an epoch
 too, which counts the batches of accounts that have left or joined it.
 """
@@ -12,7 +9,9 @@ from __future__ import annotations
 from enum import IntEnum
 
 from consensus.protocol.messages.base import Message
+from consensus.protocol.messages.bulk import SubmitBulk
 from consensus.protocol.messages.entries import Item
+from consensus.protocol.messages.txn import MOVED
 from consensus.protocol.types import AccountId, Ballot, ClusterId, NodeId, SessionId, Slot
 
 
@@ -30,6 +29,11 @@ class Status(IntEnum):
     CONDITION_FAILED = 8
 
 
+def reason_name(status: int) -> str:
+    """The name of the status of a vote or an outcome. Only a bulk has the outcome ``MOVED``."""
+    return "moved" if status == MOVED else Status(status).name.lower()
+
+
 class Refusal(IntEnum):
     """Why a node refused a request. A refusal is not final: the client may retry with the same id."""
 
@@ -41,7 +45,7 @@ class Refusal(IntEnum):
     UNAVAILABLE = 6
     SESSION_EXPIRED = 7
     SESSION_UNKNOWN = 8  # current nodes send SESSION_EXPIRED instead
-    UNSUPPORTED = 9  # the request is malformed
+    UNSUPPORTED = 9  # the request is malformed, or needs a feature that some node lacks
     LOCKED = 10
     VERSION_UNKNOWN = 11  # a read requires an account version that the leader does not have
 
@@ -70,6 +74,8 @@ class Outcome(Message):
       with five numbers per participant: cluster, slot, index, ballot round, ballot node.
     * ``payer``: the first debited account, or 0 if unknown. The cluster that owns this account stores the
       outcome. If the account moves, the outcome moves with it.
+    * ``statuses``: for a bulk, the status of each transfer; those beyond its end were not run. ``legs`` then
+      follows ``bulk.changed_accounts``, and ``status`` is 0 unless the two-phase commit has failed.
     """
 
     status: int
@@ -79,6 +85,7 @@ class Outcome(Message):
     legs: tuple[int, ...]
     parts: tuple[int, ...] = ()
     payer: AccountId = 0
+    statuses: bytes = b""
 
 
 class Open(Message, tag=80):
@@ -112,12 +119,16 @@ class Submit(Message, tag=82):
 
 
 class Replies(Message, tag=83):
-    """Outcomes, in the order in which they were applied. ``epoch`` is the cluster's epoch."""
+    """Outcomes, in the order in which they were applied. ``epoch`` is the cluster's epoch.
+
+    ``owners`` is as in :class:`Refused`, for a bulk that has left out transfers.
+    """
 
     session: SessionId
     numbers: list[int]
     outcomes: list[Outcome]
     epoch: int = 0
+    owners: tuple[int, ...] = ()
 
 
 class Refused(Message, tag=84):
@@ -216,5 +227,5 @@ class Leads(Message, tag=91):
     minority: tuple[NodeId, ...] = ()
 
 
-ClientRequest = Open | Submit | Read | ResolveRequest | WhoLeads
+ClientRequest = Open | Submit | SubmitBulk | Read | ResolveRequest | WhoLeads
 ClientReply = Opened | Replies | Refused | ReadReplies | ReadRefused | Leads

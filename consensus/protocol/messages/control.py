@@ -1,9 +1,6 @@
 """Messages for the handshake, operator commands and telemetry (tags 120–159).
 
 Commands and telemetry are rare compared with other messages, so their bodies are plain JSON-like documents.
-
-An *incarnation* is the period between two resets of the bank. A node's *life* is its generation number, which
-increases when its machine is replaced.
 """
 
 from __future__ import annotations
@@ -17,10 +14,11 @@ from consensus.protocol.messages.base import Message
 from consensus.protocol.types import ClusterId, NodeId
 
 PROTOCOL_VERSION = 2
-FEATURE_LEVEL = 2
+FEATURE_LEVEL = 3
 """The feature set that this release supports. It matters when the nodes of a bank run different releases.
 
-Level 1 is the first release. Level 2 can also replace nodes, take backups and add clusters.
+Level 1 is the first release. Level 2 can also replace nodes, take backups and add clusters. Level 3
+has bulks.
 """
 
 
@@ -69,6 +67,7 @@ class Welcome(Message, tag=121):
     * ``places``: the current addresses of replaced members. A later Welcome may list more.
     * ``added``: the members of each cluster that started without accounts. Such a cluster may have been added
       to the running bank, and so be missing from a client's topology.
+    * ``feature_level``: as in :class:`Hello`, but nodes below level 3 leave it out.
     """
 
     version: int
@@ -78,6 +77,7 @@ class Welcome(Message, tag=121):
     takes_pongs: bool = False
     places: tuple[Place, ...] = ()
     added: dict[ClusterId, tuple[Place, ...]] = msgspec.field(default_factory=dict)
+    feature_level: int = 1
 
 
 class Command(Message, tag=122):

@@ -4,14 +4,12 @@ The value of a log slot is an encoded :class:`Batch` of entries. A batch without
 
 An entry's ``tag`` identifies its type in the encoding, independently of the tags of network messages. The
 meaning of a tag never changes, so a changed entry gets a new tag (docs/protocol/log-entries.md).
-
-A *session* is a client's identity. A transaction is identified by its ``session`` and its ``number`` in that
-session, and its *outcome* is its stored, final result.
 """
 
 from __future__ import annotations
 
 from consensus.protocol.messages.base import Message
+from consensus.protocol.messages.bulk import Bulk
 from consensus.protocol.messages.migration import MovedAccount, MovedSession
 from consensus.protocol.messages.txn import DecisionRow, PrepareRow, TxRow
 from consensus.protocol.types import AccountId, Ballot, ClusterId, SessionId, Slot
@@ -297,6 +295,7 @@ Entry = (
     | MoveRollback
     | MoveDrop
     | MoveFinish
+    | Bulk
 )
 
 

@@ -14,8 +14,10 @@ Several messages and rows share these fields:
 
 from __future__ import annotations
 
+from typing import TypeVar
+
 from consensus.protocol.messages.base import Message
-from consensus.protocol.types import Ballot, ClusterId, SessionId, Slot
+from consensus.protocol.types import LEGS_MAX, Ballot, ClusterId, SessionId, Slot
 
 
 class PrepareRow(Message):
@@ -128,6 +130,16 @@ class TxPending(Message, tag=45):
     coordinator: ClusterId
     rows: list[TxRow]
     audit: int = 0
+
+
+RowT = TypeVar("RowT", PrepareRow, VoteRow)
+
+
+def split_rows(rows: list[RowT], rows_max: int) -> list[list[RowT]]:
+    """The rows of each message. The row of a bulk can be a fifth of a frame, and goes alone."""
+    narrow = [row for row in rows if len(row.legs) <= 3 * LEGS_MAX]
+    wide = [[row] for row in rows if len(row.legs) > 3 * LEGS_MAX] if len(narrow) < len(rows) else []
+    return [narrow[i : i + rows_max] for i in range(0, len(narrow), rows_max)] + wide
 
 
 TxnMessage = TxPrepare | TxVote | TxDecision | TxAck | TxResolve | TxPending

@@ -7,6 +7,7 @@ from typing import Final
 from consensus.protocol.codec import decode_batch
 from consensus.protocol.messages import entries, paxos, txn
 from consensus.protocol.messages.base import Message
+from consensus.protocol.messages.bulk import Bulk
 from consensus.protocol.types import Ballot
 
 CARGO_MAX: Final = 2
@@ -60,6 +61,8 @@ def _of_entry(entry: Message) -> str:
             return f"pay {sum(change for change in item.legs[1::2] if change > 0)}"
         case entries.Transact():
             return f"{len(entry.items)} transfers"
+        case Bulk():
+            return f"bulk of {len(entry.senders)}"
         case entries.NewView():
             return f"n{entry.ballot.node} leads"
         case entries.Decide():

@@ -7,7 +7,14 @@ from typing import Any, Final
 from consensus.core.step_io import Event
 from consensus.protocol.codec import decode_batch
 from consensus.protocol.messages.base import Message
-from consensus.protocol.messages.client import Open, Read, Replies, ResolveRequest, Status, Submit
+from consensus.protocol.messages.client import (
+    Open,
+    Read,
+    Replies,
+    ResolveRequest,
+    Submit,
+    reason_name,
+)
 from consensus.protocol.messages.entries import (
     Audit,
     CrossPrepare,
@@ -224,5 +231,5 @@ def describe_reply(sent_message: Message) -> str:
     """Describe a reply that carries outcomes of payments; empty for any other message."""
     if not isinstance(sent_message, Replies):
         return ""
-    statuses = [Status(outcome.status).name.lower().replace("_", " ") for outcome in sent_message.outcomes]
+    statuses = [reason_name(outcome.status).replace("_", " ") for outcome in sent_message.outcomes]
     return f"answers the client: {', '.join(statuses)}" if statuses else ""

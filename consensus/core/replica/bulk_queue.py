@@ -1,0 +1,61 @@
+"""The bulks that wait at a leader, and when the next one may be proposed.
+
+A bulk has a slot to itself, and only one is in flight. So a single transfer waits for one bulk at most, and
+no node applies so many in one step that heartbeats are missed.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final
+
+from consensus.core.context import Context
+from consensus.core.lock_queues import Waiting
+from consensus.protocol.messages.bulk import Bulk, SubmitBulk, bulk_size_max
+from consensus.protocol.types import Slot
+
+SAMPLE: Final = 32
+"""How many transfers of a bulk are looked at, to tell whether it would run into locks."""
+
+
+class BulkQueue:
+    def __init__(self, ctx: Context, waiting: Waiting) -> None:
+        self._ctx = ctx
+        self._waiting = waiting
+        self._bulks: deque[tuple[Bulk, int]] = deque()
+        """Each bulk with the time from which it no longer waits for locks."""
+        self._transfer_count = 0
+        self.proposed_slot: Slot = 0
+
+    def add(self, request: SubmitBulk) -> Bulk | None:
+        """Queue as much of a bulk as fits a slot, and return that. Returns None if the queue is full."""
+        ctx = self._ctx
+        size = min(len(request.senders), bulk_size_max(ctx.limits.batch_bytes))
+        if self._bulks and self._transfer_count + size + 1 > ctx.limits.queue_transactions:
+            return None
+        bulk = Bulk(
+            request.session, request.settled_below, request.number, request.to, request.age_us or ctx.wall_us,
+            request.senders[:size], request.receivers[:size], request.amounts[:size],
+        )  # fmt: skip
+        self._bulks.append((bulk, ctx.now_us + int(ctx.topology.timings.lock_wait_ms * 1000)))
+        self._transfer_count += size + 1  # an empty bulk takes room too
+        return bulk
+
+    def is_due(self, applied: Slot) -> bool:
+        """A bulk leaves out the transfers that meet a lock. It waits a while if that would be many."""
+        if not self._bulks or applied < self.proposed_slot:
+            return False
+        bulk, deadline_us = self._bulks[0]
+        if self._ctx.now_us >= deadline_us or self._waiting.idle():
+            return True
+        sample = list(zip(bulk.senders[:SAMPLE], bulk.receivers[:SAMPLE], strict=True))
+        return 8 * sum(not self._waiting.free(accounts) for accounts in sample) <= len(sample)
+
+    def pop(self) -> Bulk:
+        bulk, _ = self._bulks.popleft()
+        self._transfer_count -= len(bulk.senders) + 1
+        return bulk
+
+    def clear(self) -> list[Bulk]:
+        self.proposed_slot = 0
+        return [self.pop() for _ in range(len(self._bulks))]

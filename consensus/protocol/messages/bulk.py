@@ -1,0 +1,51 @@
+"""A *bulk*: many transfers under one transaction id (docs/protocol/bulks.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import chain, compress
+from typing import Final
+
+from consensus.protocol.messages.base import Message
+from consensus.protocol.types import AccountId, ClusterId, SessionId
+
+BULK_LEVEL: Final = 3
+"""The feature level that every node must have before a cluster logs its first bulk."""
+NOT_RUN: Final = 100
+"""The status of a transfer that its bulk left out. The client may send it again, in another bulk."""
+BULK_MAX: Final = 2_048
+"""With this many transfers of ``AMOUNT_MAX``, a net change plus a balance still fits 64 bits."""
+_IS_COMMITTED: Final = b"\1" + bytes(255)
+
+
+class Bulk(Message, tag=22):
+    """The log entry: run these transfers in order. The senders are here, the receivers in cluster ``to``.
+
+    ``age_us`` is as in ``CrossItem``. Without transfers, the entry only delivers ``settled_below``.
+    """
+
+    session: SessionId
+    settled_below: int
+    number: int
+    to: ClusterId
+    age_us: int
+    senders: list[AccountId]
+    receivers: list[AccountId]
+    amounts: list[int]
+
+
+class SubmitBulk(Bulk, tag=92):
+    """The client's request. Every copy goes to the same cluster, which keeps the outcome for good."""
+
+
+def bulk_size_max(batch_bytes: int) -> int:
+    """How many transfers a bulk may have. Its largest entry, the decision, has four integers for each."""
+    return min(BULK_MAX, (batch_bytes - 128) // (4 * 9))
+
+
+def changed_accounts(
+    senders: Sequence[AccountId], receivers: Sequence[AccountId], statuses: bytes
+) -> list[AccountId]:
+    """The accounts of the committed transfers, in the order of the outcome's versions and balances."""
+    is_committed = statuses.translate(_IS_COMMITTED)
+    return list(dict.fromkeys(chain(compress(senders, is_committed), compress(receivers, is_committed))))

@@ -1,0 +1,244 @@
+"""``transfer_many`` on real nodes: statuses, order, moves, failures, and a caller that crashes."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import subprocess
+import sys
+from array import array
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pytest
+
+from consensus.client import BankClient, BulkResult, IncompleteError, Level, SyncBankClient
+from consensus.protocol.topology import Node
+from consensus.protocol.types import AMOUNT_MAX
+from consensus.supervisor.launcher import LocalBank
+from tests.process.conftest import NewBank
+from tests.process.load import SETTLE_S, check_replicas_agree, leader_of
+from tests.process.served import ROOT
+from tests.process.small_bank import small_topology
+from tests.process.test_migration import move_accounts
+
+Columns = tuple[list[int], list[int], list[int]]
+
+
+class Books:
+    """The balances that follow from the statuses."""
+
+    def __init__(self, bank: LocalBank) -> None:
+        self.bank = bank
+        self.balances = dict.fromkeys(range(1, bank.topology.accounts + 1), bank.topology.initial_balance)
+        self._random = random.Random(1)
+
+    def draw(self, count: int) -> Columns:
+        pairs = [self._random.sample(range(1, len(self.balances) + 1), 2) for _ in range(count)]
+        return [s for s, _ in pairs], [r for _, r in pairs], [self._random.randint(1, 400) for _ in pairs]
+
+    def enter(self, columns: Columns, result: BulkResult) -> None:
+        assert result.complete, (result, result.reason)
+        for sender, receiver, amount, status in zip(*columns, result.statuses, strict=True):
+            assert status in ("committed", "insufficient_funds")
+            if status == "committed":
+                self.balances[sender] -= amount
+                self.balances[receiver] += amount
+
+    async def pay(self, client: BankClient, count: int) -> BulkResult:
+        columns = self.draw(count)
+        result = await client.transfer_many(*columns, deadline_s=SETTLE_S)
+        self.enter(columns, result)
+        return result
+
+    async def check(self) -> None:
+        async with BankClient(self.bank.topology, self.bank.secret) as client:
+            assert await client.balances(self.balances, deadline_s=SETTLE_S) == self.balances
+
+
+async def test_each_transfer_gets_its_status_in_the_order_given(bank: LocalBank) -> None:
+    rows = [
+        (1, 2, 1_000, "committed"),
+        (2, 3, 2_000, "committed"),  # only with the money of the first
+        (1, 3, 1, "insufficient_funds"),
+        (1, 61, 1, "unknown_account"),
+        (-4, 1, 1, "unknown_account"),
+        (4, 21, 600, "committed"),
+        (4, 22, 600, "insufficient_funds"),
+        (4, 21, 400, "committed"),
+        (41, 5, AMOUNT_MAX, "insufficient_funds"),
+    ]
+    senders, receivers, amounts, statuses = zip(*rows, strict=True)
+    async with BankClient(bank.topology, bank.secret) as client:
+        result = await client.transfer_many(np.array(senders), array("i", receivers), amounts, deadline_s=30)
+        assert result.statuses == list(statuses)
+        assert result.versions == {1: 1, 2: 1, 3: 1, 4: 1, 21: 1}
+        assert sorted(run.result.clusters for run in result.runs if run.is_bulk) == [(1,), (1, 2), (3,)]
+        for account, balance in {1: 0, 2: 0, 3: 3_000, 4: 0, 21: 2_000}.items():
+            read = await client.read([account], Level.RYW, versions=[result.versions[account]])
+            assert read.values == {account: (1, balance)}
+        assert len(await client.transfer_many([], [], [])) == 0
+
+
+async def test_blocking_client_saves_its_progress(bank: LocalBank) -> None:
+    def pay() -> None:
+        saved: list[bytes] = []
+        with SyncBankClient(bank.topology, bank.secret) as client:
+            result = client.transfer_many([1, 2], [2, 30], [5, 5_000], deadline_s=30, save=saved.append)
+            assert result.counts == {"committed": 1, "insufficient_funds": 1}
+            assert client.resolve_many(saved[-1]).codes == result.codes
+            with pytest.raises(ValueError, match="other transfers"):
+                client.transfer_many([1, 2], [2, 30], [5, 5_001], resume=saved[-1])
+            with pytest.raises(ValueError, match="damaged"):
+                client.resolve_many(saved[-1][:-1])
+
+    await asyncio.to_thread(pay)
+
+
+class Crash(Exception):
+    pass
+
+
+async def test_a_call_that_crashes_at_any_save_is_resumed_exactly_once(bank: LocalBank) -> None:
+    books = Books(bank)
+    columns = books.draw(300)
+    stored: bytes | None = None
+    for life in range(100):
+        saves_left = life % 3 + 1
+
+        async def save(progress: bytes, *, is_written: bool = life % 2 == 0) -> None:
+            nonlocal stored, saves_left
+            saves_left -= 1
+            if saves_left or is_written:
+                stored = progress
+            if not saves_left:
+                raise Crash
+
+        async with BankClient(bank.topology, bank.secret) as client:
+            try:
+                result = await client.transfer_many(*columns, deadline_s=SETTLE_S, save=save, resume=stored)
+            except Crash:
+                await asyncio.sleep(0.02)  # what is in flight runs, but its outcome is not saved
+                continue
+            assert life > 1
+            books.enter(columns, result)
+            again = await client.transfer_many(*columns, resume=stored)
+            assert (again.codes, again.runs) == (result.codes, [])
+            return await books.check()
+    pytest.fail("the call never came to its end")
+
+
+async def test_bulks_beside_singles_moves_and_a_killed_leader(bank: LocalBank) -> None:
+    books = Books(bank)
+    is_over = False
+
+    async def pay_bulks() -> None:
+        async with BankClient(bank.topology, bank.secret) as client:
+            while not is_over:
+                await books.pay(client, 400)
+
+    async def pay_singles() -> None:
+        async with BankClient(bank.topology, bank.secret) as client:
+            while not is_over:
+                (sender,), (receiver,), (amount,) = columns = books.draw(1)
+                result = await client.transfer(sender, receiver, amount, deadline_s=SETTLE_S)
+                assert result.final
+                if result.outcome == "committed":
+                    books.enter(columns, BulkResult(b"\0"))
+
+    async def disturb() -> None:
+        nonlocal is_over
+        part = await move_accounts(bank, 0, 1, 2, {1, 2, 3})
+        bank.restart(await leader_of(bank, 2))
+        part = await move_accounts(bank, part, 2, 3, {1, 2, 21})
+        await move_accounts(bank, part, 3, 1, {1, 41})
+        is_over = True
+
+    await asyncio.gather(pay_bulks(), pay_bulks(), pay_singles(), disturb())
+    async with BankClient(bank.topology, bank.secret) as newcomer:  # it knows of no move
+        await books.pay(newcomer, 3_000)
+    await books.check()
+    for cluster in bank.topology.clusters:
+        await check_replicas_agree(bank, cluster.members)
+
+
+async def test_a_stopped_cluster_leaves_a_call_to_be_resumed(new_bank: NewBank) -> None:
+    bank = await new_bank(2, 1, 20, 1_000)
+    books = Books(bank)
+    async with BankClient(bank.topology, bank.secret, raises=True) as client:
+        await books.pay(client, 100)
+        columns = [11, 1, 1], [12, 11, 2], [1, 1, 1]
+        bank.pause(2)
+        with pytest.raises(IncompleteError) as error:
+            await client.transfer_many(*columns, deadline_s=0.3)
+        bank.resume(2)
+        first = error.value.result
+        assert first.statuses[0] == "unknown" and first.statuses[1] in ("unknown", "not_run")
+        books.enter(columns, await client.transfer_many(*columns, deadline_s=SETTLE_S, resume=first.progress))
+    await books.check()
+
+
+async def test_bulks_wait_until_every_node_has_announced_its_level(new_bank: NewBank) -> None:
+    bank = await new_bank(2, 1, 20, 1_000)
+
+    async def runs_as_bulk() -> bool:
+        await bank.wait_ready(clusters=[1])
+        async with BankClient(bank.topology, bank.secret) as client:
+            result = await client.transfer_many([1, 2, 3], [2, 3, 1], [1_000, 2_000, 2_000], deadline_s=30)
+            await client.transfer_many([1], [2], [1_000], deadline_s=30)
+        assert result.committed == 3
+        return result.runs[0].is_bulk
+
+    bank.kill(2)
+    bank.restart(1)  # it has never heard of the other node
+    assert not await runs_as_bulk()
+    bank.spawn(2)
+    async with asyncio.timeout(SETTLE_S):
+        while not await runs_as_bulk():
+            pass
+    bank.kill(2)
+    bank.restart(1)
+    assert await runs_as_bulk(), "the level is in the log"
+
+
+@pytest.mark.deep
+@pytest.mark.timeout(300)
+async def test_a_bank_of_release_0_2_is_upgraded_under_load_and_then_takes_bulks(tmp_path: Path) -> None:
+    released = tmp_path / "released"
+    released.mkdir()
+    archive = subprocess.run(
+        ["git", "archive", "826920b7", "consensus"], cwd=ROOT, capture_output=True, check=False
+    )
+    if archive.returncode:
+        pytest.skip("this checkout lacks the commit of release 0.2")
+    subprocess.run(["tar", "x"], cwd=released, input=archive.stdout, check=True)
+    upgraded: set[int] = set()
+
+    def command(node: Node, config: Path, data: Path, bootstrap: bool) -> list[str]:
+        python = ["env", "-C", ROOT if node.id in upgraded else released, "PYTHONPATH=.", sys.executable]
+        arguments: list[Any] = ["-m", "consensus.node", "--node", node.id, "--config", config, "--data", data]
+        return [*map(str, python + arguments), *["--bootstrap"] * bootstrap]
+
+    async with (
+        LocalBank(small_topology(2, 3, 60, 1_000), tmp_path / "bank", command=command) as bank,
+        BankClient(bank.topology, bank.secret) as client,
+    ):
+        books = Books(bank)
+        for node in (1, 4, 2, 3, 5, 6):
+            assert not any(run.is_bulk for run in (await books.pay(client, 60)).runs)
+            for cluster in bank.topology.clusters:  # old and new nodes hash the same
+                await check_replicas_agree(bank, cluster.members)
+            load = asyncio.create_task(books.pay(client, 200))
+            await asyncio.sleep(0.05)
+            upgraded.add(node)
+            bank.restart(node)
+            await load
+            await bank.wait_ready()
+        async with asyncio.timeout(SETTLE_S):
+            while not all(run.is_bulk for run in (await books.pay(client, 60)).runs):
+                pass
+        await books.pay(client, 5_000)
+        await books.check()
+        for cluster in bank.topology.clusters:
+            await check_replicas_agree(bank, cluster.members)
