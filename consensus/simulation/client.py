@@ -20,6 +20,7 @@ from typing import Final
 import msgspec
 
 from consensus.protocol.messages.base import Message
+from consensus.protocol.messages.bulk import NOT_RUN, SubmitBulk, changed_accounts
 from consensus.protocol.messages.client import (
     Leads,
     Open,
@@ -66,6 +67,7 @@ class Transaction(msgspec.Struct):
         resolving: whether the client now asks for the final outcome instead of submitting the transaction.
         again_us: if nonzero, the time of an early resend that does not wait for the usual timeout. This is
             used, for example, while the accounts are migrating.
+        bulk: the request, if this is a bulk. ``item`` then has no legs, and ``place`` never changes.
     """
 
     item: Item
@@ -74,6 +76,7 @@ class Transaction(msgspec.Struct):
     place: Place
     resolving: bool = False
     again_us: int = 0
+    bulk: SubmitBulk | None = None
 
 
 class SimClient:
@@ -107,6 +110,10 @@ class SimClient:
         self.conflicts = 0
         self.slowest_us = 0
         """Longest time that a cross-cluster transaction took from its first attempt to its commit."""
+        self.bulk_commits = 0
+        """Number of transfers that committed in bulks."""
+        self._left_out: list[tuple[AccountId, AccountId, int]] = []
+        """The transfers that the last bulk did not run."""
         self._checkers = checkers
         self._retry_queue: list[tuple[int, Item]] = []
         """Transactions that lost a lock conflict, as (time of the retry, transaction) pairs."""
@@ -193,7 +200,8 @@ class SimClient:
         self._reads.pending.clear()
         for tx in self._open_by_number.values():
             tx.resolving = True
-            tx.place = self._routes.place_of(payer_of(tx.item))
+            if tx.bulk is None:
+                tx.place = self._routes.place_of(payer_of(tx.item))
             tx.again_us = self._next_resend_us = now_us
 
     def _open_session_in(self, place: Place, now_us: int, frames: list[Frame]) -> None:
@@ -223,17 +231,30 @@ class SimClient:
             capacity = 1
         new_txs: list[Transaction] = []
         for _ in range(self._rng.below(capacity + 1)):
-            item = self._pop_due_retry(now_us)
-            if item is None:
-                self._next_number += 1
-                item = self._generator.generate_transaction(self._next_number - 1, now_us)
-            tx = Transaction(item, now_us, now_us, self._routes.place_of(payer_of(item)))
-            self._open_by_number[item.number] = tx
+            is_bulk = self.habits.bulks and self._rng.chance(self.habits.bulks)
+            tx = self._new_bulk(now_us) if is_bulk else self._new_transaction(now_us)
+            self._open_by_number[tx.item.number] = tx
             if tx.place is self._home:
                 new_txs.append(tx)
             else:
                 tx.again_us = self._next_resend_us = now_us
         return new_txs
+
+    def _new_transaction(self, now_us: int) -> Transaction:
+        item = self._pop_due_retry(now_us)
+        if item is None:
+            self._next_number += 1
+            item = self._generator.generate_transaction(self._next_number - 1, now_us)
+        return Transaction(item, now_us, now_us, self._routes.place_of(payer_of(item)))
+
+    def _new_bulk(self, now_us: int) -> Transaction:
+        """The first transfer decides the two clusters, so the others may name accounts that have moved."""
+        transfers, self._left_out = self._left_out or self._generator.generate_transfers(), []
+        senders, receivers, amounts = map(list, zip(*transfers, strict=True))
+        number, to = self._next_number, self._routes.place_of(receivers[0]).cluster.id
+        self._next_number += 1
+        bulk = SubmitBulk(self.session, 0, number, to, now_us + 1, senders, receivers, amounts)
+        return Transaction(Item(number, ()), now_us, now_us, self._routes.place_of(senders[0]), bulk=bulk)
 
     def _resend_due(self, now_us: int, new_txs: list[Transaction], frames: list[Frame]) -> None:
         """Send ``new_txs``, resend all overdue requests, and compute when the next resend is due."""
@@ -287,17 +308,22 @@ class SimClient:
         if not (overdue or new_txs):
             return
         to_resolve: list[Item] = []
-        to_submit: list[Item] = []
+        to_submit: list[Transaction] = []
         for tx in overdue:
             tx.sent_us = now_us
             tx.again_us = 0
             tx.resolving = tx.resolving or now_us - tx.started_us > self.habits.deadline_us
-            (to_resolve if tx.resolving else to_submit).append(tx.item)
-        to_submit.extend(tx.item for tx in new_txs)
+            if tx.resolving:
+                to_resolve.append(tx.item)
+            else:
+                to_submit.append(tx)
+        to_submit += new_txs
         self._next_resend_us = min(self._next_resend_us, now_us + self.habits.retry_us)
         messages: list[Message] = []
-        if to_submit:
-            messages.append(Submit(self.session, self._settled_below, to_submit))
+        if items := [tx.item for tx in to_submit if tx.bulk is None]:
+            messages.append(Submit(self.session, self._settled_below, items))
+        bulks = [tx.bulk for tx in to_submit if tx.bulk is not None]
+        messages += [msgspec.structs.replace(bulk, settled_below=self._settled_below) for bulk in bulks]
         if to_resolve:
             payers = tuple([payer_of(item) for item in to_resolve])
             messages.append(ResolveRequest(self.session, [item.number for item in to_resolve], payers))
@@ -327,6 +353,7 @@ class SimClient:
         place = self._routes.by_node[node]
         if isinstance(message, Replies):
             if message.session == self.session:
+                self._routes.learn(message.owners)
                 for number, outcome in zip(message.numbers, message.outcomes, strict=True):
                     self._checkers[place.cluster.id].check_outcome(self.session, number, outcome)
                     self._outcome(now_us, number, outcome)
@@ -349,7 +376,9 @@ class SimClient:
         tx = self._open_by_number.pop(number, None)
         if tx is None:
             return
-        if outcome.status:  # 0 means committed
+        if tx.bulk is not None:
+            self._bulk_outcome(now_us, tx.bulk, outcome)
+        elif outcome.status:  # 0 means committed
             if self.habits.alone and outcome.status in (Status.LOCK_CONFLICT, Status.LOCK_TIMEOUT):
                 detail = f"transaction {number} {tx.item.legs}: {Status(outcome.status).name.lower()}"
                 raise Violation("a lone client meets no lock", detail)
@@ -366,6 +395,15 @@ class SimClient:
                 self.slowest_us = max(self.slowest_us, now_us - tx.item.age_us)
         if tx.resolving:
             self.resolved += 1
+
+    def _bulk_outcome(self, now_us: int, bulk: SubmitBulk, outcome: Outcome) -> None:
+        accounts = changed_accounts(bulk.senders, bulk.receivers, outcome.statuses)
+        self.checker.record_seen_versions(tuple(accounts), outcome.legs, now_us)
+        self.committed += bool(accounts)
+        self.bulk_commits += outcome.statuses.count(Status.COMMITTED)
+        statuses = outcome.statuses.ljust(len(bulk.senders), bytes([NOT_RUN]))
+        transfers = zip(bulk.senders, bulk.receivers, bulk.amounts, strict=True)
+        self._left_out = [row for row, status in zip(transfers, statuses, strict=True) if status == NOT_RUN]
 
     def _retry_later(self, now_us: int, item: Item, status: int) -> None:
         # Only cross-cluster transactions, which have an ``age_us``, are retried.

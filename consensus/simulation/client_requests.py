@@ -59,6 +59,8 @@ class Habits(msgspec.Struct, frozen=True):
 
     It needs a ``window`` of 1 and a run without faults, and checks that no transaction aborts over a lock.
     """
+    bulks: float = 0.0
+    """Share of the transactions that are bulks."""
 
 
 class ClientRequests:
@@ -122,6 +124,21 @@ class ClientRequests:
             conditions = (list(accounts)[1], Condition.BALANCE_AT_LEAST, rng.between(1, 60))
         flat_legs = [value for leg in zip(accounts, [payer_delta, *deltas], strict=True) for value in leg]
         return Item(number, tuple(flat_legs), conditions, first_attempt_us)
+
+    def generate_transfers(self) -> list[tuple[AccountId, AccountId, int]]:
+        """Transfers for bulks, from the home cluster to one cluster. A few are edge cases."""
+        rng, habits = self._rng, self._habits
+        crosses = self._other_clusters and rng.chance(habits.cross)
+        to = rng.pick(self._other_clusters) if crosses else self._home_cluster
+        transfers = []
+        for _ in range(rng.pick((1, 3, 8, 8, 70))):  # 70 do not fit the smallest slot
+            sender, receiver, amount = self.account(), self.account(to), rng.between(1, 40)
+            if rng.chance(habits.odd / 4):
+                receiver, amount = rng.pick(
+                    ((_MISSING_ACCOUNT, 1), (receiver, 0), (receiver, AMOUNT_MAX + 1))
+                )
+            transfers.append((sender, receiver, amount))
+        return transfers
 
     def account(self, cluster: Cluster | None = None) -> AccountId:
         """Pick one of the first ``hot_accounts`` accounts of ``cluster`` (default: the home cluster)."""

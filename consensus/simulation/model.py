@@ -4,17 +4,12 @@ It is written from the protocol's rules, independently of ``consensus.core.bank`
 fast, and remembers every past balance and outcome. Its balances are the committed ones: a prepared
 transaction locks accounts, but changes no balance before its decision.
 
-A transaction consists of *legs*, each of which adds a delta to one account. Log entries store them as a flat
-tuple (account, delta, account, delta, ...), and ``homes`` lists the cluster that owns each leg's account.
-Outcomes also have a field ``legs``, but it holds the accounts' states: (version, balance, version, ...).
-
-A cross-cluster transaction may be attempted several times. An attempt is identified by its *attempt slot*,
-the slot in which the coordinator prepared it. ``self.held`` contains the prepared transactions, and the field
-``at`` of each is its attempt slot.
+``Outcome.legs`` and ``DecideRow.legs`` hold the accounts' states, (version, balance, version, ...), not legs.
 """
 
 from __future__ import annotations
 
+from consensus.protocol.messages.bulk import NOT_RUN, Bulk
 from consensus.protocol.messages.client import Status
 from consensus.protocol.messages.entries import (
     Abort,
@@ -88,6 +83,8 @@ class Bank(ModelState):
                     self._apply_two_phase(entry, changed_accounts)
                 except WholeBankError as error:
                     raise ModelError(str(error)) from error
+            elif isinstance(entry, Bulk):
+                self._bulk(entry, changed_accounts)
             elif isinstance(entry, OpenSession):
                 if entry.session in self.sessions:
                     self.sessions[entry.session].opened = True
@@ -225,6 +222,67 @@ class Bank(ModelState):
                 return Status.CONDITION_FAILED
         return Status.COMMITTED
 
+    # --- bulks ---------------------------------------------------------------------------
+
+    def _bulk(self, bulk: Bulk, changed_accounts: set[AccountId]) -> None:
+        session = self._touch_session(bulk.session)
+        if session is None:
+            return
+        session.settle(bulk.settled_below)
+        tx = TxId(bulk.session, bulk.number)
+        if not bulk.senders or bulk.number in session.verdicts or not session.accepts(bulk.number):
+            return
+        if tx in self.held or tx in self.unfinished:
+            return
+        statuses, committed = self._run_bulk(bulk)
+        legs = dict.fromkeys([row[0] for row in committed] + [row[1] for row in committed], 0)
+        for sender, receiver, amount in committed:
+            legs[sender] -= amount
+            legs[receiver] += amount
+        if bulk.to == self.cluster_id or not committed:
+            self._apply_deltas(legs, changed_accounts)
+            self.statuses_by_bulk[tx] = statuses
+            verdict = Verdict(Status.COMMITTED, self.slot, self._versions_and_balances(legs))
+            self._record_outcome(bulk.session, session, bulk.number, verdict)
+            return
+        local_legs = {account: delta for account, delta in legs.items() if delta < 0}
+        homes = tuple(self.cluster_id if account in local_legs else bulk.to for account in legs)
+        self.held[tx] = Held(
+            self.cluster_id, self.slot, _flatten(local_legs), _flatten(legs), homes, statuses
+        )
+        self.whole.prepared(self.cluster_id, tx, self._prepared_part(local_legs))
+
+    def _run_bulk(self, bulk: Bulk) -> tuple[bytes, list[tuple[AccountId, AccountId, int]]]:
+        """The status of each transfer, and the transfers that commit."""
+        is_local = bulk.to == self.cluster_id
+        balances = dict(self.balances)
+        left_out: set[AccountId] = set()
+        statuses: list[int] = []
+        committed = []
+        for sender, receiver, amount in zip(bulk.senders, bulk.receivers, bulk.amounts, strict=True):
+            needed = (sender, receiver) if is_local else (sender,)
+            if sender == receiver or not 1 <= amount <= AMOUNT_MAX:
+                statuses.append(Status.INVALID)
+            elif not all(1 <= account <= self.accounts_total for account in (sender, receiver)):
+                statuses.append(Status.UNKNOWN_ACCOUNT)
+            elif (
+                any(account not in self.balances or account in left_out for account in needed)
+                or self.busy(dict.fromkeys(needed, 0))
+                or (receiver in self.balances) != is_local
+            ):
+                statuses.append(NOT_RUN)
+                left_out |= {sender, receiver}
+            elif balances[sender] < amount:
+                statuses.append(Status.INSUFFICIENT_FUNDS)
+            elif balances.get(receiver, 0) + amount > BALANCE_MAX:
+                statuses.append(Status.INVALID)
+            else:
+                statuses.append(Status.COMMITTED)
+                committed.append((sender, receiver, amount))
+                balances[sender] -= amount
+                balances[receiver] = balances.get(receiver, 0) + amount
+        return bytes(statuses), committed
+
     # --- across clusters -----------------------------------------------------------------
 
     def _apply_two_phase(self, entry: Entry, changed_accounts: set[AccountId]) -> None:
@@ -323,7 +381,7 @@ class Bank(ModelState):
         del self.held[tx]
         self.unfinished.add(tx)
         legs_by_cluster = {home: _flatten(_legs_in(held.all_legs, held.homes, home)) for home in held.homes}
-        if row.status == MOVED:  # an account is migrating, so the attempt is cancelled without an outcome
+        if row.status == MOVED and not held.statuses:  # the attempt is cancelled without an outcome
             return
         parts = self.whole.decided(
             self.cluster_id, tx, held.at, row.status == Status.COMMITTED, legs_by_cluster
@@ -343,7 +401,11 @@ class Bank(ModelState):
                 raise ModelError(f"{tx} aborts and reports {row.legs}")
         session = self.sessions.get(row.session)
         if session is not None and session.in_window(row.number):
-            self._record_outcome(row.session, session, row.number, Verdict(row.status, self.slot, row.legs))
+            states = row.legs
+            if held.statuses:
+                self.statuses_by_bulk[tx] = bytes(NOT_RUN if row.status else s for s in held.statuses)
+                states = () if row.status else states
+            self._record_outcome(row.session, session, row.number, Verdict(row.status, self.slot, states))
 
     def _commit(self, legs: tuple[int, ...], changed_accounts: set[AccountId]) -> None:
         self._apply_deltas(dict(zip(legs[::2], legs[1::2], strict=True)), changed_accounts)

@@ -2,8 +2,6 @@
 
 :mod:`consensus.simulation.model` applies log entries to this state. The checkers use the history to verify
 replicas that lag behind.
-
-A *leg* is one account's part of a transaction: the account, and the delta that is added to its balance.
 """
 
 from __future__ import annotations
@@ -42,7 +40,7 @@ class Held(NamedTuple):
 
     ``at`` is the slot in which the coordinator prepared this attempt. ``legs`` are this cluster's legs, as
     flat (account, delta) pairs. ``all_legs`` has the legs in all clusters, and ``homes`` the cluster of each
-    leg. These two fields are set only at the coordinator.
+    leg. These two fields are set only at the coordinator, like a bulk's ``statuses``.
     """
 
     coordinator: ClusterId
@@ -50,6 +48,7 @@ class Held(NamedTuple):
     legs: tuple[int, ...]
     all_legs: tuple[int, ...] = ()
     homes: tuple[ClusterId, ...] = ()
+    statuses: bytes = b""
 
 
 class Snapshot(NamedTuple):
@@ -145,6 +144,7 @@ class ModelState:
         """Number of sessions evicted to make room for a session that migrated here."""
         self.verdict_by_tx: dict[TxId, Verdict] = {}
         """The outcome of every transaction so far; nothing is ever removed."""
+        self.statuses_by_bulk: dict[TxId, bytes] = {}
         whole.verdicts_by_cluster[own] = self.verdict_by_tx
         self.views = 0
         """Number of NewView entries applied."""

@@ -19,6 +19,8 @@ MOVES_EVERY_US: Final = (3_000, 10_000, 10_000, 40_000)
 """Each run picks one of these as the interval between account migrations."""
 RESTART_PROBABILITIES: Final = (0.0, 0.0, 0.01, 0.05)
 """Each run picks one of these as the probability per tick that a client restarts."""
+FIRST_BULK_SEED: Final = 32
+"""From here on, two seeds in three have bulks. Stored regressions rely on the runs of the others."""
 CRASHES: Final = frozenset({"crash", "crash_leader", "crash_all"})
 """Faults that restart nodes. Most runs have at least one of these kinds."""
 BATCH_BYTES_MIN: Final = 2_048
@@ -27,13 +29,18 @@ BATCH_BYTES_MIN: Final = 2_048
 
 def draw_run(seed: int, schedule: list[Fault] | None = None) -> Config:
     """The configuration for ``seed``, with one or more clusters. ``schedule`` replaces the random faults."""
-    if not SeededRandom(seed, "several").chance(MULTI_CLUSTER_SHARE):
-        return draw_config(seed, schedule)
-    config = cross_config(seed, schedule)
-    move_every_us = SeededRandom(seed, "moves").pick(MOVES_EVERY_US)
-    restart_probability = SeededRandom(seed, "restarts").pick(RESTART_PROBABILITIES)
-    client_habits = msgspec.structs.replace(config.habits, restarts=restart_probability)
-    return msgspec.structs.replace(config, move_every_us=move_every_us, habits=client_habits)
+    replace = msgspec.structs.replace
+    if SeededRandom(seed, "several").chance(MULTI_CLUSTER_SHARE):
+        config = cross_config(seed, schedule)
+        habits = replace(config.habits, restarts=SeededRandom(seed, "restarts").pick(RESTART_PROBABILITIES))
+        config = replace(
+            config, move_every_us=SeededRandom(seed, "moves").pick(MOVES_EVERY_US), habits=habits
+        )
+    else:
+        config = draw_config(seed, schedule)
+    if seed < FIRST_BULK_SEED or seed % 3 == 1:
+        return config
+    return replace(config, habits=replace(config.habits, bulks=SeededRandom(seed, "bulks").pick((0.1, 0.5))))
 
 
 def cross_config(seed: int, schedule: list[Fault] | None = None) -> Config:

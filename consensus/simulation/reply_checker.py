@@ -42,6 +42,8 @@ class ReplyChecker:
             raise Violation("no outcome without a chosen entry", f"{tx}: {outcome}")
         if (outcome.status, outcome.slot, outcome.legs) != verdict:
             raise Violation("one outcome per transaction", f"{tx}: {outcome} instead of {verdict}")
+        if outcome.statuses != (statuses := self.bank.statuses_by_bulk.get(tx, b"")):
+            raise Violation("one outcome per transaction", f"{tx}: {outcome} instead of {list(statuses)}")
         first_outcome = self.acknowledged.setdefault(tx, outcome)
         if first_outcome != outcome:
             raise Violation("one outcome per transaction", f"{tx}: {outcome} after {first_outcome}")

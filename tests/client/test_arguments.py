@@ -137,3 +137,27 @@ async def test_only_an_explicit_deadline_limits_all_portions_together(
     else:
         with pytest.raises(ReadError, match=r"only (8|16) of 40 accounts"):
             await client.balances(range(1, 41), deadline_s=deadline_s)
+
+
+@pytest.mark.parametrize(
+    ("columns", "text"),
+    [
+        (([1, 2], [2, 3], [1]), "same length"),
+        (([1, 2], [2, 2], [1, 1]), r"receivers\[1\]"),
+        (([1, 2], [2, 3], [1, 0]), r"amounts\[1\]"),
+        (([1], [2], [10**15 + 1]), r"amounts\[0\]"),
+        (([1], [2], np.array([1.5])), r"amounts\[0\]"),
+        (([1], [2], [True]), r"amounts\[0\]"),
+        (([2**70], [2], [1]), r"senders\[0\]"),
+        ((np.ones((1, 1), int), [2], [1]), r"senders\[0\]"),
+        (([1], [None], [1]), r"receivers\[0\]"),
+        (({1}, [2], [1]), "senders: must be a list"),
+        (([1], [2], 1), "amounts: must be a list"),
+    ],
+)
+async def test_bad_columns_are_named(
+    columns: tuple[Any, Any, Any], text: str, bank: FakeBank, connect: Any
+) -> None:
+    client = await connect(bank)
+    with pytest.raises(ValueError, match=text):
+        await client.transfer_many(*columns)

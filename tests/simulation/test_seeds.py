@@ -27,6 +27,7 @@ EXPECTED_EVENTS = (
     "crashes",
     "writes_cut_off",
     "segments_dropped",
+    "committed_in_bulks",
     "messages_lost",
     "messages_doubled",
 )

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import Final, Literal
+from typing import Final, Literal, NamedTuple
 
 import msgspec
 
@@ -51,6 +51,16 @@ class Position(msgspec.Struct, frozen=True):
     index: int
 
 
+class BulkTransfer(NamedTuple):
+    """A transfer that a bulk ran. ``status`` is "committed" or the reason of its abort."""
+
+    id: str
+    sender: int
+    receiver: int
+    amount: int
+    status: str
+
+
 class Event(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     """One line of a history.
 
@@ -61,6 +71,7 @@ class Event(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
         reason: why the operation failed or has no known outcome; see also :data:`ACKNOWLEDGED`.
         total: the sum of all balances that an audit counted.
         via: "rest" for a transfer that used the REST API instead of the client library.
+        transfers: in the invocation of a bulk, the transfers that it ran. ``legs`` are their net changes.
     """
 
     process: str
@@ -74,6 +85,7 @@ class Event(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     reason: str | None = None
     total: int | None = None
     via: Literal["", "rest"] = ""
+    transfers: list[BulkTransfer] = []
 
 
 class Operation(msgspec.Struct):

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, Literal
 
 from consensus.client.bank import BankClient
-from consensus.client.results import ABORTED, COMMITTED, REFUSED, UNKNOWN, TxResult
+from consensus.client.results import ABORTED, COMMITTED, REFUSED, STATUS_NAMES, UNKNOWN, Run, TxResult
+from consensus.protocol.messages.bulk import changed_accounts
 from consensus.protocol.types import AccountId
 from consensus.verification.checker.bank_total import INSUFFICIENT
 from consensus.verification.checker.history import (
@@ -16,6 +19,7 @@ from consensus.verification.checker.history import (
     READ,
     TRANSFER,
     AccountState,
+    BulkTransfer,
     Event,
     Position,
 )
@@ -27,6 +31,7 @@ EVENT_TYPE_BY_OUTCOME: Final[dict[str, Literal["ok", "fail", "info"]]] = {
     UNKNOWN: "info",
 }
 """The type of the history event for each outcome of a transfer. As in Jepsen, "info" means unknown."""
+RESUME_PAUSE_S: Final = 0.05
 REST: Final = "rest"
 """Marks a transfer that was sent over the REST API."""
 
@@ -64,9 +69,52 @@ class Recorder:
         """Send a transfer with :meth:`BankClient.transfer`, and record the request and its answer."""
         tx_id = self._client.new_tx_id()
         self.record_transfer_request(str(tx_id), [(sender, -amount), (receiver, amount)])
+        epoch = self._client.directory.epoch(sender)
         result = await self._client.transfer(sender, receiver, amount, tx_id=tx_id)
-        self.record_transfer_answer(str(tx_id), result.to_json())
+        body = result.to_json()
+        if self._client.directory.epoch(sender) != epoch:
+            body["positions"] = []  # the outcome may have moved, and then names the slot of another cluster
+        self.record_transfer_answer(str(tx_id), body)
         return result
+
+    async def transfer_many(self, senders: list[int], receivers: list[int], amounts: list[int]) -> None:
+        """Resume the call until it is complete, and then record each bulk that it ran."""
+        begin_ns, progress = time.monotonic_ns(), None
+        runs: list[Run] = []
+        while True:
+            result = await self._client.transfer_many(senders, receivers, amounts, resume=progress)
+            runs += result.runs
+            if result.complete:
+                break
+            progress = result.progress
+            await asyncio.sleep(RESUME_PAUSE_S)
+        for run in runs:
+            assert run.result.stored is not None
+            # A run that was sent as a single transfer is recorded as a bulk of one.
+            statuses = run.result.stored.statuses if run.is_bulk else bytes([run.result.stored.status])
+            transfers = [
+                BulkTransfer(f"bulk-{begin_ns}-{row}", senders[row], receivers[row], amounts[row], name)
+                for row, status in zip(run.rows, statuses, strict=False)
+                if (name := STATUS_NAMES[status]) in (COMMITTED, INSUFFICIENT)
+            ]
+            if transfers:
+                self._record_bulk(run.result, begin_ns, transfers)
+
+    def _record_bulk(self, result: TxResult, begin_ns: int, transfers: list[BulkTransfer]) -> None:
+        assert result.stored is not None
+        self.operation_count += 1
+        committed = [transfer for transfer in transfers if transfer.status == COMMITTED]
+        changes: Counter[int] = Counter()
+        for _, sender, receiver, amount, _ in committed or transfers:
+            changes.update({sender: -amount, receiver: amount})
+        senders, receivers = [t.sender for t in committed], [t.receiver for t in committed]
+        accounts, values = changed_accounts(senders, receivers, bytes(len(committed))), result.stored.legs
+        states = {account: AccountState(*values[2 * i : 2 * i + 2]) for i, account in enumerate(accounts)}
+        name, legs = str(result.id), list(changes.items())
+        self.events += [
+            Event(name, "invoke", TRANSFER, name, begin_ns, legs=legs, transfers=transfers),
+            Event(name, "ok" if committed else "fail", TRANSFER, name, time.monotonic_ns(), accounts=states),
+        ]
 
     async def read(self, accounts: Sequence[AccountId]) -> bool:
         """Read accounts of one cluster linearizably; returns whether the read was answered."""

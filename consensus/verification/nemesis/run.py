@@ -1,8 +1,8 @@
 """Runs a bank under load and faults, and collects the history for the checker.
 
-Three kinds of client run during the faults:
+Accounts move between the clusters, and these clients run during the faults:
 
-* Load clients send random reads and transfers.
+* Load clients send random reads and transfers, and one more sends bulks.
 * One probe per cluster sends transfers continuously, to measure how long the cluster is unavailable.
 * Payers make payments over REST, if the run includes the Django site.
 """
@@ -10,6 +10,7 @@ Three kinds of client run during the faults:
 from __future__ import annotations
 
 import asyncio
+import itertools
 import tempfile
 import time
 from collections.abc import Callable
@@ -59,6 +60,9 @@ AUDIT_INTERVAL_S: Final = 5.0
 """Interval between audits, which sum all balances."""
 BACKUP_INTERVAL_S: Final = 1.0
 AMOUNT_MAX: Final = 300
+BULK_SIZE: Final = 60
+BULK_INTERVAL_S: Final = 0.05
+MOVE_INTERVAL_S: Final = 0.5
 SETTLE_S: Final = 30.0
 """Timeout for the bank to become ready, and for the final read of one account."""
 READ_ATTEMPTS_MAX: Final = 10
@@ -150,6 +154,10 @@ class _Run:
                 for number in range(self._client_count):
                     client_random = Random(f"{self._random.random()}/{number}")
                     group.create_task(self._send_load(recorder, shared_accounts, client_random))
+                bulks = group.create_task(
+                    self._send_bulks(recorder, shared_accounts, Random(self._random.random()))
+                )
+                group.create_task(self._move_accounts(admin, shared_accounts, Random(self._random.random())))
                 for probe in probes:
                     group.create_task(probe.run(self._stop))
                 for payer in rest_payers:
@@ -159,6 +167,7 @@ class _Run:
                     group.create_task(self._back_up_periodically(recorder, admin))
                 await schedule.run(duration_s)
                 self._stop.set()
+                await asyncio.wait_for(bulks, SETTLE_S)
             await bank.wait_ready(SETTLE_S)
             for account in all_accounts:
                 await self._read_with_retries(recorder, account)
@@ -201,6 +210,25 @@ class _Run:
             else:
                 sender, receiver = random.sample(accounts, 2)
                 await recorder.transfer(sender, receiver, random.randint(1, AMOUNT_MAX))
+
+    async def _send_bulks(self, recorder: Recorder, accounts: list[AccountId], random: Random) -> None:
+        while not self._stop.is_set():
+            pairs = [random.sample(accounts, 2) for _ in range(BULK_SIZE)]
+            amounts = [random.randint(1, AMOUNT_MAX) for _ in pairs]
+            await recorder.transfer_many([s for s, _ in pairs], [r for _, r in pairs], amounts)
+            await asyncio.sleep(BULK_INTERVAL_S)
+
+    async def _move_accounts(self, admin: AdminClient, accounts: list[AccountId], random: Random) -> None:
+        """Ask a cluster to give up those of some accounts that it owns. The bank finishes what it begins."""
+        clusters, plan = self._bank.topology.clusters, random.randbytes(16).hex()
+        for part in itertools.count():
+            await asyncio.sleep(MOVE_INTERVAL_S)
+            if self._stop.is_set() or len(clusters) < 2:
+                return
+            source, destination = random.sample(clusters, 2)
+            chosen = random.sample(accounts, min(len(accounts), 6))
+            for node in source.members:  # only the leader acts
+                await admin.ask_one(node, "move", plan=plan, part=part, to=destination.id, accounts=chosen)
 
     # --- audits ------------------------------------------------------------------------
 

@@ -1,0 +1,82 @@
+"""Mutations of bulks. Each breaks one rule of docs/protocol/bulks.md."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from msgspec.structs import replace
+
+from consensus.core.bank import bulk, machine, twophase
+from consensus.core.replica.admission import Admission
+from consensus.protocol.messages.bulk import SubmitBulk
+from consensus.protocol.messages.client import Outcome
+from tests.mutations.cluster import Mutation, Patch
+
+
+def a_bulk_runs_again(patch: Patch) -> None:
+    """A bulk that the client sends again runs again, although the session has its outcome."""
+
+    def propose_again(
+        self: Admission, state: Any, connection: int, tx: Any, outcome: Any, entry: Any
+    ) -> None:
+        if type(entry) is SubmitBulk and outcome.slot < state.slot:
+            self.bulks.add(entry)
+        else:
+            original_reply(self, state, connection, tx, outcome, entry)
+
+    def apply_bulk(*args: Any) -> Any:
+        *_, entry, session = args
+        session.outcomes.pop(entry.number, None)
+        return bulk.apply_bulk(*args)
+
+    original_reply = Admission._reply_to_bulk
+    patch.setattr(Admission, "_reply_to_bulk", propose_again)
+    patch.setattr(machine, "apply_bulk", apply_bulk)
+
+
+def a_bulk_ignores_moving_accounts(patch: Patch) -> None:
+    """A bulk changes an account whose copy is already on its way to another cluster."""
+
+    def usable_balances(state: Any, account_ids: set[int]) -> dict[int, int]:
+        usable = (account_ids - state.cross.locks.keys()) & state.accounts.keys()
+        return {account: state.accounts[account].balance for account in usable}
+
+    patch.setattr(bulk, "_usable_balances", usable_balances)
+
+
+def transfers_overtake_one_that_is_left_out(patch: Patch) -> None:
+    """A transfer runs although an earlier one of the same account was not run."""
+    original = bulk._run_transfers
+
+    class NeverHeldBack(dict[int, int]):
+        def pop(self, account: int, /) -> int:  # type: ignore[override]
+            return self[account]
+
+        def update(self, _: Any, /) -> None:  # type: ignore[override]
+            pass
+
+    def run_transfers(entry: Any, payers: Any, payees: Any, accounts_total: int) -> bytes:
+        copy = NeverHeldBack(payers)
+        statuses = original(entry, copy, copy if payees is payers else payees, accounts_total)
+        payers.update(copy)
+        return statuses
+
+    patch.setattr(bulk, "_run_transfers", run_transfers)
+
+
+def an_aborted_bulk_keeps_its_statuses(patch: Patch) -> None:
+    """The client is told that transfers committed although their two-phase commit aborted."""
+
+    def outcome(*fields: Any, **named: Any) -> Outcome:
+        stored = Outcome(*fields, **named)
+        return replace(stored, statuses=bytes(len(stored.statuses))) if stored.status else stored
+
+    patch.setattr(twophase, "Outcome", outcome)
+
+
+MUTATIONS: tuple[Mutation, ...] = (
+    a_bulk_runs_again,
+    a_bulk_ignores_moving_accounts,
+    transfers_overtake_one_that_is_left_out,
+    an_aborted_bulk_keeps_its_statuses,
+)
