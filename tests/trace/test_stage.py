@@ -65,6 +65,9 @@ class Witness(Tracer):
             "log": {slot: self._value(entry.value) for slot, entry in held if entry},
             "balances": {account.id: account.balance for account in bank.accounts.values()},
             "locks": sorted(bank.cross.locks),
+            "frozen": sorted(bank.moves.migrating),
+            "phases": {f"{replica.ctx.cluster.id}.{n}": batch.phase for n, batch in bank.moves.batches.items()},
+            "steps": {f"{source}.{n}": batch.step for (source, n), batch in bank.moves.incoming.items()},
         }
         changed = {name: part for name, part in state.items() if part != self._latest[node.id].get(name)}
         self._latest[node.id] = state
@@ -121,3 +124,4 @@ def test_every_beat_shows_what_the_simulator_holds(seeds: range, tmp_path: Path)
     assert report["unknown"] < report["compared"]["cell"] / 20, "too many cells are drawn as unknown"
     assert min(report["compared"].values()) > len(seeds), report["compared"]
     assert {"fault", "elected", "vote", "caught up", "applied"} <= set(report["kinds"])
+    assert {"frozen", "copied", "flipped", "active", "rolled back"} <= set(report["batchStates"])

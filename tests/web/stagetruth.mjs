@@ -17,13 +17,19 @@ const TYPES = {
   Accept: "accept", Accepted: "accepted", Commit: "commit", Heartbeat: "heartbeat", PreVote: "prevote", PreVoteReply: "prevote",
   Prepare: "prepare", Promise: "promise", NewViewNotice: "newview", Nack: "nack", Fetch: "catchup", Chosen: "catchup",
   TxPrepare: "tx.prepare", TxVote: "tx.vote", TxDecision: "tx.decision", TxAck: "tx.ack", TxResolve: "resolve", TxPending: "resolve",
+  MoveReserve: "move.reserve", MoveInstall: "move.install", MoveReply: "move.reply", MoveFlip: "move.flip", MoveActivate: "move.activate",
+  MoveRollback: "move.rollback", MoveResolve: "move.resolve",
 };
-const report = { wrong: [], unknown: 0, kinds: {}, compared: { leader: 0, ballot: 0, cell: 0, message: 0, balance: 0, lock: 0 } };
+/** The values of Phase at a batch's source, and of Step at its destination. */
+const PHASES = ["", "frozen", "flipped", "rolled back"];
+const STEPS = ["", "reserved", "copied", "active", "dropped"];
+const report = { wrong: [], unknown: 0, kinds: {}, batchStates: {}, compared: { leader: 0, ballot: 0, cell: 0, message: 0, balance: 0, lock: 0, batch: 0 } };
 
 function subjectsOf(events, state) {
   const kinds = [
     ({ k }) => k === "tx.reply", ({ k }) => k === "tx.vote", ({ k }) => k === "paxos.applied", ({ k, n, leader }) => k === "paxos.leader" && n === leader,
     ({ k }) => k === "node.down" || k === "node.fail", ({ k, ts }) => (k === "node.up" || k === "node.recover") && ts > events[0].ts,
+    ({ k }) => k === "mig.start", ({ k }) => k === "mig.abort",
   ];
   return kinds.flatMap((isOfKind) => {
     const all = events.filter(isOfKind);
@@ -37,7 +43,7 @@ function statesAt(states, q) {
   return states.slice(Math.max(0, states[last]?.after > q ? last - 1 : last), last + 1);
 }
 
-function compareNodes({ scene, cut }, truth, check) {
+function compareNodes({ scene, cut }, subject, truth, check) {
   for (const cluster of scene.clusters.filter(({ id }) => scene.open.includes(id))) {
     for (const node of cluster.nodes.filter(({ id, state }) => state === "up" && cut[id])) {
       // The announcement of a view is shown before the proposals of its step, but is recorded after them.
@@ -61,7 +67,7 @@ function compareNodes({ scene, cut }, truth, check) {
         const ranks = ["empty", "accepted", "chosen"];
         if (cluster.own?.includes(slot)) same("cell", `${slot} ${cell?.state ?? "empty"}`, (state) => `${slot} ${stateOf(state)}`);
         else if (cell) check("cell", states.some((state) => ranks.indexOf(stateOf(state)) >= ranks.indexOf(cell.state)), `n${node.id} shows slot ${slot} early`);
-        if (cell?.label && slot in states.at(-1).log) same("cell", `${slot} ${cell.label}`, ({ log }) => `${slot} ${log[slot]}`);
+        if (cell?.label && slot in states.at(-1).log) same("cell", `${slot} ${cell.value ?? cell.label}`, ({ log }) => `${slot} ${log[slot]}`);
       }
       // A card shows what the last recorded transaction left. A migration or a snapshot since then is not one.
       const isCurrent = ({ slot }) => {
@@ -69,12 +75,26 @@ function compareNodes({ scene, cut }, truth, check) {
         const isBetweenSlots = truth.applied.some(({ n, q, ts }) => n === node.id && q > cut[n] && ts === last.ts) && states[0].chosen < slot;
         return !isBetweenSlots && since.length >= states[0].chosen - slot && !since.some(({ has }) => has.includes("move"));
       };
-      for (const account of cluster.accounts.filter(({ at }) => at === node.id).filter(isCurrent)) {
+      const cards = cluster.accounts.filter(({ at }) => at === node.id);
+      for (const card of subject.move ? cards : []) compareBatch(card, subject.move, states, truth, check);
+      for (const account of subject.move ? [] : cards.filter(isCurrent)) {
         same("balance", account.balance, ({ balances }) => balances[account.id]);
         same("lock", account.locked, ({ locks }) => locks.includes(account.id));
       }
     }
   }
+}
+
+/** A node that has forgotten a batch has finished it. Until then, its card says whether the node has the accounts, and may change them. */
+function compareBatch({ at, state: shown, isAbsent, locked }, id, states, truth, check) {
+  const { accounts = [] } = truth.events.find(({ k, cl, batch }) => k.startsWith("mig.") && `${cl}.${batch}` === id) ?? {};
+  const isRight = ({ phases, steps, balances, frozen }) => {
+    const held = PHASES[phases[id]] ?? STEPS[steps[id]];
+    if (!["frozen", "reserved", "copied"].includes(shown)) return (held ?? shown) === shown;
+    return held === shown && (shown !== "frozen" ? isAbsent : locked && !isAbsent && accounts.every((account) => account in balances && frozen.includes(account)));
+  };
+  report.batchStates[shown] = (report.batchStates[shown] ?? 0) + 1;
+  check("batch", states.some(isRight), `n${at} shows ${shown}, has ${states.map(({ phases, steps }) => PHASES[phases[id]] ?? STEPS[steps[id]])}`);
 }
 
 function compareMessages({ scene, cut }, finalCut, truth, check) {
@@ -116,7 +136,7 @@ function compareRun(name, truth, header, events) {
         if (!isRight) report.wrong.push(`${what}: ${name} ${word} beat ${index} (${beat.kind}): ${detail}`);
       };
       report.kinds[beat.kind] = (report.kinds[beat.kind] ?? 0) + 1;
-      compareNodes(beat, truth, check);
+      compareNodes(beat, subject, truth, check);
       compareMessages(beat, beats.at(-1).cut, truth, check);
       const drawn = JSON.stringify(marksOf(beat.scene, layOut(beat.scene, 1240, 540), new Set()));
       if (/undefined|NaN/.test(beat.caption + drawn)) report.wrong.push(`words: ${name} ${word} beat ${index}: ${beat.caption}`);

@@ -19,12 +19,10 @@ const STATUS_US = 300_000;
 /** How often a recording that grows is read for the end of an election or a return. */
 const READS_MAX = 4;
 /** These actions wait for something to be true, so their captions are true only after their end. */
-const OBSERVATIONS = new Set(["read", "replicas", "node_state", "locked", "unlocked", "resolve"]);
+const OBSERVATIONS = new Set(["read", "replicas", "node_state", "locked", "unlocked", "resolve", "owner"]);
 const FAULT_BEATS = new Set(["fault", "return", "link.cut", "link.heal"]);
-const NOT_DRAWN = {
-  read: "A read's messages are not recorded.",
-  reshard: "The moves of the accounts are not drawn here.",
-};
+/** The actions that send messages. */
+const SENDING = new Set(["transfer", "legs", "burst", "trade", "resolve", "read", "move", "reshard"]);
 const CAPTIONS = {
   asks: "What do you expect? Answer, then watch.", waits: "The bank waits for the next step.",
   runs: "It runs at full speed first. Then you see it in slow motion.", over: "The scenario is over. A step's number plays it again.",
@@ -58,8 +56,8 @@ async function beatsOfRound(index, isFresh) {
     const trace = slice(recorded, 0, next?.ts ?? Infinity);
     const { beats, isOver, after } = stepBeats(trace, plan.to);
     if (isFresh && !isOver && reads < READS_MAX) continue;
-    const isUnrecorded = beats.length === 0 && plan.steps.some(({ action }) => ["transfer", "legs", "burst", "trade", "resolve"].includes(action));
-    const note = isUnrecorded ? "Its messages were not recorded, so they are not drawn." : NOT_DRAWN[plan.steps.at(-1).action];
+    const isUnrecorded = beats.length === 0 && plan.steps.some(({ action }) => SENDING.has(action));
+    const note = isUnrecorded ? "Its messages were not recorded, so they are not drawn." : "";
     const accounts = cardsOf(plan.balances, trace.state);
     const end = slice(trace, 0, Math.max(plan.to, beats.at(-1)?.ts ?? 0) + STATUS_US);
     return [...beats, stillBeat(end, sentenceOf(plan.result), { note, accounts, after })];

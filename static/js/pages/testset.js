@@ -23,7 +23,8 @@ function commandBeats(trace, set, command) {
   // A node's story ends before the next fault or return. A transfer may be decided only after them.
   const nextFault = set.faults.find((time) => time > from) ?? Infinity;
   const part = slice(trace, 0, resolved ? set.to : Math.min(nextFault, set.to, to + (node ? AFTERMATH_US : AFTERMATH_US / 3)));
-  const beats = kind === "read" ? [] : subjectBeats(part, node ? { node, since: from } : { tx });
+  const { read } = part.events.findLast((event) => event.k === "read.ask" && event.ts >= from && event.ts <= to && event.accounts[0] === command.accounts?.[0]) ?? {};
+  const beats = subjectBeats(part, kind === "read" ? { read } : node ? { node, since: from } : { tx });
   if (beats.length > 0 && outcome === "unknown" && !beats.some((beat) => beat.kind === "reply")) {
     const caption = resolved ? `The client got no answer in time. Asked later, the bank says: ${resolved}.` : "The client gets no answer in time. The outcome is unknown.";
     return [...beats, stillBeat(part, caption, { after: beats.at(-1).scene })];
@@ -38,7 +39,7 @@ function commandBeats(trace, set, command) {
   const isAnswered = outcome === "ok";
   const card = { id, cluster: clusterOf(part.state, id)?.id, ...(isAnswered ? { balance: command.balance } : { text: "no answer", tone: "bad" }) };
   const caption = `A client reads account ${id}${isAnswered ? `: it holds ${command.balance}` : ", and gets no answer"}.`;
-  return [stillBeat(still, caption, { phase: "Read", accounts: [card], note: "A read's messages are not recorded." })];
+  return [stillBeat(still, caption, { phase: "Read", accounts: [card], note: "Its messages were not recorded, so they are not drawn." })];
 }
 
 class TestSetPage {

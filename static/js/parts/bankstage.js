@@ -1,8 +1,8 @@
 /**
  * The stage on a page of the site. At rest it shows the store's view. It follows a subject (../stage/subject.js) in
  * beats when asked to, by a click on an element with `data-follow`, or by the URL's parameter `follow`. Both hold the
- * subject as a word: "tx:<id>@<time>", "slot:<cluster>.<slot>@<time>", "election:<cluster>.<round>.<node>@<time>" or
- * "node:<id>@<time>". The time is any at which the subject is under way.
+ * subject as a word: "tx:<id>", "slot:<cluster>.<slot>", "election:<cluster>.<round>.<node>", "node:<id>",
+ * "heal:<cluster>", "move:<source>.<batch>" or "read:<id>", then "@" and any time at which the subject is under way.
  */
 
 import { queryParameter, writeToUrl } from "../address.js";
@@ -105,7 +105,7 @@ export class BankStage {
     const scene = around ? instantScene(around.state, around.events, event) : restScene(view);
     const told = event ?? (store.held && view.feed.at(-1));
     const caption = told ? `${this.shell.narrate(told, "plain") ?? fallbackText(told)}.` : restCaption(view);
-    this.stage.show({ ...scene, hasForm: Boolean(find("#transfer", this.root)) }, this.pending?.caption ?? caption);
+    this.stage.show({ ...scene, hasBand: Boolean(find("#transfer", this.root)) }, this.pending?.caption ?? caption);
     attribute(this.root, "data-still", store.paused ? "" : null);
     const button = find("[data-follow-current]", this.root);
     attribute(button, "data-follow", event ? followWordOf(event, view) : "");

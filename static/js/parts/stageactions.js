@@ -48,7 +48,7 @@ export function startStageActions({ store, actions, moves }, stage) {
 }
 
 /** The sentence to show meanwhile, and the test for the first event that a form causes; null if there is none. */
-function expectationOf(form, { nodes }) {
+function expectationOf(form, { nodes, cuts }) {
   if (form.matches("[data-transfer]")) {
     const [from, to] = ["sender", "receiver"].map((name) => Number(form.elements[name].value));
     return ["Sending your transfer…", (event) => event.k === "tx.submit" && event.keep && event.from === from && event.to === to];
@@ -57,6 +57,8 @@ function expectationOf(form, { nodes }) {
     const node = Number(form.closest("[data-drawer]").dataset.drawer);
     return [`${CAPTIONS[form.dataset.act]} n${node}…`, ({ k, n }) => n === node && (k in FAULTS || RETURNS.has(k))];
   }
-  const heals = form.closest("#faults") && Object.values(nodes).some(({ up }) => up !== "up");
-  return heals ? ["Healing…", ({ k }) => RETURNS.has(k)] : null;
+  if (!form.closest("#faults")) return null;
+  if (Object.values(nodes).some(({ up }) => up !== "up")) return ["Healing…", ({ k }) => RETURNS.has(k)];
+  const isInside = ({ a, b }) => nodes[a].cluster === nodes[b].cluster;
+  return Object.values(cuts).some(isInside) ? ["Healing…", (event) => event.k === "link.heal" && isInside(event)] : null;
 }

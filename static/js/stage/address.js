@@ -2,10 +2,20 @@
 
 import { FAULTS, RETURNS } from "./world.js";
 
+/** @param {object} move an entry of `state.moves` */
+export const followWordOfMove = ({ from, batch, ts }) => `move:${from}.${batch}@${ts}`;
+
+/** Whether all rounds of a batch are recorded even in heavy traffic, as in consensus/protocol/messages/migration.py. */
+export const isTracedMove = ({ batch }) => batch % 8 === 1;
+
 /** The subject that an event belongs to; "" if it has none. */
 export function followWordOf(event, state) {
-  const cluster = state.nodes[event.n]?.cluster;
+  const cluster = state.nodes[event.k === "link.heal" ? event.a : event.n]?.cluster;
   if (!cluster || state.src === "judged") return "";
+  if (event.k === "link.heal") return state.nodes[event.b]?.cluster === cluster ? `heal:${cluster}@${event.ts}` : "";
+  if (event.k.startsWith("mig.") && "batch" in event) return followWordOfMove({ ...event, from: cluster });
+  if (event.move) return `move:${event.move}@${event.ts}`;
+  if (event.read) return `read:${event.read}@${event.ts}`;
   if (event.k in FAULTS || RETURNS.has(event.k)) return `node:${event.n}@${event.ts}`;
   if (typeof event.tx === "string") return `tx:${event.tx}@${event.ts}`;
   if (event.s) return `slot:${cluster}.${event.s}@${event.ts}`;
@@ -20,6 +30,7 @@ export function parseFollowWord(word) {
   const [first, ...rest] = id.split(".").map(Number);
   const subjects = new Map([
     ["tx", { tx: id }], ["slot", { cluster: first, slot: rest[0] }], ["election", { cluster: first, ballot: rest }], ["node", { node: first, since: ts }],
+    ["heal", { cluster: first, healed: ts }], ["move", { move: id }], ["read", { read: id }],
   ]);
   return { subject: subjects.get(kind) ?? null, ts };
 }

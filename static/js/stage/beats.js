@@ -19,7 +19,7 @@ export const CONCURRENT_US = 60_000;
 const BEATS_MAX = 120;
 /** These moves get a beat of their own only when nothing else can happen. */
 const MINOR = new Set(["learn", "follow", "send", "receive"]);
-const SEND_HEADS = { newview: "newview", nack: "nack", catchup: "catchup", "tx.decision": "tell" };
+const SEND_HEADS = { newview: "newview", nack: "nack", catchup: "catchup", "tx.decision": "tell", "read.query": "query", "read.confirm": "confirm", "read.ack": "confirmed", "read.index": "index" };
 const QUIET_SENDS = new Set(["accepted", "commit", "heartbeat", "tx.ack", "promise"]);
 
 /**
@@ -47,7 +47,7 @@ export function beatsOf(state, trace, subject) {
     const done = run.perform(moves);
     const sendsNothing = done.every(({ k }) => k !== "msg.send" && k !== "msg.drop");
     // A late message that changes nothing lands with the next beat, and stragglers share one.
-    if (kind === "receive" && head.m !== "tx.ack" && sendsNothing) continue;
+    if (kind === "receive" && !done.includes(story.closing) && sendsNothing) continue;
     // A message that is repeated until it is answered is shown once.
     const repetition = kind === "resend" && `${head.m} ${run.cluster} ${head.s}`;
     if (repeated.has(repetition)) continue;
@@ -58,8 +58,10 @@ export function beatsOf(state, trace, subject) {
     beats.push(run.beat({ kind, heads, events: done }, beats.at(-1)));
     learners = kind === "learn" && sendsNothing ? { at: beats.length, heads } : null;
   }
-  if (story.lacksReply && beats.length > 0) beats.at(-1).note = "The answer to the client was not recorded.";
-  return { beats, isOver: story.isOver, isWhole: !subject.tx || Boolean(story.request) };
+  if (story.note && beats.length > 0) beats.at(-1).note = story.note;
+  const caughtUp = beats.find(({ kind }) => kind === "catchup" || kind === "caught up");
+  if (caughtUp?.kind === "caught up") caughtUp.note ||= "The messages that it learned from were not recorded.";
+  return { beats, isOver: story.isOver, isWhole: story.isWhole };
 }
 
 class Run {
@@ -89,7 +91,7 @@ class Run {
 
   /** `sendOf` leads from the receipt or loss of a message to its sending, and `fateOf` back. */
   #pairMessages(events) {
-    const idOf = (event) => `${event.mid} ${event.tx}`;
+    const idOf = (event) => `${event.mid} ${event.tx ?? event.move}`;
     const sends = events.filter(({ k }) => k === "msg.send");
     const byId = new Map(sends.map((event) => [idOf(event), event]));
     this.sendOf = new Map();
@@ -98,7 +100,7 @@ class Run {
     for (const event of events) if (event.k === "msg.recv") pair(byId.get(idOf(event)), event);
     // The loss of a Paxos message is recorded without its id.
     for (const drop of events.filter((event) => event.k === "msg.drop" && this.story.shown.has(event))) {
-      const isLike = (send) => !this.fateOf.has(send) && send.ts <= drop.ts && ["n", "to", "m", "s", "tx"].every((name) => send[name] === drop[name]);
+      const isLike = (send) => !this.fateOf.has(send) && send.ts <= drop.ts && ["n", "to", "m", "s", "tx", "move"].every((name) => send[name] === drop[name]);
       pair(sends.findLast(isLike), drop);
     }
   }
@@ -116,9 +118,9 @@ class Run {
     if (RETURNS.has(event.k)) return "return";
     const learns = event.n === this.story.returning ? "caught up" : "learn";
     switch (event.k) {
-      case "tx.submit": return "request";
+      case "tx.submit": case "read.ask": return "request";
       case "tx.vote": return "vote";
-      case "tx.reply": return "reply";
+      case "tx.reply": case "read.reply": return "reply";
       case "link.cut": case "link.heal": return event.k;
       case "timer.fire": return event.name === "election" ? "timeout" : "step down";
       case "paxos.ballot": return event.adopted ? "follow" : event.b[1] === event.n ? "stand" : "promise";
@@ -149,7 +151,7 @@ class Run {
         const isQuiet = event.k !== "msg.send" ? event.k === "msg.drop" || event.k.startsWith("tx.") : QUIET_SENDS.has(event.m);
         const lone = event.k.startsWith("tx.") && !this.story.slots[this.world.nodes[id]?.cluster]?.length ? "step" : "send";
         move = { id, kind: kind || (isQuiet ? lone : "resend"), head: event, end: index + 1 };
-      } else if ((kind && (kind !== move.kind || kind === "timeout")) || event.ts - move.head.ts > CONCURRENT_US
+      } else if ((kind && (kind !== move.kind || kind === "timeout" || kind === "request")) || event.ts - move.head.ts > CONCURRENT_US
         || (event.k === "msg.drop" && this.sendOf.get(event)?.ts < event.ts && !this.done.has(this.sendOf.get(event)))) break;
       else move.end = index + 1;
       if (move?.kind === "return" && queue[index + 1]?.k === "status" && !this.story.shown.has(queue[index + 1])) move.end = index + 2;

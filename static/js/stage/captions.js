@@ -2,7 +2,7 @@
 
 import { count } from "../format.js";
 import { inWords } from "../words.js";
-import { ballotText, messageLabel } from "./scene.js";
+import { accountsText, ballotText, entryOf, isBetweenClusters, messageLabel } from "./scene.js";
 
 const listFormat = new Intl.ListFormat("en-GB");
 const list = (items) => listFormat.format([...new Set(items)].map(String));
@@ -20,6 +20,25 @@ const membersOf = ({ world }, id) => Object.values(world.nodes).filter(({ cluste
 const sent = ({ events }, type) => events.filter(({ k, m }) => k === "msg.send" && m === type);
 const others = (moment, sends) => `cluster ${list(sends.map(({ to }) => clusterOf(moment, to)))}`;
 
+/** By the entry of a migration: its phase, why it is proposed, and what has happened once it is applied. */
+const MOVE_STEPS = {
+  freeze: ["Freeze", "A migration begins with a Paxos round", (cluster, what) => `${cluster} freezes ${what}: reads go on, and transfers are turned away.`],
+  reserve: ["Copy", "The copy comes in several parts", (cluster) => `${cluster} has logged a part of the copy.`],
+  copy: ["Copy", "The copy must survive a crash too", (cluster, what) => `${cluster} has a copy of ${what}, but is not the owner yet.`],
+  flip: ["Flip", "The copy is safe in the other cluster", (cluster, what) => `The flip is the commit point: ${cluster.toLowerCase()} gives up ${what}.`],
+  activate: ["Activate", "The source has given the batch up", (cluster, what) => `${cluster} is the owner now, and serves ${what}.`],
+  rollback: ["Roll back", "No copy was confirmed in time", (cluster, what) => `The batch is rolled back: ${cluster.toLowerCase()} keeps ${what}, and transfers go on.`],
+  drop: ["Drop", "The source has rolled the batch back", (cluster) => `${cluster} drops the batch. It has never been the owner.`],
+};
+const MOVE_NEWS = {
+  "move.reserve": "announces the batch to", "move.install": "sends the copy to", "move.flip": "reports the flip to", "move.rollback": "reports the rollback to",
+  "move.activate": "confirms the activation to", "move.resolve": "has heard no decision, and asks",
+};
+
+/** What the slot at node `n` does for the subject. */
+const wordAt = ({ story, world }, n, slot) => entryOf(story, world.nodes[n].cluster, slot, world.nodes[n].log[slot]?.value).word;
+const moveStepAt = (moment, n, slot) => moment.story.batch && Object.hasOwn(MOVE_STEPS, wordAt(moment, n, slot)) && MOVE_STEPS[wordAt(moment, n, slot)];
+
 function propose(moment) {
   const { head, events, story, world } = moment;
   const slots = events.filter(({ k, n }) => k === "paxos.accepted" && n === head.n);
@@ -29,7 +48,9 @@ function propose(moment) {
     const what = again.length === 1 && head.value ? `“${head.value}” for slot ${head.s}` : `the values of ${slotsText(again.map(({ s }) => s))}`;
     return `n${head.n} proposes ${what} again, and then its NEW-VIEW entry.`;
   }
-  const word = story.subject.tx ? head.value?.split(" ")[0] : "";
+  const word = story.subject.tx || story.batch ? wordAt(moment, head.n, head.s) : "";
+  const [, reason] = moveStepAt(moment, head.n, head.s) || [];
+  if (reason) return `${reason}: n${head.n} proposes “${word}” for slot ${head.s}.`;
   const coordinates = clusterOf(moment, head.n) === story.clusters[0];
   const asked = sent(moment, "tx.prepare");
   const cluster = `Cluster ${world.nodes[head.n].cluster}`;
@@ -38,7 +59,8 @@ function propose(moment) {
   if (word === "commit" && coordinates) return `Every cluster is prepared. The decision must survive a crash, so n${head.n} proposes “commit”.`;
   if (word === "abort" && coordinates) return `Without a yes from everyone, n${head.n} proposes “abort” for slot ${head.s}.`;
   if (word === "commit" || word === "abort") return `${cluster} logs the decision too: n${head.n} proposes “${word}” for slot ${head.s}.`;
-  return `n${head.n} puts ${head.value ? `“${head.value}”` : "a value"} into slot ${head.s}${sent(moment, "accept").length > 0 ? " and sends Accept to the others" : ""}.`;
+  return `n${head.n} puts ${head.holds ? `${word ? `“${word}”, one of ` : ""}${count(Object.values(head.holds).reduce((a, b) => a + b))} entries${word ? "," : ""}`
+    : head.value ? `“${head.value}”` : "a value"} into slot ${head.s}${sent(moment, "accept").length > 0 ? " and sends Accept to the others" : ""}.`;
 }
 
 function chosen(moment) {
@@ -56,6 +78,8 @@ function applied(moment) {
   const node = world.nodes[head.n];
   const accounts = story.accounts.filter(({ id, cluster }) => cluster === node.cluster && id in node.accounts).map(({ id }) => ({ id, ...node.accounts[id] }));
   const [first] = accounts;
+  const step = events.map(({ k, n, s }) => k === "paxos.applied" && n === head.n && moveStepAt(moment, n, s)).findLast(Boolean);
+  if (step) return step[2](`Cluster ${node.cluster}`, accountsText(story.batch));
   const own = (kind) => events.find(({ k, n }) => k === kind && n === head.n);
   const result = own("tx.apply");
   if (own("tx.lock") && first) {
@@ -95,16 +119,49 @@ function resend(moment) {
   const { head, heads } = moment;
   const sends = sent(moment, head.m).filter(({ n }) => n === head.n);
   const isInside = clusterOf(moment, head.n) === clusterOf(moment, head.to);
-  if (isInside && (head.m.startsWith("tx.") || head.m === "resolve")) return `${they(heads, "forward")} it to the leader, n${head.to}.`;
+  if (isInside && isBetweenClusters(head)) return `${they(heads, "forward")} it to the leader, n${head.to}.`;
+  if (head.move) return `n${head.n} ${MOVE_NEWS[head.m] ?? `reports “${messageLabel(head)}” to`} ${others(moment, sends)}.`;
   if (head.m === "tx.prepare") return `n${head.n} has no vote yet, and asks ${others(moment, sends)} to prepare.`;
-  if (head.m === "tx.vote") return `n${head.n} repeats its cluster's vote to n${head.to}.`;
+  if (head.m === "tx.vote") return `n${head.n} sends its cluster's vote to n${head.to}.`;
   return `n${head.n} sends ${messageLabel(head, moment)} to ${list(sends.map(({ to }) => `n${to}`))}.`;
 }
 
+function request({ head, story, done }) {
+  if (head.read) return `A client asks n${head.n} for the balance of ${accountsText(head)}. A read takes no slot.`;
+  if (head === story.request) return story.batch ? `Meanwhile, a transfer that needs the batch reaches n${head.n}.` : `The transfer reaches n${head.n}, the leader of the payer's cluster.`;
+  const before = [...story.own].findLast((event) => done.has(event) && event !== head && (event.k === "tx.reply" || event.k === "tx.submit"));
+  return `The client ${before?.outcome === "refused" ? "sends" : "has no answer, and sends"} the same transfer again, to n${head.n}.`;
+}
+
+function reply(moment) {
+  const { head, story, world } = moment;
+  if (head.outcome === "refused") return `n${head.n} turns the ${head.read ? "read" : "transfer"} away${because(head.why)}. Nothing has changed.`;
+  const after = head.ms ? ` after ${head.ms < 100 ? head.ms.toFixed(1) : count(head.ms)} ms` : "";
+  if (head.read) {
+    const confirmed = [...story.own].some(({ m, to }) => m === "read.ack" && to === head.n) && world.nodes[head.n].confirms?.by.length;
+    return `${confirmed > 1 ? `${confirmed} of ${membersOf(moment, head.n).length} confirm the leader, so ` : ""}n${head.n} answers from its own state${after}: ${list((head.balances ?? []).map(count))}.`;
+  }
+  const outcome = `${head.outcome}${because(head.why).replace(":", ",")}`;
+  if (story.batch) return `After ${count(story.refusals)} refusal${story.refusals > 1 ? "s" : ""} the transfer runs, once: ${outcome}.`;
+  const asked = [...story.own].findLast(({ k, n, ts }) => k === "tx.submit" && n === head.n && ts <= head.ts);
+  const isStored = asked && [...story.own].some(({ k, n, ts }) => k === "tx.apply" && n === head.n && ts < asked.ts);
+  return isStored ? `n${head.n} runs nothing twice. It answers with the outcome in its log: ${outcome}.` : `The client has its answer${after}: ${outcome}.`;
+}
+
+function heal({ head, events, story, world }) {
+  const links = new Set(events.filter(({ k }) => k === "link.heal").map(({ a, b }) => [a, b].sort().join())).size;
+  const what = links > 1 ? `${links} links work again` : `The link between n${head.a} and n${head.b} works again`;
+  const node = world.nodes[story.returning];
+  const missed = node && Math.max(...membersOf({ world }, node.id).map(({ chosen }) => chosen)) - node.chosen;
+  return `${what}.${missed > 0 ? ` Meanwhile, n${node.id} has missed ${count(missed)} slot${missed > 1 ? "s" : ""}.` : ""}`;
+}
+
 const CAPTIONS = {
-  request: ({ head, story }) => (head === story.request
-    ? `The transfer reaches n${head.n}, the leader of the payer's cluster.`
-    : `The client has no answer, and sends the same transfer again, to n${head.n}.`),
+  request,
+  query: ({ head }) => `n${head.n} only follows. It asks the leader which slot it must have applied.`,
+  confirm: ({ head }) => `n${head.n} might have been deposed without knowing it. So it first asks whether it still leads.`,
+  confirmed: ({ heads }) => `${they(heads, "know")} of no higher ballot.`,
+  index: ({ head }) => `A majority has confirmed n${head.n}. It names the slot up to which the log was chosen.`,
   propose,
   accept: (moment) => `${they(moment.heads, "write")} ${slotsText(moment.events.filter(({ k }) => k === "paxos.accepted").map(({ s }) => s))} to disk${
     sent(moment, "accepted").length > 0 ? ", and Accepted goes back to the leader" : ""}.`,
@@ -112,7 +169,7 @@ const CAPTIONS = {
   applied,
   vote: (moment) => `Cluster ${clusterOf(moment, moment.head.n)} votes ${moment.head.yes ? "yes. From now on it must wait for the decision" : `no${because(moment.head.why)}`}.`,
   tell: (moment) => `n${moment.head.n} sends the decision to ${others(moment, sent(moment, "tx.decision"))}.`,
-  reply: ({ head }) => `The client has its answer${head.ms ? ` after ${head.ms < 100 ? head.ms.toFixed(1) : count(head.ms)} ms` : ""}: ${head.outcome}${because(head.why).replace(":", ",")}.`,
+  reply,
   learn: ({ heads }) => `${they(heads, "learn")} what is chosen. ${new Set(heads.map(({ n }) => n)).size > 1 ? "Their copies follow" : "Its copy follows"} the leader's.`,
   fault,
   silence: ({ head }) => `Silence. No heartbeat comes from n${head.silent}, and each follower's election timer runs down.`,
@@ -140,7 +197,7 @@ const CAPTIONS = {
   catchup: ({ head }) => ("w" in head ? `n${head.n} sends the chosen values of ${rangeText(head)}.` : `n${head.n} asks n${head.to} for what it has missed: ${rangeText(head)}.`),
   "caught up": ({ head, world }) => `n${head.n} fills its log: it is chosen up to slot ${world.nodes[head.n].chosen}.`,
   "link.cut": ({ head }) => `The link from n${head.a} to n${head.b} is ${head.what ?? "cut"}.`,
-  "link.heal": ({ head }) => `The link from n${head.a} to n${head.b} works again.`,
+  "link.heal": heal,
   resend,
   send: (moment) => {
     const { head } = moment;
@@ -148,7 +205,7 @@ const CAPTIONS = {
     if (head.k !== "msg.send") return CAPTIONS.step(moment);
     return head.m === "commit" || head.m === "heartbeat" ? `n${head.n} tells the others what is chosen.` : resend(moment);
   },
-  receive: (moment) => (moment.head.m === "tx.ack" ? "The acknowledgement arrives. Two-phase commit is over."
+  receive: (moment) => (moment.events.includes(moment.story.closing) ? `The acknowledgement arrives. ${moment.story.batch ? "The migration of this batch" : "Two-phase commit"} is over.`
     : `n${moment.head.to} receives ${messageLabel(moment.head, moment)} from n${moment.head.n}.`),
   step: ({ head, heads }) => (head.k === "tx.lock" ? `${they(heads, "lock")} account ${list(head.accounts ?? [])}.`
     : `At ${names(heads)}, the transfer is ${head.outcome}${because(head.why)}.`),
@@ -162,17 +219,21 @@ export function captionOf(moment) {
 const PHASES = {
   request: "Request", vote: "Vote", reply: "Answer", fault: "Fault", silence: "Silence", timeout: "Timeout", stand: "Prepare",
   promise: "Promise", elected: "Majority", newview: "NEW-VIEW", return: "Back", catchup: "Catch up", "caught up": "Catch up",
+  "link.heal": "Heal", query: "Confirm", confirm: "Confirm",
 };
 const ROUND = { propose: "Accept", accept: "Accept", chosen: "Chosen", applied: "Apply" };
 
 /** The name of the step that a beat belongs to; "" if it continues the one before. */
 export function phaseOf(moment) {
   const { kind, head, story, world } = moment;
+  if (story.batch && (kind === "request" || kind === "reply")) return "Transfer";
+  if (head.outcome === "refused") return "Refused";
   if (!(kind in ROUND)) return PHASES[kind] ?? "";
-  if (story.clusters.length === 1) return "tx" in story.subject || "slot" in story.subject ? ROUND[kind] : "Accept";
+  if (Object.keys(story.roles).length === 0) return "tx" in story.subject || "slot" in story.subject ? ROUND[kind] : "Accept";
   const node = world.nodes[head.n];
   const slot = story.slots[node.cluster].findLast((number) => number <= head.s);
-  const word = node.log[slot]?.value.split(" ")[0];
+  if (story.batch) return moveStepAt(moment, head.n, slot)?.[0] ?? "";
+  const word = wordAt(moment, head.n, slot);
   // "Prepare" is the name of Paxos's first phase, so that of two-phase commit is named after its effect.
   if (word === "prepare") return "Lock";
   if (word === "commit" || word === "abort") return node.cluster === story.clusters[0] ? "Decide" : "Unlock";

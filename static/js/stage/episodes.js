@@ -13,7 +13,7 @@ import { FAULTS, RETURNS, advance, inTimeOrder, worldOf } from "./world.js";
 
 /** How long after its end an episode's consequences are looked for, such as the election after a kill. */
 export const AFTERMATH_US = 3_000_000;
-/** Of more transfers than this in one step, only the first is played. */
+/** Of more transfers or batches than this in one step, only the first is played. */
 const TRANSFERS_MAX = 2;
 /** Without a majority, these beats repeat until it is back. */
 const ATTEMPTS = new Set(["silence", "timeout", "prevote", "resend", "send", "request"]);
@@ -28,7 +28,7 @@ export function subjectBeats({ state, events }, subject) {
   const { beats, isWhole } = beatsOf(state, events, subject);
   // Of a transfer that is only sampled, the messages between clusters are missing, and with them the order of the rounds.
   const proposers = new Set(beats.filter(({ kind }) => kind === "propose").map(({ scene }) => scene.active));
-  if (proposers.size > 1 && beats.every(({ scene }) => scene.arcs.length === 0)) return [];
+  if (subject.tx && proposers.size > 1 && beats.every(({ scene }) => scene.arcs.length === 0)) return [];
   const kept = [];
   let attempts = new Map();
   for (const beat of beats) {
@@ -47,15 +47,13 @@ export function subjectBeats({ state, events }, subject) {
     if (ATTEMPTS.has(beat.kind)) attempts.set(key, { beat: kept.at(-1), repeats: 0 });
     else attempts = new Map();
   }
-  if (kept.length > 0 && !isWhole) kept[0].note = "The start of this transfer is not in this part of the recording.";
-  const caughtUp = kept.find(({ kind }) => kind === "catchup" || kind === "caught up");
-  if (caughtUp?.kind === "caught up") caughtUp.note ||= "The messages that it learned from were not recorded.";
+  if (kept.length > 0 && !isWhole) kept[0].note = "Its start is not in this part of the recording.";
   return kept;
 }
 
 /**
- * Every transfer, fault, return and election that begins in `trace`, one after the other. What happens in the midst of
- * another one is told there. Transfers count only up to the time `to`.
+ * Every transfer, migration, fault, return and election that begins in `trace`, one after the other, or else its read.
+ * What happens in the midst of another one is told there. Transfers count only up to the time `to`.
  * @returns {{beats: object[], isOver: boolean, after?: object}} `after` is the last scene, if no transfer was left out
  */
 export function stepBeats(trace, to) {
@@ -64,7 +62,13 @@ export function stepBeats(trace, to) {
   const isTransfer = ({ k, ts, tx }) => ["tx.submit", "tx.vote", "tx.decide", "tx.reply"].includes(k) && ts <= to && !isAmbient(tx);
   const transfers = [...new Set(ordered.filter(isTransfer).map(({ tx }) => tx))];
   const wanted = new Set(transfers.length > TRANSFERS_MAX ? transfers.slice(0, 1) : transfers);
+  const batches = [...new Set(ordered.filter(({ ts }) => ts <= to).flatMap((event) => Object.keys(event.batches ?? {}).filter((id) => event.batches[id] === "frozen")))];
+  const wantedBatches = new Set(batches.length > TRANSFERS_MAX ? batches.slice(0, 1) : batches);
   const subjectOf = (event) => {
+    const move = Object.keys(event.batches ?? {}).find((id) => wantedBatches.delete(id));
+    if (move) return { move };
+    const { cluster } = state.nodes[event.a] ?? {};
+    if (event.k === "link.heal") return cluster && cluster === state.nodes[event.b]?.cluster && { cluster, healed: event.ts };
     if (isTransfer(event)) return wanted.delete(event.tx) && { tx: event.tx };
     if (event.k in FAULTS || RETURNS.has(event.k)) return { node: event.n, since: event.ts };
     return event.k === "paxos.ballot" && event.b[1] === event.n && { cluster: state.nodes[event.n].cluster, ballot: event.b };
@@ -76,11 +80,15 @@ export function stepBeats(trace, to) {
     const story = subject && select(state, ordered, subject);
     if (!story) continue;
     for (const shown of story.shown) told.add(shown);
-    const sample = subject.tx && transfers.length > TRANSFERS_MAX ? `Only the first of ${count(transfers.length)} recorded attempts is drawn.` : "";
+    if (subject.move) wanted.delete(story.request?.tx);
+    const [all, name] = subject.move ? [batches, "batches"] : [subject.tx ? transfers : [], "attempts"];
+    const sample = all.length > TRANSFERS_MAX ? `Only the first of ${count(all.length)} recorded ${name} is drawn.` : "";
     const isNew = ({ ts, caption }) => !result.beats.some((beat) => beat.ts === ts && beat.caption === caption);
     result.beats.push(...subjectBeats(trace, subject).filter(isNew).map((beat) => ({ ...beat, note: beat.note || sample })));
     result.isOver &&= story.isOver;
   }
+  const read = result.beats.length === 0 && ordered.findLast(({ k, ts }) => k === "read.ask" && ts <= to)?.read;
+  if (read) result.beats = subjectBeats(trace, { read });
   return { ...result, after: transfers.length > TRANSFERS_MAX ? undefined : result.beats.at(-1)?.scene };
 }
 

@@ -30,13 +30,13 @@ export function layOut(scene, width, height, chosen = null) {
   while (room > 1 && !isPair && room * (OPEN_WIDTH_MIN + GAP) + (ids.length - room) * (STRIP + GAP) - GAP > width) room -= 1;
   const open = wanted.slice(0, room);
   if (wanted.includes(scene.active) && !open.includes(scene.active)) open[room - 1] = scene.active;
-  const top = scene.client || scene.hasForm || scene.arcs?.length > 0 ? BAND : 0;
+  const top = scene.client || scene.hasBand || scene.arcs?.length > 0 ? BAND : 0;
   const length = isPhone ? height - top : width;
   const foldedCount = ids.length - open.length;
   const gap = Math.min(isPhone ? 6 : GAP, length / ids.length / 8);
   const strip = Math.min(isPhone ? STRIP_ON_PHONE : STRIP, (length * (isPhone ? 0.3 : 0.6)) / Math.max(1, foldedCount));
   const share = (length - foldedCount * strip - (ids.length - 1) * gap) / open.length;
-  const layout = { width, height, top, isPhone, panels: new Map(), nodes: new Map(), isAllOpen: foldedCount === 0 };
+  const layout = { width, height, top, isPhone, chosen, panels: new Map(), nodes: new Map(), isAllOpen: foldedCount === 0 };
   layout.apex = isPair && width < PHONE_WIDTH ? top + 100 : Math.max(30, top - 34);
   let offset = 0;
   // On a phone the strips come first, so that what passes between clusters does not cross the open one.
@@ -69,7 +69,7 @@ function foldedPanel({ nodes }, { x, y, width, height }) {
 function openPanel(cluster, box, waits) {
   const { length } = cluster.nodes;
   const isWide = cluster.slots?.length > 0 && !(waits && length === 1) && box.width > 780 && box.width > 1.45 * box.height;
-  const cardCount = cluster.accounts?.length ?? 0;
+  const cardCount = Math.max(cluster.accounts?.length ?? 0, cluster.hasCard ? 1 : 0);
   if (!isWide) {
     const row = clamp(21, (box.height * 0.235) / length, waits && length === 1 ? 56 : waits && box.width < 440 ? 28 : 38);
     const logHeight = cluster.slots?.length > 0 ? 30 + length * row + 10 : 0;

@@ -23,9 +23,16 @@ const MEANINGS = {
   "tx.vote": "Two-phase commit: a yes is a pledge to commit if told to.",
   "tx.decision": "Two-phase commit: the coordinator's decision, which is already chosen in its log.",
   "tx.ack": "Two-phase commit: the participant has logged the decision.",
+  "move.install": "Migration: the frozen accounts, and the stored outcomes of their transactions.",
+  "move.reply": "Migration: how far the batch has come in the destination's log.",
+  "move.flip": "Migration: the source has given the accounts up, and that is chosen in its log.",
+  "move.rollback": "Migration: the source keeps the accounts, and that is chosen in its log.",
+  "move.activate": "Migration: the destination serves the accounts.",
+  "read.confirm": "A heartbeat that a read waits for. A majority of answers proves that no newer leader has chosen anything.",
+  "read.ack": "This node has promised no higher ballot.",
 };
 const CELL_MEANINGS = {
-  audit: "the sum of all balances is taken", session: "a client's session opens or ends", finish: "a finished two-phase commit is forgotten",
+  audit: "the sum of all balances is taken", session: "a client's session opens or ends", finish: "a finished two-phase commit or migration is forgotten",
   "?": "whether this node still had the value on its disk is not recorded",
 };
 
@@ -70,7 +77,7 @@ function panelOf(cluster, panel, { layout, pick, scene }) {
     group("ground", panel, { ...opens, class: "ground" },
       box("box", 0, 0, panel.width, panel.height, panel.isOpen ? 16 : 12),
       words("name", x, y, isColumn ? cluster.id : name, `cluster-name${isColumn ? " centred" : ""}`, panel.isOpen || isColumn ? 19 : 16),
-      panel.isOpen && words("note", x, 50, cluster.note, `note ${cluster.tone ? "is-bad" : ""}`, 14)),
+      panel.isOpen && words("note", x, 50, cluster.note || (layout.chosen === cluster.id && "‹ all clusters"), `note ${cluster.tone ? "is-bad" : ""}`, 14)),
     panel.isOpen && panel.log.slots.length > 0 && logOf(cluster, panel.log, pick),
   ];
 }
@@ -86,6 +93,7 @@ function logOf(cluster, { x, y, row, column, font, slots, isAtFoot }, pick) {
     return group(slot, { x: x + index * column, y }, { class: `slot${cluster.own?.includes(slot) === false && held.length > 0 ? " is-other" : ""}`, "data-slot": slot, ...(held.length > 0 && pick("slot", `${cluster.id} ${slot}`, `Slot ${slot}: ${held.join(", ")}`)) },
       box("frame", -1, -font - 12, column + 2, height + font + 13 + gap / 2, 8, `slot-frame${isCurrent ? (cluster.mark ? " is-marked" : " is-current") : ""}`),
       words("number", column / 2, -7, index === 0 && slot < 1e5 ? `slot ${slot}` : slot, `centred ${isCurrent ? "strong" : "note"}`, font),
+      index > 0 && slot > slots[index - 1] + 1 && words("gap", 0, -7, "⋯", "centred note", font),
       cluster.nodes.map((node, line) => cellOf(node, node.cells?.[slot], { x: gap / 2, y: line * row + gap / 2 }, column - gap, row - gap, font)));
   });
   const marked = slots.indexOf(cluster.slot);
@@ -100,20 +108,23 @@ function cellOf(node, cell, place, width, height, font) {
   const title = cell && `${cell.state}: ${cell.title ?? (meaning || "its value was not recorded")}`;
   const note = height > 44 && cell?.note;
   let label = cell?.label ?? "";
+  const isBatched = /^[\d,]+ [a-z]+$| \+[\d,]+$/.test(label) && !label.endsWith(" legs");
+  if (widthOf(label, font) > width - 2) label = label.replace(/ transfers$/, " tx").replace(/ \+[\d,]+$/, " +");
   while (label.length > 2 && widthOf(label, font) > width - 2) label = `${label.replace("…", "").slice(0, -1)}…`;
   return group(node.id, place, { class: `cell${node.state === "up" ? "" : " is-off"}`, "data-cell": cell?.state ?? "empty", "data-hue": cell?.hue, title },
+    isBatched && box("behind", 3, -2, width - 6, height, 5, "behind"),
     box("box", 0, 0, width, height, 5),
     words("label", width / 2, height / 2 + font * 0.36 - (note ? 9 : 0), label, "centred", font),
     words("note", width / 2, height / 2 + 17, note, "centred", 13));
 }
 
-function cardOf({ id, name, balance, was, locked, tone, text }, place) {
+function cardOf({ id, name, balance, was, locked, tone, text, tag, isAbsent }, place) {
   const known = balance === undefined ? "?" : count(balance);
   const amount = text ?? (was === undefined || locked ? known : `${count(was)} → ${known}`);
   const size = Math.max(13, Math.min(23, (CARD.width - 24) / widthOf(amount, 1)));
-  const title = locked ? "Locked until the decision. The undo record holds the balance to go back to." : balance === undefined && !text && "Its balance was not recorded.";
-  const undo = locked && was !== undefined && `undo: ${count(was)}`;
-  return group(`account ${id}`, place, { class: `card${locked ? " is-locked" : ""}${tone ? " is-bad" : ""}`, "data-account": id, "data-locked": locked ? "" : null, title },
+  const title = locked && !tag ? "Locked until the decision. The undo record holds the balance to go back to." : balance === undefined && !text && "Its balance was not recorded.";
+  const undo = tag ?? (locked && was !== undefined && `undo: ${count(was)}`);
+  return group(`account ${id}`, place, { class: `card${locked ? " is-locked" : ""}${tone ? " is-bad" : ""}${isAbsent ? " is-absent" : ""}${tag ? " is-batch" : ""}`, "data-account": id, "data-locked": locked ? "" : null, title },
     box("box", 0, 0, CARD.width, CARD.height, 10),
     words("name", 11, 20, name ?? `account ${id}`, "note", 13),
     words("amount", 11, 48, amount, "amount", size),

@@ -12,10 +12,26 @@ const CARGO_MAX = 2;
 const MESSAGE_NAMES = {
   accepted: "Accepted", prepare: "Prepare", promise: "Promise",
   newview: "NEW-VIEW", nack: "Nack", snapshot: "Snapshot", "tx.prepare": "prepare?", "tx.ack": "ack", resolve: "decided?",
+  "move.reserve": "reserve", "move.install": "copy", "move.flip": "flipped!", "move.activate": "active", "move.rollback": "rolled back!", "move.resolve": "decided?",
+  "read.confirm": "Still leader?", "read.ack": "Yes", "read.query": "Which slot?", "read.index": "Read index",
 };
-const REPLIES = new Set(["accepted", "promise", "nack", "commit", "heartbeat"]);
+const REPLIES = new Set(["accepted", "promise", "nack", "commit", "heartbeat", "read.ack", "read.index"]);
+/** How a batch's card looks in each state: the word on it, and whether the cluster owns the accounts. */
+const BATCH_LOOKS = {
+  frozen: ["frozen", true], "rolled back": ["kept", true], flipped: ["given up", false], reserved: ["reserved", false], copied: ["copy", false],
+  active: ["owner", true], dropped: ["dropped", false],
+};
 
 export const ballotText = ([round, node]) => `(${round}, n${node})`;
+
+export const isBetweenClusters = ({ m }) => /^(tx\.|move\.|resolve)/.test(m);
+export const accountsText = ({ accounts }) => (accounts.length > 2 ? `${accounts.length} accounts` : `account${accounts.length === 1 ? "" : "s"} ${accounts.join(", ")}`.trim());
+
+/** What the slot does for the story's subject, if the slot ends up with this `value`. */
+export function entryOf({ entries }, cluster, slot, value) {
+  const entry = entries[`${cluster} ${slot}`];
+  return entry?.value === value ? entry : { word: value?.split(" ")[0] };
+}
 
 /** What is written on a message. The vote or decision that it carries is in an earlier event of the `story`. */
 export function messageLabel(message, { story } = {}) {
@@ -27,6 +43,7 @@ export function messageLabel(message, { story } = {}) {
     case "prepare": return `Prepare ${ballotText(message.b)}`;
     case "prevote": return "granted" in message ? `Pre-vote: ${message.granted ? "yes" : "no"}` : "Pre-vote";
     case "catchup": return "w" in message ? "Values" : "Fetch";
+    case "move.reply": return message.step ?? "unknown";
     case "tx.vote": return { true: "vote: yes", false: "vote: no" }[said("tx.vote")?.yes] ?? "vote";
     case "tx.decision": return { committed: "commit!", aborted: "abort!" }[said("tx.decide")?.outcome] ?? "decision";
     default: return MESSAGE_NAMES[message.m] ?? message.m;
@@ -49,10 +66,11 @@ function messagesOf(flying, moment) {
     const cargo = reported.slice(0, CARGO_MAX).map((slot) => `${slot}: ${nodes[send.n].log[slot]?.value || "?"}`);
     if (reported.length > CARGO_MAX) cargo[CARGO_MAX - 1] = `and ${reported.length - CARGO_MAX + 1} more`;
     if (send.m === "catchup" && send.first) cargo.push(send.first === send.last ? `slot ${send.first}` : `${send.first}–${send.last}`);
+    if (send.m === "move.install" && moment.story?.batch) cargo.push(accountsText(moment.story.batch));
     const isReply = REPLIES.has(send.m) || "granted" in send || (send.m === "catchup" && "w" in send);
     messages.set(key, {
       id: `m${send.q}`, from: send.n, to: send.to, type: send.m, label: messageLabel(send, moment), slot: send.s, count: 1, cargo,
-      look: send.m.startsWith("tx.") || send.m === "resolve" ? "twopc" : isReply ? "reply" : "ask", lost: Boolean(lost),
+      look: isBetweenClusters(send) ? "twopc" : isReply ? "reply" : "ask", lost: Boolean(lost),
     });
   }
   return [...messages.values()];
@@ -165,27 +183,75 @@ export function storyScene(moment) {
     cluster.slot = isCurrent ? slots.findLast((slot) => slot <= (kind === "chosen" ? world.nodes[head.n].chosen : head.s)) : open ?? proposed;
     const hasElection = [...story.shown].some((event) => isHere(event) && (event.k === "paxos.ballot" || event.k === "paxos.leader"));
     for (const node of cluster.nodes) annotate(node, world, isVoting ? cluster.slot : open, hasElection);
-    if (story.clusters.length > 1) cluster.note = cluster.id === story.clusters[0] ? "coordinator" : "participant";
-    cluster.accounts = story.accounts.filter((account) => account.cluster === cluster.id).map((account) => accountOf(account, cluster, moment));
+    for (const node of cluster.nodes) describeCells(node, cluster.id, story);
+    cluster.note = story.roles[cluster.id];
+    cluster.accounts = story.batch ? batchCards(cluster, moment)
+      : story.accounts.filter((account) => account.cluster === cluster.id).map((account) => accountOf(account, cluster, moment));
+    cluster.hasCard = Boolean(story.batch);
+    markConfirmation(cluster, past, world);
+    markLag(cluster, moment);
     if (cluster.id === moment.cluster) markElection(cluster, moment);
   }
-  const request = past.findLast(({ k }) => k === "tx.submit");
-  const reply = past.findLast(({ k }) => k === "tx.reply");
+  const latest = past.findLast(({ k }) => /^(tx|read)\.(submit|ask|reply)$/.test(k));
   const messages = messagesOf(moment.flying, moment);
-  const client = story.request && {
-    text: requestText(story.request), node: (reply ?? request)?.n, outcome: reply?.outcome,
-  };
-  if (client && kind === "request") messages.push({ id: `m${head.q}`, from: "client", to: head.n, type: "request", label: "request", look: "client" });
-  if (client && kind === "reply") messages.push({ id: `m${head.q}`, from: head.n, to: "client", type: "reply", label: head.outcome, look: "client" });
-  return { clusters, messages, client, arcs: arcsOf(past, moment), faults: faultsOf(world.cuts), open: story.clusters, active: moment.cluster };
+  const client = story.request && (latest || !story.batch) ? { ...requestCard(story.request), node: latest?.n, outcome: latest?.outcome } : undefined;
+  const trip = { id: `m${head.q}`, type: kind, look: "client" };
+  if (client && kind === "request") messages.push({ ...trip, from: "client", to: head.n, label: head === story.request ? "request" : "again" });
+  if (client && kind === "reply") messages.push({ ...trip, from: head.n, to: "client", label: head.balances?.map(count).join(", ") ?? head.outcome });
+  const hasBand = story.clusters.length > 1;
+  return { clusters, messages, client, hasBand, arcs: arcsOf(past, moment), faults: faultsOf(world.cuts), open: story.clusters, active: moment.cluster };
 }
 
-const requestText = ({ from, to, amt, legs }) => (legs?.length > 4 ? `${count(amt)} among ${legs.length / 2} accounts` : `${from} pays ${count(amt)} to ${to}`);
+function requestCard(request) {
+  const { from, to, amt, legs } = request;
+  if (request.read) return { title: `${request.level} read`, text: accountsText(request) };
+  return { text: legs?.length > 4 ? `${count(amt)} among ${legs.length / 2} accounts` : `${from} pays ${count(amt)} to ${to}` };
+}
+
+/** A slot with several entries is named after the one that is followed. A chosen slot has the same value everywhere. */
+function describeCells({ cells }, cluster, story) {
+  for (const [slot, cell] of Object.entries(cells)) {
+    const final = story.entries[`${cluster} ${slot}`];
+    if (cell.state === "chosen" && final?.isChosen) cell.label ||= final.value;
+    const { word, holds, others } = entryOf(story, cluster, slot, cell.label);
+    if (!holds) continue;
+    const title = Object.entries(holds).map(([kind, number]) => `${count(number)} × ${kind}`).join(", ");
+    Object.assign(cell, { value: cell.label, label: word ? `${word} +${count(others)}` : cell.label, title });
+  }
+}
+
+/** What the replica that is furthest ahead has under `id` in its `accounts` or `batches`. */
+const newestOf = (cluster, world, things, id) => cluster.nodes.map((node) => ({ at: node.id, ...world.nodes[node.id][things][id] }))
+  .filter(({ slot }) => slot).sort((a, b) => a.slot - b.slot).at(-1);
+
+function batchCards(cluster, { world, story }) {
+  const { at, slot, state } = newestOf(cluster, world, "batches", story.batch.id) ?? {};
+  if (!state && (story.roles[cluster.id] !== "source" || !story.isWhole)) return [];
+  const [tag, isOwned] = BATCH_LOOKS[state] ?? ["owner", true];
+  return [{ id: "batch", name: `batch ${story.batch.number}`, text: accountsText(story.batch), tag, isAbsent: !isOwned, locked: state === "frozen", at, slot, state }];
+}
+
+/** The leader counts those who confirm it for a read. */
+function markConfirmation({ nodes }, past, world) {
+  const asked = past.find(({ k, m }) => k === "msg.send" && m === "read.confirm");
+  const leader = nodes.find(({ id }) => id === asked?.n);
+  const { round, by } = world.nodes[leader?.id]?.confirms ?? {};
+  if (leader && round === asked.round) leader.votes = [...by];
+}
+
+function markLag({ nodes }, { world, story }) {
+  const node = nodes.find(({ id, state }) => id === story.returning && state === "up");
+  const lag = node && Math.max(...nodes.map(({ id }) => world.nodes[id].chosen)) - world.nodes[node.id].chosen;
+  if (lag > 0 && node.role !== "leader") Object.assign(node, { note: `${count(lag)} slot${lag > 1 ? "s" : ""} behind`, tone: "bad" });
+}
 
 /** An account at the replica that is furthest ahead. Before the first slot that names it, it has the balance before that slot. */
-function accountOf({ id, balance }, cluster, { world, story }) {
-  const copies = cluster.nodes.map((node) => ({ at: node.id, ...world.nodes[node.id].accounts[id] })).filter(({ slot }) => slot);
-  const newest = copies.sort((a, b) => a.slot - b.slot).at(-1);
+function accountOf({ id, balance }, cluster, { world, story, done }) {
+  if (story.subject.read) {
+    const reply = [...story.own].find((event) => event.k === "read.reply" && done.has(event));
+    return { id, balance: reply?.balances?.[story.request.accounts.indexOf(id)] };
+  }
+  const newest = newestOf(cluster, world, "accounts", id);
   if (!newest) return { id, balance };
   const isOurs = story.slots[cluster.id].includes(newest.slot) && newest.was !== newest.balance;
   return { id, at: newest.at, slot: newest.slot, balance: newest.balance, locked: newest.locked, was: isOurs ? newest.was : undefined };
@@ -209,14 +275,23 @@ function markElection(cluster, { kind, head, ts, world, events, story }) {
   if (again && story.slots[cluster.id].includes(again)) Object.assign(cluster, { slot: again, mark: "may be chosen: it must survive" });
 }
 
-/** Two-phase commit, between the nodes that last spoke for the coordinator and for each participant. */
+/** Where two-phase commit stands. */
+function commitText(past, { story, world }) {
+  const decision = past.findLast(({ k }) => k === "tx.decide");
+  if (decision) return `two-phase commit: ${decision.outcome}`;
+  const hasVoted = (id) => past.some(({ k, m, n }) => k === "msg.recv" && m === "tx.vote" && world.nodes[n]?.cluster === id);
+  const awaited = story.clusters.filter((id) => story.roles[id] === "participant" && !hasVoted(id));
+  return `two-phase commit: ${awaited.length > 0 ? `waiting for the vote of cluster ${awaited.join(", ")}` : "deciding"}`;
+}
+
+/** Two-phase commit or a migration, between the nodes that last spoke for the first cluster and for each other one. */
 function arcsOf(past, { story, world }) {
   const clusterOf = (id) => world.nodes[id]?.cluster;
   const speaker = (id) => Object.values(world.nodes).find((node) => node.cluster === id && node.role === "leader" && node.up === "up")?.id;
   return story.clusters.slice(1).flatMap((id) => {
-    const last = past.findLast(({ k, m, n, to }) => k === "msg.send" && m.startsWith("tx.") && clusterOf(n) !== clusterOf(to) && [clusterOf(n), clusterOf(to)].includes(id));
+    const last = past.findLast(({ k, m, n, to }) => k === "msg.send" && isBetweenClusters({ m }) && clusterOf(n) !== clusterOf(to) && [clusterOf(n), clusterOf(to)].includes(id));
     if (!last) return [];
     const [from, to] = clusterOf(last.to) === id ? [last.n, last.to] : [last.to, last.n];
-    return [{ from: speaker(story.clusters[0]) ?? from, to: speaker(id) ?? to, label: "two-phase commit" }];
+    return [{ from: speaker(story.clusters[0]) ?? from, to: speaker(id) ?? to, label: story.batch ? `migration to cluster ${id}` : commitText(past, { story, world }) }];
   });
 }

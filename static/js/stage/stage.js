@@ -7,13 +7,13 @@
  * @property {{id: string, from: number | "client", to: number | "client", label: string, type?: string, cargo?: string[],
  *   look?: "ask" | "reply" | "twopc" | "client", lost?: boolean, title?: string}[]} [messages] those on their way; an id names one trip
  * @property {{text: string, title?: string, node?: number, outcome?: string}} [client]
- * @property {{from: number, to: number, label?: string}[]} [arcs] two-phase commit
+ * @property {{from: number, to: number, label?: string}[]} [arcs] two-phase commit or a migration
  * @property {Record<string, string>} [faults] words on a link, such as `{"1>2": "cut"}`
  * @property {Record<string, number>} [rates] messages per second on a link
  * @property {number[]} [open] the clusters to show large, if not all; `active` is preferred when they do not fit
  * @property {boolean} [waits] the messages wait on their links, each with an arrow to its receiver. On such a board a node, cell or
  *   message may have a `hue` of its own, a cell a `note` and a `title`, a message a `short` label, and a message or the client a `tone`
- * @property {boolean} [hasForm] leaves room for the page's own form where the client would be
+ * @property {boolean} [hasBand] keeps room above the clusters, for a client, an arc or the page's own form
  *
  * @typedef {object} Cluster
  * @property {number} id
@@ -23,9 +23,9 @@
  * @property {number[]} slots the columns of the logs; those up to `last` are preferred. Without any, there are no logs
  * @property {number[]} [own] the slots that matter; the others are dimmed
  * @property {number} [slot] the slot in hand, which is framed; in red and with these words if there is a `mark`
- * @property {{id: number, name?: string, balance?: number, was?: number, locked?: boolean, tone?: "bad", text?: string}[]} [accounts]
- * @property {boolean} [hasCardRow] keeps room for accounts, so that the nodes stay where they are when some appear
- *   `text` replaces the balance
+ * @property {{id: number, name?: string, balance?: number, was?: number, locked?: boolean, tone?: "bad", text?: string, tag?: string,
+ *   isAbsent?: boolean}[]} [accounts] `text` replaces the balance, and `isAbsent` draws a card that the cluster does not own
+ * @property {boolean} [hasCardRow] keeps room for accounts, so that the nodes stay where they are when some appear; `hasCard` for one
  * @property {string} [note] below the name; red with `tone: "bad"`
  */
 

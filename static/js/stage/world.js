@@ -9,6 +9,8 @@ export const FAULTS = { "node.down": "down", "node.fail": "failed", "node.pause"
 export const RETURNS = new Set(["node.up", "node.recover"]);
 
 export const UNKNOWN = { value: "", b: [0, 0] };
+/** A status lists the values in this many slots above the watermark. */
+const UNCHOSEN_SHOWN = 8;
 
 /** The world at a state of reducer.js. */
 export function worldOf(state) {
@@ -22,11 +24,14 @@ export function worldOf(state) {
       if (!isChosen && !cell?.accepted) continue;
       const isKnown = isChosen ? slot.has.length > 0 || isSame(slot.b, node.ballot) : isSame(cell.b, slot.b);
       log[slot.s] = { value: isKnown ? slot.value ?? slot.has[0] ?? "" : "", b: cell?.b ?? slot.b };
-      if (!isChosen && node.up !== "down" && cell.accepted <= died) log[slot.s] = UNKNOWN;
+      if (isChosen || node.up === "down" || cell.accepted > died) continue;
+      const held = heldBallot(node.ts > died ? node : {}, slot.s);
+      if (held === null) delete log[slot.s];
+      else if (!held || !isSame(held, cell.b)) log[slot.s] = UNKNOWN;
     }
     nodes[node.id] = {
       id: node.id, cluster: node.cluster, up: node.up, role: node.role || "follower", ballot: node.ballot, leader: node.leader,
-      chosen: node.watermark, timeoutMs: node.timeout_ms ?? 0, log, accounts: {}, promises: [], votes: {},
+      chosen: node.watermark, timeoutMs: node.timeout_ms ?? 0, log, accounts: {}, batches: {}, promises: [], votes: {},
       awaitsStatus: node.up === "down" || node.up === "unknown",
     };
   }
@@ -34,6 +39,13 @@ export function worldOf(state) {
 }
 
 const isSame = (a, b) => compareBallots(a, b) === 0;
+
+/** The ballot of an unchosen slot in a node's status; null if the slot is empty, and undefined if the status does not say. */
+function heldBallot({ unchosen, watermark }, slot) {
+  if (!unchosen || slot > watermark + UNCHOSEN_SHOWN) return undefined;
+  const index = unchosen.findIndex((number, place) => place % 3 === 0 && number === slot);
+  return index < 0 ? null : unchosen.slice(index + 1, index + 3);
+}
 
 /** The node at which an event happens; 0 for a fault of a link or an event of the site. */
 export const reporterOf = (event) => (event.k === "msg.recv" ? event.to : event.n ?? 0);
@@ -59,16 +71,21 @@ export function advance(world, event) {
 }
 
 /**
- * A new process has only what was on its disk: a log that is chosen up to `watermark` and ends at `proposed`. The trace
- * does not say which of the values in between it still has.
+ * A new process has only what was on its disk: a log that is chosen up to `watermark` and ends at `proposed`. Its status
+ * has the ballots of the first values in between, and a ballot has one value for a slot.
  */
-function recover(node, { watermark = node.chosen, proposed = Infinity, applied = watermark }) {
+function recover(node, status, world) {
+  const { watermark = node.chosen, proposed = Infinity, applied = watermark } = status;
   node.chosen = Math.min(node.chosen, watermark);
   for (const slot of Object.keys(node.log).filter((number) => number > node.chosen)) {
-    if (slot > proposed) delete node.log[slot];
-    else node.log[slot] = UNKNOWN;
+    const held = slot > watermark ? heldBallot(status, Number(slot)) : undefined;
+    const cells = Object.values(world.nodes).filter(({ cluster }) => cluster === node.cluster).map(({ log }) => log[slot]);
+    if (slot > proposed || held === null) delete node.log[slot];
+    else node.log[slot] = held ? cells.find((cell) => cell?.value && isSame(cell.b, held)) ?? { value: "", b: held } : UNKNOWN;
   }
-  for (const [id, account] of Object.entries(node.accounts)) if (account.slot > applied) delete node.accounts[id];
+  for (const things of [node.accounts, node.batches]) {
+    for (const [id, { slot }] of Object.entries(things)) if (slot > applied) delete things[id];
+  }
 }
 
 /** The node learns that its log is chosen up to `watermark`. A value that it accepted in an older ballot may have lost. */
@@ -93,7 +110,7 @@ const HANDLERS = {
     if (node.awaitsStatus) {
       Object.assign(node, { up: status.state ?? "up", awaitsStatus: false, leader: status.leader ?? 0, ballot: status.ballot ?? node.ballot });
       node.role = ["leader", "learner"].includes(status.role) ? status.role : "follower";
-      recover(node, status);
+      recover(node, status, world);
     }
     // The reducer gives a learner the ballot of its leader, which it has not promised.
     if (!node.hasPromised) node.ballot = status.ballot ?? node.ballot;
@@ -122,6 +139,7 @@ const HANDLERS = {
   "paxos.applied"(node, event, world) {
     choose(node, event.s, world);
     node.log[event.s] = { b: node.log[event.s]?.b ?? node.ballot, value: event.value ?? event.has?.[0] ?? "" };
+    for (const [id, state] of Object.entries(event.batches ?? {})) node.batches[id] = { state, slot: event.s };
     for (const [index, id] of (event.accounts ?? []).entries()) {
       const [old, before, balance] = [node.accounts[id], event.before?.[index], event.after?.[index]];
       // While an account is locked, and when it commits, `was` is the balance in its undo record.
@@ -130,6 +148,7 @@ const HANDLERS = {
     }
   },
   "msg.send"(node, event, world) {
+    if (event.m === "read.confirm" && node.confirms?.round !== event.round) node.confirms = { round: event.round, by: [node.id] };
     // Reporting a value shows that the node has it. If another node holds it under the same ballot, it is known.
     const reported = event.m === "accepted" ? [event.s] : (event.m === "promise" && event.again) || [];
     for (const slot of reported.filter((number) => node.log[number] === UNKNOWN)) {
@@ -137,9 +156,10 @@ const HANDLERS = {
       node.log[slot] = Object.values(world.nodes).find(isAlike)?.log[slot] ?? { ...UNKNOWN };
     }
     // A node asks for the slots that follow its watermark.
-    if (event.m === "catchup" && "first" in event && !("w" in event) && event.first <= node.chosen) recover(node, { watermark: event.first - 1 });
+    if (event.m === "catchup" && "first" in event && !("w" in event) && event.first <= node.chosen) recover(node, { watermark: event.first - 1 }, world);
   },
   "msg.recv"(node, event) {
+    if (event.m === "read.ack" && node.confirms?.round === event.round) node.confirms.by.push(event.n);
     // Fetched values replace accepted ones, whatever their ballot.
     for (const slot of event.m === "catchup" && "w" in event ? Object.keys(node.log) : []) {
       if (slot >= event.first && slot <= event.last && node.log[slot] !== UNKNOWN) node.log[slot] = { ...node.log[slot], b: [0, 0] };
