@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
+from django.conf import settings
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
@@ -18,6 +21,7 @@ from bankweb.redistribution import records as redistribution_records
 from bankweb.redistribution.service import redistributions
 from bankweb.rest.problems import Problem
 from bankweb.testsets.runs import runs
+from consensus.supervisor.experiment_lock import ask_to_end
 
 
 @require_POST
@@ -26,7 +30,8 @@ async def end_experiment(request: HttpRequest) -> HttpResponse:
 
     htmx gets the toasts. Any other request is redirected to the experiment's page.
     """
-    holder = next((one for one in experiments().holders if one.path == request.POST.get("page")), None)
+    running = (*experiments().holders, *experiments().commands)
+    holder = next((one for one in running if one.path == request.POST.get("page")), None)
     if holder is None:
         messages.info(request, "It no longer holds the bank.")
     else:
@@ -40,6 +45,12 @@ async def end_experiment(request: HttpRequest) -> HttpResponse:
 
 
 async def _end(experiment: Experiment, actor: str) -> None:
+    if command_id := experiments().commands.get(experiment):
+        if experiment.what not in (BENCHMARK, SCENARIO):
+            raise Problem("conflict", f"{experiment.title} ends by itself; Ctrl-C in its shell interrupts it")
+        ask_to_end(Path(settings.BANK_DATA), command_id)
+        await action_log.record(actor, "command-end", {"title": experiment.title}, "ok")
+        return
     (key,) = resolve(experiment.path).kwargs.values()
     if experiment.what == BENCHMARK:
         await benchmarks().cancel(await benchmark_records.find(key), actor)

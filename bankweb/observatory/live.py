@@ -64,6 +64,7 @@ from bankweb.observatory.browser import Browser as Browser
 from bankweb.orchestration import disks, processes
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.clocks import clocks
+from bankweb.orchestration.experiments import experiments
 from bankweb.orchestration.node_connections import IDLE_HZ, LIVE_HZ, connections
 from consensus.protocol.types import NodeId
 from consensus.trace import events, fold
@@ -286,6 +287,7 @@ class LiveFeed:
             self._monitor_tasks = [
                 loop.create_task(checks.watch(), name="live checks"),
                 loop.create_task(checks.watch_disks(self._disk_watch), name="live disks"),
+                loop.create_task(experiments().watch_commands(), name="live commands"),
                 loop.create_task(self._backpressure.watch(), name="relief"),
             ]
         return browser

@@ -28,7 +28,7 @@ from django.conf import settings
 
 from bankweb.orchestration.node_connections import connections
 from bankweb.rest.problems import Problem
-from consensus.supervisor.experiment_lock import POLL_S, ExperimentLock, claim
+from consensus.supervisor.experiment_lock import POLL_S, ExperimentLock, claim, commands
 
 _log = logging.getLogger(__name__)
 
@@ -60,6 +60,8 @@ class Experiments:
     def __init__(self) -> None:
         self.holders: list[Experiment] = []
         """The running experiments: those that have reserved the bank."""
+        self.commands: dict[Experiment, str] = {}
+        """The shell commands that held the bank at the last look, with their ids."""
         self._waiting: list[tuple[Experiment, asyncio.Future[None]]] = []
         self._claims: dict[Experiment, ExperimentLock] = {}
         """The lock of each running experiment, which keeps shell commands out."""
@@ -182,10 +184,29 @@ class Experiments:
             self._poll_timer.cancel()
         self._poll_timer = asyncio.get_running_loop().call_later(POLL_S, self._start_queued)
 
+    def look_for_commands(self) -> None:
+        """Announce the shell commands that have taken or released the bank since the last look."""
+        before = self.commands
+        self.commands = {
+            Experiment(about["what"], about["title"], f"/?command={about['id']}"): about["id"]
+            for about in commands(Path(settings.BANK_DATA))
+        }
+        for experiment in before.keys() - self.commands.keys():
+            _emit_event("end", experiment)
+        for experiment in self.commands.keys() - before.keys():
+            _emit_event("begin", experiment)
+
+    async def watch_commands(self) -> None:
+        """Shell commands do not tell the site. Runs until cancelled."""
+        while True:
+            self.look_for_commands()
+            await asyncio.sleep(2 * POLL_S)
+
     def row(self) -> dict[str, Any]:
         """The running and waiting experiments, for REST and pages."""
+        self.look_for_commands()
         return {
-            "running": [experiment._asdict() for experiment in self.holders],
+            "running": [experiment._asdict() for experiment in (*self.holders, *self.commands)],
             "waiting": [experiment._asdict() for experiment in self.waiting],
         }
 

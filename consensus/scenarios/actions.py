@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import time
+import uuid
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from random import Random
-from typing import Final
+from typing import Any, Final
 
 from consensus.client.admin_client import AdminClient
 from consensus.client.attempts import submit_until
@@ -211,6 +212,49 @@ class Actions:
             f" {plan.before_pct:.1f} % of the recent transfers crossed clusters;"
             f" the plan predicts {plan.predicted_pct:.1f} % from now on"
         )
+
+    async def _move(self, args: steps.Move) -> str:
+        source = await self._sole_owner(args.accounts[0])
+        if source == args.to:
+            raise UnexpectedError(f"account {args.accounts[0]} is in cluster {source} already")
+        request = {"plan": uuid.uuid4().hex, "part": 0, "to": args.to, "accounts": args.accounts}
+        unfinished = ("unknown",) if args.background else ("unknown", "taken")
+        async with asyncio.timeout(WAIT_S):
+            # The request is idempotent, and its reply says how far the batch has come.
+            while (phase := (await self._ask_leader(source, "move", **request))["phase"]) in unfinished:  # noqa: ASYNC110
+                await asyncio.sleep(POLL_S)
+        if phase == "nothing_taken":
+            raise UnexpectedError("no account could be frozen: each is locked or moving")
+        if args.background:
+            return "frozen"
+        if phase != args.expect:
+            raise UnexpectedError(f"the batch is {phase}; expected: {args.expect}")
+        return await self._owner(steps.AccountArgument(args.accounts[0]))
+
+    async def _owner(self, args: steps.AccountArgument) -> str:
+        return f"account {args.account} belongs to cluster {await self._sole_owner(args.account)} alone"
+
+    async def _sole_owner(self, account: AccountId) -> ClusterId:
+        """Wait until the account is not frozen, and exactly one cluster has it."""
+        async with asyncio.timeout(WAIT_S):
+            while True:
+                owners = []
+                for cluster in self._bank.topology.cluster_by_id:
+                    # In this order: an account that is not frozen first, and there afterwards, has stayed.
+                    batches = await self._ask_leader(cluster, "batches")
+                    if (await self._ask_leader(cluster, "accounts", ids=[account]))["accounts"]:
+                        is_frozen = any(
+                            batch["phase"] == "taken" and account in batch["accounts"]
+                            for batch in batches["leaving"]
+                        )
+                        owners.append(0 if is_frozen else cluster)
+                if len(owners) == 1 and owners[0]:
+                    return owners[0]
+                await asyncio.sleep(POLL_S)
+
+    async def _ask_leader(self, cluster: ClusterId, command: str, **arguments: Any) -> Any:
+        (leader,) = await self.nodes(f"leader of {cluster}")
+        return await self._admin.call(leader, command, **arguments)
 
     # --- inspection ----------------------------------------------------------------------
 

@@ -132,6 +132,9 @@ class StepChecker:
     def _new_leader(self, args: Any) -> Iterator[Mistake]:
         yield from self._check_cluster(("cluster",), args.cluster)
 
+    def _move(self, args: Any) -> Iterator[Mistake]:
+        yield from self._check_cluster(("to",), args.to)
+
     def _resolve(self, args: Any) -> Iterator[Mistake]:
         if args.name not in self._transfer_names:
             yield ("name",), f"no step before this one has a transfer with 'as: {args.name}'"

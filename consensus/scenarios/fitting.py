@@ -56,6 +56,8 @@ def accounts_of(step: Step) -> Iterator[AccountId]:
     if step.burst is not None:
         yield step.burst.to
         yield from (account for first_and_last in step.burst.from_ for account in first_and_last)
-    for action in (step.read, step.replicas, step.node_state, step.locked, step.unlocked):
+    if step.move is not None:
+        yield from step.move.accounts
+    for action in (step.read, step.replicas, step.node_state, step.locked, step.unlocked, step.owner):
         if action is not None:
             yield action.account

@@ -33,6 +33,7 @@ _STRUCT_BY_KEY: Final[dict[str, type[msgspec.Struct]]] = {
     "fault": steps.FaultAction, "new_leader": steps.NewLeader, "resolve": steps.Resolve, "trade": steps.Trade,
     "reshard": steps.Reshard, "ask": Question, "leader": steps.NewLeader, "balance": steps.BalanceArgument,
     "home": steps.AccountArgument, "together": steps.AccountArgument, "link": LinkFault,
+    "move": steps.Move, "owner": steps.AccountArgument,
 }  # fmt: skip
 """For each key of a step or a question, the struct that its value is converted to."""
 

@@ -6,7 +6,7 @@ A scenario is a list of steps. A step has a caption, exactly one action, and opt
 from __future__ import annotations
 
 import re
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
@@ -167,6 +167,18 @@ class Reshard(Strict, frozen=True):
     moved_at_least: int
 
 
+class Move(Strict, frozen=True):
+    """Migrates accounts of one cluster to the cluster ``to``, as one batch.
+
+    With ``background``, the next step starts as soon as the accounts are frozen.
+    """
+
+    accounts: Annotated[list[int], msgspec.Meta(min_length=1, max_length=64)]
+    to: int
+    expect: Literal["flipped", "rolled_back"] = "flipped"
+    background: bool = False
+
+
 class BalanceArgument(Strict, frozen=True):
     """The argument of a question about the balance of ``account`` on ``node``.
 
@@ -243,6 +255,8 @@ class Step(Strict, frozen=True):
     reshard: Reshard | None = None
     why: str = ""
     ask: Question | None = None
+    move: Move | None = None
+    owner: AccountArgument | None = None
 
     @property
     def action(self) -> tuple[str, Any]:

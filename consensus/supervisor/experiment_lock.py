@@ -13,6 +13,8 @@ import asyncio
 import fcntl
 import json
 import os
+import signal
+import uuid
 from collections.abc import AsyncIterator, Callable
 from contextlib import ExitStack, asynccontextmanager, suppress
 from pathlib import Path
@@ -25,6 +27,7 @@ LOAD: Final = "load"
 PLACEMENT: Final = "placement"
 LOCKS_BY_KIND: Final = {"benchmark": (LOAD,), "redistribution": (PLACEMENT,)}
 """The locks that each kind of experiment needs. Kinds that are not listed need both."""
+END_REQUEST: Final = "end"
 POLL_S: Final = 0.5
 
 
@@ -65,8 +68,45 @@ def claim(folder: Path, about: dict[str, Any]) -> ExperimentLock | dict[str, Any
                 file.truncate(0)
                 file.write(json.dumps(about))
                 file.flush()
+            locks.callback(_erase, file)
         return ExperimentLock(locks.pop_all())
     raise AssertionError("unreachable")
+
+
+def _erase(file: IO[str]) -> None:
+    with suppress(OSError):
+        file.truncate(0)
+
+
+def commands(folder: Path) -> list[dict[str, Any]]:
+    """The descriptions of the shell commands that hold a lock. Each has an ``id`` for :func:`ask_to_end`."""
+    found = {}
+    for name in (LOAD, PLACEMENT):
+        with suppress(OSError), (folder / FOLDER / f"{name}.lock").open("r+", encoding="utf-8") as file:
+            about = _read_holder_description(file)
+            if "id" not in about:
+                continue  # a try for a free lock could keep somebody else from taking it
+            try:
+                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                found[about["id"]] = about
+            else:
+                file.truncate(0)  # its holder was killed
+    return list(found.values())
+
+
+def ask_to_end(folder: Path, command_id: str) -> None:
+    """Have a command interrupt itself. A signal could miss: process ids differ between containers."""
+    (folder / FOLDER / END_REQUEST).write_text(command_id, encoding="utf-8")
+
+
+async def _interrupt_when_asked(folder: Path, command_id: str) -> None:
+    while True:
+        await asyncio.sleep(POLL_S)
+        with suppress(OSError):
+            if (folder / FOLDER / END_REQUEST).read_text(encoding="utf-8") == command_id:
+                signal.raise_signal(signal.SIGINT)
+                return
 
 
 def _read_holder_description(file: IO[str]) -> dict[str, Any]:
@@ -85,6 +125,7 @@ async def claimed(folder: Path, about: dict[str, Any], report: Callable[[str], N
         yield
         return
     has_reported = False
+    about = {**about, "id": uuid.uuid4().hex}
     while not isinstance(lock_or_holder := claim(folder, about), ExperimentLock):
         if not has_reported:
             holder_title = lock_or_holder["title"]
@@ -93,7 +134,9 @@ async def claimed(folder: Path, about: dict[str, Any], report: Callable[[str], N
             )
         has_reported = True
         await asyncio.sleep(POLL_S)
+    listener = asyncio.create_task(_interrupt_when_asked(folder, about["id"]))
     try:
         yield
     finally:
+        listener.cancel()
         lock_or_holder.release()

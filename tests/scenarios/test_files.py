@@ -19,7 +19,7 @@ HEADER = "title: T\nabout: A\nnext: first-transfer\nsteps:\n"
 
 def test_next_links_form_a_cycle_through_all_scenarios() -> None:
     assert set(scenarios()) == {path.stem for path in FOLDER.glob("*.yaml")}
-    assert len(scenarios()) == 9
+    assert len(scenarios()) == 10
     names = list(scenarios())
     assert [scenario.next for scenario in scenarios().values()] == [*names[1:], names[0]]
 

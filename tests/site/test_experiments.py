@@ -7,6 +7,7 @@ redistribution may run together with a benchmark.
 from __future__ import annotations
 
 import asyncio
+import signal
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +23,7 @@ from bankweb.orchestration.experiments import (
     experiments,
 )
 from bankweb.rest.problems import Problem
-from consensus.supervisor.experiment_lock import ExperimentLock, claim
+from consensus.supervisor.experiment_lock import ExperimentLock, claim, claimed
 from tests.site.fakes import FakeWorker, Site, until
 
 A_BENCHMARK = Experiment(BENCHMARK, "communities", "/benchmarks/4/")
@@ -159,3 +160,24 @@ async def test_stale_notice_does_not_end_the_experiment_that_followed(site: Site
     answer = await site.form("/experiments/end/", {"HX-Request": "true"}, page=A_BENCHMARK.path)
     assert (answer.status, "toast-info" in answer.text) == (200, True)
     assert experiments().holders == [ANOTHER_BENCHMARK]
+
+
+async def test_command_in_a_shell_is_listed_and_ended_from_the_notice(
+    site: Site, settings: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    signals: list[int] = []
+    monkeypatch.setattr(signal, "raise_signal", signals.append)
+    await site.sign_in()
+    async with claimed(Path(settings.BANK_DATA), {"what": BENCHMARK, "title": "From a shell"}, print):
+        (running,) = (await site.get("/api/experiments/")).json["running"]
+        assert running["title"] == "From a shell"
+        await site.form("/experiments/end/", page=running["path"])
+        await until(lambda: signals == [signal.SIGINT])
+    assert (await site.get("/api/experiments/")).json["running"] == []
+
+
+async def test_killed_command_is_not_listed(site: Site, settings: Any) -> None:
+    left_behind = Path(settings.BANK_DATA, "experiments", "load.lock")
+    left_behind.parent.mkdir(parents=True, exist_ok=True)
+    left_behind.write_text('{"what": "benchmark", "title": "Killed", "id": "1"}')
+    assert (await site.get("/api/experiments/")).json["running"] == []

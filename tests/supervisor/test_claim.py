@@ -10,6 +10,7 @@ import subprocess
 import sys
 from pathlib import Path
 from typing import Any
+from unittest.mock import ANY
 
 import pytest
 
@@ -82,7 +83,7 @@ async def test_command_waits_for_the_lock_and_names_the_holder(
 
     async def run_command() -> None:
         async with claimed(tmp_path, BENCHMARK, report):
-            assert claim(tmp_path, BENCHMARK) == BENCHMARK
+            assert claim(tmp_path, BENCHMARK) == {**BENCHMARK, "id": ANY}
 
     command_task = asyncio.create_task(run_command())
     await asyncio.wait_for(has_reported.wait(), 10)

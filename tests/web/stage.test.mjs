@@ -94,6 +94,54 @@ test("a promise carries the value that must survive, and the dead leader promise
   assert.deepEqual(foldAll(bank(), events).paxos[1].views.at(-1).promised, [3, 2]);
 });
 
+test("a read takes no slot, and is answered once a majority has confirmed the leader", () => {
+  const events = numbered([
+    { k: "read.ask", n: 1, ts: 100, read: "1.1.1", accounts: [7], level: "linearizable" },
+    ...message(1, 2, "read.confirm", 110, 200, { round: 5 }), ...message(2, 1, "read.ack", 210, 300, { round: 5 }),
+    { k: "read.reply", n: 1, ts: 310, read: "1.1.1", outcome: "answered", balances: [10] },
+    { k: "msg.send", n: 1, to: 2, m: "read.confirm", mid: "later", round: 6, ts: 400 },
+  ]);
+  const beats = play(events, parseFollowWord(followWordOf(events[0], bank())).subject);
+  assert.deepEqual(beats.map(({ kind }) => kind), ["request", "confirm", "confirmed", "reply"]);
+  assert.deepEqual(beats.map(({ scene }) => scene.clusters[0].nodes[0].votes?.length), [undefined, 1, 1, 2]);
+  assert.deepEqual(beats.map(({ scene }) => scene.clusters[0].accounts[0].balance), [undefined, undefined, undefined, 10]);
+});
+
+test("after a heal, the node that is furthest behind is seen to catch up", () => {
+  const chosen = (n, ts) => ({ k: "paxos.chosen", n, ts, s: 9, b });
+  const fetched = { first: 1, last: 9 };
+  const events = numbered([
+    chosen(1, 1), chosen(2, 2), { k: "link.heal", a: 1, b: 3, ts: 100_000 }, ...message(3, 1, "catchup", 100_100, 100_200, fetched),
+    ...message(1, 3, "catchup", 100_300, 100_400, { ...fetched, w: 9 }), chosen(3, 100_500),
+  ]);
+  const beats = play(events, parseFollowWord(followWordOf(events[2], bank())).subject);
+  assert.deepEqual(beats.map(({ kind }) => kind), ["link.heal", "catchup", "catchup", "caught up"]);
+  assert.deepEqual(beats.map(({ scene }) => scene.clusters[0].nodes[2].cells[9]?.state), [undefined, undefined, undefined, "chosen"]);
+});
+
+test("a slot with several entries is named after the transfer that is followed", () => {
+  const shared = { value: "3 entries", txs: ["u", "t"], does: ["commit", "7→12"], holds: { commit: 1, transfer: 2 } };
+  const beats = play(ROUND.map((event) => (event.value ? { ...event, ...shared } : event)));
+  assert.equal(beats[1].scene.clusters[0].nodes[0].cells[1].label, "7→12 +2");
+});
+
+test("a refusal that repeats is shown once", () => {
+  const attempt = (ts) => [{ ...ROUND[0], ts }, { k: "tx.reply", n: 1, ts: ts + 1, tx: "t", outcome: "refused", why: "migrating" }];
+  const beats = play(numbered([...attempt(10), ...attempt(20), ...attempt(30), ...ROUND]));
+  assert.deepEqual(beats.map(({ kind }) => kind), ["request", "reply", ...KINDS]);
+});
+
+test("a restarted node shows the unchosen values that its status lists, and no others", () => {
+  const status = { role: "follower", watermark: 0, proposed: 3, unchosen: [1, ...b] };
+  const events = numbered([
+    accepted(2, 1), { ...accepted(2, 2), s: 2 }, { k: "node.down", n: 2, ts: 3 }, { k: "node.up", n: 2, ts: 4 },
+    { k: "agg", ts: 5, window: 1, nodes: { 2: status } }, { k: "mark", ts: 6, text: "" },
+  ]);
+  for (const scene of [instantScene(bank(), events, events.at(-1)), restScene(foldAll(bank(), events))]) {
+    assert.deepEqual(scene.clusters[0].nodes[1].cells, { 1: { label: "7→12", state: "accepted" } });
+  }
+});
+
 test("paused on the sending of an Accept, the message is on its way and nothing is chosen", () => {
   const scene = instantScene(bank(), ROUND, ROUND.find(({ m }) => m === "accept"));
   assert.deepEqual(scene.messages.map(({ from, to }) => [from, to]), [[1, 2]]);

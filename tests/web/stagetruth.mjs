@@ -97,8 +97,9 @@ function compareBatch({ at, state: shown, isAbsent, locked }, id, states, truth,
   check("batch", states.some(isRight), `n${at} shows ${shown}, has ${states.map(({ phases, steps }) => PHASES[phases[id]] ?? STEPS[steps[id]])}`);
 }
 
-function compareMessages({ scene, cut }, finalCut, truth, check) {
-  const isSent = (message, at) => message.before < at[message.from];
+/** `start` is the last event before the beats. A node that has been down since then has no later one. */
+function compareMessages({ scene, cut }, finalCut, start, truth, check) {
+  const isSent = (message, at) => message.before < (at[message.from] ?? start);
   const hasArrived = (message, at) => message.arrived < at[message.to];
   for (const pill of scene.messages.filter(({ look, lost }) => look !== "client" && !lost)) {
     const q = Number(pill.id.slice(1));
@@ -137,7 +138,7 @@ function compareRun(name, truth, header, events) {
       };
       report.kinds[beat.kind] = (report.kinds[beat.kind] ?? 0) + 1;
       compareNodes(beat, subject, truth, check);
-      compareMessages(beat, beats.at(-1).cut, truth, check);
+      compareMessages(beat, beats.at(-1).cut, first, truth, check);
       const drawn = JSON.stringify(marksOf(beat.scene, layOut(beat.scene, 1240, 540), new Set()));
       if (/undefined|NaN/.test(beat.caption + drawn)) report.wrong.push(`words: ${name} ${word} beat ${index}: ${beat.caption}`);
     }

@@ -1,6 +1,6 @@
 title: Learn and move
 about: Accounts that pay each other often live in different clusters. The bank finds them and moves them together.
-next: first-transfer
+next: leader-dies-in-a-move
 accounts: 300
 balance: 1000
 steps:

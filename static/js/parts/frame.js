@@ -127,15 +127,16 @@ export function showFaults(view, isLive) {
   const faults = activeFaults(view);
   const list = find("[data-faults]");
   const line = faults.join(" · ");
-  // In a recording they keep their place and never take another line. Otherwise playback would shift buttons under the
-  // pointer whenever a fault begins or ends.
+  // They never take another line, which would move the picture. In a recording they also keep their place.
   show(find("#faults"), faults.length > 0 || !isLive);
   attribute(find("#faults"), "data-none", faults.length === 0 && "");
-  attribute(find("#faults"), "data-many", isLive && line.length > FAULT_LETTERS_MAX && "");
+  attribute(find("#faults"), "data-many", line.length > FAULT_LETTERS_MAX && "");
+  show(find("[data-fault-count]"), faults.length > 0);
   show(find("#faults form"), isLive);
   if (line === list.title) return;
   list.title = line;
-  list.replaceChildren(...faults.map((fault) => make("li", {}, fault)));
+  text(find("[data-fault-count]"), `${faults.length} fault${faults.length === 1 ? "" : "s"}`);
+  for (const one of [list, find("#fault-list")]) one.replaceChildren(...faults.map((fault) => make("li", {}, fault)));
 }
 
 /** Update the banner that lists full disks. */
