@@ -26,7 +26,7 @@
   };
 
   // A container that listens on behalf of its children is not a widget.
-  const isWidget = (element) => listenerTargets.has(element) && !element.querySelector(CONTROLS) && !element.matches("form, main, body, ol, ul");
+  const isWidget = (element) => listenerTargets.has(element) && !element.querySelector(CONTROLS) && !element.matches("form, main, body, ol, ul, [data-picture] > svg");
   const isControl = (element) => element instanceof Element && (element.matches(CONTROLS) || isWidget(element));
   const isVisible = (element) => element.checkVisibility({ visibilityProperty: true });
   const isDisabled = (element) => element.matches(":disabled, [aria-disabled=true]");
