@@ -8,6 +8,7 @@ from playwright.sync_api import expect
 
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
+from tests.browser.stage import beats, send_transfer
 
 Visit = Callable[..., Visitor]
 
@@ -35,3 +36,21 @@ def test_link_is_cut_by_pointer_delayed_by_keyboard_and_healed(visit: Visit, axe
     dialog.get_by_role("button", name="Heal").click()
     expect(page.locator("#faults")).to_be_hidden()
     expect(link).to_have_accessible_name("Link n4 to n5")
+
+
+def test_many_faults_do_not_move_the_picture_and_a_heal_shows_the_catch_up(visit: Visit) -> None:
+    page = visit().open_live_page()
+    picture = page.locator("[data-picture]")
+    place = picture.bounding_box()
+    leader = int(str(page.locator("[data-cluster='2'] [data-lead]").get_attribute("data-node")))
+    lagging = 6 if leader != 6 else 5
+    for other in {4, 5, 6} - {lagging}:
+        page.locator(f"[data-link='{min(other, lagging)}-{max(other, lagging)}']").press("Enter")
+        page.get_by_role("dialog").get_by_role("button", name="Cut").click()
+    page.get_by_role("button", name="4 faults").click()
+    expect(page.locator("#fault-list li").last).to_be_visible()
+    page.keyboard.press("Escape")
+    assert picture.bounding_box() == place
+    send_transfer(page, "3871", "3872")
+    page.get_by_role("button", name="Heal everything").click()
+    assert {"link.heal", "caught up"} <= set(beats(page))

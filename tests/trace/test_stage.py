@@ -66,7 +66,9 @@ class Witness(Tracer):
             "balances": {account.id: account.balance for account in bank.accounts.values()},
             "locks": sorted(bank.cross.locks),
             "frozen": sorted(bank.moves.migrating),
-            "phases": {f"{replica.ctx.cluster.id}.{n}": batch.phase for n, batch in bank.moves.batches.items()},
+            "phases": {
+                f"{replica.ctx.cluster.id}.{n}": batch.phase for n, batch in bank.moves.batches.items()
+            },
             "steps": {f"{source}.{n}": batch.step for (source, n), batch in bank.moves.incoming.items()},
         }
         changed = {name: part for name, part in state.items() if part != self._latest[node.id].get(name)}
