@@ -22,6 +22,7 @@ from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, gateway
 from bankweb.ledger.records import Ended
 from bankweb.ledger.results import to_record
 from bankweb.ledger.unstored import unstored
+from bankweb.runs.jobs import Jobs
 from bankweb.store import read
 from consensus.client.results import UNKNOWN
 from consensus.protocol.types import parse_tx_id
@@ -38,8 +39,7 @@ WAIT_MAX_S: Final = 30.0
 DEADLINE_S: Final = 2.0
 """The deadline of one request. Requests are sent in rounds, and each round waits for its slowest one."""
 
-_tasks: set[asyncio.Task[None]] = set()
-"""The resolver's task, if it is running. The task ends when every transaction is resolved."""
+_jobs = Jobs("resolver")
 
 
 class _UnresolvedEntry(msgspec.Struct, eq=False):
@@ -67,10 +67,8 @@ class Resolver:
         due_at_s = time.monotonic() + FIRST_WAIT_S
         for record in unknown:
             self._unresolved.setdefault(record.tx, _UnresolvedEntry(record, due_at_s, FIRST_WAIT_S))
-        if self._unresolved and not _tasks:
-            task = asyncio.get_running_loop().create_task(self._run())
-            _tasks.add(task)
-            task.add_done_callback(_tasks.discard)
+        if self._unresolved and not _jobs:
+            _jobs.start(self._run())
 
     async def _run(self) -> None:
         while self._unresolved:
@@ -118,8 +116,5 @@ async def resolve_inherited() -> None:
 
 async def close() -> None:
     """Stop the resolver and cancel its requests."""
-    tasks = list(_tasks)
-    for task in tasks:
-        task.cancel()
-    await asyncio.gather(*tasks, return_exceptions=True)
+    await _jobs.close()
     outcome_resolver.cache_clear()

@@ -19,6 +19,7 @@ import msgspec
 
 from bankweb.ledger import records
 from bankweb.orchestration.node_connections import connections
+from bankweb.runs.jobs import Jobs
 from bankweb.store import StoreError, read, writer
 from consensus.protocol.types import KEPT_PREFIX, NodeId
 from consensus.trace import events
@@ -63,7 +64,7 @@ class StepCollector:
 
     def __init__(self) -> None:
         self._buffers: dict[str, _EventBuffer] = {}
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._jobs = Jobs("storing steps")
 
     def on_report(
         self, node: NodeId, status: dict[str, Any], reported: list[dict[str, Any]], dropped: int
@@ -98,10 +99,7 @@ class StepCollector:
         buffer.quiet_since_s = time.monotonic()
         buffer.is_stored = False
         if buffer.store_task is None or buffer.store_task.done():
-            task = asyncio.get_running_loop().create_task(self._store_when_quiet(tx, buffer))
-            buffer.store_task = task
-            self._tasks.add(task)
-            task.add_done_callback(self._tasks.discard)
+            buffer.store_task = self._jobs.start(self._store_when_quiet(tx, buffer))
 
     async def _store_when_quiet(self, tx: str, buffer: _EventBuffer) -> None:
         """Store the events of ``tx``. Retry a few times, because the transaction's row may not exist yet."""
@@ -137,10 +135,7 @@ class StepCollector:
 
     async def close(self) -> None:
         """Cancel the tasks that wait to store events. Events that are not stored yet are lost."""
-        tasks = list(self._tasks)
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await self._jobs.close()
 
 
 def _sorted_by_time(unsorted_events: list[dict[str, Any]]) -> list[dict[str, Any]]:

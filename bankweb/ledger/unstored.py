@@ -26,6 +26,7 @@ from bankweb.ledger import records
 from bankweb.ledger.records import BatchEnded, Claiming, Ended
 from bankweb.ledger.spill import Spill
 from bankweb.rest.problems import Problem
+from bankweb.runs.jobs import Jobs
 from bankweb.store import Handler, StoreError, writer
 from consensus.protocol.types import TxId
 
@@ -91,7 +92,7 @@ class Unstored:
         self._pending_by_key: dict[tuple[str, str], PendingWrite] = {}
         self._to_retry: list[PendingWrite] = []
         self._retry_timer: asyncio.TimerHandle | None = None
-        self._spill_deletions: set[asyncio.Task[None]] = set()
+        self._spill_deletions = Jobs("deletion from the spill file")
         self._pending_bytes = 0
         self._retry_delay_s = RETRY_S
         for name, body in spill.load().items():
@@ -185,9 +186,7 @@ class Unstored:
         for callback in pending.on_stored:
             callback()
         if pending.is_spilled:
-            task = asyncio.get_running_loop().create_task(self._delete_from_spill(pending.name))
-            self._spill_deletions.add(task)
-            task.add_done_callback(self._spill_deletions.discard)
+            self._spill_deletions.start(self._delete_from_spill(pending.name))
 
     async def _delete_from_spill(self, name: str) -> None:
         try:
@@ -224,7 +223,7 @@ class Unstored:
         """Stop retrying. The site's next process resumes the retries from the spill file."""
         if self._retry_timer is not None:
             self._retry_timer.cancel()
-        await asyncio.gather(*self._spill_deletions, return_exceptions=True)
+        await self._spill_deletions.join()
         await asyncio.to_thread(self._spill.close)
 
     # --- finding -----------------------------------------------------------------------

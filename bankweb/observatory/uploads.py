@@ -13,14 +13,14 @@ import secrets
 import shutil
 import tempfile
 import time
-from functools import cache
+from functools import cache, partial
 from typing import IO, Any, Final
 
 from django.http import UnreadablePostError
 
 from bankweb.identity import action_log
 from bankweb.observatory import labels, recordings
-from bankweb.tasks import start
+from bankweb.runs.jobs import Jobs
 from consensus.trace.events import TraceError
 from consensus.trace.recorder import SEGMENT_SUFFIX
 
@@ -78,6 +78,7 @@ class Uploads:
 
     def __init__(self) -> None:
         self._uploads: dict[str, Upload] = {}
+        self._checks = Jobs("check of the upload")
 
     def rows(self) -> list[Upload]:
         """The uploads that are in progress or finished recently, newest first."""
@@ -93,7 +94,7 @@ class Uploads:
         self._uploads[upload.key] = upload
         unfinished_count = sum(not other.is_over for other in self.rows())  # including the new upload
         if unfinished_count > CONCURRENT_CHECKS_MAX:
-            self._finish(
+            await _finish(
                 upload,
                 f"{CONCURRENT_CHECKS_MAX} files are being checked already; send it again once one is done",
             )
@@ -103,30 +104,30 @@ class Uploads:
         except (UnreadablePostError, ValueError) as error:
             # ValueError: the request was closed while it was read.
             _log.warning("the upload %s did not arrive: %s", upload.name, error)
-            self._finish(upload, "the file did not arrive completely; send it again")
+            await _finish(upload, "the file did not arrive completely; send it again")
             return upload
         except OSError as error:
-            self._finish(upload, _write_error_text(error))
+            await _finish(upload, _write_error_text(error))
             return upload
-        start(self._check(upload, file, actor))
+        self._checks.start(
+            self._check(upload, file, actor), key=upload.name, on_failure=partial(_finish, upload)
+        )
         return upload
 
     async def _check(self, upload: Upload, file: IO[bytes], actor: str) -> None:
         try:
             upload.recording = await asyncio.to_thread(_save_recording, file, upload)
         except (TraceError, recordings.FullError) as error:
-            self._finish(upload, str(error))
+            await _finish(upload, str(error))
         except OSError as error:
-            self._finish(upload, _write_error_text(error))
-        except Exception:  # nothing awaits this task, so the page would show "checking" forever
-            _log.exception("the upload %s could not be checked", upload.name)
-            self._finish(upload, "the site failed while it checked the file; see its log")
+            await _finish(upload, _write_error_text(error))
         else:
-            self._finish(upload)
+            await _finish(upload)
             await action_log.record(actor, "recording", {"id": upload.recording}, "ok")
 
-    def _finish(self, upload: Upload, error: str = "") -> None:
-        upload.error, upload.ended_s = error, time.monotonic()
+
+async def _finish(upload: Upload, error: str = "") -> None:
+    upload.error, upload.ended_s = error, time.monotonic()
 
 
 def _write_error_text(error: OSError) -> str:

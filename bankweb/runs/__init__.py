@@ -1,1 +1,1 @@
-"""Background jobs that take longer than a request, such as benchmarks: their rows and their processes."""
+"""Background work: its tasks (``jobs``), its rows (``records``), and queues of commands (``processes``)."""

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import os
 import signal
 import sys
@@ -22,11 +21,10 @@ from bankweb.decisions import carry_out_decision, write_until_stored
 from bankweb.identity import action_log
 from bankweb.orchestration.experiments import Experiment, experiments
 from bankweb.rest.problems import Problem
+from bankweb.runs.jobs import Jobs
 from bankweb.runs.records import CANCELLED, DONE, FAILED, QUEUED, RUNNING, Records, Row, now
 from consensus.supervisor.experiment_lock import LOCK_HELD_VARIABLE
 from consensus.supervisor.process_lifetime import make_die_with_parent_hook
-
-_log = logging.getLogger(__name__)
 
 QUEUE_MAX: Final = 20
 OUTPUT_BYTES_MAX: Final = 32 << 20
@@ -53,11 +51,10 @@ class Processes(Generic[Row]):
         self.waiting: deque[Row] = deque()
         self._records = records
         self._process: asyncio.subprocess.Process | None = None
-        self._queue_task: asyncio.Task[None] | None = None
+        self._jobs = Jobs(self.noun)
+        self._turn = asyncio.Lock()
         self._cancelled = False
         """Whether a user has cancelled the current run."""
-        self._reservation_task: asyncio.Future[None] | None = None
-        """Set while the first run in the queue waits to reserve the bank."""
 
     # --- hooks of a subclass ---------------------------------------------------------------
 
@@ -124,8 +121,7 @@ class Processes(Generic[Row]):
         row.created, row.status = now(), QUEUED
         await self._records.add(row, action_log.entry(row.actor, *self.log_entry(row), "ok"))
         self.waiting.append(row)
-        if self._queue_task is None or self._queue_task.done():
-            self._queue_task = asyncio.ensure_future(self._run_queue())
+        self._jobs.start(self._take_turn(row), key=row.pk, on_failure=partial(self._fail, row))
         return row
 
     async def cancel(self, row: Row, actor: str) -> Row:
@@ -136,8 +132,7 @@ class Processes(Generic[Row]):
         entry = await action_log.begin(actor, f"{self.word}-cancel", {"id": row.pk})
         queued_row = next((waiting_row for waiting_row in self.waiting if waiting_row.pk == row.pk), None)
         if queued_row is not None:
-            if queued_row is self.waiting[0] and self._reservation_task is not None:
-                self._reservation_task.cancel()
+            self._jobs.cancel(row.pk)
             self.waiting.remove(queued_row)
             await write_until_stored(partial(self._records.change, queued_row, status=CANCELLED, ended=now()))
             row = queued_row
@@ -168,54 +163,25 @@ class Processes(Generic[Row]):
 
     async def close(self) -> None:
         """Stop the running command. When the site starts again, it marks that run as failed."""
-        if self._queue_task is not None:
-            self._queue_task.cancel()
-            await asyncio.gather(self._queue_task, return_exceptions=True)
-            self._queue_task = None
+        await self._jobs.close()
+        self._turn = asyncio.Lock()  # a lock belongs to one event loop
         self.waiting.clear()
 
     # --- running ---------------------------------------------------------------------
 
-    async def _run_queue(self) -> None:
-        while self.waiting:
-            row = self.waiting[0]
-            experiment = self.experiment(row)
-            async with contextlib.AsyncExitStack() as stack:
-                if experiment is not None and not await self._reserve_bank(stack, row, experiment):
-                    continue  # the run was cancelled while it waited for the bank
-                self.running = self.waiting.popleft()
-                self._cancelled = False
-                try:
-                    await self._run(row)
-                except asyncio.CancelledError:
-                    raise
-                except Exception:
-                    _log.exception("%s %s", self.noun, row.pk)
-                    error = "the site's log says why"
-                    failure_values = {"status": FAILED, "error": error, "ended": now()}
-                    await write_until_stored(partial(self._records.change, row, **failure_values))
-                finally:
-                    self.running = None
-                    self._process = None
+    async def _take_turn(self, row: Row) -> None:
+        """Wait for the runs before ``row``, then for the bank if it needs it, and run it."""
+        experiment = self.experiment(row)
+        async with self._turn, experiments().turn(experiment) if experiment else contextlib.nullcontext():
+            self.waiting.remove(row)
+            self.running, self._cancelled = row, False
+            try:
+                await self._run(row)
+            finally:
+                self.running = self._process = None
 
-    async def _reserve_bank(self, stack: contextlib.AsyncExitStack, row: Row, experiment: Experiment) -> bool:
-        """Wait until the site's bank is free, and reserve it until ``stack`` exits.
-
-        Returns False if ``row`` was cancelled in the meantime.
-        """
-        reservation_task = self._reservation_task = asyncio.ensure_future(
-            stack.enter_async_context(experiments().turn(experiment))
-        )
-        try:
-            await asyncio.wait({reservation_task})
-        except asyncio.CancelledError:
-            reservation_task.cancel()
-            await asyncio.gather(reservation_task, return_exceptions=True)
-            raise
-        finally:
-            self._reservation_task = None
-        is_still_first = bool(self.waiting) and self.waiting[0] is row
-        return not reservation_task.cancelled() and is_still_first
+    async def _fail(self, row: Row, error: str) -> None:
+        await write_until_stored(partial(self._records.change, row, status=FAILED, error=error, ended=now()))
 
     async def _run(self, row: Row) -> None:
         await write_until_stored(partial(self._records.change, row, status=RUNNING, started=now()))

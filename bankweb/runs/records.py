@@ -1,8 +1,4 @@
-"""Stores runs (background jobs, such as benchmarks) in the database, off the event loop.
-
-All writes go through :mod:`bankweb.store`. It calls a handler with a list of waiting items, and expects one
-result for each item. That is why the private methods here take a list and return a list of None.
-"""
+"""Stores runs (background jobs, such as benchmarks) in the database, through :mod:`bankweb.store`."""
 
 from __future__ import annotations
 
@@ -76,19 +72,19 @@ class Run(models.Model):
         }
 
 
-Row = TypeVar("Row", bound=Run)
+Row = TypeVar("Row", bound=models.Model)
 
 
 class Records(Generic[Row]):
-    """Stores the runs of one model.
+    """Stores the runs of one model, which has the fields ``created``, ``ended``, ``actor`` and ``status``.
 
     Args:
-        model: the model of the rows.
         noun: what error messages call a run of this model.
         kept_max: the maximum number of stored runs; the oldest finished ones are deleted first.
         deferred: large fields that :meth:`newest` does not load.
         figures: single values that :meth:`newest` loads from inside the deferred fields. It maps an
             attribute name to an ORM lookup, such as ``{"tps": "result__throughput_tps"}``.
+        key: the field by which :meth:`find` looks for a run.
     """
 
     def __init__(
@@ -99,7 +95,9 @@ class Records(Generic[Row]):
         *,
         deferred: Sequence[str] = (),
         figures: Mapping[str, str] | None = None,
+        key: str = "pk",
     ) -> None:
+        self._key = key
         self._deferred = deferred
         self._figures = {name: models.F(path) for name, path in (figures or {}).items()}
         self._manager: Any = model._default_manager
@@ -116,7 +114,7 @@ class Records(Generic[Row]):
             StoreError: neither the row nor the entries are stored.
         """
         # If the write reports an error, this query finds out whether the row was stored anyway.
-        matching_rows = self._manager.filter(created=row.created, actor=row.actor, name=row.name)
+        matching_rows = self._manager.filter(created=row.created, actor=row.actor)
         await write_and_confirm(
             store.writer().write(self._insert_with_log_entries, (row, logged)), matching_rows.exists
         )
@@ -125,20 +123,13 @@ class Records(Generic[Row]):
         self, items: list[tuple[Row, tuple[tuple[store.Handler, Any], ...]]]
     ) -> list[None]:
         for row, log_entries in items:
-            self._insert_and_prune([row])
+            row.save(force_insert=True)
             for write_log, entry in log_entries:
                 entry.arguments = {"id": row.pk, **entry.arguments}
                 write_log([entry])
-        return [None] * len(items)
-
-    def _insert_and_prune(self, rows: list[Row]) -> list[None]:
-        for row in rows:
-            row.save(force_insert=True)
-        finished_ids = (
-            self._manager.filter(status__in=FINAL_STATUSES).order_by("-id").values_list("id", flat=True)
-        )
+        finished_ids = self._manager.filter(ended__isnull=False).order_by("-id").values_list("id", flat=True)
         self._manager.filter(id__in=list(finished_ids[self._kept_max :])).delete()
-        return [None] * len(rows)
+        return [None] * len(items)
 
     async def change(self, row: Row, **values: Any) -> None:
         """Set fields of a row, first in the database and then on the ``row`` object, which pages read."""
@@ -155,15 +146,11 @@ class Records(Generic[Row]):
             self._manager.filter(pk=run_id).update(**values)
         return [None] * len(changes)
 
-    async def find(self, key: int) -> Row:
-        """The row whose id is ``key``.
-
-        Raises:
-            Problem: there is none (404).
-        """
-        row: Row | None = await store.read(lambda: self._manager.filter(pk=key).first())
+    async def find(self, key: int | str) -> Row:
+        """Raises a Problem (404) if there is no such run."""
+        row: Row | None = await store.read(lambda: self._manager.filter(**{self._key: key}).first())
         if row is None:
-            raise Problem("not_found", f"there is no {self._noun} {key}")
+            raise Problem("not_found", f"there is no {self._noun} {key!s:.40}")
         return row
 
     async def newest(self, limit: int, before: int | None = None) -> list[Row]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import datetime
 from typing import Any, NamedTuple
 
@@ -58,7 +57,6 @@ class Run:
         guess: the visitor's prediction for the next set.
         html_by_index: cached HTML of finished sets, by index in ``finished_sets``.
         bank: the bank that the run is using, or None if it has none at the moment.
-        task: the latest background task, which runs a set, reshards or stops the run.
     """
 
     def __init__(
@@ -88,7 +86,6 @@ class Run:
         self.guess: Guess | None = None
         self.html_by_index: dict[int, SafeString] = {}
         self.bank: BankHandle | None = None
-        self.task: asyncio.Task[None] | None = None
 
     @property
     def busy(self) -> bool:

@@ -21,6 +21,7 @@ from typing import Final
 from bankweb.orchestration.bank import topology as live_topology
 from bankweb.orchestration.experiments import experiments
 from bankweb.rest.problems import Problem
+from bankweb.runs.jobs import Jobs
 from bankweb.testsets import stored_runs
 from bankweb.testsets.files import Sizes, live_bank_sizes, read_sets
 from bankweb.testsets.live_bank import open_live_bank
@@ -67,9 +68,12 @@ class Runs:
         self._runs: dict[int, Run] = {}
         self._last_run_number = 0
         self._idle_timer: asyncio.TimerHandle | None = None
-        self._bank_stop_tasks: set[asyncio.Task[None]] = set()
+        self._sets = Jobs("run of test sets")
+        """The set or the PrintReshard of each run, by the run's number."""
+        self._chores = Jobs("upkeep of test sets")
+        """Writes and stops of banks. Unlike a set, they are completed when the site stops."""
         self._parse_semaphore = asyncio.Semaphore(PARALLEL_PARSES_MAX)
-        self._last_write: asyncio.Task[None] | None = None
+        self._write_turn = asyncio.Lock()
 
     def restore(self) -> None:
         """Restore the runs that an earlier process stored."""
@@ -86,19 +90,17 @@ class Runs:
 
         If it fails, the error is logged and the run continues in memory.
         """
-        previous_write = self._last_write
 
-        async def write_after_previous() -> None:
-            if previous_write is not None:
-                await previous_write
+        async def write_in_turn() -> None:
             try:
-                await asyncio.to_thread(write)
+                async with self._write_turn:
+                    await asyncio.to_thread(write)
             except OSError as error:
                 _log.error(
                     "a run of test sets cannot be stored, and will be lost when the site stops: %s", error
                 )
 
-        self._last_write = asyncio.create_task(write_after_previous(), name="testsets-kept")
+        self._chores.start(write_in_turn())
 
     def newest_first(self) -> list[Run]:
         return list(reversed(self._runs.values()))
@@ -166,7 +168,7 @@ class Runs:
         run.state = "running" if run.bank else "starting"
         run.error = run.resharded = ""
         run.commands_finished = 0
-        run.task = asyncio.create_task(self._run_next_set(run), name=f"testset-{run.id}")
+        self._sets.start(self._run_next_set(run), key=run.id, on_failure=partial(self._fail_set, run))
 
     def skip(self, run: Run) -> int:
         """Skip the next set; returns its number.
@@ -189,17 +191,13 @@ class Runs:
         Raises:
             Problem: nothing is running, or the run is already stopping (409).
         """
-        if not run.busy or run.state == "stopping" or run.task is None:
+        if not run.busy or run.state == "stopping":
             raise Problem("conflict", "this run has nothing to stop")
         run.state = "stopping"
-        run.task = asyncio.create_task(
-            self._cancel_and_stop_bank(run, run.task), name=f"testset-stop-{run.id}"
-        )
-        await asyncio.shield(run.task)  # shielded: the stop continues if the client disconnects
+        await asyncio.shield(self._chores.start(self._cancel_and_stop_bank(run)))
 
-    async def _cancel_and_stop_bank(self, run: Run, task: asyncio.Task[None]) -> None:
-        task.cancel()
-        await asyncio.gather(task, return_exceptions=True)
+    async def _cancel_and_stop_bank(self, run: Run) -> None:
+        await self._sets.stop(run.id)
         await self._stop_bank(run)
         run.state, run.commands_finished = "ready", 0
 
@@ -235,20 +233,21 @@ class Runs:
         """
         bank = self._require_bank(run)
         run.state, run.error, run.resharded = "resharding", "", ""
-        run.task = asyncio.create_task(self._reshard(run, bank), name=f"reshard-{run.id}")
+        self._sets.start(self._reshard(run, bank), key=run.id, on_failure=partial(self._fail, run))
 
     async def _reshard(self, run: Run, bank: BankHandle) -> None:
-        try:
-            succeeded, text = await self._run_shell_command(run, bank, "printreshard")
-        except Exception:
-            _log.exception("PrintReshard of run %d", run.id)
-            run.state, run.error = "failed", "the site failed; its log has the reason"
+        succeeded, text = await self._run_shell_command(run, bank, "printreshard")
+        if succeeded:
+            run.state, run.resharded = "ready", text
         else:
-            if succeeded:
-                run.state, run.error, run.resharded = "ready", "", text
-            else:
-                error_message = text.rpartition("error: ")[2]
-                run.state, run.error, run.resharded = "failed", error_message, ""
+            await self._fail(run, text.rpartition("error: ")[2])
+
+    async def _fail(self, run: Run, error: str) -> None:
+        run.state, run.error = "failed", error
+
+    async def _fail_set(self, run: Run, error: str) -> None:
+        await self._fail(run, error)
+        await self._stop_bank(run)
 
     def _require_bank(self, run: Run) -> BankHandle:
         if run.busy:
@@ -275,14 +274,10 @@ class Runs:
         """Stop any running work and the bank."""
         if self._idle_timer is not None:
             self._idle_timer.cancel()
-        tasks = [run.task for run in self._runs.values() if run.task is not None]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, *self._bank_stop_tasks, return_exceptions=True)
+        await self._sets.close()
+        await self._chores.join()
         for run in self._runs.values():
             await self._stop_bank(run)
-        if self._last_write is not None:
-            await self._last_write
 
     def _require_next_set(self, run: Run) -> TestSet:
         """Return the run's next set. Raises a Problem (409) if the run is busy or no set is left."""
@@ -308,12 +303,7 @@ class Runs:
             if note:
                 report.notes.insert(0, note)
         except (*_EXPECTED_ERRORS, Problem) as error:
-            run.state, run.error = "failed", str(error) or type(error).__name__
-            await self._stop_bank(run)
-        except Exception:
-            _log.exception("set %d of run %d", test_set.number, run.id)
-            run.state, run.error = "failed", "the site failed; its log has the reason"
-            await self._stop_bank(run)
+            await self._fail_set(run, str(error) or type(error).__name__)
         else:
             run.finished_sets.append(FinishedSet(test_set, report, run.topology, run.guess))
             run.next_index, run.guess = run.next_index + 1, None
@@ -352,10 +342,8 @@ class Runs:
     def _on_idle_timeout(self, run: Run) -> None:
         if run.busy:
             self._restart_idle_timer(run)
-            return
-        task = asyncio.create_task(self._stop_bank(run))
-        self._bank_stop_tasks.add(task)
-        task.add_done_callback(self._bank_stop_tasks.discard)
+        else:
+            self._chores.start(self._stop_bank(run))
 
     async def _stop_bank(self, run: Run) -> None:
         bank, run.bank = run.bank, None

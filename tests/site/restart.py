@@ -35,12 +35,12 @@ async def kill_site() -> None:
     from bankweb import tasks
     from bankweb.ledger import gateway, resolver, sending, unstored
 
-    running_tasks = [*tasks._tasks, *resolver._tasks, *(task for _, task in sending._running.values())]
+    running_tasks = [*tasks._tasks, *(task for _, task in sending._running.values())]
     for task in running_tasks:
         task.cancel()
+    await resolver.close()
     await asyncio.gather(*running_tasks, return_exceptions=True)
     sending._running.clear()
-    resolver.outcome_resolver.cache_clear()
     if unstored.unstored.cache_info().currsize:
         old_unstored = unstored.unstored()
         # With no items left, retry() cancels the retry timer and writes nothing.

@@ -160,7 +160,7 @@ async def test_unknown_outcomes_are_resolved_in_the_background(
     single = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
     batch = await site.post("/api/transactions/batch/", [TRANSFER])
     assert single.json["outcome"] == batch.json["results"][0]["outcome"] == "unknown"
-    await asyncio.wait_for(asyncio.gather(*resolver._tasks), 10)
+    await asyncio.wait_for(resolver._jobs.join(), 10)
     outcome_by_tx = {row.tx: row.outcome async for row in Kept.objects.all()}
     assert outcome_by_tx == {single.json["id"]: "committed", batch.json["results"][0]["id"]: "aborted"}
     retry = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
@@ -259,7 +259,7 @@ async def test_unknown_outcome_left_by_an_earlier_site_process_is_resolved(
     await kill_site()
     monkeypatch.setattr(resolver, "FIRST_WAIT_S", 0.0)
     await resolver.resolve_inherited()
-    await asyncio.wait_for(asyncio.gather(*resolver._tasks), 10)
+    await asyncio.wait_for(resolver._jobs.join(), 10)
     assert [row.outcome async for row in Kept.objects.all()] == ["committed"]
 
 

@@ -6,7 +6,6 @@ are expected.
 
 from __future__ import annotations
 
-import asyncio
 from typing import Any
 from unittest.mock import AsyncMock
 
@@ -120,5 +119,5 @@ async def test_late_step_is_stored_even_after_earlier_attempts_failed(
     for row_exists in (False, True):
         database.write.return_value = row_exists
         collector._add_event(tx_id, _make_step("tx.lock", 4, 30, tx_id))
-        await asyncio.gather(*collector._tasks)
+        await collector._jobs.join()
         assert (await collector.find(tx_id)).settled is row_exists
