@@ -7,13 +7,10 @@ also starts the site's background services.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import gc
 import os
 import sys
-from collections.abc import Awaitable, Callable
-from functools import partialmethod
-from typing import Any, Final
+from typing import Final
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "bankweb.settings.local")
 
@@ -32,17 +29,14 @@ with lazy_imports.without("requests", "pygments", "django.contrib.postgres"):
 
 from channels.generic.websocket import AsyncWebsocketConsumer
 from channels.routing import ProtocolTypeRouter
-from django.core.exceptions import RequestAborted
-from django.core.handlers.asgi import ASGIHandler, get_script_prefix
-from django.core.signals import request_started
-from django.db import close_old_connections, reset_queries
-from django.urls import path, re_path, set_script_prefix
+from django.urls import path, re_path
 
 from bankweb import store
 from bankweb.benchmarks.records import records as benchmark_records
 from bankweb.benchmarks.service import benchmarks
 from bankweb.identity.roles import open_to_all, open_to_viewers
 from bankweb.identity.socket_gate import SocketGate
+from bankweb.internals import Handler
 from bankweb.lab.records import records as lab_records
 from bankweb.lab.service import lab
 from bankweb.ledger import gateway, resolver, steps, unstored
@@ -61,59 +55,11 @@ from bankweb.rest.body_limit import BodyLimit
 from bankweb.sockets import Paced
 from bankweb.testsets import runs
 
-Scope = dict[str, Any]
-Receive = Callable[[], Awaitable[dict[str, Any]]]
-SendMessage = Callable[[dict[str, Any]], Awaitable[None]]
-
 CLOSE_UNKNOWN_PATH: Final = 4404
 """The websocket close code that corresponds to HTTP 404."""
 GC_THRESHOLDS: Final = (50_000, 20, 50)
 """Thresholds that make garbage collection rare. The site holds many objects without reference cycles, and
 scanning them wastes time."""
-
-
-class Handler(ASGIHandler):
-    """Django's handler, without a new thread for each request.
-
-    Django starts a thread for the synchronous code of each request and waits for it to finish. That takes
-    longer than the rest of a small request. Here, all requests share asgiref's single thread instead.
-
-    Django also closes unusable database connections, in that thread, at the start and at the end of each
-    request. This handler does so only at the end, so that the response does not have to wait for the thread.
-    """
-
-    def __init__(self) -> None:
-        super().__init__()
-        request_started.disconnect(close_old_connections)
-        request_started.disconnect(reset_queries)
-
-    async def __call__(self, scope: Scope, receive: Receive, send: SendMessage) -> None:
-        if not _is_api_call_with_token(scope):
-            await self.handle(scope, receive, send)
-            return
-        # This is Django's ``handle`` with two parts removed. There is no task that waits for the client to
-        # disconnect, because requests run to completion anyway. There is also no switch to a thread to close
-        # database connections, because the views use the connections of ``bankweb.store``.
-        try:
-            body = await self.read_body(receive)
-        except RequestAborted:
-            return
-        with contextlib.closing(body):
-            set_script_prefix(get_script_prefix(scope))
-            request, error_response = self.create_request(scope, body)
-            response = await self.run_get_response(request) if error_response is None else error_response
-            await self.send_response(response, send)
-            response.close()
-
-
-def _is_api_call_with_token(scope: Scope) -> bool:
-    """Whether an ASGI scope is a REST request with a token.
-
-    :func:`bankweb.middleware.is_token_request` makes the same check on a Django request.
-    """
-    return scope["path"].startswith("/api/") and any(
-        name == b"authorization" and value.startswith(b"Token ") for name, value in scope["headers"]
-    )
 
 
 class UnknownPathConsumer(AsyncWebsocketConsumer):
@@ -161,25 +107,6 @@ def _close_with_daphne() -> None:
     )
 
 
-def _adapt_daphne() -> None:
-    """Limit the requests that Daphne accepts, and turn off work in Twisted whose results Daphne ignores.
-
-    This does nothing unless Daphne is already loaded. Importing it would install a Twisted reactor, which
-    only the serving process may have.
-    """
-    if "daphne.server" not in sys.modules:
-        return
-    from daphne.http_protocol import HTTPFactory, WebRequest
-
-    from bankweb.rest import daphne_http
-
-    daphne_http.install()
-
-    # Otherwise, Twisted parses the body of each POST, and writes an access log that is discarded.
-    WebRequest.__init__ = partialmethod(WebRequest.__init__, parsePOSTFormSubmission=False)
-    HTTPFactory.log = lambda factory, request: None
-
-
 async def _tune_garbage_collector() -> None:
     """Exempt the objects that exist after startup from garbage collection, and collect less often.
 
@@ -215,7 +142,6 @@ run_at_first_connection(ambient().begin)
 run_at_first_connection(resolver.resolve_inherited)
 
 _close_with_daphne()
-_adapt_daphne()
 
 SOCKETS: Final = [
     path("ws/worker/", open_to_all(WorkerConsumer.as_asgi())),  # the consumer checks the nodes' secret

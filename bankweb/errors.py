@@ -20,6 +20,7 @@ from django.views.decorators.csrf import requires_csrf_token
 
 from bankweb.database_errors import describe_database_error
 from bankweb.identity.gate import is_api, originating_page_url
+from bankweb.internals import skip_error_log
 from bankweb.ledger.unsent import form_with_values, is_transfer, resume_url
 from bankweb.rest.problems import KINDS, RETRY_AFTER_S, Problem, to_response
 from bankweb.store import StoreError
@@ -68,7 +69,7 @@ def internal(request: HttpRequest) -> HttpResponse:
             request, "unavailable", f"The site's database failed: {describe_database_error(error)}."
         )
         response["Retry-After"] = str(RETRY_AFTER_S)
-        response._has_been_logged = True  # stops Django from logging a traceback
+        skip_error_log(response)
         return response
     return _error_response(request, "internal", "the site's log has the reason")
 

@@ -44,7 +44,7 @@ class Inline:
     """Whether REST requests with a token skip this middleware."""
     get_response: Handler
 
-    async def __acall__(self, request: HttpRequest) -> Any:
+    async def __call__(self, request: HttpRequest) -> Any:
         if self.browsers_only and is_token_request(request):
             return await self.get_response(request)
         request_hook = getattr(self, "process_request", None)
@@ -61,7 +61,7 @@ class Sessions(Inline, SessionMiddleware):
     Saving a session is the only database write in these middlewares.
     """
 
-    async def __acall__(self, request: HttpRequest) -> Any:
+    async def __call__(self, request: HttpRequest) -> Any:
         if is_token_request(request):
             return await self.get_response(request)
         self.process_request(request)

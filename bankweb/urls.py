@@ -5,7 +5,7 @@ from __future__ import annotations
 from django.contrib import admin
 from django.urls import URLPattern, URLResolver, include, path
 
-from bankweb import errors
+from bankweb import account_pages, errors
 from bankweb.ending import end_experiment
 from bankweb.identity.roles import open_to_operators, open_to_viewers
 from bankweb.rest.docs import Docs, Schema
@@ -28,6 +28,8 @@ urlpatterns: list[URLPattern | URLResolver] = [
     path("", include("bankweb.benchmarks.urls")),
     path("", include("bankweb.lab.urls")),
     path("", include("bankweb.identity.urls")),
+    path("accounts/", open_to_viewers(account_pages.find_account), name="accounts"),
+    path("accounts/<int:account>/", open_to_viewers(account_pages.account), name="account"),
     path("experiments/end/", open_to_operators(end_experiment), name="experiment-end"),
     path("admin/", admin.site.urls),
 ]

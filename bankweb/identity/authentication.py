@@ -8,14 +8,16 @@ from drf_spectacular.extensions import OpenApiAuthenticationExtension
 from rest_framework.authentication import BaseAuthentication
 from rest_framework.request import Request
 
+from bankweb.internals import django_request
+
 
 class BankAuthentication(BaseAuthentication):
     """Gives DRF the user that the site's ``Gate`` middleware has already authenticated."""
 
     def authenticate(self, request: Request) -> tuple[Any, None] | None:
-        user = getattr(request._request, "user", None)
+        user = getattr(django_request(request), "user", None)
         # The middleware sets ``actor`` to the user's name, or to "" for an anonymous request.
-        is_authenticated = bool(getattr(request._request, "actor", ""))
+        is_authenticated = bool(getattr(django_request(request), "actor", ""))
         return (user, None) if is_authenticated else None
 
     def authenticate_header(self, request: Request) -> str:

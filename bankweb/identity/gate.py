@@ -22,6 +22,7 @@ from django.urls import reverse
 
 from bankweb.identity import disabled_forms, origins, sign_in, tokens
 from bankweb.identity.roles import Person, Role, refusal, required_roles_of
+from bankweb.internals import skip_csrf_check
 from bankweb.middleware import Handler
 from bankweb.rest.body_limit import refusal as body_too_large_response
 from bankweb.rest.problems import Problem, to_response
@@ -52,7 +53,7 @@ class Gate:
                     person = person._replace(user=await sign_in.bank_token_user_row())
                 _set_user(request, person)
                 # A page of another site cannot make a browser send this header, so CSRF is impossible.
-                request._dont_enforce_csrf_checks = True
+                skip_csrf_check(request)
             else:
                 # The token is invalid. Public views still run, and they read ``request.user``.
                 request.user = AnonymousUser()
@@ -84,7 +85,7 @@ class Gate:
                 else "send the bank's token in the header `Authorization: Token …`"
             )
             return to_response(Problem("unauthenticated", detail, headers={"WWW-Authenticate": "Token"}))
-        sign_in_url = f"{reverse('sign-in')}?{urlencode({'next': _url_after_sign_in(request)})}"
+        sign_in_url = f"{reverse('sign-in')}?{urlencode({'next': _url_after_sign_in(request, view)})}"
         if request.headers.get("HX-Request"):
             # After a normal redirect, htmx would insert the whole sign-in page where a fragment belongs.
             return HttpResponse(status=401, headers={"HX-Redirect": sign_in_url})
@@ -109,18 +110,16 @@ def originating_page_url(request: HttpRequest) -> str:
     return f"{path}?{page_url.query}" if page_url.query else path
 
 
-def _url_after_sign_in(request: HttpRequest) -> str:
+def _url_after_sign_in(request: HttpRequest, view: Any) -> str:
     """The URL to open after sign-in.
 
-    If the request is a transfer form that was submitted without JavaScript, the URL contains the form's
-    values, so that the user need not type them again.
+    A view may have the attribute ``resume_url``: a function that returns a URL with the values of the form
+    in a request, or "". A user without JavaScript then need not type them again.
     """
-    from bankweb.ledger.unsent import is_transfer, resume_url  # needs Django's apps to be loaded
-
-    is_htmx = "HX-Request" in request.headers
-    if is_htmx or body_too_large_response(request) is not None or not is_transfer(request):
+    resume_url = getattr(view, "resume_url", None)
+    if resume_url is None or "HX-Request" in request.headers or body_too_large_response(request) is not None:
         return originating_page_url(request)
-    return resume_url(request)
+    return resume_url(request) or originating_page_url(request)
 
 
 def _set_user(request: HttpRequest, person: Person) -> None:

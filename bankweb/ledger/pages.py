@@ -1,8 +1,9 @@
-"""Pages to send, list and show transactions. They work without JavaScript."""
+"""The home page, and pages to send, list and show transactions. They work without JavaScript."""
 
 from __future__ import annotations
 
 import asyncio
+import re
 from typing import Any
 from urllib.parse import urlencode
 
@@ -18,12 +19,58 @@ from bankweb.ledger.ambient import ambient
 from bankweb.ledger.forms import FilterForm, TransferForm
 from bankweb.ledger.lookup import look_up
 from bankweb.ledger.snippets import snippets
-from bankweb.ledger.unsent import form_with_values
-from bankweb.observatory import recordings
+from bankweb.ledger.unsent import form_with_values, resume_url
+from bankweb.observatory import recording_pages, recordings
 from bankweb.observatory.live import live_feed
-from bankweb.orchestration import processes
+from bankweb.orchestration import hosts, processes
+from bankweb.orchestration.nodes import cluster_rows
 from bankweb.store import StoreError
+from consensus.protocol.faults import LINK_ARGUMENTS
 from consensus.trace.events import TraceError
+
+
+async def cluster(request: HttpRequest) -> HttpResponse:
+    """``/``: the stage, with charts and tables below it. Template ``cluster.html``.
+
+    Context:
+        clusters: a dict per cluster, with ``id``, ``first_account``, ``last_account``, ``leader``, ``ballot``
+            and ``nodes``. ``leader`` is 0 if it is unknown. ``ballot`` is [round, node] or None. For the
+            entries of ``nodes``, see :func:`bankweb.orchestration.nodes.node_row`.
+        form: a :class:`bankweb.ledger.forms.TransferForm`, which posts to the URL named ``transactions``.
+        outcome: the transaction that was just sent (``?tx=<id>``), or None. For its fields, see
+            :func:`bankweb.ledger.history.describe`.
+        ambient: the state of the site's background transfers; see :meth:`bankweb.ledger.ambient.Ambient.row`.
+        link_faults: the kinds of link faults, :data:`consensus.protocol.faults.LINK_ARGUMENTS`.
+        hosts: a row per host, if the bank runs on several hosts.
+        exposed: the nodes that other machines can reach without TLS.
+        waiting: the nodes that wait for ``paxos-bank init``.
+        older: the nodes that run an earlier release than the site.
+        conflict: a warning if the site and a node have different numbers of clusters; otherwise "".
+
+    With ``HX-Request``, the response is ``partials/nodes.html`` with only ``clusters``. With
+    ``?recording=<id>``, the page shows a recording instead of the live bank (see
+    :func:`bankweb.observatory.recording_pages.cluster`).
+    """
+    if "recording" in request.GET:
+        return await recording_pages.cluster(request, request.GET["recording"])
+    if re.fullmatch(r"[0-9]{1,18}", request.GET.get("scenario", "")):
+        return redirect("verdict", request.GET["scenario"])
+    await processes.refresh()
+    if request.headers.get("HX-Request"):
+        return render(request, "partials/nodes.html", {"clusters": cluster_rows()})
+    context = {
+        "clusters": cluster_rows(),
+        "form": TransferForm(),
+        "outcome": await history.find(request.GET.get("tx", "")),
+        "ambient": ambient().row(),
+        "link_faults": LINK_ARGUMENTS,
+        "hosts": hosts.host_rows(),
+        "exposed": hosts.exposed_nodes(),
+        "waiting": hosts.waiting_nodes(),
+        "older": hosts.older_nodes(),
+        "conflict": hosts.topology_conflict(),
+    }
+    return render(request, "cluster.html", context)
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
@@ -69,6 +116,9 @@ async def transactions(request: HttpRequest) -> HttpResponse:
         "next": "transactions",
     }
     return render(request, "transactions.html", context)
+
+
+transactions.resume_url = resume_url  # for :mod:`bankweb.identity.gate`
 
 
 async def _send_transfer(request: HttpRequest) -> HttpResponse:

@@ -9,6 +9,7 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import UNSET, Meta, UnsetType
 
+from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import Ballot, Body, Document, OneOf, RequestBody, Time, about, example, page_of
 from bankweb.rest.schema import ACCOUNT
 from consensus.protocol.types import AMOUNT_MAX, LEGS_MAX, LEGS_MIN
@@ -276,3 +277,28 @@ class KeptTransactionPage(Body):
         ]
         | UnsetType
     ) = UNSET
+
+
+_INTERNAL_KEYS: Final = (ACCOUNT, "x-spec-enum-id")
+
+
+def finish(result: dict[str, Any], **_: Any) -> dict[str, Any]:
+    """Postprocessing for drf-spectacular: makes bodies required, and sets the upper bound of accounts."""
+    for operations in result["paths"].values():
+        for operation in operations.values():
+            if "requestBody" in operation:
+                operation["requestBody"]["required"] = True
+    document: dict[str, Any] = _with_account_bounds(result)
+    return document
+
+
+def _with_account_bounds(part: Any) -> Any:
+    """Copy a part of the document, adding the maximum to account numbers and dropping internal keys."""
+    if isinstance(part, list):
+        return [_with_account_bounds(item) for item in part]
+    if not isinstance(part, dict):
+        return part
+    part_copy = {
+        name: _with_account_bounds(value) for name, value in part.items() if name not in _INTERNAL_KEYS
+    }
+    return {**part_copy, "maximum": topology().accounts} if ACCOUNT in part else part_copy

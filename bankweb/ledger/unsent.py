@@ -28,12 +28,9 @@ def is_transfer(request: HttpRequest) -> bool:
 
 
 def resume_url(request: HttpRequest) -> str:
-    """The URL at which the user can resume a refused request.
-
-    For a transfer, this is the transfer form with the same values. Otherwise it is the URL of the request.
-    """
+    """The URL of the transfer form with the values in ``request``; "" if that is no transfer."""
     if not is_transfer(request):
-        return request.get_full_path()
+        return ""
     values = {name: request.POST.get(name, "")[:_VALUE_LENGTH_MAX] for name in FIELDS}
     query = urlencode({name: value for name, value in values.items() if value})
     return f"{reverse('transactions')}?{query}"

@@ -1,9 +1,8 @@
-"""The pages that show the bank: cluster, consensus and help."""
+"""The consensus pages and the help page."""
 
 from __future__ import annotations
 
 import json
-import re
 from pathlib import Path
 from typing import Any
 
@@ -11,59 +10,11 @@ from django.contrib.staticfiles import finders
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 
-from bankweb.ledger import history
-from bankweb.ledger.ambient import ambient
-from bankweb.ledger.forms import TransferForm
 from bankweb.observatory import recording_pages
-from bankweb.orchestration import hosts, processes
+from bankweb.orchestration import processes
 from bankweb.orchestration.bank import topology
-from bankweb.orchestration.nodes import cluster_row, cluster_rows
+from bankweb.orchestration.nodes import cluster_row
 from bankweb.rest.problems import KINDS
-from consensus.protocol.faults import LINK_ARGUMENTS
-
-
-async def cluster(request: HttpRequest) -> HttpResponse:
-    """``/``: the stage, with charts and tables below it. Template ``cluster.html``.
-
-    Context:
-        clusters: a dict per cluster, with ``id``, ``first_account``, ``last_account``, ``leader``, ``ballot``
-            and ``nodes``. ``leader`` is 0 if it is unknown. ``ballot`` is [round, node] or None. For the
-            entries of ``nodes``, see :func:`bankweb.orchestration.nodes.node_row`.
-        form: a :class:`bankweb.ledger.forms.TransferForm`, which posts to the URL named ``transactions``.
-        outcome: the transaction that was just sent (``?tx=<id>``), or None. For its fields, see
-            :func:`bankweb.ledger.history.describe`.
-        ambient: the state of the site's background transfers; see :meth:`bankweb.ledger.ambient.Ambient.row`.
-        link_faults: the kinds of link faults, :data:`consensus.protocol.faults.LINK_ARGUMENTS`.
-        hosts: a row per host, if the bank runs on several hosts.
-        exposed: the nodes that other machines can reach without TLS.
-        waiting: the nodes that wait for ``paxos-bank init``.
-        older: the nodes that run an earlier release than the site.
-        conflict: a warning if the site and a node have different numbers of clusters; otherwise "".
-
-    With ``HX-Request``, the response is ``partials/nodes.html`` with only ``clusters``. With
-    ``?recording=<id>``, the page shows a recording instead of the live bank (see
-    :func:`bankweb.observatory.recording_pages.cluster`).
-    """
-    if "recording" in request.GET:
-        return await recording_pages.cluster(request, request.GET["recording"])
-    if re.fullmatch(r"[0-9]{1,18}", request.GET.get("scenario", "")):
-        return redirect("verdict", request.GET["scenario"])
-    await processes.refresh()
-    if request.headers.get("HX-Request"):
-        return render(request, "partials/nodes.html", {"clusters": cluster_rows()})
-    context = {
-        "clusters": cluster_rows(),
-        "form": TransferForm(),
-        "outcome": await history.find(request.GET.get("tx", "")),
-        "ambient": ambient().row(),
-        "link_faults": LINK_ARGUMENTS,
-        "hosts": hosts.host_rows(),
-        "exposed": hosts.exposed_nodes(),
-        "waiting": hosts.waiting_nodes(),
-        "older": hosts.older_nodes(),
-        "conflict": hosts.topology_conflict(),
-    }
-    return render(request, "cluster.html", context)
 
 
 async def consensus_first(request: HttpRequest) -> HttpResponse:

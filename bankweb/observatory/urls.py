@@ -1,4 +1,4 @@
-"""URLs of the pages that show the clusters, consensus, recordings and help."""
+"""URLs of the pages that show consensus, recordings and help."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ from bankweb.identity.roles import open_to_operators, open_to_viewers
 from bankweb.observatory import pages, recording_pages
 
 urlpatterns = [
-    path("", open_to_viewers(pages.cluster), name="cluster"),
     path("consensus/", open_to_viewers(pages.consensus_first), name="consensus-first"),
     path("consensus/<int:cluster>/", open_to_viewers(pages.consensus), name="consensus"),
     path("recordings/", open_to_viewers(recording_pages.recording_list), name="recordings"),

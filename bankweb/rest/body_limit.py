@@ -2,31 +2,29 @@
 
 :class:`BodyLimit` wraps the ASGI application and passes oversized requests on without their body. A server
 that reads the whole body before it calls the application needs a limit in the server as well.
-:mod:`bankweb.rest.daphne_http` adds one to Daphne.
+:mod:`bankweb.server` adds one to Daphne.
 """
 
 from __future__ import annotations
 
 import secrets
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
 from django.conf import settings
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 
+from bankweb.internals import Receive, Scope, SendMessage
 from bankweb.rest.parsers import too_large
 from bankweb.rest.problems import to_response
 
-Scope = dict[str, Any]
 View = TypeVar("View", bound=Callable[..., Any])
-Receive = Callable[[], Awaitable[dict[str, Any]]]
-SendMessage = Callable[[dict[str, Any]], Awaitable[None]]
 
 ANONYMOUS_BYTES_MAX: Final = 64 << 10
 """The body limit for a client that has not signed in. It fits the sign-in form, but not file uploads."""
 CUT_HEADER: Final = b"x-body-cut-" + secrets.token_hex(8).encode()
-"""The header that ``daphne_http`` adds to a request whose body it has refused. It holds the exceeded limit.
+"""The header that the server adds to a request whose body it has refused. It holds the exceeded limit.
 
 The name is random in each process, so that a client cannot forge the header, whichever server is used.
 """

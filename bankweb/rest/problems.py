@@ -17,6 +17,7 @@ from django.http import Http404, HttpResponse
 from rest_framework import exceptions
 
 from bankweb.database_errors import describe_database_error
+from bankweb.internals import skip_error_log
 from bankweb.store import StoreError, StoreOverloadedError
 
 _log = logging.getLogger(__name__)
@@ -120,9 +121,7 @@ def to_response(problem: Problem) -> HttpResponse:
         response["Retry-After"] = str(RETRY_AFTER_S)
     for name, value in problem.headers.items():
         response[name] = value
-    # Django logs each 5xx response as an error, but a busy bank is not an error of the site.
-    # This flag stops Django from logging the response.
-    response._has_been_logged = True
+    skip_error_log(response)  # a busy bank is not an error of the site
     return response
 
 

@@ -12,7 +12,6 @@ from drf_spectacular.openapi import AutoSchema
 from drf_spectacular.utils import OpenApiParameter, OpenApiResponse, extend_schema
 from msgspec import UNSET, UnsetType
 
-from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import BY_NAME, Body, OneOf, about
 from bankweb.rest.fields import Param
 from bankweb.rest.problems import CONTENT_TYPE, KINDS
@@ -108,31 +107,7 @@ def to_openapi(schema: dict[str, Any]) -> dict[str, Any]:
 
 
 ACCOUNT: Final = "x-account"
-"""A schema key that marks an integer as an account number. :func:`finish` adds the upper bound."""
-
-_INTERNAL_KEYS: Final = (ACCOUNT, "x-spec-enum-id")
-
-
-def finish(result: dict[str, Any], **_: Any) -> dict[str, Any]:
-    """Postprocessing for drf-spectacular: makes bodies required, and sets the upper bound of accounts."""
-    for operations in result["paths"].values():
-        for operation in operations.values():
-            if "requestBody" in operation:
-                operation["requestBody"]["required"] = True
-    document: dict[str, Any] = _with_account_bounds(result)
-    return document
-
-
-def _with_account_bounds(part: Any) -> Any:
-    """Copy a part of the document, adding the maximum to account numbers and dropping internal keys."""
-    if isinstance(part, list):
-        return [_with_account_bounds(item) for item in part]
-    if not isinstance(part, dict):
-        return part
-    part_copy = {
-        name: _with_account_bounds(value) for name, value in part.items() if name not in _INTERNAL_KEYS
-    }
-    return {**part_copy, "maximum": topology().accounts} if ACCOUNT in part else part_copy
+"""A schema key that marks an integer as an account number. ``ledger.schemas.finish`` adds the upper bound."""
 
 
 def documented(

@@ -13,15 +13,13 @@ import os
 import sys
 from typing import Any
 
-from daphne.cli import CommandLineInterface
-
 CHUNK = b"x" * (64 << 10)
 counters = {"chunks_sent": 0}
 
 
 async def application(scope: Any, receive: Any, send: Any) -> None:
+    from bankweb import server
     from bankweb.asgi import application as site
-    from bankweb.rest import daphne_http
 
     if scope["type"] != "http" or not scope["path"].startswith("/test/"):
         await site(scope, receive, send)
@@ -34,7 +32,7 @@ async def application(scope: Any, receive: Any, send: Any) -> None:
             await send({"type": "http.response.body", "body": CHUNK, "more_body": True})
             counters["chunks_sent"] += 1
     elif scope["path"] == "/test/patience":
-        daphne_http.STALLED_S = query_value
+        server.STALLED_S = query_value
     else:
         body = str(counters["chunks_sent"]).encode()
     await send({"type": "http.response.body", "body": body})
@@ -48,4 +46,6 @@ if __name__ == "__main__":
     from django.core.management import call_command
 
     call_command("migrate", interactive=False, verbosity=0)
-    CommandLineInterface().run(["--fd", sys.argv[1], "-v", "0", "tests.site.daphne_site:application"])
+    from bankweb.server import CommandLine
+
+    CommandLine().run(["--fd", sys.argv[1], "-v", "0", "tests.site.daphne_site:application"])

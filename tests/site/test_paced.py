@@ -12,15 +12,14 @@ import sys
 import time
 import urllib.request
 from collections.abc import Iterator
-from functools import partial
 from pathlib import Path
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock
 
 import pytest
 from autobahn.exception import Disconnected
 from websockets.sync.client import connect
 
-from bankweb.sockets import Paced
+from bankweb.sockets import OUTFLOW_KEY, Paced
 from tests.site.endless import MESSAGES, PIECE
 
 TIMEOUT_S = 60
@@ -31,8 +30,12 @@ def port(tmp_path: Path) -> Iterator[int]:
     """The port of a Daphne server that runs ``endless.py``, an application that floods its websocket."""
     with socket.create_server(("127.0.0.1", 0)) as probe_socket:
         port = probe_socket.getsockname()[1]
-    command = [sys.executable, "-m", "daphne", "-b", "127.0.0.1", "-p", str(port)]
-    with subprocess.Popen([*command, "tests.site.endless:application"], env=dict(os.environ)) as server:
+    program = (
+        "import django; django.setup(); from bankweb.server import CommandLine; CommandLine.entrypoint()"
+    )
+    command = [sys.executable, "-c", program, "-b", "127.0.0.1", "-p", str(port)]
+    environment = {**os.environ, "PAXOS_BANK_DATA": str(tmp_path)}
+    with subprocess.Popen([*command, "tests.site.endless:application"], env=environment) as server:
         yield port
         server.kill()
 
@@ -73,5 +76,5 @@ async def test_message_to_a_closing_socket_is_dropped() -> None:
         for _ in range(2):
             await send({"type": "websocket.send", "bytes": b"status"})
 
-    await Paced(application)({}, None, partial(daphne_send, Mock()))
+    await Paced(application)({OUTFLOW_KEY: AsyncMock}, None, daphne_send)
     assert daphne_send.await_count == 2

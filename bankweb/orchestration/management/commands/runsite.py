@@ -30,9 +30,6 @@ _TLS_FOLDER: Final = os.environ.get("PAXOS_BANK_TLS", "")
 # Without TLS, hide OpenSSL from Daphne, which would import it needlessly.
 _UNNEEDED_PACKAGES: Final = () if _TLS_FOLDER else ("OpenSSL",)
 
-with lazy_imports.without(*_UNNEEDED_PACKAGES):
-    from daphne.cli import CommandLineInterface
-
 
 def is_migrated() -> bool:
     """Whether every migration of the installed apps has been applied to the database.
@@ -80,7 +77,9 @@ class Command(LightCommand):
             listen_options = ["-b", options["host"], "-p", str(options["port"])]
         # No access log, and no limit on the lifetime of a websocket.
         daphne_options = [*listen_options, "-v", "0", "--websocket_timeout", "-1"]
-        CommandLineInterface().run([*daphne_options, "bankweb.asgi:application"])
+        with lazy_imports.without(*_UNNEEDED_PACKAGES):
+            from bankweb.server import CommandLine
+        CommandLine().run([*daphne_options, "bankweb.asgi:application"])
 
 
 def _check_deployment() -> None:

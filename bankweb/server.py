@@ -1,8 +1,8 @@
-"""Limits the size of requests and of buffered responses under Daphne.
+"""The site's web server: Daphne, with limits on the size of requests and of buffered responses.
 
 Daphne reads the whole body of a request (spooling a long one to a file) before it calls the application. It
-also keeps in memory everything that the application sends, even if the client reads slowly. This module
-patches Daphne as follows:
+also keeps in memory everything that the application sends, even if the client reads slowly. The subclasses
+here change that:
 
 * An oversized body is refused as early as possible: right after the headers if its Content-Length is too
   large, otherwise while it arrives.
@@ -24,15 +24,21 @@ import io
 import logging
 import sys
 import termios
-from typing import Any, Final
+from functools import partial
+from typing import Any, Final, cast
 from urllib.parse import unquote
 
-from daphne import http_protocol, server
+from daphne import cli, http_protocol, server
 from django.conf import settings
 from django.http import parse_cookie
+from twisted.internet import reactor
+from twisted.internet.endpoints import serverFromString
+from twisted.web import http
 
 from bankweb.identity import sign_in, tokens
+from bankweb.internals import write_now
 from bankweb.rest.body_limit import ANONYMOUS_BYTES_MAX, CUT_HEADER, bytes_max, is_upload
+from bankweb.sockets import OUTFLOW_KEY
 
 _log = logging.getLogger(__name__)
 
@@ -48,37 +54,34 @@ It is large, because browsers send the whole body before they read the response.
 LINGER_ANONYMOUS_BYTES: Final = 1 << 20
 """Replaces :data:`LINGER_BYTES` for a client that has not signed in."""
 
-_original_handle_reply: Final = server.Server.handle_reply
 
-
-def install() -> None:
-    """Install these limits in Daphne."""
-    http_protocol.WebRequest = BoundedRequest
-    server.Server.handle_reply = _handle_reply
-
-
-async def _handle_reply(daphne: Any, protocol: Any, message: dict[str, Any]) -> None:
-    """Replaces Daphne's ASGI ``send``. For a streamed response, it waits until the client can take more."""
-    await _original_handle_reply(daphne, protocol, message)
-    if message.get("more_body") and isinstance(protocol, BoundedRequest):
-        await protocol.wait_until_writable()
-
-
-class FlowControl:
-    """Flow control for a response: a Twisted push producer, paused while the send buffer is full."""
+class Outflow:
+    """Flow control: a Twisted push producer, which is paused while more than 64 KiB are buffered."""
 
     def __init__(self, transport: Any) -> None:
         self._transport = transport
-        self._writable = asyncio.Event()
-        self._writable.set()
+        self.writable = asyncio.Event()
+        self.writable.set()
+
+    @classmethod
+    def of_websocket(cls, transport: Any) -> Outflow:
+        outflow = cls(transport)
+        # A transport can have only one producer, and the HTTP channel of the handshake is still registered.
+        transport.unregisterProducer()
+        transport.registerProducer(outflow, streaming=True)
+        return outflow
 
     def pauseProducing(self) -> None:
-        self._writable.clear()
+        self.writable.clear()
 
     def resumeProducing(self) -> None:
-        self._writable.set()
+        self.writable.set()
 
-    stopProducing = resumeProducing
+    stopProducing = resumeProducing  # senders continue, and what they send is dropped
+
+    async def write(self, data: bytes) -> None:
+        await self.writable.wait()
+        write_now(self._transport, data)
 
     async def wait(self) -> None:
         """Wait until the send buffer has room.
@@ -86,11 +89,11 @@ class FlowControl:
         Raises:
             TimeoutError: the client has read nothing for :data:`STALLED_S`.
         """
-        while not self._writable.is_set():
+        while not self.writable.is_set():
             unread_before = self._bytes_unread()
             try:
                 async with asyncio.timeout(STALLED_S):
-                    await self._writable.wait()
+                    await self.writable.wait()
             except TimeoutError:
                 if self._bytes_unread() == unread_before:
                     raise
@@ -118,9 +121,12 @@ class BoundedRequest(http_protocol.WebRequest):
     _bytes_received = 0
     _is_refused = False
     _is_body_complete = False
-    _bytes_to_discard = 0
-    """How many more bytes may be discarded before the connection is closed."""
-    _flow_control: FlowControl | None = None
+    _is_lost = False
+    _outflow: Outflow | None = None
+
+    def __init__(self, channel: Channel, *args: Any) -> None:
+        super().__init__(channel, *args, parsePOSTFormSubmission=False)  # Django parses the body
+        self._request_line = channel.last_line  # Twisted sets ``path`` only after the body
 
     # --- the request body ----------------------------------------------------------
 
@@ -129,7 +135,7 @@ class BoundedRequest(http_protocol.WebRequest):
         if length == 0:
             super().gotLength(0)
             return
-        path = unquote(self.channel._path.partition(b"?")[0].decode("latin-1"))
+        path = unquote(self._request_line.split(b" ")[1].partition(b"?")[0].decode("latin-1"))
         self._content_length = length
         self._bytes_max = bytes_max(path)
         self._anonymous_bytes_max = 0 if is_upload(path) else ANONYMOUS_BYTES_MAX
@@ -185,7 +191,7 @@ class BoundedRequest(http_protocol.WebRequest):
             # The application will hit the same error and report it to the client.
             _log.exception("the sender of a body cannot be identified")
             is_signed_in = False
-        if self._is_body_complete or self._is_refused or self._disconnected:
+        if self._is_body_complete or self._is_refused or self._is_lost:
             return
         if not is_signed_in:
             self._refuse_body(self._anonymous_bytes_max, LINGER_ANONYMOUS_BYTES)
@@ -197,49 +203,23 @@ class BoundedRequest(http_protocol.WebRequest):
         self.requestHeaders.removeHeader(b"expect")  # there will be no "100 Continue"
         self.requestHeaders.setRawHeaders(CUT_HEADER, [b"%d" % limit])
         self.responseHeaders.setRawHeaders(b"connection", [b"close"])
-        self.channel.persistent = False
-        # After the response, Twisted calls loseConnection. Replace that method to get a lingering close.
-        self._close_connection = self.channel.loseConnection
-        self.channel.loseConnection = self._linger
-        self._bytes_to_discard = linger_bytes
+        if self._content_length is not None:
+            linger_bytes = min(linger_bytes, self._content_length - self._bytes_received)
+        self.channel.discard_and_close(linger_bytes)
         # Do this later, because Twisted may be in the middle of processing a chunk of the body.
         asyncio.get_running_loop().call_soon(self._end_body)
 
     def _end_body(self) -> None:
         """Tell Twisted that the body is complete, so that it calls the application."""
-        if not self._is_body_complete and not self._disconnected:
+        if not self._is_body_complete and not self._is_lost:
             self.channel.allContentReceived()
-
-    def _linger(self) -> None:
-        """After the response, discard the rest of the body and then close the connection.
-
-        The connection closes earlier if the client sends too much, or after :data:`LINGER_S`.
-        """
-        total_received = self._bytes_received + sum(map(len, self.channel._dataBuffer))
-        if self._content_length is not None:
-            self._bytes_to_discard = min(self._bytes_to_discard, self._content_length - total_received)
-        self.channel.setTimeout(None)
-        self.channel.dataReceived = self._discard
-        if self._bytes_to_discard > 0:
-            asyncio.get_running_loop().call_later(LINGER_S, self._close_connection)
-        else:
-            self._close_connection()
-
-    def _discard(self, data: bytes) -> None:
-        self._bytes_to_discard -= len(data)
-        if self._bytes_to_discard <= 0:
-            self._close_connection()
 
     # --- the response --------------------------------------------------------------
 
     def handle_reply(self, message: dict[str, Any]) -> None:
-        if (
-            message.get("more_body")
-            and self._flow_control is None
-            and not (self.finished or self._disconnected)
-        ):
-            self._flow_control = FlowControl(self.transport)
-            self.registerProducer(self._flow_control, streaming=True)
+        if message.get("more_body") and self._outflow is None and not (self.finished or self._is_lost):
+            self._outflow = Outflow(self.transport)
+            self.registerProducer(self._outflow, streaming=True)
         super().handle_reply(message)
 
     def finish(self) -> None:
@@ -254,17 +234,94 @@ class BoundedRequest(http_protocol.WebRequest):
             CancelledError: the client has disconnected, or has stalled and is being disconnected. The rest of
                 the response is not needed.
         """
-        if self._flow_control is not None and not self._disconnected:
+        if self._outflow is not None and not self._is_lost:
             try:
-                await self._flow_control.wait()
+                await self._outflow.wait()
             except TimeoutError:
                 _log.info("a client that does not read is disconnected: %s", self.client_addr)
                 self.transport.abortConnection()
                 raise asyncio.CancelledError from None
-        if self._disconnected:
+        if self._is_lost:
             raise asyncio.CancelledError
 
     def connectionLost(self, reason: Any) -> None:
+        self._is_lost = True
         super().connectionLost(reason)
-        if self._flow_control is not None:
-            self._flow_control.resumeProducing()
+        if self._outflow is not None:
+            self._outflow.resumeProducing()
+
+
+class Channel(http.HTTPChannel):
+    """An HTTP connection that can end with a lingering close."""
+
+    requestFactory = BoundedRequest
+    last_line = b""
+    _bytes_to_discard: int | None = None
+    _is_lingering = False
+
+    def discard_and_close(self, bytes_max: int) -> None:
+        """Discard all that still arrives. After the response, close at ``bytes_max`` or :data:`LINGER_S`."""
+        self.persistent = False
+        self._bytes_to_discard = bytes_max
+
+    def lineReceived(self, line: bytes) -> None:
+        self.last_line = line
+        super().lineReceived(line)
+
+    def rawDataReceived(self, data: bytes) -> None:
+        if self._bytes_to_discard is None:
+            super().rawDataReceived(data)
+            return
+        self._bytes_to_discard -= len(data)
+        if self._bytes_to_discard <= 0:
+            if self._is_lingering:
+                self.loseConnection()
+            else:
+                cast("Any", self.transport).pauseProducing()  # until the response is sent
+
+    def loseConnection(self) -> None:
+        if self._is_lingering or (self._bytes_to_discard or 0) <= 0:
+            super().loseConnection()
+        else:
+            self._is_lingering = True
+            asyncio.get_running_loop().call_later(LINGER_S, self.loseConnection)
+
+
+class Factory(http.HTTPFactory):
+    protocol: Any = Channel
+
+    def __init__(self, daphne: Server) -> None:
+        super().__init__()
+        self.server = daphne  # where Daphne's requests look for it
+
+    def log(self, request: Any) -> None:
+        """Twisted would format a line for an access log that Daphne discards."""
+
+
+class Server(server.Server):
+    endpoints: list[str]
+
+    def run(self) -> None:
+        # Daphne would listen with a factory of its own.
+        descriptions, self.endpoints = self.endpoints, []
+        for description in descriptions:
+            listening = serverFromString(reactor, description).listen(Factory(self))
+            listening.addCallbacks(self.listen_success, self.listen_error)
+        super().run()
+
+    def create_application(self, protocol: Any, scope: dict[str, Any]) -> Any:
+        if scope["type"] == "websocket":
+            scope[OUTFLOW_KEY] = partial(Outflow.of_websocket, protocol.transport)
+        return super().create_application(protocol, scope)
+
+    async def handle_reply(self, protocol: Any, message: dict[str, Any]) -> None:
+        """The ASGI ``send``. For a streamed response, it waits until the client can take more."""
+        await super().handle_reply(protocol, message)
+        if message.get("more_body") and isinstance(protocol, BoundedRequest):
+            await protocol.wait_until_writable()
+
+
+class CommandLine(cli.CommandLineInterface):
+    """Daphne's command line. Django must be set up before this module is imported."""
+
+    server_class = Server

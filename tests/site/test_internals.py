@@ -1,0 +1,55 @@
+"""Fails when a library changes code on which :mod:`bankweb.internals` or :mod:`bankweb.server` relies.
+
+Then read the change, adapt those modules, and put the new digest here.
+"""
+
+from __future__ import annotations
+
+import ast
+import hashlib
+import importlib.metadata
+import subprocess
+import sys
+
+import pytest
+
+REVIEWED = {
+    "django django/core/handlers/asgi.py ASGIHandler.handle": "a7f995e44bd4",
+    "django django/core/handlers/asgi.py ASGIHandler.__call__": "46807d2758fb",
+    "django django/middleware/csrf.py CsrfViewMiddleware.process_view": "221c1ce59e32",
+    "django django/utils/log.py log_response": "82a9acc0f9ae",
+    "djangorestframework rest_framework/request.py Request.__init__": "3a96f1e75386",
+    "twisted twisted/internet/abstract.py FileDescriptor.write": "bbc63e0f4a92",
+    "twisted twisted/web/http.py HTTPChannel.allContentReceived": "55dcafce9096",
+    "twisted twisted/web/http.py HTTPChannel.lineReceived": "f37567a12d7b",
+    "daphne daphne/server.py Server.run": "e3855e2928d2",
+}
+
+
+def digest(package: str, file: str, path: str) -> str:
+    """Of a definition's text. The file is not imported, because importing Daphne installs an event loop."""
+    source = importlib.metadata.distribution(package).locate_file(file).read_text("utf-8")
+    node = ast.parse(source)
+    for name in path.split("."):
+        node = next(child for child in node.body if getattr(child, "name", "") == name)
+    text = "\n".join(source.splitlines()[node.lineno - 1 : node.end_lineno])
+    return hashlib.sha256(text.encode()).hexdigest()[:12]
+
+
+@pytest.mark.parametrize(("place", "reviewed"), REVIEWED.items())
+def test_the_library_is_as_reviewed(place: str, reviewed: str) -> None:
+    assert digest(*place.split()) == reviewed
+
+
+@pytest.mark.long
+def test_the_server_replaces_nothing_in_daphne(tmp_path, monkeypatch) -> None:
+    monkeypatch.setenv("PAXOS_BANK_DATA", str(tmp_path))
+    program = """
+from daphne import http_protocol, server
+def members():
+    return [dict(vars(each)) for each in (http_protocol, server.Server, http_protocol.WebRequest)]
+before = members()
+import bankweb.asgi, bankweb.server
+assert members() == before
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)
