@@ -2,25 +2,33 @@
 
 from __future__ import annotations
 
+import asyncio
+import datetime
 import zlib
 from typing import Any, Final
+from urllib.parse import urlencode
 
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
+from django.urls import reverse
 from django.utils.html import escape
 from django.views.decorators.http import require_safe
 
 from bankweb.ledger import history as stored_transactions
 from bankweb.ledger.account_history import History, history_of
 from bankweb.ledger.balance_chart import chart_of
-from bankweb.ledger.recorded_changes import changes_from_recording
 from bankweb.ledger.replicas import replicas_of
+from bankweb.observatory import recordings
 from bankweb.observatory.live import live_feed
 from bankweb.orchestration.bank import topology
 from bankweb.redistribution.account_moves import describe_placement, moves_of
 from bankweb.rest.problems import Problem
+from consensus.protocol.types import AccountId
+from consensus.trace.events import TraceError
+from consensus.trace.transactions import Row
 
 ROWS_SHOWN: Final = 50
+RECORDED_ROWS_MAX: Final = 20
 MISSED_MAX: Final = 3
 """The page lists at most this many changes that a lagging replica has not applied."""
 
@@ -61,7 +69,7 @@ async def account(request: HttpRequest, account: int) -> HttpResponse:
     * ``?part=home`` returns a sentence about the account's cluster. It is loaded separately because it
       needs traffic counts from all nodes.
     * ``?part=recorded`` returns ``partials/account_recorded.html`` with ``account``, ``run`` and
-      ``recorded`` (see :func:`bankweb.ledger.recorded_changes.changes_from_recording`). It is loaded
+      ``recorded`` (see :func:`changes_from_recording`). It is loaded
       separately because reading a long recording takes a moment.
     """
     try:
@@ -128,3 +136,58 @@ def _missed_changes(history: History, replica_version: int | None, newest_versio
     if replica_version is None or newest_version is None or replica_version >= newest_version:
         return []
     return [change for change in reversed(history.changes) if change.version > replica_version][:MISSED_MAX]
+
+
+async def changes_from_recording(account: AccountId) -> list[dict[str, Any]]:
+    """The newest transactions of an account that the site has not stored, at most :data:`RECORDED_ROWS_MAX`.
+
+    They come from the current recording, which has every transaction of a scenario, and a sample of those of
+    test sets, benchmarks and ambient traffic. Each dict has these keys:
+
+    * ``at``: the time of the transaction.
+    * ``outcome``: its outcome.
+    * ``ambient``: whether it is background traffic.
+    * ``url``: the page that shows its steps.
+    * ``delta``: the change to the account; None if the account is neither the sender nor the receiver.
+    * ``other``: the other account of the transfer; 0 if ``delta`` is None.
+    """
+    recording_id = live_feed().run
+    changes: list[dict[str, Any]] = []
+    for row in await asyncio.to_thread(_recorded_transactions, account, recording_id):
+        if len(changes) == RECORDED_ROWS_MAX:
+            break
+        summary = row.json_fields
+        # Skip transactions that are in the database. Only those marked "kept" (traced in full) are checked.
+        if summary["kept"] and await stored_transactions.find(summary["id"]) is not None:
+            continue
+        if account == summary["from"]:
+            delta, other_account = -summary["amt"], summary["to"]
+        elif account == summary["to"]:
+            delta, other_account = summary["amt"], summary["from"]
+        else:
+            delta, other_account = None, 0
+        recording_url = reverse("recording", args=[recording_id])
+        timestamp_s = summary["ts"] / 1e6
+        changes.append(
+            {
+                "at": datetime.datetime.fromtimestamp(timestamp_s, datetime.UTC),
+                "outcome": summary["outcome"],
+                "delta": delta,
+                "other": other_account,
+                "ambient": summary["ambient"],
+                "url": f"{recording_url}?{urlencode({'tx': summary['id']})}#steps",
+            }
+        )
+    return changes
+
+
+def _recorded_transactions(account: AccountId, recording_id: str) -> list[Row]:
+    """The transactions of an account in a recording, newest first."""
+    path = recordings.find(recording_id)
+    if path is None:
+        return []
+    try:
+        rows, _ = recordings.transaction_rows(path)
+    except TraceError:  # nothing is recorded yet, or the recording is being deleted
+        return []
+    return [row for row in reversed(rows) if account in row.accounts]

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
+import sqlite3
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -17,7 +19,6 @@ from typing import Any, Final, TypeVar
 
 from django.db import Error, InterfaceError, OperationalError, connection, transaction
 
-from bankweb import database_file
 from bankweb.database_errors import describe_database_error
 
 _log = logging.getLogger(__name__)
@@ -34,6 +35,8 @@ QUEUE_MAX: Final = 20_000
 """The maximum number of waiting writes. Further writes fail with :class:`StoreOverloadedError`."""
 GROUP_MAX: Final = 2_000
 """The maximum number of writes in one transaction."""
+_thread_state = threading.local()
+"""Its attribute ``file_id`` is the device and inode of the file that the thread's connection has opened."""
 
 
 class StoreError(Exception):
@@ -123,7 +126,7 @@ class Writer:
 
     def _commit(self, group: list[_Write]) -> None:
         try:
-            database_file.reconnect_if_stale()  # reconnects if the database was replaced or restarted
+            reconnect_if_stale()
             results = _apply(group)
         except Exception as error:
             connection.close_if_unusable_or_obsolete()
@@ -144,6 +147,38 @@ class Writer:
         for loop, write_results in results_by_loop.items():
             if not loop.is_closed():
                 loop.call_soon_threadsafe(_resolve_futures, write_results)
+
+
+def reconnect_if_stale() -> None:
+    """Reconnect this thread if the database file has been replaced or the database server has restarted.
+
+    A stale SQLite connection would keep writing to the old file.
+
+    Raises:
+        OperationalError: the file is missing. This function does not create a new file, which would have no
+            tables. The site creates one when it next starts.
+    """
+    database: Any = connection
+    if database.vendor != "sqlite":
+        # Django makes this call between requests. After it, the next query checks the connection first.
+        database.close_if_unusable_or_obsolete()
+        return
+    if database.is_in_memory_db():
+        return
+    try:
+        stat = os.stat(database.settings_dict["NAME"])
+    except OSError as error:
+        database.close()
+        # Imitate the error of the driver, so that ``database_errors.describe_database_error`` finds the
+        # remedy.
+        cause = sqlite3.OperationalError(str(error))
+        cause.sqlite_errorname = "SQLITE_CANTOPEN"
+        raise OperationalError("the database's file is gone") from cause
+    file_id = (stat.st_dev, stat.st_ino)
+    opened_file_id = getattr(_thread_state, "file_id", file_id)
+    if database.connection is not None and opened_file_id != file_id:
+        database.close()
+    _thread_state.file_id = file_id
 
 
 def _to_store_error(error: Exception) -> StoreError:
@@ -209,7 +244,7 @@ async def read(query: Callable[..., Result], *args: Any) -> Result:
 def _run_query(query: Callable[..., Result], *args: Any) -> Result:
     """The part of :func:`read` that runs on the reader's thread."""
     try:
-        database_file.reconnect_if_stale()
+        reconnect_if_stale()
         return query(*args)
     except Error:
         connection.close_if_unusable_or_obsolete()

@@ -7,14 +7,22 @@ from typing import Final
 
 MODULES: Final = {
     "bankweb.benchmarks.serializers": "bankweb.former.benchmarks",
+    "bankweb.database_file": "bankweb.store",
     "bankweb.identity.audit": "bankweb.identity.action_log",
+    "bankweb.lab.cards": "bankweb.lab.pages",
     "bankweb.lab.serializers": "bankweb.former.lab",
     "bankweb.ledger.account_pages": "bankweb.account_pages",
-    "bankweb.ledger.bodies": "bankweb.ledger.results",
+    "bankweb.ledger.allowance": "bankweb.ledger.sending",
+    "bankweb.ledger.bodies": "bankweb.ledger.records",
     "bankweb.ledger.doubts": "bankweb.ledger.resolver",
     "bankweb.ledger.kept": "bankweb.ledger.history",
     "bankweb.ledger.orders": "bankweb.ledger.requests",
+    "bankweb.ledger.recorded_changes": "bankweb.account_pages",
+    "bankweb.ledger.results": "bankweb.ledger.records",
     "bankweb.ledger.serializers": "bankweb.former.ledger",
+    "bankweb.ledger.snippets": "bankweb.ledger.pages",
+    "bankweb.ledger.spans": "bankweb.ledger.records",
+    "bankweb.ledger.steps_api": "bankweb.ledger.transactions",
     "bankweb.observatory.relief": "bankweb.observatory.backpressure",
     "bankweb.observatory.serializers": "bankweb.former.observatory",
     "bankweb.orchestration.beginnings": "bankweb.orchestration.startup",
@@ -23,6 +31,7 @@ MODULES: Final = {
     "bankweb.redistribution.serializers": "bankweb.former.redistribution",
     "bankweb.rest.daphne_http": "bankweb.server",
     "bankweb.rest.serializers": "bankweb.former.rest",
+    "bankweb.testsets.parsing": "bankweb.testsets.files",
     "bankweb.testsets.private": "bankweb.testsets.temporary_bank",
     "bankweb.testsets.serializers": "bankweb.former.testsets",
     "bankweb.testsets.shown": "bankweb.testsets.live_bank",
@@ -150,7 +159,6 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
         "of_schedule": "layout_of_schedule", "of_verify": "layout_of_verify_run",
     },
     "bankweb.ledger.accounts": {"POSITION": "POSITION_HEADER"},
-    "bankweb.ledger.allowance": {"PER_S": "RATE_PER_S"},
     "bankweb.ledger.ambient": {
         "ACCOUNTS": "ACCOUNTS_PER_CLUSTER", "OTHERS_TPS": "OTHER_TRAFFIC_MAX_TPS", "REST_S": "BACKOFF_S",
         "SPAN_S": "RATE_WINDOW_S", "SPARED": "UNUSED_AT_END", "SWITCH": "SWITCH_NAME",
@@ -159,21 +167,24 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
     "bankweb.ledger.history": {"PAGE": "PAGE_SIZE"},
     "bankweb.ledger.records": {
         "Claimed": "StoredClaim", "end": "store_transactions", "end_batch": "store_batches",
-        "keep_steps": "store_steps",
+        "keep_steps": "store_steps", "ended": "to_record", "position": "format_session_position",
     },
     "bankweb.ledger.requests": {
         "batch": "check_batch", "key": "idempotency_key", "order": "check_transaction",
         "transfer": "check_transfer",
     },
     "bankweb.ledger.resolver": {"DOUBTS_MAX": "RESOLVING_MAX"},
-    "bankweb.ledger.results": {"ended": "to_record", "position": "format_session_position"},
     "bankweb.ledger.sending": {
-        "batch": "send_batch", "from_form": "send_from_form", "look_up": "bankweb.ledger.lookup:look_up",
-        "single": "send_single",
+        "batch": "bankweb.ledger.batches:send_batch", "send_batch": "bankweb.ledger.batches:send_batch",
+        "from_form": "send_from_form", "look_up": "bankweb.ledger.lookup:look_up", "single": "send_single",
+        "owner_of": "bankweb.ledger.keys:owner_of", "STILL_RUNNING_S": "bankweb.ledger.keys:STILL_RUNNING_S",
+        "PER_S": "RATE_PER_S",
     },
     "bankweb.ledger.steps": {
         "Steps": "StepCollector", "TRIES_MAX": "STORE_ATTEMPTS_MAX", "Told": "CollectedSteps",
     },
+    "bankweb.ledger.undone": {"mark": "annotate"},
+    "bankweb.ledger.unstored": {"Unstored.keep": "store"},
     "bankweb.middleware": {"is_program": "is_token_request"},
     "bankweb.observatory.api": {"PACKED": "bankweb.observatory.recordings:UPLOAD_MEDIA_TYPES"},
     "bankweb.observatory.backpressure": {
@@ -183,6 +194,7 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
     "bankweb.observatory.live": {
         "LiveHub": "LiveFeed", "QUIET_S": "HEARTBEAT_INTERVAL_S", "RELIEF_HZ": "BUSY_HZ", "live": "live_feed",
     },
+    "bankweb.observatory.pages": {"cluster": "bankweb.ledger.pages:cluster"},
     "bankweb.observatory.recording_pages": {"moment": "recording_context"},
     "bankweb.observatory.recordings": {
         "AlwaysOn": "bankweb.observatory.always_on:AlwaysOn", "Batch": "bankweb.observatory.always_on:Batch",

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from django import forms
 from django.contrib import messages
@@ -19,7 +19,6 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 
 from bankweb.identity.action_log import actor_of
 from bankweb.lab import api, reports, requests, timeline
-from bankweb.lab.cards import cards
 from bankweb.lab.estimates import runs_ahead
 from bankweb.lab.forms import SimulationForm, VerifyForm
 from bankweb.lab.lessons import lessons
@@ -37,6 +36,7 @@ from bankweb.rest.bodies import checked
 from bankweb.rest.problems import Problem
 from bankweb.runs.records import FINAL_STATUSES as FINISHED_STATUSES
 from bankweb.runs.records import QUEUED
+from consensus.scenarios.scenario import scenarios
 from consensus.simulation.scenarios import SCENARIOS
 from consensus.simulation.schedule import KINDS as SCHEDULE_FAULT_KINDS
 from consensus.simulation.stepping.rules import RULES
@@ -295,3 +295,16 @@ def _body_to_repeat_seed(row: Verdict, seed: int) -> dict[str, Any]:
     failures = (row.result or {}).get("failures", ())
     seed_failure = next((failure for failure in failures if failure["seed"] == seed), None)
     return body if seed_failure is None else {**body, "schedule": seed_failure["schedule"]}
+
+
+class Card(NamedTuple):
+    """A scenario's entry in a list. ``about`` describes it in one sentence."""
+
+    name: str
+    title: str
+    about: str
+
+
+def cards() -> tuple[Card, ...]:
+    """One card for each built-in scenario, in the recommended order of the scenarios."""
+    return tuple(Card(name, scenario.title, scenario.about) for name, scenario in scenarios().items())

@@ -59,7 +59,7 @@ async def history_of(account: AccountId, version: int | None = None) -> History:
     """The history of an account, from its newest :data:`ROWS_MAX` stored transactions and its version."""
     page = await history.page({"account": account}, "", ROWS_MAX)
     rows = [with_effect_on(account, row) for row in page.rows]
-    _mark_resets(rows)
+    _note_resets(rows)
     oldest = await read(records.oldest_answered_at)
     return History(rows, page.next, _changes_since_reset(rows), oldest, page.gap_up_to(version))
 
@@ -85,7 +85,7 @@ def with_effect_on(account: AccountId, row: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def _mark_resets(rows: list[dict[str, Any]]) -> None:
+def _note_resets(rows: list[dict[str, Any]]) -> None:
     """Set ``reset_follows`` in each row. Every reset of the bank increases its incarnation number."""
     newer_incarnation = incarnation()
     for row in rows:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from django.urls import path
 
 from bankweb.identity.roles import open_to_operators, open_to_viewers
-from bankweb.ledger import accounts, ambient_api, audits, steps_api, transactions
+from bankweb.ledger import accounts, ambient_api, audits, transactions
 
 urlpatterns = [
     path("transactions/", open_to_viewers(transactions.Transactions.as_view()), name="api-transactions"),
@@ -21,7 +21,7 @@ urlpatterns = [
     ),
     path(
         "transactions/<str:tx_id>/steps/",
-        open_to_viewers(steps_api.TransactionSteps.as_view()),
+        open_to_viewers(transactions.TransactionSteps.as_view()),
         name="api-transaction-steps",
     ),
     path("accounts/", open_to_viewers(accounts.Accounts.as_view()), name="api-accounts"),

@@ -29,7 +29,7 @@ from consensus.protocol.types import AccountId, ClusterId, TxId, payer_of
 _log = logging.getLogger(__name__)
 
 Legs = tuple[int, ...]
-"""The legs of a transaction as a flat tuple: account, delta, account, delta, …"""
+"""Flat: account, delta, account, delta, …"""
 
 BATCH_OUTSTANDING_MAX: Final = 1_000
 """Maximum number of transactions from batches that are in flight at one time.
@@ -49,11 +49,11 @@ def _create_bank_client() -> BankClient:
     return BankClient(topology(), settings.BANK_SECRET, name="site")
 
 
-client_factory: Callable[[], Any] = _create_bank_client
+client_factory: Callable[[], BankClient] = _create_bank_client
 
 
 class Reservation:
-    """Reserved transaction ids, whose outcomes the bank keeps until the site has stored them.
+    """Reserved transaction ids, whose outcomes the bank holds until the site has stored them.
 
     An id consists of a client session and a number within that session. The client regularly reports its
     lowest unfinished id to the bank, and the bank deletes the outcomes of all lower ids.
@@ -63,7 +63,7 @@ class Reservation:
     has stored an outcome, the next site process can therefore still request that outcome.
     """
 
-    def __init__(self, client: Any, guard: TxId, tx_ids: list[TxId]) -> None:
+    def __init__(self, client: BankClient, guard: TxId, tx_ids: list[TxId]) -> None:
         self.tx_ids = tx_ids
         self._client = client
         self._guard: TxId | None = guard
@@ -81,7 +81,7 @@ class Reservation:
             _drop_tx_id(self._client, tx_id)
 
 
-def _drop_tx_id(client: Any, tx_id: TxId) -> None:
+def _drop_tx_id(client: BankClient, tx_id: TxId) -> None:
     # After a reset of the bank, the client has forgotten its old sessions, so dropping their ids fails.
     with contextlib.suppress(ClientError):
         client.drop_tx_id(tx_id)
@@ -94,13 +94,12 @@ class Gateway:
     """
 
     def __init__(self) -> None:
-        self._client: Any = None
+        self._client: BankClient | None = None
         self.origins: dict[ClusterId, tuple[int, Origin]] = {}
         """For :mod:`.undone`: the incarnation in which each cluster last told its origin, and that origin."""
         self._batch_slots = asyncio.Semaphore(BATCH_OUTSTANDING_MAX)
 
-    async def client(self) -> Any:
-        """The running client."""
+    async def client(self) -> BankClient:
         if self._client is None:
             # There is no await between the check and the assignment, so two callers cannot create two
             # clients.
@@ -111,7 +110,7 @@ class Gateway:
     @property
     def incarnation(self) -> int:
         """The incarnation in which the client works; 0 before its first contact with a node."""
-        return 0 if self._client is None else int(self._client.incarnation)
+        return 0 if self._client is None else self._client.incarnation
 
     async def close(self) -> None:
         client, self._client = self._client, None
@@ -119,10 +118,7 @@ class Gateway:
             await client.close()
 
     async def reserve(self, count: int, *, keep: bool = False) -> Reservation:
-        """Reserve ids, so that they can be stored before their transactions are submitted.
-
-        With ``keep``, the nodes trace every step of these transactions.
-        """
+        """Reserve ids, so that they can be stored before their transactions are submitted."""
         client = await self.client()
         with _ClientErrorsAsProblems():
             while True:
@@ -146,21 +142,17 @@ class Gateway:
         client = await self.client()
         with _ClientErrorsAsProblems():
             payers = (payer_of(legs) for legs in items)
-            is_open: bool = await client.wait_open(reservation.tx_ids[0], payers, timeout_s=wait_s)
-            return is_open
+            return await client.wait_open(reservation.tx_ids[0], payers, timeout_s=wait_s)
 
     async def submit(self, legs: Legs, tx_id: TxId | None = None, *, keep: bool = False) -> TxResult:
         """Run one transaction under the reserved ``tx_id``, or under a new id.
-
-        With ``keep``, the nodes trace every step of it.
 
         Raises:
             Problem: too many transactions are pending (503).
         """
         client = await self.client()
         with _ClientErrorsAsProblems():
-            result: TxResult = await client.submit(legs, tx_id=tx_id, keep=keep)
-            return result
+            return await client.submit(legs, tx_id=tx_id, keep=keep)
 
     async def submit_ambient(self, legs: Legs) -> TxResult:
         """Run one transaction of the site's background ("ambient") traffic, under an id that says so.
@@ -170,8 +162,7 @@ class Gateway:
         """
         client = await self.client()
         with _ClientErrorsAsProblems():
-            result: TxResult = await client.submit(legs, tx_id=client.new_tx_id(ambient=True))
-            return result
+            return await client.submit(legs, tx_id=client.new_tx_id(ambient=True))
 
     async def submit_all(self, batch: Sequence[Legs], tx_ids: Sequence[TxId] | None = None) -> list[TxResult]:
         """Run independent transactions and return their results in order.
@@ -234,7 +225,7 @@ class Gateway:
         client = await self.client()
         with _ClientErrorsAsProblems():
             if legs:
-                result: TxResult = await client.resolve(tx_id, payer=payer_of(legs), deadline_s=deadline_s)
+                result = await client.resolve(tx_id, payer=payer_of(legs), deadline_s=deadline_s)
             elif has_any_account_moved():
                 # The payer may now be in another cluster, so it is not safe to ask ``clusters[0]``.
                 return TxResult(
@@ -258,8 +249,7 @@ class Gateway:
         """Read one account at the consistency ``level``. See :meth:`BankClient.read` for the arguments."""
         client = await self.client()
         with _ClientErrorsAsProblems():
-            values: ReadValues = await client.read((account,), level, bound_ms=bound_ms, versions=versions)
-            return values
+            return await client.read((account,), level, bound_ms=bound_ms, versions=versions)
 
 
 class _ClientErrorsAsProblems:
@@ -282,10 +272,7 @@ def has_any_account_moved() -> bool:
 
 
 def incarnation() -> int:
-    """The number of the bank's incarnation, the period between two resets. Each reset increases it.
-
-    It is 0 before the first contact. The bank client hears of a reset before the nodes' next reports.
-    """
+    """The bank's incarnation; 0 before the first contact. The client may hear of a reset first."""
     reported = (int(view.status.get("incarnation") or 0) for view in connections().nodes.values())
     return max(gateway().incarnation, *reported)
 

@@ -138,7 +138,7 @@ async def page(filters: dict[str, Any], cursor: str, limit: int = PAGE_SIZE) -> 
     next_cursor = str(rows[room_left - 1].pk) if len(rows) > room_left else ""
     # If a transaction is both stored and pending, the pending record is the newer one.
     stored_transactions = [describe(row) for row in rows[:room_left] if unstored().find(row.tx) is None]
-    await undone.mark(stored_transactions)
+    await undone.annotate(stored_transactions)
     return Page(pending + stored_transactions, next_cursor)
 
 
@@ -173,7 +173,7 @@ async def _page_of_account(account: int, outcome: str, after_pk: int, limit: int
         for entry in shown
         if entry.pk in kept or not entry.pk  # it may have been deleted meanwhile
     ]
-    await undone.mark(rows)
+    await undone.annotate(rows)
     return Page(rows, next_cursor, account_order.newest_version(ordered, incarnation()))
 
 

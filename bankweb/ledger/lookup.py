@@ -10,8 +10,7 @@ import msgspec
 from bankweb.ledger import history, records, undone
 from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, gateway
 from bankweb.ledger.models import Claim
-from bankweb.ledger.results import to_record
-from bankweb.ledger.spans import tx_ids_of
+from bankweb.ledger.records import to_record, tx_ids_of
 from bankweb.ledger.unstored import unstored
 from bankweb.rest.problems import Problem
 from bankweb.store import read
@@ -36,7 +35,7 @@ async def look_up(text: str) -> dict[str, Any] | None:
         transaction = history.describe_batch_item(*batch_item)
     if transaction["outcome"] == UNKNOWN:
         return await _resolve_outcome(tx_id, transaction)
-    await undone.mark([transaction])
+    await undone.annotate([transaction])
     return transaction
 
 
@@ -67,7 +66,7 @@ async def _resolve_outcome(tx_id: TxId, transaction: dict[str, Any]) -> dict[str
     result = await gateway().resolve(tx_id, legs, tuple(transaction["clusters"]))
     record = to_record(result, legs, transaction["source"], transaction["actor"])
     if result.final:
-        await unstored().keep(record)  # stores it, with retries if the database fails
+        await unstored().store(record)  # stores it, with retries if the database fails
     elif result.reason in OUTCOME_DELETED_REASONS:
         # The bank may have deleted the outcome because another request has already fetched and stored it.
         stored_transaction = await history.find(str(tx_id))

@@ -84,7 +84,7 @@ class Claim(models.Model):
     """An Idempotency-Key that a user has used, with a hash of the request and the response to it."""
 
     actor = models.CharField(max_length=150)
-    """The key's owner, from :func:`bankweb.ledger.sending.owner_of`."""
+    """The key's owner, from :func:`bankweb.ledger.keys.owner_of`."""
     key = models.CharField(max_length=200)
     body_hash = models.CharField(max_length=64)
     tx_ids = models.TextField()

@@ -14,16 +14,16 @@ from django.urls import reverse
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from bankweb.identity.action_log import actor_of
-from bankweb.ledger import history, sending
+from bankweb.ledger import history, keys, sending
 from bankweb.ledger.ambient import ambient
 from bankweb.ledger.forms import FilterForm, TransferForm
 from bankweb.ledger.lookup import look_up
-from bankweb.ledger.snippets import snippets
 from bankweb.ledger.unsent import form_with_values, resume_url
 from bankweb.observatory import recording_pages, recordings
 from bankweb.observatory.live import live_feed
 from bankweb.orchestration import hosts, processes
 from bankweb.orchestration.nodes import cluster_rows
+from bankweb.rest.snippets import post_snippets
 from bankweb.store import StoreError
 from consensus.protocol.faults import LINK_ARGUMENTS
 from consensus.trace.events import TraceError
@@ -128,7 +128,7 @@ async def _send_transfer(request: HttpRequest) -> HttpResponse:
     sent_transaction = None
     if form.is_valid():
         answer = await sending.send_from_form(
-            actor_of(request), form.transfer(), form.cleaned_data["key"], sending.owner_of(request)
+            actor_of(request), form.transfer(), form.cleaned_data["key"], keys.owner_of(request)
         )
         if answer.error:
             form.add_error(None, answer.error)
@@ -195,6 +195,24 @@ async def transaction(request: HttpRequest, tx_id: str) -> HttpResponse:
     context = {"transaction": details, "snippets": snippets(request, details)}
     template = "partials/transaction.html" if request.headers.get("HX-Request") else "transaction.html"
     return render(request, template, context)
+
+
+def snippets(request: HttpRequest, about: dict[str, Any]) -> dict[str, str] | None:
+    """The code for curl, Python and ``bankshell``, under the keys ``curl``, ``python`` and ``shell``.
+
+    ``about`` is the transaction, as :func:`bankweb.ledger.history.describe` returns it. The result is None
+    if its legs (the changes to its accounts) are not stored.
+    """
+    if not about["legs"]:
+        return None
+    if about["amount"] is None:  # not a simple transfer
+        body: dict[str, Any] = {"legs": about["legs"]}
+        shell_command = f"# bankshell sends two-leg transfers only; this one has {len(about['legs'])} legs"
+    else:
+        body = {name: about[name] for name in ("sender", "receiver", "amount")}
+        shell_command = f"send {about['sender']} {about['receiver']} {about['amount']}"
+    curl_and_python = post_snippets(request, "api-transactions", body)
+    return {**curl_and_python, "shell": shell_command}
 
 
 def _is_recorded(recording_id: str, tx: str) -> bool:

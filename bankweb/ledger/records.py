@@ -1,10 +1,6 @@
-"""The SQL and ORM queries of the ledger: stored transactions, batches and Idempotency-Keys.
+"""What the ledger stores (transactions, batches and Idempotency-Keys), and its queries.
 
-The functions run on the reader and writer threads of :mod:`bankweb.store`. Each function that writes takes a
-list of items and returns one result per item.
-
-A request *claims* its Idempotency-Key before it submits anything to the bank. To claim the key, it stores the
-key together with the ids of its transactions.
+The queries run on the reader and writer threads of :mod:`bankweb.store`.
 """
 
 from __future__ import annotations
@@ -18,9 +14,9 @@ import msgspec
 from django.conf import settings
 from django.db import connection
 
-from bankweb.ledger.gateway import Legs
+from bankweb.ledger.gateway import Legs, gateway, incarnation
 from bankweb.ledger.models import Batch, Claim, Kept, KeptLeg, Span
-from consensus.client.results import ABORTED, COMMITTED, UNKNOWN
+from consensus.client.results import ABORTED, COMMITTED, UNKNOWN, TxResult
 from consensus.protocol.types import TxId
 
 IDS_PER_QUERY_MAX: Final = 500
@@ -115,6 +111,74 @@ class BatchEnded(msgspec.Struct, frozen=True, tag=True):
     incarnation: int = 0
 
 
+def spans_of(tx_ids: Sequence[TxId]) -> Spans:
+    spans: Spans = []
+    previous_id: TxId | None = None
+    for tx_id in tx_ids:
+        if (
+            previous_id is not None
+            and tx_id.session == previous_id.session
+            and tx_id.number == previous_id.number + 1
+        ):
+            spans[-1][2] = tx_id.number  # the new last number of the current span
+        else:
+            spans.append([tx_id.session.hex(), tx_id.number, tx_id.number])
+        previous_id = tx_id
+    return spans
+
+
+def tx_ids_of(spans: Spans) -> list[TxId]:
+    return [
+        TxId(bytes.fromhex(session), number)
+        for session, first, last in spans
+        for number in range(first, last + 1)
+    ]
+
+
+def indexed_spans_of(tx_ids: Sequence[TxId]) -> list[tuple[str, int, int, int]]:
+    """Like :func:`spans_of`, but each span also has the index of its first id in ``tx_ids``.
+
+    A span is (session in hex, first number, last number, index). Empty ids, which belong to transactions that
+    were never submitted, are left out.
+    """
+    indexed_spans: list[tuple[str, int, int, int]] = []
+    index = 0
+    for session, first, last in spans_of(tx_ids):
+        if session:
+            indexed_spans.append((session, first, last, index))
+        index += last - first + 1
+    return indexed_spans
+
+
+encode = msgspec.json.Encoder().encode
+
+
+def to_body(result: TxResult) -> dict[str, Any]:
+    """The REST body of a transaction. Its ``id`` is None if it was refused before it got an id."""
+    body = result.to_json()
+    if not result.id.session:
+        body["id"] = None
+    return body
+
+
+def to_record(
+    result: TxResult, legs: Legs, source: str, actor: str, claim: StoredClaim | None = None
+) -> Ended:
+    body = to_body(result)
+    return Ended(
+        tx=str(result.id),
+        outcome=result.outcome,
+        body=encode(body),
+        legs=legs,
+        source=source,
+        actor=actor,
+        claim=claim,
+        is_final=result.final,
+        position=format_session_position(body),
+        incarnation=gateway().incarnation or incarnation(),
+    )
+
+
 # Raw SQL: these statements run for every transaction, and the ORM would take longer than the query itself.
 _INSERT_CLAIM: Final = """
     INSERT INTO ledger_claim (actor, key, body_hash, tx_ids, position, created, incarnation)
@@ -135,8 +199,6 @@ _ANSWER_CLAIM: Final = """
     UPDATE ledger_claim SET answer = %s, position = %s WHERE id = %s AND key = %s AND answer IS NULL
 """
 
-_encode = msgspec.json.Encoder().encode
-
 
 def _now() -> datetime.datetime:
     return datetime.datetime.now(datetime.UTC)
@@ -148,7 +210,7 @@ def _now() -> datetime.datetime:
 def claim(attempts: list[Claiming]) -> list[StoredClaim]:
     """Claim each key unless it is already claimed, and return the claim that now holds it."""
     now = connection.ops.adapt_datetimefield_value(_now())
-    encoded_tx_ids = [_encode(attempt.tx_ids).decode() for attempt in attempts]
+    encoded_tx_ids = [encode(attempt.tx_ids).decode() for attempt in attempts]
     rows = [
         (attempt.actor, attempt.key, attempt.body_hash, tx_ids, now, attempt.incarnation or None)
         for attempt, tx_ids in zip(attempts, encoded_tx_ids, strict=True)
@@ -169,7 +231,6 @@ def claim(attempts: list[Claiming]) -> list[StoredClaim]:
 
 
 def is_claimed(actor: str, key: str) -> bool:
-    """Whether ``actor`` has used ``key`` before."""
     return Claim.objects.filter(actor=actor, key=key).exists()
 
 
@@ -211,7 +272,7 @@ def _claim_holding_key(
 def release(attempts: list[Claiming]) -> list[None]:
     """Delete the claims of requests that had no effect, unless an answer has been stored for them since."""
     for attempt in attempts:
-        encoded_tx_ids = _encode(attempt.tx_ids).decode()
+        encoded_tx_ids = encode(attempt.tx_ids).decode()
         unanswered_claims = Claim.objects.filter(answer__isnull=True, batch__isnull=True)
         unanswered_claims.filter(actor=attempt.actor, key=attempt.key, tx_ids=encoded_tx_ids).delete()
     return [None] * len(attempts)
@@ -228,7 +289,7 @@ def store_transactions(ended: list[Ended]) -> list[None]:
             record.tx,
             record.outcome,
             record.body,
-            _encode(list(zip(record.legs[::2], record.legs[1::2], strict=True))).decode(),
+            encode(list(zip(record.legs[::2], record.legs[1::2], strict=True))).decode(),
             record.source,
             record.actor,
             now,
@@ -333,7 +394,6 @@ def _prune_if_due(written_row_count: int) -> None:
 
 
 def find(tx: str) -> Kept | None:
-    """A stored transaction by its id."""
     return Kept.objects.filter(tx=tx).defer("steps").first()
 
 
@@ -435,5 +495,4 @@ def split_batch_results(body: bytes) -> list[msgspec.Raw]:
 
 
 def batch_result_at(body: bytes, index: int) -> Any:
-    """Decode one result of a batch's response."""
     return msgspec.json.decode(split_batch_results(body)[index])

@@ -19,8 +19,7 @@ import msgspec
 
 from bankweb.ledger import records
 from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, gateway
-from bankweb.ledger.records import Ended
-from bankweb.ledger.results import to_record
+from bankweb.ledger.records import Ended, to_record
 from bankweb.ledger.unstored import unstored
 from bankweb.runs.jobs import Jobs
 from bankweb.store import read
@@ -95,7 +94,7 @@ class Resolver:
         result = await gateway().resolve(parse_tx_id(record.tx), record.legs, deadline_s=DEADLINE_S)
         if result.final:
             final_record = to_record(result, record.legs, record.source, record.actor, record.claim)
-            await unstored().keep(final_record)  # stores it, with retries if the database fails
+            await unstored().store(final_record)  # stores it, with retries if the database fails
         # If the bank has deleted the outcome, further requests are useless.
         if result.final or result.reason in OUTCOME_DELETED_REASONS:
             del self._unresolved[record.tx]

@@ -6,9 +6,10 @@ from django.http import HttpRequest, HttpResponse
 from drf_spectacular.utils import OpenApiParameter
 
 from bankweb.identity.action_log import actor_of
-from bankweb.ledger import history, requests, schemas, sending
+from bankweb.ledger import batches, history, keys, requests, schemas, sending
 from bankweb.ledger.lookup import look_up, look_up_by_key
 from bankweb.ledger.replicas import replicas_of
+from bankweb.ledger.steps import steps
 from bankweb.orchestration.bank import topology
 from bankweb.rest.cursors import CURSOR, LIMIT, page_body
 from bankweb.rest.fields import Param, read_query
@@ -60,7 +61,7 @@ class Transactions(BankView):
         key = requests.idempotency_key(request.META.get("HTTP_IDEMPOTENCY_KEY"))
         # A leg is an account and the amount by which its balance changes.
         legs = requests.check_transaction(read_json(request))
-        reply = await sending.send_single(actor_of(request), legs, key, owner=sending.owner_of(request))
+        reply = await sending.send_single(actor_of(request), legs, key, owner=keys.owner_of(request))
         return raw_answer(reply.body, reply.status, reply.headers)
 
     @documented(
@@ -105,7 +106,7 @@ class TransactionBatch(BankView):
         read_query(request)
         key = requests.idempotency_key(request.META.get("HTTP_IDEMPOTENCY_KEY"))
         items = requests.check_batch(read_json(request))
-        reply = await sending.send_batch(actor_of(request), items, key, sending.owner_of(request))
+        reply = await batches.send_batch(actor_of(request), items, key, keys.owner_of(request))
         return raw_answer(reply.body, reply.status, reply.headers)
 
 
@@ -125,9 +126,35 @@ class TransactionDetail(BankView):
         If you chose an `Idempotency-Key` in the form of an id, that key finds your transaction too.
         """
         read_query(request)
-        transaction = await look_up(tx_id) or await look_up_by_key(sending.owner_of(request), tx_id)
+        transaction = await look_up(tx_id) or await look_up_by_key(keys.owner_of(request), tx_id)
         if transaction is None:
             raise Problem(
                 "not_found", "no transaction with this id was sent through this site, or it is too old"
             )
         return answer(transaction)
+
+
+class TransactionSteps(BankView):
+    @documented("The steps of a transaction", schemas.Steps, errors=(404, 503))
+    async def get(self, request: HttpRequest, tx_id: str) -> HttpResponse:
+        """Trace events from all nodes involved: locks, votes, the decision, log applications and messages.
+
+        Transactions from forms, and up to 50 single REST calls a second, are recorded in full. Transactions
+        in batches are not. Events arrive up to a second late, so repeat the request until `settled` is true.
+        """
+        read_query(request)  # refuses unknown query parameters
+        transaction = await look_up(tx_id)
+        if transaction is None:
+            raise Problem("not_found", "no transaction with this id was sent through this site")
+        collected_steps = await steps().find(transaction["id"])
+        clusters = [
+            {"id": cluster_id, "nodes": list(topology().cluster_by_id[cluster_id].members)}
+            for cluster_id in transaction["clusters"]
+        ]
+        body = {
+            "id": transaction["id"],
+            "settled": collected_steps.settled,
+            "clusters": clusters,
+            "steps": collected_steps.steps,
+        }
+        return answer(body)

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 from typing import Any, Final
 
 import msgspec
 
-from bankweb.ledger.gateway import gateway, incarnation
+from bankweb.ledger.gateway import Legs, gateway, incarnation
+from bankweb.ledger.records import StoredClaim, to_body
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
+from bankweb.rest.problems import Problem
 from consensus.client.results import ABORTED, COMMITTED, UNKNOWN
 from consensus.core.bank.origin import Origin
 from consensus.protocol.topology import Cluster
-from consensus.protocol.types import ClusterId
+from consensus.protocol.types import ClusterId, parse_tx_id
 
 UNDONE: Final = "undone"
 RESTORED: Final = "restored"
@@ -57,7 +60,26 @@ def as_of_now(
     return {**body, "outcome": ABORTED, "reason": UNDONE, "accounts": {}}
 
 
-async def mark(transactions: list[dict[str, Any]]) -> None:
+async def correct(
+    bodies: list[dict[str, Any]], claim: StoredClaim, items: Sequence[Legs]
+) -> list[dict[str, Any]]:
+    """Correct the stored results of a key that was used before a reset or a restore."""
+    origin_by_cluster = await origins()
+    if any(body["positions"][0]["cluster"] not in origin_by_cluster for body in bodies if body["positions"]):
+        detail = "the bank was reset or restored, and a cluster does not say what it kept; ask again"
+        raise Problem("unavailable", detail)
+    results = [as_of_now(body, claim.incarnation, origin_by_cluster) for body in bodies]
+    open_indexes = [index for index, body in enumerate(results) if body["reason"] == RESTORED]
+    resolved = await asyncio.gather(
+        *(gateway().resolve(parse_tx_id(results[index]["id"]), items[index]) for index in open_indexes)
+    )
+    for index, result in zip(open_indexes, resolved, strict=True):
+        if result.final:
+            results[index] = to_body(result)
+    return results
+
+
+async def annotate(transactions: list[dict[str, Any]]) -> None:
     """Set ``undone`` in transactions of :mod:`.history`, which keep the outcome that was answered."""
     past = [each for each in transactions if each["outcome"] == COMMITTED and is_past(each["incarnation"])]
     origin_by_cluster = await origins() if past else {}

@@ -1,7 +1,7 @@
 """Holds the bank's answers to transactions until the site's database has stored them.
 
 By the time an answer is stored, the money has already moved. So the client must get its answer even if the
-database is locked, full or unreachable. :meth:`Unstored.keep` waits up to :data:`WAIT_S` for the write. If
+database is locked, full or unreachable. :meth:`Unstored.store` waits up to :data:`WAIT_S` for the write. If
 the write has not succeeded by then, it is retried in the background.
 
 Until it is stored, an answer is *pending*, and can be looked up here by its transaction id or its
@@ -108,7 +108,7 @@ class Unstored:
 
     # --- storing -----------------------------------------------------------------------
 
-    async def keep(self, item: Item, on_stored: Callable[[], None] | None = None) -> bool:
+    async def store(self, item: Item, on_stored: Callable[[], None] | None = None) -> bool:
         """Store ``item`` in the database. If that fails, hold it in memory and in the spill file, and retry.
 
         Returns whether the item would survive a restart of the site. That is false only if neither the
@@ -133,7 +133,7 @@ class Unstored:
                 return await self._write_spill(pending)
         else:
             if self._is_current(pending):
-                self._mark_stored(pending)
+                self._on_stored(pending)
         return True
 
     async def _write_spill(self, pending: PendingWrite) -> bool:
@@ -178,7 +178,7 @@ class Unstored:
         if key is not None and self._pending_by_key.get(key) is pending:
             del self._pending_by_key[key]
 
-    def _mark_stored(self, pending: PendingWrite) -> None:
+    def _on_stored(self, pending: PendingWrite) -> None:
         """Forget ``pending`` now that the database has it, and call its callbacks."""
         self._retry_delay_s = RETRY_S
         del self._held[pending.name]
@@ -217,7 +217,7 @@ class Unstored:
         if write_future.cancelled() or write_future.exception() is not None:
             self._schedule_retry(pending)
         else:
-            self._mark_stored(pending)
+            self._on_stored(pending)
 
     async def close(self) -> None:
         """Stop retrying. The site's next process resumes the retries from the spill file."""

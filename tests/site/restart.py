@@ -33,14 +33,14 @@ async def kill_site() -> None:
     finds a freshly started site, which opens a new session with the bank.
     """
     from bankweb import tasks
-    from bankweb.ledger import gateway, resolver, sending, unstored
+    from bankweb.ledger import gateway, keys, resolver, unstored
 
-    running_tasks = [*tasks._tasks, *(task for _, task in sending._running.values())]
+    running_tasks = list(tasks._tasks)
     for task in running_tasks:
         task.cancel()
     await resolver.close()
     await asyncio.gather(*running_tasks, return_exceptions=True)
-    sending._running.clear()
+    keys._running.clear()
     if unstored.unstored.cache_info().currsize:
         old_unstored = unstored.unstored()
         # With no items left, retry() cancels the retry timer and writes nothing.

@@ -122,7 +122,7 @@ async def test_retried_batch_resolves_unknown_outcomes(site: Site, bank: FakeBan
 async def test_batch_interrupted_by_a_crash_gets_its_outcomes_from_the_bank(
     site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from bankweb.ledger import sending
+    from bankweb.ledger import batches, keys
     from bankweb.store import StoreError
 
     async def crash(*args: Any) -> None:
@@ -130,12 +130,12 @@ async def test_batch_interrupted_by_a_crash_gets_its_outcomes_from_the_bank(
 
     items = [TRANSFER] * 3
     with monkeypatch.context() as patch:
-        patch.setattr(sending, "_conclude_batch", crash)
+        patch.setattr(batches, "_conclude_batch", crash)
         assert (
             await site.post("/api/transactions/batch/", items, headers={"Idempotency-Key": "b"})
         ).status == 503
     # A negative margin makes the site treat the first request as dead, rather than as still running.
-    monkeypatch.setattr(sending, "STILL_RUNNING_S", -60.0)
+    monkeypatch.setattr(keys, "STILL_RUNNING_S", -60.0)
     retry = await site.post("/api/transactions/batch/", items, headers={"Idempotency-Key": "b"})
     assert [r["outcome"] for r in retry.json["results"]] == ["committed"] * 3
     assert (len(bank.submitted), bank.balances[1]) == (3, 1)

@@ -171,7 +171,7 @@ async def test_key_left_without_an_answer_by_a_crash_is_resolved_by_the_bank(
     site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The site dies after the transfer has committed, but before it has stored the answer."""
-    from bankweb.ledger import sending
+    from bankweb.ledger import keys, sending
     from bankweb.store import StoreError
 
     async def crash(*args: Any) -> None:
@@ -182,7 +182,7 @@ async def test_key_left_without_an_answer_by_a_crash_is_resolved_by_the_bank(
         assert (await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})).status == 503
     early_retry = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
     assert (early_retry.status, early_retry.headers["retry-after"]) == (409, "1")
-    monkeypatch.setattr(sending, "STILL_RUNNING_S", -60.0)  # the first request now counts as abandoned
+    monkeypatch.setattr(keys, "STILL_RUNNING_S", -60.0)  # the first request now counts as abandoned
     late_retry = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
     assert (late_retry.status, late_retry.json["outcome"]) == (200, "committed")
     assert bank.balances[1] == 7
@@ -216,18 +216,18 @@ async def test_retry_after_the_payer_moved_is_resolved_at_its_new_cluster(
     site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch, is_batch: bool
 ) -> None:
     """The site dies before it stores the answer. Asking the payer's former cluster would yield an abort."""
-    from bankweb.ledger import sending
+    from bankweb.ledger import batches, keys, sending
 
     async def crash(*args: Any) -> None:
         raise RuntimeError("the process was killed here")
 
     url, body = (f"{URL}batch/", [TRANSFER]) if is_batch else (URL, TRANSFER)
     with monkeypatch.context() as patch:
-        patch.setattr(sending, "_conclude_batch" if is_batch else "_conclude", crash)
+        patch.setattr(*((batches, "_conclude_batch") if is_batch else (sending, "_conclude")), crash)
         assert (await site.post(url, body, headers={"Idempotency-Key": "k1"})).status == 500
     await kill_site()
     bank.moved = {1: 2}  # account 1 now belongs to cluster 2
-    monkeypatch.setattr(sending, "STILL_RUNNING_S", -60.0)  # the first request now counts as abandoned
+    monkeypatch.setattr(keys, "STILL_RUNNING_S", -60.0)  # the first request now counts as abandoned
     retry_body = (await site.post(url, body, headers={"Idempotency-Key": "k1"})).json
     result = retry_body["results"][0] if is_batch else retry_body
     assert (result["outcome"], result["clusters"][0], bank.balances[1]) == ("committed", 2, 7)
@@ -279,7 +279,7 @@ async def test_unknown_outcome_that_cannot_be_stored_is_resolved_before_the_answ
         return TxResult(tx_id, "unknown", "no_majority", (1,), (), None, 0, 2.0)
 
     resolve = bank.resolve
-    monkeypatch.setattr(Unstored, "keep", keep_in_memory_only)
+    monkeypatch.setattr(Unstored, "store", keep_in_memory_only)
     monkeypatch.setattr(bank, "resolve", cut_off_once)
     bank.verdicts = ["unknown"]
     answer = await (site.post(f"{URL}batch/", [TRANSFER]) if is_batch else site.post(URL, TRANSFER))

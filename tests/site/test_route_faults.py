@@ -313,7 +313,7 @@ def install_fakes(monkeypatch: pytest.MonkeyPatch, injector: FaultInjector, mach
     monkeypatch.setattr("bankweb.ledger.ambient.SWITCH_POLL_S", 0.02)
     monkeypatch.setattr("bankweb.ledger.ambient.RATE_TPS", 0.001)
     monkeypatch.setattr("bankweb.ledger.unstored.RETRY_S", 0.02)
-    monkeypatch.setattr("bankweb.ledger.sending.STILL_RUNNING_S", -60.0)
+    monkeypatch.setattr("bankweb.ledger.keys.STILL_RUNNING_S", -60.0)
     monkeypatch.setattr("bankweb.ledger.resolver.FIRST_WAIT_S", 0.02)
 
 

@@ -11,7 +11,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from bankweb.ledger.allowance import Allowance
+from bankweb.ledger.sending import Allowance
 from consensus.protocol.types import KEPT_PREFIX
 from tests.site.fakes import FakeBank, FakeWorker, Site, until
 

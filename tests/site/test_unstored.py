@@ -29,7 +29,7 @@ KEY_HEADER = {"Idempotency-Key": "k"}
 @pytest.fixture(autouse=True)
 def short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("bankweb.ledger.unstored.RETRY_S", 0.02)
-    monkeypatch.setattr("bankweb.ledger.sending.STILL_RUNNING_S", -60.0)
+    monkeypatch.setattr("bankweb.ledger.keys.STILL_RUNNING_S", -60.0)
 
 
 async def wait_until_stored() -> None:
@@ -226,7 +226,7 @@ async def test_final_outcome_in_memory_is_not_replaced_by_unknown(
     answer = await site.post(URL, TRANSFER)
     body = answer.body.replace(b"committed", b"unknown")
     late_unknown = Ended(answer.json["id"], "unknown", body, (1, -3, 2, 3), "rest", "local")
-    assert await unstored().keep(late_unknown)
+    assert await unstored().store(late_unknown)
     entry = unstored().find(late_unknown.tx)
     assert entry is not None
     held_answer = entry[0]

@@ -1,0 +1,179 @@
+"""Makes a request with an Idempotency-Key run at most once.
+
+The request first *claims* its key: it stores the key together with the ids that are reserved for its
+transactions. Only then does it submit them. The bank holds their outcomes until the site has stored the
+answer. If the process exits before that, a repeated request finds the ids under the key and gets the
+outcomes from the bank.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import datetime
+from collections.abc import Coroutine, Sequence
+from typing import Any, Final, NamedTuple, TypeVar
+
+from django.conf import settings
+from django.db import Error as DatabaseError
+from django.http import HttpRequest
+from msgspec import structs
+
+from bankweb.identity import action_log
+from bankweb.ledger import records, requests
+from bankweb.ledger.gateway import Legs, Reservation, gateway
+from bankweb.ledger.records import BatchEnded, Claiming, Ended, StoredClaim, spans_of
+from bankweb.ledger.unstored import unstored
+from bankweb.orchestration.bank import topology
+from bankweb.rest.problems import Problem
+from bankweb.store import StoreError, read, writer
+from bankweb.tasks import finish, start
+
+T = TypeVar("T")
+STILL_RUNNING_S: Final = 2.0
+"""A margin beyond the bank client's deadline.
+
+Until the deadline and this margin have passed, an unanswered request may still be running in another process.
+"""
+
+
+class Key(NamedTuple):
+    """An Idempotency-Key of ``owner``, with the hash of the request that uses it."""
+
+    owner: str
+    text: str
+    digest: str
+
+    @classmethod
+    def of(cls, owner: str, text: str, kind: str, content: Any) -> Key | None:
+        return cls(owner, text, requests.digest(kind, content)) if text else None
+
+
+_running: dict[tuple[str, str], tuple[str, asyncio.Task[Any]]] = {}
+"""The requests in flight in this process: (owner, Idempotency-Key) -> (hash of the request, its task)."""
+
+
+def owner_of(request: HttpRequest) -> str:
+    """Whose Idempotency-Keys a request uses: the user's id, since a name can change or be reused.
+
+    The bank's own token has a fixed name, and no row until it signs in.
+    """
+    actor = action_log.actor_of(request)
+    return actor if actor == settings.BANK_ACTOR else f"#{request.user.pk}"
+
+
+async def run_once(key: Key | None, work: Coroutine[Any, Any, T]) -> T:
+    """Complete ``work`` even if the caller disconnects, or wait for the request that already uses ``key``."""
+    if key is None:
+        return await finish(work)
+    if key[:2] in _running:
+        work.close()  # discards the coroutine without running it
+        digest, task = _running[key[:2]]
+        if digest != key.digest:
+            raise reused_problem()
+    else:
+        task = start(work)
+        _running[key[:2]] = (key.digest, task)
+        task.add_done_callback(lambda _: _running.pop(key[:2], None))
+    return await asyncio.shield(task)
+
+
+def reused_problem() -> Problem:
+    detail = "Idempotency-Key: it was sent with another body before; use a new key for a new request"
+    return Problem("key_reused", detail, "Idempotency-Key")
+
+
+async def claim(key: Key, reservation: Reservation, items: Sequence[Legs]) -> StoredClaim:
+    """Claim ``key`` for the reserved ids of ``items``. If an earlier request has claimed it, drop the ids.
+
+    Raises:
+        Problem: the key belongs to another request, or it could not be claimed; nothing was done.
+    """
+    await _wait_until_resolvable(key, reservation, items)
+    found = _find_claim_in_memory(key)
+    if found is None:
+        attempt = Claiming(*key, spans_of(reservation.tx_ids), gateway().incarnation)
+        try:
+            found = await _write_claim(key, attempt)
+        except StoreError as error:
+            # The claim may have been stored despite the error. The ids stay reserved until it is deleted.
+            start(unstored().store(attempt, reservation.drop))
+            detail = f"{error}; nothing was sent, and under its Idempotency-Key it is safe to send again"
+            raise Problem("unavailable", detail) from error
+    if not found.is_new:
+        reservation.drop()
+        if found.body_hash != key.digest:
+            raise reused_problem()
+        if _is_being_released(key):
+            detail = "the first request with this Idempotency-Key did nothing; send it again in a second"
+            raise Problem("unavailable", detail)
+    return found
+
+
+async def release(claim: StoredClaim | None, reservation: Reservation | None = None) -> None:
+    """Free the key and the ids of a request that had no effect."""
+    drop = None if reservation is None else reservation.drop
+    if claim is not None:
+        attempt = Claiming(claim.actor, claim.key, claim.body_hash, claim.tx_ids, claim.incarnation)
+        await unstored().store(attempt, drop)
+    elif drop is not None:
+        drop()
+
+
+def refuse_if_recent(claim: StoredClaim) -> None:
+    """Raise a 409 for a recent claim, because another site process may still be running its request."""
+    age_s = (datetime.datetime.now(datetime.UTC) - claim.created).total_seconds()
+    if age_s < topology().timings.client_deadline_ms / 1e3 + STILL_RUNNING_S:
+        detail = "the first request with this Idempotency-Key is still at work; ask again in a second"
+        raise Problem("conflict", detail, "Idempotency-Key", headers={"Retry-After": "1"})
+
+
+async def _wait_until_resolvable(key: Key, reservation: Reservation, items: Sequence[Legs]) -> None:
+    """Wait until another process could request the outcomes of the reserved ids if this one is killed."""
+    # A repeated request does not use the new ids, so it need not wait for them.
+    if await gateway().wait_safe_to_store(reservation, items, wait_s=0.0) or await _is_claimed(key):
+        return
+    if not await gateway().wait_safe_to_store(
+        reservation, items, topology().timings.client_deadline_ms / 1e3
+    ):
+        reservation.drop()
+        detail = "the cluster of a paying account does not answer; nothing was done, send it again"
+        raise Problem("unavailable", detail)
+
+
+async def _is_claimed(key: Key) -> bool:
+    if unstored().under_key(key.owner, key.text) is not None:
+        return True
+    with contextlib.suppress(DatabaseError):
+        return await read(records.is_claimed, key.owner, key.text)
+    return False  # writing the claim reports the database error
+
+
+async def _write_claim(key: Key, attempt: Claiming) -> StoredClaim:
+    """Store a claim, and return the claim that holds the key."""
+    was_being_released = _is_being_released(key)
+    if was_being_released:
+        unstored().retry()  # queues the deletion of the old claim now
+    claim = await writer().write(records.claim, attempt)
+    if was_being_released and not claim.is_new and not _is_being_released(key):
+        # The writer may reorder writes within one commit, because it groups them by handler. The old claim
+        # that was just found may therefore have been deleted right afterwards. That deletion is committed by
+        # now, so a second attempt sees the true state of the key.
+        claim = await writer().write(records.claim, attempt)
+    return claim
+
+
+def _is_being_released(key: Key) -> bool:
+    """Whether the deletion of the key's claim still waits to be stored."""
+    return isinstance(unstored().under_key(key.owner, key.text), Claiming)
+
+
+def _find_claim_in_memory(key: Key) -> StoredClaim | None:
+    """The claim of a key whose answer still waits to be stored."""
+    match unstored().under_key(key.owner, key.text):
+        case Ended(claim=StoredClaim() as claim) as record:
+            answer = record.body if record.is_final else None
+            return structs.replace(claim, is_new=False, answer=answer, position=record.position)
+        case BatchEnded(claim=StoredClaim() as claim) as batch:
+            return structs.replace(claim, is_new=False, answer=batch.body)
+    return None
