@@ -1,7 +1,4 @@
-"""URLs of the lab's REST API, under ``/api/``.
-
-A *verdict* is one run in the lab (a simulation, verification, scenario or report) together with its result.
-"""
+"""URLs of the lab's REST API, under ``/api/``."""
 
 from __future__ import annotations
 

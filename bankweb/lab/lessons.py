@@ -62,7 +62,6 @@ def find(name: object) -> Scenario | None:
 
 
 def path_of(name: str) -> Path:
-    """The file of a lesson."""
     return _folder() / f"{name}{SUFFIX}"
 
 

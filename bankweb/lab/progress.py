@@ -1,8 +1,4 @@
-"""Builds the ``progress`` field of a scenario's run from the lines that ``manage.py scenario`` prints.
-
-A scenario is a scripted sequence of steps. Before a step, it may ask the visitor to predict the outcome, and
-it may wait until the visitor clicks to continue.
-"""
+"""Builds the ``progress`` field of a scenario's run from the lines that ``manage.py scenario`` prints."""
 
 from __future__ import annotations
 

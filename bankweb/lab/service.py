@@ -1,8 +1,7 @@
 """The lab's queue. It runs simulations, verifications, scenarios and reports, one at a time.
 
 Each run is a ``manage.py`` subprocess that prints its progress as JSON lines. The run is stored as a
-:class:`Verdict` row. A *scenario* is a scripted demonstration. It runs either on the live bank, which is the
-one that the site shows, or on a private bank that is started just for it.
+:class:`Verdict` row.
 """
 
 from __future__ import annotations
@@ -205,7 +204,6 @@ def _scenario_argument(row: Verdict) -> str:
 
 
 def runs_on_live_bank(row: Verdict) -> bool:
-    """Whether a run uses the live bank."""
     return row.kind == SCENARIO and row.parameters.get("bank") == SHOWN
 
 
@@ -263,5 +261,4 @@ def _run_file(row: Verdict, suffix: str) -> Path:
 
 @cache
 def lab() -> Lab:
-    """The lab of this process."""
     return Lab()

@@ -292,7 +292,6 @@ _gateway: Gateway | None = None
 
 
 def gateway() -> Gateway:
-    """The gateway of this process."""
     global _gateway  # noqa: PLW0603  (one per process, closed by shutdown)
     if _gateway is None:
         _gateway = Gateway()

@@ -25,8 +25,7 @@ The results include transactions that still wait in memory for the database (:mo
 ``created``
     when the site recorded the answer, as a timezone-aware datetime.
 ``incarnation``
-    the period between two resets of the bank in which the transaction ran, or None if unknown. Account
-    versions restart at 0 in each incarnation.
+    the one in which it ran, or None if unknown.
 ``url``
     the URL of its page.
 ``text``

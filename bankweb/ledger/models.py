@@ -6,13 +6,12 @@ from django.db import models
 
 
 class Kept(models.Model):
-    """A transaction that the site keeps in its history, with the bank's answer.
+    """A transaction in the site's history, with the bank's answer.
 
     It was sent by a form or a single REST call, or it is a batch item whose outcome was unknown at first.
     """
 
     tx = models.CharField(max_length=64, unique=True)
-    """The transaction id."""
     outcome = models.CharField(max_length=16)
     body = models.BinaryField()
     """The body of the REST response, as JSON."""
@@ -21,12 +20,10 @@ class Kept(models.Model):
     source = models.CharField(max_length=8)
     """How it was sent: ``form``, ``rest`` or ``batch``."""
     actor = models.CharField(max_length=150)
-    """The user who sent it."""
     created = models.DateTimeField()
     steps = models.BinaryField(null=True)
     """Its trace events as a zlib-compressed JSON list; null until they are stored."""
     incarnation = models.IntegerField(null=True)
-    """The period between two resets of the bank in which the transaction ran; null if unknown."""
 
     def __str__(self) -> str:
         return f"{self.tx} {self.outcome}"
@@ -60,11 +57,7 @@ class Batch(models.Model):
 
 
 class Span(models.Model):
-    """A range of consecutive transaction ids that a batch used. It serves to find a result by its id.
-
-    A transaction id consists of a client session and a number. The range has the numbers from ``first`` to
-    ``last`` in ``session``.
-    """
+    """A range of consecutive transaction ids that a batch used. It serves to find a result by its id."""
 
     batch = models.ForeignKey(Batch, models.CASCADE)
     session = models.CharField(max_length=32)

@@ -72,7 +72,7 @@ class Ended(msgspec.Struct, frozen=True, tag=True):
 
     If ``is_final`` is true, the outcome is committed or aborted, and ``body`` becomes the response to every
     repeat under the same Idempotency-Key. ``position`` is the Session-Position header of that response.
-    ``incarnation`` identifies the period between two resets of the bank; it is 0 if no node had reported it.
+    ``incarnation`` is 0 if no node had reported it.
     """
 
     tx: str

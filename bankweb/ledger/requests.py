@@ -1,7 +1,5 @@
 """Checks requests for transactions before anything is sent to the bank.
 
-Most functions return *legs*: the changes that a transaction makes, as a flat tuple (account, delta, …).
-
 The bank validates transactions too, and aborts an invalid one with the reason ``invalid``. Checking here
 first gives an error that names the field, and does not use up a log slot.
 """

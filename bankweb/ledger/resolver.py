@@ -102,7 +102,6 @@ class Resolver:
 
 @cache
 def outcome_resolver() -> Resolver:
-    """The resolver of this process."""
     return Resolver()
 
 

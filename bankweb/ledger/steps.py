@@ -1,10 +1,7 @@
 """Collects the trace events ("steps") of a transaction from the nodes, and stores them with the transaction.
 
-Most transactions are not traced in full. But if a transaction's id starts with ``KEPT_PREFIX``, the nodes
-report all its events, whatever the trace level (see docs/trace.md, "Kept transactions").
-
-The reports of different nodes arrive at different times. A transaction's events are therefore stored only
-once no new event has arrived for :data:`QUIET_S`.
+The nodes report all events of a kept transaction, whatever the trace level. Their reports arrive at
+different times, so a transaction's events are stored only once no new event has arrived for :data:`QUIET_S`.
 """
 
 from __future__ import annotations
@@ -37,7 +34,7 @@ QUIET_S: Final = 2.5
 This is longer than the interval at which nodes report while no browser is connected.
 """
 STORE_ATTEMPTS_MAX: Final = 4
-_TRACED_ID_PREFIX: Final = KEPT_PREFIX.hex()
+_KEPT_ID_PREFIX: Final = KEPT_PREFIX.hex()
 
 
 class CollectedSteps(NamedTuple):
@@ -71,7 +68,7 @@ class StepCollector:
     ) -> None:
         for event in reported:
             tx = event.get("tx")
-            if not isinstance(tx, str) or not tx.startswith(_TRACED_ID_PREFIX):
+            if not isinstance(tx, str) or not tx.startswith(_KEPT_ID_PREFIX):
                 continue
             is_well_formed = not events.problems(event)
             if is_well_formed:
@@ -123,7 +120,7 @@ class StepCollector:
 
     async def find(self, tx: str) -> CollectedSteps:
         """The events of a transaction so far. There are none unless its id starts with ``KEPT_PREFIX``."""
-        if not tx.startswith(_TRACED_ID_PREFIX):
+        if not tx.startswith(_KEPT_ID_PREFIX):
             return CollectedSteps([], settled=True)
         buffer = self._buffers.get(tx)
         if buffer is not None:

@@ -59,7 +59,6 @@ class Transactions(BankView):
         """
         read_query(request)  # refuses unknown query parameters
         key = requests.idempotency_key(request.META.get("HTTP_IDEMPOTENCY_KEY"))
-        # A leg is an account and the amount by which its balance changes.
         legs = requests.check_transaction(read_json(request))
         reply = await sending.send_single(actor_of(request), legs, key, owner=keys.owner_of(request))
         return raw_answer(reply.body, reply.status, reply.headers)

@@ -316,7 +316,6 @@ def _actor_and_key(item: Item) -> tuple[str, str] | None:
 
 @cache
 def unstored() -> Unstored:
-    """The unstored answers of this process."""
     return Unstored(Spill(settings.BANK_DATA / FILE))
 
 

@@ -1,10 +1,7 @@
 """The live feed: merges the trace events of all nodes into one stream and one state, for browsers to show.
 
 The feed *folds* each event, that is, applies it to the state that pages display. It also records the events,
-and sends them to the browsers. A browser starts from a *keyframe*, a snapshot of the whole state.
-
-An event has a kind (``k``), a node (``n``), a time (``ts``) and a sequence number (``q``). Its ``inc`` is the
-number of the bank's *incarnation*, the period between two resets.
+and sends them to the browsers. A browser starts from a keyframe.
 
 The feed is divided into *runs*, each with a separate recording. A new run begins when the site starts, when
 the bank is rolled back, and when recording resumes after a full disk.
@@ -369,7 +366,6 @@ _live: LiveFeed | None = None
 
 
 def live_feed() -> LiveFeed:
-    """The live feed of this process."""
     global _live  # noqa: PLW0603  (one per process)
     if _live is None:
         _live = LiveFeed()

@@ -74,8 +74,6 @@ class _ProgressReader(io.RawIOBase):
 
 
 class Uploads:
-    """The uploads of this process."""
-
     def __init__(self) -> None:
         self._uploads: dict[str, Upload] = {}
         self._checks = Jobs("check of the upload")
@@ -157,5 +155,4 @@ def _save_recording(file: IO[bytes], upload: Upload) -> str:
 
 @cache
 def uploads() -> Uploads:
-    """The uploads of this process."""
     return Uploads()

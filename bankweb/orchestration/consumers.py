@@ -78,7 +78,6 @@ class WorkerConsumer(BusySocket):
             await self._refuse(CLOSE_TOO_LARGE, f"a frame of {len(bytes_data)} bytes")
             return
         try:
-            # The incarnation is a number that increases with each reset of the bank.
             incarnation, messages = codec.decode_frame(bytes_data)
         except codec.CodecError as error:
             await self._refuse(CLOSE_MALFORMED, str(error))

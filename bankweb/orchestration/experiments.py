@@ -1,8 +1,7 @@
-"""Lets one experiment at a time use the live bank (the bank that this site shows).
+"""Lets one experiment at a time use the live bank.
 
-An experiment is a benchmark, a redistribution of accounts among the clusters, a test set or a scenario. Only
-a benchmark and a redistribution may run together, because a redistribution needs traffic. In all other cases,
-the caller chooses what happens while the bank is in use:
+Only a benchmark and a redistribution may run together, because a redistribution needs traffic. In all other
+cases, the caller chooses what happens while the bank is in use:
 
 * :meth:`Experiments.turn` waits in a queue.
 * :meth:`Experiments.reserve_or_refuse` raises an error that names the running experiment.
@@ -218,5 +217,4 @@ def _emit_event(phase: str, experiment: Experiment) -> None:
 
 @cache
 def experiments() -> Experiments:
-    """The experiments of this process."""
     return Experiments()

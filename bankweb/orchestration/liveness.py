@@ -52,7 +52,6 @@ class UnblockedClock:
         return self._elapsed_s + min(self._now() - self._advanced_at_s, 2 * CHECK_INTERVAL_S)
 
     def advance(self) -> None:
-        """Advance the clock."""
         self._elapsed_s = self.seconds()
         self._advanced_at_s = self._now()
 

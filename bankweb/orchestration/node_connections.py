@@ -104,8 +104,6 @@ class NodeView:
 
 
 class NodeConnections:
-    """The connections of all nodes of the topology."""
-
     def __init__(self) -> None:
         self.nodes: dict[NodeId, NodeView] = {node: NodeView(node) for node in topology().nodes}
         self.listeners: list[Listener] = []
@@ -274,7 +272,6 @@ _connections: NodeConnections | None = None
 
 
 def connections() -> NodeConnections:
-    """The connections of this process."""
     global _connections  # noqa: PLW0603  (one per process)
     if _connections is None:
         _connections = NodeConnections()

@@ -101,7 +101,6 @@ class Problem(Exception):
 
 
 def invalid(field: str, detail: str) -> Problem:
-    """The problem for an invalid field."""
     return Problem("invalid", f"{field}: {detail}", field)
 
 

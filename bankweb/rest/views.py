@@ -47,7 +47,6 @@ class BankView(APIView):
 
 
 def answer(body: Any, status: int = 200, headers: dict[str, str] | None = None) -> HttpResponse:
-    """A JSON response."""
     return raw_answer(_encoder.encode(body), status, headers)
 
 

@@ -29,7 +29,7 @@ from consensus.supervisor.process_lifetime import make_die_with_parent_hook
 QUEUE_MAX: Final = 20
 OUTPUT_BYTES_MAX: Final = 32 << 20
 STDERR_LINES_MAX: Final = 40
-"""The number of final stderr lines that are kept to explain a failure."""
+"""The number of final stderr lines that explain a failure."""
 STOP_S: Final = 15.0
 """How long to wait for a process to exit after SIGTERM."""
 

@@ -1,11 +1,4 @@
-"""REST views for running a file of test sets, one set at a time.
-
-A test set is a test case in the format of the university course for which the bank was written. That course
-also requires the Print functions, such as PrintBalance and PrintReshard.
-
-A *run* is one uploaded or built-in file with its progress. It uses either a private bank, which is started
-for the run, or the live bank that the site displays.
-"""
+"""REST views for running a file of test sets, one set at a time."""
 
 from __future__ import annotations
 

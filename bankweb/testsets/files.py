@@ -1,9 +1,6 @@
 """Reads files of test sets, and describes the sizes of the banks that they run on.
 
 A file is either uploaded or built in. The built-in ("shipped") files are in ``testcases/``.
-
-A file runs either on a private bank, which is started just for it, or on the live bank that the site
-displays.
 """
 
 from __future__ import annotations
@@ -48,7 +45,6 @@ class Sizes(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, bank: Topology) -> Sizes:
-        """The sizes of a bank."""
         nodes_per_cluster = max(len(cluster.members) for cluster in bank.clusters)
         return cls(len(bank.clusters), nodes_per_cluster, bank.accounts, bank.initial_balance)
 
@@ -82,7 +78,6 @@ class Sizes(msgspec.Struct, frozen=True):
 
 
 def live_bank_sizes() -> Sizes:
-    """The sizes of the live bank."""
     return Sizes.of(topology())
 
 

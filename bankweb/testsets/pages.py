@@ -1,8 +1,5 @@
 """The pages that run a file of test sets, one set at a time.
 
-A *run* is one such file with its progress. The pages also show the output of the Print functions, such as
-PrintBalance, which print the state of the run's bank.
-
 The pages work without JavaScript. A view that changes a run redirects to the run's page. For an htmx request,
 it returns the updated HTML of the run instead.
 """

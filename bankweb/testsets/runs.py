@@ -1,7 +1,6 @@
 """Manages the runs of test sets. A run is one file of sets, which a user runs one set at a time.
 
-A set runs on a private bank, which is started for the run, or on the live bank that the site displays.
-``run.on_show`` is true in the second case. Only one run at a time has a bank.
+A set runs on a private bank or, with ``run.on_show``, on the live bank. Only one run at a time has a bank.
 
 After a set, the user can call the Print functions on its bank. Most of them print the bank's state, but
 PrintReshard moves accounts between clusters.
@@ -62,8 +61,6 @@ live_bank_factory: Callable[[Topology], Awaitable[BankHandle]] = open_live_bank
 
 
 class Runs:
-    """All runs of this process."""
-
     def __init__(self) -> None:
         self._runs: dict[int, Run] = {}
         self._last_run_number = 0
@@ -360,7 +357,6 @@ _runs: Runs | None = None
 
 
 def runs() -> Runs:
-    """The runs in this process."""
     global _runs  # noqa: PLW0603  (one instance per process; close() discards it)
     if _runs is None:
         _runs = Runs()
