@@ -254,7 +254,7 @@ class BoundedRequest(http_protocol.WebRequest):
 class Channel(http.HTTPChannel):
     """An HTTP connection that can end with a lingering close."""
 
-    requestFactory = BoundedRequest
+    requestFactory: Any = BoundedRequest
     last_line = b""
     _bytes_to_discard: int | None = None
     _is_lingering = False

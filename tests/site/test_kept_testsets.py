@@ -34,7 +34,7 @@ async def test_run_continues_after_a_restart(site: Site, bench: type[FakeBench])
     run_id = await create_run(site, name="mine.csv")
     await site.sign_in()
     await site.form(f"/testsets/{run_id}/next/", **{"commits-0": "no", "balance-1-1": "7"})
-    await runs().get(run_id).task  # type: ignore[misc]
+    await runs()._sets.join()
     await site.post(f"/api/testsets/{run_id}/skip/")
     run_before_restart = (await site.get(f"/api/testsets/{run_id}/")).json
     page_before_restart = (await site.get(f"/testsets/{run_id}/", token=None)).text
