@@ -22,6 +22,16 @@ def folder() -> Path:
     return _PACKAGE_PARENT if _IS_CHECKOUT else _PACKAGE_PARENT / "bankweb" / "project"
 
 
+def version() -> str:
+    """The release of Paxos Bank. A checkout need not be installed."""
+    import tomllib
+    from importlib import metadata
+
+    if _IS_CHECKOUT:
+        return str(tomllib.loads((folder() / "pyproject.toml").read_text("utf-8"))["project"]["version"])
+    return metadata.version("paxos-bank")
+
+
 def command(words: str = "") -> str:
     """The command line that a user types to run a subcommand. ``words`` is the subcommand with its arguments.
 

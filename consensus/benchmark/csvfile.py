@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import csv
 import io
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -41,6 +42,11 @@ def rows(result: dict[str, Any]) -> list[tuple[str, str, Any]]:
     for kind, metrics in metrics_by_kind.items():
         table.append((kind, "throughput_tps", metrics["throughput_tps"]))
         table += [(kind, f"latency_ms.{name}", value) for name, value in metrics["latency_ms"].items()]
+    for number, step in enumerate(result.get("sweep", ()), 1):
+        table += [(f"sweep {number}", name, value) for name, value in step.items()]
+    about = result.get("about", {})
+    table += [("about", name, value) for name, value in about.items() if name != "machine"]
+    table += [("machine", name, value) for name, value in about.get("machine", {}).items()]
     bin_ms = result["timeline"]["bin_ms"]
     table += [
         ("timeline", f"{bin_index * bin_ms} ms", count)
@@ -70,3 +76,17 @@ def write_csv(path: str, result: dict[str, Any]) -> None:
         OSError: the file cannot be written.
     """
     Path(path).write_text(text(result), encoding="utf-8")
+
+
+def write_table(path: str, table: Sequence[Mapping[str, Any]]) -> None:
+    """Write a tidy table: a line for each row, and a column for each key.
+
+    Raises:
+        OSError: the file cannot be written.
+    """
+    with Path(path).open("w", encoding="utf-8", newline="") as file:
+        writer = csv.DictWriter(
+            file, list(dict.fromkeys(key for row in table for key in row)), lineterminator="\n"
+        )
+        writer.writeheader()
+        writer.writerows({key: _escape_formula(cell) for key, cell in row.items()} for row in table)

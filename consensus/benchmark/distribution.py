@@ -43,11 +43,30 @@ def picker(distribution: str, count: int, *, skewness: float = SKEWNESS, seed: s
     assert distribution in DISTRIBUTIONS
     if distribution == UNIFORM:
         return lambda draw: int(draw() * count)
-    by_popularity = list(range(count))
-    random.Random(seed).shuffle(by_popularity)
+    by_popularity = _by_popularity(count, seed)
     if distribution == HOTSPOT:
         return _hotspot_picker(by_popularity)
     return _zipf_picker(by_popularity, skewness)
+
+
+def shares(distribution: str, count: int, skewness: float, seed: str) -> list[float]:
+    """How likely the :func:`picker` of the same arguments is to pick each index."""
+    hot_count = max(1, int(count * HOT_ACCOUNT_SHARE))
+    if distribution == UNIFORM or count == 1:
+        return [1 / count] * count
+    if distribution == HOTSPOT:
+        weights = [HOT_ACCESS_SHARE / hot_count] * hot_count
+        weights += [(1 - HOT_ACCESS_SHARE) / (count - hot_count)] * (count - hot_count)
+    else:
+        weights = [rank**-skewness for rank in range(1, count + 1)]
+    total = sum(weights)
+    return [weight / total for _, weight in sorted(zip(_by_popularity(count, seed), weights, strict=True))]
+
+
+def _by_popularity(count: int, seed: str) -> list[int]:
+    indexes = list(range(count))
+    random.Random(seed).shuffle(indexes)
+    return indexes
 
 
 def _hotspot_picker(by_popularity: list[int]) -> Picker:

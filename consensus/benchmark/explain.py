@@ -55,6 +55,7 @@ class Figures:
         self.finished_count = self.answered + self.unknown + self.refused
         self.duration_s = float(result.get("duration_s") or 0)
         self.clients = int(self.parameters.get("clients") or 0)
+        self.bulk = int(self.parameters.get("bulk") or 0)
         self.replayed = bool(self.parameters.get("replay"))
         self.requested_rate = 0.0 if self.replayed else float(self.parameters.get("rate") or 0)
         """The requested operations per second, or 0 if no rate was set."""
@@ -139,11 +140,12 @@ class Figures:
             "achieved_rate": number(self.achieved_rate),
             "operations": self._operations_label,
             "clients": "1 client" if self.clients == 1 else f"{self.clients:,} clients",
+            "bulk": f"{self.bulk:,}",
             "p50": format_latency(self.latency_ms.get("p50")),
             "p99": format_latency(self.latency_ms.get("p99")),
             # Little's law: latency = operations in flight / throughput.
             "service_time": format_latency(
-                1e3 * self.clients / self.achieved_rate if self.achieved_rate else None
+                1e3 * self.clients * (self.bulk or 1) / self.achieved_rate if self.achieved_rate else None
             ),
             "duration": seconds(self.duration_s),
             "finished_count": f"{self.finished_count:,}",
@@ -206,6 +208,11 @@ OPENING_SENTENCES: Final = (
     Sentence(
         lambda run: run.requested_rate > 0,
         "{requested_rate} {operations} a second were asked for, and the bank kept up: p50 {p50}, p99 {p99}.",
+    ),
+    Sentence(
+        lambda run: run.bulk > 0,
+        "{clients} sent calls of {bulk} transfers, as fast as answers came: "
+        "{achieved_rate} transfers were answered each second. A call took p50 {p50}, p99 {p99}.",
     ),
     Sentence(
         lambda run: True,

@@ -20,7 +20,7 @@ from consensus.benchmark.metrics import RunMetrics
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.pace import Pace, arrivals
 from consensus.benchmark.population import Population
-from consensus.benchmark.stream import Stream
+from consensus.benchmark.stream import Client, Stream
 from consensus.client.bank import BankClient
 from consensus.client.errors import SecretError
 from consensus.client.outage import SECRET_REFUSED
@@ -118,21 +118,23 @@ class Load:
         self._window_end_s = 0.0
         self._all_measured = asyncio.Event()
         self._all_idle = asyncio.Event()
-        self._streams = self._make_streams(topology, secret)
+        self._errors: asyncio.Queue[Exception] = asyncio.Queue()
+        """What the tasks of clients have raised."""
+        self._streams = self._make_streams(topology, replay)
         self._feed: Feed | None = None  # hands the transfers of a replay to the streams
-        if replay is not None:
+        if replay is not None and not options.bulk:
             scheduled_transfers = replay.dues(share.number, share.of, options.speed)
             self._feed = Feed(scheduled_transfers, self._streams, Directory(topology))
-        elif options.rate:
+        elif options.rate and replay is None:
             self._schedule_arrivals()
 
     # --- called by streams (their Run protocol) -------------------------------------------------
 
-    def count(self) -> None:
-        """Count an operation that finished in the window, and stop measuring after the last one."""
-        if self._operations_left:
-            self._operations_left -= 1
-            if not self._operations_left:
+    def count(self, operations: int = 1) -> None:
+        """Count operations that finished in the window, and stop measuring after the last one."""
+        if self._operations_left > 0:
+            self._operations_left -= operations
+            if self._operations_left <= 0:
                 self.measuring = False
                 self._all_measured.set()
 
@@ -175,6 +177,20 @@ class Load:
 
         The load starts at ``begin_s`` on the monotonic clock.
         """
+        window, error = (
+            asyncio.ensure_future(self._measure(begin_s)),
+            asyncio.ensure_future(self._errors.get()),
+        )
+        try:
+            await asyncio.wait((window, error), return_when=asyncio.FIRST_COMPLETED)
+            if error.done():
+                raise error.result()
+            return window.result()
+        finally:
+            window.cancel()
+            error.cancel()
+
+    async def _measure(self, begin_s: float) -> Window:
         warmup_s = 0.0 if self.options.replay else self.options.warmup_s
         await asyncio.sleep(max(0.0, begin_s - time.monotonic()))
         if not warmup_s:
@@ -233,13 +249,15 @@ class Load:
 
     # --- setup -------------------------------------------------------------------------
 
-    def _make_streams(self, topology: Topology, secret: str) -> list[Stream]:
+    def _make_streams(self, topology: Topology, replay: Transfers | None) -> list[Stream]:
         options, share = self.options, self.share
         population = Population(topology, options)
         clusters = population.clusters
         client_count = share.size(options.clients)
-        # By default there is one connection per cluster.
+        # By default there is one connection per cluster, but a bulk call is for all clusters.
         stream_count = share.size(options.connections) or min(len(clusters), client_count)
+        if options.bulk and (replay or not options.connections):
+            stream_count = 1
         streams = []
         for i in range(stream_count):
             # Each process starts at a different cluster, so that even a few connections cover every leader.
@@ -247,12 +265,17 @@ class Load:
             stream_number = i * share.of + share.number  # unique across all processes
             seed = options.seed * 1_000_003 + stream_number  # the large factor keeps runs' seeds apart
             stream_client_count = len(range(i, client_count, stream_count))  # assigned round-robin
+            new_client, pace = (
+                self._bulk_clients(topology, replay, seed)
+                if options.bulk
+                else (population.client_factory(cluster, seed), None)
+            )
             streams.append(
                 Stream(
                     self._create_connection(f"bench-{stream_number + 1}", stream_client_count),
                     cluster,
                     self,
-                    population.client_factory(cluster, seed),
+                    new_client,
                     clients=stream_client_count,
                     retries=options.retries,
                     level=options.level,
@@ -260,13 +283,28 @@ class Load:
                     seed=seed,
                 )
             )
+            streams[-1].pace = pace
         return streams
+
+    def _bulk_clients(
+        self, topology: Topology, replay: Transfers | None, seed: int
+    ) -> tuple[Callable[[Stream], Client], Pace | None]:
+        from consensus.benchmark import bulk_load  # it imports NumPy
+
+        options, pace = self.options, None
+        if replay is None:
+            source = bulk_load.drawn(topology, options, seed)
+        else:
+            blocks = replay.blocks(options.bulk, self.share.number, self.share.of)
+            schedule, source = bulk_load.replayed(blocks, options.speed)
+            pace = Pace(schedule)
+        return lambda stream: bulk_load.BulkClient(stream, source, self._errors.put_nowait), pace
 
     def _schedule_arrivals(self) -> None:
         """Divide the requested rate among the streams, in proportion to their clients."""
         options = self.options
         for i, stream in enumerate(self._streams):
-            rate = options.rate * len(stream.clients) / options.clients
+            rate = options.rate / (options.bulk or 1) * len(stream.clients) / options.clients
             stream_number = i * self.share.of + self.share.number
             stream.pace = Pace(arrivals(rate, options.arrivals, f"{options.seed}/{stream_number}"))
 

@@ -229,6 +229,23 @@ class RunMetrics:
         kind.latency.add(latency_ms)
         self.outcomes[outcome].add(latency_ms)
 
+    def record_many(self, status: str, count: int, is_cross: bool, latency_ms: float) -> None:
+        """Count the transfers of a bulk call that have this status."""
+        kind = self.cross if is_cross else self.intra
+        if status == UNKNOWN:
+            self.unknown += count
+            return
+        if status == "not_run":
+            self.refused[status] += count
+            return
+        if status == COMMITTED:
+            kind.succeeded += count
+            self._count_in_timeline(count)
+        else:
+            self.aborted[status] += count
+        for latencies in (kind.latency, self.outcomes[COMMITTED if status == COMMITTED else ABORTED]):
+            latencies.merge({int(latency_ms * 1e3): count})
+
     def record_read(self, values: ReadValues, latency_ms: float) -> None:
         """Count a read that finished ``latency_ms`` after its scheduled start."""
         if values.outcome != "ok":
@@ -289,8 +306,8 @@ class RunMetrics:
     def _kinds(self) -> dict[str, KindMetrics]:
         return {"intra": self.intra, "cross": self.cross, "read": self.reads}
 
-    def _count_in_timeline(self) -> None:
-        self.bins[int((time.monotonic() - self.started_s) / BIN_S)] += 1
+    def _count_in_timeline(self, count: int = 1) -> None:
+        self.bins[int((time.monotonic() - self.started_s) / BIN_S)] += count
 
     def latency(self) -> dict[str, float | None]:
         """The latencies of all operations so far, in ms (see :meth:`Latencies.report`)."""

@@ -15,7 +15,7 @@ from consensus.benchmark.distribution import ZIPF as ZIPF
 from consensus.benchmark.generator import LoadError, Mix
 from consensus.benchmark.pace import ARRIVALS as ARRIVALS
 from consensus.benchmark.pace import POISSON as POISSON
-from consensus.benchmark.parameters import BANK, PARAMETERS
+from consensus.benchmark.parameters import BANK, BULK_IN_FLIGHT_MAX, PARAMETERS
 from consensus.benchmark.parameters import CLIENTS_MAX as CLIENTS_MAX
 from consensus.benchmark.parameters import GENERATORS_MAX as GENERATORS_MAX
 from consensus.benchmark.parameters import LEVELS as LEVELS
@@ -36,6 +36,9 @@ DEFAULT_BANK_SIZES: Final = {
 """The default size of the temporary bank that a benchmark starts for itself."""
 ANYBODY: Final = POPULATIONS[0]
 """The default population, in which any account may pay any other."""
+
+BULK_CLIENTS: Final = 2
+"""The default number of clients that send bulk calls: while one call ends, the next keeps the bank busy."""
 
 SWEEP_SHARES: Final = (0.1, 0.25, 0.5, 0.7, 0.8, 0.9)
 """The rates of a sweep (a series of runs at rising rates), as shares of the maximum throughput."""
@@ -80,6 +83,9 @@ class BenchOptions(msgspec.Struct, frozen=True):
     seed: int = _default("seed")
     speed: float = _default("speed")
     modify_pct: float = _default("modify_pct")
+    bulk: int = _default("bulk")
+    node_delay_ms: float = _default("node_delay_ms")
+    cluster_delay_ms: float = _default("cluster_delay_ms")
 
     def check(self) -> None:
         """Validate each field, then the combinations of fields.
@@ -100,6 +106,14 @@ class BenchOptions(msgspec.Struct, frozen=True):
         for name, count in (("connections", self.connections), ("transactions", self.transactions)):
             if 0 < count < self.generators:
                 raise LoadError(f"{name}: {count} cannot be shared by {self.generators} generators")
+        if self.bulk and (self.read_pct or self.mix != TRANSFERS):
+            raise LoadError(
+                "bulk: a call holds only transfers; leave out --read-only, --mix and a preset that has them"
+            )
+        if self.bulk * self.clients > BULK_IN_FLIGHT_MAX:
+            raise LoadError(
+                f"bulk: the calls of all clients may hold {BULK_IN_FLIGHT_MAX:,} transfers together"
+            )
         # Workloads such as SmallBank have a fixed share of reads. The exception is the configurable YCSB
         # workload, which uses read_pct.
         overrides_read_share = self.read_pct != 0 and self.mix != ycsb.CONFIGURABLE_WORKLOAD
@@ -112,7 +126,9 @@ class BenchOptions(msgspec.Struct, frozen=True):
     def connection_count(self, clusters: int) -> int:
         """The number of connections that the load opens, if ``clusters`` clusters hold accounts."""
         if self.connections:
-            return self.connections
+            return self.generators if self.bulk and self.replay else self.connections
+        if self.bulk:
+            return self.generators
         # The clients are assigned to the generator processes round-robin. Each generator opens one connection
         # per cluster, but no more connections than it has clients.
         clients_per_generator = (
@@ -149,6 +165,8 @@ def build_options(given: Mapping[str, Any]) -> BenchOptions:
     if given.get("duration") is not None and given.get("transactions") is None:
         # Clear the preset's number of operations, which would take precedence over the user's duration.
         values["transactions"] = 0
+    if given.get("bulk") and given.get("clients") is None:
+        values["clients"] = max(BULK_CLIENTS, values.get("generators", 1), values.get("connections", 0))
     if given.get("sweep") and given.get("rate") is None:
         # A sweep first measures the maximum throughput, with no rate limit, and derives its rates from that.
         values["rate"] = 0.0

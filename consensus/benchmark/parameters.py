@@ -17,6 +17,10 @@ from consensus.benchmark.workloads import WORKLOADS
 from consensus.protocol.messages.client import Level
 
 CLIENTS_MAX: Final = 10_000
+BULK_MAX: Final = 1_000_000
+BULK_IN_FLIGHT_MAX: Final = 2_000_000
+"""The most transfers in the calls of all clients together."""
+DELAY_MS_MAX: Final = 1_000
 GENERATORS_MAX: Final = 16
 RETRIES: Final = 10
 """The default number of retries after a lock conflict."""
@@ -144,6 +148,15 @@ PARAMETERS: Final = (
         most=CLIENTS_MAX,
     ),
     _load_parameter(
+        "bulk",
+        int,
+        0,
+        "Transfers in a call",
+        "transfers that a client sends in one bulk call",
+        most=BULK_MAX,
+        zero_means="one",
+    ),
+    _load_parameter(
         "connections",
         int,
         0,
@@ -204,6 +217,26 @@ PARAMETERS: Final = (
         "Retries",
         "retries of a transfer after a lock conflict",
         most=RETRIES_MAX,
+        at_site=False,
+    ),
+    _load_parameter(
+        "node_delay",
+        float,
+        0.0,
+        "Delay within a cluster, ms",
+        "milliseconds added to each message between two nodes of a cluster",
+        most=DELAY_MS_MAX,
+        field="node_delay_ms",
+        at_site=False,
+    ),
+    _load_parameter(
+        "cluster_delay",
+        float,
+        0.0,
+        "Delay between clusters, ms",
+        "milliseconds added to each message from one cluster to another",
+        most=DELAY_MS_MAX,
+        field="cluster_delay_ms",
         at_site=False,
     ),
     _drawn_parameter(

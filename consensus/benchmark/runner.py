@@ -12,7 +12,9 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from contextlib import asynccontextmanager
+from itertools import product
 from typing import Any, Final, NamedTuple, TypeVar
 
 from consensus.benchmark.audit import audit
@@ -77,7 +79,8 @@ async def run_bench(
         metrics, windows = await _run_unless_engine_fails(measurement, engine.ended)
     else:
         measure = _measure_in_this_process if options.generators == 1 else _measure_in_child_processes
-        metrics, windows = await measure(topology, secret, options, progress)
+        async with _delayed_links(topology, secret, options):
+            metrics, windows = await measure(topology, secret, options, progress)
     duration_s = max(window.ended_s for window in windows) - min(window.began_s for window in windows)
     if progress is not None:
         # Always report once at the end. A very short run finishes before the first periodic report.
@@ -94,6 +97,26 @@ async def run_bench(
         "machine_busy": machine_busy(windows),
         **audit_result,
     }
+
+
+@asynccontextmanager
+async def _delayed_links(topology: Topology, secret: str, options: BenchOptions) -> AsyncIterator[None]:
+    """Delay the messages between nodes as ``options`` ask, in place of any fault that those links had."""
+    delays_ms = {
+        (sender, receiver): delay_ms
+        for home, other in product(topology.clusters, repeat=2)
+        if (delay_ms := options.node_delay_ms if home is other else options.cluster_delay_ms)
+        for sender, receiver in product(home.members, other.members)
+        if sender != receiver
+    }
+    async with AdminClient(topology, secret) as admin:
+        try:
+            for (sender, receiver), delay_ms in delays_ms.items():
+                await admin.call(sender, "link", to=receiver, delay_ms=delay_ms)
+            yield
+        finally:
+            for sender, receiver in delays_ms:
+                await admin.ask([sender], "link", to=receiver)
 
 
 def generator_usage(windows: Sequence[Window]) -> dict[str, Any]:

@@ -60,8 +60,8 @@ class Run(Protocol):
     measuring: bool
     stopping: bool
 
-    def count(self) -> None:
-        """Count an operation that finished while measuring."""
+    def count(self, operations: int = 1) -> None:
+        """Count operations that finished while measuring."""
 
     def one_idle(self) -> None:
         """Record that one more client has stopped for good."""

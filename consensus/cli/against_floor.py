@@ -8,6 +8,7 @@ load.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from contextlib import nullcontext
 from functools import partial
 from operator import attrgetter
 from typing import Any, Final, NamedTuple
@@ -15,6 +16,8 @@ from typing import Any, Final, NamedTuple
 from consensus.benchmark.floor import FloorOptions, FloorResult, run_floor
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.runner import run_bench
+from consensus.cli import bulk_bench, other_version
+from consensus.cli.command import UsageError
 from consensus.cli.harness import Figure, Group, Report
 from consensus.cli.served_bank import served_bank
 from consensus.supervisor.temporary_bank import private_bank, topology_of
@@ -87,22 +90,59 @@ async def against_floor(
     loads: tuple[Load, ...] = LOADS,
     rounds: int = ROUNDS,
     site: bool = True,
+    only: str = "",
+    commit: str = "",
 ) -> Report:
-    """Measure the floor and a new bank alternately under each load.
+    """Measure the floor and a new bank alternately under each load. With all loads, bulk calls follow.
 
     Args:
         site: also run the Django site, as ``manage.py runbank`` does. The site monitors the bank and records
             its events.
+        only: measure only the groups that have this in their name.
+        commit: measure a bank of this commit in each round, too.
+
+    Raises:
+        UsageError: no group has ``only`` in its name, or there is no such commit.
     """
-    report = Report()
-    for load in loads:
-        measure_bank = partial(_measure_bank, load, accounts, balance, duration_s, site)
-        group = Group(
-            f"{load.name}, {load.clients:,} clients",
-            {"floor": partial(_measure_floor, load, duration_s), "bank": measure_bank},
-            partial(_compare_with_floor, load),
+
+    async def on_new_bank(
+        measurement: bulk_bench.Measurement, clusters: int = 3, nodes: int = 3
+    ) -> dict[str, Any]:
+        topology = topology_of(clusters, nodes, accounts, balance)
+        async with served_bank(topology) if site else private_bank(topology, report=lambda _: None) as bank:
+            return await measurement(topology, bank.secret)
+
+    async def measure_bank(load: Load, folder: str, round_number: int) -> Any:
+        options = {name: getattr(load, name) for name in ("clients", "connections", "cross_pct", "read_pct")}
+        options |= {"duration_s": duration_s, "warmup_s": WARMUP_S, "seed": round_number}
+        if folder:
+            return await other_version.measure(
+                folder, (load.clusters, load.nodes, accounts, balance), options, site
+            )
+        return await on_new_bank(
+            partial(run_bench, options=BenchOptions(**options)), load.clusters, load.nodes
         )
-        await report.measure(group, rounds)
+
+    report = Report()
+    async with other_version.checked_out(commit) if commit else nullcontext("") as folder:
+        groups = []
+        for load in loads:
+            measurements = {
+                "floor": partial(_measure_floor, load, duration_s),
+                "bank": partial(measure_bank, load, ""),
+            }
+            if commit:
+                measurements[commit] = partial(measure_bank, load, folder)
+            groups.append(
+                Group(f"{load.name}, {load.clients:,} clients", measurements, partial(_compare, load, commit))
+            )
+        if loads is LOADS:
+            groups += bulk_bench.groups(on_new_bank, BenchOptions(duration_s=duration_s, warmup_s=WARMUP_S))
+        if not any(only in group.name for group in groups):
+            raise UsageError(f"--only: the loads are {'; '.join(group.name for group in groups)}")
+        for group in groups:
+            if only in group.name:
+                await report.measure(group, rounds)
     return report
 
 
@@ -121,32 +161,19 @@ async def _measure_floor(load: Load, duration_s: float, round_number: int) -> Fl
     )
 
 
-async def _measure_bank(
-    load: Load, accounts: int, balance: int, duration_s: float, with_site: bool, round_number: int
-) -> dict[str, Any]:
-    topology = topology_of(load.clusters, load.nodes, accounts, balance)
-    options = BenchOptions(
-        clients=load.clients,
-        connections=load.connections,
-        duration_s=duration_s,
-        warmup_s=WARMUP_S,
-        cross_pct=load.cross_pct,
-        read_pct=load.read_pct,
-        seed=round_number,
-    )
-    if with_site:
-        async with served_bank(topology) as bank_with_site:
-            return await run_bench(topology, bank_with_site.secret, options)
-    async with private_bank(topology, report=lambda _: None) as bank:
-        return await run_bench(topology, bank.secret, options)
-
-
-def _compare_with_floor(load: Load, results: Mapping[str, Any]) -> Iterator[Figure]:
+def _compare(load: Load, commit: str, results: Mapping[str, Any]) -> Iterator[Figure]:
     floor, bank = results["floor"], results["bank"]
     bank_tps = bank["throughput_tps"]
     share = bank_tps / floor.tps if floor.tps else 0.0
     rates = {"bank per second": bank_tps, "floor": floor.tps}
     yield Figure("throughput over the floor's", share, target=load.share, is_minimum=True, details=rates)
+    if commit:
+        other_tps = results[commit]["throughput_tps"]
+        yield Figure(
+            f"throughput over {commit}'s",
+            bank_tps / other_tps if other_tps else 0.0,
+            details={commit: other_tps},
+        )
     for percentile, floor_ms, target in (
         ("p50", floor.p50_ms, load.p50_times),
         ("p99", floor.p99_ms, load.p99_times),

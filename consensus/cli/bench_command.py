@@ -1,10 +1,11 @@
 """``manage.py bench``: puts a load on a bank, and reports throughput and latency.
 
 By default the command starts a temporary (*private*) bank. It can also measure a bank that is already running
-(``--bank``, ``--site``) or another system, such as etcd (``--engine``). Three options change the kind of run:
+(``--bank``, ``--site``) or another system, such as etcd (``--engine``). Four options change the kind of run:
 
 * ``--replay`` sends the transfers of a *trace*, a file of recorded transfers.
 * ``--sweep`` repeats the run at rising rates.
+* ``--vary`` repeats it with other values of any parameters.
 * ``--against-floor`` compares the bank with the *floor*, an imitation that has the same messages and disk
   writes but no protocol logic.
 
@@ -21,6 +22,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from consensus import project
 from consensus.benchmark import machine
 from consensus.benchmark.csvfile import write_csv
 from consensus.benchmark.distribution import ZIPF
@@ -29,10 +31,11 @@ from consensus.benchmark.explain import explain_result
 from consensus.benchmark.htmlfile import write_html
 from consensus.benchmark.options import DEFAULT_BANK_SIZES, SWEEP_SHARES, BenchOptions, build_options
 from consensus.benchmark.parameters import BANK, BY_NAME, PARAMETERS
+from consensus.benchmark.population import Population
 from consensus.benchmark.runner import Engine, Progress, run_bench
 from consensus.benchmark.ycsb_file import read_property_file
 from consensus.cli import against_floor as floor
-from consensus.cli import bench_engines, bench_replay
+from consensus.cli import bench_engines, bench_replay, bench_series
 from consensus.cli.bench_progress import JsonProgressPrinter, next_step, print_progress
 from consensus.cli.bench_tables import show_result
 from consensus.cli.command import (
@@ -48,6 +51,7 @@ from consensus.cli.command import (
 from consensus.cli.harness import check_rounds
 from consensus.cli.shell.backend import BackendError
 from consensus.cli.shell.rest import TOKEN_VARIABLE, SiteBackend
+from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.supervisor.experiment_lock import claimed
 from consensus.supervisor.folder import DataFolder, require_running
@@ -89,6 +93,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="then measure again at rising rates, up to the throughput reached",
     )
+    parser.add_argument(
+        "--vary",
+        action="append",
+        metavar="NAME=a,b,c",
+        help="run with each of these values of a parameter; given several times, with each combination",
+    )
     _add_floor_options(parser)
 
 
@@ -115,7 +125,19 @@ def _add_floor_options(parser: argparse.ArgumentParser) -> None:
         "under the given load or under each load that has a target",
     )
     parser.add_argument(
-        "--rounds", type=int, metavar="N", help="with --against-floor: rounds of each load (3)"
+        "--rounds", type=int, metavar="N", help="with --vary or --against-floor: rounds of each load (3)"
+    )
+    parser.add_argument(
+        "--only",
+        metavar="WORD",
+        default="",
+        help="with --against-floor: only the loads with this in their name",
+    )
+    parser.add_argument(
+        "--against-commit",
+        metavar="COMMIT",
+        default="",
+        help="with --against-floor: measure the single transfers of this commit, too",
     )
     parser.add_argument("--quick", action="store_true", help="with --against-floor: one short round")
     parser.add_argument(
@@ -134,19 +156,47 @@ async def _main(options: dict[str, Any]) -> int:
     if options["against_floor"]:
         if options["engine"] != PAXOS:
             raise UsageError(f"--against-floor: goes with --engine {PAXOS} only")
-        for name in ("csv", "html", "workload", "bank", "site", "sweep"):
+        for name in ("csv", "html", "workload", "bank", "site", "sweep", "vary"):
             if options[name]:
                 to_stderr(f"bench: --{name} has no effect with --against-floor")
         return await _against_floor(options)
     for name in ("csv", "html"):
         require_writable(f"--{name}", options[name], options["replay"], options["workload"])
+    if options.get("vary"):
+        return await bench_series.run_series(options, _check_run, _measure)
     options = with_workload(options)
+    if options["site"]:
+        _checked_load(options)
+        return await _measure_via_site(options)
+    return deliver_result(options, await _measure(options | {"workload": ""}))
+
+
+def _checked_load(options: dict[str, Any]) -> BenchOptions:
     bench = bench_options(options)
     bench_replay.check(options)
     if options["engine"] != PAXOS:
         bench_engines.check(options, bench)
-    if options["site"]:
-        return await _measure_via_site(options)
+    for flag, value in (("--node-delay", bench.node_delay_ms), ("--cluster-delay", bench.cluster_delay_ms)):
+        if value and (options["bank"] or options["engine"] != PAXOS):
+            raise UsageError(f"{flag}: goes with a private bank only; a running one has link faults")
+    if bench.bulk and options["engine"] != PAXOS:
+        raise UsageError(f"--bulk: goes with --engine {PAXOS} only")
+    return bench
+
+
+def _check_run(options: dict[str, Any]) -> None:
+    """Find what can be found wrong with a run of a series before the series begins."""
+    options = with_workload(options)
+    bench = _checked_load(options)
+    if not options["bank"] and not options["replay"]:
+        sizes = {name: options[name] for name in DEFAULT_BANK_SIZES} | bench_replay.sizes(options, None)
+        adjusted: dict[str, Any] = bench_engines.adjust_sizes(options["engine"], sizes)
+        Population(topology_file.generate(**adjusted), bench)
+
+
+async def _measure(options: dict[str, Any]) -> dict[str, Any]:
+    options = with_workload(options)
+    bench = _checked_load(options)
     existing_bank = running_bank(options["bank"]) if options["bank"] else None
     if existing_bank:
         topology, _ = existing_bank
@@ -162,7 +212,7 @@ async def _measure_locally(
     bench: BenchOptions,
     trace: Trace | None,
     existing_bank: tuple[Topology, str] | None,
-) -> int:
+) -> dict[str, Any]:
     """Measure a bank on this machine.
 
     ``existing_bank`` is the topology and secret of a bank that is already running. If it is None, a bank is
@@ -202,8 +252,13 @@ async def _measure_locally(
     if trace is not None:
         result["replay"] = bench_replay.outcome(trace, result, bench.speed)
     result["explanation"] = explain_result(result)
-    result["about"] = {"began": began_at, "commit": machine.commit(), "machine": machine.facts()}
-    return deliver_result(options, result)
+    result["about"] = {
+        "began": began_at,
+        "version": project.version(),
+        "commit": machine.commit(),
+        "machine": machine.facts(),
+    }
+    return result
 
 
 async def _start_and_measure(
@@ -394,6 +449,8 @@ async def _against_floor(options: dict[str, Any]) -> int:
         loads=floor_loads(options),
         rounds=rounds,
         site=not options["no_site"],
+        only=options.get("only") or "",
+        commit=options.get("against_commit") or "",
     )
     return report.deliver(options["json"])
 
@@ -404,9 +461,19 @@ def floor_loads(options: dict[str, Any]) -> tuple[floor.Load, ...]:
     Raises:
         UsageError: the floor does not support an option.
     """
-    for name in ("preset", "mix", "distribution", "skewness", "rate", "transactions"):
-        if options[name] is not None:
-            raise UsageError(f"--against-floor: the floor does not support --{name}")
+    for name in (
+        "preset",
+        "mix",
+        "distribution",
+        "skewness",
+        "rate",
+        "transactions",
+        "bulk",
+        "node_delay",
+        "cluster_delay",
+    ):
+        if options.get(name) is not None:
+            raise UsageError(f"--against-floor: the floor does not support {BY_NAME[name].flag}")
     if options["replay"] or options["consistency"] not in (None, "linearizable"):
         raise UsageError(
             "--against-floor: the floor supports neither --replay nor reads other than linearizable"

@@ -82,6 +82,13 @@ OPENING_CASES = [
         ),
     ),
     (
+        {"parameters": {"rate": 0.0, "clients": 2, "bulk": 3_000}, "reads": 0},
+        (
+            "2 clients sent calls of 3,000 transfers, as fast as answers came: 900 transfers were answered "
+            "each second. A call took p50 2.3 ms, p99 12 ms."
+        ),
+    ),
+    (
         {"parameters": {"rate": 0.0, "clients": 1}, "committed": 0},
         (
             "1 client sent reads one after the other, as fast as answers came: 100 were answered each "

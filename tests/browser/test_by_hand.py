@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from playwright.sync_api import Page, expect
+from playwright.sync_api import Browser, Page, expect
 
 from bankweb.redistribution.by_hand import EXAMPLE, LETTERS
 from tests.browser.accessibility import serious_violations
@@ -42,14 +42,18 @@ def checked_cut(page: Page) -> int:
     return cut
 
 
-def test_each_beat_shows_its_cut_and_gains_and_the_saved_file_plays(visit: Visit, tmp_path: Path) -> None:
+def test_each_beat_shows_its_cut_and_gains_and_the_saved_file_plays(
+    visit: Visit, browser: Browser, tmp_path: Path
+) -> None:
     page = visit().open_live_page(PATH)
     cuts = {kind: checked_cut(page) for kind in beats(page) if kind not in ("free", "fuse")}
     assert cuts["nets"] > cuts["rewind"] == cuts["fm"] > cuts["divide"] == cuts["result"]
 
-    page.goto(save(page, tmp_path).as_uri())
-    page.get_by_role("button", name="Result").click()
-    assert checked_cut(page) == cuts["result"]
+    with browser.new_context(offline=True, reduced_motion="reduce") as context:
+        saved = context.new_page()
+        saved.goto(save(page, tmp_path).as_uri())
+        saved.get_by_role("button", name="Result").click()
+        assert checked_cut(saved) == cuts["result"]
 
 
 def test_visitor_moves_by_click_key_and_drag_and_fm_goes_on_from_there(visit: Visit, axe: str) -> None:

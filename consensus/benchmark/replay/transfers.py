@@ -175,13 +175,15 @@ class Transfers:
             of: the number of generators. Each one gets every ``of``-th transfer.
             speed: the recorded times are divided by this factor.
         """
+        for block in self.blocks(READ_BATCH_SIZE, number, of):
+            for at_s, payer, payee, amount, _ in block.tolist():
+                yield Due(at_s / speed, (payer, -amount, payee, amount))
+
+    def blocks(self, size: int, number: int = 0, of: int = 1) -> Iterator[NDArray[Any]]:
+        """The same share, in blocks of ``size`` transfers."""
         with self._file as file:
-            first_index = number
-            while data := file.read(READ_BATCH_SIZE * RECORD.itemsize):
-                block: NDArray[Any] = np.frombuffer(data, RECORD)
-                for at_s, payer, payee, amount, _ in block[first_index::of].tolist():
-                    yield Due(at_s / speed, (payer, -amount, payee, amount))
-                first_index = (first_index - len(block)) % of  # continues the stride in the next block
+            while len(block := np.frombuffer(file.read(size * of * RECORD.itemsize), RECORD)[number::of]):
+                yield block
 
 
 def _spread_over_step(at_s: NDArray[np.float64], step_s: float) -> NDArray[np.float64]:

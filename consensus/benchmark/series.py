@@ -1,0 +1,111 @@
+"""A series of runs (``bench --vary``) as one tidy table, and as one chart of the medians and their spread."""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Mapping, Sequence
+from html import escape
+from statistics import median
+from typing import Any, Final
+
+from consensus.benchmark.parameters import BY_NAME, PARAMETERS
+
+FIGURES: Final = {"throughput_tps": "operations per second", "p50_ms": "p50, ms", "p99_ms": "p99, ms"}
+HUES: Final = ("#0072b2", "#d55e00", "#009e73", "#b8578f", "#56b4e9", "#b87d00")
+_NAMES: Final = {parameter.field: parameter.name for parameter in PARAMETERS if parameter.field}
+Row = dict[str, Any]
+
+
+def rows_of(result: Mapping[str, Any], round_number: int, varied: dict[str, Any]) -> list[Row]:
+    """The run's row, with ``sweep_step`` 0, and one for each step of its sweep."""
+    about = result["about"]
+    parameters = {_NAMES.get(name, name): value for name, value in result["parameters"].items()}
+    if "replay" in result:
+        parameters["replay"] = result["replay"]["source"]
+    counts = {name: result[name] for name in ("committed", "reads", "unknown", "attempts", "duration_s")}
+    counts |= {name: sum(result[name].values()) for name in ("aborted", "refused")}
+    run = {
+        **varied, "round": round_number, "sweep_step": 0, "throughput_tps": result["throughput_tps"],
+        **{f"{name}_ms": value for name, value in result["latency_ms"].items()}, **counts,
+        "conserved": result["conserved"], "replicas_agree": result["replicas_agree"],
+        **parameters | varied, **{name: about[name] for name in ("began", "version", "commit")},
+        **about["machine"],
+    }  # fmt: skip
+    unmeasured = dict.fromkeys([*counts, *(f"{name}_ms" for name in result["latency_ms"])])
+    steps = [
+        run | unmeasured | {"sweep_step": number}
+        | {f"{name}_ms" if name in result["latency_ms"] else name: value for name, value in step.items()}
+        for number, step in enumerate(result.get("sweep", ()), 1)
+    ]  # fmt: skip
+    return [run, *steps]
+
+
+def points(rows: Sequence[Row], varied: Sequence[str]) -> dict[tuple[Any, ...], dict[str, list[float]]]:
+    """For each combination of the varied values, what each of :data:`FIGURES` was in each round."""
+    found: dict[tuple[Any, ...], dict[str, list[float]]] = {}
+    for row in rows:
+        if not row["sweep_step"]:
+            figures = found.setdefault(tuple(row[name] for name in varied), {name: [] for name in FIGURES})
+            for name, values in figures.items():
+                if row[name] is not None:
+                    values.append(row[name])
+    return found
+
+
+def chart(rows: Sequence[Row], varied: Sequence[str]) -> str:
+    """An HTML file. The first varied parameter is the x axis, and the others make the lines."""
+    from plotly.subplots import make_subplots
+
+    by_line: dict[str, dict[Any, dict[str, list[float]]]] = {}
+    for (x, *others), figures in points(rows, varied).items():
+        line = ", ".join(f"{name} {value}" for name, value in zip(varied[1:], others, strict=True))
+        by_line.setdefault(line, {})[x] = figures
+    is_number = BY_NAME[varied[0]].is_number
+    figure = make_subplots(1, len(FIGURES), subplot_titles=list(FIGURES.values()))
+    for index, (line, by_x) in enumerate(by_line.items()):
+        style = {"name": escape(line), "legendgroup": line, "marker_color": HUES[index % len(HUES)], "row": 1}
+        for column, name in enumerate(FIGURES, 1):
+            spread = {x: by_x[x][name] for x in (sorted(by_x) if is_number else by_x) if by_x[x][name]}
+            figure.add_scatter(
+                x=list(spread), y=[median(values) for values in spread.values()],
+                error_y={
+                    "array": [max(values) - median(values) for values in spread.values()],
+                    "arrayminus": [median(values) - min(values) for values in spread.values()],
+                },
+                mode="lines+markers" if is_number else "markers", marker_size=9, marker_symbol=index % 5,
+                showlegend=column == 1 and bool(line), col=column, **style,
+            )  # fmt: skip
+            figure.add_scatter(
+                x=[x for x, values in spread.items() for _ in values],
+                y=[value for values in spread.values() for value in values],
+                mode="markers", marker_size=5, opacity=0.45, showlegend=False, col=column, **style,
+            )  # fmt: skip
+    xs = sorted({row[varied[0]] for row in rows})
+    is_wide = is_number and 0 < 20 * xs[0] <= xs[-1]
+    figure.update_xaxes(title=BY_NAME[varied[0]].label, tickvals=xs, type="log" if is_wide else "-")
+    figure.update_yaxes(rangemode="tozero")
+    # The conditions stand inside the figure, so that an exported picture has them.
+    conditions = [line for text in _conditions(rows, varied) for line in textwrap.wrap(text, 150)]
+    figure.add_annotation(
+        text="<br>".join(escape(line, quote=False) for line in conditions), showarrow=False, align="left",
+        font_size=13, xref="paper", yref="paper", x=0, y=0, xanchor="left", yanchor="top", yshift=-70,
+    )  # fmt: skip
+    rounds = max(row["round"] for row in rows)
+    figure.update_layout(
+        title=f"Paxos Bank by {' and '.join(varied)}: median and range of {rounds} round{'s' * (rounds > 1)}",
+        template="plotly_white", font_size=15, margin_b=90 + 18 * len(conditions),
+    )  # fmt: skip
+    return str(figure.to_html(config={"displaylogo": False}, default_height="96vh"))
+
+
+def _conditions(rows: Sequence[Row], varied: Sequence[str]) -> list[str]:
+    first = rows[0]
+    names = [name for name in (*BY_NAME, "population", "replay") if name in first and name not in varied]
+    values = {name: dict.fromkeys(row[name] for row in rows if not row["sweep_step"]) for name in names}
+    where = "Version {version} {commit}, {began}. {processor}, {cores} cores, {memory_gb} GB, {system}"
+    return [
+        f"{where.format_map(first)}, Python {first['python']}.",
+        ", ".join(
+            f"{name}={'/'.join(map(str, seen))}" for name, seen in values.items() if set(seen) - {None, ""}
+        ),
+    ]

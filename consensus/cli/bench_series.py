@@ -1,0 +1,115 @@
+"""``manage.py bench --vary``: runs the load with every combination of some parameters' values, in rounds."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from itertools import product
+from pathlib import Path
+from statistics import median
+from typing import Any, Final
+
+from rich.table import Table
+
+from consensus.benchmark import csvfile, series
+from consensus.benchmark.parameters import BANK, BY_NAME
+from consensus.cli.command import EXIT_FAILED, UsageError, print_json, table_console
+from consensus.cli.harness import format_check_result, format_number
+from consensus.supervisor.temporary_bank import to_stderr
+
+ROUNDS: Final = 3
+RUNS_MAX: Final = 10_000
+Options = dict[str, Any]
+
+
+def varied_values(options: Options) -> dict[str, list[Any]]:
+    """The values of each parameter that ``--vary NAME=a,b,c`` names.
+
+    Raises:
+        UsageError: there is no such parameter, or a value does not suit it.
+    """
+    varied: dict[str, list[Any]] = {}
+    for text in options["vary"]:
+        word, _, words = text.partition("=")
+        parameter = BY_NAME.get(word.lstrip("-").replace("-", "_"))
+        if parameter is None or not words:
+            names = ", ".join(name.replace("_", "-") for name in BY_NAME)
+            raise UsageError(f"--vary: expected NAME=a,b,c, not {text!r}; the names are {names}")
+        if parameter.name in varied:
+            raise UsageError(f"--vary: {word} is named twice")
+        if parameter.group == BANK and options["bank"]:
+            raise UsageError(f"--vary: a running bank keeps its {word}; leave out --bank")
+        try:
+            values = [parameter.kind(value.strip()) for value in words.split(",")]
+        except ValueError:
+            kind = "whole numbers" if parameter.kind is int else "numbers"
+            raise UsageError(f"--vary: {word} takes {kind}, not {words!r}") from None
+        for value in values:
+            if parameter.choices and not parameter.allows(value):
+                raise UsageError(f"--vary: {word} {parameter.requirement}, not {value!r}")
+        varied[parameter.name] = list(dict.fromkeys(values))
+    return varied
+
+
+async def run_series(
+    options: Options,
+    check: Callable[[Options], None],
+    measure: Callable[[Options], Awaitable[dict[str, Any]]],
+) -> int:
+    """Each round runs every combination once, so that a slow minute of the machine hits all of them.
+
+    Round r adds r - 1 to the seed, unless the seed is varied. The CSV file is written anew after each run, so
+    an interrupted series keeps what it has measured.
+    """
+    if options["site"]:
+        raise UsageError("--vary: goes with a private bank or --bank, not with --site")
+    varied = varied_values(options)
+    combinations = [dict(zip(varied, values, strict=True)) for values in product(*varied.values())]
+    rounds = options["rounds"] or ROUNDS
+    if len(combinations) * rounds > RUNS_MAX:
+        raise UsageError(f"--vary: {len(combinations) * rounds:,} runs; the limit is {RUNS_MAX:,}")
+    for combination in combinations:
+        check(options | combination)
+    first_seed = BY_NAME["seed"].default if options["seed"] is None else options["seed"]
+    rows: list[series.Row] = []
+    has_passed = True
+    for round_number, combination in product(range(1, rounds + 1), combinations):
+        named = ", ".join(f"{name} {value}" for name, value in combination.items())
+        to_stderr(f"round {round_number} of {rounds}: {named}")
+        result = await measure(options | {"seed": first_seed + round_number - 1} | combination)
+        has_passed &= False not in (
+            result["conserved"],
+            result["replicas_agree"],
+            result.get("balances_right"),
+        )
+        rows += series.rows_of(result, round_number, combination)
+        if options["csv"]:
+            csvfile.write_table(options["csv"], rows)
+    if options["json"]:
+        print_json({"varied": list(varied), "runs": rows})
+    else:
+        _show(rows, list(varied), has_passed)
+    if options["html"]:
+        Path(options["html"]).write_text(series.chart(rows, list(varied)), encoding="utf-8")
+    return 0 if has_passed else EXIT_FAILED
+
+
+def _show(rows: list[series.Row], varied: list[str], has_passed: bool) -> None:
+    table = Table(box=None, header_style="bold", caption="median (lowest to highest round)")
+    for heading in (*varied, *series.FIGURES.values()):
+        table.add_column(heading, justify="right")
+    for values, figures in series.points(rows, varied).items():
+        table.add_row(
+            *(f"{value:g}" if isinstance(value, float) else str(value) for value in values),
+            *map(_spread, figures.values()),
+        )
+    console = table_console()
+    console.print(table)
+    console.print(f"money conserved and replicas agree in every run: {format_check_result(has_passed)}")
+
+
+def _spread(values: list[float]) -> str:
+    return (
+        "{} ({} to {})".format(*map(format_number, (median(values), min(values), max(values))))
+        if values
+        else "–"
+    )
