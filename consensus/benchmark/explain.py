@@ -102,7 +102,7 @@ class Figures:
     def has_pause(self) -> bool:
         """Whether the longest pause is worth reporting. Replays are exempt: their files may have gaps."""
         _, length_s = self.pause
-        expected_operations = length_s * self.achieved_rate
+        expected_operations = length_s * self.achieved_rate / (self.bulk or 1)
         return not self.replayed and length_s >= PAUSE_S and expected_operations >= PAUSE_OPERATIONS
 
     @property
