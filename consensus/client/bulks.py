@@ -195,7 +195,7 @@ class Call:
     async def _run_lane(self, lane: Lane, rows: list[int]) -> None:
         """Run ``rows`` until they are done, the bank makes no progress, or one belongs to another lane."""
         host, codes = self._host, self._codes
-        size = size_max = bulk_size_max(host.topology.limits.batch_bytes)
+        size = size_max = bulk_size_max(host.topology.limits.batch_bytes, lane.home == lane.to)
         takes_bulks = True
         failures, since_s, age_us = 0, 0.0, 0
         while rows:

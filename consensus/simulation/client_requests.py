@@ -131,7 +131,7 @@ class ClientRequests:
         crosses = self._other_clusters and rng.chance(habits.cross)
         to = rng.pick(self._other_clusters) if crosses else self._home_cluster
         transfers = []
-        for _ in range(rng.pick((1, 3, 8, 8, 70))):  # 70 do not fit the smallest slot
+        for _ in range(rng.pick((1, 3, 8, 8, 70))):  # across clusters, 70 do not fit the smallest slot
             sender, receiver, amount = self.account(), self.account(to), rng.between(1, 40)
             if rng.chance(habits.odd / 4):
                 receiver, amount = rng.pick(

@@ -173,9 +173,11 @@ class Bank(ModelState):
             self._apply_deltas(legs, changed_accounts)
         return Verdict(status, self.slot, self._versions_and_balances(legs))
 
-    def _apply_deltas(self, legs: dict[AccountId, int], changed_accounts: set[AccountId]) -> None:
+    def _apply_deltas(
+        self, legs: dict[AccountId, int], changed_accounts: set[AccountId], even_zero: bool = False
+    ) -> None:
         for account, delta in legs.items():
-            if delta:
+            if delta or even_zero:
                 self.balances[account] += delta
                 self.versions[account] += 1
                 self.history[account].append((self.slot, self.balances[account]))
@@ -240,7 +242,7 @@ class Bank(ModelState):
             legs[sender] -= amount
             legs[receiver] += amount
         if bulk.to == self.cluster_id or not committed:
-            self._apply_deltas(legs, changed_accounts)
+            self._apply_deltas(legs, changed_accounts, even_zero=True)
             self.statuses_by_bulk[tx] = statuses
             verdict = Verdict(Status.COMMITTED, self.slot, self._versions_and_balances(legs))
             self._record_outcome(bulk.session, session, bulk.number, verdict)

@@ -36,32 +36,18 @@ def a_bulk_runs_again(patch: Patch) -> None:
 
 def a_bulk_ignores_moving_accounts(patch: Patch) -> None:
     """A bulk changes an account whose copy is already on its way to another cluster."""
-
-    def usable_balances(state: Any, account_ids: set[int]) -> dict[int, int]:
-        usable = (account_ids - state.cross.locks.keys()) & state.accounts.keys()
-        return {account: state.accounts[account].balance for account in usable}
-
-    patch.setattr(bulk, "_usable_balances", usable_balances)
+    patch.setattr(bulk, "_blocked", lambda state: set(state.cross.locks))
 
 
 def transfers_overtake_one_that_is_left_out(patch: Patch) -> None:
     """A transfer runs although an earlier one of the same account was not run."""
-    original = bulk._run_transfers
+    original = bulk._blocked
 
-    class NeverHeldBack(dict[int, int]):
-        def pop(self, account: int, /) -> int:  # type: ignore[override]
-            return self[account]
-
-        def update(self, _: Any, /) -> None:  # type: ignore[override]
+    class NeverGrows(set[int]):
+        def update(self, *_: Any) -> None:
             pass
 
-    def run_transfers(entry: Any, payers: Any, payees: Any, accounts_total: int) -> bytes:
-        copy = NeverHeldBack(payers)
-        statuses = original(entry, copy, copy if payees is payers else payees, accounts_total)
-        payers.update(copy)
-        return statuses
-
-    patch.setattr(bulk, "_run_transfers", run_transfers)
+    patch.setattr(bulk, "_blocked", lambda state: NeverGrows(original(state)))
 
 
 def an_aborted_bulk_keeps_its_statuses(patch: Patch) -> None:

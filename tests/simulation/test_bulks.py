@@ -54,13 +54,13 @@ def test_single_transfers_pass_the_bulks_that_wait() -> None:
 
 
 def test_bulks_are_admitted_by_size_and_leave_room_for_single_transfers() -> None:
-    cluster = opened(Limits(queue_transactions=50, batch_bytes=2_048))
+    cluster = opened(Limits(queue_transactions=50))
     cluster.request(1, bulk(0, 60), bulk(1, 2), Submit(SESSION, 0, [Item(2, (3, -1, 4, 1))]))
     cluster.run(50)
     assert [(refusal.numbers, refusal.reason) for refusal in cluster.refusals(1)] == [
         ([1], Refusal.OVERLOADED)
     ]
-    assert statuses(cluster) == [(2, []), (0, [0] * bulk_size_max(2_048))]
+    assert statuses(cluster) == [(2, []), (0, [0] * 60)]
 
 
 def test_a_cluster_takes_its_first_bulk_only_once_every_node_has_the_level() -> None:
@@ -103,7 +103,7 @@ def test_a_bulk_whose_participant_is_down_runs_nothing_and_stays_so() -> None:
 
 
 def test_the_largest_bulks_fit_slots_and_frames() -> None:
-    size = bulk_size_max(Limits().batch_bytes)
+    size = bulk_size_max(Limits().batch_bytes, is_local=False)
     cluster = opened(clusters=2, accounts=size, balance=AMOUNT_MAX)
     senders, receivers = list(range(1, size + 1)), list(range(size + 1, 2 * size + 1))
     for number in range(3):
@@ -114,6 +114,17 @@ def test_the_largest_bulks_fit_slots_and_frames() -> None:
     assert statuses(cluster) == [(number, [0] * size) for number in range(3)] * 2
     assert max(len(codec.encode(reply)) for reply in cluster.answers[1]) < codec.CHUNK_BYTES
     assert max(map(len, cluster.checker.chosen.values())) <= Limits().batch_bytes
+
+
+def test_a_bulk_that_exceeds_a_slot_is_cut() -> None:
+    cluster = opened(Limits(batch_bytes=2_048))
+    size = bulk_size_max(2_048, is_local=True)
+    cluster.request(
+        1, bulk(0, size), SubmitBulk(SESSION, 0, 1, 1, 0, [2**40] * size, [2**41] * size, [2**42] * size)
+    )
+    cluster.run(50)
+    assert [len(codes) for _, codes in statuses(cluster)] == [size, bulk_size_max(2_048, is_local=False)]
+    assert max(map(len, cluster.checker.chosen.values())) <= 2_048
 
 
 @pytest.mark.long

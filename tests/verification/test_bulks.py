@@ -35,9 +35,9 @@ def anomalies(*bulks: tuple[Transfers, States]) -> set[str]:
 FIRST = ("a", 1, 2, 4, "committed")
 
 
-def test_money_that_passes_through_an_account_makes_no_version() -> None:
+def test_money_that_passes_through_an_account_makes_a_version() -> None:
     rows = [FIRST, ("b", 2, 3, 4, "committed"), ("c", 1, 3, 7, "insufficient_funds")]
-    assert anomalies((rows, {1: (1, 6), 2: (0, 10), 3: (1, 14)})) == set()
+    assert anomalies((rows, {1: (1, 6), 2: (1, 10), 3: (1, 14)})) == set()
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,7 @@ from typing import Final
 
 from consensus.core.context import Context
 from consensus.core.lock_queues import Waiting
+from consensus.protocol.codec import encode
 from consensus.protocol.messages.bulk import Bulk, SubmitBulk, bulk_size_max
 from consensus.protocol.types import Slot
 
@@ -30,7 +31,9 @@ class BulkQueue:
     def add(self, request: SubmitBulk) -> Bulk | None:
         """Queue as much of a bulk as fits a slot, and return that. Returns None if the queue is full."""
         ctx = self._ctx
-        size = min(len(request.senders), bulk_size_max(ctx.limits.batch_bytes))
+        size = min(len(request.senders), bulk_size_max(ctx.limits.batch_bytes, request.to == ctx.cluster.id))
+        if len(encode(request)) > ctx.limits.batch_bytes - 64:
+            size = min(size, bulk_size_max(ctx.limits.batch_bytes, is_local=False))
         if self._bulks and self._transfer_count + size + 1 > ctx.limits.queue_transactions:
             return None
         bulk = Bulk(

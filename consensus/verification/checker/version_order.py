@@ -150,14 +150,13 @@ def chains_of(history: History, accounts: Iterable[int]) -> dict[int, Chain]:
     }
     for operation in history.operations:
         is_transfer = operation.invoke.op == TRANSFER
-        deltas = operation.deltas if is_transfer else {}
-        if operation.answer is None:
-            for account in deltas.keys() & chains.keys():
+        if is_transfer and operation.answer is None:
+            for account in operation.deltas.keys() & chains.keys():
                 chains[account].unanswered_transfers.append(operation)
         for account, state in operation.reported_accounts.items():
             if account not in chains:
                 continue
-            if operation.outcome == "ok" and deltas.get(account):  # a change of 0 makes no version
+            if is_transfer and operation.outcome == "ok":
                 chains[account].write(operation, state.version, state.balance)
             elif operation.invoke.op == BACKUP:  # a cut does not keep real-time order across accounts
                 chains[account].record_balance(operation, state.version, state.balance)
