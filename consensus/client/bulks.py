@@ -34,7 +34,11 @@ from consensus.protocol.types import KEPT_PREFIX, AccountId, ClusterId, TxId
 WINDOW: Final = 32_768
 """A call sorts this many transfers into lanes at a time."""
 TURN_S: Final = 0.25
-"""How long an unanswered bulk across clusters holds up the others."""
+"""How long an unanswered bulk holds up the others."""
+LOCAL_BULKS_MAX: Final = 3
+"""Bulks in flight within one cluster. More would only wait at the leader, or be refused."""
+SINGLES_S: Final = 1.0
+"""After a cluster has refused bulks, it gets single transfers for this long."""
 PAUSE_S: Final = 0.005
 RELEASE_S: Final = 1.0
 _FINAL: Final = (Status.COMMITTED, Status.INSUFFICIENT_FUNDS, Status.UNKNOWN_ACCOUNT, Status.INVALID)
@@ -90,6 +94,9 @@ class Bulks:
         self.resolves = resolves
         self.turns: dict[ClusterId, asyncio.Lock] = defaultdict(asyncio.Lock)
         """Two bulks across clusters that share a cluster would abort each other, so they take turns."""
+        self.places: dict[ClusterId, asyncio.Semaphore] = defaultdict(
+            lambda: asyncio.Semaphore(LOCAL_BULKS_MAX)
+        )
         self._unreleased: set[tuple[Session, ClusterId]] = set()
 
     def release_later(self, session: Session, cluster: ClusterId) -> None:
@@ -196,13 +203,13 @@ class Call:
         """Run ``rows`` until they are done, the bank makes no progress, or one belongs to another lane."""
         host, codes = self._host, self._codes
         size = size_max = bulk_size_max(host.topology.limits.batch_bytes, lane.home == lane.to)
-        takes_bulks = True
+        singles_until_s = 0.0
         failures, since_s, age_us = 0, 0.0, 0
         while rows:
             if not failures:
                 since_s, age_us = host.now(), 0
             # A single transfer can wait in a lock queue, and can abort for the sake of its receiver.
-            is_bulk = takes_bulks and size > 1
+            is_bulk = size > 1 and host.now() >= singles_until_s
             step = rows[:size] if is_bulk else self._independent(rows[:size])
             results, age_us = await self._send(lane, step, is_bulk, age_us)
             left_out = [row for row in step if codes[row] == NOT_RUN]
@@ -215,7 +222,7 @@ class Call:
             if len(left_out) < len(step):
                 failures, size = 0, min(size_max, 4 * size)
             elif results[0].reason == "unsupported" and is_bulk:
-                takes_bulks = False
+                singles_until_s = host.now() + SINGLES_S
             elif host.now() - since_s >= self._patience_s:
                 self._failure = _why(results[0])
                 return
@@ -266,6 +273,8 @@ class Call:
                 if is_bulk and lane.home != lane.to:
                     for cluster in sorted(lane):
                         await turn.enter_async_context(self._bulks.turns[cluster])
+                elif is_bulk:
+                    await turn.enter_async_context(self._bulks.places[lane.home])
                 if not self._must_end() and self._host.session(session.id) is session:
                     age_us = age_us or time.time_ns() // 1_000
                     futures = [self._submit(session, flight, lane, age_us) for flight in flights]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import os
 import threading
 from collections.abc import Callable, Coroutine, Iterable, Sequence
@@ -130,6 +131,8 @@ class SyncBankClient:
         keep: bool = False,
     ) -> BulkResult:
         """See :meth:`BankClient.transfer_many`. ``save`` may block; it is called in another thread."""
+        if inspect.iscoroutinefunction(save):
+            raise ValueError("save: must be a plain function, because this client would never await it")
         save_in_thread = None if save is None else lambda progress: asyncio.to_thread(save, progress)
         return self._call(
             lambda client: client.transfer_many(

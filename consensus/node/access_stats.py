@@ -135,11 +135,13 @@ class AccessRecords:
         """Record each transfer of a bulk as a pair, unless the bulk is malformed."""
         if now_us >= self._next_mark_us:
             self._add_mark(now_us)
+        if len(bulk.senders) != len(bulk.receivers):
+            return
         halves = array("I", bytes(8 * len(bulk.senders)))
         upper = int(sys.byteorder == "little")
         try:
             halves[upper::2], halves[1 - upper :: 2] = array("I", bulk.senders), array("I", bulk.receivers)
-        except (OverflowError, ValueError):
+        except OverflowError:
             return
         self._pairs.extend(array("Q", halves.tobytes()))
 

@@ -52,6 +52,7 @@ def acts(events: Iterable[TraceEvent]) -> Iterator[Act]:
         if (
             event["k"] == "tx.submit"
             and event["tx"].startswith(_USER_TX_PREFIX)
+            and "bulk" not in event  # the event has only its first transfer
             and event["tx"] not in exported_tx_ids
         ):
             exported_tx_ids.add(event["tx"])

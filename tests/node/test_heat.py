@@ -6,7 +6,8 @@ account ids). ``topk`` lists the most used accounts as [account, uses].
 
 from __future__ import annotations
 
-from consensus.node.access_stats import TOP_ACCOUNT_COUNT, AccessRecords, Heat
+from consensus.node.access_stats import PAIR_CAPACITY, TOP_ACCOUNT_COUNT, AccessRecords, Heat
+from consensus.protocol.messages.bulk import Bulk
 from consensus.protocol.messages.client import ReadItem
 from consensus.protocol.messages.entries import Item
 from consensus.trace.events import HEAT_WINDOW_US, heat_bins
@@ -34,6 +35,21 @@ class FakeNode:
         """Advance the clock and collect the window's report, if any. ``ending`` closes the window early."""
         self.now_us += elapsed_us
         return self.heat.collect(self.now_us, ending)
+
+
+def test_a_bulk_is_recorded_like_its_transfers() -> None:
+    in_bulks, one_by_one = AccessRecords(), AccessRecords()
+    senders, receivers = list(range(1, 50_001)), list(range(2, 50_002))
+    items = [Item(1, (sender, -1, sender + 1, 1)) for sender in senders]
+    for _ in range(PAIR_CAPACITY // len(senders) + 1):  # so that the ring wraps around
+        in_bulks.submitted_bulk(Bulk(b"", 0, 1, 1, 0, senders, receivers, []), 0)
+        one_by_one.submitted(items, 0)
+    for malformed in ([-1], [2**32], [1, 2], []):
+        in_bulks.submitted_bulk(Bulk(b"", 0, 1, 1, 0, [1], malformed, [1]), 0)
+    assert (
+        in_bulks.document(0, 0, 0, PAIR_CAPACITY)["pairs"]
+        == one_by_one.document(0, 0, 0, PAIR_CAPACITY)["pairs"]
+    )
 
 
 def test_each_use_of_an_account_is_counted_once_in_its_bin_and_window() -> None:

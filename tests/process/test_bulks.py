@@ -14,6 +14,7 @@ import numpy as np
 import pytest
 
 from consensus.client import BankClient, BulkResult, IncompleteError, Level, SyncBankClient
+from consensus.client.admin_client import AdminClient
 from consensus.protocol.topology import Node
 from consensus.protocol.types import AMOUNT_MAX
 from consensus.supervisor.launcher import LocalBank
@@ -96,18 +97,67 @@ async def test_blocking_client_saves_its_progress(bank: LocalBank) -> None:
     await asyncio.to_thread(pay)
 
 
+async def test_outcomes_are_deleted_when_the_client_is_done(bank: LocalBank) -> None:
+    async with BankClient(bank.topology, bank.secret) as client:
+        result = await client.transfer_many([1], [2], [1], deadline_s=SETTLE_S)
+    async with BankClient(bank.topology, bank.secret) as other, asyncio.timeout(SETTLE_S):
+        while (await other.resolve(result.runs[0].result.id, cluster=1)).reason != "session_expired":
+            pass
+
+
+@pytest.mark.parametrize("reason", ["closed", "reset"])
+async def test_a_call_ends_with_its_client_or_its_bank(bank: LocalBank, reason: str) -> None:
+    async with (
+        BankClient(bank.topology, bank.secret) as client,
+        AdminClient(bank.topology, bank.secret) as admin,
+    ):
+        saved: list[bytes] = []
+
+        async def save(progress: bytes) -> None:
+            saved.append(progress)
+            if len(saved) == 2:
+                incarnation = client.incarnation
+                await (client.close() if reason == "closed" else admin.reset())
+                while reason == "reset" and client.incarnation == incarnation:  # noqa: ASYNC110
+                    await asyncio.sleep(0.01)
+
+        result = await client.transfer_many(
+            [1, 2] * 2_000, [2, 1] * 2_000, [1] * 4_000, deadline_s=SETTLE_S, save=save
+        )
+    assert (result.reason, result.statuses) == (reason, ["committed"] * 3_000 + ["not_run"] * 1_000)
+
+
+async def test_a_cancelled_call_is_resumed_by_the_same_client(bank: LocalBank) -> None:
+    books = Books(bank)
+    columns = books.draw(15_000)  # two bulks in each lane across clusters
+    saved: list[bytes] = []
+
+    async def save(progress: bytes) -> None:
+        saved.append(progress)
+        if len(saved) == 2:
+            call.cancel()
+
+    async with BankClient(bank.topology, bank.secret) as client:
+        call = asyncio.create_task(client.transfer_many(*columns, deadline_s=SETTLE_S, save=save))
+        with pytest.raises(asyncio.CancelledError):
+            await call
+        await books.pay(client, 500)  # this must not settle the outcomes of the first call
+        books.enter(columns, await client.transfer_many(*columns, deadline_s=SETTLE_S, resume=saved[-1]))
+    await books.check()
+
+
 class Crash(Exception):
     pass
 
 
 async def test_a_call_that_crashes_at_any_save_is_resumed_exactly_once(bank: LocalBank) -> None:
     books = Books(bank)
-    columns = books.draw(300)
+    columns = books.draw(15_000)
     stored: bytes | None = None
     for life in range(100):
-        saves_left = life % 3 + 1
+        saves_left = life % 4 + 1
 
-        async def save(progress: bytes, *, is_written: bool = life % 2 == 0) -> None:
+        async def save(progress: bytes, *, is_written: bool = life % 3 == 0) -> None:
             nonlocal stored, saves_left
             saves_left -= 1
             if saves_left or is_written:

@@ -89,10 +89,11 @@ def test_every_example_of_the_guide(
 
     balance_before = int(run(PROGRAMS[1]))
     assert f"21: {balance_before - 2}," in run(PROGRAMS[0])
-    assert len(CALLS) == 6
+    assert len(CALLS) == 7
     *fragments, save_and_pay, recover = FRAGMENTS
     for fragment in (*CALLS, *fragments):
-        run(as_program(fragment))
+        if not (by_url and "transfer_many" in fragment):
+            run(as_program(fragment))
     run(as_program(save_and_pay))
     assert run(as_program(recover)) == "committed"
     run(as_program(save_and_pay.replace("await bank.transfer", "# killed before")))

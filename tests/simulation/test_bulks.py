@@ -54,7 +54,7 @@ def test_single_transfers_pass_the_bulks_that_wait() -> None:
 
 
 def test_bulks_are_admitted_by_size_and_leave_room_for_single_transfers() -> None:
-    cluster = opened(Limits(queue_transactions=50))
+    cluster = opened(Limits(queue_transactions=15))
     cluster.request(1, bulk(0, 60), bulk(1, 2), Submit(SESSION, 0, [Item(2, (3, -1, 4, 1))]))
     cluster.run(50)
     assert [(refusal.numbers, refusal.reason) for refusal in cluster.refusals(1)] == [

@@ -15,6 +15,8 @@ from consensus.protocol.codec import encode
 from consensus.protocol.messages.bulk import Bulk, SubmitBulk, bulk_size_max
 from consensus.protocol.types import Slot
 
+QUEUE_FACTOR: Final = 4
+"""The queued bulks may hold this many times ``queue_transactions`` transfers, which is less work."""
 SAMPLE: Final = 32
 """How many transfers of a bulk are looked at, to tell whether it would run into locks."""
 
@@ -34,7 +36,7 @@ class BulkQueue:
         size = min(len(request.senders), bulk_size_max(ctx.limits.batch_bytes, request.to == ctx.cluster.id))
         if len(encode(request)) > ctx.limits.batch_bytes - 64:
             size = min(size, bulk_size_max(ctx.limits.batch_bytes, is_local=False))
-        if self._bulks and self._transfer_count + size + 1 > ctx.limits.queue_transactions:
+        if self._bulks and self._transfer_count + size + 1 > QUEUE_FACTOR * ctx.limits.queue_transactions:
             return None
         bulk = Bulk(
             request.session, request.settled_below, request.number, request.to, request.age_us or ctx.wall_us,
