@@ -25,8 +25,6 @@ import subprocess
 import sys
 import tempfile
 import time
-import urllib.error
-import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -35,9 +33,9 @@ from typing import Any, Final
 ROOT: Final = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT))
 
+from consensus.cli.served_bank import runbank  # noqa: E402
+from consensus.client.rest import RestApi  # noqa: E402
 from consensus.redistribution.plans import compile_first  # noqa: E402
-from consensus.supervisor import ports  # noqa: E402
-from consensus.supervisor.folder import DataFolder  # noqa: E402
 from consensus.supervisor.temporary_bank import to_stderr  # noqa: E402
 
 HEAL_TIMEOUT_S: Final = 60.0
@@ -56,16 +54,8 @@ class BankApi:
 
     def request_json(self, method: str, path: str, body: Any = None, accept: str = "application/json") -> Any:
         """Send a request to ``/api/<path>`` and return the JSON response, whatever its status."""
-        headers = {"Authorization": f"Token {self.token}", "Accept": accept}
-        data = None if body is None else json.dumps(body).encode()
-        if data is not None:
-            headers["Content-Type"] = "application/json"
-        request = urllib.request.Request(f"{self.base_url}/api/{path}", data, headers, method=method)
-        try:
-            with urllib.request.urlopen(request, timeout=60) as response:
-                return json.loads(response.read())
-        except urllib.error.HTTPError as error:
-            return json.loads(error.read())
+        api = RestApi(self.base_url, self.token)
+        return json.loads(api.send(method, path, body, {"Accept": accept}, timeout_s=60).data)
 
 
 def create_sample_resources(bank: BankApi) -> dict[str, str]:
@@ -127,18 +117,8 @@ def running_bank(folder: Path) -> Iterator[BankApi]:
     # Redistribution plans come from a partitioner that Numba compiles on first use. Compile it now, so that
     # the first request for a plan does not have to wait.
     asyncio.run(compile_first(to_stderr))
-    data_folder = DataFolder(folder / "bank")
-    (port,) = ports.free_ports(1)
-    command = [sys.executable, "manage.py", "runbank", "--no-open", "--port", str(port)]
-    command += ["--data-dir", str(data_folder.path)]
-    with (folder / "runbank.log").open("wb") as log:
-        process = subprocess.Popen(command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-    try:
-        while not data_folder.url_path.exists():  # no timeout: runbank exits if its startup stalls
-            if process.poll() is not None:
-                raise RuntimeError("the bank did not start")
-            time.sleep(POLL_S)
-        bank = BankApi(data_folder.url_path.read_text(encoding="utf-8").strip())
+    with runbank(folder / "bank") as (url, _):
+        bank = BankApi(url)
         document = bank.request_json("GET", "schema/", accept="application/vnd.oai.openapi+json")
         # Pass the token in a file, because other users can read command lines.
         headers = f'headers = {{ Authorization = "Token {bank.token}" }}\n'
@@ -146,9 +126,6 @@ def running_bank(folder: Path) -> Iterator[BankApi]:
         (folder / "schemathesis.toml").write_text(config, encoding="utf-8")
         (folder / "schema.json").write_text(json.dumps(document), encoding="utf-8")
         yield bank
-    finally:
-        process.terminate()
-        process.wait()
 
 
 def fuzz_all_endpoints(

@@ -8,11 +8,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import shutil
 import tempfile
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 import msgspec
 
@@ -27,6 +26,7 @@ from consensus.protocol.topology import Topology
 from consensus.scenarios.recording import BankRecording
 from consensus.supervisor.launcher import LocalBank
 from consensus.supervisor.ports import free_ports
+from consensus.supervisor.temporary_bank import private_bank, without_settings
 from consensus.trace.events import TraceError
 from consensus.trace.recorder import SEGMENT_SUFFIX
 
@@ -88,12 +88,8 @@ async def open_bank(topology: Topology) -> PrivateBank:
         StartError, PortBusyError, FolderError, OSError: the bank did not start.
     """
     topology = topology_file.with_ports(topology, free_ports(len(topology.nodes)))
-    # The new bank must not inherit the live bank's settings.
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("PAXOS_BANK_")}
-    exit_stack: Any
+    starting = private_bank(topology, report=lambda _: None, environment=without_settings(os.environ))
     async with contextlib.AsyncExitStack() as exit_stack:
-        folder = tempfile.mkdtemp(prefix="paxos-bank-")
-        exit_stack.callback(shutil.rmtree, folder, ignore_errors=True)
-        bank = await exit_stack.enter_async_context(LocalBank(topology, folder, environment=environment))
+        bank = await exit_stack.enter_async_context(starting)
         backend = await exit_stack.enter_async_context(local_backend(topology, bank.secret))
         return PrivateBank(bank, backend, exit_stack.pop_all())

@@ -24,7 +24,7 @@ from consensus.protocol.topology_keys import TopologyError
 from consensus.supervisor.folder import FolderError
 from consensus.supervisor.launcher import StartError
 from consensus.supervisor.ports import PortBusyError
-from consensus.supervisor.process_lifetime import keep_exit_statuses
+from consensus.supervisor.process_lifetime import cancelled_on_sigterm, keep_exit_statuses
 
 EXIT_FAILED: Final = 1
 EXIT_USAGE: Final = 2
@@ -125,6 +125,12 @@ def run(name: str, work: Coroutine[Any, Any, int]) -> int:
     ) as error:
         _print_error(name, error)
         return EXIT_FAILED
+
+
+async def until_sigterm(work: Coroutine[Any, Any, int]) -> int:
+    """Let SIGTERM interrupt ``work`` as Ctrl-C does."""
+    with cancelled_on_sigterm():
+        return await work
 
 
 def _print_error(command_name: str, cause: object) -> None:

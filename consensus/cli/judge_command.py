@@ -7,11 +7,9 @@ university course that this project comes from. It earns *marks* (points) for ea
 from __future__ import annotations
 
 import argparse
-import asyncio
 import contextlib
 import os
 import shlex
-import signal
 import sys
 from pathlib import Path
 from typing import Any, Final
@@ -28,6 +26,7 @@ from consensus.cli.command import (
     require_writable,
     run,
     table_console,
+    until_sigterm,
 )
 from consensus.cli.judge_saving import Saver, WritePage
 from consensus.cli.judge_tables import show, show_all
@@ -122,14 +121,10 @@ def main(options: dict[str, Any], write_page: WritePage | None = None) -> int:
     ``write_page`` renders the recording of a set as a web page, for ``--save``. If it is None, only the
     recordings are saved.
     """
-    return run("judge", _main(options, write_page))
+    return run("judge", until_sigterm(_main(options, write_page)))
 
 
 async def _main(options: dict[str, Any], write_page: WritePage | None) -> int:
-    # Cancel on SIGTERM, so that the cleanup code runs.
-    task = asyncio.current_task()
-    assert task is not None
-    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
     # The argument is either one program (or command line), or a folder with one submission per student.
     folder = Path(options["program"])
     is_class = bool(options["program"].strip()) and os.path.isdir(folder)

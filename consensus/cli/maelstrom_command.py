@@ -11,7 +11,6 @@ import asyncio
 import contextlib
 import random
 import re
-import signal
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final
@@ -26,6 +25,7 @@ from consensus.cli.command import (
     require_writable,
     run,
     table_console,
+    until_sigterm,
 )
 from consensus.cli.judge_saving import PAGE_SUFFIX, WritePage
 from consensus.cli.judged_program import memory_limit_gb, own_files, resolve_command
@@ -211,13 +211,10 @@ def main(options: dict[str, Any], data: Path, write_page: WritePage) -> int:
     The nodes' logs are stored under the folder ``data``, unless ``--logs`` is given. For ``--save``,
     ``write_page`` turns the recording of the messages into a web page.
     """
-    return run("maelstrom", _main(options, data, write_page))
+    return run("maelstrom", until_sigterm(_main(options, data, write_page)))
 
 
 async def _main(options: dict[str, Any], data_folder: Path, write_page: WritePage) -> int:
-    task = asyncio.current_task()
-    assert task is not None
-    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
     plan = _build_plan(options, data_folder)
     with _isolated(plan) if options["isolate"] else contextlib.nullcontext(plan) as plan:
         return await _test(plan, options, write_page)

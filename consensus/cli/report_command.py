@@ -7,9 +7,7 @@ and as JSON.
 from __future__ import annotations
 
 import argparse
-import asyncio
 import json
-import signal
 import time
 from itertools import chain
 from pathlib import Path
@@ -18,7 +16,15 @@ from typing import Any, Final
 import msgspec
 
 from consensus.benchmark import machine
-from consensus.cli.command import EXIT_FAILED, UsageError, print_json, require_writable, run, table_console
+from consensus.cli.command import (
+    EXIT_FAILED,
+    UsageError,
+    print_json,
+    require_writable,
+    run,
+    table_console,
+    until_sigterm,
+)
 from consensus.course.report import htmlfile
 from consensus.course.report.answers import CaseResult
 from consensus.course.report.cases import CASES, Case
@@ -56,7 +62,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def main(options: dict[str, Any]) -> int:
     """Run the command. Exit status 0: every case has the expected results."""
-    return run("report", _main(options))
+    return run("report", until_sigterm(_main(options)))
 
 
 async def _main(options: dict[str, Any]) -> int:
@@ -73,9 +79,6 @@ async def _main(options: dict[str, Any]) -> int:
     )
     for remark in dict.fromkeys(chain.from_iterable(sets_remarks)):
         to_stderr(f"{path.name}: {remark}")
-    task = asyncio.current_task()
-    assert task is not None
-    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
     started_at = time.monotonic()
     listener_class = JsonProgress if options["progress"] else TextProgress
     listener = listener_class(len(cases))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import http.client
 import json
+from contextlib import closing
 from typing import Any, Final, NamedTuple
 from urllib.parse import parse_qs, urlsplit
 
@@ -23,6 +24,22 @@ class Answer(NamedTuple):
 
     status: int
     body: dict[str, Any]
+
+
+class Response(NamedTuple):
+    """An HTTP response as it arrived."""
+
+    status: int
+    headers: http.client.HTTPMessage
+    data: bytes
+
+
+class NoResponseError(OSError):
+    """A request got no response. The site may have received it if ``was_connected``."""
+
+    def __init__(self, cause: Exception, *, was_connected: bool) -> None:
+        super().__init__(str(cause) or type(cause).__name__)
+        self.was_connected = was_connected
 
 
 class RestApi:
@@ -67,29 +84,51 @@ class RestApi:
         """
         try:
             return await asyncio.to_thread(self._request, method, path, body, headers or {}, timeout_s)
-        except (OSError, http.client.HTTPException) as error:
-            reason = str(error) or type(error).__name__
-            raise UnreachableError(f"{self.address} cannot be reached: {reason}") from error
+        except NoResponseError as error:
+            raise UnreachableError(f"{self.address} cannot be reached: {error}") from error.__cause__
         except ValueError as error:
             raise UnreachableError(f"{self.address} is not the site of a bank: {error}") from error
+
+    async def status_of(self, path: str, timeout_s: float = 5.0) -> int | None:
+        """The status that a GET of ``path`` under ``/api/`` answers; None if there is no response."""
+        try:
+            return (await asyncio.to_thread(self.send, "GET", path, timeout_s=timeout_s)).status
+        except NoResponseError:
+            return None
 
     def _request(
         self, method: str, path: str, body: Any, headers: dict[str, str], timeout_s: float
     ) -> Answer:
-        connection = self._connection_class(self._host, self._port, timeout=timeout_s)
+        response = self.send(method, path, body, headers, timeout_s=timeout_s)
+        return Answer(response.status, _parse_json_object(response.status, response.data))
+
+    def send(
+        self,
+        method: str,
+        path: str,
+        body: Any = None,
+        headers: dict[str, str] | None = None,
+        *,
+        timeout_s: float,
+    ) -> Response:
+        """Like :meth:`ask`, but blocks, leaves the response undecoded, and raises NoResponseError."""
+        all_headers = {"Accept": "application/json", **(headers or {})}
+        if self._token:
+            all_headers["Authorization"] = f"Token {self._token}"
+        encoded_body = None
+        if body is not None:
+            encoded_body = json.dumps(body).encode()
+            all_headers["Content-Type"] = "application/json"
+        was_connected = False
         try:
-            all_headers = {"Accept": "application/json", **headers}
-            if self._token:
-                all_headers["Authorization"] = f"Token {self._token}"
-            encoded_body = None
-            if body is not None:
-                encoded_body = json.dumps(body).encode()
-                all_headers["Content-Type"] = "application/json"
-            connection.request(method, f"/api/{path}", encoded_body, all_headers)
-            response = connection.getresponse()
-            return Answer(response.status, _parse_json_object(response.status, response.read(BODY_BYTES_MAX)))
-        finally:
-            connection.close()
+            with closing(self._connection_class(self._host, self._port, timeout=timeout_s)) as connection:
+                connection.connect()
+                was_connected = True
+                connection.request(method, f"/api/{path}", encoded_body, all_headers)
+                response = connection.getresponse()
+                return Response(response.status, response.headers, response.read(BODY_BYTES_MAX))
+        except (OSError, http.client.HTTPException) as error:
+            raise NoResponseError(error, was_connected=was_connected) from error
 
 
 def _parse_json_object(status: int, encoded_body: bytes) -> dict[str, Any]:

@@ -7,6 +7,7 @@ through the Unix socket ``supervisor.sock`` (:mod:`~consensus.supervisor.control
 from __future__ import annotations
 
 import asyncio
+import sys
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Final
@@ -14,7 +15,7 @@ from typing import Any, Final
 from consensus import renamed
 from consensus.protocol.types import NodeId
 from consensus.supervisor import control_socket
-from consensus.supervisor.folder import FolderError
+from consensus.supervisor.folder import DataFolder, FolderError
 from consensus.supervisor.launcher import PROJECT, READY_TIMEOUT_S, LocalBank, StartError
 from consensus.supervisor.process import Child
 from consensus.supervisor.progress import Report, never_raising
@@ -57,6 +58,50 @@ class Site:
         self.environment = dict(environment)
         self.answers = answers
 
+    def child(self, folder: DataFolder) -> Child:
+        """The site's process, not started yet."""
+        return Child(
+            "site", self.command, env=self.environment, cwd=PROJECT, log_path=folder.log_path("site")
+        )
+
+    async def wait_for(self, child: Child, timeout_s: float, report: Report) -> None:
+        """Wait until the site answers.
+
+        Raises:
+            StartError: it exits, or makes no progress for ``timeout_s``.
+        """
+        progress = StartupProgress(child)
+        next_report_at = time.monotonic() + _REPORT_EVERY_S
+        while not await self.answers():
+            if not child.running:
+                raise StartError(f"the site {child.describe_exit()}; {_end_of_log(child)}")
+            if progress.idle_s() > timeout_s:
+                raise StartError(f"the site hangs: {_HANG_MESSAGE.format(timeout_s)}; {_end_of_log(child)}")
+            if progress.cpu_time_s > SITE_START_CPU_MAX_S:
+                raise StartError(
+                    f"the site does not finish its start ({progress.describe()}); {_end_of_log(child)}"
+                )
+            if time.monotonic() > next_report_at:
+                last_line = child.tail(1)
+                log_note = f"; its last line: {last_line}" if last_line else ""
+                report(f"waiting for the site to start: {progress.describe()}{log_note}")
+                next_report_at += _REPORT_EVERY_S
+            await asyncio.sleep(_POLL_S)
+
+
+def site_command(host: str, port: int) -> list[str]:
+    return [sys.executable, str(PROJECT / "manage.py"), "runsite", "--host", host, "--port", str(port)]
+
+
+def site_environment(folder: DataFolder, inherited: Mapping[str, str]) -> dict[str, str]:
+    """The environment of the site of the bank in ``folder``, from which the site reads its secrets."""
+    return {
+        "DJANGO_SETTINGS_MODULE": "bankweb.settings.local",
+        **inherited,
+        "PAXOS_BANK_DATA": str(folder.path),
+        "PAXOS_BANK_TOPOLOGY": str(folder.topology_path),
+    }
+
 
 class Supervisor:
     """Runs a bank and its site until :meth:`stop`.
@@ -96,7 +141,8 @@ class Supervisor:
             self._control_server = await control_socket.serve(self.bank.folder.socket_path, self.handle)
             self._spawn_site()  # first, because its imports take longest
             await self._start_nodes()
-            await self._wait_for_site(timeout_s)
+            if self._site is not None and self.site_process is not None:
+                await self._site.wait_for(self.site_process.child, timeout_s, self._report)
             await self._wait_for_leaders(timeout_s)
         except OSError as error:
             await self.stop()
@@ -122,38 +168,11 @@ class Supervisor:
     def _spawn_site(self) -> None:
         if self._site is None:
             return
-        child = self._make_site_child(self._site.command)
+        child = self._site.child(self.bank.folder)
         self.site_process = SupervisedProcess(child, child.spawn, self._report)
         self._report("starting the site")
         child.spawn()
         self._start_watching(self.site_process)
-
-    async def _wait_for_site(self, timeout_s: float) -> None:
-        if self._site is None or self.site_process is None:
-            return
-        child = self.site_process.child
-        progress = StartupProgress(child)
-        next_report_at = time.monotonic() + _REPORT_EVERY_S
-        while not await self._site.answers():
-            if not child.running:
-                raise StartError(f"the site {child.describe_exit()}; {_end_of_log(child)}")
-            if progress.idle_s() > timeout_s:
-                raise StartError(f"the site hangs: {_HANG_MESSAGE.format(timeout_s)}; {_end_of_log(child)}")
-            if progress.cpu_time_s > SITE_START_CPU_MAX_S:
-                raise StartError(
-                    f"the site does not finish its start ({progress.describe()}); {_end_of_log(child)}"
-                )
-            if time.monotonic() > next_report_at:
-                last_line = child.tail(1)
-                log_note = f"; its last line: {last_line}" if last_line else ""
-                self._report(f"waiting for the site to start: {progress.describe()}{log_note}")
-                next_report_at += _REPORT_EVERY_S
-            await asyncio.sleep(_POLL_S)
-
-    def _make_site_child(self, command: Sequence[str]) -> Child:
-        assert self._site is not None
-        log_path = self.bank.folder.log_path("site")
-        return Child("site", command, env=self._site.environment, cwd=PROJECT, log_path=log_path)
 
     async def _wait_for_leaders(self, timeout_s: float) -> None:
         """Wait until each local cluster has a leader and each node has created its folder.

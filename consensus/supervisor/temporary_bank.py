@@ -5,13 +5,11 @@ Its nodes listen on free ports and keep their data in a temporary folder.
 
 from __future__ import annotations
 
-import asyncio
-import shutil
-import signal
 import sys
 import tempfile
-from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Iterator, Mapping
+from contextlib import asynccontextmanager, contextmanager
+from pathlib import Path
 
 from consensus import renamed
 from consensus.protocol import topology_file
@@ -19,6 +17,7 @@ from consensus.protocol.topology import Topology
 from consensus.supervisor import capacity
 from consensus.supervisor.launcher import LocalBank
 from consensus.supervisor.ports import free_ports
+from consensus.supervisor.process_lifetime import cancelled_on_sigterm
 from consensus.supervisor.progress import Report
 
 
@@ -44,6 +43,21 @@ def topology_of(clusters: int, nodes: int, accounts: int, balance: int) -> Topol
     return topology_file.with_ports(topology, free_ports(clusters * nodes))
 
 
+def without_settings(environment: Mapping[str, str]) -> dict[str, str]:
+    """``environment`` without the ``PAXOS_BANK_*`` variables, which configure another bank."""
+    return {name: value for name, value in environment.items() if not name.startswith("PAXOS_BANK_")}
+
+
+@contextmanager
+def temporary_folder(prefix: str = "paxos-bank-") -> Iterator[Path]:
+    """A folder for the data of processes that the current task starts. It is deleted on SIGTERM, too."""
+    with (
+        cancelled_on_sigterm(),
+        tempfile.TemporaryDirectory(prefix=prefix, ignore_cleanup_errors=True) as folder,
+    ):
+        yield Path(folder)
+
+
 @renamed.arguments(told="report")
 @asynccontextmanager
 async def private_bank(
@@ -55,7 +69,6 @@ async def private_bank(
     """Run a bank in a temporary folder. On exit, or on SIGTERM, stop the bank and delete the folder.
 
     Args:
-        topology: the bank's clusters, nodes and accounts.
         report: called with each line of startup progress.
         environment: the environment variables of the bank's processes; None to inherit them.
         control_url: the WebSocket URL at which the nodes connect to the Django site, if there is one.
@@ -63,15 +76,8 @@ async def private_bank(
     Raises:
         StartError, PortBusyError, FolderError: the bank did not start; the error message says why.
     """
-    folder = tempfile.mkdtemp(prefix="paxos-bank-")
-    loop, task = asyncio.get_running_loop(), asyncio.current_task()
-    assert task is not None
-    loop.add_signal_handler(signal.SIGTERM, task.cancel)
-    try:
+    with temporary_folder() as folder:
         async with LocalBank(
             topology, folder, progress=report, environment=environment, control_url=control_url
         ) as bank:
             yield bank
-    finally:
-        loop.remove_signal_handler(signal.SIGTERM)
-        shutil.rmtree(folder, ignore_errors=True)

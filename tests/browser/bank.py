@@ -4,24 +4,19 @@ from __future__ import annotations
 
 import contextlib
 import os
-import signal
-import subprocess
-import sys
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import msgspec
 from playwright.sync_api import Browser, sync_playwright
 
+from consensus.cli.served_bank import runbank
 from consensus.protocol.topology import Timings
 from consensus.protocol.topology_file import dump, generate, with_ports
 from consensus.supervisor import ports
 
 ROOT = Path(__file__).resolve().parents[2]
 CHROMIUM_SCRIPT = Path(__file__).parent / "chromium.sh"
-START_TIMEOUT_S = 90
-STOP_TIMEOUT_S = 30
 CHROMIUM_FLAGS = [
     "--headless",
     "--disable-gpu",
@@ -35,10 +30,6 @@ CHROMIUM_FLAGS = [
     "--renderer-process-limit=1",
     "--disable-site-isolation-trials",
 ]
-
-
-class StartError(RuntimeError):
-    """The bank did not start. The message includes the bank's log."""
 
 
 LONG_TIMEOUTS = Timings(
@@ -68,39 +59,9 @@ def running_bank(folder: Path, *options: str) -> Iterator[str]:
     """Run ``manage.py runbank`` and yield the site's URL, which includes the sign-in token.
 
     Ambient traffic (the bank's background transfers) is off unless ``options`` includes ``--ambient``.
-
-    Raises:
-        StartError: runbank exited, or was not ready in time.
     """
-    (port,) = ports.free_ports(1)
-    log_path = folder.with_suffix(".log")
-    command = [sys.executable, "manage.py", "runbank", "--no-open", "--port", str(port)]
-    command += [] if "--ambient" in options else ["--no-ambient"]
-    command += ["--data-dir", str(folder), *options]
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("PAXOS_BANK_")}
-    with log_path.open("wb") as log:
-        process = subprocess.Popen(command, cwd=ROOT, env=environment, stdout=log, stderr=log)
-    try:
-        yield _wait_for_url(process, folder / "url", log_path)
-    finally:
-        process.send_signal(signal.SIGTERM)
-        try:
-            process.wait(STOP_TIMEOUT_S)
-        except subprocess.TimeoutExpired:
-            process.kill()
-            process.wait()
-
-
-def _wait_for_url(process: subprocess.Popen[bytes], url_path: Path, log_path: Path) -> str:
-    deadline = time.monotonic() + START_TIMEOUT_S
-    while time.monotonic() < deadline:
-        if url_path.exists():
-            return url_path.read_text(encoding="ascii").strip()
-        if process.poll() is not None:
-            break
-        time.sleep(0.05)
-    log_text = log_path.read_text(encoding="utf-8", errors="replace")
-    raise StartError(f"the bank is not ready (exit status {process.poll()}):\n{log_text}")
+    with runbank(folder, *([] if "--ambient" in options else ["--no-ambient"]), *options) as (url, _):
+        yield url
 
 
 @contextlib.contextmanager

@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import ssl
-import subprocess
-import sys
 import time
-import urllib.error
-import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -17,7 +14,8 @@ from typing import Any, TypeVar
 
 from websockets.asyncio.client import connect
 
-from consensus.supervisor import ports
+from consensus.cli import served_bank
+from consensus.client.rest import RestApi
 from consensus.supervisor.folder import DataFolder
 from tests.children import children_running
 
@@ -37,17 +35,8 @@ class RunningBank:
 
     def rest(self, method: str, path: str, body: Any = None, **headers: str) -> tuple[int, Any]:
         """Send a request to ``/api/<path>``. Returns the HTTP status and the decoded JSON body."""
-        request = urllib.request.Request(
-            f"{self.base}/api/{path}",
-            method=method,
-            data=None if body is None else json.dumps(body).encode(),
-            headers={"Authorization": f"Token {self.token}", "Content-Type": "application/json", **headers},
-        )
-        try:
-            with urllib.request.urlopen(request, timeout=20) as response:
-                return response.status, json.loads(response.read())
-        except urllib.error.HTTPError as error:
-            return error.code, json.loads(error.read() or b"null")
+        response = RestApi(self.url).send(method, path, body, headers, timeout_s=20)
+        return response.status, json.loads(response.data or b"null")
 
     def children(self) -> list[int]:
         """The pids of the workers (the node processes), their fork server and the site."""
@@ -98,23 +87,7 @@ def until(condition: Callable[[], Result], what: str) -> Result:
 @contextmanager
 def runbank(data_dir: Path, *options: str) -> Iterator[RunningBank]:
     """Run ``manage.py runbank`` until the block ends. Then send SIGTERM and check that it exits cleanly."""
-    (site_port,) = ports.free_ports(1)
-    folder = DataFolder(data_dir)
-    folder.url_path.unlink(missing_ok=True)
-    log_path = data_dir.with_suffix(".log")
-    command = [sys.executable, "manage.py", "runbank", "--no-open", "--no-ambient"]
-    with log_path.open("wb") as log:
-        process = subprocess.Popen(
-            [*command, "--port", str(site_port), "--data-dir", str(data_dir), *options],
-            cwd=ROOT,
-            stdout=log,
-            stderr=log,
-        )
-    try:
-        until(lambda: folder.url_path.exists() or process.poll() is not None, "runbank writes its URL")
-        assert process.poll() is None, log_path.read_text(encoding="utf-8")
-        yield RunningBank(process.pid, folder)
-    finally:
-        if process.poll() is None:
-            process.terminate()
-        assert process.wait(WAIT_S) == 0, log_path.read_text(encoding="utf-8")
+    with served_bank.runbank(data_dir, "--no-ambient", *options, environment=os.environ) as (_, child):
+        assert child.pid is not None
+        yield RunningBank(child.pid, DataFolder(data_dir))
+    assert child.exit_status == 0, child.tail(50)

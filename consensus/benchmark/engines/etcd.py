@@ -10,13 +10,12 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import os
-import shutil
-import signal
-import tempfile
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final, NamedTuple
+
+from consensus.supervisor.temporary_bank import temporary_folder
 
 # Without this setting, gRPC prints a warning for each subprocess that is started. gRPC reads it on import.
 os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "false"
@@ -74,33 +73,27 @@ async def etcd_bank(topology: Topology) -> AsyncIterator[EtcdBank]:
         RuntimeError: the members did not start; the message includes the tail of a log.
     """
     program = etcd_path()
-    folder = Path(tempfile.mkdtemp(prefix="paxos-bank-etcd-"))
     ports = free_ports(2 * MEMBERS)
     client_ports, peer_ports = ports[:MEMBERS], ports[MEMBERS:]
-    loop, task = asyncio.get_running_loop(), asyncio.current_task()
-    assert task is not None
-    # On SIGTERM, cancel this task, so that the ``finally`` block stops the members.
-    loop.add_signal_handler(signal.SIGTERM, task.cancel)
     processes: list[asyncio.subprocess.Process] = []
-    try:
-        for member, port in enumerate(client_ports):
-            processes += [await _start_member(program, folder, member, port, peer_ports)]
-        version, leader_port = await _wait_for_leader(client_ports, processes, folder)
-        leader_first = sorted(client_ports, key=lambda port: port != leader_port)
-        bank = EtcdBank(topology, leader_first, version)
-        await _create_accounts(bank)
-        yield bank
-    finally:
-        for process in processes:
-            if process.returncode is None:
-                process.terminate()
-        for process in processes:
-            try:
-                await asyncio.wait_for(process.wait(), STOP_TIMEOUT_S)
-            except TimeoutError:
-                process.kill()
-        loop.remove_signal_handler(signal.SIGTERM)
-        shutil.rmtree(folder, ignore_errors=True)
+    with temporary_folder("paxos-bank-etcd-") as folder:
+        try:
+            for member, port in enumerate(client_ports):
+                processes += [await _start_member(program, folder, member, port, peer_ports)]
+            version, leader_port = await _wait_for_leader(client_ports, processes, folder)
+            leader_first = sorted(client_ports, key=lambda port: port != leader_port)
+            bank = EtcdBank(topology, leader_first, version)
+            await _create_accounts(bank)
+            yield bank
+        finally:
+            for process in processes:
+                if process.returncode is None:
+                    process.terminate()
+            for process in processes:
+                try:
+                    await asyncio.wait_for(process.wait(), STOP_TIMEOUT_S)
+                except TimeoutError:
+                    process.kill()
 
 
 def _member_name(member: int) -> str:

@@ -15,7 +15,6 @@ from __future__ import annotations
 import asyncio
 import os
 import shutil
-import signal
 import tempfile
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -28,6 +27,7 @@ from consensus.benchmark.engines.missing import postgres_bin_folder
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import ClusterId
 from consensus.supervisor.ports import free_ports
+from consensus.supervisor.temporary_bank import temporary_folder
 
 STANDBYS: Final = 2
 START_S: Final = 60.0
@@ -111,46 +111,40 @@ async def postgres_bank(topology: Topology, clients: int) -> AsyncIterator[Postg
         RuntimeError: a server did not start; the message includes the tail of its output.
     """
     bin_folder = postgres_bin_folder()
-    temp_folder = Path(tempfile.mkdtemp(prefix="paxos-bank-postgres-"))
-    temp_folder.chmod(0o755)
-    if os.getuid() == 0:
-        shutil.chown(temp_folder, USER)
-    ports = iter(free_ports(len(topology.clusters) * (1 + STANDBYS)))
-    servers_to_stop: list[Server] = []
-    run_program = _ProgramRunner(bin_folder, temp_folder)
-    loop, task = asyncio.get_running_loop(), asyncio.current_task()
-    assert task is not None
-    # Turn SIGTERM into a cancellation, so that the servers are stopped below.
-    loop.add_signal_handler(signal.SIGTERM, task.cancel)
-    try:
-        shards: dict[ClusterId, Shard] = {}
-        for cluster in topology.clusters:
-            primary = Server(next(ports), temp_folder / f"primary-{cluster.id}")
-            await run_program("initdb", "-D", primary.folder, "-A", "trust", "-U", USER, "--no-sync")
-            _configure(primary, temp_folder, clients, [f"standby_{i + 1}" for i in range(STANDBYS)])
-            await run_program.start_server(primary, servers_to_stop)
-            shards[cluster.id] = Shard(cluster, primary, [])
-            await _create_accounts(primary, temp_folder, cluster, topology.initial_balance)
-            for i in range(STANDBYS):
-                standby = Server(next(ports), temp_folder / f"standby-{cluster.id}-{i + 1}")
-                standby_name = f"standby_{i + 1}"
-                primary_conninfo = (
-                    f"host={temp_folder} port={primary.port} user={USER} application_name={standby_name}"
-                )
-                # Copy the primary's data. -R configures the copy as a standby.
-                options = ("-d", primary_conninfo, "-R", "-c", "fast", "-X", "stream")
-                await run_program("pg_basebackup", "-D", standby.folder, *options)
-                _configure(standby, temp_folder, clients, [])
-                await run_program.start_server(standby, servers_to_stop)
-                shards[cluster.id].standbys.append(standby)
-            await _wait_for_standbys(primary, temp_folder)
-        version = await _fetch_version(shards[topology.clusters[0].id].primary, temp_folder)
-        yield PostgresBank(topology, shards, temp_folder, version)
-    finally:
-        for server in reversed(servers_to_stop):
-            await run_program("pg_ctl", "-D", server.folder, "-m", "immediate", "stop", check=False)
-        loop.remove_signal_handler(signal.SIGTERM)
-        shutil.rmtree(temp_folder, ignore_errors=True)
+    with temporary_folder("paxos-bank-postgres-") as temp_folder:
+        temp_folder.chmod(0o755)
+        if os.getuid() == 0:
+            shutil.chown(temp_folder, USER)
+        ports = iter(free_ports(len(topology.clusters) * (1 + STANDBYS)))
+        servers_to_stop: list[Server] = []
+        run_program = _ProgramRunner(bin_folder, temp_folder)
+        try:
+            shards: dict[ClusterId, Shard] = {}
+            for cluster in topology.clusters:
+                primary = Server(next(ports), temp_folder / f"primary-{cluster.id}")
+                await run_program("initdb", "-D", primary.folder, "-A", "trust", "-U", USER, "--no-sync")
+                _configure(primary, temp_folder, clients, [f"standby_{i + 1}" for i in range(STANDBYS)])
+                await run_program.start_server(primary, servers_to_stop)
+                shards[cluster.id] = Shard(cluster, primary, [])
+                await _create_accounts(primary, temp_folder, cluster, topology.initial_balance)
+                for i in range(STANDBYS):
+                    standby = Server(next(ports), temp_folder / f"standby-{cluster.id}-{i + 1}")
+                    standby_name = f"standby_{i + 1}"
+                    primary_conninfo = (
+                        f"host={temp_folder} port={primary.port} user={USER} application_name={standby_name}"
+                    )
+                    # Copy the primary's data. -R configures the copy as a standby.
+                    options = ("-d", primary_conninfo, "-R", "-c", "fast", "-X", "stream")
+                    await run_program("pg_basebackup", "-D", standby.folder, *options)
+                    _configure(standby, temp_folder, clients, [])
+                    await run_program.start_server(standby, servers_to_stop)
+                    shards[cluster.id].standbys.append(standby)
+                await _wait_for_standbys(primary, temp_folder)
+            version = await _fetch_version(shards[topology.clusters[0].id].primary, temp_folder)
+            yield PostgresBank(topology, shards, temp_folder, version)
+        finally:
+            for server in reversed(servers_to_stop):
+                await run_program("pg_ctl", "-D", server.folder, "-m", "immediate", "stop", check=False)
 
 
 class _ProgramRunner:

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
 import shlex
-import signal
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -21,6 +19,7 @@ from consensus.course.judge.program import Program, ProgramError, running
 from consensus.course.judge.protocol import ResetAnswer
 from consensus.course.judge.remarks import Remarks
 from consensus.protocol.topology import Topology
+from consensus.supervisor.process_lifetime import cancelled_on_sigterm
 
 DURABILITY: Final = "the program decides when it answers committed"
 """What the benchmark's report says about when the program makes a commit durable."""
@@ -36,25 +35,20 @@ async def program_engine(
         EngineError: the program cannot be started, or stops answering; the message includes the tail of its
             standard error.
     """
-    loop, task = asyncio.get_running_loop(), asyncio.current_task()
-    assert task is not None
-    # SIGTERM cancels this task, so that the program's processes are stopped on the way out.
-    loop.add_signal_handler(signal.SIGTERM, task.cancel)
     name, remarks = shlex.join([Path(command[0]).name, *command[1:]]), Remarks()
     stderr_tail: list[str] = []
     try:
-        async with running(command, remarks) as program, limited(program, memory_gb):
-            try:
-                yield await _reset_and_wrap(program, name, topology, remarks)
-            except ProgramError:
-                stderr_tail = program.stderr_tail()
-                raise
+        with cancelled_on_sigterm():
+            async with running(command, remarks) as program, limited(program, memory_gb):
+                try:
+                    yield await _reset_and_wrap(program, name, topology, remarks)
+                except ProgramError:
+                    stderr_tail = program.stderr_tail()
+                    raise
     except ProgramError as error:
         lines = [f"{name}: {error}", *(f"  standard error: {line}" for line in stderr_tail)]
         lines += [f"  remark: {remark}" for remark in remarks.take()]
         raise EngineError("\n".join(lines)) from None
-    finally:
-        loop.remove_signal_handler(signal.SIGTERM)
 
 
 async def _reset_and_wrap(program: Program, name: str, topology: Topology, remarks: Remarks) -> Engine:

@@ -7,11 +7,10 @@ other cases run in parallel.
 from __future__ import annotations
 
 import asyncio
-import tempfile
 import time
 from collections import deque
-from collections.abc import AsyncIterator, Iterable, Sequence
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Iterable, Sequence
+from contextlib import AbstractAsyncContextManager, suppress
 from typing import Final, NamedTuple, Protocol
 
 from consensus.benchmark.generator_pool import GeneratorError
@@ -26,7 +25,7 @@ from consensus.redistribution.plans import PlanError, compile_first
 from consensus.supervisor.folder import FolderError
 from consensus.supervisor.launcher import LocalBank, StartError
 from consensus.supervisor.ports import PortBusyError
-from consensus.supervisor.temporary_bank import to_stderr, topology_of
+from consensus.supervisor.temporary_bank import private_bank, to_stderr, topology_of
 
 ACCOUNTS: Final = 9_000
 DEFAULT_BANK_SIZE: Final = BankSize(3, 3)
@@ -199,14 +198,5 @@ def _raise_if_cancelled() -> None:
         raise asyncio.CancelledError
 
 
-@asynccontextmanager
-async def start_temporary_bank(shape: Shape, accounts: int) -> AsyncIterator[LocalBank]:
-    """Start a bank in a temporary folder; on exit, stop the bank and delete the folder.
-
-    Raises:
-        StartError, PortBusyError, FolderError, OSError: the bank did not start; the error message says why.
-    """
-    topology = topology_of(*shape.size, accounts, shape.balance)
-    with tempfile.TemporaryDirectory(prefix="paxos-bank-", ignore_cleanup_errors=True) as folder:
-        async with LocalBank(topology, folder) as bank:
-            yield bank
+def start_temporary_bank(shape: Shape, accounts: int) -> AbstractAsyncContextManager[LocalBank]:
+    return private_bank(topology_of(*shape.size, accounts, shape.balance), report=lambda _: None)

@@ -1,16 +1,15 @@
-"""A REST client with one connection per request, so that a broken connection fails only one request."""
+"""Sends the payers' requests to the site, and counts the answers."""
 
 from __future__ import annotations
 
 import asyncio
 import json
 from collections import Counter
-from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
-from http.client import HTTPConnection, HTTPException
 from typing import Any, Final, NamedTuple, Self
 
-from consensus.verification.nemesis.site import HOST, SiteProcess
+from consensus.client.rest import NoResponseError
+from consensus.verification.nemesis.site import SiteProcess
 
 RETRY_AFTER_S: Final = 0.5
 """Delay before a retry, unless the response has a Retry-After header."""
@@ -51,10 +50,8 @@ class RestClient:
 
     async def post(self, path: str, body: Any, timeout_s: float, key: str = "") -> Answer:
         """Send a JSON body, with ``key`` as its Idempotency-Key unless ``key`` is empty."""
-        headers = {"Content-Type": "application/json"}
-        if key:
-            headers["Idempotency-Key"] = key
-        return await self._request_in_thread("POST", path, json.dumps(body), headers, timeout_s)
+        headers = {"Idempotency-Key": key} if key else {}
+        return await self._request_in_thread("POST", path, body, headers, timeout_s)
 
     async def get(self, path: str, timeout_s: float) -> Answer:
         return await self._request_in_thread("GET", path, None, {}, timeout_s)
@@ -67,21 +64,16 @@ class RestClient:
         return answer
 
     def _request_blocking(
-        self, method: str, path: str, body: str | None, headers: Mapping[str, str], timeout_s: float
+        self, method: str, path: str, body: Any, headers: dict[str, str], timeout_s: float
     ) -> Answer:
-        connection = HTTPConnection(HOST, self._site.port, timeout=timeout_s)
-        was_connected = False
         try:
-            connection.connect()
-            was_connected = True
-            connection.request(method, path, body, {"Authorization": f"Token {self._site.token}", **headers})
-            response = connection.getresponse()
-            response_body = json.loads(response.read())
-        except (OSError, HTTPException, ValueError):
-            # Only a failure to connect proves that the site did not receive the request.
-            return Answer(NO_RESPONSE, sent=was_connected)
-        finally:
-            connection.close()
-        location = response.getheader("Location", "")
-        retry_after_s = float(response.getheader("Retry-After") or RETRY_AFTER_S)
-        return Answer(response.status, response_body, location, retry_after_s)
+            response = self._site.api.send(
+                method, path.removeprefix("/api/"), body, headers, timeout_s=timeout_s
+            )
+            response_body = json.loads(response.data)
+        except NoResponseError as error:
+            return Answer(NO_RESPONSE, sent=error.was_connected)
+        except ValueError:
+            return Answer(NO_RESPONSE)
+        retry_after_s = float(response.headers.get("Retry-After") or RETRY_AFTER_S)
+        return Answer(response.status, response_body, response.headers.get("Location", ""), retry_after_s)

@@ -7,19 +7,17 @@ import contextlib
 import os
 import resource
 import sqlite3
-import sys
-import time
 from collections.abc import Mapping
-from http.client import HTTPConnection, HTTPException
 from random import Random
 from typing import Final
 
-from consensus.supervisor.launcher import PROJECT, SECRET_VARIABLE, LocalBank, StartError
-from consensus.supervisor.process import Child
+from consensus.client.rest import RestApi
+from consensus.supervisor.launcher import SECRET_VARIABLE, LocalBank, StartError
+from consensus.supervisor.supervisor import Site, site_command, site_environment
+from consensus.supervisor.temporary_bank import without_settings
 from consensus.verification.nemesis.faults import DATABASE, SITE, Injected, Undo
 
 HOST: Final = "127.0.0.1"
-HEALTH_PATH: Final = "/api/health/live/"
 START_TIMEOUT_S: Final = 120.0
 """Longest wait for the site to answer; on a busy machine, its imports alone take half a minute."""
 STOP_TIMEOUT_S: Final = 5.0
@@ -30,76 +28,44 @@ LOCKED, DISK_FULL = "the site's database is locked", "the site cannot write to i
 DATABASE_FAULTS: Final = (LOCKED, DISK_FULL) if hasattr(resource, "prlimit") else (LOCKED,)
 KILL_PROBABILITY: Final = 0.4
 """Probability that the site is killed just before a database fault is undone."""
-_SETTINGS_PREFIX: Final = "PAXOS_BANK_"
-_POLL_S: Final = 0.1
-_HEALTH_TIMEOUT_S: Final = 5.0
 _LOCK_TIMEOUT_S: Final = 20.0
 
 
 def environment_of(bank: LocalBank, inherited: Mapping[str, str]) -> dict[str, str]:
-    """The environment variables for the site of ``bank``.
-
-    They are based on ``inherited``, whose ``PAXOS_BANK_*`` variables are dropped because they may describe
-    another bank.
-    """
     return {
-        **{name: value for name, value in inherited.items() if not name.startswith(_SETTINGS_PREFIX)},
+        **site_environment(bank.folder, without_settings(inherited)),
         "DJANGO_SETTINGS_MODULE": "bankweb.settings.local",
-        "PAXOS_BANK_DATA": str(bank.data_dir),
-        "PAXOS_BANK_TOPOLOGY": str(bank.folder.topology_path),
         "PAXOS_BANK_AMBIENT": "off",  # no background transfers: the history must hold every change
         SECRET_VARIABLE: bank.secret,
     }
 
 
 class SiteProcess:
-    """The site of ``bank`` on a loopback ``port``. Clients sign in with ``token``."""
+    """The site of ``bank`` on a loopback ``port``. Once it has started, ``api`` is signed in."""
 
     def __init__(self, bank: LocalBank, port: int) -> None:
-        self.port = port
-        self.token = ""
+        self.api = RestApi(f"http://{HOST}:{port}")
         self.database = bank.data_dir / "site.sqlite3"
         self._folder = bank.folder
-        command = [sys.executable, "manage.py", "runsite", "--host", HOST, "--port", str(port)]
-        environment = environment_of(bank, os.environ)
-        log_path = bank.folder.log_path("site")
-        self._child = Child("site", command, env=environment, cwd=PROJECT, log_path=log_path)
+        self._site = Site(site_command(HOST, port), environment_of(bank, os.environ), self._is_healthy)
+        self._child = self._site.child(bank.folder)
 
     async def start(self) -> None:
-        """Start the process and wait until it answers.
-
-        Raises:
-            StartError: it exited or does not answer; the message includes the tail of its log.
-        """
         self._child.spawn()
         await self.wait_until_healthy()
-        self.token = self._folder.secret("token")
+        self.api = RestApi(self.api.address, self._folder.secret("token"))
 
     async def wait_until_healthy(self) -> None:
-        """Wait until the site answers.
-
-        Raises:
-            StartError: the site exited, or did not answer in time.
-        """
-        deadline_s = time.monotonic() + START_TIMEOUT_S
-        while not await asyncio.to_thread(self._is_healthy):
-            if not self._child.running:
-                raise StartError(f"the site {self._child.describe_exit()}:\n{self._child.tail()}")
-            if time.monotonic() > deadline_s:
-                raise StartError(
-                    f"the site does not answer after {START_TIMEOUT_S:g} s:\n{self._child.tail()}"
-                )
-            await asyncio.sleep(_POLL_S)
-
-    def _is_healthy(self) -> bool:
-        connection = HTTPConnection(HOST, self.port, timeout=_HEALTH_TIMEOUT_S)
+        """Raises StartError, with the end of the site's log, if the site exits or does not answer in time."""
         try:
-            connection.request("GET", HEALTH_PATH)
-            return connection.getresponse().status == 200
-        except (OSError, HTTPException):
-            return False
-        finally:
-            connection.close()
+            async with asyncio.timeout(START_TIMEOUT_S):
+                await self._site.wait_for(self._child, START_TIMEOUT_S, report=lambda _: None)
+        except TimeoutError:
+            cause = f"the site does not answer after {START_TIMEOUT_S:g} s:\n{self._child.tail()}"
+            raise StartError(cause) from None
+
+    async def _is_healthy(self) -> bool:
+        return await self.api.status_of("health/live/") == 200
 
     async def stop(self) -> None:
         await self._child.stop(STOP_TIMEOUT_S)

@@ -16,6 +16,7 @@ from django.conf import settings
 from django.core.management.base import CommandParser
 
 from bankweb.light_command import LightCommand, default_data_folder
+from consensus.client.rest import RestApi
 from consensus.net import descriptors
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
@@ -23,9 +24,8 @@ from consensus.supervisor import browser, capacity, choice, ports
 from consensus.supervisor.folder import DataFolder, FolderError, write_durably
 from consensus.supervisor.launcher import LocalBank, StartError
 from consensus.supervisor.progress import never_raising
-from consensus.supervisor.supervisor import Site, Supervisor
+from consensus.supervisor.supervisor import Site, Supervisor, site_command, site_environment
 
-HEALTH_PATH: Final = "/api/health/live/"
 WORKER_PATH: Final = "/ws/worker/"
 """The websocket at which the nodes connect to the site."""
 BROWSER_PAGE: Final = "open.html"
@@ -121,7 +121,7 @@ class Command(LightCommand):
         # Loading the settings creates the secrets, and refuses a wrong environment before anything starts.
         _ = settings.BANK_DATA
         connect_host = _LOOPBACK_BY_WILDCARD.get(host, host)
-        host_and_port = f"[{connect_host}]:{port}" if ":" in connect_host else f"{connect_host}:{port}"
+        host_and_port = _host_and_port(connect_host, port)
         bank = LocalBank(
             topology, folder.path, control_url=f"ws://{host_and_port}{WORKER_PATH}", progress=self._report
         )
@@ -180,13 +180,7 @@ def _require_usable_site_port(host: str, port: int, topology: Topology) -> None:
 
 
 def _describe_site_process(folder: DataFolder, host: str, port: int, connect_host: str, ambient: str) -> Site:
-    """Describe the site's process for the supervisor. The site reads its secrets from the data folder."""
-    environment = {
-        **os.environ,
-        "PAXOS_BANK_DATA": str(folder.path),
-        "PAXOS_BANK_TOPOLOGY": str(folder.topology_path),
-        "DJANGO_SETTINGS_MODULE": os.environ.get("DJANGO_SETTINGS_MODULE", "bankweb.settings.local"),
-    }
+    environment = site_environment(folder, os.environ)
     if ambient == "fresh":  # no option was given, so a value from the environment takes precedence
         environment.setdefault("PAXOS_BANK_AMBIENT", ambient)
     else:
@@ -195,14 +189,16 @@ def _describe_site_process(folder: DataFolder, host: str, port: int, connect_hos
         _allowed_hosts(host, connect_host, os.environ.get("PAXOS_BANK_HOSTS", ""))
     )
 
-    async def is_answering() -> bool:
-        return await _site_answers(connect_host, port)
+    api = RestApi(f"http://{_host_and_port(connect_host, port)}")
 
-    return Site(
-        command=[sys.executable, "manage.py", "runsite", "--host", host, "--port", str(port)],
-        environment=environment,
-        answers=is_answering,
-    )
+    async def is_answering() -> bool:
+        return await api.status_of("health/live/") is not None  # even a refusal of the Host header counts
+
+    return Site(site_command(host, port), environment, is_answering)
+
+
+def _host_and_port(host: str, port: int) -> str:
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def _allowed_hosts(listen_host: str, connect_host: str, configured_hosts: str) -> list[str]:
@@ -225,20 +221,3 @@ def _allowed_hosts(listen_host: str, connect_host: str, configured_hosts: str) -
     elif host not in names:
         names.append(f"[{host}]" if ":" in host else host)
     return names
-
-
-async def _site_answers(host: str, port: int) -> bool:
-    """Whether the site answers HTTP requests. Any status counts, even a refusal of the ``Host`` header."""
-    request = f"GET {HEALTH_PATH} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
-    try:
-        async with asyncio.timeout(5):
-            reader, writer = await asyncio.open_connection(host, port)
-            try:
-                writer.write(request.encode())
-                await writer.drain()
-                status_line = await reader.readline()
-            finally:
-                writer.close()
-    except (OSError, TimeoutError):
-        return False
-    return status_line.startswith(b"HTTP/")

@@ -24,6 +24,7 @@ from consensus.net.tls import CertificateError, ServerCertificate
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.protocol.topology_hosts import ALL_INTERFACES
+from consensus.supervisor.supervisor import site_command
 
 DEFAULT_PORT: Final = 8000
 EXIT_CONFIG: Final = 2
@@ -73,17 +74,14 @@ class Command(LightCommand):
             "PAXOS_BANK_TLS": topology.tls,
         }
         os.environ.setdefault("PAXOS_BANK_HOSTS", ",".join(_allowed_hosts(topology, host)))
-        project_folder = project.folder()
-        os.chdir(project_folder)
-        manage_py = str(project_folder / "manage.py")
-        command = [sys.executable, manage_py, "runsite", "--host", listen_host, "--port", str(port)]
+        os.chdir(project.folder())
         scheme = "https" if topology.tls else "http"
         self.stderr.write(
             f"{scheme}://{host}:{port}/ starts, listening on {listen_host}; the token for signing in is in "
             f"{os.environ['PAXOS_BANK_DATA']}/token"
         )
         self.stderr.flush()
-        os.execv(sys.executable, command)
+        os.execv(sys.executable, site_command(listen_host, port))
 
 
 def _local_site_address(topology: Topology) -> tuple[str, int] | None:
