@@ -40,6 +40,7 @@ MODULES: Final = {
     "consensus.bank.crossrows": "consensus.core.bank.twophase_rows",
     "consensus.bank.movement": "consensus.core.bank.migration_rules",
     "consensus.bank.moves": "consensus.core.bank.migration_state",
+    "consensus.benchmark.audit": "consensus.supervisor.audit",
     "consensus.checker": "consensus.verification.checker",
     "consensus.cli.served": "consensus.cli.served_bank",
     "consensus.cli.shell.teller": "consensus.cli.shell.backend",
@@ -124,6 +125,7 @@ MODULES: Final = {
     "consensus.txn": "consensus.core.twophase",
     "consensus.types": "consensus.protocol.types",
     "consensus.workload": "consensus.benchmark",
+    "consensus.workload.audit": "consensus.supervisor.audit",
     "consensus.workload.crew": "consensus.benchmark.generator_pool",
     "consensus.workload.people": "consensus.benchmark.community_load",
     "consensus.workload.tally": "consensus.benchmark.metrics",
@@ -345,7 +347,9 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
         "PRINTS": "PRINT_COMMANDS", "Shell.last": "last_report", "Shell.use": "load_sets",
     },
     "consensus.cli.shell.local": {
-        "DATABASE_MAX": "CHANGED_ACCOUNTS_MAX", "LEVEL_TIMEOUT_S": "CATCH_UP_TIMEOUT_S",
+        "CHANGED_ACCOUNTS_MAX": "consensus.course.testset.prints:ACCOUNTS_MAX",
+        "DATABASE_MAX": "consensus.course.testset.prints:ACCOUNTS_MAX",
+        "LEVEL_TIMEOUT_S": "CATCH_UP_TIMEOUT_S",
         "LOG_PAGE": "LOG_ENTRIES_MAX", "LocalTeller": "LocalBackend", "local_teller": "local_backend",
     },
     "consensus.cli.shell.prompt": {"converse": "run_shell", "piped": "run_piped_commands"},
@@ -476,7 +480,10 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
     },
     "consensus.course.testset.agreement": {"FITS": "ALLOWED_OUTCOMES"},
     "consensus.course.testset.oracle": {"Oracle.range": "_accounts_per_cluster"},
-    "consensus.course.testset.runner": {"check": "check_nodes_exist"},
+    "consensus.course.testset.runner": {
+        "ACCOUNTS_MAX": "consensus.course.testset.prints:ASKED_MAX",
+        "check": "check_nodes_exist",
+    },
     "consensus.net.framing": {
         "Cut": "FrameBounds", "NOT_YET": "INCOMPLETE", "WRONG": "INVALID", "cut": "find_frame",
     },
@@ -644,6 +651,10 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
     "consensus.trace.checking": {"checked": "validate_recording"},
     "consensus.trace.copy_on_write": {"CopyOnWrite.own": "writable_child", "Draft": "CopyOnWrite"},
     "consensus.trace.electiontrace": {"ElectionTrace.happened": "on_event"},
+    "consensus.trace.events": {
+        "problems": "consensus.trace.schema:problems",
+        "validate": "consensus.trace.schema:validate",
+    },
     "consensus.trace.export": {"FORMS": "EXPORT_FORMATS", "Form": "ExportFormat"},
     "consensus.trace.export_shiviz": {"causally": "sort_causally"},
     "consensus.trace.fold_heat": {"used": "add_accesses"},
@@ -659,6 +670,9 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
     },
     "consensus.trace.message_summary": {"TELLS_CHOSEN": "WATERMARK_ONLY_MESSAGES"},
     "consensus.trace.reader": {"Recording.having": "events_containing"},
+    "consensus.trace.schema": {
+        "exact_schema_problems": "problems",
+    },
     "consensus.trace.slottrace": {
         "AFTER_S": "OPEN_AFTER_APPLY_S", "Open": "OpenSlot", "OpenSlot.got": "accept_received_event",
         "OpenSlot.least": "min_level", "OpenSlot.owed": "outstanding_messages",

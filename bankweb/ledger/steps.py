@@ -19,7 +19,7 @@ from bankweb.orchestration.node_connections import connections
 from bankweb.runs.jobs import Jobs
 from bankweb.store import StoreError, read, writer
 from consensus.protocol.types import KEPT_PREFIX, NodeId
-from consensus.trace import events
+from consensus.trace import schema
 
 _log = logging.getLogger(__name__)
 _encode: Final = msgspec.json.Encoder().encode
@@ -70,7 +70,7 @@ class StepCollector:
             tx = event.get("tx")
             if not isinstance(tx, str) or not tx.startswith(_KEPT_ID_PREFIX):
                 continue
-            is_well_formed = not events.problems(event)
+            is_well_formed = not schema.problems(event)
             if is_well_formed:
                 self._add_event(tx, event)
 

@@ -64,7 +64,7 @@ from bankweb.orchestration.clocks import clocks
 from bankweb.orchestration.experiments import experiments
 from bankweb.orchestration.node_connections import IDLE_HZ, LIVE_HZ, connections
 from consensus.protocol.types import NodeId
-from consensus.trace import events, fold
+from consensus.trace import events, fold, schema
 from consensus.trace.causes import Causes
 from consensus.trace.recorder import lines_of
 
@@ -239,7 +239,7 @@ class LiveFeed:
     def _fold_one_by_one(self, numbered_events: list[dict[str, Any]]) -> list[dict[str, Any]]:
         valid_events = []
         for event in numbered_events:
-            problems = events.problems(event)
+            problems = schema.problems(event)
             if problems:
                 self._dropped_count += 1
                 _log.warning("left out: %s", "; ".join(problems)[:200])

@@ -13,12 +13,12 @@ The functions here block on file I/O, so views call them in a thread.
 
 from __future__ import annotations
 
+import io
 import logging
 import re
 import secrets
 import shutil
 import threading
-import zlib
 from collections.abc import Iterable, Iterator
 from itertools import chain, islice
 from pathlib import Path
@@ -250,14 +250,15 @@ def gzip_pieces(path: Path) -> Iterator[bytes]:
             while piece := file.read(PIECE_BYTES):
                 yield piece
         return
-    compressor = zlib.compressobj(COMPRESSION_LEVEL, zlib.DEFLATED, 16 + zlib.MAX_WBITS)  # 16 selects gzip
-    uncompressed = bytearray()
-    for line in _json_lines(path):
-        uncompressed += line
-        if len(uncompressed) >= PIECE_BYTES:
-            yield compressor.compress(uncompressed)
-            uncompressed.clear()
-    yield compressor.compress(uncompressed) + compressor.flush()
+    compressed = io.BytesIO()
+    with blocks.LineWriter(compressed, level=COMPRESSION_LEVEL) as writer:
+        for line in _json_lines(path):
+            writer.write(line)
+            if compressed.tell() >= PIECE_BYTES:
+                yield compressed.getvalue()
+                compressed.seek(0)
+                compressed.truncate()
+    yield compressed.getvalue()
 
 
 def export_pieces(path: Path, form: str, first: int | None, last: int | None) -> Iterator[bytes]:

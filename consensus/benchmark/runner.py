@@ -17,13 +17,13 @@ from contextlib import asynccontextmanager
 from itertools import product
 from typing import Any, Final, NamedTuple, TypeVar
 
-from consensus.benchmark.audit import audit
 from consensus.benchmark.generator_pool import GeneratorPool
 from consensus.benchmark.load import ConnectionFactory, Load, Share, Window
 from consensus.benchmark.metrics import RunMetrics
 from consensus.benchmark.options import BenchOptions
 from consensus.client.admin_client import AdminClient
 from consensus.protocol.topology import Topology
+from consensus.supervisor.audit import audit
 
 PROGRESS_S: Final = 0.5
 """The interval between progress reports."""

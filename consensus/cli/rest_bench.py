@@ -19,7 +19,6 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from consensus.benchmark.audit import audit
 from consensus.benchmark.http import Connection, Site
 from consensus.benchmark.metrics import Latencies
 from consensus.benchmark.pace import CONSTANT, arrivals
@@ -29,6 +28,7 @@ from consensus.cli.served_bank import served_bank
 from consensus.client.admin_client import AdminClient
 from consensus.protocol.topology import Topology
 from consensus.redistribution.plans import compile_first
+from consensus.supervisor.audit import audit
 from consensus.supervisor.temporary_bank import to_stderr, topology_of
 
 SINGLE_PATH: Final = "/api/transactions/"

@@ -11,6 +11,7 @@ from typing import Any
 from rich.console import Console
 from rich.table import Table
 
+from consensus.course.testset.prints import balances_text
 from consensus.course.testset.report import CommandResult, SetReport
 
 OUTCOME_STYLES = {
@@ -80,16 +81,13 @@ def show_balances(console: Console, balances: dict[str, dict[str, int]]) -> None
     should_share_lines = len(balances) > BALANCES_SHOWN
     accounts_by_line: dict[str, list[str]] = {}
     for account, balance_by_node in balances.items():
-        balances_text = ", ".join(f"n{node} : {balance}" for node, balance in balance_by_node.items())
-        line_key = balances_text if should_share_lines else f"{account} {balances_text}"
+        line_key = balances_text(balance_by_node) if should_share_lines else account
         accounts_by_line.setdefault(line_key, []).append(account)
     for accounts in accounts_by_line.values():
-        balance_by_node = balances[accounts[0]]
-        balances_text = ", ".join(f"n{node} : {balance}" for node, balance in balance_by_node.items())
         accounts_text = ", ".join(accounts[:_ACCOUNT_IDS_PER_LINE_MAX])
         if len(accounts) > _ACCOUNT_IDS_PER_LINE_MAX:
             accounts_text += f", … {accounts[-1]}: {len(accounts)} accounts"
-        console.print(f"PrintBalance({accounts_text}) → {balances_text}")
+        console.print(f"PrintBalance({accounts_text}) → {balances_text(balances[accounts[0]])}")
 
 
 def show_views(console: Console, views: list[dict[str, Any]]) -> None:

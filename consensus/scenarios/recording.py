@@ -8,14 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import gzip
 import time
 import zlib
-from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, Final, Protocol, Self
-
-import msgspec
 
 from consensus.client.connection import NodeLink
 from consensus.client.errors import OperatorError
@@ -24,6 +20,8 @@ from consensus.protocol.messages.control import Telemetry
 from consensus.protocol.topology import Node, Topology
 from consensus.protocol.types import NodeId
 from consensus.trace import events as trace
+from consensus.trace.blocks import LineWriter
+from consensus.trace.recorder import lines_of, write_recording
 
 HZ: Final = 10.0
 """How many reports per second each node sends."""
@@ -35,7 +33,6 @@ FINAL_REPORTS_WAIT_S: Final = 0.5
 """How long to wait for the nodes' final reports."""
 APPEND_S: Final = 0.25
 """How often new events are appended to the file."""
-_encode: Final = msgspec.json.Encoder().encode
 
 
 class Watcher(Protocol):
@@ -121,11 +118,11 @@ class BankRecording:
 
     async def _append_until_ended(self) -> None:
         numbering = trace.Numbering()
-        await asyncio.to_thread(self._store, "wb", [self._header])
+        await asyncio.to_thread(write_recording, self._path, self._header, [])
         while not self._has_ended.is_set():
             new_events = sorted(self._events[numbering.last :], key=lambda event: event["ts"])
             if new_events:
-                await asyncio.to_thread(self._store, "ab", map(numbering.number, new_events))
+                await asyncio.to_thread(self._append, list(map(numbering.number, new_events)))
             await asyncio.sleep(APPEND_S)
 
     async def __aexit__(self, *_: object) -> None:
@@ -181,14 +178,11 @@ class BankRecording:
     def _write(self, events: list[dict[str, Any]]) -> None:
         """Sort the events by time and write them. All nodes run on this machine, so they share one clock."""
         events.sort(key=lambda event: event["ts"])
-        if self._left_out_count:
-            text = f"{self._left_out_count:,} further events are left out"
-            events.append({"k": "mark", "ts": events[-1]["ts"], "text": text})
-        self._store("wb", [self._header, *map(trace.Numbering().number, events)])
+        write_recording(self._path, self._header, events, self._left_out_count)
 
-    def _store(self, mode: str, lines: Iterable[dict[str, Any]]) -> None:
-        with self._path.open(mode) as file:
-            file.write(gzip.compress(b"".join(_encode(line) + b"\n" for line in lines), compresslevel=6))
+    def _append(self, events: list[dict[str, Any]]) -> None:
+        with self._path.open("ab") as file, LineWriter(file) as writer:
+            writer.write(lines_of(events))
 
 
 def lines_so_far(path: Path) -> list[bytes]:

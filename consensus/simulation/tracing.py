@@ -10,7 +10,6 @@ The trace format has short keys: ``k`` is the kind of event, ``n`` the node, ``s
 
 from __future__ import annotations
 
-import gzip
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
@@ -31,6 +30,7 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId, TxId
 from consensus.simulation.node import SimNode
 from consensus.trace import events as trace
+from consensus.trace.blocks import LineWriter
 from consensus.trace.causes import Causes
 from consensus.trace.electiontrace import KINDS as ELECTION_EVENTS
 from consensus.trace.electiontrace import ElectionTrace
@@ -327,6 +327,5 @@ def tracing(path: Path, topology: Topology, seed: int) -> Iterator[Tracer]:
     Raises:
         OSError: the file cannot be written.
     """
-    # Leave the file name and time out of the gzip header, so that the same run gives the same bytes.
-    with path.open("wb") as raw_file, gzip.GzipFile("", "wb", fileobj=raw_file, mtime=0) as gzip_file:
-        yield Tracer(topology, seed, lambda line: gzip_file.write(line + b"\n"))
+    with path.open("wb") as file, LineWriter(file) as writer:
+        yield Tracer(topology, seed, lambda line: writer.write(line + b"\n"))

@@ -23,10 +23,10 @@ import os
 import zlib
 from collections import deque
 from collections.abc import Iterable, Iterator
-from functools import lru_cache
+from functools import lru_cache, partial
 from itertools import islice
 from pathlib import Path
-from typing import IO, Any, Final, NamedTuple
+from typing import IO, Any, Final, NamedTuple, Self
 
 import msgspec
 
@@ -421,22 +421,38 @@ def _block_chunks(path: Path) -> Iterator[tuple[list[bytes], Place]]:
         yield chunks, Place()
 
 
-def write_gzip_members(lines: Iterable[bytes], file: IO[bytes]) -> Iterator[None]:
-    """Write ``lines`` to ``file`` as several gzip members, so that a reader can start at each of them.
+class LineWriter:
+    """Writes the lines of a recording to ``file``, which it leaves open.
 
-    The result is a normal gzip file. This generator yields after each line, so that the caller can stop once
-    the file is too large.
+    The result is a normal gzip file. A new member begins after ``member_bytes`` uncompressed bytes, so that a
+    reader can start there. The same lines give the same bytes, as no member holds a name or a time.
     """
-    remaining_lines = iter(lines)
-    is_done = False
-    while not is_done:
-        member_bytes = 0
-        is_done = True
-        with gzip.GzipFile(fileobj=file, mode="wb", compresslevel=6, mtime=0) as member:
-            for line in remaining_lines:
-                member.write(line)
-                yield
-                member_bytes += len(line)
-                if member_bytes >= MEMBER_BYTES:
-                    is_done = False
-                    break
+
+    def __init__(self, file: IO[bytes], *, level: int = 6, member_bytes: int | None = None) -> None:
+        self._open_member = partial(gzip.GzipFile, "", "wb", level, file, mtime=0)
+        self._member_bytes = member_bytes or MEMBER_BYTES
+        self._member, self._written_bytes = self._open_member(), 0
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._member.close()
+
+    def write(self, lines: bytes) -> None:
+        """Append whole lines."""
+        if self._written_bytes >= self._member_bytes:
+            self._member.close()
+            self._member, self._written_bytes = self._open_member(), 0
+        self._written_bytes += self._member.write(lines)
+
+    def flush(self) -> None:
+        self._member.flush()
+
+
+def write_gzip_members(lines: Iterable[bytes], file: IO[bytes]) -> Iterator[None]:
+    """Write with a :class:`LineWriter`, and yield after each line, so that the caller can watch the file."""
+    with LineWriter(file) as writer:
+        for line in lines:
+            writer.write(line)
+            yield

@@ -19,9 +19,9 @@ from consensus.spreadsheets import encoding_of
 from consensus.text_files import strict_json
 from consensus.trace import fold as folding
 from consensus.trace.copy_on_write import State
-from consensus.trace.events import SCHEMA_VERSION, SOURCES, TraceError, problems
+from consensus.trace.events import SCHEMA_VERSION, SOURCES, TraceError
 from consensus.trace.recorder import KEYFRAME_EVENTS
-from consensus.trace.schema import Header, exact_schema_problems, mismatch
+from consensus.trace.schema import Header, mismatch, problems
 from consensus.trace.schema_state import Keyframe
 
 PLAIN_BYTES_MAX: Final = 1 << 30
@@ -108,7 +108,7 @@ def validate_recording(file: IO[bytes]) -> Iterator[dict[str, Any]]:
                 yield json_object
             continue
         expects_first_keyframe = False
-        errors = problems(json_object) or exact_schema_problems(json_object)
+        errors = problems(json_object)
         order_number: Any = json_object.get("q")
         if type(order_number) is not int or order_number <= last_order_number:
             errors.append(f"q: must be an integer above {last_order_number}")
@@ -132,7 +132,7 @@ def _check_keyframe(line_number: int, keyframe: dict[str, Any]) -> None:
     errors = mismatch(keyframe, Keyframe)
     if not errors:
         for event in keyframe["state"]["feed"]:
-            errors += problems(event) or exact_schema_problems(event)
+            errors += problems(event)
     if errors:
         raise TraceError(f"line {line_number}: {'; '.join(errors)}")
 

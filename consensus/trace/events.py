@@ -1,4 +1,4 @@
-"""Trace schema v1: the kinds of events, their fields, validation and numbering (docs/trace.md).
+"""Trace schema v1: the kinds of events, their fields, and numbering (docs/trace.md).
 
 An event is a JSON object. Live pages, recordings and simulations use the same events, and every kind is
 defined here. Times (``ts``) are in UTC microseconds.
@@ -40,47 +40,6 @@ class TraceError(ValueError):
     """A value is not a valid event, header or keyframe of schema v1; the message names the field."""
 
 
-# --- field types: each returns whether a value has the type ---------------------------------------
-
-
-def _is_int(value: Any) -> bool:
-    return isinstance(value, int) and not isinstance(value, bool)
-
-
-def _is_number(value: Any) -> bool:
-    return isinstance(value, int | float) and not isinstance(value, bool) and math.isfinite(value)
-
-
-def _is_text(value: Any) -> bool:
-    return isinstance(value, str)
-
-
-def _is_flag(value: Any) -> bool:
-    return isinstance(value, bool)
-
-
-def _is_map(value: Any) -> bool:
-    return isinstance(value, dict) and all(isinstance(key, str) for key in value)
-
-
-def _is_list(value: Any) -> bool:
-    return isinstance(value, list | tuple)
-
-
-def _is_ballot(value: Any) -> bool:
-    return isinstance(value, list | tuple) and len(value) == 2 and all(_is_int(part) for part in value)
-
-
-_TYPE_CHECKS: Final = {
-    "int": _is_int,
-    "number": _is_number,
-    "text": _is_text,
-    "flag": _is_flag,
-    "map": _is_map,
-    "list": _is_list,
-    "ballot": _is_ballot,
-}
-
 COMMON: Final = {
     "q": "int",
     "ts": "int",
@@ -103,7 +62,7 @@ class Kind(NamedTuple):
     """The definition of a kind.
 
     Attributes:
-        required, optional: the fields besides ``k`` and ``ts``, each with a type name from ``_TYPE_CHECKS``.
+        required, optional: the fields besides ``k`` and ``ts``, each with a type that :mod:`.schema` defines.
         notable: whether such events are shown in the feed, the list of recent events on a page.
         step: whether such events are details, which appear only on a transaction's page.
 
@@ -350,43 +309,7 @@ def hist_bound_us(index: int) -> float:
     return float(HIST_BASE_US * 2.0 ** (index / HIST_STEPS))
 
 
-# --- validation and numbering ----------------------------------------------------------------------
-
-
-def problems(event: Any) -> list[str]:
-    """The schema violations in ``event``; empty if it is valid.
-
-    ``q`` is not required, because events get it later. Unknown fields are allowed, because later versions may
-    add fields.
-    """
-    if not isinstance(event, dict):
-        return ["an event is an object"]
-    kind = KINDS.get(event.get("k", ""))
-    if kind is None:
-        return [f"k: unknown kind {event.get('k')!r}"]
-    errors = [] if _is_int(event.get("ts")) else ["ts: missing or not an integer"]
-    for name, type_name in kind.required.items():
-        if name not in event:
-            errors.append(f"{name}: missing in {event['k']}")
-        elif not _TYPE_CHECKS[type_name](event[name]):
-            errors.append(f"{name}: not of type {type_name}")
-    optional_fields = {**COMMON, **kind.optional}
-    for name, type_name in optional_fields.items():
-        if name in event and name not in kind.required and not _TYPE_CHECKS[type_name](event[name]):
-            errors.append(f"{name}: not of type {type_name}")
-    return errors
-
-
-def validate(event: Any) -> TraceEvent:
-    """Return ``event`` unchanged.
-
-    Raises:
-        TraceError: ``event`` is not valid.
-    """
-    errors = problems(event)
-    if errors:
-        raise TraceError("; ".join(errors))
-    return event  # type: ignore[no-any-return]
+# --- headers and numbering -------------------------------------------------------------------------
 
 
 def header(

@@ -12,10 +12,10 @@ The methods block on disk I/O. The Django site calls them from a thread, one cal
 
 from __future__ import annotations
 
-import gzip
 import os
 from collections.abc import Iterable
 from contextlib import ExitStack
+from itertools import chain
 from pathlib import Path
 from typing import Any, Final
 
@@ -24,7 +24,7 @@ import msgspec
 from consensus.trace import blocks, index_file
 from consensus.trace import fold as folding
 from consensus.trace.copy_on_write import State
-from consensus.trace.events import TraceEvent
+from consensus.trace.events import Numbering, TraceEvent
 
 SEGMENT_SUFFIX: Final = ".ndjson.gz"
 SEGMENT_BYTES: Final = 4 << 20
@@ -39,6 +39,16 @@ _encode_lines: Final = msgspec.json.Encoder().encode_lines
 def lines_of(events: list[TraceEvent]) -> bytes:
     """The events as they are written to a recording: one line of JSON each."""
     return _encode_lines(events)
+
+
+def write_recording(path: Path, header: dict[str, Any], events: list[TraceEvent], left_out: int = 0) -> None:
+    """Number the events of a finished run and write them to a file. A last mark counts those ``left_out``."""
+    if left_out:
+        text = f"{left_out:,} further events are left out"
+        events = [*events, {"k": "mark", "ts": events[-1]["ts"], "text": text}]
+    with path.open("wb") as file, blocks.LineWriter(file) as writer:
+        for line in chain([header], map(Numbering().number, events)):
+            writer.write(lines_of([line]))
 
 
 def _segment_name(number: int) -> str:
@@ -84,7 +94,7 @@ class Recorder:
         self._events_since_keyframe = 0
         self._bytes_in_segment = 0
         self._open_files = ExitStack()
-        self._file: gzip.GzipFile | None = None
+        self._file: blocks.LineWriter | None = None
         self._open_segment()
 
     def write(self, events: Iterable[TraceEvent]) -> None:
@@ -165,7 +175,7 @@ class Recorder:
         path = self.folder / _segment_name(self._segment_number)
         raw_file = self._open_files.enter_context(path.open("xb"))
         self._file = self._open_files.enter_context(
-            gzip.GzipFile(fileobj=raw_file, mode="wb", compresslevel=3, mtime=0)
+            blocks.LineWriter(raw_file, level=3, member_bytes=self._segment_bytes)
         )
         self._bytes_in_segment = 0
         self._header["truncated"] = self._drop_oldest_segments()

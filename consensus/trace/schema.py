@@ -1,19 +1,17 @@
-"""Checks uploaded trace recordings against exact types and limits (trace schema v1).
+"""The types and limits of the fields that :data:`~consensus.trace.events.KINDS` names, and their check.
 
-:data:`~consensus.trace.events.KINDS` lists the fields of each kind of event with *rough* types such as
-"list". That is enough for the events that this program writes. However, pages and exports make further
-assumptions, for example that list elements are numbers or that a name is one line. An uploaded file may break
-these assumptions, so it is also checked against the exact types in this module.
+The limits are what pages and exports rely on, for example that a name is one line.
 """
 
 from __future__ import annotations
 
+import sys
 from typing import Annotated, Any, Final
 
 import msgspec
 from msgspec import UNSET, Meta, Struct, UnsetType
 
-from consensus.trace.events import COMMON, KINDS, NODE_STATUS
+from consensus.trace.events import COMMON, KINDS, NODE_STATUS, TraceError, TraceEvent
 
 YEAR_10000_US: Final = 253_402_300_800_000_000
 """The start of the year 10000 in UTC microseconds. Python's ``datetime`` ends there."""
@@ -41,7 +39,7 @@ Path = Annotated[str, Meta(max_length=WORD_CHARS_MAX, pattern=_PATH_PATTERN)]
 """The URL path of a page of this site."""
 Digits = Annotated[str, Meta(pattern=_DIGITS_PATTERN)]
 """A number as the key of a JSON object."""
-Number = Int | float
+Number = Int | Annotated[float, Meta(ge=-sys.float_info.max, le=sys.float_info.max)]
 Ballot = tuple[Int, Int]
 Counts = dict[Word, Int]
 Bins = dict[Digits, Int]
@@ -167,7 +165,6 @@ _STRICTER_TYPES: Final[dict[tuple[str, str], Any]] = {
 
 
 def _build_event_struct(kind: str) -> type[Struct]:
-    """Define a struct with the exact types of the fields of one kind of event."""
     required, optional = KINDS[kind].required, {**COMMON, **KINDS[kind].optional}
     fields: list[Any] = [(name, _exact_type(required[name], name)) for name in required]
     fields += [
@@ -184,15 +181,28 @@ def _exact_type(rough_type: str, name: str) -> Any:
 
 assert set(NODE_STATUS) == set(NodeStatus.__struct_fields__)
 EVENTS: Final[dict[str, type[Struct]]] = {kind: _build_event_struct(kind) for kind in KINDS}
-"""The exact schema of each kind of event."""
 
 
-def exact_schema_problems(event: dict[str, Any]) -> list[str]:
-    """Check an event against the exact schema. Returns a list with the first violation, or an empty list.
+def problems(event: Any) -> list[str]:
+    """The first violation of the schema in ``event``, as a list; empty if it is valid.
 
-    Call this only for an event in which :func:`~consensus.trace.events.problems` has found nothing.
+    ``q`` is not required, because events get it later. Unknown fields are allowed, because later versions may
+    add fields.
     """
-    return mismatch(event, EVENTS[event["k"]])
+    if not isinstance(event, dict):
+        return ["an event is an object"]
+    kind = event.get("k")
+    if not isinstance(kind, str) or kind not in KINDS:
+        return [f"k: unknown kind {kind!r}"]
+    missing = [f"{name}: missing in {kind}" for name in ("ts", *KINDS[kind].required) if name not in event]
+    return missing[:1] or mismatch(event, EVENTS[kind])
+
+
+def validate(event: Any) -> TraceEvent:
+    """Return ``event``, or raise TraceError if it has :func:`problems`."""
+    if errors := problems(event):
+        raise TraceError(errors[0])
+    return event  # type: ignore[no-any-return]
 
 
 def mismatch(value: Any, schema: Any) -> list[str]:

@@ -15,7 +15,6 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from consensus.benchmark.audit import _compare_replicas, audit
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.load import Load, Share
 from consensus.benchmark.options import BenchOptions
@@ -27,6 +26,7 @@ from consensus.protocol.messages.client import Read, Status, Submit
 from consensus.protocol.messages.control import Command, CommandReply
 from consensus.protocol.topology_file import generate
 from consensus.protocol.types import TxId
+from consensus.supervisor.audit import _compare_replicas, audit
 from tests.client.fake_node import SECRET, FakeBank, FakeNode, start_fake_bank
 
 

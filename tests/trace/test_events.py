@@ -17,9 +17,8 @@ from consensus.trace.events import (
     header,
     hist_bound_us,
     hist_index,
-    problems,
-    validate,
 )
+from consensus.trace.schema import problems, validate
 
 
 @pytest.mark.parametrize(
@@ -35,6 +34,8 @@ from consensus.trace.events import (
         ({"k": "paxos.chosen", "ts": 1, "n": True, "s": 1, "b": [1, 1]}, "n"),
         ({"k": "tx.reply", "ts": 1, "tx": "a", "outcome": "committed", "ms": float("nan")}, "ms"),
         ({"k": "mark", "ts": 1, "text": "a", "lc": "x"}, "lc"),
+        ({"k": ["mark"], "ts": 1}, "k"),
+        ({"k": "tx.lock", "ts": 1, "n": 1, "tx": "a", "accounts": ["1"]}, "accounts"),
     ],
 )
 def test_invalid_event_is_rejected_with_the_name_of_the_field(event: Any, error_text: str) -> None:

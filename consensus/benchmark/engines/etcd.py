@@ -176,7 +176,7 @@ async def _create_accounts(bank: EtcdBank) -> None:
 async def audit(bank: EtcdBank) -> dict[str, Any]:
     """Check that the total money is unchanged, and that all members hold the same accounts.
 
-    The result has the same form as that of :func:`consensus.benchmark.audit.audit`.
+    The result has the same form as that of :func:`consensus.supervisor.audit.audit`.
     """
     states = [await _total_and_digest(port) for port in bank.ports]
     for _ in range(round(SETTLE_S / POLL_S)):

@@ -249,7 +249,7 @@ async def _fetch_version(server: Server, temp_folder: Path) -> str:
 async def audit(bank: PostgresBank) -> dict[str, Any]:
     """Add up the money of all shards, and compare each standby with its primary.
 
-    The result has the same format as that of :func:`consensus.benchmark.audit.audit`.
+    The result has the same format as that of :func:`consensus.supervisor.audit.audit`.
     """
     total = 0
     cluster_reports: list[dict[str, Any]] = []

@@ -21,6 +21,7 @@ from consensus.cli.testset_tables import OUTCOME_STYLES, show_performance, show_
 from consensus.client.reads import BOUND_MS_DEFAULT
 from consensus.course.testset.csvtext import FaultError
 from consensus.course.testset.parser import LEVELS, TestSet, read
+from consensus.course.testset.prints import balances_text
 from consensus.course.testset.report import SetReport, percentile
 from consensus.protocol.messages.client import Level
 
@@ -149,9 +150,7 @@ class Shell:
             return
         account = _parse_integer(arguments[0], "ID")
         replicas = await self._backend.replicas(account)
-        balances = ", ".join(
-            f"n{replica.node} : {'–' if replica.balance is None else replica.balance}" for replica in replicas
-        )
+        balances = balances_text({replica.node: replica.balance for replica in replicas})
         outage_notes = [
             f"n{replica.node} is {replica.state}" for replica in replicas if replica.state != "up"
         ]

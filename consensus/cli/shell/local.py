@@ -26,6 +26,7 @@ from consensus.client.bank import BankClient
 from consensus.client.errors import ClientError, OperatorError
 from consensus.client.results import VERSION_UNKNOWN
 from consensus.client.seen_versions import SeenVersions
+from consensus.course.testset import prints
 from consensus.course.testset.csvtext import FaultError
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import SetReport
@@ -36,8 +37,6 @@ from consensus.protocol.types import AccountId, NodeId
 from consensus.redistribution.plans import PlanError
 from consensus.redistribution.reshard import Reshard, reshard
 
-CHANGED_ACCOUNTS_MAX: Final = 1_000
-"""The maximum number of changed accounts that ``printdb`` shows per node."""
 LOG_ENTRIES_MAX: Final = 500
 """The maximum number of log slots that a node returns in one reply. The REST API has the same limit."""
 CATCH_UP_TIMEOUT_S: Final = 1.0
@@ -115,16 +114,13 @@ class LocalBackend:
         cluster = self._topology.cluster_by_id[owner]
         with _backend_errors():
             await self._wait_caught_up(cluster.members)
-            reply_by_node, statuses = await asyncio.gather(
-                self._admin.ask(cluster.members, "accounts", ids=[account]),
+            stored, statuses = await asyncio.gather(
+                prints.stored_accounts(self._admin, cluster.members, [account]),
                 self._admin.statuses(cluster.members),
             )
         replicas = []
         for node in cluster.members:
-            rows = reply_by_node[node]["accounts"] if node in reply_by_node else []
-            # There is at most one row: (id, balance, version, epoch). A node has no row if it was already
-            # disconnected when the account moved to its cluster.
-            balance, version = rows[0][1:3] if rows else (None, None)
+            balance, version = stored.get(node, {}).get(account) or (None, None)
             state = statuses[node]["state"] if node in statuses else "down"
             replicas.append(Replica(node, state, balance, version))
         return replicas
@@ -150,30 +146,18 @@ class LocalBackend:
 
     async def database(self) -> list[NodeAccounts]:
         with _backend_errors():
-            reply_by_node = await self._admin.ask(
-                self._topology.nodes, "accounts", after=0, limit=CHANGED_ACCOUNTS_MAX, changed=True
-            )
+            databases = await prints.databases(self._admin)
         return [
-            NodeAccounts(
-                node,
-                reply["applied"],
-                [(account, balance, version) for account, balance, version, *_ in reply["accounts"]],
-                reply["next"] is not None,
-            )
-            for node, reply in reply_by_node.items()
+            NodeAccounts(node, applied, [(account, *stored) for account, stored in accounts.items()], more)
+            for node, (applied, accounts, more) in databases.items()
         ]
 
     async def views(self) -> list[ClusterViews]:
         with _backend_errors():
-            reply_by_node, statuses = await asyncio.gather(
-                self._admin.ask(self._topology.nodes, "views"), self._admin.statuses()
-            )
+            views, statuses = await asyncio.gather(prints.new_views(self._admin), self._admin.statuses())
         leaders = leaders_in(statuses)
         clusters = []
         for cluster in self._topology.clusters:
-            views_per_node = [
-                reply_by_node[node]["views"] for node in cluster.members if node in reply_by_node
-            ]
             node_statuses = [
                 {
                     **statuses[node],
@@ -182,9 +166,8 @@ class LocalBackend:
                 for node in cluster.members
                 if node in statuses
             ]
-            most_complete_views: list[dict[str, Any]] = max(views_per_node, key=len, default=[])
             clusters.append(
-                ClusterViews(cluster.id, leaders.get(cluster.id, 0), most_complete_views, node_statuses)
+                ClusterViews(cluster.id, leaders.get(cluster.id, 0), views[cluster.id], node_statuses)
             )
         return clusters
 

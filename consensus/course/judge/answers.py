@@ -26,6 +26,7 @@ from consensus.course.judge.protocol import (
     TransferAnswer,
     Views,
 )
+from consensus.course.testset.prints import balances_text
 
 FUNDS: Final = "funds"
 """The reason that a bank gives when it aborts a transfer for insufficient funds."""
@@ -91,7 +92,7 @@ def allowed_for_balance(expected: Expectations, account: int) -> Allowed:
 
 def allowed_for_print(expected: Expectations, account: int) -> Allowed:
     prints = {node: expected.possible_balances(node, account) for node in expected.members(account)}
-    text = ", ".join(f"n{node} : {values_text(values)}" for node, values in prints.items())
+    text = balances_text({node: values_text(values) for node, values in prints.items()})
     return Allowed(text, {account: expected.states.balances(account)}, prints)
 
 

@@ -33,7 +33,7 @@ class LoadCheck:
         self._ledger = ledger
 
     async def run(self) -> dict[str, Any]:
-        """Run the checks, and return a result in the format of :func:`consensus.benchmark.audit.audit`.
+        """Run the checks, and return a result in the format of :func:`consensus.supervisor.audit.audit`.
 
         A field is None if its check could not be made. There are two additional fields. ``balances_right``
         says whether each balance matches the ledger. ``notes`` lists what is wrong or was not checked.

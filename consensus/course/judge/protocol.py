@@ -10,6 +10,8 @@ from typing import Any, Final, Literal, TypeVar
 
 import msgspec
 
+from consensus.course.testset.prints import balances_text
+
 FIRST_RESET_S: Final = 60.0
 """Timeout for a program's first reset, during which it may have to start a JVM or a similar runtime."""
 NODE_START_S: Final = 7.0
@@ -179,5 +181,4 @@ def read_reply(op: str, line: bytes, head: Head) -> Reply:
 
 
 def nodes_text(balance_by_node: dict[int, int]) -> str:
-    """Format balances by node in the notation of the course assignment: ``n4 : 8, n5 : 8``."""
-    return ", ".join(f"n{node} : {balance}" for node, balance in sorted(balance_by_node.items()))
+    return balances_text(dict(sorted(balance_by_node.items())))

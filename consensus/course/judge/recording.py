@@ -6,12 +6,9 @@ event kind ``mark`` is a caption; it has nothing to do with the marks that a pro
 
 from __future__ import annotations
 
-import gzip
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, Final
-
-import msgspec
 
 from consensus.course.judge.answers import VALUES_SHOWN_MAX, Allowed
 from consensus.course.judge.marks import SetMarks
@@ -30,6 +27,7 @@ from consensus.course.judge.witness import Witness, now_us
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import KEPT_PREFIX
 from consensus.trace import events as trace
+from consensus.trace.recorder import write_recording
 
 EVENTS_MAX: Final = 50_000
 """Beyond this many events, only captions are recorded. A final caption says how many events were left out."""
@@ -42,7 +40,6 @@ FAULT_EVENTS: Final = {"fail": "node.fail", "recover": "node.recover"}
 """The kind of trace event for each request that takes a node down or brings it back."""
 _SESSION: Final = KEPT_PREFIX.ljust(16, b"\0").hex()
 """The session id of all recorded transfers. Its prefix means that a transaction is traced in full."""
-_encode: Final = msgspec.json.Encoder().encode
 
 
 class SetRecording(Witness):
@@ -198,16 +195,9 @@ class SetRecording(Witness):
         order = {"ctl": 1, "mark": 2}  # of events at the same instant
         events = self._events + self._requests[:EVENTS_MAX]
         events.sort(key=lambda event: (event["ts"], order.get(event["k"], 0)))
-        if self._left_out_count:
-            text = f"{self._left_out_count:,} further events are left out"
-            events.append({"k": "mark", "ts": now_us(), "text": text})
         clusters = trace.plain_topology(self._topology.clusters)
         header = trace.header(run=self._title, source=trace.JUDGED, t0=self._began_us, topology=clusters)
-        numbering = trace.Numbering()
-        with gzip.open(path, "wb", compresslevel=6) as file:
-            file.write(_encode(header) + b"\n")
-            for event in events:
-                file.write(_encode(numbering.number(event)) + b"\n")
+        write_recording(path, header, events, self._left_out_count)
 
 
 def _is_retry(earlier: dict[str, Any], request: dict[str, Any]) -> bool:

@@ -10,7 +10,6 @@ from __future__ import annotations
 import time
 from bisect import bisect_right
 from collections.abc import Callable, Sequence
-from itertools import chain
 from pathlib import Path
 from typing import Any, Final
 
@@ -122,17 +121,10 @@ class Recording:
         Raises:
             OSError: the file cannot be written.
         """
-        # Insert the sequence number "q" as the first field of each encoded event, right after its "{".
-        events = (
-            b'{"q":%d,%b\n' % (sequence, line[1:]) for sequence, line in enumerate(self._encoded_events, 1)
-        )
-        with path.open("wb") as file:
-            # `blocks.write_gzip_members` compresses and writes block by block, but only as it is iterated
-            # over.
-            for _ in blocks.write_gzip_members(
-                chain([msgspec.json.encode(self._header) + b"\n"], events), file
-            ):
-                pass
+        with path.open("wb") as file, blocks.LineWriter(file) as writer:
+            writer.write(msgspec.json.encode(self._header) + b"\n")
+            for sequence, line in enumerate(self._encoded_events, 1):
+                writer.write(b'{"q":%d,%b\n' % (sequence, line[1:]))  # "q" goes in after the opening brace
 
 
 def printable(text: str) -> str:

@@ -1,8 +1,4 @@
-"""Queries a running bank for the outputs that the course calls PrintBalance, PrintDB and PrintView.
-
-The functions are named after these outputs. They return data and print nothing.
-Balances are returned as tables, with a row for each node and a column for each account.
-"""
+"""Arranges PrintBalance, PrintDB and PrintView for the report form."""
 
 from __future__ import annotations
 
@@ -13,11 +9,10 @@ import msgspec
 
 from consensus.client.admin_client import AdminClient
 from consensus.course.testset.parser import TestSet
+from consensus.course.testset.prints import ACCOUNTS_MAX, databases, new_views, stored_accounts
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import AccountId, NodeId
 
-ACCOUNTS_MAX: Final = 1_000
-"""The maximum number of accounts in one table."""
 GAP_MAX: Final = 1
 """Gaps of up to this many accounts are filled in.
 
@@ -61,45 +56,24 @@ def accounts_by_cluster(test_set: TestSet, topology: Topology) -> dict[Cluster, 
 
 
 async def print_balances(admin: AdminClient, nodes: Iterable[NodeId], accounts: Sequence[AccountId]) -> Table:
-    """PrintBalance of each account: the balance stored on each node, including failed nodes.
-
-    Raises:
-        OperatorError: a node refused.
-    """
     node_ids, account_ids = list(nodes), list(accounts[:ACCOUNTS_MAX])
-    replies = await admin.ask(node_ids, "accounts", ids=account_ids)
+    stored = await stored_accounts(admin, node_ids, account_ids)
     statuses = await admin.statuses(node_ids)
     rows = []
     for node in node_ids:
-        stored_accounts = replies[node]["accounts"] if node in replies else []
-        balances = {account: balance for account, balance, *_ in stored_accounts}
+        balances = {account: each.balance for account, each in stored.get(node, {}).items()}
         is_down = node not in statuses or statuses[node]["state"] != "up"
         rows.append(Row(node, is_down, [balances.get(account) for account in account_ids]))
     return Table(account_ids, rows)
 
 
 async def print_database(admin: AdminClient) -> Table:
-    """PrintDB: the accounts that changed on any node since the bank's reset, with each node's balances.
-
-    Raises:
-        OperatorError: a node refused.
-    """
-    nodes = list(admin.topology.nodes)
-    replies = await admin.ask(nodes, "accounts", after=0, limit=ACCOUNTS_MAX, changed=True)
-    changed_accounts = sorted({account for reply in replies.values() for account, *_ in reply["accounts"]})
-    return await print_balances(admin, nodes, changed_accounts)
+    """Each node's balances of the accounts that changed on any node."""
+    changed = {account for database in (await databases(admin)).values() for account in database.accounts}
+    return await print_balances(admin, admin.topology.nodes, sorted(changed))
 
 
 async def print_views(admin: AdminClient) -> list[dict[str, Any]]:
-    """PrintView: every new leader's NEW-VIEW message since the bank's reset, with all its parameters.
-
-    Raises:
-        OperatorError: a node refused.
-    """
-    replies = await admin.ask(admin.topology.nodes, "views")
-    views: list[dict[str, Any]] = []
-    for cluster in admin.topology.clusters:
-        views_per_node = [replies[node]["views"] for node in cluster.members if node in replies]
-        # A node that was down may have missed some views, so take the longest list.
-        views += ({"cluster": cluster.id, **view} for view in max(views_per_node, key=len, default=[]))
-    return views
+    return [
+        {"cluster": cluster, **view} for cluster, views in (await new_views(admin)).items() for view in views
+    ]

@@ -23,6 +23,7 @@ from consensus.client.errors import ClientError, OperatorError, SecretError
 from consensus.client.reads import BOUND_MS_DEFAULT
 from consensus.client.results import REFUSED, UNKNOWN, ReadValues, TxResult
 from consensus.client.seen_versions import SeenVersions
+from consensus.course.testset import prints
 from consensus.course.testset.csvtext import FaultError
 from consensus.course.testset.parser import Command, TestSet
 from consensus.course.testset.report import CommandResult, SetReport, performance
@@ -42,8 +43,6 @@ ELECTION_HOLD_S: Final = 60.0
 
 The runner normally resumes them before the first command. The limit matters only if the runner exits earlier.
 """
-ACCOUNTS_MAX: Final = 5_000
-"""Maximum number of accounts whose balances are requested from a node at a time."""
 CONCURRENT_MAX: Final = 1_000
 """Maximum number of concurrent commands."""
 TRACED_COMMANDS_MAX: Final = 100
@@ -430,24 +429,17 @@ class _Run:
         balances: dict[AccountId, dict[str, int]] = {}
         for cluster, accounts in accounts_by_cluster.items():
             members = self._topology.cluster_by_id[cluster].members
-            for start in range(0, len(accounts), ACCOUNTS_MAX):
-                ids = accounts[start : start + ACCOUNTS_MAX]
-                for node, reply in (await self._admin.ask(members, "accounts", ids=ids)).items():
-                    for account, balance, *_ in reply["accounts"]:
-                        balances.setdefault(account, {})[str(node)] = balance
+            for node, stored in (await prints.stored_accounts(self._admin, members, accounts)).items():
+                for account, (balance, _) in stored.items():
+                    balances.setdefault(account, {})[str(node)] = balance
         return {str(account): balances[account] for account in sorted(balances)}
 
     async def _read_views(self) -> list[dict[str, Any]]:
-        """The set's NEW-VIEW messages. For each cluster, use the replica that has recorded the most."""
-        replies = await self._admin.ask(self._topology.nodes, "views")
-        views: list[dict[str, Any]] = []
-        for cluster in self._topology.clusters:
-            views_per_node = [replies[node]["views"] for node in cluster.members if node in replies]
-            views += (
-                {**view, "cluster": cluster.id, "slots": len(view["slots"])}
-                for view in max(views_per_node, key=len, default=[])
-            )
-        return views
+        return [
+            {**view, "cluster": cluster, "slots": len(view["slots"])}
+            for cluster, views in (await prints.new_views(self._admin)).items()
+            for view in views
+        ]
 
 
 def segments(commands: Sequence[Command]) -> list[list[Command]]:

@@ -1,4 +1,4 @@
-"""Checks after a benchmark that the bank's total money is unchanged and that its replicas agree."""
+"""Checks after a benchmark or a scenario that the bank's money is unchanged and that its replicas agree."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ async def audit(fleet: AdminClient, timeout_s: float = SETTLE_TIMEOUT_S) -> dict
 async def _compare_replicas(fleet: AdminClient, timeout_s: float) -> list[dict[str, Any]]:
     """Compare the nodes of each cluster at a common slot. Returns an empty list on timeout.
 
-    For a while after a benchmark, leaders still append log entries for finished transactions. So a node may
+    For a while after a load, leaders still append log entries for finished transactions. So a node may
     apply a slot between two queries. The nodes are queried again until all answers refer to the same slots.
     """
     topology = fleet.topology

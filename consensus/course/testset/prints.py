@@ -1,0 +1,75 @@
+"""Asks the nodes, failed ones too, for what the course calls PrintBalance, PrintDB and PrintView.
+
+A node that does not answer is left out. Each query raises OperatorError if a node refuses it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+from consensus.client.admin_client import AdminClient
+from consensus.protocol.types import AccountId, ClusterId, NodeId
+
+ACCOUNTS_MAX: Final = 1_000
+"""The most accounts that PrintDB shows for a node."""
+ASKED_MAX: Final = 5_000
+"""The most accounts that one request names."""
+
+
+class Stored(NamedTuple):
+    balance: int
+    version: int
+
+
+class Database(NamedTuple):
+    """The accounts that changed on a node up to the slot ``applied``. ``more``: some are left out."""
+
+    applied: int
+    accounts: dict[AccountId, Stored]
+    more: bool
+
+
+async def stored_accounts(
+    admin: AdminClient, nodes: Iterable[NodeId], accounts: Sequence[AccountId]
+) -> dict[NodeId, dict[AccountId, Stored]]:
+    """PrintBalance. A node lacks an account that moved to its cluster after the node had failed."""
+    asked = list(nodes)
+    stored: dict[NodeId, dict[AccountId, Stored]] = {}
+    for start in range(0, len(accounts), ASKED_MAX):
+        replies = await admin.ask(asked, "accounts", ids=list(accounts[start : start + ASKED_MAX]))
+        for node, reply in replies.items():
+            stored.setdefault(node, {}).update(_accounts_in(reply))
+    return stored
+
+
+async def databases(admin: AdminClient) -> dict[NodeId, Database]:
+    """PrintDB, since the bank's reset."""
+    replies = await admin.ask(admin.topology.nodes, "accounts", after=0, limit=ACCOUNTS_MAX, changed=True)
+    return {
+        node: Database(reply["applied"], _accounts_in(reply), reply["next"] is not None)
+        for node, reply in replies.items()
+    }
+
+
+async def new_views(admin: AdminClient) -> dict[ClusterId, list[dict[str, Any]]]:
+    """PrintView: the NEW-VIEW messages since the bank's reset, with all their parameters."""
+    replies = await admin.ask(admin.topology.nodes, "views")
+    # A node that was down may have missed some views, so take the longest list.
+    return {
+        cluster.id: max(
+            (replies[node]["views"] for node in cluster.members if node in replies), key=len, default=[]
+        )
+        for cluster in admin.topology.clusters
+    }
+
+
+def balances_text(balance_by_node: Mapping[Any, object]) -> str:
+    """The course's notation: ``n4 : 8, n5 : 8``."""
+    return ", ".join(
+        f"n{node} : {'–' if balance is None else balance}" for node, balance in balance_by_node.items()
+    )
+
+
+def _accounts_in(reply: dict[str, Any]) -> dict[AccountId, Stored]:
+    return {account: Stored(balance, version) for account, balance, version, *_ in reply["accounts"]}
