@@ -139,14 +139,9 @@ def commands() -> dict[str, str]:
     """Map the name of each Paxos Bank command to the app that defines it. Django's commands are left out."""
     from django.core.management import find_commands
 
-    import bankweb
+    from bankweb.orchestration import management
 
-    app_folders = [path.parents[1] for path in Path(bankweb.__file__).parent.glob("*/management/commands")]
-    return {
-        name: f"bankweb.{folder.name}"
-        for folder in app_folders
-        for name in find_commands(str(folder / "management"))
-    }
+    return dict.fromkeys(find_commands(str(management.FOLDER.parent)), "bankweb.orchestration")
 
 
 def run_bank_command(arguments: list[str]) -> None:

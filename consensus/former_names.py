@@ -6,6 +6,7 @@
 from typing import Final
 
 MODULES: Final = {
+    "bankweb.benchmarks.management": "bankweb.orchestration.management",
     "bankweb.benchmarks.serializers": "bankweb.former.benchmarks",
     "bankweb.database_file": "bankweb.store",
     "bankweb.identity.audit": "bankweb.identity.action_log",
@@ -16,6 +17,7 @@ MODULES: Final = {
     "bankweb.ledger.bodies": "bankweb.ledger.records",
     "bankweb.ledger.doubts": "bankweb.ledger.resolver",
     "bankweb.ledger.kept": "bankweb.ledger.history",
+    "bankweb.ledger.management": "bankweb.orchestration.management",
     "bankweb.ledger.orders": "bankweb.ledger.requests",
     "bankweb.ledger.recorded_changes": "bankweb.account_pages",
     "bankweb.ledger.results": "bankweb.ledger.records",
@@ -28,6 +30,7 @@ MODULES: Final = {
     "bankweb.orchestration.beginnings": "bankweb.orchestration.startup",
     "bankweb.orchestration.hub": "bankweb.orchestration.node_connections",
     "bankweb.orchestration.serializers": "bankweb.former.orchestration",
+    "bankweb.redistribution.management": "bankweb.orchestration.management",
     "bankweb.redistribution.serializers": "bankweb.former.redistribution",
     "bankweb.rest.daphne_http": "bankweb.server",
     "bankweb.rest.serializers": "bankweb.former.rest",

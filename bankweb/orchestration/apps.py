@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from django.apps import AppConfig
 
+import bankweb.orchestration.management  # noqa: F401  (lets Django find the table of commands)
+
 
 class OrchestrationConfig(AppConfig):
     name = "bankweb.orchestration"

@@ -14,8 +14,6 @@ from consensus.supervisor.backup import BackupError, UnconfirmedError
 from consensus.supervisor.consistent_cut import CutError
 from consensus.supervisor.temporary_bank import to_stderr
 
-SAVE_HELP: Final = "Save the state of a running bank in one file. The bank keeps serving transfers."
-RESTORE_HELP: Final = "Replace a running bank's state with a backup. All changes since the backup are lost."
 EXIT_UNCONFIRMED: Final = 3
 
 

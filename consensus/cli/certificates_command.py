@@ -13,10 +13,6 @@ from consensus.protocol.topology_hosts import TLS_FOLDER, nodes_by_host
 from consensus.supervisor import certificates
 
 NAME: Final = "certificates"
-HELP: Final = (
-    "Make the certificates and the secret of a bank over several hosts. Each host gets a folder to copy "
-    "there. Run the command again with the same --output to renew the certificates."
-)
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -18,7 +18,6 @@ from consensus.verification.checker.history import HistoryError, parse
 from consensus.verification.checker.judge import judge
 
 NAME = "check-history"
-HELP = "Check a recorded history of the bank: strict serializability, conservation, acknowledgements."
 LINE_CHARS_MAX = 64 << 20
 """The first line lists every account."""
 

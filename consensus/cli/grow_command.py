@@ -17,7 +17,6 @@ from consensus.protocol.topology import Cluster, Node, Topology
 from consensus.protocol.topology_keys import TopologyError
 
 NAME: Final = "grow"
-HELP: Final = "Add a cluster to a bank on several hosts. The bank stays available."
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

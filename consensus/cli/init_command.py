@@ -15,7 +15,6 @@ from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 
 NAME: Final = "init"
-HELP: Final = "Bootstrap a multi-host bank. Run it once, when every node is running and has no data."
 LEADER_WAIT_S: Final = 30.0
 """How long to wait for every cluster to elect a leader."""
 

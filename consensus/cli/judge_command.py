@@ -47,7 +47,6 @@ from consensus.course.testset.parser import TestSet, read
 from consensus.protocol.topology_keys import TopologyError
 from consensus.supervisor.temporary_bank import to_stderr
 
-HELP: Final = "Grade a bank implementation, written in any language, on test sets."
 BALANCE: Final = 10
 """The default initial balance of each account."""
 MINUTES: Final = 60.0

@@ -42,7 +42,6 @@ from consensus.course.maelstrom.workloads.transactions import Transactions
 from consensus.supervisor.temporary_bank import to_stderr
 from consensus.trace.recorder import SEGMENT_SUFFIX
 
-HELP: Final = "Run nodes that were written for Maelstrom, and judge them."
 NODES_MAX: Final = 100
 CLIENTS_MAX: Final = 1_000
 TEST: Final = "test"

@@ -20,7 +20,6 @@ from consensus.protocol.topology_keys import TopologyError
 from consensus.protocol.types import NodeId
 
 NAME: Final = "replace"
-HELP: Final = "Replace nodes whose machine or disk is lost. The bank stays available."
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -11,7 +11,6 @@ from consensus.client.rollout import RolloutError, rollout
 from consensus.supervisor.temporary_bank import to_stderr
 
 NAME: Final = "rollout"
-HELP: Final = "Restart the nodes one by one, for an upgrade or a changed topology. The bank stays available."
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -1,0 +1,164 @@
+"""The commands that only call a module of ``consensus.cli``. The others are files in ``commands/``.
+
+Django knows a command as a module of that folder, so an import hook lists and makes one for each row of
+:data:`COMMANDS`. A command's code is imported only when Django loads it.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Callable, Iterator
+from importlib import import_module
+from importlib.abc import Loader, PathEntryFinder
+from importlib.machinery import SOURCE_SUFFIXES, FileFinder, ModuleSpec, SourceFileLoader
+from pathlib import Path
+from types import ModuleType
+from typing import Any, Final, NamedTuple
+
+from bankweb.light_command import LightCommand, default_data_folder, load_site_without_data
+
+Options = dict[str, Any]
+FOLDER: Final = Path(__file__).with_name("commands")
+
+
+class Row(NamedTuple):
+    """A command. ``run`` gets its module and the options, and returns the exit status."""
+
+    module: str
+    help: str
+    run: Callable[[Any, Options], int] = lambda module, options: module.main(options)
+    add_arguments: str = "add_arguments"
+
+
+def _bankshell(module: Any, options: Options) -> int:
+    folder = default_data_folder()
+    return module.main(options, folder / "bankshell-history" if folder.is_dir() else None)
+
+
+def _page_writer(options: Options) -> Callable[[Path, Path], None]:
+    """What turns a recording into a page. Only ``--save`` needs it, and loading the site takes time."""
+    if options["save"] is not None:
+        load_site_without_data()
+
+    def write(recording: Path, page: Path) -> None:
+        from bankweb.observatory.page_file import write_page  # needs Django's apps
+
+        write_page(recording, page)
+
+    return write
+
+
+COMMANDS: Final = {
+    "backup": Row(
+        "backup_command",
+        "Save the state of a running bank in one file. The bank keeps serving transfers.",
+        lambda module, options: module.save(options),
+    ),
+    "bankshell": Row(
+        "bankshell_command",
+        "A shell on a private bank, or with --site on the bank behind a running site.",
+        _bankshell,
+    ),
+    "bench": Row(
+        "bench_command",
+        "Measure throughput and latency of a bank, optionally against a baseline without consensus.",
+    ),
+    "certificates": Row(
+        "certificates_command",
+        "Make the certificates and the secret of a bank over several hosts. Each host gets a folder to copy "
+        "there. Run the command again with the same --output to renew the certificates.",
+    ),
+    "check-history": Row(
+        "check_history_command",
+        "Check a recorded history of the bank: strict serializability, conservation, acknowledgements.",
+        lambda module, options: module.main(argparse.Namespace(**options)),
+    ),
+    "grow": Row("grow_command", "Add a cluster to a bank on several hosts. The bank stays available."),
+    "init": Row(
+        "init_command",
+        "Bootstrap a multi-host bank. Run it once, when every node is running and has no data.",
+    ),
+    "judge": Row(
+        "judge_command",
+        "Grade a bank implementation, written in any language, on test sets.",
+        lambda module, options: module.main(options, _page_writer(options)),
+    ),
+    "maelstrom": Row(
+        "maelstrom_command",
+        "Run nodes that were written for Maelstrom, and judge them.",
+        lambda module, options: module.main(options, default_data_folder(), _page_writer(options)),
+    ),
+    "partition": Row(
+        "partition_command",
+        "Partition a hypergraph (hMETIS format) with the partitioner that places accounts.",
+    ),
+    "redistribute": Row(
+        "redistribute_command", "Plan and carry out a redistribution of the bank behind a site."
+    ),
+    "replace": Row(
+        "replace_command", "Replace nodes whose machine or disk is lost. The bank stays available."
+    ),
+    "report": Row(
+        "report_command",
+        "Run the fifteen cases of the course's report form on private banks, and check the results.",
+    ),
+    "restore": Row(
+        "backup_command",
+        "Replace a running bank's state with a backup. All changes since the backup are lost.",
+        lambda module, options: module.restore(options),
+        "add_restore_arguments",
+    ),
+    "rollout": Row(
+        "rollout_command",
+        "Restart the nodes one by one, for an upgrade or a changed topology. The bank stays available.",
+    ),
+    "scenario": Row(
+        "scenario_command",
+        "Run a scenario on a private bank of real processes. Without a name, list the scenarios.",
+    ),
+    "testset": Row(
+        "testset_command",
+        "Run the test sets of a course CSV file on a private bank and print outcomes, balances and views.",
+    ),
+    "verify": Row(
+        "verify_command",
+        "Run a private bank of real processes under faults, and check the history of its clients.",
+    ),
+}
+
+
+class _Finder(PathEntryFinder, Loader):
+    """Finds the modules of ``FOLDER``: the rows of the table, and the files."""
+
+    def __init__(self, path: str) -> None:
+        if Path(path) != FOLDER:
+            raise ImportError(path)  # tells Python to try the next hook
+        self._files = FileFinder(path, (SourceFileLoader, SOURCE_SUFFIXES))
+
+    def iter_modules(self, prefix: str = "") -> Iterator[tuple[str, bool]]:
+        """What :func:`pkgutil.iter_modules` lists: each name, and whether it is a package."""
+        names = {*COMMANDS, *(file.stem for file in FOLDER.glob("[!_]*.py"))}
+        return ((prefix + name, False) for name in sorted(names))
+
+    def find_spec(self, fullname: str, target: ModuleType | None = None) -> ModuleSpec | None:
+        if fullname.rpartition(".")[2] in COMMANDS:
+            return ModuleSpec(fullname, self)
+        return self._files.find_spec(fullname, target)
+
+    def exec_module(self, module: ModuleType) -> None:
+        row = COMMANDS[module.__name__.rpartition(".")[2]]
+        code = import_module(f"consensus.cli.{row.module}")
+
+        class Command(LightCommand):
+            __module__ = module.__name__  # call_command() takes the name of a command's instance from here
+            help = row.help
+            add_arguments = staticmethod(getattr(code, row.add_arguments))
+
+            def run(self, options: Options) -> int:
+                return row.run(code, options)
+
+        vars(module)["Command"] = Command
+
+
+sys.path_hooks.insert(0, _Finder)
