@@ -85,6 +85,7 @@ MODULES: Final = {
     "consensus.core.twophase.groups": "consensus.core.context",
     "consensus.core.twophase.queue": "consensus.core.proposal_queue",
     "consensus.core.twophase.waiting": "consensus.core.lock_queues",
+    "consensus.course.report.htmlparts": "consensus.course.report.htmlfile",
     "consensus.effects": "consensus.core.step_io",
     "consensus.messages": "consensus.protocol.messages",
     "consensus.migration": "consensus.core.migration",

@@ -1,4 +1,4 @@
-"""Opens files, compressed or not, as text streams. The modules read JSON, YAML and workbooks."""
+"""Opens files, compressed or not, as text. The modules read tables, JSON and YAML, and fill templates."""
 
 from __future__ import annotations
 
