@@ -61,7 +61,7 @@ def _check_program(options: dict[str, Any], bench: BenchOptions) -> None:
         UsageError: one of these checks fails.
     """
     from consensus.cli.judged_program import resolve_command
-    from consensus.course.judge.load_requests import OUTSTANDING_MAX
+    from consensus.course.judge.load_engine import OUTSTANDING_MAX
 
     engine_option = f"--engine {COMMAND}…"
     if bench.clients > OUTSTANDING_MAX:

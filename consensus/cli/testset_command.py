@@ -8,23 +8,26 @@ from __future__ import annotations
 
 import argparse
 import sys
+from contextlib import AsyncExitStack
 from pathlib import Path
-from typing import Any, Final, cast
+from types import TracebackType
+from typing import Any, Final, Self, cast
 
 from rich.console import Console
 
 from consensus.cli.command import EXIT_FAILED, UsageError, add_sizes, print_json, run, table_console
 from consensus.cli.shell.backend import Backend, BackendError
 from consensus.cli.shell.commands import Shell
+from consensus.cli.shell.local import LocalBackend, local_backend
 from consensus.cli.shell.prompt import run_shell
-from consensus.cli.testset_banks import AutoSizingBackend
 from consensus.cli.testset_check import describe_sets, show_check
 from consensus.cli.testset_tables import show_set
-from consensus.course.testset.banks import BankSize
+from consensus.course.testset.banks import BankSize, bank_for, remarks_on
 from consensus.course.testset.parser import TestSet, read
+from consensus.course.testset.report import SetReport
 from consensus.course.testset.runner import DEADLINE_S
 from consensus.protocol.topology_file import generate
-from consensus.supervisor.temporary_bank import to_stderr
+from consensus.supervisor.temporary_bank import private_bank, to_stderr, topology_of
 
 BALANCE: Final = 10
 """The default initial balance of each account, as the course prescribes."""
@@ -125,3 +128,73 @@ def select_sets(sets: list[TestSet], wanted: str) -> list[TestSet]:
     if missing_numbers:
         raise UsageError(f"--sets: the file has no set {', '.join(map(str, missing_numbers))}")
     return [test_set for test_set in sets if test_set.number in numbers]
+
+
+class AutoSizingBackend:
+    """Starts a bank of the right size for each test set, and acts as the shell's back end for that bank.
+
+    Only one bank runs at a time.
+    Methods of :class:`~consensus.cli.shell.backend.Backend` that are not defined here are forwarded to the
+    back end of the running bank.
+
+    Args:
+        chosen_size: the size that the user chose. It is used unless a set needs another size.
+        accounts: the number of accounts in each bank.
+        balance: the initial balance of each account.
+        deadline_s: the deadline of a test set's commands.
+    """
+
+    def __init__(self, chosen_size: BankSize, accounts: int, balance: int, deadline_s: float) -> None:
+        self._chosen_size = chosen_size
+        self._accounts = accounts
+        self._balance = balance
+        self._deadline_s = deadline_s
+        self._exit_stack = AsyncExitStack()
+        self._running_size: BankSize | None = None
+        self._backend: LocalBackend
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self._exit_stack.aclose()
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._backend, name)
+
+    async def prepare(self, test_set: TestSet) -> str:
+        """Make sure that a bank of the right size for the test set is running.
+
+        Returns a note for the user if that size is not the chosen one, and otherwise an empty string.
+
+        Raises:
+            TopologyError: the sizes are out of range or do not fit together.
+            StartError, PortBusyError, FolderError, OSError: the bank did not start.
+        """
+        size, size_note = bank_for(test_set, self._chosen_size)
+        if size != self._running_size:
+            await self._exit_stack.aclose()  # stops the previous bank
+            self._running_size = None
+            topology = topology_of(size.clusters, size.nodes, self._accounts, self._balance)
+            bank = await self._exit_stack.enter_async_context(private_bank(topology))
+            self._backend = await self._exit_stack.enter_async_context(
+                local_backend(topology, bank.secret, self._deadline_s)
+            )
+            self._running_size = size
+        return size_note
+
+    async def run_set(self, test_set: TestSet) -> SetReport:
+        """Run a set on a bank that fits it.
+
+        Raises:
+            BackendError: the set could not be run.
+        """
+        size_note = await self.prepare(test_set)
+        report = await self._backend.run_set(test_set)
+        assert self._running_size is not None
+        report.notes[:0] = remarks_on(test_set, self._running_size, self._accounts)
+        if size_note:
+            report.notes.insert(0, size_note)
+        return report

@@ -21,9 +21,8 @@ from typing import BinaryIO, Final
 
 import msgspec
 
-from consensus.supervisor.process import Child, Process, start_program
+from consensus.supervisor.process import Child, Process, StartupProgress, start_program
 from consensus.supervisor.process_lifetime import adopting
-from consensus.supervisor.startup_progress import StartupProgress
 
 PROGRAM: Final = (sys.executable, "-m", "consensus.supervisor.forkserver")
 RESPONSE_FORMAT: Final = Packing("<i")

@@ -17,9 +17,8 @@ from consensus.protocol.types import NodeId
 from consensus.supervisor import control_socket
 from consensus.supervisor.folder import DataFolder, FolderError
 from consensus.supervisor.launcher import PROJECT, READY_TIMEOUT_S, LocalBank, StartError
-from consensus.supervisor.process import Child
+from consensus.supervisor.process import Child, StartupProgress
 from consensus.supervisor.progress import Report, never_raising
-from consensus.supervisor.startup_progress import StartupProgress
 from consensus.supervisor.supervised_process import CONFIG_ERROR, SupervisedProcess
 
 DISK_FAILURE: Final = 3

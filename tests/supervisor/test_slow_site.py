@@ -10,8 +10,7 @@ import pytest
 
 from consensus.supervisor import ports, supervisor
 from consensus.supervisor.launcher import LocalBank, StartError
-from consensus.supervisor.process import Child
-from consensus.supervisor.startup_progress import StartupProgress
+from consensus.supervisor.process import Child, StartupProgress
 from consensus.supervisor.supervisor import Supervisor
 from tests.supervisor.conftest import IDLE_MAX_S, SLOW_START_PROGRAM
 from tests.supervisor.test_supervisor import SITE_PROGRAM, make_site

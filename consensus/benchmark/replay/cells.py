@@ -7,7 +7,6 @@ characters of every cell.
 
 from __future__ import annotations
 
-import csv
 from collections.abc import Callable, Iterator
 from itertools import pairwise
 from typing import Any, Final, NamedTuple, TypeVar
@@ -15,7 +14,8 @@ from typing import Any, Final, NamedTuple, TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
-from consensus.benchmark.replay.rows import DIVIDER, QuoteError, RowError
+from consensus.benchmark.replay.rows import DIVIDER, RowError
+from consensus.text_files.tables import numbered_rows
 
 T = TypeVar("T")
 IntArray = NDArray[np.int64]
@@ -385,20 +385,9 @@ def _split_with_csv_module(text: str, separator: str, lines_before: int) -> tupl
 
     Returns the rows with :data:`DIVIDER` between their cells, and the line number at which each row starts.
     """
-    # The empty line at the end becomes part of a cell whose quote is still open.
-    text_lines = [f"{line}\n" for line in (*text.replace(DIVIDER, " ").removesuffix("\n").split("\n"), "")]
-    reader = csv.reader(text_lines, delimiter=separator, skipinitialspace=True)
-    rows, line_numbers, line_number = [], [], 1
-    for row in reader:
-        if reader.line_num > line_number:
-            row_lines = text_lines[line_number - 1 : reader.line_num]
-            try:
-                next(csv.reader(row_lines, delimiter=separator, skipinitialspace=True, strict=True))
-            except csv.Error:
-                is_open = reader.line_num == len(text_lines)
-                raise QuoteError(lines_before + line_number, is_open=is_open) from None
+    rows, line_numbers = [], []
+    for row, line_number in numbered_rows(text.replace(DIVIDER, " "), separator, lines_before):
         # Replace line feeds inside cells, so that each row of the result is one line.
         rows.append(DIVIDER.join(row).replace("\n", " "))
-        line_numbers.append(line_number)
-        line_number = reader.line_num + 1
+        line_numbers.append(line_number - lines_before)
     return "\n".join((*rows, "")).encode("utf-8", "surrogateescape"), np.array(line_numbers)

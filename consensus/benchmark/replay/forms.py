@@ -5,11 +5,14 @@ There is one parser for each of two formats:
 * :class:`OwnFormatParser` parses this project's own format, ``time,from,to,amount``. A bad row is an error.
 * :class:`ForeignFormatParser` parses tables from other sources, and skips the rows that it cannot use.
 
-Both parse an amount into digits and a power of ten, so that 12.50 becomes (1250, -2).
+Both parse an amount into digits and a power of ten, so that 12.50 becomes (1250, -2). Cells in a simple
+notation, such as 12.50 or 13:45:07, are parsed together with NumPy. The remaining cells go through a slower
+parser, once for each distinct text.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from typing import Any, Final
 
@@ -17,20 +20,37 @@ import numpy as np
 from numpy.typing import NDArray
 
 from consensus.benchmark.due import COLUMNS
-from consensus.benchmark.replay import skipped_rows
-from consensus.benchmark.replay.accounts import Accounts, too_many_accounts_error
-from consensus.benchmark.replay.cells import Block, Flags, IntArray, packed
-from consensus.benchmark.replay.names import NO_ACCOUNT, Names
+from consensus.benchmark.replay.cells import Block, Cells, Flags, IntArray, packed
+from consensus.benchmark.replay.names import NO_ACCOUNT, Accounts, Names, too_many_accounts_error
 from consensus.benchmark.replay.numbers import NOISE_DIGITS, Numbers
 from consensus.benchmark.replay.rows import RowError, quote_cell
-from consensus.benchmark.replay.skipped_rows import SkippedRows
-from consensus.benchmark.replay.sorted_runs import RECORD
 from consensus.benchmark.replay.table import Table, looks_like_comment
-from consensus.benchmark.replay.times import Times, is_date
-from consensus.benchmark.replay.values import Seconds, amounts, seconds, times_of_day
+from consensus.benchmark.replay.times import Times, is_date, parse_time_of_day
+from consensus.benchmark.replay.transfers import RECORD
 from consensus.protocol.topology_keys import ACCOUNTS_MAX
 from consensus.protocol.types import AMOUNT_MAX, TransferError, transfer_legs
 
+VALID: Final = 0
+"""Reason code for a valid transfer, which is not skipped."""
+BLANK_OR_COMMENT: Final = 1
+"""Reason code for a blank row or a comment; these are not counted."""
+NO_AMOUNT: Final = 2
+NEGATIVE: Final = 3
+ZERO: Final = 4
+NO_TIME: Final = 5
+NO_PAYER: Final = 6
+NO_PAYEE: Final = 7
+SELF_TRANSFER: Final = 8
+REASONS: Final = {
+    NO_AMOUNT: "no amount",
+    NEGATIVE: "a negative amount",
+    ZERO: "an amount of zero",
+    NO_TIME: "no time",
+    NO_PAYER: "no payer",
+    NO_PAYEE: "no payee",
+    SELF_TRANSFER: "the same payer and payee",
+}
+"""The description of each reason code that is counted."""
 OWN_TIME_MAX_S: Final = 1e11
 """The limit for times in the project's own format. Larger values are assumed to be UNIX milliseconds."""
 DEPOSIT_TYPES: Final = np.array(list(map(packed, ("CASH_IN", "CASH-IN", "PRIJEM"))), np.uint64)
@@ -38,6 +58,38 @@ DEPOSIT_TYPES: Final = np.array(list(map(packed, ("CASH_IN", "CASH-IN", "PRIJEM"
 
 These are cash deposits in the PaySim data set, and credits (``PRIJEM``) in the PKDD'99 bank data set.
 """
+Seconds = NDArray[np.float64]
+NOT_A_NUMBER: Final = 1 << 20
+"""Sentinel exponent for a cell that is not a number."""
+DATE_LENGTH: Final = len("2017-01-31")
+
+
+class SkippedRows:
+    """Counts skipped rows by reason.
+
+    Attributes:
+        first: a message with the line number of the first skipped row, and the reason. The caller sets it.
+    """
+
+    def __init__(self) -> None:
+        self.first = ""
+        self._counts: Counter[int] = Counter()
+
+    def add(self, reasons: IntArray) -> None:
+        """Count skipped rows. ``reasons`` has one reason code per row."""
+        for reason, count in enumerate(np.bincount(reasons).tolist()):
+            if reason in REASONS and count:
+                self._counts[reason] += count
+
+    @property
+    def rows(self) -> int:
+        """The total number of skipped rows."""
+        return self._counts.total()
+
+    @property
+    def by_reason(self) -> dict[str, int]:
+        """The number of rows for each reason, the most frequent first."""
+        return {REASONS[reason]: count for reason, count in self._counts.most_common()}
 
 
 class OwnFormatParser:
@@ -51,7 +103,7 @@ class OwnFormatParser:
         self._time_decimal_mark = "." if table.separator == "," else ","
 
     def read(self, block: Block, transfers_max: int) -> NDArray[Any]:
-        """Parse the first ``transfers_max`` transfers of a block, as :data:`.sorted_runs.RECORD`.
+        """Parse the first ``transfers_max`` transfers of a block, as :data:`.transfers.RECORD`.
 
         Raises:
             RowError: a row is invalid; ``byte_offset`` is the offset of its time cell.
@@ -164,21 +216,21 @@ class ForeignFormatParser:
         # Each row gets a code: either VALID or the reason for skipping it. Check amounts and times first.
         reasons = np.select(
             [~is_number, digits < 0, digits == 0, ~np.isfinite(at_s)],
-            [skipped_rows.NO_AMOUNT, skipped_rows.NEGATIVE, skipped_rows.ZERO, skipped_rows.NO_TIME],
-            skipped_rows.VALID,
+            [NO_AMOUNT, NEGATIVE, ZERO, NO_TIME],
+            VALID,
         )
         # Check the account names of the rows that remain.
-        rows = np.flatnonzero(reasons == skipped_rows.VALID)
+        rows = np.flatnonzero(reasons == VALID)
         payers, payees = (
             self._name_parser.read(block, cells.select_rows(rows)) for cells in (payer_cells, payee_cells)
         )
         reasons[rows] = np.select(
             [payers.keys == NO_ACCOUNT, payees.keys == NO_ACCOUNT, payers.keys == payees.keys],
-            [skipped_rows.NO_PAYER, skipped_rows.NO_PAYEE, skipped_rows.SELF_TRANSFER],
-            skipped_rows.VALID,
+            [NO_PAYER, NO_PAYEE, SELF_TRANSFER],
+            VALID,
         )
         # These positions index the arrays rows, payers and payees.
-        usable_positions = np.flatnonzero(reasons[rows] == skipped_rows.VALID)[:transfers_max]
+        usable_positions = np.flatnonzero(reasons[rows] == VALID)[:transfers_max]
         if len(usable_positions) == transfers_max:
             # Rows after the last requested transfer do not count as skipped.
             reasons = reasons[: rows[usable_positions[-1]] + 1]
@@ -225,14 +277,14 @@ class ForeignFormatParser:
 
     def _count_skipped(self, block: Block, reasons: IntArray) -> None:
         """Count the rows that are not transfers, and record why the first one was skipped."""
-        maybe_blank = (reasons == skipped_rows.NO_AMOUNT) | (reasons == skipped_rows.NO_TIME)
+        maybe_blank = (reasons == NO_AMOUNT) | (reasons == NO_TIME)
         for row in np.flatnonzero(maybe_blank).tolist():
             if self._is_blank_or_comment(block.row(row)):
-                reasons[row] = skipped_rows.BLANK_OR_COMMENT
+                reasons[row] = BLANK_OR_COMMENT
         self.left_out.add(reasons)
         if not self.left_out.first and self.left_out.rows:
             # Find the first skipped row. Every code above BLANK_OR_COMMENT means that a row was skipped.
-            row = int(np.argmax(reasons > skipped_rows.BLANK_OR_COMMENT))
+            row = int(np.argmax(reasons > BLANK_OR_COMMENT))
             byte_offset = block.row_offset(row)
             self.left_out.first = (
                 f"line {block.line(byte_offset)}: {self._skip_reason(int(reasons[row]), block.row(row))}"
@@ -247,13 +299,13 @@ class ForeignFormatParser:
         cells = {field: quote_cell(row[index]) for field, index in self._table.columns.items()}
         time_text, payer, payee, amount = (cells.get(field, "") for field in COLUMNS)
         return {
-            skipped_rows.NO_AMOUNT: f"{amount} is not a number",
-            skipped_rows.NEGATIVE: f"the amount {amount} is negative",
-            skipped_rows.ZERO: f"the amount {amount} is zero",
-            skipped_rows.NO_TIME: f"the time {time_text} is {self._time_parser.problem_description}",
-            skipped_rows.NO_PAYER: f"{payer} is not a valid payer",
-            skipped_rows.NO_PAYEE: f"{payee} is not a valid payee",
-            skipped_rows.SELF_TRANSFER: f"{payer} pays itself",
+            NO_AMOUNT: f"{amount} is not a number",
+            NEGATIVE: f"the amount {amount} is negative",
+            ZERO: f"the amount {amount} is zero",
+            NO_TIME: f"the time {time_text} is {self._time_parser.problem_description}",
+            NO_PAYER: f"{payer} is not a valid payer",
+            NO_PAYEE: f"{payee} is not a valid payee",
+            SELF_TRANSFER: f"{payer} pays itself",
         }[reason]
 
 
@@ -310,3 +362,70 @@ def is_own_format(table: Table, row: Sequence[str]) -> bool:
         or table.clock is not None
         or "amount" not in table.columns
     )
+
+
+def amounts(block: Block, cells: Cells, numbers: Numbers) -> tuple[IntArray, IntArray, Flags]:
+    """Parse a column of amounts. ``numbers`` is the slower parser.
+
+    Returns three arrays: the digits, the power of ten, and whether the cell is a number at all. For example,
+    12.50 has the digits 1250 and the power -2.
+
+    Raises:
+        RowError: a number is ambiguous.
+    """
+
+    def split_number(cell: str) -> tuple[int, int]:
+        try:
+            return numbers.parse_digits_and_power(cell)
+        except RowError as error:
+            if error.is_fatal:
+                raise
+            return 0, NOT_A_NUMBER
+
+    # A number with many digits may carry a floating-point rounding error (0.30000000000000004). Only the
+    # slower parser removes that error, so such numbers are left to it.
+    fast_digits_max = min(NOISE_DIGITS) - 1
+    digits, powers, is_parsed = block.parse_numbers(cells, numbers.mark, fast_digits_max)
+    unparsed_rows = np.flatnonzero(~is_parsed)
+    if len(unparsed_rows):
+        distinct_values, value_indexes = block.parse_distinct(cells.select_rows(unparsed_rows), split_number)
+        values = np.array(distinct_values, np.int64)[value_indexes]
+        digits[unparsed_rows], powers[unparsed_rows] = values[:, 0], values[:, 1]
+    return digits, powers, powers != NOT_A_NUMBER
+
+
+def seconds(block: Block, cells: Cells, times: Times) -> Seconds:
+    """Parse a column of times as seconds since a fixed moment. ``times`` is the slower parser.
+
+    The result is NaN for a cell without a time.
+
+    Raises:
+        RowError: a date is ambiguous.
+    """
+    if times.unit_s:  # the times are numbers in this unit, not dates
+        digits, powers, is_parsed = block.parse_numbers(cells, times.numbers.mark or ".")
+        at_s: Seconds = digits * 10.0**powers * times.unit_s
+    else:
+        # A file has few distinct dates but many distinct times of day, so parse each date only once.
+        date_cells = Cells(cells.starts, np.minimum(cells.starts + DATE_LENGTH, cells.ends))
+        time_of_day_cells = Cells(date_cells.ends + 1, cells.ends)  # skips the separator after the date
+        at_s, is_parsed = block.parse_times_of_day(time_of_day_cells)
+        distinct_values, value_indexes = block.parse_distinct(date_cells.select_rows(is_parsed), times.read)
+        at_s[is_parsed] += np.array(distinct_values)[value_indexes]
+    unparsed_rows = np.flatnonzero(~is_parsed)
+    if len(unparsed_rows):
+        distinct_values, value_indexes = block.parse_distinct(cells.select_rows(unparsed_rows), times.read)
+        at_s[unparsed_rows] = np.array(distinct_values)[value_indexes]
+    return at_s
+
+
+def times_of_day(block: Block, cells: Cells) -> Seconds:
+    """Parse a column of times of day as seconds since midnight. The result is NaN for an invalid cell."""
+    at_s, is_parsed = block.parse_times_of_day(cells)
+    unparsed_rows = np.flatnonzero(~is_parsed)
+    if len(unparsed_rows):
+        distinct_values, value_indexes = block.parse_distinct(
+            cells.select_rows(unparsed_rows), parse_time_of_day
+        )
+        at_s[unparsed_rows] = np.array(distinct_values)[value_indexes]
+    return at_s

@@ -24,20 +24,6 @@ class RowError(ValueError):
         self.byte_offset = 0
 
 
-class QuoteError(RowError):
-    """A quoted cell takes in the rows below it.
-
-    Attributes:
-        line: the line of its row in the file.
-        is_open: whether the text ends inside the cell, so that more text may close it.
-    """
-
-    def __init__(self, line: int, *, is_open: bool) -> None:
-        cause = "never closed" if is_open else "not closed at the end of a cell"
-        super().__init__(f"the quote in line {line} is {cause}", is_fatal=True)
-        self.line, self.is_open = line, is_open
-
-
 def quote_cell(cell: str) -> str:
     """Quote and shorten the text of a cell, for use in a message."""
     return repr(repair_legacy_encoding(cell)[:60])

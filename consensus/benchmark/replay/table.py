@@ -5,18 +5,20 @@ A transfer has four *fields*, listed in ``COLUMNS``: ``time``, ``from``, ``to`` 
 
 from __future__ import annotations
 
-import csv
-from collections.abc import Iterator, Mapping, Sequence
+import re
+import unicodedata
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple, Protocol
 
 from consensus.benchmark.due import COLUMNS
 from consensus.benchmark.generator import LoadError
-from consensus.benchmark.replay import columns
 from consensus.benchmark.replay.numbers import Numbers
 from consensus.benchmark.replay.rows import DIVIDER, RowError
 from consensus.benchmark.replay.times import is_date_only, is_time_of_day
 from consensus.spreadsheets import repair_legacy_encoding
 from consensus.text_files import whole_line
+from consensus.text_files.tables import CELL_CHARS_MAX, read_rows
 
 SEPARATORS: Final = (",", ";", "\t", "|", " ", DIVIDER)
 PAYSIM: Final = (
@@ -30,15 +32,42 @@ HEADER_LINES: Final = 50
 SAMPLE_LINES: Final = 1_000
 SAMPLE_CHARS: Final = 4 << 20
 """Formats are detected from a sample that ends after ``SAMPLE_LINES`` lines or this many characters."""
-CELL_CHARS_MAX: Final = 16 << 20
-"""Maximum cell length; Ethereum dumps put a transaction's whole input in one cell."""
 COLUMNS_MAX: Final = 2_000
 LISTED_MAX: Final = 40
 """Maximum number of columns listed in a message, and of characters per column name."""
+COMMON_NAMES: Final[dict[str, tuple[str, ...]]] = {
+    "time": (
+        "time", "timestamp", "unixtimestamp", "blocktimestamp", "trantimestamp", "datetimeutc", "datetime",
+        "transactiontime", "transactiondate", "date", "step", "start", "day", "hour", "unixts", "epoch", "ts",
+        "blocknumber", "blockno", "block",
+    ),
+    "from": (
+        "from", "fromaddress", "nameorig", "sender", "payer", "source", "src", "origacct", "accountid",
+        "fromaccount", "debtor", "rater", "fromnodeid", "customer", "ccnum", "inputaddress", "account",
+        "account1",
+    ),
+    "to": (
+        "to", "toaddress", "namedest", "receiver", "recipient", "payee", "target", "destination", "dst",
+        "dest", "beneacct", "counterpartyaccountnum", "toaccount", "creditor", "ratee", "tonodeid",
+        "counterparty", "merchant", "outputaddress", "account2", "account1", "account",
+    ),
+    "amount": (
+        "amount", "txnamountorig", "txamount", "baseamt", "amt", "amountpaid", "value", "weight", "rating",
+        "sum",
+    ),
+}  # fmt: skip
+"""The usual column names for each field, most likely first. They are normalised by :func:`normalise`."""
+NAME_SUBSTRINGS: Final[dict[str, tuple[str, ...]]] = {
+    "time": ("timestamp", "datetime", "date", "time"),
+    "from": ("sender", "payer", "orig", "source", "from", "debtor"),
+    "to": ("receiver", "recipient", "benef", "payee", "dest", "target", "counterparty", "creditor"),
+    "amount": ("amount", "amt", "value"),
+}
+"""The fallback for ``COMMON_NAMES``. A substring identifies a column if no other column name contains it."""
 
 
 class TextSource(Protocol):
-    """An open file, or :class:`.objects.ObjectRows`."""
+    """An open file, or :class:`.text.ObjectRows`."""
 
     def readline(self, size: int = ..., /) -> str:
         """The next line with its line end; empty at the end."""
@@ -103,7 +132,6 @@ def find_table(path: str, lines: Sequence[str], user_mapping: Mapping[str, str])
     Raises:
         ColumnsError: no line names all columns; the message lists the columns of the likeliest header.
     """
-    csv.field_size_limit(CELL_CHARS_MAX)
     # The likeliest header so far, for the error message. Its score is (recognised fields, cells).
     best_score = (0, 0)
     best_names: list[str] = []
@@ -111,8 +139,8 @@ def find_table(path: str, lines: Sequence[str], user_mapping: Mapping[str, str])
     for separator in SEPARATORS:
         previous_line_number = 0
         for row, line_number in read_rows(lines[:HEADER_LINES], separator):
-            names = columns.unique_names(row[:COLUMNS_MAX])
-            index_by_field = columns.find_columns(names, user_mapping)
+            names = unique_names(row[:COLUMNS_MAX])
+            index_by_field = find_columns(names, user_mapping)
             all_have_names = all(names[index] for index in index_by_field.values())
             if _has_required_columns(index_by_field, names) and all_have_names:
                 if len(row) > COLUMNS_MAX:
@@ -122,9 +150,7 @@ def find_table(path: str, lines: Sequence[str], user_mapping: Mapping[str, str])
                 if _is_number(row[index_by_field.get("amount", index_by_field["time"])]):
                     # This row is data, not a header: the user has given the columns by number.
                     names, line_number = [str(index + 1) for index in range(len(row))], previous_line_number
-                return Table(
-                    separator, line_number, names, index_by_field, kind=columns.find_type_column(names)
-                )
+                return Table(separator, line_number, names, index_by_field, kind=find_type_column(names))
             score = (len(index_by_field), len(row))
             if score > best_score:
                 best_score, best_names, best_indexes = score, names, index_by_field
@@ -132,13 +158,6 @@ def find_table(path: str, lines: Sequence[str], user_mapping: Mapping[str, str])
     if not user_mapping and (table := _table_without_header(lines)):
         return table
     raise _columns_error(path, best_names, best_indexes, user_mapping)
-
-
-def read_rows(lines: Sequence[str], separator: str) -> Iterator[tuple[list[str], int]]:
-    """Yield the cells of each row, and the number of the line on which the row ends."""
-    reader = csv.reader(lines, delimiter=separator, skipinitialspace=True)
-    for row in reader:
-        yield row, reader.line_num
 
 
 def with_time_of_day(table: Table, rows: Sequence[Sequence[str]]) -> Table:
@@ -154,9 +173,7 @@ def with_time_of_day(table: Table, rows: Sequence[Sequence[str]]) -> Table:
     if not is_date_only(time_cell):
         return table
     candidate_indexes = [
-        index
-        for index, name in enumerate(table.names)
-        if columns.suggests_time_of_day(name) and index < len(cells)
+        index for index, name in enumerate(table.names) if suggests_time_of_day(name) and index < len(cells)
     ]
     clock_index = next((index for index in candidate_indexes if is_time_of_day(cells[index])), None)
     return table._replace(clock=clock_index)
@@ -186,9 +203,7 @@ def _table_without_header(lines: Sequence[str]) -> Table | None:
         names = [str(index + 1) for index in range(width)]
         type_index = PAYSIM.index("type")
         if width == len(PAYSIM) and all(row[type_index].strip() in PAYSIM_TYPES for row in rows):
-            return Table(
-                separator, lines_before, list(PAYSIM), columns.find_columns(PAYSIM, {}), kind=type_index
-            )
+            return Table(separator, lines_before, list(PAYSIM), find_columns(PAYSIM, {}), kind=type_index)
         if width > 4 or not all(map(_is_number, rows[0])):
             continue
         # Files from Stanford's SNAP collection of networks have the columns source, target, rating (optional)
@@ -245,3 +260,96 @@ def _columns_error(
     if len(names) < 3:
         advice = "A transfer needs a payer, a payee and a time; without an amount it moves 1"
     return make_error(f"replay: {path} has no column {missing_fields}; it has {column_list}. {advice}")
+
+
+def normalise(name: str) -> str:
+    """Lower-case a name and keep only letters and digits: ``Txn Amount_Orig`` becomes ``txnamountorig``."""
+    return "".join(filter(str.isalnum, unicodedata.normalize("NFKC", name).casefold()))
+
+
+def parse_mapping(text: str) -> dict[str, str]:
+    """Parse a mapping like ``from=nameOrig,to=nameDest,amount=amount,time=step``. Fields may be omitted.
+
+    Raises:
+        LoadError: the text is not a mapping.
+    """
+    name_by_field: dict[str, str] = {}
+    if not text.strip():
+        return name_by_field
+    any_field = "|".join(COLUMNS)
+    # Split only at commas that precede "field=", because a column name may contain a comma.
+    for part in re.split(rf",(?=\s*(?:{any_field})\s*=)", text):
+        field, _, name = part.partition("=")
+        field, name = field.strip(), name.strip()
+        if field not in COLUMNS or not name or field in name_by_field:
+            raise LoadError(f"columns: {part!r:.80} is not one of from=NAME, to=NAME, amount=NAME, time=NAME")
+        name_by_field[field] = name
+    return name_by_field
+
+
+def unique_names(header: Sequence[str]) -> list[str]:
+    """Return the column names of a header. A repeated name gets a numeric suffix, as in ``Account.1``."""
+    names: list[str] = []
+    counts: Counter[str] = Counter()
+    for name in map(str.strip, header):
+        names.append(f"{name}.{counts[name]}" if name and counts[name] else name)
+        counts[name] += 1
+    return names
+
+
+def find_columns(names: Sequence[str], user_mapping: Mapping[str, str]) -> dict[str, int]:
+    """Map each field to its column index. A field whose column is not found is omitted.
+
+    ``names`` is the header. ``user_mapping`` has the column names that the user specified for some fields. If
+    one of those is not in the header, the search stops. The other fields are recognised by their usual names.
+    """
+    normalised_names = [normalise(name) for name in names]
+    index_by_field: dict[str, int] = {}
+    for field, name in user_mapping.items():
+        index = _find_column(names, normalised_names, name)
+        if index is None:
+            return index_by_field
+        index_by_field[field] = index
+    for patterns_by_field, is_match in ((COMMON_NAMES, _equals), (NAME_SUBSTRINGS, _contains)):
+        for field in COLUMNS:
+            if field in index_by_field:
+                continue
+            for pattern in patterns_by_field[field]:
+                matches = [
+                    index
+                    for index, name in enumerate(normalised_names)
+                    if index not in index_by_field.values() and is_match(name, pattern)
+                ]
+                # A substring must match exactly one column. Of several equal names, the first is used.
+                if len(matches) == 1 or (matches and is_match is _equals):
+                    index_by_field[field] = matches[0]
+                    break
+    return index_by_field
+
+
+def find_type_column(names: Sequence[str]) -> int | None:
+    """The index of the column with the type of transaction."""
+    normalised_names = [normalise(name) for name in names]
+    return normalised_names.index("type") if "type" in normalised_names else None
+
+
+def suggests_time_of_day(name: str) -> bool:
+    """Whether a column's name suggests times of day rather than durations."""
+    return any(part in normalise(name) for part in ("time", "hour", "clock"))
+
+
+def _equals(name: str, pattern: str) -> bool:
+    return name == pattern
+
+
+def _contains(name: str, pattern: str) -> bool:
+    return pattern in name
+
+
+def _find_column(names: Sequence[str], normalised_names: Sequence[str], name: str) -> int | None:
+    """Find a column by its name, its normalised name, or its 1-based number."""
+    if name in names:
+        return names.index(name)
+    if normalise(name) in normalised_names:
+        return normalised_names.index(normalise(name))
+    return int(name) - 1 if name.isdecimal() and 1 <= int(name) <= len(names) else None

@@ -1,14 +1,20 @@
-"""Opens a trace (a file of recorded transfers) as text, and rejects a trace that has too many rows."""
+"""Opens a trace as the text of a table, also if it is in JSON Lines, and rejects one with too many rows."""
 
 from __future__ import annotations
 
+import itertools
+import re
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Final, TextIO
+from typing import Any, Final, TextIO
+
+import msgspec
 
 from consensus.benchmark import due
 from consensus.benchmark.generator import LoadError
+from consensus.benchmark.replay.rows import DIVIDER
 from consensus.spreadsheets import NoTextError
-from consensus.text_files import DECOMPRESSION_ERRORS, open_as_text
+from consensus.text_files import DECOMPRESSION_ERRORS, open_as_text, strict_json
 
 BLOCK_BYTES: Final = 1 << 20
 
@@ -55,3 +61,70 @@ def too_many_rows_error(path: str) -> LoadError:
         f"replay: {path} has more than {due.REPLAY_ROWS_MAX:,} rows, which is the limit; "
         "replay it in parts, or its first rows with --transactions"
     )
+
+
+def is_json_lines(lines: Sequence[str]) -> bool:
+    """Whether a file that begins with these lines is in JSON Lines format.
+
+    Raises:
+        LoadError: the file is one JSON array, which could only be parsed by loading all of it into memory.
+    """
+    first_line = next((line for line in map(str.lstrip, lines) if line[:1] not in ("", "#", "/", "`")), "")
+    if re.match(r"\[\s*([\[{]|$)", first_line):
+        raise LoadError(
+            "replay: the file is one JSON array; it needs one object per line, as jq -c '.[]' writes them"
+        )
+    return re.match(r'\{\s*"', first_line) is not None
+
+
+class ObjectRows:
+    """A file-like view of JSON lines: a header with the keys found in ``lines``, then one row per object.
+
+    Args:
+        lines: the lines that were already read from the file.
+        file: the rest of the file.
+
+    Raises:
+        LoadError: a line is not a JSON object. Both ``read`` and ``readline`` may raise this.
+    """
+
+    def __init__(self, lines: Sequence[str], file: Iterable[str]) -> None:
+        self._rows = self._convert_lines(lines, file)
+
+    def readline(self, size: int = -1) -> str:
+        """The next row; empty at the end. ``size`` is ignored."""
+        return next(self._rows, "")
+
+    def read(self, size: int) -> str:
+        """Read complete rows until they total at least ``size`` characters, or the file ends."""
+        rows: list[str] = []
+        char_count = 0
+        for row in self._rows:
+            rows.append(row)
+            char_count += len(row)
+            if char_count >= size:
+                break
+        return "".join(rows)
+
+    def _convert_lines(self, lines: Sequence[str], file: Iterable[str]) -> Iterator[str]:
+        first_records = list(itertools.starmap(_decode, enumerate(lines, 1)))
+        keys = list(dict.fromkeys(key for record in first_records for key in record))
+        yield _format_row(keys)
+        later_records = itertools.starmap(_decode, enumerate(file, len(lines) + 1))
+        for record in itertools.chain(first_records, later_records):
+            yield _format_row(map(record.get, keys))
+
+
+def _decode(line_number: int, line: str) -> dict[str, Any]:
+    try:
+        record = strict_json.decode(line) if line.strip() else {}
+    except msgspec.DecodeError as error:
+        raise LoadError(f"replay: line {line_number} is not a JSON object: {error}") from error
+    if not isinstance(record, dict):
+        raise LoadError(f"replay: line {line_number} is not a JSON object")
+    return record
+
+
+def _format_row(cells: Iterable[Any]) -> str:
+    texts = ("" if cell is None else str(cell).replace(DIVIDER, " ") for cell in cells)
+    return DIVIDER.join(texts).replace("\n", " ").replace('"', "'") + "\n"

@@ -21,27 +21,33 @@ import numpy as np
 
 from consensus.benchmark import due
 from consensus.benchmark.generator import LoadError
-from consensus.benchmark.replay import columns, times
-from consensus.benchmark.replay.accounts import Accounts
+from consensus.benchmark.replay import times
 from consensus.benchmark.replay.cells import Block
-from consensus.benchmark.replay.forms import ForeignFormatParser, OwnFormatParser, is_own_format
+from consensus.benchmark.replay.forms import ForeignFormatParser, OwnFormatParser, SkippedRows, is_own_format
+from consensus.benchmark.replay.names import Accounts
 from consensus.benchmark.replay.numbers import MARKS, Numbers
-from consensus.benchmark.replay.objects import ObjectRows, is_json_lines
-from consensus.benchmark.replay.rows import DIVIDER, QuoteError, RowError
-from consensus.benchmark.replay.skipped_rows import SkippedRows
+from consensus.benchmark.replay.rows import DIVIDER, RowError
 from consensus.benchmark.replay.table import (
-    CELL_CHARS_MAX,
     Table,
     TextSource,
     find_table,
+    normalise,
+    parse_mapping,
     read_sample,
     with_time_of_day,
 )
-from consensus.benchmark.replay.text import check_line_count, open_text, too_many_rows_error
+from consensus.benchmark.replay.text import (
+    ObjectRows,
+    check_line_count,
+    is_json_lines,
+    open_text,
+    too_many_rows_error,
+)
 from consensus.benchmark.replay.transfers import STEPS_S, SUFFIX, Transfers, Writer
 from consensus.protocol.types import BALANCE_MAX
 from consensus.spreadsheets import NoTextError, repair_legacy_encoding
 from consensus.text_files import DECOMPRESSION_ERRORS, whole_line, whole_lines
+from consensus.text_files.tables import CELL_CHARS_MAX, QuoteError, read_rows
 
 PROGRESS_S: Final = 1.0
 """The interval between progress reports."""
@@ -140,7 +146,7 @@ def prepare(
     reading = reading or ParseOptions()
     if not reading.rows:
         check_line_count(path)
-    user_mapping = columns.parse_mapping(reading.columns)
+    user_mapping = parse_mapping(reading.columns)
     with open_text(path) as file:
         try:
             sample_lines = read_sample(file)
@@ -197,8 +203,7 @@ class _Plan(NamedTuple):
 
 def _make_plan(table: Table, lines: Sequence[str], reading: ParseOptions) -> _Plan:
     """Detect the formats of numbers and times from the first lines."""
-    reader = csv.reader(lines[table.lines :], delimiter=table.separator, skipinitialspace=True)
-    rows = [row for row in reader if any(cell.strip() for cell in row)]
+    rows = [row for row, _ in read_rows(lines[table.lines :], table.separator) if any(map(str.strip, row))]
     row_width = min((len(row) for row in rows if len(row) >= len(table.names)), default=0)
     table = with_time_of_day(table, rows)._replace(row_width=row_width)
 
@@ -213,7 +218,7 @@ def _make_plan(table: Table, lines: Sequence[str], reading: ParseOptions) -> _Pl
     is_all_auto_detected = reading == ParseOptions(rows=reading.rows)
     if is_all_auto_detected and is_own_format(table, rows[0] if rows else ()):
         return _Plan(table, OwnFormatParser(table, number_parser), "seconds")
-    normalised_names = [columns.normalise(name) for name in table.names]
+    normalised_names = [normalise(name) for name in table.names]
     time_format = reading.times or times.detect_format(
         normalised_names[table.columns["time"]], normalised_names, cells_of_field("time"), number_parser
     )

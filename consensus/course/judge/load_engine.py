@@ -2,27 +2,54 @@
 
 from __future__ import annotations
 
+import asyncio
 import shlex
-from collections.abc import AsyncIterator, Sequence
+import time
+from collections import defaultdict
+from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final
 
 from consensus.benchmark.engines import EngineError
+from consensus.benchmark.engines.client import EngineClient, RefusedError
 from consensus.benchmark.runner import Engine
+from consensus.course.judge.answers import FUNDS
 from consensus.course.judge.limits import limited
-from consensus.course.judge.load_check import LoadCheck
-from consensus.course.judge.load_client import ProgramClient
-from consensus.course.judge.load_ledger import LoadLedger
-from consensus.course.judge.load_requests import Requests
 from consensus.course.judge.program import Program, ProgramError, running
-from consensus.course.judge.protocol import ResetAnswer
+from consensus.course.judge.protocol import (
+    COMMITTED,
+    LATE,
+    UNAVAILABLE,
+    UNKNOWN,
+    UNSUPPORTED,
+    BalanceAnswer,
+    Database,
+    Reply,
+    ResetAnswer,
+    TransferAnswer,
+)
 from consensus.course.judge.remarks import Remarks
 from consensus.protocol.topology import Topology
+from consensus.protocol.types import ClusterId
 from consensus.supervisor.process_lifetime import cancelled_on_sigterm
 
 DURABILITY: Final = "the program decides when it answers committed"
 """What the benchmark's report says about when the program makes a commit durable."""
+READ_ALL_TIMEOUT_S: Final = 30.0
+"""Accounts that have not been read within this time are not checked."""
+SETTLE_S: Final = 12.0
+"""Timeout for replicas to agree, and for an account to become readable."""
+RETRY_PAUSE_S: Final = 0.2
+ERRORS_DESCRIBED_MAX: Final = 3
+"""Maximum number of wrong balances that are described individually."""
+PRINTED_BALANCES_MAX: Final = 200_000
+"""The ``print_db`` request is skipped if it would return more balances than this. Its answer is a single
+line, and the length of a line is limited."""
+ABORT_REASONS: Final = {FUNDS: "insufficient_funds", "locked": "lock_conflict"}
+"""Maps the program's abort reasons to the names that benchmark results use for Paxos Bank."""
+OUTSTANDING_MAX: Final = 64
+"""Maximum number of concurrent transfer and balance requests to a program."""
 
 
 @asynccontextmanager
@@ -87,3 +114,300 @@ async def _reset_and_wrap(program: Program, name: str, topology: Topology, remar
         about=description,
         ended=requests.ended,
     )
+
+
+class LoadCheck:
+    """Compares the program's balances with ``ledger``, which adds up the transfers of the benchmark."""
+
+    def __init__(self, requests: Requests, topology: Topology, ledger: LoadLedger) -> None:
+        self._requests = requests
+        self._topology = topology
+        self._ledger = ledger
+
+    async def run(self) -> dict[str, Any]:
+        """Run the checks, and return a result in the format of :func:`consensus.supervisor.audit.audit`.
+
+        A field is None if its check could not be made. There are two additional fields. ``balances_right``
+        says whether each balance matches the ledger. ``notes`` lists what is wrong or was not checked.
+
+        Raises:
+            ProgramError: the program has exited.
+        """
+        account_count, initial_balance = self._topology.accounts, self._topology.initial_balance
+        balances = await self._read_all()
+        errors = [
+            error for account in balances if (error := self._ledger.balance_error(account, balances[account]))
+        ]
+        notes = [f"{error}." for error in errors[:ERRORS_DESCRIBED_MAX]]
+        if len(errors) > ERRORS_DESCRIBED_MAX:
+            notes.append(f"{len(errors) - ERRORS_DESCRIBED_MAX:,} more accounts have a wrong balance.")
+        total, expected_total = sum(balances.values()), len(balances) * initial_balance
+        has_read_all_used_accounts = balances.keys() >= set(self._ledger.used)
+        is_conserved = (total == expected_total) if has_read_all_used_accounts else None
+        if len(balances) < account_count:
+            notes.append(
+                f"{account_count - len(balances):,} of {account_count:,} accounts could not be read in time"
+                + ("." if is_conserved is not None else ", so the money was not checked.")
+            )
+        replicas_agree, skip_reason = await self._compare_replicas()
+        if skip_reason:
+            notes.append(f"Replicas were not compared: {skip_reason}.")
+        return {
+            "conserved": is_conserved,
+            "replicas_agree": replicas_agree,
+            "balances_right": not errors,
+            "notes": notes,
+            "audit": {
+                "total": total,
+                "expected_total": expected_total,
+                "accounts": len(balances),
+                "clusters": [],
+            },
+        }
+
+    # --- balances ---------------------------------------------------------
+
+    async def _read_all(self) -> dict[int, int]:
+        """Read the balances of as many accounts as time allows, starting with those that transfers used."""
+        used_accounts = self._ledger.used
+        other_accounts = sorted(set(range(1, self._topology.accounts + 1)).difference(used_accounts))
+        balances: dict[int, int] = {}
+        deadline_s = time.monotonic() + READ_ALL_TIMEOUT_S
+        await self._read_into([*used_accounts, *other_accounts], balances, deadline_s)
+        # A transfer with an unknown outcome may run between the reads of its two accounts, which makes the
+        # total look wrong. So read such accounts again until the total is right or time runs out.
+        deadline_s = min(deadline_s, time.monotonic() + SETTLE_S)
+        while (
+            self._ledger.unsettled
+            and sum(balances.values()) != len(balances) * self._topology.initial_balance
+        ):
+            if time.monotonic() + RETRY_PAUSE_S > deadline_s:
+                break
+            await asyncio.sleep(RETRY_PAUSE_S)
+            await self._read_into(self._ledger.unsettled, balances, deadline_s)
+        return balances
+
+    async def _read_into(self, accounts: Iterable[int], balances: dict[int, int], deadline_s: float) -> None:
+        """Read accounts into ``balances``, with the maximum number of concurrent requests."""
+        unread_accounts = iter(accounts)  # shared by all readers
+
+        async def read_remaining() -> None:
+            for account in unread_accounts:
+                if time.monotonic() > deadline_s:
+                    return
+                balance = await self._read_balance(account, deadline_s)
+                if balance is not None:
+                    balances[account] = balance
+
+        readers = [asyncio.create_task(read_remaining()) for _ in range(self._requests.outstanding_max)]
+        try:
+            await asyncio.gather(*readers)
+        finally:
+            for reader in readers:
+                reader.cancel()
+
+    async def _read_balance(self, account: int, deadline_s: float) -> int | None:
+        """Read an account; None if it is not available in time."""
+        deadline_s = min(deadline_s, time.monotonic() + SETTLE_S)
+        while time.monotonic() <= deadline_s:
+            reply = await self._requests.ask("balance", account=account)
+            if isinstance(reply.value, BalanceAnswer):
+                return reply.value.balance
+            if reply.error not in (LATE, UNAVAILABLE):
+                raise self._requests.kill_for_impossible_answer(f"the balance of {account}", reply)
+            await asyncio.sleep(RETRY_PAUSE_S)
+        return None
+
+    # --- replicas ---------------------------------------------------------
+
+    async def _compare_replicas(self) -> tuple[bool | None, str]:
+        """Check whether all nodes of each cluster print the same balances.
+
+        Returns ``(True, "")`` or ``(False, "")``, or ``(None, reason)`` if they could not be compared.
+        """
+        used_accounts = self._ledger.used
+        cluster_size = len(self._topology.clusters[0].members)
+        if len(used_accounts) * cluster_size > PRINTED_BALANCES_MAX:
+            return None, f"{len(used_accounts):,} accounts are too many for print_db"
+        deadline_s = time.monotonic() + SETTLE_S
+        while True:
+            reply = await self._requests.ask("print_db")
+            if not isinstance(reply.value, Database):
+                if reply.error == UNSUPPORTED:
+                    return None, "the program has no print_db"
+                return None, f"print_db gave {reply}"
+            if self._printed_balances_match(reply.value, used_accounts):
+                return True, ""
+            if time.monotonic() > deadline_s:
+                return False, ""
+            await asyncio.sleep(RETRY_PAUSE_S)
+
+    def _printed_balances_match(self, database: Database, used_accounts: Sequence[int]) -> bool:
+        initial_balance = self._topology.initial_balance
+        for account in used_accounts:
+            cluster = self._topology.initial_owner(account)
+            assert cluster is not None
+            balances = {
+                database.nodes.get(node, {}).get(account, initial_balance) for node in cluster.members
+            }
+            if len(balances) > 1:
+                return False
+        return True
+
+
+class NoOutcomeError(Exception):
+    """It is unknown whether a transfer has run or will run."""
+
+
+class ProgramClient(EngineClient):
+    """Sends transfers and reads to the program, and records the transfers' outcomes in ``ledger``."""
+
+    failures = (NoOutcomeError, ProgramError)
+
+    def __init__(self, requests: Requests, topology: Topology, ledger: LoadLedger) -> None:
+        super().__init__(topology)
+        self._requests = requests
+        self._ledger = ledger
+
+    async def start(self, clusters: Iterable[ClusterId] | None = None) -> None:
+        """Do nothing: the program is already running."""
+
+    async def disconnect(self) -> None:
+        """Do nothing: ``load_engine`` stops the program when the benchmark is over."""
+
+    async def transfer(self, legs: tuple[int, ...], versions: dict[int, int]) -> str | None:
+        """Run a transfer. Returns None if it committed, and otherwise the abort reason."""
+        assert not versions, "the judge's protocol has no versions"
+        sender, sender_delta, receiver, amount = legs
+        assert sender_delta == -amount
+        fields = {"from": sender, "to": receiver, "amount": amount}
+        reply = await self._requests.ask("transfer", **fields)
+        if isinstance(reply.value, TransferAnswer):
+            if reply.value.result == COMMITTED:
+                self._ledger.record_committed(legs)
+                return None
+            if reply.value.result != UNKNOWN:
+                return ABORT_REASONS.get(reply.value.reason or "", "other")
+        # The program answered "unknown", or did not answer before the timeout (LATE).
+        if reply.value is not None or reply.error == LATE:
+            self._ledger.record_unknown(legs)
+            raise NoOutcomeError(LATE if reply.error else UNKNOWN)
+        raise self._error_for(f"the transfer of {amount} from {sender} to {receiver}", reply)
+
+    async def look(self, accounts: tuple[int, ...]) -> dict[int, tuple[int, int]]:
+        """Read one account, and return its (version, balance). The version is always 0."""
+        (account,) = accounts
+        reply = await self._requests.ask("balance", account=account)
+        if isinstance(reply.value, BalanceAnswer):
+            return {account: (0, reply.value.balance)}
+        if reply.error == LATE:
+            raise NoOutcomeError(LATE)
+        raise self._error_for(f"the balance of {account}", reply)
+
+    def named(self, failure: Exception) -> str:
+        """The label under which the benchmark's results count this failure."""
+        return str(failure)
+
+    def _error_for(self, request: str, reply: Reply) -> Exception:
+        """The error to raise for a failed request. Any error but ``UNAVAILABLE`` also kills the program."""
+        if reply.error == UNAVAILABLE:
+            return RefusedError(UNAVAILABLE)
+        return self._requests.kill_for_impossible_answer(request, reply)
+
+
+class LoadLedger:
+    """Adds up a benchmark's transfers for each account. Every account starts with the balance ``initial``."""
+
+    def __init__(self, initial: int) -> None:
+        self._initial_balance = initial
+        self._committed_change: defaultdict[int, int] = defaultdict(int)
+        self._unknown_change_range: defaultdict[int, list[int]] = defaultdict(lambda: [0, 0])
+        """For each account, the [minimum, maximum] change from transfers with unknown outcomes."""
+
+    def record_committed(self, legs: Sequence[int]) -> None:
+        """Record a committed transfer; ``legs`` is the flat sequence (account, change, account, change)."""
+        for account, change in zip(legs[::2], legs[1::2], strict=True):
+            self._committed_change[account] += change
+
+    def record_unknown(self, legs: Sequence[int]) -> None:
+        """Record a transfer that may run at any time from now on, or never."""
+        for account, change in zip(legs[::2], legs[1::2], strict=True):
+            self._committed_change[account] += 0  # creates the key, so that `used` lists it
+            bound_index = 1 if change > 0 else 0  # a credit raises the maximum, a debit lowers the minimum
+            self._unknown_change_range[account][bound_index] += change
+
+    @property
+    def used(self) -> list[int]:
+        """The accounts that a transfer may have changed."""
+        return sorted(self._committed_change)
+
+    @property
+    def unsettled(self) -> list[int]:
+        """The accounts that a transfer with an unknown outcome may still change."""
+        return sorted(self._unknown_change_range)
+
+    def bounds(self, account: int) -> tuple[int, int]:
+        """The minimum and maximum balance that the answers allow."""
+        committed_balance = self._initial_balance + self._committed_change.get(account, 0)
+        min_change, max_change = self._unknown_change_range.get(account, (0, 0))
+        return committed_balance + min_change, committed_balance + max_change
+
+    def balance_error(self, account: int, balance: int) -> str:
+        """Why an account cannot have this balance; empty if it can."""
+        lowest, highest = self.bounds(account)
+        if lowest <= balance <= highest:
+            return ""
+        allowed_text = f"{lowest:,}" if lowest == highest else f"{lowest:,} to {highest:,}"
+        return f"account {account} holds {balance:,}, but its transfers' outcomes imply {allowed_text}"
+
+
+class Requests:
+    """Sends requests to a program.
+
+    Requests beyond :data:`OUTSTANDING_MAX` wait until an earlier one has finished.
+
+    Attributes:
+        outstanding_max: the maximum number of concurrent requests.
+        ended: a future that fails with :class:`ProgramError` once the program cannot answer any more.
+    """
+
+    outstanding_max = OUTSTANDING_MAX
+
+    def __init__(self, program: Program) -> None:
+        self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._program = program
+        self._free_slots = asyncio.Semaphore(self.outstanding_max)
+        self._last_answer_at_s = 0.0
+
+    async def ask(self, op: str, **fields: Any) -> Reply:
+        """Send a request with :meth:`Program.ask` and wait for its answer.
+
+        Raises:
+            ProgramError: the program has exited or stopped responding.
+        """
+        async with self._free_slots:
+            sent_at_s = time.monotonic()
+            try:
+                reply = await self._program.ask(op, **fields)
+                # One timeout (LATE) is fatal only if no other request was answered during the wait.
+                if reply.error == LATE and self._last_answer_at_s < sent_at_s:
+                    raise ProgramError(f"it fell silent: {reply.text}; flush standard output after each line")
+            except ProgramError as error:
+                self.end(str(error))
+                raise
+        if reply.error != LATE:
+            self._last_answer_at_s = time.monotonic()
+        return reply
+
+    def kill_for_impossible_answer(self, request: str, reply: Reply) -> ProgramError:
+        """Kill the program for an answer that no correct bank gives; returns the error to raise."""
+        cause = f"it answered a request for {request} with {reply}"
+        self.end(cause)
+        return ProgramError(cause)
+
+    def end(self, cause: str) -> None:
+        """Kill the program; every pending and future request fails with ``cause``."""
+        if not self.ended.done():
+            self._program.end(cause)
+            self.ended.set_exception(ProgramError(cause))
+            self.ended.exception()  # keeps asyncio from logging the error if nobody awaits the future

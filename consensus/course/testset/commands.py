@@ -4,7 +4,7 @@
   of ``s``. Both accept a consistency level as a last field: ``(s, eventual)``.
 * ``-1002`` means the same as ``(1002)``, because spreadsheets turn the parentheses into a minus sign.
 * ``F(n3)`` makes node 3 fail, and ``R(n3)`` makes it recover. ``LF`` makes the leader fail. See
-  :mod:`~consensus.course.testset.failures`.
+  :mod:`~consensus.course.testset.commands`.
 
 Accounts are numbers, or the letters A to J for the first ten accounts. ``#`` and ``//`` begin a comment.
 """
@@ -18,11 +18,27 @@ import msgspec
 
 from consensus.course.testset.decoding import COMMENT, tidy
 from consensus.course.testset.errors import Cell, cell_error, slice_cell
-from consensus.course.testset.failures import FAILURE, parse_fail_or_recover
+from consensus.course.testset.node_names import NODE, node_list
 from consensus.protocol.messages.client import Level
 from consensus.protocol.types import AccountId, NodeId
 from consensus.spreadsheets import whole_number
 
+_FAIL_WORDS: Final = "f|fails?|crash|kill|stop|disconnect|down"
+_RECOVER_WORDS: Final = "r|recovers?|restart|resume|reconnect|up"
+_LEADER_FAILS: Final = (
+    r"lf(?:\s*\(\s*\))?|leader\s*(?:fails?|failure|crash)|(?:f|fail|crash|kill)\s*\(\s*leader\s*\)"
+)
+FAILURE: Final = (
+    rf"(?:{_LEADER_FAILS})(?![^\W_])"  # not followed by a letter or digit
+    rf"|(?:{_FAIL_WORDS}|{_RECOVER_WORDS})\s*:?\s*(?:\([^()]*\)|\[[^\[\]]*\]|\{{[^{{}}]*\}}|{NODE})"
+)
+"""Matches any command that makes nodes fail or recover. Compile it with ``re.IGNORECASE``."""
+
+_LEADER_FAILS_PATTERN: Final = re.compile(_LEADER_FAILS, re.IGNORECASE)
+_VERB_BEFORE_NODES: Final = re.compile(
+    rf"(?:({_FAIL_WORDS})|{_RECOVER_WORDS})\s*:?\s*(?=[(\[{{]|{NODE})", re.IGNORECASE
+)
+"""Matches the verb in front of the nodes. Group 1 is set if the verb means "fail"."""
 LEVELS: Final = {level.name.lower(): level for level in Level}
 _LEVEL_SYNONYMS: Final = {
     Level.LINEARIZABLE: ("linearisable", "strong", "strict", "quorum", "majority"),
@@ -67,6 +83,28 @@ _LETTER_ACCOUNT: Final = re.compile(r"[A-J]|S_?\d{1,2}", re.IGNORECASE)
 _FIRST_ACCOUNT_IS_LETTER: Final = re.compile(
     rf"[^(]*\(\s*['\"]?({_LETTER_ACCOUNT.pattern})['\"]?\s*[,;)]", re.IGNORECASE
 )
+
+
+def parse_fail_or_recover(cell: Cell) -> list[tuple[str, NodeId]] | None:
+    """Parse ``F(n3)``, ``R(n3)``, ``LF`` or a synonym into ("fail" or "recover", node); 0 is the leader.
+
+    Returns None if the cell holds another kind of command.
+
+    Raises:
+        FaultError: the arguments of the command are not nodes.
+    """
+    text = cell.text
+    if _LEADER_FAILS_PATTERN.fullmatch(text):
+        return [("fail", 0)]
+    verb = _VERB_BEFORE_NODES.match(text)
+    if verb is None:
+        return None
+    nodes = node_list(slice_cell(cell, verb.end(), len(text)))
+    # Several numbers without a prefix such as "n", as in R(1, 2, 3), might be the fields of a transfer.
+    if len(nodes) > 1 and not re.search("[a-z]", text[verb.end() :], re.IGNORECASE):
+        raise cell_error(cell, f"{text!r:.40} may be nodes or accounts; write F(n1, n2) or (s, r, amt)")
+    kind = "fail" if verb[1] else "recover"
+    return [(kind, node) for node in nodes]
 
 
 class Command(msgspec.Struct, frozen=True, gc=False):

@@ -1,4 +1,7 @@
-"""Parses CSV text and records the line and column of each cell, which the ``csv`` module cannot do."""
+"""Parses CSV text and records the line and column of each cell, which the ``csv`` module cannot do.
+
+Nor can it read the course's files, whose cells have separators in brackets but no quotes.
+"""
 
 from __future__ import annotations
 
@@ -6,8 +9,8 @@ import re
 from collections.abc import Iterator
 
 from consensus.course.testset.decoding import BYTES_MAX, decode
-from consensus.course.testset.dialect import dialect_of
 from consensus.course.testset.errors import Cell, FaultError, Row
+from consensus.text_files.tables import dialect_of
 
 __all__ = ["BYTES_MAX", "Cell", "FaultError", "Row", "Table", "decode", "rows"]
 
@@ -20,7 +23,7 @@ def rows(text: str) -> list[Row]:
 class Table:
     """Iterates over the rows of CSV text (RFC 4180). Lines may end in LF, CRLF or CR.
 
-    :func:`~consensus.course.testset.dialect.dialect_of` finds the separator. In a cell without quotes, a
+    :func:`~consensus.text_files.tables.dialect_of` finds the separator. In a cell without quotes, a
     separator between brackets is part of the cell: ``1,(1, 2, 3),[n1, n2]`` has three cells.
 
     The last line needs no line end. Iteration raises :class:`FaultError` if a quote is never closed, or if

@@ -18,8 +18,8 @@ from consensus.cli import bench_command
 from consensus.cli.bench_command import bench_options
 from consensus.cli.bench_engines import check
 from consensus.cli.command import UsageError
-from consensus.course.judge import load_check, program
-from consensus.course.judge.load_ledger import LoadLedger
+from consensus.course.judge import load_engine, program
+from consensus.course.judge.load_engine import LoadLedger
 from tests.benchmark.test_command import parse_bench_arguments
 
 PROGRAMS = Path(__file__).parent / "programs"
@@ -34,7 +34,7 @@ def bench(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, t
 
     The program is given as a path, or as source code that builds on programs/bank.py.
     """
-    monkeypatch.setattr(load_check, "SETTLE_S", 0.3)
+    monkeypatch.setattr(load_engine, "SETTLE_S", 0.3)
     monkeypatch.setattr(program, "ANSWER_S", 1.5)
 
     def run(source: str | Path, *arguments: str) -> tuple[int, dict[str, Any] | None, str]:

@@ -13,8 +13,7 @@ import pytest
 from consensus.course.testset import parser
 from consensus.course.testset.columns import HEAD_ROWS
 from consensus.course.testset.errors import FaultError, Row
-from consensus.course.testset.parser import TestSet, parse
-from consensus.course.testset.usualrows import UsualRows
+from consensus.course.testset.parser import TestSet, UsualRows, parse
 
 LIVE_NODES = "[n1, n2, n3]"
 CONTINUATION_ROWS = (

@@ -1,0 +1,84 @@
+"""Splits the text of a table into rows, with :mod:`csv`, and finds the character between its cells."""
+
+from __future__ import annotations
+
+import csv
+import re
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from consensus.spreadsheets import SEPARATORS, separator_of
+
+BAR: Final = "|"
+"""Separates the cells of Markdown tables."""
+SAMPLE_CHARACTERS: Final = 20_000
+"""How many leading characters of a file are searched for its separator."""
+CELL_CHARS_MAX: Final = 16 << 20
+"""Ethereum dumps put a transaction's whole input in one cell."""
+
+_QUOTED_OR_BRACKETED: Final = re.compile(r'"[^"]*"|\([^()\n]*\)|\[[^\[\]\n]*\]')
+
+
+class QuoteError(ValueError):
+    """A quoted cell in the row of ``line`` takes in the rows below it.
+
+    ``is_open`` says that the text ends inside the cell, so that more text may close it.
+    """
+
+    def __init__(self, line: int, *, is_open: bool) -> None:
+        cause = "never closed" if is_open else "not closed at the end of a cell"
+        super().__init__(f"the quote in line {line} is {cause}")
+        self.line, self.is_open = line, is_open
+
+
+def dialect_of(text: str) -> tuple[str, int]:
+    """The separator, and the offset of the first row: 0, or that after a first line like ``sep=;``.
+
+    Without such a line, the separator is the character that splits the most lines into three or more cells,
+    outside quotes and brackets. On a tie, the more frequent character wins.
+    """
+    sample = text[:SAMPLE_CHARACTERS]
+    first_line = sample.partition("\n")[0]
+    separator, is_stated = separator_of(first_line)
+    if is_stated:
+        return separator, len(first_line) + 1
+    lines = _QUOTED_OR_BRACKETED.sub("", sample).split("\n")
+
+    def score(candidate: str) -> tuple[int, int]:
+        counts_per_line = [line.count(candidate) for line in lines]
+        lines_with_three_cells = sum(count >= 2 for count in counts_per_line)
+        return lines_with_three_cells, sum(counts_per_line)
+
+    return max((*SEPARATORS, BAR), key=score), 0
+
+
+def read_rows(lines: Iterable[str], separator: str) -> Iterator[tuple[list[str], int]]:
+    """The cells of each row, and the line on which it ends. For samples: a quote need not be closed."""
+    csv.field_size_limit(CELL_CHARS_MAX)
+    reader = csv.reader(lines, delimiter=separator, skipinitialspace=True)
+    for row in reader:
+        yield row, reader.line_num
+
+
+def numbered_rows(text: str, separator: str, lines_before: int = 0) -> Iterator[tuple[list[str], int]]:
+    """The cells of each row, and the line on which it begins. Lines end in LF; an empty one has no cells.
+
+    Raises:
+        QuoteError: see there.
+        csv.Error: a cell has more than ``CELL_CHARS_MAX`` characters.
+    """
+    # The empty line at the end becomes part of a cell whose quote is still open.
+    lines = [f"{line}\n" for line in (*text.removesuffix("\n").split("\n"), "")]
+    first = 1
+    for row, last in read_rows(lines, separator):
+        if last > first:
+            try:
+                next(
+                    csv.reader(
+                        lines[first - 1 : last], delimiter=separator, skipinitialspace=True, strict=True
+                    )
+                )
+            except csv.Error:
+                raise QuoteError(lines_before + first, is_open=last == len(lines)) from None
+        yield row, lines_before + first
+        first = last + 1
