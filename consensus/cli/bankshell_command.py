@@ -16,7 +16,6 @@ from consensus.cli.shell.rest import TOKEN_VARIABLE, SiteBackend
 from consensus.supervisor.temporary_bank import private_bank, topology_of
 
 BALANCE: Final = 10
-"""The default initial balance of each account in a temporary bank."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -29,7 +28,6 @@ def main(options: dict[str, Any], history: Path | None = None) -> int:
     """Run the shell. The exit status is 1 if commands were piped in and one of them failed, otherwise 0.
 
     Args:
-        options: the parsed arguments.
         history: the file that stores the command history. With None, the history is kept in memory only.
     """
     return run("bankshell", _main(options, history))

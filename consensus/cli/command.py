@@ -143,7 +143,6 @@ def table_console() -> Console:
 
 
 def print_json(document: Any) -> None:
-    """Print ``document`` on stdout, as the output of ``--json``."""
     is_utf8 = (sys.stdout.encoding or "utf-8").lower() == "utf-8"
     sys.stdout.write(json.dumps(document, ensure_ascii=not is_utf8, indent=1) + "\n")
     sys.stdout.flush()

@@ -92,7 +92,6 @@ class Row:
         return self.target is not None and abs(self.value - self.target) < STANDARD_ERRORS_95 * self.error
 
     def document(self) -> dict[str, Any]:
-        """The row as it appears in the output of ``--json``."""
         ratio = round(self.value / self.target, 4) if self.target else None
         return {
             "group": self.group, "name": self.name, "value": self.value, "error": self.error,
@@ -141,18 +140,15 @@ class Report:
         self.rows += rows
 
     def _record_audit(self, result: Any) -> None:
-        """Record whether money was conserved and replicas agreed, if the result reports that."""
         if isinstance(result, Mapping):
             self.conserved &= result.get("conserved", True)
             self.replicas_agree &= result.get("replicas_agree", True)
 
     @property
     def missed(self) -> int:
-        """The number of targets that were missed."""
         return sum(row.met is False for row in self.rows)
 
     def document(self) -> dict[str, Any]:
-        """The report as the output of ``--json``."""
         return {
             "rows": [row.document() for row in self.rows],
             "missed": self.missed,
@@ -163,7 +159,6 @@ class Report:
         }
 
     def show(self) -> None:
-        """Print the table."""
         table = Table(box=None, header_style="bold")
         for heading in ("figure", "value", "±", "target", "ratio", "met", "rounds", "details"):
             table.add_column(heading, justify="left" if heading in ("figure", "met", "details") else "right")
@@ -224,7 +219,6 @@ def run_program(
     Args:
         name: the program's name in error messages.
         parser: a parser with the program's options. This function adds ``--rounds`` and ``--json``.
-        benchmark: adds rows to the report.
         rounds: default of ``--rounds``.
         strict: whether a missed target makes the exit status 1.
     """
@@ -244,7 +238,6 @@ def run_program(
 
 
 def check_rounds(rounds: int) -> None:
-    """Raise UsageError unless the number of rounds is within its limits."""
     if not 1 <= rounds <= ROUNDS_MAX:
         raise UsageError(f"--rounds: must be 1 to {ROUNDS_MAX}, not {rounds}")
 

@@ -16,7 +16,6 @@ from consensus.protocol.topology import Topology
 
 NAME: Final = "init"
 LEADER_WAIT_S: Final = 30.0
-"""How long to wait for every cluster to elect a leader."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

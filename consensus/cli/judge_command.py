@@ -1,8 +1,4 @@
-"""``manage.py judge``: grades a user's bank implementation, written in any language.
-
-The program runs *test sets*: numbered lists of transfers and node failures, in the CSV format of the
-university course that this project comes from. It earns *marks* (points) for each set.
-"""
+"""``manage.py judge``: grades a user's bank implementation, written in any language."""
 
 from __future__ import annotations
 
@@ -48,7 +44,6 @@ from consensus.protocol.topology_keys import TopologyError
 from consensus.supervisor.temporary_bank import to_stderr
 
 BALANCE: Final = 10
-"""The default initial balance of each account."""
 MINUTES: Final = 60.0
 TIME_FACTOR_MAX: Final = 1_000
 REQUIREMENTS: Final = ("pids", "prints")

@@ -1,4 +1,4 @@
-"""``judge --save``: saves each test set in which a judged program lost marks (points).
+"""``judge --save``: saves each test set in which a judged program lost marks.
 
 A set is saved as a recording of its run, and as a web page that shows the recording step by step.
 """
@@ -23,7 +23,6 @@ class Saver:
     """Saves recordings in a folder, which is created if necessary.
 
     Args:
-        folder: the output folder.
         programs: the folder that the judged programs are in; None for a single program.
         write_page: renders the web pages. With None, only the recordings are saved.
 

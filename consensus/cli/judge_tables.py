@@ -1,4 +1,4 @@
-"""Prints the results of ``manage.py judge``: the marks (points) of each program for each test set."""
+"""Prints the results of ``manage.py judge``: the marks of each program for each test set."""
 
 from __future__ import annotations
 
@@ -17,11 +17,6 @@ NO_MARK: Final = "no mark, because the judge failed"
 
 
 def show(console: Console, judged: Judged) -> None:
-    """Print the results of one program.
-
-    For each set, this shows the marks earned out of the maximum (``of``), the balances, and the reason for
-    each lost mark.
-    """
     for set_marks in judged.sets:
         score = f"{set_marks.marks} of {set_marks.of}" if set_marks.of else "not tested"
         heading = f"Set {set_marks.number}: {score}"
@@ -41,10 +36,7 @@ def show(console: Console, judged: Judged) -> None:
 
 
 def _balance_table(set_marks: SetMarks) -> Table:
-    """A table of the program's answers to ``PrintBalance``, next to the expected (*reference*) balances.
-
-    Each cell lists the balance of one account on each node.
-    """
+    """A table of the program's answers to ``PrintBalance``, next to the expected (*reference*) balances."""
     table = Table("account", "PrintBalance", "reference", box=None, header_style="bold")
     for account, printed_balances in set_marks.balances.items():
         expected_balances = set_marks.reference.get(account, {})
@@ -54,7 +46,6 @@ def _balance_table(set_marks: SetMarks) -> Table:
 
 
 def show_all(console: Console, programs: Sequence[Judged]) -> None:
-    """Print a row for each program, with a column for each set."""
     program_with_most_sets = max(programs, key=lambda judged: len(judged.sets))
     set_numbers = [set_marks.number for set_marks in program_with_most_sets.sets]
     table = Table(

@@ -1,8 +1,4 @@
-"""``judge --wrapper java``: prints the source code of a *wrapper* in the given language.
-
-The judge grades a user's implementation of the bank. A wrapper is a small adapter that connects such an
-implementation to the judge.
-"""
+"""``judge --wrapper java``: prints the source code of a *wrapper* in the given language."""
 
 from __future__ import annotations
 
@@ -19,7 +15,6 @@ LANGUAGE_BY_SUFFIX: Final = {".go": "go", ".java": "java", ".py": "python"}
 
 
 def wrappers() -> dict[str, Path]:
-    """The file of the wrapper for each language."""
     return {
         LANGUAGE_BY_SUFFIX[path.suffix]: path
         for path in WRAPPERS_FOLDER.iterdir()

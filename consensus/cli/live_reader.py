@@ -24,7 +24,6 @@ ACK_EVERY: Final = 10
 FRAME_BYTES_MAX: Final = 64 << 20
 PATH: Final = "/ws/live/"
 CONCURRENT_CONNECTS_MAX: Final = 10
-"""Maximum number of connections being opened at the same time."""
 
 
 class _Event(msgspec.Struct):
@@ -39,8 +38,6 @@ class _Frame(msgspec.Struct):
 
 
 class Counts:
-    """Counts the frames and bytes of all connections, and collects the ages of the events."""
-
     def __init__(self) -> None:
         self.frames = 0
         self.bytes = 0
@@ -115,7 +112,6 @@ async def read(url: str, level: int, sockets: int = 1) -> Counts:
 
 
 async def _receive_frames(socket: ClientConnection, counts: Counts) -> None:
-    """Receive and count frames forever, and acknowledge every ``ACK_EVERY``-th one."""
     frame_count = 0
     while True:
         data: Any = await socket.recv(decode=False)

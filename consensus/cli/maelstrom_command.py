@@ -298,7 +298,6 @@ def _print_result(result: Result, saved_files: list[Path]) -> None:
 
 
 def _save_paths(file: Path) -> list[Path]:
-    """The files that ``--save`` writes: the recording and the page."""
     if not file.name:
         raise UsageError(f"--save: {file} is a folder")
     name = file.name.removesuffix(PAGE_SUFFIX).removesuffix(SEGMENT_SUFFIX)
@@ -306,11 +305,6 @@ def _save_paths(file: Path) -> list[Path]:
 
 
 def _build_plan(options: dict[str, Any], data_folder: Path) -> Plan:
-    """Build the plan for a run from the options.
-
-    Raises:
-        UsageError: an option is out of range.
-    """
     is_test_form = options["workload"] == TEST
     workload, command = _workload_and_command(options)
     names = _node_names(options)

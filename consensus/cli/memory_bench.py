@@ -27,12 +27,10 @@ BALANCE: Final = 100_000
 GROWTH_MAX_PCT: Final = 5.0
 """Maximum memory growth during the second half of the run."""
 SAMPLE_INTERVAL_S: Final = 5.0
-"""The interval between two samples of the memory."""
 WORKER_MODULE: Final = "consensus.node"
 """The command line of every node worker contains this."""
 MB: Final = 1e6
 LOAD: Final = "bank under load"
-"""The name of the only measurement."""
 
 
 def resident_memory_mb(pid: int) -> dict[str, float]:

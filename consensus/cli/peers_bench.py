@@ -40,11 +40,6 @@ async def _benchmark(report: Report, options: argparse.Namespace) -> None:
 
 
 def _installed_peers() -> list[str]:
-    """The other systems that are installed here.
-
-    Raises:
-        UsageError: none of them is installed.
-    """
     install_hints = missing_engines()
     for hint in install_hints.values():
         to_stderr(hint)

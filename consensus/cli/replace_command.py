@@ -1,7 +1,6 @@
 """``paxos-bank replace NODE...``: replaces permanently lost nodes in the topology file.
 
-A replacement has the lost node's id, but the next generation number. That number is called the node's
-*life*. The other nodes ignore messages from earlier lives.
+A replacement has the lost node's id, but the next life. The other nodes ignore messages from earlier lives.
 """
 
 from __future__ import annotations

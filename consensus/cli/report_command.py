@@ -110,12 +110,6 @@ def _print_results(results: list[CaseResult]) -> None:
 
 
 def _read_test_sets(path: Path) -> list[TestSet]:
-    """Read the test sets in a file.
-
-    Raises:
-        FaultError: the file is malformed; the message names line and column.
-        UsageError: the file cannot be read, or holds no test set.
-    """
     try:
         test_sets = read(path)
     except OSError as error:
@@ -139,11 +133,6 @@ def _chosen_cases(text: str) -> list[Case]:
 
 
 class TextProgress:
-    """Prints the progress of ``count`` cases as text on stderr.
-
-    The runner calls ``begins`` when a case starts, and ``ends`` with the case's result (``filled``).
-    """
-
     def __init__(self, count: int) -> None:
         self._case_count = count
         self._finished_count = 0

@@ -1,8 +1,4 @@
-"""``manage.py scenario NAME``: runs a *scenario*, a scripted demonstration of transfers and faults.
-
-By default the scenario runs on a temporary bank, called a *private* bank. With ``--bank`` or ``--site`` it
-runs on the *live* bank, which is the bank that a running Django site shows.
-"""
+"""``manage.py scenario NAME``: runs a scenario on a temporary bank or on the live bank."""
 
 from __future__ import annotations
 
@@ -105,7 +101,6 @@ async def _main(options: dict[str, Any]) -> int:
 
 
 def _read_scenario_file(path: Path, builtin_names: list[str]) -> Scenario:
-    """Read a user's own scenario file."""
     if path.suffix not in SUFFIXES:
         raise UsageError(
             f"there is no scenario {path.name!r}; there are {', '.join(builtin_names)}, or a file (.yaml)"
@@ -117,7 +112,6 @@ def _read_scenario_file(path: Path, builtin_names: list[str]) -> Scenario:
 
 
 def _make_guide(options: dict[str, Any]) -> Guide | None:
-    """Return the guide that waits for the user before each step, or None if ``--steps`` is not given."""
     if not options["steps"]:
         return None
     # The value of --steps is the timeout for each line of input; it is infinite if the option has no value.

@@ -1,4 +1,4 @@
-"""Lets a user step through a scenario, which is a scripted demonstration of transfers and faults.
+"""Lets a user step through a scenario.
 
 Each line on standard input starts the next step. The lines come from a terminal, or from the Django site if
 the site started this process. Before a step runs, the user may be asked to predict its result.
@@ -105,13 +105,11 @@ class TerminalGuide:
         self._user_answer = ""
 
     def show_nodes(self, look: NodesSnapshot) -> None:
-        """Print each account's balance on each node, from the snapshot ``look``."""
         for account, balance_by_node in look.balances.items():
             balances = ", ".join(f"n{node} {balance}" for node, balance in sorted(balance_by_node.items()))
             to_stderr(f"    account {account}: {balances}")
 
     async def wait(self, wait: WaitingStep) -> None:
-        """Show the waiting step ``wait`` and its question, if it has one. Then read a line of input."""
         to_stderr(f"\n{wait.caption}")
         quiz = wait.asked
         if quiz is not None:

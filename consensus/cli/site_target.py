@@ -1,4 +1,4 @@
-"""Lets a scenario (a scripted demonstration) act on the *live bank*, the bank that a running site shows.
+"""Lets a scenario act on the live bank.
 
 Faults are injected through the site's REST API, so they appear on its pages and in its action log.
 """
@@ -29,8 +29,6 @@ class SiteTarget:
 
     ``fleet`` is the client that sends admin requests directly to the nodes. ``title`` is the scenario's
     title, which the site shows as the origin of each fault.
-
-    ``SiteBackend.post`` sends a POST request to the site, and ``SiteBackend.get_json`` sends a GET request.
     """
 
     def __init__(
@@ -52,7 +50,6 @@ class SiteTarget:
         await self.wait_ready(READY_TIMEOUT_S)
 
     async def act(self, node: NodeId, what: str) -> None:
-        """Apply the action ``what``, such as ``kill`` or ``restart``, to a node."""
         await self._site.post(f"nodes/{node}/{what}/", headers=self._headers)
         if what == "kill":
             self._killed_nodes.add(node)
@@ -60,7 +57,6 @@ class SiteTarget:
             self._killed_nodes.discard(node)
 
     async def link(self, source: NodeId, target: NodeId, **fault: Any) -> None:
-        """Inject ``fault`` into the link from ``source`` to ``target``."""
         await self._site.post("links/", {"from": source, "to": target, **fault}, self._headers)
         self._faulty_links[source, target] = None
 
@@ -75,7 +71,6 @@ class SiteTarget:
         self._faulty_links.clear()
 
     async def wait_ready(self, timeout_s: float) -> None:
-        """Wait until every cluster has a leader."""
         async with asyncio.timeout(timeout_s):
             while True:
                 try:
@@ -86,7 +81,6 @@ class SiteTarget:
                     return
 
     async def reshard(self, on_progress: Callable[[str], None] = lambda text: None) -> Reshard:
-        """Move accounts between clusters so that fewer transfers cross clusters."""
         return await reshard(self._admin, on_progress=on_progress)
 
 

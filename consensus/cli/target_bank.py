@@ -23,7 +23,6 @@ from consensus.supervisor.temporary_bank import to_stderr
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the options that name the bank."""
     location = parser.add_mutually_exclusive_group()
     location.add_argument(
         "--bank",
@@ -45,7 +44,6 @@ async def connected(options: dict[str, Any], what: str, title: str) -> AsyncIter
     and scenarios from running at the same time as the command.
 
     Args:
-        options: the parsed arguments from :func:`add_arguments`.
         what: the kind of command, such as ``rollout``. It is stored with the lock.
         title: a description of the command, for other processes that wait for the lock.
 

@@ -1,8 +1,4 @@
-"""``manage.py testset FILE --check``: checks a file of test sets without running it.
-
-A *test set* is a numbered list of transfers, reads and node failures. It also names its *live* nodes, which
-are the nodes that are up at the start.
-"""
+"""``manage.py testset FILE --check``: checks a file of test sets without running it."""
 
 from __future__ import annotations
 
@@ -86,7 +82,6 @@ def _remarks_on_missing_ids(test_set: TestSet, size: BankSize, account_count: in
 
 
 def show_check(console: Console, file_name: str, descriptions: list[dict[str, Any]]) -> None:
-    """Print the result of :func:`describe_sets`: a line for each set, and a line for each remark."""
     command_count = sum(len(description["commands"]) for description in descriptions)
     console.print(f"{escape(file_name)}: {len(descriptions)} sets, {command_count} commands; nothing was run")
     for description in descriptions:

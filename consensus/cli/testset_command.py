@@ -1,8 +1,4 @@
-"""``manage.py testset FILE``: runs test sets on a temporary bank and prints the results.
-
-A *test set* is a numbered list of transfers, reads and node failures, in the CSV format of the university
-course that this project comes from.
-"""
+"""``manage.py testset FILE``: runs test sets on a temporary bank and prints the results."""
 
 from __future__ import annotations
 
@@ -30,7 +26,6 @@ from consensus.protocol.topology_file import generate
 from consensus.supervisor.temporary_bank import private_bank, to_stderr, topology_of
 
 BALANCE: Final = 10
-"""The default initial balance of each account, as the course prescribes."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -139,9 +134,6 @@ class AutoSizingBackend:
 
     Args:
         chosen_size: the size that the user chose. It is used unless a set needs another size.
-        accounts: the number of accounts in each bank.
-        balance: the initial balance of each account.
-        deadline_s: the deadline of a test set's commands.
     """
 
     def __init__(self, chosen_size: BankSize, accounts: int, balance: int, deadline_s: float) -> None:
@@ -186,11 +178,6 @@ class AutoSizingBackend:
         return size_note
 
     async def run_set(self, test_set: TestSet) -> SetReport:
-        """Run a set on a bank that fits it.
-
-        Raises:
-            BackendError: the set could not be run.
-        """
         size_note = await self.prepare(test_set)
         report = await self._backend.run_set(test_set)
         assert self._running_size is not None

@@ -1,8 +1,4 @@
-"""Prints a test set's report as tables.
-
-A *test set* is a list of transfers, reads and node failures from the university course that this project
-comes from. The course also specifies three parts of the output: PrintBalance, PrintView and Performance.
-"""
+"""Prints a test set's report as tables."""
 
 from __future__ import annotations
 
@@ -29,7 +25,6 @@ _ACCOUNT_IDS_PER_LINE_MAX = 5
 
 
 def show_set(console: Console, report: SetReport) -> None:
-    """Print one set's report: commands, balances, changes of leader, performance and notes."""
     live_nodes = ", ".join(f"n{node}" for node in report.live)
     console.print(f"\n[bold]Set {report.set}[/bold]  live: {live_nodes}")
     console.print(_command_table(report.commands))
@@ -91,7 +86,7 @@ def show_balances(console: Console, balances: dict[str, dict[str, int]]) -> None
 
 
 def show_views(console: Console, views: list[dict[str, Any]]) -> None:
-    """Print every NEW-VIEW message (a new leader's announcement), with the slots that it proposed again."""
+    """Print every NEW-VIEW message, with the slots that it proposed again."""
     if not views:
         console.print("PrintView: no NEW-VIEW")
     for view in views:
@@ -106,7 +101,6 @@ def show_views(console: Console, views: list[dict[str, Any]]) -> None:
 
 
 def show_performance(console: Console, figures: dict[str, Any]) -> None:
-    """Print the throughput and latency of one set."""
     latency = figures["latency_ms"]
     if latency["mean"] is None:
         console.print("Performance: no answers")

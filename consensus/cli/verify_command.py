@@ -34,7 +34,6 @@ ACCOUNTS: Final = 360
 to unused accounts, so that the checker can attribute each change of a balance to one payment.
 """
 BALANCE: Final = 1_000
-"""The initial balance of each account."""
 DURATION_MAX_S: Final = 3_600
 """The duration is limited because the history is kept in memory until it is checked."""
 UNAVAILABLE_MS_MAX: Final = 1_500.0

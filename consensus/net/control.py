@@ -1,8 +1,8 @@
 """The connection that a node opens to the site, for commands and telemetry.
 
-The site is the Django process. It acts as an *operator*, that is, it sends admin commands to nodes. Other
-operators connect to the node, but here the node connects to the site. The node sends a ``Hello`` message, and
-then executes the site's commands. Nodes do not depend on the site; they work while it is down.
+The site acts as an operator. Other operators connect to the node, but here the node connects to the site. The
+node sends a ``Hello`` message, and then executes the site's commands. Nodes do not depend on the site; they
+work while it is down.
 """
 
 from __future__ import annotations
@@ -26,22 +26,16 @@ from consensus.protocol.messages.control import (
 from consensus.protocol.types import NodeId
 
 BACK_OFF_S: Final = (0.1, 0.5)
-"""The minimum and the maximum time between two attempts to connect."""
 WORKER_PATH: Final = "/ws/worker/"
 """The URL path of the site's websocket for these connections, the *control socket*."""
 
 
 class ControlOwner(Protocol):
-    """The interface that the site connection needs from the node."""
-
     incarnation: int
-    """A number that increases with each reset of the bank."""
 
-    def operator_frame(self, wire: Wire, messages: list[Any]) -> None:
-        """Called when commands have arrived on ``wire``."""
+    def operator_frame(self, wire: Wire, messages: list[Any]) -> None: ...
 
-    def operator_lost(self, wire: Wire) -> None:
-        """Called when the connection ``wire`` has closed."""
+    def operator_lost(self, wire: Wire) -> None: ...
 
 
 def parse_url(url: str, certificates: str = "") -> Target:
@@ -74,9 +68,6 @@ class Control:
     """Keeps the connection to the site open.
 
     Args:
-        target: the site's address.
-        secret: the cluster secret.
-        me: the id of this node.
         owner: the node, which executes the commands.
         place: this node's generation number and address, if it replaces an earlier node with the same id.
     """

@@ -30,6 +30,5 @@ def raise_limit() -> int:
 
 
 def limit() -> int:
-    """The maximum number of descriptors of this process."""
     soft_limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return _UNLIMITED if soft_limit == resource.RLIM_INFINITY else soft_limit

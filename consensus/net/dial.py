@@ -104,7 +104,6 @@ async def dial(
 
 
 def _dial_error(handshake_error: Exception) -> Exception:
-    """The exception for a failed handshake."""
     if isinstance(handshake_error, InvalidStatus):
         status = handshake_error.response.status_code
         text = bytes(handshake_error.response.body or b"").decode(errors="replace").strip()

@@ -20,7 +20,6 @@ BINARY: Final = 0x82
 PONG: Final = 0x8A
 """First byte of a pong. An unsolicited pong "serves as a unidirectional heartbeat" (RFC 6455, 5.5.3)."""
 CONTROL_BYTES_MAX: Final = 125
-"""Maximum payload of a control frame."""
 _MASK_BIT: Final = 0x80
 """The bit in a frame's second byte that marks a masked payload. The other seven bits are the length."""
 _MASK_KEYS_PER_BATCH: Final = 1_024

@@ -12,11 +12,9 @@ class LamportClock:
         self.now = 0
 
     def tick(self) -> int:
-        """Advance the clock by one, and return the time for a new event."""
         self.now += 1
         return self.now
 
     def advance(self, sent: int) -> None:
-        """Advance the clock to ``sent``, the timestamp of a received frame, if that is later."""
         if sent > self.now:
             self.now = sent

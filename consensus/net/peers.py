@@ -4,9 +4,6 @@ Each node dials every other node and sends only on these connections. It receive
 other nodes dialled (server.py). A message to a node that is not connected is dropped; the protocols
 retransmit. Each connection is a :class:`Wire`. This node first sends a ``Hello`` on it, and the peer answers
 with a ``Welcome``.
-
-Frames carry the bank's *incarnation*, a number that increases with each reset of the bank. A node's *life*
-is a number that increases when its machine is replaced. A ``Place`` holds a node's life and address.
 """
 
 from __future__ import annotations
@@ -27,7 +24,6 @@ from consensus.protocol.topology import Node
 from consensus.protocol.types import NodeId
 
 BACK_OFF_S: Final = (0.02, 0.25)
-"""The minimum and the maximum time between two attempts to connect to a peer."""
 DIALS_PER_S: Final = 100
 """Maximum rate of attempts to connect, summed over all unreachable peers.
 
@@ -36,16 +32,13 @@ With many peers, the maximum back-off is raised to stay within this rate.
 
 
 class PeersOwner(Protocol):
-    """The interface that the peer connections need from the node."""
-
     incarnation: int
     clock: LamportClock
 
     def wire_dirty(self, wire: Wire) -> None:
         """Called when ``wire`` has messages to flush at the end of this event-loop iteration."""
 
-    def peer_incarnation(self, node: NodeId, incarnation: int) -> None:
-        """Called when ``node`` has reported its current incarnation."""
+    def peer_incarnation(self, node: NodeId, incarnation: int) -> None: ...
 
     def learn_places(self, places: Iterable[Place]) -> None:
         """Called with the new addresses of members that were replaced."""
@@ -61,10 +54,6 @@ class Peers:
     """The dialled connections, by node.
 
     Args:
-        me: the id of this node.
-        others: the nodes to dial.
-        secret: the cluster secret.
-        owner: the node object that receives the callbacks.
         counters: used to count ``connections_overloaded``.
         queue_bytes_max: limit of the bytes that wait to be sent to one peer.
         lease: whether this node uses leader leases; sent in the ``Hello``.
@@ -106,7 +95,6 @@ class Peers:
 
     @property
     def connections(self) -> dict[NodeId, tuple[str, Wire]]:
-        """The open connections with their names."""
         return {node: (self._connection_names[node], wire) for node, wire in self._wires.items()}
 
     @property
@@ -133,7 +121,6 @@ class Peers:
             wire.incarnation = incarnation
 
     def discard(self) -> None:
-        """Drop the unsent messages."""
         for wire in self._wires.values():
             wire.discard()
 

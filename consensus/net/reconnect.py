@@ -25,8 +25,6 @@ _log = logging.getLogger(__name__)
 
 
 class Target(NamedTuple):
-    """The address of the other end."""
-
     name: str
     """The name in log messages, such as ``node 3`` or ``the site``."""
     host: str
@@ -39,11 +37,8 @@ class Reconnecting:
     """Keeps a connection to ``target`` open.
 
     Args:
-        target: the address to dial.
-        secret: the cluster secret, which is sent with every handshake.
         on_up: called when the handshake is done; it must send the ``Hello`` message immediately.
-        on_frame: called for each received frame with two arguments: the bank's incarnation (a number that
-            increases with each reset) and the frame's messages.
+        on_frame: called with the incarnation and the messages of each received frame.
         on_down: called when the connection has closed, before the next attempt to connect.
         back_off_s: minimum and maximum time from the start of one attempt to the start of the next.
         queue_bytes_max: limit of the bytes that wait to be sent.

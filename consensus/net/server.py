@@ -1,11 +1,8 @@
-"""The node's websocket server, for peers (other nodes), clients and operators (senders of admin commands).
+"""The node's websocket server, for peers, clients and operators.
 
 The HTTP handshake must carry the cluster secret and no ``Origin`` header. Browsers always send that header,
 so web pages cannot reach a node. The first frame is a ``Hello`` message, which states the sender's
 role. The node answers with a ``Welcome``, and from then on accepts only the message types of that role.
-
-Frames carry the bank's *incarnation*, a number that increases with each reset of the bank. A node's *life*
-is a number that increases when its machine is replaced. A ``Place`` holds a node's life and address.
 """
 
 from __future__ import annotations
@@ -85,16 +82,13 @@ _log = logging.getLogger(__name__)
 
 
 class ServerOwner(Protocol):
-    """The interface that the server needs from the node."""
-
     incarnation: int
     clock: LamportClock
 
     def wire_dirty(self, wire: Wire) -> None:
         """Called when ``wire`` has messages to flush at the end of this event-loop iteration."""
 
-    def peer_incarnation(self, node: NodeId, incarnation: int) -> None:
-        """Called when ``node`` has reported its current incarnation."""
+    def peer_incarnation(self, node: NodeId, incarnation: int) -> None: ...
 
     def learn_places(self, places: Iterable[Place]) -> None:
         """Called with the new addresses of members that were replaced."""
@@ -121,10 +115,7 @@ class Server:
     """Listens, authenticates connections, and dispatches their frames by role.
 
     Args:
-        me: this node.
         topology: the bank's nodes and clusters. Only members of this node's cluster may send Paxos messages.
-        secret: the cluster secret.
-        owner: the node object that receives the callbacks.
         counters: used to count ``connections_refused``, ``connections_overloaded`` and ``frames_malformed``.
         queue_bytes_max: limit of the bytes that wait to be sent on one connection.
 
@@ -203,7 +194,6 @@ class Server:
         return [] if self._server is None else [sock.getsockname()[0] for sock in self._server.sockets]
 
     async def stop(self) -> None:
-        """Stop listening and close every connection."""
         if self._server is not None:
             self._server.close()
         for wire in list(self._wires):
@@ -217,7 +207,6 @@ class Server:
             self._accept_hello(wire, hello)
 
     def discard(self) -> None:
-        """Drop the unsent messages to clients."""
         for wire in self.clients.values():
             wire.discard()
 
@@ -453,5 +442,4 @@ class _RejectedConnection(asyncio.Protocol):
         cast("asyncio.Transport", transport).abort()
 
 
-def _ignore(*_: object) -> None:
-    """A callback that does nothing."""
+def _ignore(*_: object) -> None: ...

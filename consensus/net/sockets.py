@@ -23,7 +23,6 @@ UNANSWERED_MS: Final = 1_000
 """Time without a TCP acknowledgement after which a retransmitting connection counts as stuck."""
 
 Addresses = list[tuple[Any, ...]]
-"""The result of ``socket.getaddrinfo``."""
 
 _cached_addresses: dict[tuple[str, int], Addresses] = {}
 """The last successful lookup of each (host, port). Lookups often fail while the network is down."""
@@ -110,7 +109,6 @@ def _on_lookup_done(cache_key: tuple[str, int], lookup: asyncio.Task[Addresses])
 
 
 def is_local(host: str) -> bool:
-    """Whether ``host`` is an address of this machine."""
     try:
         family, socket_type, protocol, _, address = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)[0]
         with socket.socket(family, socket_type, protocol) as sock:

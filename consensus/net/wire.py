@@ -47,7 +47,7 @@ _IDLE_MESSAGES_MAX: Final = 64
 """Maximum number of buffered idle messages; further ones are dropped."""
 
 OnFrame = Callable[[int, list[Any]], None]
-"""Called with a frame's incarnation (a number that increases with each reset of the bank) and messages."""
+"""Called with a frame's incarnation and messages."""
 OnLost = Callable[[str], None]
 """Called once when the connection ends, with the reason."""
 OnRequest = Callable[["Wire", Request], Response]
@@ -182,7 +182,6 @@ class Wire(asyncio.Protocol):
         self._transport.write(self._masker.frame(payload, first_byte))
 
     def discard(self) -> None:
-        """Drop the unsent messages."""
         self._queue = []
         self._urgent_queue = []
         self._queued_bytes = 0
@@ -393,7 +392,6 @@ class Wire(asyncio.Protocol):
         self._transport.close()
 
     def _handle_frame(self, frame: Frame) -> None:
-        """Process a frame that ``websockets`` has parsed."""
         if frame.opcode is Opcode.BINARY and frame.fin:
             self._handle_message(bytes(frame.data))
         elif frame.opcode is Opcode.BINARY:

@@ -35,7 +35,6 @@ TRADE_GROUP_SIZE: Final = 6
 SYNC_TIMEOUT_S: Final = 2.0
 """Longest wait until the healthy nodes of a cluster have applied the same slots."""
 PROGRESS_INTERVAL_S: Final = 0.5
-"""Interval between progress reports during a long step."""
 LATEST_TRANSFER: Final = ""
 """The name under which the most recent transfer is stored."""
 _FAULT_VERBS: Final = {"kill": "was killed", "fail": "failed", "cut": "was cut off"}
@@ -433,7 +432,6 @@ def _check_outcome(result: TxResult, outcomes: list[str], reason: str = "") -> s
 
 
 def join_numbers(numbers: Sequence[int]) -> str:
-    """Format numbers as ``1, 2 and 3``."""
     *head, tail = map(str, numbers)
     return f"{', '.join(head)} and {tail}" if head else tail
 

@@ -72,7 +72,6 @@ class StepChecker:
         self._transfer_names: set[str] = set()
 
     def mistakes(self, step: Step, is_first: bool) -> Iterator[Mistake]:
-        """Check the next step."""
         yield from _check_length(("caption",), step.caption, TEXT_MAX)
         yield from self._check_placeholders(("caption",), step.caption)
         if len(step.why) > TEXT_MAX:

@@ -16,7 +16,6 @@ from consensus.scenarios.recording import TelemetryConnection
 from consensus.trace.narrate import narrate
 
 HZ: Final = 20.0
-"""How many reports per second each node sends."""
 LEVEL: Final = 0
 """The telemetry level. Level 0 reports elections, and transactions for which the client requests a trace."""
 EVENTS_MAX: Final = 5_000
@@ -26,11 +25,7 @@ Event = dict[str, Any]
 
 
 class ScenarioObserver:
-    """A context manager that collects the newest events of all nodes.
-
-    It has one :class:`TelemetryConnection` per node. The connections call :meth:`start`, :meth:`add_event`
-    and :meth:`add_report`.
-    """
+    """A context manager that collects the newest events of all nodes."""
 
     def __init__(self, topology: Topology, secret: str) -> None:
         self._events: deque[Event] = deque(maxlen=EVENTS_MAX)
@@ -49,7 +44,6 @@ class ScenarioObserver:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def start(self, work: Any) -> None:
-        """Run a coroutine as a task of this observer."""
         task = asyncio.ensure_future(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)

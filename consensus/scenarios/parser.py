@@ -18,7 +18,6 @@ from consensus.text_files import strict_yaml
 
 BYTES_MAX: Final = 64 << 10
 MISTAKES_LISTED_MAX: Final = 10
-"""Maximum number of mistakes listed in one message."""
 # These three patterns match parts of msgspec's error messages.
 _ERROR_PATH: Final = re.compile(r" - at `\$(.*)`$")
 _PATH_SEGMENT: Final = re.compile(r"\.(\w+)|\[(\d+|\.\.\.)\]")

@@ -40,7 +40,6 @@ from consensus.trace.balances import why_balance
 from consensus.trace.words import explained
 
 REPORT_TIMEOUT_S: Final = 1.0
-"""How long to wait for a node to report an event."""
 FINAL_OUTCOMES: Final = ("committed", "aborted")
 PARTNERS_MAX: Final = 8
 """How many of an account's partners a question considers."""

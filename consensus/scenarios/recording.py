@@ -24,28 +24,21 @@ from consensus.trace.blocks import LineWriter
 from consensus.trace.recorder import lines_of, write_recording
 
 HZ: Final = 10.0
-"""How many reports per second each node sends."""
 LEVEL: Final = 1
 """The telemetry level (0 to 2), which selects how detailed the reports are."""
 EVENTS_MAX: Final = 100_000
 """Events beyond this limit are left out; a final event says how many."""
 FINAL_REPORTS_WAIT_S: Final = 0.5
-"""How long to wait for the nodes' final reports."""
 APPEND_S: Final = 0.25
-"""How often new events are appended to the file."""
 
 
 class Watcher(Protocol):
-    """Receives the telemetry that :class:`TelemetryConnection` connections deliver."""
-
-    def start(self, work: Any) -> None:
-        """Run a coroutine as a task of the watcher."""
+    def start(self, work: Any) -> None: ...
 
     def add_event(self, kind: str, **fields: Any) -> None:
         """Add an event that no node reported, such as a lost connection. Its field ``n`` names a node."""
 
-    def add_report(self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]]) -> None:
-        """Add the status and the events of a node's report."""
+    def add_report(self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]]) -> None: ...
 
 
 class TelemetryConnection(Operator):
@@ -93,8 +86,6 @@ class BankRecording:
     Events are appended to the file as they arrive (see :func:`lines_so_far`), and sorted by time on exit.
 
     Args:
-        topology: the bank's topology.
-        secret: the bank's secret.
         path: the file to write; its content is gzipped.
         run: name of the recording.
     """
@@ -136,7 +127,6 @@ class BankRecording:
         await asyncio.to_thread(self._write, events)
 
     def start(self, work: Any) -> None:
-        """Run a coroutine as a task of this recording."""
         task = asyncio.ensure_future(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)

@@ -1,8 +1,4 @@
-"""Runs a scenario on a bank.
-
-The runner carries out each step and compares its result with the expected one. At the end it checks the bank
-as a whole.
-"""
+"""Runs a scenario on a bank."""
 
 from __future__ import annotations
 
@@ -58,7 +54,6 @@ RESULT_PREFIX: Final = "→ "
 Each step is recorded as two ``mark`` events: its caption, and then its result.
 """
 SNAPSHOT_ACCOUNTS_MAX: Final = 3
-"""Maximum number of accounts whose balances are shown between steps."""
 
 
 class Done(msgspec.Struct, frozen=True):
@@ -66,10 +61,8 @@ class Done(msgspec.Struct, frozen=True):
 
     Attributes:
         caption: the step's caption with node names filled in.
-        action: name of the action.
         at_s: seconds from the start of the run to the start of the step.
         over_us: when the step finished, in microseconds since 1970. Links into the recording use it.
-        took_ms: how long the step took.
         told: a description of the result.
         ok: whether the result is the expected one.
         why: the explanation that the scenario file gives for the result.
@@ -170,11 +163,6 @@ async def play(
     After a step with an unexpected result, the remaining steps are skipped. The final checks always run.
 
     Args:
-        name: name of the scenario, for the report.
-        scenario: the steps.
-        stage: the bank to run it on.
-        on_done: called after each step.
-        on_begin: called before each step.
         pause_s: pause between steps; there is none before a step with ``at_once``.
         guide: if given, it decides when the next step runs, and ``pause_s`` is ignored. It also shows
             questions and answers.
@@ -208,8 +196,6 @@ async def play(
 
 
 class _Run:
-    """One run of a scenario. It collects the finished steps and the answers."""
-
     def __init__(
         self, scenario: Scenario, actions: Actions, questions: Questions, on_done: OnDone, on_begin: OnBegin
     ) -> None:

@@ -57,12 +57,6 @@ LESSON: Final = Path(__file__).parent / "lesson.yaml"
 
 
 def read(path: Path) -> Scenario:
-    """Read a scenario file.
-
-    Raises:
-        ScenarioError: the file has mistakes.
-        OSError: it cannot be read.
-    """
     return parse(read_start(path, BYTES_MAX), path.name)
 
 

@@ -1,7 +1,4 @@
-"""The structs of a scenario file.
-
-A scenario is a list of steps. A step has a caption, exactly one action, and optionally a question.
-"""
+"""The structs of a scenario file."""
 
 from __future__ import annotations
 
@@ -18,7 +15,6 @@ FAULTS: Final = tuple(
 )
 """The allowed values of a fault's ``kind``: the supported faults, and the actions that clear them."""
 FIRST_SCENARIO: Final = "first-transfer"
-"""The name of the scenario that is listed first."""
 
 
 NODE_PLACEHOLDER: Final = re.compile(r"\{([^{}]*)\}")
@@ -260,7 +256,6 @@ class Step(Strict, frozen=True):
 
     @property
     def action(self) -> tuple[str, Any]:
-        """The name of the action and its value."""
         set_fields = [(name, value) for name in ACTIONS if (value := getattr(self, name)) is not None]
         if len(set_fields) != 1:
             raise ScenarioError(f"{self.caption!r}: exactly one action, not {len(set_fields)}")
@@ -275,10 +270,8 @@ class Scenario(Strict, frozen=True):
     """A whole scenario file.
 
     Attributes:
-        about: a short description.
         next: the name of the scenario to try next.
         accounts: the number of accounts in the temporary bank that is started for the scenario.
-        balance: the initial balance of each account.
     """
 
     title: str

@@ -31,8 +31,7 @@ class TargetBank(Protocol):
         The keywords in ``fault`` are fields of :class:`~consensus.protocol.faults.LinkFault`.
         """
 
-    async def heal(self) -> None:
-        """Clear all link faults."""
+    async def heal(self) -> None: ...
 
     async def wait_ready(self, timeout_s: float) -> None:
         """Wait until each cluster has a leader.
@@ -46,8 +45,6 @@ class TargetBank(Protocol):
 
 
 class PrivateTarget:
-    """The :class:`TargetBank` for a bank that this process started. :func:`private_target` creates it."""
-
     def __init__(self, bank: LocalBank, fleet: AdminClient) -> None:
         self._bank = bank
         self._admin = fleet
@@ -88,6 +85,5 @@ class PrivateTarget:
 
 @asynccontextmanager
 async def private_target(bank: LocalBank) -> AsyncIterator[PrivateTarget]:
-    """Connect to a bank that this process started, so that a scenario can run on it."""
     async with AdminClient(bank.topology, bank.secret) as admin:
         yield PrivateTarget(bank, admin)

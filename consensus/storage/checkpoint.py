@@ -87,7 +87,6 @@ class CheckpointWriter:
 
     @property
     def busy(self) -> bool:
-        """Whether a checkpoint is being written."""
         return self._capture is not None
 
     def begin(self, capture: Capture) -> None:

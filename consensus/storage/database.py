@@ -71,7 +71,6 @@ def _open(path: Path, wait_s: float, locking_mode: str) -> sqlite3.Connection:
 
 
 def is_busy(error: sqlite3.Error) -> bool:
-    """Whether ``error`` means that another program has locked the file."""
     return primary_code(error) in _BUSY_CODES
 
 
@@ -81,7 +80,6 @@ def primary_code(error: sqlite3.Error) -> int:
 
 
 def standby(path: Path) -> Path:
-    """The path of the standby file that belongs to the primary file ``path``."""
     return path.with_name(f"{path.stem}.standby{path.suffix}")
 
 

@@ -154,11 +154,9 @@ class Files:
         old.replace(new)
 
     def remove(self, path: Path) -> None:
-        """Remove a file if it exists."""
         path.unlink(missing_ok=True)
 
     def names(self, path: Path) -> list[str]:
-        """The names in a folder, sorted."""
         return sorted(os.listdir(path))
 
     def replace_file(self, path: Path, data: bytes) -> None:

@@ -1,10 +1,8 @@
 """A node's folder: its lock, its incarnations, and their recovery when the node starts.
 
-An *incarnation* is the period between two resets of the bank. Each incarnation has a number and a subfolder.
-The one with the highest number is active, and earlier ones are removed. A new incarnation is first written
-durably under a temporary name. A single rename then activates it, and only after that does the node use it.
-
-A node that may have lost data starts as a *learner*: it does not vote until it has caught up.
+Each incarnation has a number and a subfolder. The one with the highest number is active, and earlier ones are
+removed. A new incarnation is first written durably under a temporary name. A single rename then activates it,
+and only after that does the node use it.
 
 Layout::
 
@@ -44,19 +42,16 @@ UNKNOWN_INCARNATION: Final = 0
 
 
 class OpenedIncarnation(NamedTuple):
-    """An incarnation that is ready to run."""
-
     recovered: Recovered
     """The checkpoint's rows and the journal's records, from which the replica starts."""
     journal_folder: Path
     journal: RecoveredJournal
-    """The result of the journal's recovery."""
     checkpoint_path: Path
     loss: str
     """A description of the data loss that makes the node a learner; empty if there is none."""
 
     def life_of(self, node: NodeId) -> int:
-        """The *life* of ``node`` according to the journal: how many times that node has been replaced."""
+        """The life of ``node`` according to the journal."""
         return self.journal.tracked.lives.get(node, 0)
 
 
@@ -64,11 +59,8 @@ class NodeFolder:
     """The locked folder of one node.
 
     Args:
-        data: the bank's data folder.
-        node: the node's id.
         first: the first ballot. A new incarnation starts as if the node had promised it.
         segment_bytes: the size of each of the journal's segment files.
-        files: the file system; by default the real one.
 
     Raises:
         FolderInUse: another process uses the folder.
@@ -109,7 +101,6 @@ class NodeFolder:
             raise storage_error("locking", self.path, error) from error
 
     def close(self) -> None:
-        """Unlock the folder."""
         os.close(self._lock_fd)
 
     def start(self, bootstrap: bool, life: int = 0) -> OpenedIncarnation:

@@ -82,8 +82,7 @@ _decode: Final = msgspec.msgpack.Decoder(Record).decode
 class SegmentId(NamedTuple):
     """The identity of a segment.
 
-    ``incarnation`` increases with each reset of the bank. ``nonce`` distinguishes two files that have the
-    same segment ``number``.
+    ``nonce`` distinguishes two files that have the same segment ``number``.
     """
 
     node: NodeId
@@ -93,8 +92,6 @@ class SegmentId(NamedTuple):
 
 
 class Verdict(StrEnum):
-    """The state of a segment's end."""
-
     CLEAN = "clean"
     TORN = "torn"
     """The last write did not finish. No message that depends on it was sent, so the tail may be cut off."""
@@ -117,7 +114,6 @@ class Scan(NamedTuple):
 
 
 def encode_header(identity: SegmentId) -> bytes:
-    """The first :data:`HEADER_BYTES` of a segment."""
     fields = _HEADER.pack(
         MAGIC, VERSION, identity.node, identity.incarnation, identity.number, identity.nonce
     )

@@ -1,4 +1,4 @@
-"""A node's journal: a write-ahead log with group commit, stored in a series of files called *segments*.
+"""A node's journal: a write-ahead log with group commit.
 
 ``append`` buffers records. ``flush`` is called once per event-loop iteration, and passes them to a
 :class:`Writer`, which writes and syncs them.
@@ -36,7 +36,6 @@ class Journal:
     """An open journal. Its methods and callbacks run on the loop's thread.
 
     Args:
-        files: the file system.
         folder: the journal's folder, after recovery.
         found: the result of :func:`consensus.storage.segments.recover`.
         segment_bytes: the size of each new segment.

@@ -1,7 +1,6 @@
 """The files of a journal: creation, recovery after a crash, and removal.
 
-A journal is a series of numbered files called *segments*. Records are appended to the last segment, and the
-earlier ones are *closed*. The journal's folder contains:
+Records are appended to the last segment, and the earlier ones are *closed*. The journal's folder contains:
 
 * ``00000007.segment`` and so on: the segments;
 * ``first``: a small JSON file about removed segments. It gives the number of the oldest segment that must
@@ -52,11 +51,7 @@ _first_file_decoder: Final = msgspec.json.Decoder(dict[str, int])
 
 
 class SegmentHeadState(NamedTuple):
-    """The state that each new segment repeats in its first record, so that older segments can be deleted.
-
-    ``watermark`` is the slot up to which the log is chosen. ``learner`` says whether the node may have lost
-    data and must not vote. ``lives`` says how many times each member has been replaced.
-    """
+    """The state that each new segment repeats in its first record, so that older segments can be deleted."""
 
     promised: Ballot = BALLOT_NONE
     watermark: Slot = 0
@@ -87,13 +82,11 @@ class SegmentHeadState(NamedTuple):
         return self
 
     def head(self, incarnation: int) -> SegmentHead:
-        """The first record of a new segment. ``incarnation`` increases with each reset of the bank."""
+        """The first record of a new segment."""
         return SegmentHead(incarnation, self.promised, self.watermark, self.learner, dict(self.lives))
 
 
 class OpenSegment(NamedTuple):
-    """A segment to append to."""
-
     fd: int
     identity: SegmentId
     seed: int
@@ -175,8 +168,6 @@ def recover(
     gives the reason. After any loss, the journal marks the node as a *learner*, which must not vote.
 
     Args:
-        files: the file system.
-        folder: the journal's folder.
         node, incarnation: the expected owner of the journal.
         size: size of a segment in bytes.
         checkpoint: the slot of the checkpoint that precedes the records.

@@ -34,8 +34,6 @@ SLOW_FOR_NS: Final = 1_000_000_000
 
 
 class Job(NamedTuple):
-    """Bytes to append to the journal."""
-
     data: bytes
     position: Position
     """The position (sequence number in the journal) of the last record in ``data``."""
@@ -47,16 +45,12 @@ class Job(NamedTuple):
 
 
 _STOP: Final = Job(b"", -1)
-"""Tells the writer's thread to exit."""
 
 
 class Writer:
     """Writes to the current segment. Its methods run on the loop's thread, except where noted.
 
     Args:
-        files: the file system.
-        folder: the journal's folder.
-        segment: the current segment.
         following: the identity of the next segment.
         size: size of a segment in bytes.
         notify: called on the writer's thread after that thread has changed :attr:`synced` or :attr:`failure`.

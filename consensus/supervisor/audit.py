@@ -17,8 +17,6 @@ POLL_S: Final = 0.05
 async def audit(fleet: AdminClient, timeout_s: float = SETTLE_TIMEOUT_S) -> dict[str, Any]:
     """Add up the money of the whole bank, then compare the state of its nodes once they are idle.
 
-    ``fleet`` is the admin connection to all nodes.
-
     Returns:
         A dict with three keys.
 
@@ -99,7 +97,6 @@ def at_rest(topology: Topology, statuses: dict[NodeId, Status]) -> bool:
     if len(statuses) < len(topology.nodes):
         return False
     for cluster in topology.clusters:
-        # "watermark" is the slot up to which a node knows that every slot is chosen.
         slots = {statuses[node][key] for node in cluster.members for key in ("applied", "watermark")}
         if len(slots) != 1:
             return False

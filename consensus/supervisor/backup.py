@@ -55,7 +55,6 @@ CUTS_AHEAD: Final = 100
 """The cut numbers that a backup leaves to audits, so that none takes its cut before the nodes expect it."""
 
 Report = Callable[[str], None]
-"""A callback that shows a line of progress to the user."""
 
 
 class TornError(BackupError):

@@ -45,15 +45,10 @@ class BackupError(Exception):
 
 
 class Backup(NamedTuple):
-    """The metadata of a backup file."""
-
     made_at: str
     total: int
-    """All money in the bank."""
     accounts: int
-    """The number of accounts."""
     balance: int
-    """The initial balance of each account."""
     clusters: dict[str, list[int]]
     """The first and last account of each cluster's initial range, by cluster id."""
 
@@ -145,5 +140,4 @@ def _read_state(archive: ZipFile, member: str) -> BankState:
 
 
 def read(path: Path) -> Contents:
-    """:func:`unpack` the file ``path``. Raises OSError if it cannot be read."""
     return unpack(path.read_bytes(), str(path))

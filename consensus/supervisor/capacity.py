@@ -27,14 +27,12 @@ def cores() -> int:
 
 
 def this_machine() -> Machine:
-    """The resources that this process may use."""
     import psutil  # imported here because most commands do not start a bank and never need it
 
     return Machine(cores(), psutil.virtual_memory().available)
 
 
 def warnings(nodes: int, machine: Machine) -> list[str]:
-    """The warnings for a bank with this many ``nodes`` on ``machine``; an empty list if the bank fits."""
     needed_cores, needed_bytes = nodes * NODE_CORES, nodes * NODE_BYTES
     prefix = f"{nodes} nodes on this machine"
     messages = []

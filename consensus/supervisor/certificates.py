@@ -33,7 +33,6 @@ CLIENT: Final = "client"
 TOPOLOGY_FILE: Final = "nodes.yaml"
 CA_KEY_FILE: Final = "ca.key"
 CA_DAYS: Final = 7300
-"""How long the authority's certificate is valid."""
 HOST_DAYS: Final = 824
 """How long a host's certificate is valid by default. Apple's systems refuse a server's certificate that spans
 more than 825 days, and the backdating counts."""
@@ -59,7 +58,6 @@ def make(hosts: Sequence[str], topology: str, output: Path, days: int = HOST_DAY
     Args:
         hosts: the names or addresses under which the hosts are reached.
         topology: the content of the topology file.
-        output: the folder to write to.
         days: how long the certificates of the hosts are valid.
 
     Raises:

@@ -32,7 +32,6 @@ class Sizes(NamedTuple):
     """The number of nodes in each cluster."""
     accounts: int | None = None
     balance: int | None = None
-    """The initial balance of each account."""
 
 
 @renamed.arguments(told="report")
@@ -45,9 +44,7 @@ def choose(
     same time. Ports from ``config`` are never replaced.
 
     Args:
-        folder: the bank's data folder.
         config: a topology file that the user has named.
-        sizes: sizes that the user has given.
         report: called with a line of text if the ports change.
 
     Raises:

@@ -27,7 +27,6 @@ ATTEMPTS_MAX: Final = 5
 ACCOUNTS_PER_SECOND: Final = 30_000
 """Each node copies its accounts at a cut, so the time limit grows by a second for this many."""
 ROWS_PER_REQUEST: Final = 2_500
-"""The number of accounts that are read from a node in one request."""
 
 
 class CutError(Exception):
@@ -35,24 +34,18 @@ class CutError(Exception):
 
 
 class AccountRow(NamedTuple):
-    """An account at the cut."""
-
     id: AccountId
     cluster: ClusterId
     balance: int
     version: int
-    """A counter that grows with each committed change to the account."""
 
 
 class BankCut(NamedTuple):
     """The result of one cut.
 
     Attributes:
-        number: the number of the cut.
-        incarnation: the bank's incarnation at the cut. Every reset of the bank starts a new incarnation.
         total: all money in the bank.
         in_flight: the part of ``total`` that was moving between clusters.
-        reports: the report of each cluster.
         accounts: all accounts, if they were requested.
     """
 
@@ -91,7 +84,6 @@ async def take_cut(
     """Take a new cut, and count the money.
 
     Args:
-        topology: the bank's clusters and nodes.
         ask: sends a command to a node, and returns the body of the reply, or None if no reply came.
         nodes: returns the reachable nodes of a cluster, the likely leader first. Called for each attempt.
         accounts: whether to read all accounts, too.

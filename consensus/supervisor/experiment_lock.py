@@ -1,7 +1,7 @@
-"""File locks that keep *experiments* (benchmarks, scenarios, redistributions) on one bank from overlapping.
+"""File locks that keep experiments on one bank from overlapping.
 
-There are two locks. A benchmark needs only ``load``. A redistribution, which moves accounts between clusters,
-needs only ``placement``. So these two kinds may run at the same time. Every other experiment needs both.
+There are two locks. A benchmark needs only ``load``. A redistribution needs only ``placement``. So these two
+kinds may run at the same time. Every other experiment needs both.
 
 Both the Django site and the commands that are run with ``--bank`` take these locks. The lock files are in the
 bank's data folder. A lock is released at the latest when the process that holds it exits.
@@ -32,13 +32,10 @@ POLL_S: Final = 0.5
 
 
 class ExperimentLock:
-    """The locks that one experiment holds, as returned by :func:`claim`."""
-
     def __init__(self, locks: ExitStack) -> None:
         self._locks = locks
 
     def release(self) -> None:
-        """Release the locks."""
         self._locks.close()
 
 
@@ -46,7 +43,6 @@ def claim(folder: Path, about: dict[str, Any]) -> ExperimentLock | dict[str, Any
     """Lock the bank in ``folder`` for an experiment, without waiting.
 
     Args:
-        folder: the bank's data folder.
         about: describes the experiment. ``what`` is its kind, and ``title`` is its name for people. ``path``
             is the URL path of its page on the site, if it has one.
 

@@ -31,8 +31,6 @@ class FolderError(OSError):
 
 
 class DataFolder:
-    """The paths and small files of a bank's data folder."""
-
     def __init__(self, path: str | Path) -> None:
         self.path = Path(path).resolve()
         self.topology_path = self.path / "nodes.yaml"
@@ -77,7 +75,6 @@ class DataFolder:
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
 
     def close(self) -> None:
-        """Unlock the folder if it is locked."""
         if self._lock_fd is not None:
             os.ftruncate(self._lock_fd, 0)
             os.close(self._lock_fd)
@@ -162,7 +159,7 @@ class DataFolder:
         """Record durably that ``node`` has created its subfolder.
 
         If that subfolder is missing later, the node has lost its data. It must then rejoin as a non-voting
-        learner instead of bootstrapping (starting empty as a new voting member).
+        learner instead of bootstrapping.
         """
         nodes = self.created_nodes()
         if node in nodes:
@@ -172,7 +169,6 @@ class DataFolder:
         nodes.add(node)
 
     def log_path(self, name: str) -> Path:
-        """The log file of the process ``name`` (for example ``node-1`` or ``site``)."""
         return self.path / "logs" / f"{name}.log"
 
     @contextmanager

@@ -1,4 +1,4 @@
-"""Starts nodes quickly, as forks of a *fork server*: a process that has already imported the node's code.
+"""Starts nodes quickly, as forks of the fork server.
 
 This is the client side, used by the supervisor. The server is :mod:`consensus.supervisor.forkserver`.
 """
@@ -36,14 +36,6 @@ _POLL_EXIT_S: Final = 0.005
 
 
 class ForkServer:
-    """Runs the fork server as a child process, and asks it to start nodes.
-
-    Args:
-        env: the environment of the nodes.
-        cwd: the working directory of the nodes.
-        log_path: the log of the fork server itself.
-    """
-
     def __init__(self, env: Mapping[str, str], cwd: Path, log_path: Path) -> None:
         self._server = Child(
             "forkserver", PROGRAM, env=env, cwd=cwd, log_path=log_path, start=self._start_server
@@ -78,7 +70,6 @@ class ForkServer:
             loop.remove_reader(server_socket)
 
     def _ensure_running(self) -> socket.socket:
-        """Start the server unless it is running, and return the socket that leads to it."""
         if not self._server.running:
             self._server.spawn()
         assert self._socket is not None
@@ -134,7 +125,6 @@ class ForkServer:
 
 
 def _receive_response(server_socket: socket.socket) -> int:
-    """Wait for the next response."""
     response = server_socket.recv(RESPONSE_FORMAT.size)
     if not response:
         raise ConnectionResetError(errno.ECONNRESET, "it has exited")

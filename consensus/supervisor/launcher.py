@@ -24,9 +24,7 @@ from consensus.supervisor.process_lifetime import CAN_ADOPT_ORPHANS, keep_exit_s
 from consensus.supervisor.progress import never_raising
 
 SECRET_VARIABLE: Final = "PAXOS_BANK_SECRET"
-"""The environment variable that passes the bank's shared secret to the nodes."""
 PROJECT: Final = project.folder()
-"""The working directory of all child processes."""
 
 READY_TIMEOUT_S: Final = 30.0
 STOP_TIMEOUT_S: Final = 5.0
@@ -49,7 +47,6 @@ class StartError(RuntimeError):
 
 
 async def probe_status(node: Node, secret: str) -> Status:
-    """Request a node's status over an operator connection, which carries administrative commands."""
     async with Operator(node.host, node.port, secret, name="launcher", tls=node.tls) as operator:
         try:
             status: Status = await operator.call("status", timeout_s=_PROBE_TIMEOUT_S)
@@ -71,10 +68,8 @@ class LocalBank:
         topology: the bank's clusters and nodes. The nodes' ports must be free.
         data_dir: the data folder. It is created if it does not exist, and locked while the bank runs.
         control_url: the WebSocket URL at which the nodes connect to the Django site, if there is a site.
-        progress: called with each line of startup progress.
         environment: the environment of the processes; None to inherit it.
         command: overrides the command line of a node's process, for tests.
-        probe: requests a node's status.
     """
 
     def __init__(
@@ -151,8 +146,7 @@ class LocalBank:
         """Record which local nodes have created their folder. Return the local nodes that have not yet.
 
         A node first writes its data completely and durably to a subfolder. Only then does it rename that
-        subfolder to ``incarnation-*`` (an incarnation is the period between two resets of the bank). A
-        subfolder with such a name therefore proves that the node has data.
+        subfolder to ``incarnation-*``. A subfolder with such a name therefore proves that the node has data.
         """
         local_node_ids = {node.id for node in self.local_nodes()}
         for node_id in local_node_ids:
@@ -161,7 +155,6 @@ class LocalBank:
         return local_node_ids - self.folder.created_nodes()
 
     def local_nodes(self) -> list[Node]:
-        """The nodes of the topology whose host is this machine."""
         hosts = {node.host for node in self.topology.nodes.values()}
         local_hosts = {host for host in hosts if ports.is_local(host)}
         return [node for node in self.topology.nodes.values() if node.host in local_hosts]
@@ -191,11 +184,6 @@ class LocalBank:
                 await asyncio.wait([spawn_future])
 
     def spawn(self, node_id: NodeId) -> None:
-        """Start the process of one node.
-
-        Raises:
-            OSError: the system cannot create another process.
-        """
         node = self.topology.nodes[node_id]
         may_bootstrap = node_id not in self.folder.created_nodes()
         child = self.children.get(node_id)
@@ -270,7 +258,6 @@ class LocalBank:
             await asyncio.sleep(_PROBE_EVERY_S)
 
     async def statuses(self, nodes: Iterable[NodeId] | None = None) -> dict[NodeId, Status]:
-        """The status of each node that responds."""
         node_ids = list(self.children if nodes is None else nodes)
         replies = await asyncio.gather(*(self._try_probe(node) for node in node_ids))
         return {node: status for node, status in zip(node_ids, replies, strict=True) if status is not None}
@@ -332,7 +319,6 @@ class LocalBank:
         self._require_child(node_id).pause()
 
     def resume(self, node_id: NodeId) -> None:
-        """Continue a suspended node with SIGCONT."""
         self._require_child(node_id).resume()
 
     async def stop(self, timeout_s: float = STOP_TIMEOUT_S) -> None:

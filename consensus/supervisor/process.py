@@ -18,12 +18,10 @@ from consensus.supervisor.folder import LOG_BYTES_MAX
 from consensus.supervisor.process_lifetime import make_die_with_parent_hook
 
 TAIL_BYTES: Final = 4_096
-""":meth:`Child.tail` reads at most this many bytes from the end of a log."""
 EXIT_REASON_LINES: Final = 50
 """The number of log lines that :meth:`Child.exit_reason_from_log` searches for the reason for an exit."""
 _POLL_S: Final = 0.1
 _KILL_WAIT_S: Final = 10.0
-"""How long to wait for a process to exit after SIGKILL."""
 PROGRESS_CPU_MIN_S: Final = 0.1
 """This much additional CPU time counts as progress. A process that is only waiting uses less."""
 BUSY_SHARE: Final = 0.5
@@ -49,9 +47,7 @@ class Child:
     thread.
 
     Args:
-        name: the process's name in messages.
         command, env, cwd: as in :class:`subprocess.Popen`.
-        log_path: the file for the process's output.
         start: the function that starts the process. It is called with this object and the open log file. The
             default is :func:`start_program`.
     """
@@ -81,7 +77,6 @@ class Child:
 
     @property
     def pid(self) -> int | None:
-        """The process id while the process runs."""
         return self._process.pid if self._process is not None and self.running else None
 
     @property
@@ -149,7 +144,6 @@ class Child:
         self.paused = self.running
 
     def resume(self) -> None:
-        """Continue the process with SIGCONT."""
         self.signal(signal.SIGCONT)
         self.paused = False
 
@@ -224,7 +218,6 @@ class Child:
         return ""
 
     def logged_bytes(self) -> int:
-        """The number of bytes logged since the last start."""
         try:
             return self.log_path.stat().st_size - self._log_start_offset
         except OSError:

@@ -6,7 +6,6 @@ import logging
 from collections.abc import Callable
 
 Report = Callable[[str], None]
-"""A callback that shows a line of progress to the user."""
 
 _log = logging.getLogger(__name__)
 

@@ -30,7 +30,6 @@ class SupervisedProcess:
 
     Args:
         child: the process; it need not be running yet.
-        spawn: starts the process.
         report: called with a line of text on each crash. If it raises, the error is only logged.
     """
 
@@ -38,7 +37,6 @@ class SupervisedProcess:
     def __init__(self, child: Child, spawn: Callable[[], None], report: Report) -> None:
         self.child = child
         self.should_run = True
-        """The desired state: True for up, False for down."""
         self.restarts = 0
         """The number of restarts after a crash."""
         self.reason = ""
@@ -52,7 +50,6 @@ class SupervisedProcess:
         """True from a call of :meth:`restart` until the next start. An exit in that time is not a crash."""
 
     async def watch(self) -> None:
-        """Keep the process in its desired state until cancelled."""
         while True:
             if self.should_run and not self.child.running:
                 has_started = self._try_start()

@@ -22,10 +22,8 @@ from consensus.supervisor.progress import Report, never_raising
 from consensus.supervisor.supervised_process import CONFIG_ERROR, SupervisedProcess
 
 DISK_FAILURE: Final = 3
-"""The exit status of a node whose disk has failed."""
 _POLL_S: Final = 0.1
 _FOLDER_POLL_S: Final = 0.5
-"""How often to check whether the new nodes have created their folders."""
 _NEW_NODE_RESTARTS_MAX: Final = 2
 """Starting the bank fails if a node that has no data yet still exits after this many restarts."""
 _SITE_STOP_TIMEOUT_S: Final = 5.0
@@ -42,8 +40,6 @@ class Site:
     """Describes how to start the Django site's server process, and how to check that it is up.
 
     Args:
-        command: the server's command line.
-        environment: the server's environment.
         answers: returns whether the server responds to requests.
     """
 
@@ -107,7 +103,6 @@ class Supervisor:
 
     Args:
         bank: the bank, not started yet.
-        site: the site to run with it, if any.
         report: called with a line of text for each step of the startup and for each crash. If it raises,
             the error is only logged.
     """
@@ -213,8 +208,7 @@ class Supervisor:
     async def _record_folders_when_created(self) -> None:
         """Record each node's folder as soon as it exists.
 
-        If a recorded folder is lost later, its node is not allowed to bootstrap, that is, to start empty as a
-        new voting member.
+        If a recorded folder is lost later, its node is not allowed to bootstrap.
         """
         last_error = ""
         while True:

@@ -69,7 +69,6 @@ async def private_bank(
     """Run a bank in a temporary folder. On exit, or on SIGTERM, stop the bank and delete the folder.
 
     Args:
-        report: called with each line of startup progress.
         environment: the environment variables of the bank's processes; None to inherit them.
         control_url: the WebSocket URL at which the nodes connect to the Django site, if there is one.
 

@@ -1,7 +1,7 @@
 """Indexes a trace recording by dividing it into blocks of lines that can be read independently.
 
-A recording has one JSON value per line: a header, events, and *keyframes* (snapshots of the state that the
-events produce). :mod:`consensus.trace.reader` uses the blocks to seek. There are two types of recording:
+A recording has one JSON value per line: a header, events, and keyframes. :mod:`consensus.trace.reader` uses
+the blocks to seek. There are two types of recording:
 
 * A *ring* is a folder of files called *segments*. As it grows, the oldest segments are deleted. Each segment
   is one block.
@@ -160,7 +160,6 @@ def _is_keyframe(line: Line) -> bool:
 
 
 def malformed_line_error(error: msgspec.DecodeError) -> TraceError:
-    """The error to raise for a line that cannot be decoded."""
     return TraceError(f"a line is not a JSON object of the schema: {error}")
 
 
@@ -182,7 +181,6 @@ class _Decompressor:
         return Place(self._file.tell(), self._zlib_decompressor.copy())
 
     def read_piece(self) -> bytes:
-        """The next piece; empty at the end."""
         if not self._is_gzip:
             return self._file.read(PIECE_BYTES)
         piece = b""
@@ -440,7 +438,6 @@ class LineWriter:
         self._member.close()
 
     def write(self, lines: bytes) -> None:
-        """Append whole lines."""
         if self._written_bytes >= self._member_bytes:
             self._member.close()
             self._member, self._written_bytes = self._open_member(), 0

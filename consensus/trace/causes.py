@@ -20,8 +20,6 @@ That is enough because a cause precedes its effect by milliseconds, and nodes re
 
 
 class Causes:
-    """Links events to their causes by remembering the order numbers of recent events."""
-
     def __init__(self) -> None:
         self._recent_orders: dict[tuple[Any, ...], int] = {}
         """The order number of each recent event, by :func:`_event_key`.

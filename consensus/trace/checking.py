@@ -1,8 +1,4 @@
-"""Validates an uploaded trace recording line by line, before any other code reads it.
-
-A recording has one JSON object per line: a header, events, and *keyframes* (snapshots of the state that the
-events produce). :mod:`consensus.trace.events` explains the short field names, such as ``k`` and ``q``.
-"""
+"""Validates an uploaded trace recording line by line, before any other code reads it."""
 
 from __future__ import annotations
 

@@ -7,13 +7,9 @@ from typing import Protocol
 
 
 class Clock(Protocol):
-    def wall_us(self) -> int:
-        """The wall-clock time, in microseconds since the Unix epoch."""
-        ...
+    def wall_us(self) -> int: ...
 
-    def steady_s(self) -> float:
-        """The time of a monotonic clock, in seconds."""
-        ...
+    def steady_s(self) -> float: ...
 
 
 class SystemClock:

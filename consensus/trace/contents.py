@@ -1,7 +1,4 @@
-"""Summarizes a trace recording, and chooses the time at which its playback starts.
-
-:mod:`consensus.trace.events` explains the kinds of events and their short field names.
-"""
+"""Summarizes a trace recording, and chooses the time at which its playback starts."""
 
 from __future__ import annotations
 
@@ -38,8 +35,7 @@ class Contents(msgspec.Struct, frozen=True):
             but not before all nodes have reported their status. If the beginning of the recording was
             deleted, this time may precede the first remaining event. If the recording shows the autograder
             running a test case, playback starts where the student's program first lost a point.
-        titles: the titles of the first :data:`TITLES_MAX` experiments (such as scenarios or benchmarks), or
-            the name of the autograder's test case.
+        titles: the titles of the first :data:`TITLES_MAX` experiments, or the name of the judged test case.
         faults, elections: the numbers of faults and elections.
         seed: the seed of a simulated run; None for other runs.
     """
@@ -69,11 +65,6 @@ def _count_text(count: int, noun: str) -> str:
 
 
 def contents_of(recording: Recording) -> Contents:
-    """Summarize a recording.
-
-    Raises:
-        TraceError: the recording cannot be read.
-    """
     start_ts = recording.header["t0"]
     all_reported_ts = _all_reported_at(recording, start_ts)
     titles: dict[str, None] = {}  # an ordered set

@@ -30,7 +30,6 @@ class ElectionTrace:
     """Records one node's part in elections.
 
     Args:
-        me: the id of this node.
         tell: called to record an event; it returns the event's number.
         drop: called to count an event that exceeds the rate limit, with that event's level of detail.
         clock: the clock for timestamps and for the rate limit.

@@ -285,7 +285,6 @@ NODE_STATUS: Final = (
 """The fields of a node's status that events contain (in ``agg.nodes``) and pages show."""
 
 HIST_BASE_US: Final = 100.0
-"""The upper bound of the first bucket of the latency histogram."""
 HIST_STEPS: Final = 4
 """The number of histogram buckets per doubling of the latency.
 
@@ -305,7 +304,6 @@ def hist_index(latency_us: float) -> int:
 
 
 def hist_bound_us(index: int) -> float:
-    """The upper bound of a bucket in microseconds."""
     return float(HIST_BASE_US * 2.0 ** (index / HIST_STEPS))
 
 

@@ -20,9 +20,6 @@ class ExportFormat(NamedTuple):
     """An export format.
 
     Attributes:
-        export: the function that produces the text.
-        media_type: the HTTP content type.
-        suffix: the end of the file name.
         use: tells users what the exported file is for.
     """
 

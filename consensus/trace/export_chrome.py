@@ -75,8 +75,6 @@ class _Lanes:
 
 
 class _Writer:
-    """Converts events to rows, and keeps the activities that have not ended."""
-
     def __init__(self, header: dict[str, Any], state: State) -> None:
         self.metadata = {name: header[name] for name in ("run", "src", "sha", "seed")}
         self._recording_start_ts = int(header["t0"])
@@ -269,5 +267,4 @@ class _Writer:
 
 
 def _thread_id(node: int, lane: int) -> int:
-    """The unique thread id of a node's lane."""
     return node * _THREAD_IDS_PER_NODE + lane

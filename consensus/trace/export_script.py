@@ -1,7 +1,6 @@
 """Exports users' transfers and commands as a ``bankshell`` script, as REST requests, or as a test set.
 
-``bankshell`` is the bank's interactive shell. A *test set* is a test case in the CSV format of the university
-course. An export of a trace recording contains:
+``bankshell`` is the bank's interactive shell. An export of a trace recording contains:
 
 * The transfers that people made through forms, single requests and the shell. Their session ids start with
   ``KEPT_PREFIX``, which makes the nodes trace all of them rather than a sample.

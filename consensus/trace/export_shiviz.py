@@ -5,8 +5,6 @@ and the Django site.
 
 The vector clocks are derived from the recorded messages, not from the nodes' clocks. Without recorded
 messages, the events of different hosts are concurrent.
-
-:mod:`consensus.trace.events` explains the fields of events.
 """
 
 from __future__ import annotations

@@ -31,7 +31,6 @@ def _checksum(body: bytes) -> bytes:
 
 
 def path_of(file: Path) -> Path:
-    """The path of the index of ``file``."""
     return file.with_name(file.name + SUFFIX)
 
 
@@ -72,5 +71,4 @@ def save(file: Path, stamp: tuple[int, int], value: Any) -> None:
 
 
 def forget(file: Path) -> None:
-    """Delete the index of a deleted file."""
     path_of(file).unlink(missing_ok=True)

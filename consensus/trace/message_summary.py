@@ -1,7 +1,5 @@
 """Extracts from a Paxos message the fields that a trace shows: ballot, slot and watermark.
 
-A watermark is the slot up to which the log is known to be chosen.
-
 The sending node has the message as encoded bytes, and reads the fields from them without copying the proposed
 value. The receiving node reads the fields from the decoded message.
 """

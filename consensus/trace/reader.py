@@ -4,10 +4,9 @@ A recording is either one ``.ndjson`` or ``.ndjson.gz`` file, or a *ring*: a fol
 *segments*, in which new segments replace the oldest ones. To seek, the reader uses *blocks*, which are runs
 of lines that can be read independently (:mod:`consensus.trace.blocks`).
 
-Each file starts with a header. The other lines are events and *keyframes*, which are snapshots of the state
-that the events produce. The state at any point is computed by *folding* (applying) the events that follow the
-last keyframe; see :mod:`consensus.trace.fold`. An event has an order number ``q``, a time ``ts`` and a kind
-``k``.
+Each file starts with a header. The other lines are events and keyframes. The state at any point is computed
+by *folding* (applying) the events that follow the last keyframe; see :mod:`consensus.trace.fold`. An event
+has an order number ``q``, a time ``ts`` and a kind ``k``.
 
 A recording may still be in progress, or a crash may have interrupted it. An incomplete last line or truncated
 gzip data is therefore treated as the end of the file, not as an error.

@@ -3,9 +3,8 @@
 The folder is a *ring* of *segments*: gzipped files with one JSON value per line. When the ring reaches its
 size limit, the oldest segments are deleted.
 
-Every segment starts with the recording's header and a *keyframe*, a snapshot of the state that the events so
-far have produced. A segment can therefore be read without the ones before it. Computing the state from events
-is called *folding* (:mod:`consensus.trace.fold`).
+Every segment starts with the recording's header and a keyframe. A segment can therefore be read without the
+ones before it. Computing the state from events is called *folding* (:mod:`consensus.trace.fold`).
 
 The methods block on disk I/O. The Django site calls them from a thread, one call at a time.
 """
@@ -63,7 +62,6 @@ class Recorder:
         header: the result of :func:`consensus.trace.events.header`.
         segment_bytes: uncompressed size after which a new segment starts.
         ring_bytes: maximum compressed size of all segments. The newest segment is never dropped.
-        keyframe_events: number of events between keyframes.
 
     Raises:
         FileExistsError: the folder contains a recording already.

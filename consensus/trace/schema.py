@@ -98,8 +98,6 @@ class NodeStatus(Struct):
 
 
 class LinkFault(Struct):
-    """A link fault in the arguments of the command ``link``."""
-
     source: Int
     target: Int
     cut: bool | UnsetType = UNSET

@@ -1,13 +1,7 @@
 """The exact types of the state in a keyframe, for validating uploaded recordings.
 
-A keyframe is a snapshot of the state that :mod:`consensus.trace.fold` computes from events. If the oldest
-events of a recording were deleted, its first keyframe cannot be recomputed from events. That keyframe must
-therefore be validated before pages show it.
-
-The most common short field names are ``n`` (node), ``b`` (ballot), ``s`` (slot), ``ts`` (time) and ``q`` (an
-event's order number). A ``watermark``, or ``w``, is the slot up to which the log is chosen. Of the imported
-types, ``Word`` is one line of text, ``Digits`` is a number used as a JSON key, and ``Bins`` holds counts
-under such keys.
+If the oldest events of a recording were deleted, its first keyframe cannot be recomputed from events. That
+keyframe must therefore be validated before pages show it.
 """
 
 from __future__ import annotations
@@ -89,8 +83,6 @@ class LinkFault(Struct):
 
 
 class SecondStatistics(Struct):
-    """The counts and the latency histogram of one second."""
-
     ts: Time
     committed: Int
     aborted: Int
@@ -117,8 +109,6 @@ class Transaction(Struct):
 
 
 class Check(Struct):
-    """The latest result of a correctness check."""
-
     ok: bool
     detail: Text
     ts: Time
@@ -134,8 +124,6 @@ class Experiment(Struct):
 
 
 class Ambient(Struct):
-    """The status of the site's background transfers."""
-
     mode: Word
     rate: Number
     why: Text
@@ -210,8 +198,6 @@ class Pace(Struct):
 
 
 class Paxos(Struct):
-    """The recent Paxos activity of one cluster."""
-
     slots: list[Slot]
     views: list[View]
     messages: list[Message]  # the messages about slots
@@ -273,7 +259,7 @@ class StateSchema(Struct):
     v: Int  # the schema version
     run: Word
     src: Word  # the source of the recording, such as "live" or "sim"
-    inc: Int  # the incarnation, which increases when the bank is reset
+    inc: Int  # the incarnation
     clusters: dict[Digits, Cluster]
     nodes: dict[Digits, Node]
     links: dict[Word, LinkTraffic]

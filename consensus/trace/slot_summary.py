@@ -96,7 +96,6 @@ def _has_kept(entry: Any) -> bool:
 
 
 def _rows(entry: entries.Entry) -> Iterator[tuple[TxId, str]]:
-    """Each transaction of an entry, with what the entry does to it."""
     if isinstance(entry, entries.Transact):
         return ((TxId(entry.session, item.number), _transfer(item.legs)) for item in entry.items)
     if isinstance(entry, Bulk):

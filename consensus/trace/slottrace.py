@@ -12,7 +12,6 @@ these conditions holds:
 * Traffic is light, and a watcher wants every transaction.
 
 Each recorded event gets a number. A later event names its cause by that number, in the field ``by``.
-A *watermark* is the slot up to which the log is chosen, and ``mid`` stands for "message id".
 """
 
 from __future__ import annotations
@@ -28,7 +27,6 @@ from consensus.trace.message_summary import SLOT_KINDS, SLOT_TAGS, Head, head_of
 from consensus.trace.slot_summary import slot_fields
 
 OPEN_MAX: Final = 64
-"""Maximum number of open slots."""
 OPEN_S: Final = 5.0
 """Maximum time that a slot stays open before it is applied."""
 OPEN_AFTER_APPLY_S: Final = 0.5
@@ -101,13 +99,10 @@ class OpenSlot:
         self.until_s = until_s
         """The time on the steady clock at which the slot expires and is closed."""
         self.accept_received_event = 0
-        """The number of the event in which the Accept was received."""
         self.chosen_by = 0
         """The number of the event in which the last vote for the slot, or news that it is chosen, arrived."""
         self.accepted = 0
-        """The number of the event in which this node accepted the slot."""
         self.chosen = 0
-        """The number of the event in which this node learned that the slot is chosen."""
         self.applied = False
         self.outstanding_messages: set[tuple[str, NodeId]] = set()
         """At a leader, the messages about this slot that are outstanding.
@@ -128,7 +123,6 @@ class SlotTrace:
         me, others: this node and the other members of its cluster.
         tell: records an event.
         drop: counts an event that was dropped by the rate limit. Its argument is the event's minimum level.
-        clock: the clock for time stamps and limits.
     """
 
     def __init__(

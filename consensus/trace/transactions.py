@@ -1,8 +1,4 @@
-"""Builds a table of the transactions in a trace recording, with one row per transaction.
-
-In an event, ``k`` is the kind, ``ts`` the time, ``q`` the order number in the run, ``n`` the node, and ``tx``
-the transaction's id. :mod:`consensus.trace.events` explains the other fields.
-"""
+"""Builds a table of the transactions in a trace recording, with one row per transaction."""
 
 from __future__ import annotations
 
@@ -13,7 +9,6 @@ from consensus.protocol.types import AMBIENT_PREFIX, KEPT_PREFIX
 from consensus.trace.events import TraceEvent
 
 KINDS: Final = frozenset(("tx.submit", "tx.lock", "tx.vote", "tx.decide", "tx.apply", "tx.reply"))
-"""The kinds of events from which rows are built."""
 ROWS_MAX: Final = 20_000
 """Maximum number of rows; the oldest ones are dropped first."""
 OUTCOMES: Final = ("committed", "aborted", "unknown")
@@ -24,10 +19,6 @@ _KEPT_ID_PREFIX: Final = KEPT_PREFIX.hex()
 
 class Row:
     """One transaction, as its events describe it.
-
-    Args:
-        event: the first event.
-        clusters: the cluster of each node.
 
     Attributes:
         json_fields: the row's JSON fields.
@@ -107,9 +98,6 @@ class Row:
 class Rows:
     """The rows of all transactions in the events so far.
 
-    Args:
-        clusters: the cluster of each node.
-
     Attributes:
         last: the order number of the last event.
         left_out: the number of rows that were dropped because of ``ROWS_MAX``.
@@ -135,7 +123,6 @@ class Rows:
             self.last = event["q"]
 
     def get(self, tx: str) -> Row | None:
-        """The row of a transaction, or None."""
         return self._rows.get(tx)
 
     def since(self, q: int) -> list[Row]:
@@ -147,5 +134,4 @@ class Rows:
 
 
 def clusters_of(header: Mapping[str, Any]) -> dict[int, int]:
-    """The cluster of each node, from a recording's header."""
     return {node: cluster["id"] for cluster in header["topology"]["clusters"] for node in cluster["nodes"]}

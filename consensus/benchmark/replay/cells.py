@@ -69,7 +69,6 @@ class Block:
 
     Args:
         text: lines that end with a line feed.
-        separator: the character between two cells.
         before: the number of lines in the file before this text.
 
     Attributes:
@@ -128,7 +127,6 @@ class Block:
 
     @property
     def widths(self) -> IntArray:
-        """The number of cells in each row."""
         return self._cell_counts
 
     def row_offset(self, row_index: int) -> int:
@@ -150,7 +148,6 @@ class Block:
         return is_empty
 
     def row(self, row_index: int) -> list[str]:
-        """The cells of one row as text."""
         first_boundary = self._first_boundaries[row_index]
         last_boundary = first_boundary + self._cell_counts[row_index]
         boundaries = self._boundaries[first_boundary : last_boundary + 1].tolist()
@@ -165,7 +162,6 @@ class Block:
         return self._lines_before + int(np.count_nonzero(self._data[PADDING:byte_offset] == NEW_LINE)) + 1
 
     def texts(self, cells: Cells) -> Iterator[str]:
-        """The text of each cell."""
         return map(self._decode, cells.starts.tolist(), cells.ends.tolist())
 
     def parse_distinct(self, cells: Cells, parse: Callable[[str], T]) -> tuple[list[T], IntArray]:
@@ -218,7 +214,6 @@ class Block:
         than 17 digits, only the first 17 are kept, and the power makes up for the rest.
 
         Args:
-            cells: the cells of one column.
             mark: the decimal mark; empty to accept integers only.
             digits_max: the maximum number of digits in a number with a fraction.
         """

@@ -1,4 +1,4 @@
-"""Parses the rows of a trace (a file of recorded transfers) into NumPy records.
+"""Parses the rows of a trace into NumPy records.
 
 There is one parser for each of two formats:
 
@@ -31,7 +31,6 @@ from consensus.protocol.topology_keys import ACCOUNTS_MAX
 from consensus.protocol.types import AMOUNT_MAX, TransferError, transfer_legs
 
 VALID: Final = 0
-"""Reason code for a valid transfer, which is not skipped."""
 BLANK_OR_COMMENT: Final = 1
 """Reason code for a blank row or a comment; these are not counted."""
 NO_AMOUNT: Final = 2
@@ -50,7 +49,6 @@ REASONS: Final = {
     NO_PAYEE: "no payee",
     SELF_TRANSFER: "the same payer and payee",
 }
-"""The description of each reason code that is counted."""
 OWN_TIME_MAX_S: Final = 1e11
 """The limit for times in the project's own format. Larger values are assumed to be UNIX milliseconds."""
 DEPOSIT_TYPES: Final = np.array(list(map(packed, ("CASH_IN", "CASH-IN", "PRIJEM"))), np.uint64)
@@ -60,7 +58,6 @@ These are cash deposits in the PaySim data set, and credits (``PRIJEM``) in the 
 """
 Seconds = NDArray[np.float64]
 NOT_A_NUMBER: Final = 1 << 20
-"""Sentinel exponent for a cell that is not a number."""
 DATE_LENGTH: Final = len("2017-01-31")
 
 
@@ -76,14 +73,12 @@ class SkippedRows:
         self._counts: Counter[int] = Counter()
 
     def add(self, reasons: IntArray) -> None:
-        """Count skipped rows. ``reasons`` has one reason code per row."""
         for reason, count in enumerate(np.bincount(reasons).tolist()):
             if reason in REASONS and count:
                 self._counts[reason] += count
 
     @property
     def rows(self) -> int:
-        """The total number of skipped rows."""
         return self._counts.total()
 
     @property
@@ -93,8 +88,6 @@ class SkippedRows:
 
 
 class OwnFormatParser:
-    """Parses ``time,from,to,amount`` with seconds and account numbers; any other row is an error."""
-
     def __init__(self, table: Table, numbers: Numbers) -> None:
         self._table = table
         self._columns = table.columns
@@ -187,8 +180,6 @@ class ForeignFormatParser:
     """Parses tables with arbitrary account names, amounts and times; skips rows that are not transfers.
 
     Attributes:
-        accounts: the accounts of all transfers so far.
-        left_out: counts the rows that are not transfers.
         reversed: the number of deposits, whose payer and payee were swapped (see ``DEPOSIT_TYPES``).
     """
 
@@ -276,7 +267,6 @@ class ForeignFormatParser:
         self.reversed += int(np.count_nonzero(is_deposit))
 
     def _count_skipped(self, block: Block, reasons: IntArray) -> None:
-        """Count the rows that are not transfers, and record why the first one was skipped."""
         maybe_blank = (reasons == NO_AMOUNT) | (reasons == NO_TIME)
         for row in np.flatnonzero(maybe_blank).tolist():
             if self._is_blank_or_comment(block.row(row)):
@@ -344,7 +334,6 @@ def is_blank_or_comment(row: Sequence[str], last_column: int) -> bool:
 
 
 def is_own_format(table: Table, row: Sequence[str]) -> bool:
-    """Whether a file with this first row is in the project's own format."""
     if any(table.names[index].lower() != field for field, index in table.columns.items()):
         return False
     cells = {field: row[index] for field, index in table.columns.items() if index < len(row)}

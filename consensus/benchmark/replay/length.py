@@ -1,4 +1,4 @@
-"""Formats how long a trace (a file of recorded transfers) lasts, and how long its replay will take."""
+"""Formats how long a trace lasts, and how long its replay will take."""
 
 from __future__ import annotations
 

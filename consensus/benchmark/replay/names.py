@@ -42,9 +42,7 @@ _MISSING_PACKED: Final = (
 """The entries of ``MISSING`` that are ASCII, each packed into one 64-bit integer for fast comparison."""
 _MISSING_CHARS_MAX: Final = max(map(len, MISSING))
 INITIAL_SLOTS: Final = 1 << 16
-"""The initial size of the hash table."""
 NO_INDEX: Final = -1
-"""Marks an account that has no index yet."""
 
 
 class ParsedNames(NamedTuple):
@@ -60,8 +58,6 @@ class ParsedNames(NamedTuple):
 
 
 class Names:
-    """Parses the account names of one file."""
-
     def __init__(self) -> None:
         self._all_numeric = True
         self._parsed_by_spelling: dict[str, tuple[int, int]] = {}
@@ -162,9 +158,6 @@ class Accounts:
 
     The accounts are stored in an open-addressing hash table that is at most half full. Each slot holds a key
     and its index side by side, so that one memory access reads both.
-
-    Attributes:
-        count: the number of accounts.
     """
 
     def __init__(self) -> None:
@@ -245,7 +238,6 @@ class Accounts:
 
 
 def too_many_accounts_error(transfers_that_fit: int) -> RowError:
-    """The error for a trace with more accounts than a bank can have."""
     return RowError(
         f"the trace has more than the {ACCOUNTS_MAX:,} accounts that a bank can have; "
         f"replay the first {transfers_that_fit:,} transfers, "

@@ -24,7 +24,6 @@ _NUMBER: Final = re.compile(r"([+-]?)([\d.,]*\d[\d.,]*)(?:[eE]([+-]?\d{1,4}))?")
 _HEXADECIMAL: Final = re.compile(r"0x[0-9a-fA-F]{1,64}")
 """Ethereum nodes write amounts in this form."""
 _CURRENCY_CODE: Final = re.compile(r"^[A-Z]{3}(?=[\s\d.+-])|(?<=[\s\d.])[A-Z]{3}$")
-"""A currency code before or after a number."""
 _GROUPED_BY_THOUSANDS: Final = {
     ".": re.compile(r"(-?\d{1,3}(?:,\d{3})+)(?:\.(\d+))?"),
     ",": re.compile(r"(-?\d{1,3}(?:\.\d{3})+)(?:,(\d+))?"),

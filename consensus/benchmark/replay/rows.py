@@ -25,5 +25,4 @@ class RowError(ValueError):
 
 
 def quote_cell(cell: str) -> str:
-    """Quote and shorten the text of a cell, for use in a message."""
     return repr(repair_legacy_encoding(cell)[:60])

@@ -1,7 +1,4 @@
-"""Detects the layout of a file of transfers: its separator, its header and its columns.
-
-A transfer has four *fields*, listed in ``COLUMNS``: ``time``, ``from``, ``to`` and ``amount``.
-"""
+"""Detects the layout of a file of transfers: its separator, its header and its columns."""
 
 from __future__ import annotations
 
@@ -69,8 +66,7 @@ NAME_SUBSTRINGS: Final[dict[str, tuple[str, ...]]] = {
 class TextSource(Protocol):
     """An open file, or :class:`.text.ObjectRows`."""
 
-    def readline(self, size: int = ..., /) -> str:
-        """The next line with its line end; empty at the end."""
+    def readline(self, size: int = ..., /) -> str: ...
 
     def read(self, size: int, /) -> str:
         """The next ``size`` characters, or whole lines of about that length."""
@@ -113,7 +109,6 @@ class Table(NamedTuple):
 
 
 def read_sample(file: TextSource) -> list[str]:
-    """Read the first lines of a file, up to about ``SAMPLE_CHARS`` characters."""
     lines: list[str] = []
     char_count = 0
     while (
@@ -328,7 +323,6 @@ def find_columns(names: Sequence[str], user_mapping: Mapping[str, str]) -> dict[
 
 
 def find_type_column(names: Sequence[str]) -> int | None:
-    """The index of the column with the type of transaction."""
     normalised_names = [normalise(name) for name in names]
     return normalised_names.index("type") if "type" in normalised_names else None
 

@@ -20,11 +20,6 @@ BLOCK_BYTES: Final = 1 << 20
 
 
 def open_text(path: str) -> TextIO:
-    """Open a file as text, decoded by :func:`consensus.text_files.as_text`.
-
-    Raises:
-        LoadError: the file cannot be opened, or is not text.
-    """
     try:
         return open_as_text(path)
     except NoTextError as error:
@@ -56,7 +51,6 @@ def check_line_count(path: str) -> None:
 
 
 def too_many_rows_error(path: str) -> LoadError:
-    """The error for a file with too many rows."""
     return LoadError(
         f"replay: {path} has more than {due.REPLAY_ROWS_MAX:,} rows, which is the limit; "
         "replay it in parts, or its first rows with --transactions"

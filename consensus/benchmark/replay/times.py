@@ -54,13 +54,6 @@ _SPACE_BEFORE_OFFSET: Final = re.compile(r"(?<=\d)\s+(?=[+-]\d\d:?\d\d$)")
 
 
 class Times:
-    """Parses the times of one column.
-
-    Args:
-        form: the column's format, one of ``FORMATS``.
-        numbers: parses the file's numbers.
-    """
-
     def __init__(self, form: str, numbers: Numbers) -> None:
         assert form in FORMATS
         self.form = form
@@ -91,7 +84,6 @@ def detect_format(column: str, all_columns: Collection[str], cells: Iterable[str
         column: the name of the column, normalised by ``columns.normalise``.
         all_columns: the normalised names of all columns in the file.
         cells: the first cells of the column.
-        numbers: parses the file's numbers.
     """
     cells = [cell for cell in cells if cell.strip()]
     for cell in cells:
@@ -118,12 +110,10 @@ def is_date(cell: str) -> bool:
 
 
 def is_date_only(cell: str) -> bool:
-    """Whether the cell has a date without a time of day."""
     return is_date(cell) and ":" not in cell
 
 
 def is_time_of_day(cell: str) -> bool:
-    """Whether the cell has only a time of day."""
     return _TIME_OF_DAY.fullmatch(cell.strip()) is not None
 
 

@@ -1,7 +1,7 @@
 """Prepares a trace: checks every row once, and writes its transfers to disk in order of time.
 
-A *trace* is a file of recorded transfers. It is either in the project's own format (``time,from,to,amount``,
-with seconds and account numbers) or a table from another source, whose columns and notations are detected.
+A trace is either in the project's own format (``time,from,to,amount``, with seconds and account numbers) or a
+table from another source, whose columns and notations are detected.
 """
 
 from __future__ import annotations
@@ -50,7 +50,6 @@ from consensus.text_files import DECOMPRESSION_ERRORS, whole_line, whole_lines
 from consensus.text_files.tables import CELL_CHARS_MAX, QuoteError, read_rows
 
 PROGRESS_S: Final = 1.0
-"""The interval between progress reports."""
 PREVIEW_TRANSFERS: Final = 3
 """The number of transfers that a summary shows."""
 BLOCK_CHARS: Final = 1 << 20
@@ -174,8 +173,6 @@ def prepare(
 
 
 class _Plan(NamedTuple):
-    """How to parse one file."""
-
     table: Table
     parser: OwnFormatParser | ForeignFormatParser
     time_format: str
@@ -227,11 +224,6 @@ def _make_plan(table: Table, lines: Sequence[str], reading: ParseOptions) -> _Pl
 
 
 def _read_blocks(table: Table, lines: Sequence[str], file: TextSource, has_objects: bool) -> Iterator[Block]:
-    """The rows of ``lines`` and of the rest of the file, in blocks.
-
-    Raises:
-        QuoteError: a quoted cell is not closed.
-    """
 
     def read_lines(chars: int) -> str:
         return file.read(chars) + whole_line(file, CELL_CHARS_MAX)

@@ -1,7 +1,7 @@
 """Stores the transfers of a trace on disk, in order of time, for load generators.
 
-A *trace* is a file of recorded transfers. :class:`Writer` sorts the parsed rows and scales their amounts to
-integers. :class:`Transfers` reads the result during the run.
+:class:`Writer` sorts the parsed rows and scales their amounts to integers. :class:`Transfers` reads the
+result during the run.
 
 A *block* is a NumPy array of transfers, with the dtype ``RECORD``. The value of a transfer is stored in two
 fields, as ``amount * 10**power``.
@@ -42,8 +42,6 @@ _POWERS_OF_TEN: Final = 10 ** np.arange(19, dtype=np.int64)
 
 
 class SortedRuns:
-    """A file that holds sorted runs back to back, in the order in which they were added."""
-
     def __init__(self, path: Path) -> None:
         self._file = path.open("w+b")
         self._run_lengths: list[int] = []
@@ -60,7 +58,6 @@ class SortedRuns:
         self._sampled_times.append(run["at_s"][::SAMPLE_EVERY].copy())
 
     def close(self) -> None:
-        """Close the file."""
         self._file.close()
 
     def merged(self, chunk_size: int) -> Iterator[NDArray[Any]]:
@@ -85,7 +82,6 @@ class SortedRuns:
             starts = ends
 
     def _count_before(self, run_index: int, bound_s: float) -> int:
-        """Count the transfers in a run that are earlier than ``bound_s``."""
         # The samples narrow the search to a window of SAMPLE_EVERY transfers, which is then read from disk.
         window_end = int(np.searchsorted(self._sampled_times[run_index], bound_s)) * SAMPLE_EVERY
         if not window_end:
@@ -120,7 +116,6 @@ class Writer:
     into the final file.
 
     Args:
-        path: the intermediate file.
         steps_s: the possible time resolutions of the trace, coarsest first. The first one that fits every
             timestamp is used. If that is a day, the transfers of each day are spread evenly over the day.
 
@@ -180,7 +175,6 @@ class Writer:
         self._written_count = self.count
 
     def close(self) -> None:
-        """Close the intermediate file."""
         self._sorted_runs.close()
 
     def power(self, accounts: int) -> int:
@@ -199,7 +193,6 @@ class Writer:
         """Write the transfers to ``path`` in order of time, the first at 0 s.
 
         Args:
-            path: the new file.
             power: the power of ten that amounts are multiplied by.
             numbers: the account number for each index, or None if the indexes already are account numbers.
         """

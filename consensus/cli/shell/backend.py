@@ -38,8 +38,6 @@ class Transfer(msgspec.Struct, frozen=True):
 
 
 class Balance(msgspec.Struct, frozen=True):
-    """The result of reading one account."""
-
     account: AccountId
     balance: int
     version: int
@@ -96,8 +94,6 @@ class ClusterViews(msgspec.Struct, frozen=True):
 
 
 class LogEntry(msgspec.Struct, frozen=True):
-    """A slot in the log of one node."""
-
     slot: int
     ballot: tuple[int, int]
     state: str
@@ -121,8 +117,7 @@ class Backend(Protocol):
         ``bound_ms`` is the maximum staleness of a BOUNDED read.
         """
 
-    async def replicas(self, account: AccountId) -> list[Replica]:
-        """The copy of an account on each node of its cluster."""
+    async def replicas(self, account: AccountId) -> list[Replica]: ...
 
     async def summary(self, first: AccountId, last: AccountId) -> Summary:
         """Summarize the balances of accounts ``first..last``. The clusters are read at different times."""
@@ -132,8 +127,7 @@ class Backend(Protocol):
 
     async def views(self) -> list[ClusterViews]: ...
 
-    async def log(self, node: NodeId, limit: int) -> list[LogEntry]:
-        """The last ``limit`` slots of a node's log."""
+    async def log(self, node: NodeId, limit: int) -> list[LogEntry]: ...
 
     async def performance(self) -> list[dict[str, Any]]:
         """One dict per cluster, with the keys ``cluster`` and ``leader`` and with the leader's metrics."""

@@ -1,8 +1,4 @@
-"""The shell's commands: arguments, help texts and output.
-
-The ``print…`` commands and the test sets (CSV files of transfers and node failures) follow the specification
-of the university course that this project comes from.
-"""
+"""The shell's commands: arguments, help texts and output."""
 
 from __future__ import annotations
 
@@ -26,7 +22,6 @@ from consensus.course.testset.report import SetReport, percentile
 from consensus.protocol.messages.client import Level
 
 LOG_LINES: Final = 10
-"""The number of slots that ``printlog`` shows by default."""
 BOUND_MS_MAX: Final = 60_000
 """The highest staleness that a ``bounded`` read may allow."""
 LATENCIES_MAX: Final = 10_000
@@ -81,7 +76,6 @@ class Shell:
 
     def __init__(self, backend: Backend, console: Console) -> None:
         self.done = False
-        """Whether the user has entered ``quit``."""
         self.last_report: SetReport | None = None
         """The report of the last test set, for ``performance`` and ``printreshard``."""
         self._backend = backend
@@ -94,14 +88,12 @@ class Shell:
         }
 
     def load_sets(self, sets: list[TestSet]) -> None:
-        """Load these sets, as ``load`` does, and print their numbers."""
         self._sets = sets
         self._next_set_index = 0
         numbers = ", ".join(str(test_set.number) for test_set in sets)
         self._console.print(f"{len(sets)} sets: {numbers}; next runs the first")
 
     async def execute(self, line: str) -> bool:
-        """Execute one line. If it fails, print the reason and return False."""
         try:
             tokens = shlex.split(line, comments=True)
             if not tokens:
@@ -349,7 +341,6 @@ def _parse_level(text: str) -> tuple[Level, int]:
 
 
 def _parse_integer(text: str, name: str) -> int:
-    """Parse an integer argument. ``name`` identifies the argument in the error message."""
     try:
         if len(text) > 18:
             raise ValueError

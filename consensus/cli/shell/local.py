@@ -1,8 +1,4 @@
-"""The shell's back end that connects to the nodes directly, without going through the Django site.
-
-Transfers and reads use a ``BankClient``. Test sets use a ``SetRunner``. All other commands use an
-``AdminClient``, which sends operator commands such as ``status`` to the nodes.
-"""
+"""The shell's back end that connects to the nodes directly, without going through the Django site."""
 
 from __future__ import annotations
 
@@ -94,9 +90,7 @@ class LocalBackend:
         return Balance(account, balance, version, result.slot, result.latency_ms)
 
     async def _wait_caught_up(self, nodes: tuple[NodeId, ...]) -> None:
-        """Wait until live replicas have applied all chosen slots, with a short timeout."""
         statuses = await self._admin.statuses(nodes)
-        # A node's watermark is the slot up to which its log is complete and known to be chosen.
         last_chosen_slot = max((status["watermark"] for status in statuses.values()), default=0)
 
         def is_caught_up(polled_statuses: dict[NodeId, dict[str, Any]]) -> bool:
@@ -227,7 +221,6 @@ class LocalBackend:
 
 @contextmanager
 def _backend_errors() -> Iterator[None]:
-    """Re-raise expected errors as a :class:`BackendError` with the same message."""
     try:
         yield
     except (ClientError, OperatorError, FaultError, TimeoutError, ConnectionError, ValueError) as error:
@@ -238,7 +231,6 @@ def _backend_errors() -> Iterator[None]:
 async def local_backend(
     topology: Topology, secret: str, deadline_s: float = DEADLINE_S
 ) -> AsyncIterator[LocalBackend]:
-    """Connect to a running bank. ``deadline_s`` is the timeout for each command of a test set."""
     async with (
         AdminClient(topology, secret) as admin,
         BankClient(topology, secret, name="bankshell") as client,
@@ -257,7 +249,6 @@ def log_entry(entry: dict[str, Any]) -> LogEntry:
 
 
 def _command_text(command: dict[str, Any]) -> str:
-    """Describe one of the commands that are batched in a slot."""
     kind = command.get("kind", "?")
     session_prefix = str(command.get("session", ""))[:8]
     if kind == "Transact":

@@ -83,7 +83,6 @@ async def run_piped_commands(shell: Shell, lines: TextIO) -> int:
 
 
 async def run_shell(shell: Shell, console: Console, title: str, history: Path | None) -> int:
-    """Run the shell on standard input, which may be a terminal or a pipe. Returns the exit status."""
     if sys.stdin.isatty():
         console.print(f"{title}; help lists the commands")
         return await interactive(shell, history)

@@ -1,7 +1,6 @@
 """The shell's back end that uses the REST API of a running Django site.
 
-The *live bank* is the bank that the site shows. Test sets (lists of transfers, reads and node failures) do
-not run on it: the site starts a temporary bank for each *run* of a set.
+Test sets do not run on the live bank: the site starts a temporary bank for each *run* of a set.
 
 Management commands such as ``bench --site`` also use :class:`SiteBackend` as their REST client.
 """
@@ -43,7 +42,6 @@ TIMEOUT_S: Final = 120.0
 """The timeout of a request. Planning the redistribution of a million accounts takes half a minute."""
 PAGE_SIZE: Final = 1_000
 POLL_S: Final = 0.2
-"""Polling interval while the site runs a test set."""
 
 
 class _HttpError(BackendError):
@@ -60,7 +58,6 @@ class SiteBackend:
 
     Args:
         url: URL of the site, for example ``http://127.0.0.1:8000``, with or without ``?token=``.
-        token: the access token for the REST API.
 
     Raises:
         BackendError: the URL is malformed.
@@ -212,11 +209,9 @@ class SiteBackend:
     async def post(
         self, path: str, body: Any = None, headers: dict[str, str] | None = None
     ) -> dict[str, Any]:
-        """POST to a path under ``/api/``; returns the response body."""
         return await self._request("POST", path, body, headers)
 
     async def get_json(self, path: str) -> dict[str, Any]:
-        """GET a path under ``/api/``."""
         return await self._request("GET", path)
 
     async def fail(self, node: NodeId) -> None:

@@ -52,7 +52,6 @@ class Burst(TestSet, frozen=True):
 
     @property
     def accounts(self) -> list[int]:
-        """The accounts that the commands use."""
         return sorted({account for command in self.commands for account in command.accounts})
 
 
@@ -67,7 +66,6 @@ class Answer(msgspec.Struct, frozen=True):
 
     @property
     def has_unknown_outcome(self) -> bool:
-        """Whether this is a transfer with an unknown outcome, which may still run at any time."""
         value = self.reply.value
         is_reported_unknown = isinstance(value, TransferAnswer) and value.result == UNKNOWN
         return self.command.kind == "transfer" and (
@@ -76,8 +74,6 @@ class Answer(msgspec.Struct, frozen=True):
 
 
 class BurstLog:
-    """Collects the answers of a burst whose accounts all start with the same ``balance``."""
-
     def __init__(self, accounts: Sequence[int], balance: int) -> None:
         self._initial_state = dict.fromkeys(accounts, balance)
         self._answers: list[Answer] = []
@@ -86,14 +82,13 @@ class BurstLog:
         self._answers.append(Answer(command, sent_ns, time.monotonic_ns(), reply, now_us()))
 
     def unknown_transfers(self) -> list[Answer]:
-        """The transfers whose outcome is unknown."""
         return [answer for answer in self._answers if answer.has_unknown_outcome]
 
     def judge(self) -> Lost | None:
         """Find the first answer that makes the history non-linearizable.
 
-        Returns the mark (point) that this answer loses, or None if all answers are linearizable. A later
-        answer cannot resolve an earlier contradiction, so a binary search works.
+        Returns the mark that this answer loses, or None if all answers are linearizable. A later answer
+        cannot resolve an earlier contradiction, so a binary search works.
 
         Raises:
             TooManyOrdersError: too many transfers have an unknown outcome.
@@ -121,7 +116,6 @@ class BurstLog:
         )
 
     def _describe_correct_answers(self, earlier_answers: list[Answer], wrong_answer: Answer) -> str:
-        """Describe the answers that would have been correct in place of ``wrong_answer``."""
         if wrong_answer.command.kind == "transfer":
             return "aborted: the sender has too little in every order of the operations"
         # The wrong answer is a read. Try every balance that a subset of the transfers can produce.

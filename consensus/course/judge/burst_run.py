@@ -1,4 +1,4 @@
-"""Runs a burst (a test set with concurrent clients) on a student's program, killing and pausing nodes."""
+"""Runs a burst on a student's program, killing and pausing nodes."""
 
 from __future__ import annotations
 

@@ -45,7 +45,6 @@ class Descendants:
                 descendants.kill()
 
     def alive(self) -> list[psutil.Process]:
-        """The descendants that are still running."""
         return [process for process in self._descendants() if _is_running(process)]
 
     def kill(self) -> None:

@@ -123,7 +123,6 @@ class Expectations:
         return self._balances_after_any_subset(account, self._maybe_applied[:transfer_count])
 
     def _balances_after_any_subset(self, account: int, transfers: list[Transfer]) -> set[int] | None:
-        """The possible balances after applying any subset of ``transfers``."""
         balances = {self.topology.initial_balance}
         for transfer in transfers:
             delta = transfer.delta(account)

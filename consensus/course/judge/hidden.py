@@ -12,7 +12,6 @@ from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import majority
 
 FIRST_NUMBER: Final = 101
-"""The number of the first generated set."""
 SEQUENTIAL_SETS: Final = 4
 """Number of sets that run one command at a time."""
 BURST_SETS: Final = 4

@@ -1,7 +1,6 @@
 """Judges (grades) a student's bank program by running test sets on it, one after the other.
 
-Each set is worth some *marks* (points), and each wrong answer costs one. A *burst* is a set with concurrent
-clients.
+Each set is worth some *marks*, and each wrong answer costs one. A *burst* is a set with concurrent clients.
 """
 
 from __future__ import annotations
@@ -45,7 +44,6 @@ class Bank(msgspec.Struct, frozen=True):
     balance: int
 
     def size_for(self, test_set: TestSet) -> BankSize:
-        """The size of the bank that a set runs on."""
         size, _remark = bank_for(test_set, self.size)
         return size
 
@@ -122,10 +120,6 @@ async def judge(
     that fails too, the other sets are not run, since each would take all its timeouts to end with no marks.
 
     Args:
-        name: the program's display name.
-        command: the program and its arguments.
-        plan: the sets and limits.
-        on_set: called after each set.
         on_line: called with each line that is sent or received.
     """
     judged, remarks = Judged(name), Remarks()

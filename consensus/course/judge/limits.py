@@ -13,7 +13,6 @@ from consensus.course.judge.descendants import Descendants
 
 PROCESSES_MAX: Final = 500
 POLL_S: Final = 1.0
-"""Interval at which the limits are checked."""
 
 
 class Limited(Protocol):

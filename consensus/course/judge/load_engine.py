@@ -42,14 +42,12 @@ SETTLE_S: Final = 12.0
 """Timeout for replicas to agree, and for an account to become readable."""
 RETRY_PAUSE_S: Final = 0.2
 ERRORS_DESCRIBED_MAX: Final = 3
-"""Maximum number of wrong balances that are described individually."""
 PRINTED_BALANCES_MAX: Final = 200_000
 """The ``print_db`` request is skipped if it would return more balances than this. Its answer is a single
 line, and the length of a line is limited."""
 ABORT_REASONS: Final = {FUNDS: "insufficient_funds", "locked": "lock_conflict"}
 """Maps the program's abort reasons to the names that benchmark results use for Paxos Bank."""
 OUTSTANDING_MAX: Final = 64
-"""Maximum number of concurrent transfer and balance requests to a program."""
 
 
 @asynccontextmanager
@@ -79,11 +77,6 @@ async def program_engine(
 
 
 async def _reset_and_wrap(program: Program, name: str, topology: Topology, remarks: Remarks) -> Engine:
-    """Reset a program that has just started, and wrap it as a benchmark engine.
-
-    Raises:
-        ProgramError: the program did not carry out the reset.
-    """
     clusters = topology.clusters
     reply = await program.ask(
         "reset",
@@ -269,8 +262,7 @@ class ProgramClient(EngineClient):
         self._requests = requests
         self._ledger = ledger
 
-    async def start(self, clusters: Iterable[ClusterId] | None = None) -> None:
-        """Do nothing: the program is already running."""
+    async def start(self, clusters: Iterable[ClusterId] | None = None) -> None: ...
 
     async def disconnect(self) -> None:
         """Do nothing: ``load_engine`` stops the program when the benchmark is over."""
@@ -338,7 +330,6 @@ class LoadLedger:
 
     @property
     def used(self) -> list[int]:
-        """The accounts that a transfer may have changed."""
         return sorted(self._committed_change)
 
     @property
@@ -367,7 +358,6 @@ class Requests:
     Requests beyond :data:`OUTSTANDING_MAX` wait until an earlier one has finished.
 
     Attributes:
-        outstanding_max: the maximum number of concurrent requests.
         ended: a future that fails with :class:`ProgramError` once the program cannot answer any more.
     """
 

@@ -1,4 +1,4 @@
-"""The marks (points) that a student's program earns on a test set, with the details of each lost mark."""
+"""The marks that a student's program earns on a test set, with the details of each lost mark."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ from typing import Any, Final
 import msgspec
 
 MARKS_MAX: Final = 10
-"""The most marks that one set can be worth."""
 NOT_RUN: Final = "not run"
 """How ``SetMarks.ended`` begins if the set never started."""
 AFTERWARDS: Final = "after the set"
@@ -43,7 +42,6 @@ class SetMarks(msgspec.Struct):
     Attributes:
         number, title: the set's number in the test file, and a short description.
         of: the maximum score, as in "7 of 10"; 0 if the set could show nothing, neither right nor wrong.
-        marks: the score.
         lost: the wrong answers.
         began: whether the program answered the ``reset`` request that opens the set.
         ended: why the set ended early; empty if it did not.
@@ -51,7 +49,6 @@ class SetMarks(msgspec.Struct):
         balances: what the program printed, as account → node → balance.
         reference: the expected balances, in the same form.
         views: the elections that the program reported in answer to the PrintView command.
-        seconds: how long the set ran.
         again: a command that runs this set again.
         recording: a file that shows the set step by step; empty if there is none.
         moved: whether a transfer was seen to move money.

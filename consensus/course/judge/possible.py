@@ -24,7 +24,6 @@ class Transfer(NamedTuple):
     amount: int
 
     def delta(self, account: int) -> int:
-        """The change that this transfer makes to an account's balance."""
         credit = self.amount if account == self.receiver else 0
         debit = self.amount if account == self.sender else 0
         return credit - debit
@@ -70,7 +69,6 @@ class PossibleStates:
         return {self._balance(account, group, mask) for mask in group.masks} if group.is_tracked else None
 
     def record_read(self, account: int, balance: int) -> bool:
-        """Record that a read of the account returned ``balance``."""
         return self._keep_states(account, lambda actual: actual == balance)
 
     def may_lack_funds(self, transfer: Transfer) -> bool:
@@ -79,11 +77,9 @@ class PossibleStates:
         return balances is None or min(balances) < transfer.amount
 
     def record_aborted_for_funds(self, transfer: Transfer) -> bool:
-        """Record that the transfer aborted because the sender has less than its amount."""
         return self._keep_states(transfer.sender, lambda balance: balance < transfer.amount)
 
     def record_committed(self, transfer: Transfer) -> bool:
-        """Record that the transfer committed."""
         if not self._keep_states(transfer.sender, lambda balance: balance >= transfer.amount):
             return False
         self._apply(transfer)

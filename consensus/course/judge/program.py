@@ -39,7 +39,6 @@ STRAY_LINES_MAX: Final = 1_000
 STRAY_BYTES_MAX: Final = 16 << 20
 """The program is stopped if its stray output (anything but answers) exceeds either limit."""
 STDERR_TAIL_BYTES: Final = 64 << 10
-"""Bytes kept from the tail of standard error."""
 EXCERPT_BYTES: Final = 80
 """How much of an offending output line is quoted in a remark."""
 _RECENT_IDS_MAX: Final = 1_000
@@ -237,7 +236,6 @@ class Program:
             del self._stderr_tail[:-STDERR_TAIL_BYTES]
 
     def stderr_tail(self, lines: int = 8) -> list[str]:
-        """The last lines of standard error."""
         return self._stderr_tail.decode(errors="replace").splitlines()[-lines:]
 
     # --- shutdown ---------------------------------------------------------
@@ -303,7 +301,6 @@ def how_ended(status: int) -> str:
 
 
 def _remember_id(ids: dict[int, None], request_id: int) -> None:
-    """Add ``request_id`` to ``ids``, and drop the oldest id if there are too many."""
     ids[request_id] = None
     if len(ids) > _RECENT_IDS_MAX:
         del ids[next(iter(ids))]

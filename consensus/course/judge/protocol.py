@@ -64,8 +64,6 @@ class TransferAnswer(msgspec.Struct):
 
 
 class BalanceAnswer(msgspec.Struct):
-    """Answer to ``balance``."""
-
     balance: int
 
 
@@ -90,8 +88,6 @@ class View(msgspec.Struct):
 
 
 class Views(msgspec.Struct):
-    """Answer to ``print_view``."""
-
     views: list[View]
 
 
@@ -105,7 +101,6 @@ ANSWERS: Final[dict[str, type[msgspec.Struct]]] = {
     "print_db": Database,
     "print_view": Views,
 }
-"""The type of the answer to each operation."""
 
 
 class Reply(msgspec.Struct, frozen=True):
@@ -123,7 +118,6 @@ class Reply(msgspec.Struct, frozen=True):
     text: str = ""
 
     def __str__(self) -> str:
-        """Format the reply for use in a sentence."""
         if self.error:
             return f"{self.error}: {self.text}" if self.text else self.error
         if isinstance(self.value, TransferAnswer):

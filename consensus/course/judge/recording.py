@@ -34,7 +34,6 @@ EVENTS_MAX: Final = 50_000
 TEXT_MAX: Final = 600
 """Maximum number of characters recorded of an answer or of a line of standard error."""
 NAME_MAX: Final = 100
-"""Maximum length of the program's name in the title of the recording."""
 JUDGE_ACTOR: Final = "The judge"
 FAULT_EVENTS: Final = {"fail": "node.fail", "recover": "node.recover"}
 """The kind of trace event for each request that takes a node down or brings it back."""
@@ -46,8 +45,6 @@ class SetRecording(Witness):
     """Collects the trace events of one test set while it runs.
 
     Args:
-        program: the program's display name.
-        topology: the clusters and accounts of the bank that the program runs.
         live: the nodes that are up at first.
         marks: the set's score so far. Each lost mark becomes a caption right after the answer that lost it.
     """

@@ -329,13 +329,11 @@ async def start_bank(
 
 
 def transfer_of(command: Command) -> Transfer:
-    """Convert a transfer command to a :class:`Transfer`."""
     sender, receiver = command.accounts
     return Transfer(sender, receiver, command.amount)
 
 
 async def send_transfer(program: Program, transfer: Transfer) -> Reply:
-    """Send a transfer request. Raises :class:`ProgramError` if the program has exited or was killed."""
     sender, receiver, amount = transfer
     return await program.ask("transfer", **{"from": sender, "to": receiver, "amount": amount})
 

@@ -12,8 +12,7 @@ from consensus.course.judge.protocol import Reply
 class Witness:
     """Is told of each answer and each process fault. This base class ignores them."""
 
-    def on_answer(self, op: str, fields: dict[str, Any], sent_us: int, reply: Reply) -> None:
-        """A request was answered or has timed out."""
+    def on_answer(self, op: str, fields: dict[str, Any], sent_us: int, reply: Reply) -> None: ...
 
     def on_verdict(self, place: str, allowed: Allowed, is_right: bool) -> None:
         """The latest answer was judged. A wrong one costs no mark if a retry goes right."""

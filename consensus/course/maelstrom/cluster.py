@@ -26,11 +26,9 @@ from consensus.supervisor.process_lifetime import make_die_with_parent_hook
 
 CHUNK_BYTES: Final = 1 << 16
 LINE_MAX: Final = 8 << 20
-"""Maximum bytes per message."""
 UNREAD_MAX: Final = 64 << 20
 """Maximum bytes buffered for a node that does not read its standard input."""
 LOG_MAX: Final = 64 << 20
-"""Maximum bytes of standard error that are written to the log of a node."""
 STDERR_LINES_SHOWN: Final = 8
 EXCERPT_MAX: Final = 120
 """A node's output line is cut to this length when it is quoted in an error message."""
@@ -111,8 +109,6 @@ class Cluster:
 
 
 class NodeProcess:
-    """The process of one node, whose standard input and output are connected to the network."""
-
     def __init__(
         self, name: str, process: asyncio.subprocess.Process, cluster: Cluster, log: IO[bytes], on_log: OnLog
     ) -> None:

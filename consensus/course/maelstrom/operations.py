@@ -17,14 +17,12 @@ from consensus.verification.checker.history import FOREVER_NS
 from consensus.verification.checker.verdict import Anomaly
 
 Body = dict[str, Any]
-"""The body of a message: ``type`` and further fields."""
 TEXT_MAX: Final = 200
 DESCRIBED_PER_KIND: Final = 3
 """How many anomalies of each kind are described; the rest are only counted."""
 DEFINITE_ERROR_CODES: Final = frozenset((1, 10, 11, 12, 14, 20, 21, 22, 30))
 """Maelstrom's error codes for a request that has had no effect and never will have one."""
 KEY_MISSING: Final = 20
-"""Error code for a key that does not exist."""
 
 
 class Operation(msgspec.Struct, eq=False):
@@ -82,7 +80,6 @@ def compact_json(value: Any) -> str:
 
 
 def quantiles_ms(durations_ns: Iterable[int]) -> dict[str, float]:
-    """Summarize at least one duration."""
     ordered = sorted(durations_ns)
     return {
         name: round(ordered[min(len(ordered) - 1, int(share * len(ordered)))] / 1e6, 2)
@@ -98,11 +95,9 @@ class Evidence(Protocol):
     """Evidence for an anomaly: an :class:`Operation`, or a wrapper that adds an explanation to one."""
 
     @property
-    def latest_event_ns(self) -> int:
-        """The time of the operation's latest event."""
+    def latest_event_ns(self) -> int: ...
 
-    def describe(self) -> str:
-        """Describe the operation in one line."""
+    def describe(self) -> str: ...
 
 
 class Findings:
@@ -130,7 +125,6 @@ class Findings:
             self.times_ns.append(max((item.latest_event_ns for item in evidence), default=0))
 
     def merge(self, other: Findings) -> None:
-        """Add the anomalies and counts of another collection to this one."""
         self.anomalies += other.anomalies
         self.times_ns += other.times_ns
         self.counts += other.counts

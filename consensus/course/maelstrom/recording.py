@@ -26,9 +26,7 @@ PARTICIPANTS_MAX: Final = 120
 EVENTS_MAX: Final = 150_000
 """Messages after this many events are not recorded."""
 KIND_MAX: Final = 40
-"""Maximum number of characters recorded of a message's type."""
 BODY_MAX: Final = 300
-"""Maximum number of bytes recorded of a message's body."""
 
 
 class Recording:
@@ -36,7 +34,6 @@ class Recording:
 
     Args:
         title: the name of the recording, which says what was run.
-        nodes: the names of the nodes.
         others: the names of the services and clients.
         clock_ns: returns the time since the start of the run.
     """
@@ -128,5 +125,4 @@ class Recording:
 
 
 def printable(text: str) -> str:
-    """``text`` with a space in place of each unprintable character."""
     return "".join(char if char.isprintable() else " " for char in text)

@@ -124,7 +124,6 @@ class Run:
         self._final_findings = Findings()
 
     def clock_ns(self) -> int:
-        """The time since the start of the run."""
         return time.monotonic_ns() - self._begin_ns
 
     async def execute(self, cluster: Cluster) -> None:
@@ -171,7 +170,6 @@ class Run:
         self._recovery_period_ns = begin_ns, self.clock_ns()
 
     def _serve(self, cluster: Cluster, handler: Any, message: Message) -> None:
-        """Answer a request to a service."""
         body = msgspec.json.decode(message.body)
         reply = handler(message.src, body)
         if "msg_id" in body:

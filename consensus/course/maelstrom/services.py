@@ -22,7 +22,6 @@ MALFORMED: Final = 12
 VERSIONS_KEPT: Final = 32
 """The sequentially consistent store may answer from a state that is up to this many changes old."""
 REPLICAS: Final = 5
-"""Number of replicas of the last-write-wins store."""
 
 
 class Request(msgspec.Struct, rename={"expected": "from"}):
@@ -73,8 +72,6 @@ def value_after(request: Request, stored_value: bytes | None) -> bytes | None:
 
 
 class Store(ABC):
-    """A key-value store."""
-
     def answer(self, client: str, body: Body) -> Body:
         """Carry out a request and return the body of the answer. The caller adds ``in_reply_to``."""
         try:

@@ -39,12 +39,10 @@ def grid(nodes: Sequence[str]) -> Neighbours:
 
 
 def line(nodes: Sequence[str]) -> Neighbours:
-    """Link each node to the next, in a chain."""
     return _build_neighbours(nodes, lambda low, high: high == low + 1)
 
 
 def total(nodes: Sequence[str]) -> Neighbours:
-    """Link every node to every other."""
     return _build_neighbours(nodes, lambda low, high: True)
 
 

@@ -65,7 +65,6 @@ class Result(msgspec.Struct):
         return self.verdict == "ok"
 
     def total(self, outcome: str = "") -> int:
-        """Number of requests, or of requests with the given outcome."""
         return sum(
             count
             for count_by_outcome in self.counts.values()

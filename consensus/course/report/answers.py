@@ -1,9 +1,4 @@
-"""The result of one case of the course's report form, and the check that it is complete.
-
-The form lists test cases. Each case runs either a test set (a series of commands) or benchmarks, and the form
-asks for some of its outputs, called *parts*. The course names four of the parts PrintBalance, PrintDB,
-PrintView and PrintReshard.
-"""
+"""The result of one case of the course's report form, and the check that it is complete."""
 
 from __future__ import annotations
 
@@ -29,10 +24,8 @@ class CaseResult(msgspec.Struct):
         benches: the results of its benchmarks, in the format of ``manage.py bench --json``.
         reshard: the account moves that PrintReshard lists, and the balances of some moved accounts
             afterwards.
-        seconds: how long the case took.
         asks: the parts that the form asks for.
         bank: the size of the bank that it ran on, such as "3 clusters of 3".
-        notes: remarks about the run.
         tables: the tables of balances: one from PrintBalance for each cluster, or one from PrintDB.
         views: the output of PrintView, which is the NEW-VIEW message of each new leader. The key ``why``
             holds the cause of the leader change.

@@ -1,8 +1,4 @@
-"""The fifteen test cases of the course's report form.
-
-Each case runs either a test set from the course's file or a benchmark load. The form asks for some outputs of
-the run, which are called the *parts* of the case.
-"""
+"""The fifteen test cases of the course's report form."""
 
 from __future__ import annotations
 
@@ -34,8 +30,6 @@ class Case(msgspec.Struct, frozen=True):
     """One case of the form.
 
     Attributes:
-        number: its number on the form.
-        title: a short description.
         parts: the parts that the form asks for.
         load: the benchmark to run, with the number and mix of operations that the form specifies. If this is
             None, the case runs the test set that has the same number as the case.
@@ -48,7 +42,6 @@ class Case(msgspec.Struct, frozen=True):
 
     @property
     def parts_text(self) -> str:
-        """The parts that the form asks for, as comma-separated text."""
         return ", ".join(self.parts)
 
     @property

@@ -177,7 +177,6 @@ def bench_arguments(parameters: dict[str, Any]) -> str:
 
 
 def _load_errors(result: dict[str, Any], expected_count: int) -> list[str]:
-    """Check the result of a load, and return a sentence for each error."""
     finished_count = (
         result["committed"] + result["reads"] + sum(result["aborted"].values()) + result["unknown"]
     )

@@ -32,8 +32,6 @@ class Row(msgspec.Struct, frozen=True):
 
 
 class Table(msgspec.Struct, frozen=True):
-    """The output of PrintBalance for several accounts, or of PrintDB."""
-
     accounts: list[AccountId]
     rows: list[Row]
 

@@ -30,7 +30,6 @@ from consensus.supervisor.temporary_bank import private_bank, to_stderr, topolog
 ACCOUNTS: Final = 9_000
 DEFAULT_BANK_SIZE: Final = BankSize(3, 3)
 TEST_SET_BALANCE: Final = 10
-"""Initial balance of each account for test sets."""
 LOAD_BALANCE: Final = 100_000
 """Initial balance of each account for benchmark loads, so that no transfer aborts for lack of money."""
 PARALLEL_BANKS: Final = 2
@@ -46,8 +45,6 @@ _CASE_ERRORS: Final = (
 
 
 class Listener(Protocol):
-    """Notified when each case begins and ends."""
-
     def begins(self, case: Case) -> None: ...
 
     def ends(self, filled: CaseResult) -> None: ...
@@ -124,8 +121,6 @@ def plan_stages(cases: Iterable[Case], sets: dict[int, TestSet]) -> list[Stage]:
 
 
 class _FormRunner:
-    """Runs the cases and collects their results."""
-
     def __init__(self, sets: dict[int, TestSet], accounts: int, listener: Listener) -> None:
         self.sets = sets
         self.result_by_case_number: dict[int, CaseResult] = {}

@@ -1,7 +1,6 @@
 """Explains the leader changes during a test set, and finds those that should have happened but did not.
 
-A *view* is one leader's term. It begins with that leader's NEW-VIEW message. The term of a cluster's initial
-leader is not listed, so each view here stands for a leader change.
+The term of a cluster's initial leader is not listed, so each view here stands for a leader change.
 """
 
 from __future__ import annotations
@@ -69,6 +68,5 @@ def missing_view_errors(
 def _successful_faults(
     test_set: TestSet, results: list[CommandResult]
 ) -> list[tuple[Command, CommandResult]]:
-    """The commands that did fail or recover a node, each with its result."""
     pairs = zip(test_set.commands, results, strict=True)
     return [(command, result) for command, result in pairs if command.is_fault and result.outcome == "ok"]

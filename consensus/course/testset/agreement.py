@@ -19,7 +19,6 @@ The oracle's ``none`` means that the command cannot succeed, for example because
 
 
 def for_oracle(command: Command) -> tuple[str, tuple[int, ...]]:
-    """Convert a command to the (kind, arguments) that :meth:`Oracle.run` takes."""
     if command.kind == "transfer":
         return ("transfer", (*command.accounts, command.amount))
     return (command.kind, command.accounts or (command.node,))

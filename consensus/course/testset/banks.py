@@ -8,7 +8,6 @@ from consensus.course.testset.parser import TestSet
 from consensus.protocol.types import majority
 
 NODES_MAX: Final = 25
-"""Maximum number of nodes in an automatically chosen bank."""
 FIRST_PROJECT_NODES: Final = 5
 """Default cluster size for sets from the course's first project, which uses a single cluster."""
 CLUSTER_ACCOUNTS_MIN: Final = 100
@@ -16,8 +15,6 @@ CLUSTER_ACCOUNTS_MIN: Final = 100
 
 
 class BankSize(NamedTuple):
-    """The number of clusters, and of nodes in each."""
-
     clusters: int
     nodes: int
 

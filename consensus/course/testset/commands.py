@@ -3,8 +3,7 @@
 * ``(s, r, amt)`` transfers ``amt`` from account ``s`` to account ``r``. ``(s)`` or ``(s,)`` reads the balance
   of ``s``. Both accept a consistency level as a last field: ``(s, eventual)``.
 * ``-1002`` means the same as ``(1002)``, because spreadsheets turn the parentheses into a minus sign.
-* ``F(n3)`` makes node 3 fail, and ``R(n3)`` makes it recover. ``LF`` makes the leader fail. See
-  :mod:`~consensus.course.testset.commands`.
+* ``F(n3)`` makes node 3 fail, and ``R(n3)`` makes it recover. ``LF`` makes the leader fail.
 
 Accounts are numbers, or the letters A to J for the first ten accounts. ``#`` and ``//`` begin a comment.
 """
@@ -115,9 +114,7 @@ class Command(msgspec.Struct, frozen=True, gc=False):
         kind: ``transfer``, ``read``, ``fail`` or ``recover``.
         line, column: its position in the file.
         accounts: (sender, receiver) of a transfer, (account,) of a read.
-        amount: the amount of a transfer.
         node: the node that fails or recovers; 0 for the leader.
-        level: the requested consistency level.
     """
 
     text: str

@@ -16,7 +16,6 @@ __all__ = ["BYTES_MAX", "Cell", "FaultError", "Row", "Table", "decode", "rows"]
 
 
 def rows(text: str) -> list[Row]:
-    """Parse all rows of a text with :class:`Table`."""
     return list(Table(text))
 
 
@@ -80,7 +79,6 @@ def _cell_pattern(separator: str) -> re.Pattern[str]:
 
 
 def _quoting_error(text: str, quote_offset: int, line: int, line_start: int) -> FaultError:
-    """Build the error for a malformed quoted cell that begins at ``quote_offset``."""
     quoted_cell = re.compile(r'"[^"]*+(?:""[^"]*+)*+"[ \t]*+').match(text, quote_offset)
     if quoted_cell is None:
         return FaultError(line, quote_offset - line_start + 1, "the quote that begins here is never closed")

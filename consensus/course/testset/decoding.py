@@ -12,7 +12,6 @@ from consensus.spreadsheets import COMPRESSED_MAGICS, NoTextError, check_text, e
 from consensus.text_files import workbooks
 
 BYTES_MAX: Final = 16 << 20
-"""The maximum size of a file: 16 MiB."""
 
 _LOOK_ALIKES: Final = str.maketrans(
     {

@@ -13,7 +13,6 @@ class FaultError(ValueError):
     """The file of test sets is malformed.
 
     Attributes:
-        line: the line number, counted from 1.
         column: the position of the character in the line, counted from 1.
         cause: the reason, without the position.
     """

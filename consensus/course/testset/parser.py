@@ -1,7 +1,6 @@
 """Parses a CSV file of test sets.
 
-A test set lists transfers, reads, and the commands F (fail a node), R (recover a node) and LF (fail the
-leader). Its *live* nodes are those that are up at its start.
+A set's *live* nodes are those that are up at its start.
 
 The file has three columns, under any names: set number, commands and live nodes. A set's number and live
 nodes appear in its first row, and may be repeated in its other rows.
@@ -76,7 +75,6 @@ class TestSet(msgspec.Struct, frozen=True):
 
 
 def read(path: Path) -> list[TestSet]:
-    """Read a file and :func:`parse` it. Raises OSError, too."""
     return parse(read_start(path, BYTES_MAX))
 
 
@@ -145,8 +143,6 @@ def _nodes_if_any(cell: Cell) -> tuple[NodeId, ...]:
 
 
 class _Reader:
-    """Collects the sets of a table row by row."""
-
     def __init__(self, columns: Columns) -> None:
         self.sets: list[TestSet] = []
         self._columns = columns

@@ -1,7 +1,4 @@
-"""The report of a test set: the results of its commands, the balances, leader changes and performance.
-
-A test set is a list of transfers, reads, and commands that fail or recover a node.
-"""
+"""The report of a test set: the results of its commands, the balances, leader changes and performance."""
 
 from __future__ import annotations
 
@@ -24,7 +21,6 @@ class CommandResult(msgspec.Struct):
             final answer, and ``refused`` if the command was rejected and had no effect.
         resolved: the final outcome of an unknown transfer, if a majority could decide it later; else None.
         reason: why the command did not commit or got no answer.
-        balance: the balance that a read returned.
         latency_ms: the time from the request to the answer or the deadline.
         answered: whether the bank gave a final answer; such commands count towards the metrics.
         node: the node that failed or recovered; 0 if none did.
@@ -48,7 +44,6 @@ class CommandResult(msgspec.Struct):
     tx: str = ""
 
     def to_json(self) -> dict[str, Any]:
-        """The result as an element of ``commands`` in the set's JSON report."""
         body: dict[str, Any] = msgspec.to_builtins(self)
         del body["answered"], body["node"], body["accounts"], body["at_us"], body["tx"]
         if self.latency_ms is not None:
@@ -64,7 +59,7 @@ class SetReport(msgspec.Struct, frozen=True):
         live: the nodes that were up at the start.
         commands: the results, in file order.
         balances: the final balances, by account and then by node.
-        views: the NEW-VIEW messages, with which new leaders announced themselves during the set.
+        views: the NEW-VIEW messages of the set.
         performance: throughput and latency, as returned by :func:`performance`.
         notes: remarks, for example about waits that timed out.
         ended_us: when the last command had taken effect, in microseconds since 1970; 0 if that is not known.
@@ -94,7 +89,6 @@ class SetReport(msgspec.Struct, frozen=True):
         ]
 
     def to_json(self) -> dict[str, Any]:
-        """The report as an element of ``sets`` in the JSON document of a run."""
         return {
             "set": self.set,
             "live": self.live,
@@ -112,7 +106,6 @@ def performance(commands: list[CommandResult], busy_s: float) -> dict[str, Any]:
     The throughput counts committed transfers and successful reads. The latency covers all answered commands.
 
     Args:
-        commands: the results of one set.
         busy_s: the time during which transfers or reads were in progress.
     """
     answered_commands = [command for command in commands if command.answered]

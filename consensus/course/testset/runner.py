@@ -1,10 +1,6 @@
 """Runs the course's test sets on a bank and reports results, balances, views and performance.
 
-A test set lists transfers, reads, and the commands F (fail a node), R (recover a node) and LF (fail the
-leader). Its *live* nodes are those that are up at its start. A *view* is one leader's term.
-
-A transaction is *answered* once its client has a final outcome. A transfer that is not answered by its
-deadline is *unknown*. The runner tries to *resolve* it later, by asking the bank for the final outcome.
+A transaction is *answered* once its client has a final outcome. The runner tries to resolve the others later.
 """
 
 from __future__ import annotations
@@ -44,7 +40,6 @@ ELECTION_HOLD_S: Final = 60.0
 The runner normally resumes them before the first command. The limit matters only if the runner exits earlier.
 """
 CONCURRENT_MAX: Final = 1_000
-"""Maximum number of concurrent commands."""
 TRACED_COMMANDS_MAX: Final = 100
 """The transfers of a longer set are never traced in full: the nodes would drop part of their events."""
 
@@ -75,7 +70,6 @@ class SetRunner:
 
     Args:
         topology: the bank; every node must be running.
-        secret: the bank's cluster secret.
         deadline_s: how long a command waits for its outcome.
         on_progress: called after each command with the number of finished commands.
         traces: have the nodes trace each transfer in full, with the messages of two-phase commit.
@@ -119,8 +113,6 @@ class SetRunner:
 
 
 class _Run:
-    """Runs one set on a bank that was just reset."""
-
     def __init__(
         self,
         admin: AdminClient,

@@ -11,9 +11,7 @@ from consensus.protocol.topology import Cluster
 from consensus.protocol.types import NodeId
 
 SETTLE_TIMEOUT_S: Final = 5.0
-"""Timeout for the replicas to catch up."""
 ASK_TIMEOUT_S: Final = 1.0
-"""Timeout of one query to the nodes."""
 
 
 async def settle(
@@ -34,9 +32,7 @@ async def settle(
     prepared transaction, so the decision is applied too.
 
     Args:
-        fleet: the admin client that queries the nodes.
         clusters: the clusters with a majority among ``live``.
-        live: the nodes that are up.
         answered: the ids of the transactions with a final outcome, as text.
 
     Raises:

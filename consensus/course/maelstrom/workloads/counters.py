@@ -19,14 +19,10 @@ LAST_ADDITIONS: Final = 5
 
 
 class CounterRead(msgspec.Struct):
-    """The answer to a read."""
-
     value: int
 
 
 class Counter(Workload):
-    """A counter that grows and shrinks."""
-
     replies: ClassVar = {"add": Done, "read": CounterRead}
     has_final_reads = True
     deltas = range(-5, 6)
@@ -92,6 +88,4 @@ class Counter(Workload):
 
 
 class GrowOnlyCounter(Counter):
-    """A counter that only grows."""
-
     deltas = range(6)

@@ -250,8 +250,6 @@ def _add_key_edges(
     """Add the edges that order the transactions which read or append to one key.
 
     Args:
-        graph: the dependency graph of all transactions that have taken effect.
-        key: the key whose reads and appends are considered.
         ordered_writers: the writer of each value that some read shows, in list order.
         unread_writers: the writers of values that no read shows. Under serializability they come after
             ``ordered_writers``, because lists only grow. A weaker model may have lost their values.

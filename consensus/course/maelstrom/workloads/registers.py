@@ -33,8 +33,6 @@ EVIDENCE_MAX: Final = 12
 
 
 class RegisterRead(msgspec.Struct):
-    """The answer to a read."""
-
     value: Any
 
 
@@ -49,8 +47,6 @@ class Key:
 
 
 class Registers(Workload):
-    """Clients send reads, writes and compare-and-sets, to a few keys at a time."""
-
     replies: ClassVar = {"read": RegisterRead, "write": Done, "cas": Done}
 
     def __init__(self, rng: random.Random, concurrency: int, options: Options = DEFAULTS) -> None:

@@ -15,7 +15,6 @@ from consensus.course.maelstrom.operations import Body, Findings, Operation, qua
 from consensus.course.maelstrom.workloads.base import DEFAULTS, Options, Workload
 
 LISTED_MAX: Final = 8
-"""Maximum number of values listed in a finding."""
 
 
 class Done(msgspec.Struct):
@@ -38,7 +37,6 @@ class GrowOnlySet(Workload):
     add_type = "add"
     """The type of the request that adds a value."""
     add_field = "element"
-    """The field of that request that holds the value."""
     read_field = "value"
     """The field in the answer to a read that lists all values."""
 
