@@ -35,7 +35,7 @@ class RunningBank:
 
     def rest(self, method: str, path: str, body: Any = None, **headers: str) -> tuple[int, Any]:
         """Send a request to ``/api/<path>``. Returns the HTTP status and the decoded JSON body."""
-        response = RestApi(self.url).send(method, path, body, headers, timeout_s=20)
+        response = RestApi(self.base, self.token).send(method, path, body, headers, timeout_s=20)
         return response.status, json.loads(response.data or b"null")
 
     def children(self) -> list[int]:

@@ -18,8 +18,9 @@ import random
 from pathlib import Path
 from typing import Any
 
-from consensus.trace.events import Numbering, header, hist_index, validate
+from consensus.trace.events import Numbering, header, hist_index
 from consensus.trace.fold import begin, fold
+from consensus.trace.schema import validate
 
 TRACES = Path(__file__).parent.parent / "data" / "traces"
 START_US = 1_750_000_000_000_000

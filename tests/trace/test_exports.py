@@ -21,9 +21,10 @@ import pytest
 
 from consensus.course.testset.parser import parse
 from consensus.trace import export_script, export_shiviz
-from consensus.trace.events import TraceError, validate
+from consensus.trace.events import TraceError
 from consensus.trace.export import EXPORT_FORMATS
 from consensus.trace.fold import begin
+from consensus.trace.schema import validate
 
 TRACES = Path(__file__).parent.parent / "data" / "traces"
 

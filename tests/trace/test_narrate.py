@@ -14,8 +14,9 @@ from typing import Any
 
 import pytest
 
-from consensus.trace.events import KINDS, validate
+from consensus.trace.events import KINDS
 from consensus.trace.narrate import LEVELS, SENTENCES, narrate
+from consensus.trace.schema import validate
 
 ROOT = Path(__file__).parent.parent.parent
 SAMPLE_BY_TYPE: dict[str, Any] = {
@@ -27,6 +28,7 @@ SAMPLE_BY_TYPE: dict[str, Any] = {
     "list": [1],
     "ballot": [2, 3],
 }
+SAMPLE_BY_FIELD: dict[str, Any] = {"path": "/x", "moves": [[1, 2, 3]]}
 PROTOCOL_PREFIXES = ("paxos.", "tx.", "mig.", "hg.", "node.", "link.", "msg.", "map.")
 """Kinds with these prefixes must have sentences at the levels ``course`` and ``paper``."""
 
@@ -34,7 +36,8 @@ PROTOCOL_PREFIXES = ("paxos.", "tx.", "mig.", "hg.", "node.", "link.", "msg.", "
 def minimal_event(kind: str) -> dict[str, Any]:
     """An event of this kind that has only the required fields."""
     return {"k": kind, "ts": 1} | {
-        name: SAMPLE_BY_TYPE[type_name] for name, type_name in KINDS[kind].required.items()
+        name: SAMPLE_BY_FIELD.get(name, SAMPLE_BY_TYPE[type_name])
+        for name, type_name in KINDS[kind].required.items()
     }
 
 
