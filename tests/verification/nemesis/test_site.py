@@ -9,7 +9,7 @@ from consensus.verification.nemesis.site import environment_of
 
 
 def test_settings_of_another_bank_do_not_reach_the_throwaway_site(tmp_path: Path) -> None:
-    folder = SimpleNamespace(topology_path=tmp_path / "nodes.yaml")
+    folder = SimpleNamespace(path=tmp_path, topology_path=tmp_path / "nodes.yaml")
     bank = SimpleNamespace(data_dir=tmp_path, folder=folder, secret="own")
     parent_environment = {
         "PATH": "/bin",
