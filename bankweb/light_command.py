@@ -9,7 +9,6 @@ from __future__ import annotations
 import os
 import sys
 import tempfile
-import tomllib
 from pathlib import Path
 from typing import Any, ClassVar, Final
 
@@ -40,7 +39,7 @@ class LightCommand(BaseCommand):
         sys.exit(self.run(options))
 
     def get_version(self) -> str:
-        return version()
+        return project.version()
 
     def parse(self, argv: list[str]) -> dict[str, Any]:
         """Parse a command line. For a usage error, ``--help`` and ``--version``, print and exit."""
@@ -60,16 +59,6 @@ class LightCommand(BaseCommand):
                 raise
             self.stderr.write(f"{argv[1]}: {error}")
             sys.exit(error.returncode)
-
-
-def version() -> str:
-    """The release of Paxos Bank. A checkout need not be installed."""
-    pyproject = project.folder() / "pyproject.toml"
-    if pyproject.exists():
-        return str(tomllib.loads(pyproject.read_text("utf-8"))["project"]["version"])
-    from importlib import metadata
-
-    return metadata.version("paxos-bank")
 
 
 def default_data_folder() -> Path:

@@ -117,7 +117,7 @@ def _run_any_command(arguments: list[str]) -> None:
 
 
 def _run_own_command(arguments: list[str]) -> None:
-    from bankweb.light_command import version
+    from consensus.project import version
 
     program, *words = arguments
     if len(words) > 1 and words[0] == "help":

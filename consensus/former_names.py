@@ -208,6 +208,9 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
     },
     "bankweb.ledger.undone": {"mark": "annotate"},
     "bankweb.ledger.unstored": {"Unstored.keep": "store"},
+    "bankweb.light_command": {
+        "version": "consensus.project:version",
+    },
     "bankweb.middleware": {"is_program": "is_token_request"},
     "bankweb.observatory.api": {"PACKED": "bankweb.observatory.recordings:UPLOAD_MEDIA_TYPES"},
     "bankweb.observatory.backpressure": {
