@@ -415,9 +415,9 @@ class Replica:
 
     def _flush(self, leader: Leader) -> None:
         """Propose the queued entries that are due, and start a heartbeat round for waiting reads."""
-        if not self.leads:
-            return
         if not self.established:
+            if not self.leads:
+                return
             self._establish(leader)
         while self._accounts_to_recheck:
             accounts, self._accounts_to_recheck = self._accounts_to_recheck, []
