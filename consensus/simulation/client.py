@@ -5,8 +5,7 @@ It follows the rules of the client library, but has no event loop. The simulator
 :class:`Checker` compares every reply with its model of the cluster that sent the reply.
 
 A transaction is sent to the cluster that, as far as the client knows, owns the paying account. It is *open*
-until its outcome arrives. If it is still open at its deadline, the client *resolves* it: the client asks
-for a final outcome, which is an abort if the transaction has not run yet.
+until its outcome arrives. If it is still open at its deadline, the client resolves it.
 
 The client *resends* a transaction with the same number when it has no outcome yet. It may *retry* a
 transaction with a new number when a lock conflict has aborted it.

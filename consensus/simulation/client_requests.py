@@ -69,8 +69,7 @@ class ClientRequests:
     ``draws`` is the random number generator. ``cluster`` is the client's *home* cluster, and ``others`` are
     the remaining clusters.
 
-    A transaction consists of *legs*. A leg is an account and a delta, the change to its balance. An
-    :class:`Item` stores its legs in a flat tuple: (account, delta, account, delta, ...).
+    An :class:`Item` stores its legs in a flat tuple: (account, delta, account, delta, ...).
     """
 
     def __init__(

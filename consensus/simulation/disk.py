@@ -1,8 +1,7 @@
 """The disk of one simulated node: journal segments in the real format, and the rows of the last checkpoint.
 
-The journal is the node's write-ahead log, and a segment is one of its files. Each segment starts with a *head
-record*, which repeats the state that must outlive older segments, such as the node's promise. A record's
-*position* is its sequence number, counted from the start of the process.
+Each segment starts with a *head record*, which repeats the state that must outlive older segments, such as
+the node's promise. A record's *position* is its sequence number, counted from the start of the process.
 
 Only one write is in flight at a time. Records that are appended meanwhile join the next write (group commit).
 A crash may tear the write in flight: any subset of its 512-byte sectors reaches the disk. Recovery runs the
@@ -11,6 +10,7 @@ production code (``consensus.storage.segments``) on files in memory.
 
 from __future__ import annotations
 
+import errno
 from bisect import bisect_right
 from collections import deque
 from itertools import accumulate
@@ -21,9 +21,9 @@ from consensus.core.step_io import Append, Capture, Recovered
 from consensus.protocol.messages.records import AcceptedValue, Record
 from consensus.protocol.messages.rows import Row, decode_rows, encode_rows
 from consensus.protocol.types import BALLOT_NONE, Ballot, NodeId, Position, Slot
-from consensus.simulation.memory_files import MemoryFiles
 from consensus.simulation.seeded_random import SeededRandom
 from consensus.storage import segments
+from consensus.storage.files import Files
 from consensus.storage.format import (
     HEADER_BYTES,
     SECTOR_BYTES,
@@ -81,9 +81,9 @@ class Disk:
         self._create_journal(SegmentHeadState(promised, watermark=0, learner=False))
 
     def wipe(self, life: int = 0) -> None:
-        """Delete everything, so that the node restarts as a *learner*: it cannot vote until it catches up.
+        """Delete everything, so that the node restarts as a learner.
 
-        To simulate a new machine that replaces a lost one, pass its generation number as ``life``.
+        To simulate a new machine that replaces a lost one, pass its ``life``.
         """
         self._files = MemoryFiles()
         self._checkpoint_rows = {}
@@ -331,3 +331,64 @@ class Disk:
         assert row.values is not None
         self._checkpoint_rows[key] = Row(row.table, row.key, (row.values[0] + 1, *row.values[1:]))
         return True
+
+
+class MemoryFiles(Files):
+    """Files in memory, on which every write is durable at once. :class:`Disk` simulates torn writes."""
+
+    def __init__(self) -> None:
+        self.content: dict[Path, bytearray] = {}
+        self._content_by_fd: dict[int, bytearray] = {}
+        self._next_fd = 3  # after stdin, stdout and stderr
+
+    def open(self, path: Path) -> int:
+        """Create the file, or truncate it if it exists."""
+        fd = self._next_fd
+        self._next_fd += 1
+        self._content_by_fd[fd] = self.content[path] = bytearray()
+        return fd
+
+    def bytes_of(self, fd: int) -> bytearray:
+        """The content of an open file. It is not a copy: changing it changes the file."""
+        return self._content_by_fd[fd]
+
+    def write(self, fd: int, data: bytes, offset: int) -> None:
+        content = self._content_by_fd[fd]
+        if len(content) < offset:
+            content.extend(bytes(offset - len(content)))
+        content[offset : offset + len(data)] = data
+
+    def write_durably(self, fd: int, data: bytes, offset: int) -> None:
+        self.write(fd, data, offset)
+
+    def zero(self, fd: int, start: int, end: int) -> None:
+        if end > start:
+            self.write(fd, bytes(end - start), start)
+
+    def sync_data(self, fd: int) -> None:
+        pass
+
+    def sync(self, fd: int) -> None:
+        pass
+
+    def sync_folder(self, path: Path) -> None:
+        pass
+
+    def close(self, fd: int) -> None:
+        del self._content_by_fd[fd]
+
+    def read(self, path: Path) -> bytes:
+        content = self.content.get(path)
+        if content is None:
+            raise FileNotFoundError(errno.ENOENT, "no such file", str(path))
+        return bytes(content)
+
+    def rename(self, old: Path, new: Path) -> None:
+        self.content[new] = self.content.pop(old)
+
+    def remove(self, path: Path) -> None:
+        self.content.pop(path, None)
+
+    def names(self, path: Path) -> list[str]:
+        """The names of the files in the folder ``path``."""
+        return sorted(file.name for file in self.content if file.parent == path)

@@ -5,11 +5,7 @@ applies the chosen values to a reference model (:mod:`consensus.simulation.model
 state and the outcome of every transaction. The checker then compares the model with each replica's messages,
 chosen slots, applied state, and replies.
 
-This module uses these terms:
-
-* The *watermark* of a log is the slot up to which the log is complete and known to be chosen.
-* A *learner* is a node that may have lost data. It must not vote until it has caught up.
-* A node is *rebuilt* once it has caught up and is no longer a learner.
+A node is *rebuilt* once it has caught up and is no longer a learner.
 """
 
 from __future__ import annotations

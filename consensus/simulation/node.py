@@ -1,7 +1,6 @@
 """One simulated node: the process around a replica, with its disk and clock.
 
-The replica does no I/O. In each *step*, it gets an input and returns outputs. The simulated node handles
-these outputs by the same rules as a real node:
+It handles the replica's outputs by the same rules as a real node:
 
 * It appends and syncs journal records in groups.
 * It holds a message back until the records that the message depends on are synced.

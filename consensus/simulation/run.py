@@ -1,8 +1,4 @@
-"""Runs the simulator for one or many seeds, optionally in several processes, and reports the results.
-
-A seed determines a run's configuration and its *schedule*, the list of faults. When a run violates an
-invariant, its schedule is *shrunk*: faults are removed from it, provided that the run still fails.
-"""
+"""Runs the simulator for one or many seeds, optionally in several processes, and reports the results."""
 
 from __future__ import annotations
 
@@ -24,8 +20,7 @@ from consensus.simulation.multi_cluster import draw_run
 from consensus.simulation.node import FAR_US
 from consensus.simulation.reply_checker import Violation
 from consensus.simulation.scenarios import scenario_config
-from consensus.simulation.schedule import Fault, to_plain
-from consensus.simulation.shrink import shrink
+from consensus.simulation.schedule import Fault, shrink, to_plain
 from consensus.simulation.small_limits import tightened
 from consensus.simulation.tracing import Tracer, tracing
 from consensus.simulation.world import World

@@ -1,4 +1,4 @@
-"""Fault schedules, generated from a seed or read from a file.
+"""Fault schedules, generated from a seed or read from a file, and shrunk when a run fails.
 
 A schedule is the list of faults of a simulated run. A fault that is impossible when its time comes is skipped
 and counted. Examples are a crash of a node that is down, and disk damage that would leave no healthy
@@ -7,6 +7,7 @@ majority. Because such faults are skipped, any subset of a schedule is also a va
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 
@@ -23,6 +24,8 @@ KINDS: Final = names(SIMULATION)
 DAMAGE: Final = ("lose_disk", "flip_bit", "damage_checkpoint")
 """The kinds of fault that destroy data on a disk."""
 
+TRIES_MAX: Final = 150
+"""How many runs :func:`shrink` may make."""
 FILE_BYTES_MAX: Final = 64 << 20
 
 
@@ -135,3 +138,31 @@ def load(path: Path) -> Replay:
             raise ScheduleError(f"{path}: unknown kind of fault {fault.kind!r}; known are {', '.join(KINDS)}")
     sorted_faults = sorted(replay.schedule, key=lambda fault: fault.at_us)
     return msgspec.structs.replace(replay, schedule=sorted_faults)
+
+
+def shrink(
+    faults: list[Fault], fails: Callable[[list[Fault]], bool], tries_max: int = TRIES_MAX
+) -> list[Fault]:
+    """Return the smallest failing schedule that is found within ``tries_max`` runs.
+
+    ``fails`` runs a schedule and returns whether it fails. The initial schedule, ``faults``, must fail.
+
+    This is delta debugging (Zeller and Hildebrandt, 2002): try to remove each chunk of consecutive faults,
+    then halve the chunks, until no single fault can go. Removing a fault does not change the random numbers
+    of links, disks and clients, so the run stays similar.
+    """
+    tries = 0
+    chunk_size = max(1, len(faults) // 2)
+    while faults and tries < tries_max:
+        chunk_start, fault_count_before = 0, len(faults)
+        while chunk_start < len(faults) and tries < tries_max:
+            without_chunk = faults[:chunk_start] + faults[chunk_start + chunk_size :]
+            tries += 1
+            if fails(without_chunk):
+                faults = without_chunk
+            else:
+                chunk_start += chunk_size
+        if chunk_size == 1 and len(faults) == fault_count_before:
+            break
+        chunk_size = max(1, chunk_size // 2)
+    return faults

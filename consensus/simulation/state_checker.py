@@ -1,7 +1,7 @@
 """Compares replicas with the reference model (:mod:`consensus.simulation.model`) of their cluster.
 
 Prepared transactions and locks are compared during a run. The whole state is compared at the end of the run,
-when the bank is *at rest*. That means that all requests are answered and no transaction is in doubt.
+when the bank is at rest.
 
 In this module, ``bank`` is the model of one cluster, and ``state`` is the state of one of its replicas.
 """

@@ -6,13 +6,6 @@ Commit*, 2006, section 2):
 
 * No two clusters decide a transaction differently.
 * A transaction commits only if every cluster in it is prepared.
-
-A transaction may be tried more than once. Each *attempt* is identified by its coordinator and by the slot in
-which the coordinator prepared it.
-
-Accounts migrate in batches. The source cluster *flips* a batch when it gives up the accounts, and the
-destination *activates* it when it starts to serve them. An *audit cut* is a consistent snapshot of the money
-in all clusters.
 """
 
 from __future__ import annotations

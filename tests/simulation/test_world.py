@@ -19,9 +19,8 @@ from consensus.simulation.liveness import settle
 from consensus.simulation.network import Network, Profile
 from consensus.simulation.run import COMMITS, STEPS, play, run_seed, run_seeds
 from consensus.simulation.scenarios import SCENARIOS
-from consensus.simulation.schedule import Fault, ScheduleError
+from consensus.simulation.schedule import Fault, ScheduleError, shrink
 from consensus.simulation.seeded_random import SeededRandom
-from consensus.simulation.shrink import shrink
 from consensus.simulation.small_limits import CHOICES, tightened
 from consensus.simulation.world import World
 from tests.mutations import cluster as mutations
