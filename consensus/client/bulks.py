@@ -10,8 +10,8 @@ import asyncio
 import time
 import zlib
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterable, Mapping
-from contextlib import AsyncExitStack
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Final, NamedTuple, Protocol
 
 import msgspec
@@ -36,7 +36,8 @@ WINDOW: Final = 32_768
 TURN_S: Final = 0.25
 """How long an unanswered bulk holds up the others."""
 LOCAL_BULKS_MAX: Final = 3
-"""Bulks in flight within one cluster. More would only wait at the leader, or be refused."""
+"""Large bulks in flight within one cluster. More would only wait at the leader, or be refused."""
+SMALL: Final = 256
 SINGLES_S: Final = 1.0
 """After a cluster has refused bulks, it gets single transfers for this long."""
 PAUSE_S: Final = 0.005
@@ -92,12 +93,26 @@ class Bulks:
         self.channels = channels
         self.sessions = sessions
         self.resolves = resolves
-        self.turns: dict[ClusterId, asyncio.Lock] = defaultdict(asyncio.Lock)
-        """Two bulks across clusters that share a cluster would abort each other, so they take turns."""
+        self._turns: dict[asyncio.Event, set[AccountId]] = {}
+        """The accounts of each bulk that has or awaits its turn, by the event that ends the turn."""
         self.places: dict[ClusterId, asyncio.Semaphore] = defaultdict(
             lambda: asyncio.Semaphore(LOCAL_BULKS_MAX)
         )
         self._unreleased: set[tuple[Session, ClusterId]] = set()
+
+    @asynccontextmanager
+    async def turn(self, accounts: set[AccountId]) -> AsyncIterator[None]:
+        """Two bulks across clusters that share an account would abort each other, so they take turns."""
+        earlier = [end for end, others in self._turns.items() if not accounts.isdisjoint(others)]
+        own_end = asyncio.Event()
+        self._turns[own_end] = accounts
+        try:
+            for end in earlier:
+                await end.wait()
+            yield
+        finally:
+            del self._turns[own_end]
+            own_end.set()
 
     def release_later(self, session: Session, cluster: ClusterId) -> None:
         if not self._unreleased:
@@ -271,9 +286,9 @@ class Call:
             await self._save_progress()
             async with AsyncExitStack() as turn:
                 if is_bulk and lane.home != lane.to:
-                    for cluster in sorted(lane):
-                        await turn.enter_async_context(self._bulks.turns[cluster])
-                elif is_bulk:
+                    accounts = {column[row] for column in (self._senders, self._receivers) for row in rows}
+                    await turn.enter_async_context(self._bulks.turn(accounts))
+                elif is_bulk and len(rows) > SMALL:
                     await turn.enter_async_context(self._bulks.places[lane.home])
                 if not self._must_end() and self._host.session(session.id) is session:
                     age_us = age_us or time.time_ns() // 1_000

@@ -41,7 +41,7 @@ def statuses(cluster: ManualCluster) -> list[tuple[int, list[int]]]:
 def test_single_transfers_pass_the_bulks_that_wait() -> None:
     cluster = opened()
     first_slot = cluster.replica(1).machine.state.slot + 1
-    cluster.request(1, bulk(0), bulk(1), Submit(SESSION, 0, [Item(2, (3, -1, 4, 1))]))
+    cluster.request(1, bulk(0, 2_000), bulk(1), bulk(4), Submit(SESSION, 0, [Item(2, (3, -1, 4, 1))]))
     cluster.wake(1)
     cluster.request(1, Submit(SESSION, 0, [Item(3, (3, -1, 4, 1))]))
     cluster.run(50)
@@ -50,7 +50,12 @@ def test_single_transfers_pass_the_bulks_that_wait() -> None:
         for slot, value in cluster.checker.chosen.items()
         if slot >= first_slot
     ]
-    assert [[type(entry) for entry in slot] for slot in slots] == [[Transact], [Bulk], [Transact], [Bulk]]
+    assert [[type(entry) for entry in slot] for slot in slots] == [
+        [Transact],
+        [Bulk],
+        [Transact],
+        [Bulk, Bulk],
+    ]
 
 
 def test_bulks_are_admitted_by_size_and_leave_room_for_single_transfers() -> None:

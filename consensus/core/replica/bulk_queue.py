@@ -1,7 +1,7 @@
 """The bulks that wait at a leader, and when the next one may be proposed.
 
-A bulk has a slot to itself, and only one is in flight. So a single transfer waits for one bulk at most, and
-no node applies so many in one step that heartbeats are missed.
+Bulks have slots of their own, and only one of these is in flight. So a single transfer waits for one at most,
+and no node applies so many in one step that heartbeats are missed.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from consensus.core.context import Context
 from consensus.core.lock_queues import Waiting
 from consensus.protocol.codec import encode
 from consensus.protocol.messages.bulk import Bulk, SubmitBulk, bulk_size_max
+from consensus.protocol.messages.entries import Entry
 from consensus.protocol.types import Slot
 
 QUEUE_FACTOR: Final = 4
@@ -36,14 +37,14 @@ class BulkQueue:
         size = min(len(request.senders), bulk_size_max(ctx.limits.batch_bytes, request.to == ctx.cluster.id))
         if len(encode(request)) > ctx.limits.batch_bytes - 64:
             size = min(size, bulk_size_max(ctx.limits.batch_bytes, is_local=False))
-        if self._bulks and self._transfer_count + size + 1 > QUEUE_FACTOR * ctx.limits.queue_transactions:
+        if self._bulks and self._transfer_count + size > QUEUE_FACTOR * ctx.limits.queue_transactions:
             return None
         bulk = Bulk(
             request.session, request.settled_below, request.number, request.to, request.age_us or ctx.wall_us,
             request.senders[:size], request.receivers[:size], request.amounts[:size],
         )  # fmt: skip
         self._bulks.append((bulk, ctx.now_us + int(ctx.topology.timings.lock_wait_ms * 1000)))
-        self._transfer_count += size + 1  # an empty bulk takes room too
+        self._transfer_count += _weight(bulk)
         return bulk
 
     def is_due(self, applied: Slot) -> bool:
@@ -56,11 +57,25 @@ class BulkQueue:
         sample = list(zip(bulk.senders[:SAMPLE], bulk.receivers[:SAMPLE], strict=True))
         return 8 * sum(not self._waiting.free(accounts) for accounts in sample) <= len(sample)
 
-    def pop(self) -> Bulk:
+    def pop_slot(self, applied: Slot) -> list[Entry]:
+        """The bulk that is due, and small ones behind it that are due too and fit the same slot."""
+        room = bulk_size_max(self._ctx.limits.batch_bytes, is_local=False)
+        entries: list[Entry] = []
+        while not entries or (self.is_due(applied) and _weight(self._bulks[0][0]) <= room):
+            entries.append(bulk := self._pop())
+            room -= _weight(bulk)
+        return entries
+
+    def _pop(self) -> Bulk:
         bulk, _ = self._bulks.popleft()
-        self._transfer_count -= len(bulk.senders) + 1
+        self._transfer_count -= _weight(bulk)
         return bulk
 
     def clear(self) -> list[Bulk]:
         self.proposed_slot = 0
-        return [self.pop() for _ in range(len(self._bulks))]
+        return [self._pop() for _ in range(len(self._bulks))]
+
+
+def _weight(bulk: Bulk) -> int:
+    """The size of a bulk in transfers. Its other fields take the room of two."""
+    return len(bulk.senders) + 2

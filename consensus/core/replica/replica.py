@@ -430,7 +430,7 @@ class Replica:
                 break
             self._propose(leader)
         if is_bulk_due:  # after the single transfers, but even if these have filled the window
-            batch = Batch(leader.ballot, self.ctx.wall_us, [bulks.pop()])
+            batch = Batch(leader.ballot, self.ctx.wall_us, bulks.pop_slot(self.machine.state.slot))
             bulks.proposed_slot = self.paxos.propose(encode_batch(batch), batch, [])
         if self._may_propose_finishes and queue.finish_count and not leader.in_flight:
             self._propose(leader)
