@@ -153,7 +153,7 @@ class Call:
         self._flights = {flight.id: flight for flight in start.flights}
         self._runs: list[Run] = []
         self._failure: tuple[str | None, str] = (None, "")
-        """The reason and the detail, once a lane has given up."""
+        """The reason and the detail, once a lane has given up. Then none begins: a flight may be open."""
         self._incarnation = host.incarnation
         self._prefix = KEPT_PREFIX if keep else b"bulk"
         self._started_s = host.now()
@@ -165,7 +165,7 @@ class Call:
         self._save = save
         self._saving = asyncio.Lock()
         self._is_saved = True
-        self._save_error: Exception | None = None
+        self._save_error: BaseException | None = None
         self._guards: list[tuple[Session, int, ClusterId]] = []
         """Unused numbers below outcomes that are not saved yet. They keep the nodes from deleting these."""
 
@@ -219,10 +219,10 @@ class Call:
         host, codes = self._host, self._codes
         size = size_max = bulk_size_max(host.topology.limits.batch_bytes, lane.home == lane.to)
         singles_until_s = 0.0
-        failures, since_s, age_us = 0, 0.0, 0
+        failures, wasted_s, age_us = 0, 0.0, 0
         while rows:
             if not failures:
-                since_s, age_us = host.now(), 0
+                wasted_s, age_us = 0.0, 0
             # A single transfer can wait in a lock queue, and can abort for the sake of its receiver.
             is_bulk = size > 1 and host.now() >= singles_until_s
             step = rows[:size] if is_bulk else self._independent(rows[:size])
@@ -238,14 +238,16 @@ class Call:
                 failures, size = 0, min(size_max, 4 * size)
             elif results[0].reason == "unsupported" and is_bulk:
                 singles_until_s = host.now() + SINGLES_S
-            elif host.now() - since_s >= self._patience_s:
-                self._failure = _why(results[0])
-                return
             else:
                 failures += 1
+                pause_s = PAUSE_S * min(failures, 20)
+                wasted_s += results[0].latency_ms / 1e3 + pause_s  # waiting for a turn does not count
+                if wasted_s >= self._patience_s:
+                    self._failure = _why(results[0])
+                    return
                 if failures > 1:  # a smaller bulk needs fewer accounts to be free at once
                     size = max(1, len(step) // 4)
-                await asyncio.sleep(PAUSE_S * min(failures, 20))
+                await asyncio.sleep(pause_s)
 
     def _belong(self, rows: list[int], lane: Lane) -> bool:
         owner_of = self._host.owner_of
@@ -393,7 +395,7 @@ class Call:
             if self._save is not None:
                 try:
                     await self._save(self._progress())
-                except Exception as error:
+                except BaseException as error:  # also a cancellation: the other lanes must not go on
                     self._save_error = error
                     raise
             for session, number, cluster in self._guards[:guard_count]:

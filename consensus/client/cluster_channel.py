@@ -59,11 +59,11 @@ to 9 bytes, so the message fits a 64 KiB chunk.
 class Host(Protocol):
     """The interface through which a channel calls the client that owns it.
 
-    In the names below, *lane* means channel. A :class:`Pending` is a transaction that has no answer yet.
+    In the names below, *lane* means channel.
     """
 
     def now(self) -> float:
-        """The time on the monotonic clock, in seconds."""
+        """On the monotonic clock, in seconds."""
 
     def call_soon(self, callback: Callable[[], None]) -> None: ...
 
@@ -78,16 +78,15 @@ class Host(Protocol):
         """The sessions that the client still tracks, whether or not a cluster has opened them."""
 
     def route(self, pending: Pending) -> None:
-        """Submit ``pending`` (again) to the cluster that owns its payer, the first debited account."""
+        """Submit ``pending`` (again) to the cluster that owns its payer."""
 
     def clusters_of(self, legs: tuple[int, ...]) -> tuple[ClusterId, ...]:
         """The clusters that ``legs`` (account, delta, account, delta, …) touch, the coordinator first."""
 
     def owner_of(self, account: AccountId) -> ClusterId | None:
-        """The cluster that owns ``account`` according to the shard map; None if there is no such account."""
+        """None if there is no such account."""
 
-    def clusters_of_accounts(self, accounts: tuple[AccountId, ...]) -> tuple[ClusterId, ...]:
-        """The clusters that own any of ``accounts``."""
+    def clusters_of_accounts(self, accounts: tuple[AccountId, ...]) -> tuple[ClusterId, ...]: ...
 
     def give_up(self, pending: Pending) -> None:
         """Complete ``pending`` without an outcome, as ``unknown`` or ``refused``."""

@@ -58,11 +58,7 @@ class UnknownTransactionError(ClientError):
 
 
 class UnknownAccountError(ClientError, LookupError):
-    """The bank has no account with the requested number.
-
-    Attributes:
-        account: the account number that was requested.
-    """
+    """The bank has no account with the number ``account``."""
 
     def __init__(self, account: AccountId, last_account: AccountId) -> None:
         self.account = account

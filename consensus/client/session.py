@@ -1,12 +1,8 @@
 """A client's session: it numbers transactions and tracks which numbers are settled.
 
-A session has an id of 16 random bytes, and numbers its transactions 1, 2, 3, … A number is *open* until the
-client has its outcome; from then on it is *settled*. Every Submit message carries ``settled_below``, the
-lowest open number. Nodes store each outcome until ``settled_below`` has passed its number.
-
 If the client gives up waiting for an answer, the transaction's result is ``unknown``. Its number stays open
-until the client has *resolved* it, that is, obtained its final outcome. If the number were settled earlier,
-nodes could not distinguish a late copy of the transaction from a new one.
+until the client has resolved it. If the number were settled earlier, nodes could not distinguish a late copy
+of the transaction from a new one.
 """
 
 from __future__ import annotations

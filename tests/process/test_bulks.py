@@ -146,6 +146,21 @@ async def test_a_cancelled_call_is_resumed_by_the_same_client(bank: LocalBank) -
     await books.check()
 
 
+@pytest.mark.parametrize("error", [OSError, asyncio.CancelledError])
+async def test_nothing_is_sent_if_saving_fails(bank: LocalBank, error: type[BaseException]) -> None:
+    async def save(progress: bytes) -> None:
+        await asyncio.sleep(0.01)  # the other lanes now wait for this save
+        raise error
+
+    books = Books(bank)
+    async with BankClient(bank.topology, bank.secret) as client:
+        await books.pay(client, 100)  # opens the sessions
+        with pytest.raises(error):
+            await client.transfer_many(*books.draw(100), save=save)
+        await books.pay(client, 100)
+    await books.check()
+
+
 class Crash(Exception):
     pass
 

@@ -1,10 +1,7 @@
 """Messages of two-phase commit between clusters (tags 40–59). Each message has one row per transaction.
 
-Several messages and rows share these fields:
+Several messages share these fields:
 
-* ``session`` and ``number``: the id of a transaction, made of the client's session and a sequence number.
-* ``attempt_slot``: identifies one attempt to commit the transaction. It is the slot of the prepare entry in
-  the coordinator's log.
 * ``finished_below``: an attempt slot. The participants have acknowledged the coordinator's decisions on all
   earlier attempts.
 * ``audit``: the number of the last *cut* that the sender has made. A cut is a consistent snapshot of all
