@@ -372,7 +372,8 @@ class Actions:
     async def _break_links(self, args: steps.FaultAction) -> str:
         for source in self.members(args.from_):
             for target in self.members(args.to):
-                await self._bank.link(source, target, **args.link_fault.arguments())
+                if source != target:
+                    await self._bank.link(source, target, **args.link_fault.arguments())
         return f"links from cluster {args.from_} to cluster {args.to}: {args.link_fault}"
 
     async def _heal(self) -> str:

@@ -105,9 +105,9 @@ class OpenSlot:
         self.chosen = 0
         self.applied = False
         self.outstanding_messages: set[tuple[str, NodeId]] = set()
-        """At a leader, the messages about this slot that are outstanding.
+        """The messages about this slot that are outstanding.
 
-        ("accepted", peer) has yet to be received from the peer, and ("commit", peer) has yet to be sent.
+        ("accepted", peer) has yet to pass between the two nodes, and ("commit", peer) has yet to be sent.
         """
 
     @property
@@ -250,6 +250,8 @@ class SlotTrace:
             self._note_causes(frame.peer, head, chosen_slots, event_number)
         elif head.name == "accept" and head.slot in self.open:
             self.open[head.slot].outstanding_messages |= {("accepted", frame.peer), ("commit", frame.peer)}
+        elif head.name == "accepted" and head.slot in self.open:
+            self._close_if_done(head.slot, ("accepted", frame.peer))
         if is_sent and chosen_slots:
             for slot in [slot for slot in self.open if slot <= head.watermark]:
                 self._close_if_done(slot, ("commit", frame.peer))
@@ -261,6 +263,7 @@ class SlotTrace:
         message_slot = self.open.get(head.slot)
         if message_slot is not None and head.name == "accept":
             message_slot.accept_received_event = event_number
+            message_slot.outstanding_messages.add(("accepted", peer))  # a slow disk answers after the commit
         elif message_slot is not None:
             message_slot.chosen_by = event_number
             if head.name == "accepted":

@@ -9,14 +9,6 @@ import { toast } from "./toasts.js";
 
 /** How long a last beat stays before the next episode plays by itself. */
 const LINGER_MS = 2_500;
-const PHONE = matchMedia("(max-width: 700px)");
-
-/** A phone has no room for the clusters that take no part. */
-function withOpenClustersOnly(beat) {
-  const { clusters, open, arcs = [] } = beat.scene;
-  const isNeeded = ({ id, nodes }) => !open || open.includes(id) || nodes.some((node) => arcs.some(({ from, to }) => node.id === from || node.id === to));
-  return { ...beat, scene: { ...beat.scene, clusters: clusters.filter(isNeeded) } };
-}
 
 export class StoryStage extends Stage {
   constructor({ actions }) {
@@ -59,7 +51,7 @@ export class StoryStage extends Stage {
     const beats = await read().catch((error) => [
       { kind: "still", scene: this.nodesOnly(), caption, note: `Nothing is drawn: ${error.message}.` },
     ]);
-    if (turn === this.turn) this.play(PHONE.matches ? beats.map(withOpenClustersOnly) : beats);
+    if (turn === this.turn) this.play(beats);
   }
 
   /** The real time within the transfer or election being shown. Each one counts from 0. */

@@ -20,6 +20,8 @@ const BEATS_MAX = 120;
 /** These moves get a beat of their own only when nothing else can happen. */
 const MINOR = new Set(["learn", "follow", "send", "receive"]);
 const SEND_HEADS = { newview: "newview", nack: "nack", catchup: "catchup", "tx.decision": "tell", "read.query": "query", "read.confirm": "confirm", "read.ack": "confirmed", "read.index": "index" };
+/** The event that makes a node send each of these messages. */
+const CAUSES = { prevote: "timer.fire", prepare: "paxos.ballot", accept: "paxos.accepted" };
 const QUIET_SENDS = new Set(["accepted", "commit", "heartbeat", "tx.ack", "promise"]);
 
 /**
@@ -34,7 +36,7 @@ export function beatsOf(state, trace, subject) {
   const story = select(state, events, subject);
   if (!story) return { beats: [], isOver: false };
   const run = new Run(state, events, story);
-  const beats = [];
+  let beats = [];
   const repeated = new Set();
   let [silenced, learners] = [0, null];
   for (let moves = run.next(); moves && beats.length < BEATS_MAX; moves = run.next()) {
@@ -53,11 +55,18 @@ export function beatsOf(state, trace, subject) {
     if (repeated.has(repetition)) continue;
     if (repetition) repeated.add(repetition);
     else if (!MINOR.has(kind)) repeated.clear();
+    if (MINOR.has(kind) && done.includes(story.closing)) {
+      beats.push(run.beat({ kind: "receive", heads: [story.closing], events: done }, beats.at(-1)));
+      continue;
+    }
     const earlier = kind === "learn" && learners?.at === beats.length && beats.pop() ? learners.heads : [];
     const heads = [...earlier, ...moves.filter((move) => move.kind === kind).map((move) => move.head)];
     beats.push(run.beat({ kind, heads, events: done }, beats.at(-1)));
     learners = kind === "learn" && sendsNothing ? { at: beats.length, heads } : null;
   }
+  // Between the many rounds of two clusters, the followers' cells fill without a beat of their own.
+  const end = beats.findLastIndex(({ kind }) => kind !== "learn");
+  if (story.clusters.length > 1) beats = beats.filter(({ kind }, index) => kind !== "learn" || (index > end && index === beats.length - 1));
   if (story.note && beats.length > 0) beats.at(-1).note = story.note;
   const caughtUp = beats.find(({ kind }) => kind === "catchup" || kind === "caught up");
   if (caughtUp?.kind === "caught up") caughtUp.note ||= "The messages that it learned from were not recorded.";
@@ -85,6 +94,7 @@ class Run {
     this.#pairMessages(events);
     for (const queue of this.queues.values()) {
       announceFirst(queue);
+      sendWithCause(queue);
       for (const drop of queue.filter((event) => event.k === "msg.drop" && !this.sendOf.has(event))) placeAfterCause(queue, drop);
     }
   }
@@ -275,12 +285,24 @@ function placeAfterCause(queue, drop) {
   queue.splice(place, 0, ...queue.splice(from, 1));
 }
 
+/** A real node records what it sends only when it flushes, which may be after it has received more. */
+function sendWithCause(queue) {
+  for (const [index, event] of queue.entries()) {
+    if (event.k !== "msg.send" || "granted" in event || !Object.hasOwn(CAUSES, event.m)) continue;
+    let place = index;
+    while (queue[place - 1]?.k.startsWith("msg.") && event.ts - queue[place - 1].ts < CONCURRENT_US) place -= 1;
+    if (queue[place - 1]?.k !== CAUSES[event.m] || event.ts - queue[place - 1].ts > CONCURRENT_US) continue;
+    while (place < index && queue[place].k !== "msg.recv") place += 1;
+    queue.splice(place, 0, ...queue.splice(index, 1));
+  }
+}
+
 /** A new leader announces its view before it proposes, but a step's messages are recorded after all its events. */
 function announceFirst(queue) {
   for (const [index, event] of queue.entries()) {
     if (event.k !== "msg.send" || event.m !== "newview") continue;
     let place = index;
-    while (queue[place - 1]?.k === "paxos.accepted" || ["status", "msg.drop"].includes(queue[place - 1]?.k) || queue[place - 1]?.m === "heartbeat") place -= 1;
+    while (queue[place - 1]?.k === "paxos.accepted" || ["status", "msg.drop"].includes(queue[place - 1]?.k) || ["heartbeat", "read.confirm"].includes(queue[place - 1]?.m)) place -= 1;
     queue.splice(place, 0, ...queue.splice(index, 1));
   }
 }

@@ -148,9 +148,9 @@ function reply(moment) {
   return isStored ? `n${head.n} runs nothing twice. It answers with the outcome in its log: ${outcome}.` : `The client has its answer${after}: ${outcome}.`;
 }
 
-function heal({ head, events, story, world }) {
-  const links = new Set(events.filter(({ k }) => k === "link.heal").map(({ a, b }) => [a, b].sort().join())).size;
-  const what = links > 1 ? `${links} links work again` : `The link between n${head.a} and n${head.b} works again`;
+function heal({ head, story, world }) {
+  const links = new Set([...story.shown].filter(({ k }) => k === "link.heal").map(({ a, b }) => [a, b].sort().join()));
+  const what = links.size > 1 ? "The links work again" : `The link between n${head.a} and n${head.b} works again`;
   const node = world.nodes[story.returning];
   const missed = node && Math.max(...membersOf({ world }, node.id).map(({ chosen }) => chosen)) - node.chosen;
   return `${what}.${missed > 0 ? ` Meanwhile, n${node.id} has missed ${count(missed)} slot${missed > 1 ? "s" : ""}.` : ""}`;
@@ -174,8 +174,9 @@ const CAPTIONS = {
   fault,
   silence: ({ head }) => `Silence. No heartbeat comes from n${head.silent}, and each follower's election timer runs down.`,
   timeout: ({ head }) => `n${head.n}'s timer runs out${head.since_ms ? ` after ${count(head.since_ms)} ms` : ""}. It first asks whether the others would vote for it.`,
-  prevote: ({ heads }) => {
+  prevote: ({ heads, head, world }) => {
     const willing = heads.filter(({ granted }) => granted);
+    if (willing.length === 0 && world.nodes[head.n].promises.length > 0) return `n${head.n} refuses: it has a ballot of its own.`;
     return willing.length > 0 ? `${they(willing, "agree")}: the leader is gone.` : `${they(heads, "refuse")}: it is too early to give up on the leader.`;
   },
   stand: ({ head }) => `n${head.n} takes the higher ballot ${ballotText(head.b)} and sends Prepare.`,
@@ -221,6 +222,7 @@ const PHASES = {
   promise: "Promise", elected: "Majority", newview: "NEW-VIEW", return: "Back", catchup: "Catch up", "caught up": "Catch up",
   "link.heal": "Heal", query: "Confirm", confirm: "Confirm",
 };
+const ELECTION = new Set(["silence", "timeout", "stand", "promise", "elected", "newview"]);
 const ROUND = { propose: "Accept", accept: "Accept", chosen: "Chosen", applied: "Apply" };
 
 /** The name of the step that a beat belongs to; "" if it continues the one before. */
@@ -228,6 +230,7 @@ export function phaseOf(moment) {
   const { kind, head, story, world } = moment;
   if (story.batch && (kind === "request" || kind === "reply")) return "Transfer";
   if (head.outcome === "refused") return "Refused";
+  if (story.clusters.length > 1 && ELECTION.has(kind)) return "Election";
   if (!(kind in ROUND)) return PHASES[kind] ?? "";
   if (Object.keys(story.roles).length === 0) return "tx" in story.subject || "slot" in story.subject ? ROUND[kind] : "Accept";
   const node = world.nodes[head.n];

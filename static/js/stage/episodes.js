@@ -42,7 +42,7 @@ export function subjectBeats({ state, events }, subject) {
     kept.push({ ...beat });
     if (beat.kind.startsWith("link.") && kept.at(-2)?.kind === beat.kind) {
       const links = (kept.splice(-2, 1)[0].links ?? 1) + 1;
-      Object.assign(kept.at(-1), { links, caption: `${links} links ${beat.kind === "link.heal" ? "work again" : "get a fault"}.` });
+      Object.assign(kept.at(-1), { links, caption: beat.kind === "link.heal" ? beat.caption : `${links} links get a fault.` });
     }
     if (ATTEMPTS.has(beat.kind)) attempts.set(key, { beat: kept.at(-1), repeats: 0 });
     else attempts = new Map();

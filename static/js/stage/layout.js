@@ -12,12 +12,23 @@ const STRIP = 64;
 const STRIP_ON_PHONE = 46;
 /** The room above the clusters, for the client and for two-phase commit. */
 const BAND = 84;
+const BAND_ON_PHONE = 72;
+/** On a phone, the room above the open cluster in which messages to and from the folded ones rest. */
+const LANE = 46;
 export const CARD = { width: 132, height: 62 };
 export const CLIENT = { width: 236, height: 62 };
 
 const clamp = (low, value, high) => Math.max(low, Math.min(high, value));
 
 export const scaleOf = (width, height) => Math.max(1, Math.min(width / LAPTOP.width, height / LAPTOP.height));
+
+/** A phone has no room for the clusters that take no part in what is followed. */
+export function withinReach(scene, width) {
+  const { clusters, open, arcs = [], messages = [] } = scene;
+  if (width >= PHONE_WIDTH || !open || scene.waits) return scene;
+  const isNeeded = ({ id, nodes }) => open.includes(id) || nodes.some((node) => [...arcs, ...messages].some(({ from, to }) => node.id === from || node.id === to));
+  return { ...scene, clusters: clusters.filter(isNeeded) };
+}
 
 /** @param {number | null} chosen the cluster that the viewer has opened */
 export function layOut(scene, width, height, chosen = null) {
@@ -30,22 +41,23 @@ export function layOut(scene, width, height, chosen = null) {
   while (room > 1 && !isPair && room * (OPEN_WIDTH_MIN + GAP) + (ids.length - room) * (STRIP + GAP) - GAP > width) room -= 1;
   const open = wanted.slice(0, room);
   if (wanted.includes(scene.active) && !open.includes(scene.active)) open[room - 1] = scene.active;
-  const top = scene.client || scene.hasBand || scene.arcs?.length > 0 ? BAND : 0;
-  const length = isPhone ? height - top : width;
+  const top = scene.client || scene.hasBand || scene.arcs?.length > 0 ? (isPhone ? BAND_ON_PHONE : BAND) : 0;
   const foldedCount = ids.length - open.length;
+  const lane = isPhone && foldedCount > 0 && scene.open?.length > 1 ? LANE : 0;
+  const length = isPhone ? height - top - lane : width;
   const gap = Math.min(isPhone ? 6 : GAP, length / ids.length / 8);
   const strip = Math.min(isPhone ? STRIP_ON_PHONE : STRIP, (length * (isPhone ? 0.3 : 0.6)) / Math.max(1, foldedCount));
   const share = (length - foldedCount * strip - (ids.length - 1) * gap) / open.length;
-  const layout = { width, height, top, isPhone, chosen, panels: new Map(), nodes: new Map(), isAllOpen: foldedCount === 0 };
+  const layout = { width, height, top, isPhone, chosen, lane, panels: new Map(), nodes: new Map(), isAllOpen: foldedCount === 0 };
   layout.apex = isPair && width < PHONE_WIDTH ? top + 100 : Math.max(30, top - 34);
   let offset = 0;
   // On a phone the strips come first, so that what passes between clusters does not cross the open one.
   for (const cluster of scene.clusters.toSorted((a, b) => Number(isPhone) * (open.includes(a.id) - open.includes(b.id)))) {
     const isOpen = open.includes(cluster.id);
     const size = isOpen ? share : strip;
-    const box = isPhone ? { x: 0, y: top + offset, width, height: size } : { x: offset, y: top, width: size, height: height - top };
+    const box = isPhone ? { x: 0, y: top + offset + (isOpen ? lane : 0), width, height: size } : { x: offset, y: top, width: size, height: height - top };
     offset += size + gap;
-    const panel = { ...box, isOpen, ...(isOpen ? openPanel(cluster, box, scene.waits) : foldedPanel(cluster, box)) };
+    const panel = { ...box, isOpen, ...(isOpen ? openPanel(cluster, box, scene.waits) : foldedPanel(cluster, box, lane > 0)) };
     layout.panels.set(cluster.id, panel);
     for (const [index, { id }] of cluster.nodes.entries()) layout.nodes.set(id, { ...panel.places[index], panel, cluster });
   }
@@ -55,9 +67,11 @@ export function layOut(scene, width, height, chosen = null) {
   return layout;
 }
 
-function foldedPanel({ nodes }, { x, y, width, height }) {
-  const isRow = width > height;
-  const step = Math.min(isRow ? 42 : 54, ((isRow ? width - 110 : height - 70)) / nodes.length);
+/** With `hasAccount`, a row leaves room at its end for an account. */
+function foldedPanel({ nodes }, { x, y, width: whole, height }, hasAccount) {
+  const isRow = whole > height;
+  const width = whole - (hasAccount ? 96 : 0);
+  const step = Math.min(isRow ? 42 : 54, ((isRow ? width - 130 : height - 70)) / nodes.length);
   const r = Math.min(18, step / 2 - 2, Math.min(width, height) / 2 - 4);
   const places = nodes.map((_, index) => (isRow
     ? { x: x + width - 6 - (nodes.length - index - 0.5) * step, y: y + height / 2, r }
@@ -75,15 +89,16 @@ function openPanel(cluster, box, waits) {
     const logHeight = cluster.slots?.length > 0 ? 30 + length * row + 10 : 0;
     // One card fits the corner beside the first node. Otherwise the cards get a row above the logs.
     const hasCorners = waits && cardCount > 1;
-    const hasCardRow = !hasCorners && (cluster.hasCardRow || cardCount > 1 || (cardCount > 0 && box.width < 440));
+    const hasCardRow = !hasCorners && (cluster.hasCardRow || cardCount > 1 || (cardCount > 0 && box.width < (waits || length > 3 ? 440 : 356)));
     const ring = { x: box.x, y: box.y + (box.width < 300 ? 44 : 8), width: box.width };
     ring.height = box.y + box.height - logHeight - ring.y - (hasCardRow ? CARD.height + 10 : 0);
     const log = logOf(cluster, { x: box.x + 10, y: box.y + box.height - logHeight + 30, width: box.width - 22 }, row, box.width > 480 && row > 28 ? 16 : 13);
     const cards = hasCardRow
       ? rowOfCards(cardCount, { x: box.x, y: ring.y + ring.height, width: box.width }, 1)
-      : [{ x: box.x + box.width - CARD.width - 14, y: box.y + 14 }];
+      : [{ x: box.x + box.width - CARD.width - (box.width < 440 ? 8 : 14), y: box.y + 14 }];
     if (hasCorners) cards.splice(0, 1, ...[6, box.width - CARD.width - 6].map((x) => ({ x: box.x + x, y: box.y + 42 })));
-    return { places: ringOf(length, ring, waits), log: { ...log, isAtFoot: true }, cards };
+    const places = ringOf(length, ring, waits).map((place) => (cardCount > 0 && !hasCardRow && !waits && box.width < 440 ? { ...place, r: Math.min(place.r, 29) } : place));
+    return { places, log: { ...log, isAtFoot: true }, cards };
   }
   const ringWidth = Math.min(box.width * 0.48, box.height * 1.3);
   const [x, width] = [box.x + ringWidth + 12, box.width - ringWidth - 40];
@@ -136,8 +151,14 @@ export function wayOf(layout, from, to) {
   const end = layout.nodes.get(to);
   if (from === "client") {
     const { x, y, width, height } = layout.client;
-    if (layout.isPhone) return straight({ x: Math.min(end.x, x + width - 40), y: y + height }, rim(end, { x: end.x - 40, y }));
-    const start = { x: clamp(x + 40, end.x + (end.x > x + width / 2 ? -150 : 150), x + width - 40), y: y + height };
+    const isBelow = !end.isTop && end.x > x + 20 && end.x < x + width - 20;
+    if (isBelow && !layout.isPhone) return straight({ x: end.x, y: y + height }, rim(end, { x: end.x, y }));
+    if (!layout.isPhone && (end.panel.x > x + width || end.panel.x + end.panel.width < x)) {
+      const bend = { x: end.x - Math.sign(end.x - x) * 30, y: y + height / 2 };
+      const side = { x: end.x > x ? x + width : x, y: y + height - 10 };
+      return [side, between(side, bend, 0.8), between(end, bend, 0.8), rim(end, bend)];
+    }
+    const start = { x: layout.isPhone ? 116 : clamp(x + 40, end.x + (end.x > x + width / 2 ? -150 : 150), x + width - 40), y: y + height };
     const bend = { x: start.x, y: end.y };
     return [start, between(start, bend, 0.7), between(end, bend, 0.7), rim(end, bend)];
   }

@@ -78,8 +78,18 @@ function panelOf(cluster, panel, { layout, pick, scene }) {
       box("box", 0, 0, panel.width, panel.height, panel.isOpen ? 16 : 12),
       words("name", x, y, isColumn ? cluster.id : name, `cluster-name${isColumn ? " centred" : ""}`, panel.isOpen || isColumn ? 19 : 16),
       panel.isOpen && words("note", x, 50, cluster.note || (layout.chosen === cluster.id && "‹ all clusters"), `note ${cluster.tone ? "is-bad" : ""}`, 14)),
+    panel.isRow && layout.lane > 0 && accountLine(cluster.accounts?.[0], panel),
     panel.isOpen && panel.log.slots.length > 0 && logOf(cluster, panel.log, pick),
   ];
+}
+
+/** A folded cluster's account, in two lines at the end of its row. */
+function accountLine(account, { x, y, width, height }) {
+  if (!account) return null;
+  const amount = account.tag ?? `${account.balance === undefined ? "?" : count(account.balance)}${account.locked ? ", locked" : ""}`;
+  return group("account", { x: x + width - 8, y: y + height / 2 }, {},
+    words("name", 0, -4, account.name?.split(":")[0] ?? `account ${account.id}`, "ended note", 13),
+    words("amount", 0, 14, amount, `ended ${account.locked ? "arc-label" : "strong"}`, 15));
 }
 
 const cardsOf = ({ accounts = [] }, { cards = [] }) => accounts.slice(0, cards.length).map((account, index) => cardOf(account, cards[index]));
@@ -208,7 +218,7 @@ function nodesOf(cluster, panel, { layout, pick }) {
     mark("circle", "body", { class: "body", r: round(r) }),
     r >= 12 && words("name", 0, tally && r > 27 ? -r * 0.04 : Math.max(13, r * 0.56) * 0.36, nameOf(node), "centred node-name", round(Math.max(13, r * 0.56))),
     tally && words("tally", r > 27 ? 0 : ring + 30, r > 27 ? r * 0.46 : 5, tally, r > 27 ? "centred tally" : "centred strong halo", round(Math.max(13, r * 0.33))),
-    panel.isOpen && words("note", noteX, isTop ? -ring - 9 : ring + font + 5, node.note, `centred strong halo${node.state === "up" && !node.tone ? "" : " is-bad"}`, font));
+    panel.isOpen && !(layout.isPhone && isTop && layout.lane > 0 && node.note?.startsWith("leader")) && words("note", noteX, isTop ? -ring - 9 : ring + font + 5, node.note, `centred strong halo${node.state === "up" && !node.tone ? "" : " is-bad"}`, font));
   });
 }
 
@@ -223,6 +233,14 @@ function clientOf({ scene: { client }, layout }) {
       words("outcome", width - 14, 21, client.outcome, "ended outcome", 14),
       words("text", 14, 47, client.text, "amount", Math.max(13, Math.min(20, (width - 28) / widthOf(client.text, 1))))),
   ];
+}
+
+/** Where a way crosses the lane above a phone's open cluster; otherwise its middle. */
+function shareInLane(way, { lane, panels }) {
+  if (!lane) return 0.5;
+  const y = [...panels.values()].find(({ isOpen }) => isOpen).y - lane / 2 - 3;
+  const distance = (share) => Math.abs(pointOn(way, share).y - y);
+  return Array.from({ length: 49 }, (_, index) => (index + 1) / 50).reduce((best, share) => (distance(share) < distance(best) ? share : best));
 }
 
 /** Pills rest halfway, one above the other if they share a link. `way` lets picture.js move them from end to end. */
@@ -243,7 +261,7 @@ function messagesOf({ scene, layout, pick }) {
     const width = widthOf(label, font) + (scene.waits ? 44 : 22);
     // In a crowded ring, the links of one sender are furthest apart near their other ends.
     const isHub = (node) => scene.messages.filter((other) => other.from === node || other.to === node).length > 2 && home.cluster.nodes.length > 3;
-    const share = look === "twopc" || look === "client" ? 0.5 : 0.5 + 0.13 * (Number(isHub(from)) - Number(isHub(to)));
+    const share = look === "twopc" || look === "client" ? shareInLane(way, layout) : 0.5 + 0.13 * (Number(isHub(from)) - Number(isHub(to)));
     const middle = pointOn(way, share);
     const lift = total(stack.slice(0, stack.indexOf(message) + 1)) - (total(stack) + PILL_HEIGHT + 3 + cargo.length * (CARGO_HEIGHT + 5) * Number(stack.length === 1)) / 2;
     const [dx, dy] = [way[3].x - way[0].x, way[3].y - way[0].y];

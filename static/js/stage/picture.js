@@ -4,7 +4,7 @@
  */
 
 import { attribute, findAll, svg } from "../dom.js";
-import { layOut, pointOn, scaleOf } from "./layout.js";
+import { layOut, pointOn, scaleOf, withinReach } from "./layout.js";
 import { marksOf } from "./marks.js";
 
 export const ARRIVE_MS = 380;
@@ -68,8 +68,9 @@ export class Picture {
 
   /** The marks of the scene in a room of this size, and the size that they take. A picture of other things overrides it. */
   describe(width, height) {
-    const layout = layOut(this.scene, width, height, this.opened);
-    return { width: layout.width, height: layout.height, marks: marksOf(this.scene, layout, new Set(Object.keys(this.onPick))) };
+    const scene = withinReach(this.scene, width);
+    const layout = layOut(scene, width, height, this.opened);
+    return { width: layout.width, height: layout.height, marks: marksOf(scene, layout, new Set(Object.keys(this.onPick))) };
   }
 
   #draw(travels) {

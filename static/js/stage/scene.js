@@ -12,7 +12,7 @@ const CARGO_MAX = 2;
 const MESSAGE_NAMES = {
   accepted: "Accepted", prepare: "Prepare", promise: "Promise",
   newview: "NEW-VIEW", nack: "Nack", snapshot: "Snapshot", "tx.prepare": "prepare?", "tx.ack": "ack", resolve: "decided?",
-  "move.reserve": "reserve", "move.install": "copy", "move.flip": "flipped!", "move.activate": "active", "move.rollback": "rolled back!", "move.resolve": "decided?",
+  "move.reserve": "reserve", "move.flip": "flipped!", "move.activate": "active", "move.rollback": "rolled back!", "move.resolve": "decided?",
   "read.confirm": "Still leader?", "read.ack": "Yes", "read.query": "Which slot?", "read.index": "Read index",
 };
 const REPLIES = new Set(["accepted", "promise", "nack", "commit", "heartbeat", "read.ack", "read.index"]);
@@ -25,7 +25,7 @@ const BATCH_LOOKS = {
 export const ballotText = ([round, node]) => `(${round}, n${node})`;
 
 export const isBetweenClusters = ({ m }) => /^(tx\.|move\.|resolve)/.test(m);
-export const accountsText = ({ accounts }) => (accounts.length > 2 ? `${accounts.length} accounts` : `account${accounts.length === 1 ? "" : "s"} ${accounts.join(", ")}`.trim());
+export const accountsText = ({ accounts }) => (accounts.length > 3 ? `${accounts.length} accounts` : `account${accounts.length === 1 ? "" : "s"} ${accounts.join(", ")}`.trim());
 
 /** What the slot does for the story's subject, if the slot ends up with this `value`. */
 export function entryOf({ entries }, cluster, slot, value) {
@@ -43,6 +43,7 @@ export function messageLabel(message, { story } = {}) {
     case "prepare": return `Prepare ${ballotText(message.b)}`;
     case "prevote": return "granted" in message ? `Pre-vote: ${message.granted ? "yes" : "no"}` : "Pre-vote";
     case "catchup": return "w" in message ? "Values" : "Fetch";
+    case "move.install": return story?.batch ? `copy of ${accountsText(story.batch)}` : "copy";
     case "move.reply": return message.step ?? "unknown";
     case "tx.vote": return { true: "vote: yes", false: "vote: no" }[said("tx.vote")?.yes] ?? "vote";
     case "tx.decision": return { committed: "commit!", aborted: "abort!" }[said("tx.decide")?.outcome] ?? "decision";
@@ -66,7 +67,6 @@ function messagesOf(flying, moment) {
     const cargo = reported.slice(0, CARGO_MAX).map((slot) => `${slot}: ${nodes[send.n].log[slot]?.value || "?"}`);
     if (reported.length > CARGO_MAX) cargo[CARGO_MAX - 1] = `and ${reported.length - CARGO_MAX + 1} more`;
     if (send.m === "catchup" && send.first) cargo.push(send.first === send.last ? `slot ${send.first}` : `${send.first}–${send.last}`);
-    if (send.m === "move.install" && moment.story?.batch) cargo.push(accountsText(moment.story.batch));
     const isReply = REPLIES.has(send.m) || "granted" in send || (send.m === "catchup" && "w" in send);
     messages.set(key, {
       id: `m${send.q}`, from: send.n, to: send.to, type: send.m, label: messageLabel(send, moment), slot: send.s, count: 1, cargo,
@@ -228,7 +228,10 @@ function batchCards(cluster, { world, story }) {
   const { at, slot, state } = newestOf(cluster, world, "batches", story.batch.id) ?? {};
   if (!state && (story.roles[cluster.id] !== "source" || !story.isWhole)) return [];
   const [tag, isOwned] = BATCH_LOOKS[state] ?? ["owner", true];
-  return [{ id: "batch", name: `batch ${story.batch.number}`, text: accountsText(story.batch), tag, isAbsent: !isOwned, locked: state === "frozen", at, slot, state }];
+  const { number, accounts } = story.batch;
+  const listed = accounts.join(", ");
+  const words = listed && listed.length < 11 ? { name: `batch ${number}: accounts`, text: listed } : { name: `batch ${number}`, text: `${accounts.length || "its"} accounts` };
+  return [{ id: "batch", ...words, tag, isAbsent: !isOwned, locked: state === "frozen", at, slot, state }];
 }
 
 /** The leader counts those who confirm it for a read. */
@@ -292,6 +295,8 @@ function arcsOf(past, { story, world }) {
     const last = past.findLast(({ k, m, n, to }) => k === "msg.send" && isBetweenClusters({ m }) && clusterOf(n) !== clusterOf(to) && [clusterOf(n), clusterOf(to)].includes(id));
     if (!last) return [];
     const [from, to] = clusterOf(last.to) === id ? [last.n, last.to] : [last.to, last.n];
-    return [{ from: speaker(story.clusters[0]) ?? from, to: speaker(id) ?? to, label: story.batch ? `migration to cluster ${id}` : commitText(past, { story, world }) }];
+    const ends = [speaker(story.clusters[0]) ?? from, speaker(id) ?? to];
+    const [fault] = [ends, ends.toReversed()].filter(([a, b]) => world.cuts[`${a}>${b}`]).map(([a, b]) => ` (n${a} → n${b} ${faultOf(world, a, b)})`);
+    return [{ from: ends[0], to: ends[1], label: `${story.batch ? `migration to cluster ${id}` : commitText(past, { story, world })}${fault ?? ""}` }];
   });
 }
