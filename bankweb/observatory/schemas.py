@@ -75,6 +75,7 @@ class _RecordedTransaction(Body):
     receiver: int = field(name="to")
     amt: Annotated[int, about("The amount. `amt`, `from` and `to` are 0 if they were not recorded.")]
     parties: Annotated[int, about("The number of its accounts that appear in the recording.")]
+    bulk: Annotated[int, about("The number of its transfers if it is a bulk, and otherwise 0.")]
     ms: Annotated[float | None, about("Milliseconds from request to answer, measured at the leader.")]
     kept: Annotated[bool, about("True if it was recorded in full, because a user sent it.")]
     ambient: Annotated[bool, about("True if the site itself sent it as background traffic.")]

@@ -81,6 +81,8 @@ def submit(draft: CopyOnWrite, event: TraceEvent) -> None:
     _copy_details(entry, event)
     entry["ts"], entry["n"], entry["q"] = event["ts"], event.get("n", 0), event.get("q", 0)
     entry["cl"] = _cluster_of(draft, event)
+    if "bulk" in event:
+        entry["bulk"] = event["bulk"]
 
 
 def apply(draft: CopyOnWrite, event: TraceEvent) -> None:
@@ -89,6 +91,8 @@ def apply(draft: CopyOnWrite, event: TraceEvent) -> None:
     _copy_details(entry, event)
     entry["s"], entry["outcome"], entry["why"] = event["s"], event["outcome"], event.get("why", "")
     entry["cl"] = _cluster_of(draft, event)
+    if "bulk" in event:
+        entry["paid"] = event["bulk"]
     if event["n"] not in entry["applied"] and len(entry["applied"]) < APPLIED_MAX:
         entry["applied"] = [*entry["applied"], event["n"]]
     if entry["q"] == 0:

@@ -92,6 +92,8 @@ def _format_field(name: str, value: Any) -> str:
         overflow_note = f" and {len(value) - LIST_MAX} more" if len(value) > LIST_MAX else ""
         prefix = _ELEMENT_PREFIX_BY_LIST_FIELD[name]
         return ", ".join(f"{prefix}{element}" for element in value[:LIST_MAX]) + overflow_note
+    if name in ("bulk", "paid"):
+        return f"{value:,}"
     if name == "plan":
         return str(value)[:PLAN_CHARS]
     if isinstance(value, list | tuple):  # a ballot

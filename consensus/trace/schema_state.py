@@ -106,6 +106,8 @@ class Transaction(Struct):
     n: Int
     applied: Ints  # the nodes that have applied the outcome
     q: Int
+    bulk: Int | UnsetType = UNSET  # the number of transfers in a bulk
+    paid: Int | UnsetType = UNSET  # how many of them committed
 
 
 class Check(Struct):

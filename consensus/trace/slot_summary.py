@@ -55,7 +55,7 @@ def slot_fields(batch: entries.Batch | bytes) -> dict[str, Any]:
     total = sum(main.values())
     if total <= 1:
         value = rows[0][1] if rows else next((word for word in (*main, *_INCIDENTAL) if holds[word]), "no-op")
-    elif rows and _is_kept(rows[0][0]):
+    elif rows and _is_kept(rows[0][0]) and not rows[0][1].endswith(" transfers"):
         value = f"{rows[0][1]} +{total - 1:,}"
     elif len(main) == 1 and rows:
         value = f"{total:,} {next(iter(main))}s"
@@ -99,8 +99,9 @@ def _rows(entry: entries.Entry) -> Iterator[tuple[TxId, str]]:
     if isinstance(entry, entries.Transact):
         return ((TxId(entry.session, item.number), _transfer(item.legs)) for item in entry.items)
     if isinstance(entry, Bulk):
-        first = zip(entry.senders[:1], entry.receivers, strict=False)
-        return ((TxId(entry.session, entry.number), f"{sender}→{receiver}") for sender, receiver in first)
+        size = len(entry.senders)
+        word = f"{entry.senders[0]}→{entry.receivers[0]}" if size == 1 else f"{size:,} transfers"
+        return iter([(TxId(entry.session, entry.number), word)] if size else [])
     if isinstance(entry, entries.CrossPrepare):
         return ((TxId(entry.session, item.number), "prepare") for item in entry.items)
     if isinstance(entry, entries.PartPrepare):

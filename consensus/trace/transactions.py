@@ -42,6 +42,7 @@ class Row:
             "from": 0,
             "to": 0,
             "amt": 0,
+            "bulk": 0,
             "outcome": "unknown",
             "why": "",
             "ms": None,  # the latency that the leader measured
@@ -54,7 +55,9 @@ class Row:
         fields, kind = self.json_fields, event["k"]
         if event["ts"] < fields["ts"]:
             fields["ts"], fields["q"] = event["ts"], event["q"]
-        if "from" in event:
+        if kind == "tx.submit" and "bulk" in event:  # `from`, `to` and `amt` are only its first transfer's
+            fields["bulk"] = event["bulk"]
+        elif "from" in event:
             fields["from"], fields["to"], fields["amt"] = event["from"], event["to"], event["amt"]
             self.accounts.update((event["from"], event["to"]))
         # `legs` is a flat list of (account, amount) pairs, so every second element is an account.

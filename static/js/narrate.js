@@ -76,6 +76,7 @@ function formatField(labels, name, value) {
     const more = value.length > LIST_MAX ? ` and ${value.length - LIST_MAX} more` : "";
     return value.slice(0, LIST_MAX).map((part) => `${LIST_PREFIXES[name]}${part}`).join(", ") + more;
   }
+  if (name === "bulk" || name === "paid") return value.toLocaleString("en-US");
   if (name === "plan") return value.slice(0, PLAN_CHARS);
   if (name === PLAIN_FIELD) return value;
   if (Array.isArray(value)) return `(${value.join(",")})`;

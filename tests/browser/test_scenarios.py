@@ -86,7 +86,7 @@ def test_steps_play_in_beats_and_the_answer_comes_with_the_last(
     page.keyboard.press("Enter")
     expect(view.get_by_text("right", exact=True)).to_be_visible(timeout=RUN_MS)
     expect(page.locator("[data-account='32']")).to_contain_text("14")
-    expect(page.locator("[data-beat=note]")).to_contain_text("not recorded")
+    assert {"confirm", "reply"} <= set(beats(page))
     assert problems_by_layout(page, axe) == {}
     for part in (
         page.locator("[data-picture]"),
@@ -182,3 +182,16 @@ def test_queued_scenario_links_to_the_running_one_and_can_stop_it(visit: Visit) 
     view.get_by_role("button", name="Run the rest").wait_for(timeout=RUN_MS)
     page.get_by_role("button", name="Cancel").click()
     expect_verdict(page, "cancelled")
+
+
+def test_a_batch_plays_as_four_paxos_rounds(visit: Visit) -> None:
+    page = visit().open_live_page("/lab/")
+    start(page, "A leader dies while accounts move", "a private")
+    run_step(page)
+    kinds, tags = [], []
+    for kind in beats(page):
+        kinds.append(kind)
+        tags += page.locator("[data-account=batch] .undo").all_text_contents()
+    assert kinds.count("chosen") == 4
+    assert list(dict.fromkeys(tags)) == ["owner", "frozen", "copy", "given up"]
+    page.get_by_role("button", name="Cancel").click()

@@ -143,6 +143,10 @@ def faults() -> list[dict[str, Any]]:
     trace.emit("paxos.leader", 1, b=[6, 2], leader=2, w=9)
     trace.emit("paxos.ballot", 2, b=[6, 2], why="heartbeat_timeout", since_ms=120.5)
     trace.emit("paxos.leader", 2, b=[6, 2], leader=2, w=9, quorum=[1, 2])
+    trace.incarnation = 2
+    trace.emit("tx.submit", 1, tx="bulk-1", bulk=3000, amt=1, **{"from": 7, "to": 12})
+    trace.emit("tx.apply", 1, tx="bulk-1", s=1, outcome="committed", bulk=2990)
+    trace.report_status(1, {"role": "leader", "state": "up", "watermark": 1, "unchosen": [2, 1, 1]})
     return trace.events
 
 

@@ -45,7 +45,7 @@ def test_row_shows_accounts_outcome_and_clusters_with_the_coordinator_first() ->
     assert row.accounts == {11, 22, 33}
     assert row.to_json() == {
         "id": KEPT_TX_ID, "ts": 1_001, "q": 1, "from": 11, "to": 22, "amt": 5, "outcome": "committed",
-        "why": "", "ms": 2.5, "parties": 3, "clusters": [2, 1], "kept": True, "ambient": False,
+        "why": "", "ms": 2.5, "parties": 3, "bulk": 0, "clusters": [2, 1], "kept": True, "ambient": False,
     }  # fmt: skip
 
 

@@ -125,6 +125,14 @@ test("a slot with several entries is named after the transfer that is followed",
   assert.equal(beats[1].scene.clusters[0].nodes[0].cells[1].label, "7→12 +2");
 });
 
+test("a bulk is never shown as its first transfer", () => {
+  const slot = { value: "3,000 transfers", does: ["3,000 transfers"], holds: { transfer: 3_000 } };
+  const events = ROUND.map((event) => ({ ...event, ...(event.value && slot), ...(event.k === "tx.submit" && { bulk: 3_000 }) }));
+  const beats = play([...events, { k: "tx.apply", n: 1, ts: 425, q: 99, tx: "t", s: 1, outcome: "committed", bulk: 2_990 }]);
+  const { client, clusters: [{ nodes, accounts }] } = beats.at(-1).scene;
+  assert.deepEqual([client.text, nodes[0].cells[1].label, accounts.map(({ text }) => text)], ["3,000 transfers", "3,000 transfers", ["2,990 paid"]]);
+});
+
 test("a refusal that repeats is shown once", () => {
   const attempt = (ts) => [{ ...ROUND[0], ts }, { k: "tx.reply", n: 1, ts: ts + 1, tx: "t", outcome: "refused", why: "migrating" }];
   const beats = play(numbered([...attempt(10), ...attempt(20), ...attempt(30), ...ROUND]));

@@ -29,7 +29,7 @@ function subjectsOf(events, state) {
   const kinds = [
     ({ k }) => k === "tx.reply", ({ k }) => k === "tx.vote", ({ k }) => k === "paxos.applied", ({ k, n, leader }) => k === "paxos.leader" && n === leader,
     ({ k }) => k === "node.down" || k === "node.fail", ({ k, ts }) => (k === "node.up" || k === "node.recover") && ts > events[0].ts,
-    ({ k }) => k === "mig.start", ({ k }) => k === "mig.abort",
+    ({ k }) => k === "mig.start", ({ k }) => k === "mig.abort", ({ k, bulk }) => k === "tx.submit" && bulk,
   ];
   return kinds.flatMap((isOfKind) => {
     const all = events.filter(isOfKind);

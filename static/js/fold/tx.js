@@ -49,6 +49,7 @@ export function submit(draft, event) {
   const entry = writableEntry(draft, event);
   copyDetails(entry, event);
   Object.assign(entry, { ts: event.ts, n: event.n ?? 0, q: event.q ?? 0, cl: clusterOf(draft, event) });
+  if ("bulk" in event) entry.bulk = event.bulk;
 }
 
 export function apply(draft, event) {
@@ -58,6 +59,7 @@ export function apply(draft, event) {
   entry.outcome = event.outcome;
   entry.why = event.why ?? "";
   entry.cl = clusterOf(draft, event);
+  if ("bulk" in event) entry.paid = event.bulk;
   if (!entry.applied.includes(event.n) && entry.applied.length < APPLIED_MAX) {
     entry.applied = [...entry.applied, event.n];
   }

@@ -165,7 +165,7 @@ export class RecordedList {
     if (row.ambient) outcomeCell.append(" ", make("span", { class: "tag" }, "ambient"));
     const partyCells = row.from && row.parties <= 2
       ? [accountFilterLink(row.from), accountFilterLink(row.to), count(row.amt)].map((value) => make("td", { class: "num" }, value))
-      : [make("td", { class: "num", colspan: "3" }, row.parties ? `${row.parties} accounts` : "–")];
+      : [make("td", { class: "num", colspan: "3" }, row.bulk ? `${count(row.bulk)} transfers` : row.parties ? `${row.parties} accounts` : "–")];
     const clustersCell = make("td", {}, ...row.clusters.flatMap((cluster) =>
       [make("span", { class: "tag cluster-tag", "data-hue": cluster }, String(cluster)), " "]));
     const stepsLink = make("a", { href: addressWith({ tx: row.id }), "data-tx": row.id },

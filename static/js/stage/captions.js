@@ -59,7 +59,7 @@ function propose(moment) {
   if (word === "commit" && coordinates) return `Every cluster is prepared. The decision must survive a crash, so n${head.n} proposes “commit”.`;
   if (word === "abort" && coordinates) return `Without a yes from everyone, n${head.n} proposes “abort” for slot ${head.s}.`;
   if (word === "commit" || word === "abort") return `${cluster} logs the decision too: n${head.n} proposes “${word}” for slot ${head.s}.`;
-  return `n${head.n} puts ${head.holds ? `${word ? `“${word}”, one of ` : ""}${count(Object.values(head.holds).reduce((a, b) => a + b))} entries${word ? "," : ""}`
+  return `n${head.n} puts ${head.holds && word !== head.value ? `${word ? `“${word}”, one of ` : ""}${count(Object.values(head.holds).reduce((a, b) => a + b))} entries${word ? "," : ""}`
     : head.value ? `“${head.value}”` : "a value"} into slot ${head.s}${sent(moment, "accept").length > 0 ? " and sends Accept to the others" : ""}.`;
 }
 
@@ -82,6 +82,11 @@ function applied(moment) {
   if (step) return step[2](`Cluster ${node.cluster}`, accountsText(story.batch));
   const own = (kind) => events.find(({ k, n }) => k === kind && n === head.n);
   const result = own("tx.apply");
+  if (story.request?.bulk && own("tx.lock")) return `Cluster ${node.cluster} locks its accounts of the bulk, and keeps their balances in an undo record.`;
+  if (story.request?.bulk && result) {
+    if (result.outcome !== "committed") return `In cluster ${node.cluster}, the bulk aborts as a whole${because(result.why)}.`;
+    return "bulk" in result ? `${count(result.bulk)} of the ${count(story.request.bulk)} transfers commit. Each has a status of its own.` : `Cluster ${node.cluster} keeps the credits, and unlocks its accounts.`;
+  }
   if (own("tx.lock") && first) {
     return `Cluster ${node.cluster} locks account ${first.id}, ${first.balance < first.was ? "debits" : "credits"} it, and keeps ${count(first.was)} in an undo record.`;
   }
@@ -128,20 +133,21 @@ function resend(moment) {
 
 function request({ head, story, done }) {
   if (head.read) return `A client asks n${head.n} for the balance of ${accountsText(head)}. A read takes no slot.`;
+  if (head === story.request && head.bulk) return `A bulk of ${count(head.bulk)} transfers reaches n${head.n}. They share one slot, and one round of Paxos.`;
   if (head === story.request) return story.batch ? `Meanwhile, a transfer that needs the batch reaches n${head.n}.` : `The transfer reaches n${head.n}, the leader of the payer's cluster.`;
   const before = [...story.own].findLast((event) => done.has(event) && event !== head && (event.k === "tx.reply" || event.k === "tx.submit"));
-  return `The client ${before?.outcome === "refused" ? "sends" : "has no answer, and sends"} the same transfer again, to n${head.n}.`;
+  return `The client ${before?.outcome === "refused" ? "sends" : "has no answer, and sends"} the same ${head.bulk ? "bulk" : "transfer"} again, to n${head.n}.`;
 }
 
 function reply(moment) {
   const { head, story, world } = moment;
-  if (head.outcome === "refused") return `n${head.n} turns the ${head.read ? "read" : "transfer"} away${because(head.why)}. Nothing has changed.`;
+  if (head.outcome === "refused") return `n${head.n} turns the ${head.read ? "read" : story.request?.bulk ? "bulk" : "transfer"} away${because(head.why)}. Nothing has changed.`;
   const after = head.ms ? ` after ${head.ms < 100 ? head.ms.toFixed(1) : count(head.ms)} ms` : "";
   if (head.read) {
     const confirmed = [...story.own].some(({ m, to }) => m === "read.ack" && to === head.n) && world.nodes[head.n].confirms?.by.length;
     return `${confirmed > 1 ? `${confirmed} of ${membersOf(moment, head.n).length} confirm the leader, so ` : ""}n${head.n} answers from its own state${after}: ${list((head.balances ?? []).map(count))}.`;
   }
-  const outcome = `${head.outcome}${because(head.why).replace(":", ",")}`;
+  const outcome = story.request?.bulk && head.outcome === "committed" ? "a status for each transfer" : `${head.outcome}${because(head.why).replace(":", ",")}`;
   if (story.batch) return `After ${count(story.refusals)} refusal${story.refusals > 1 ? "s" : ""} the transfer runs, once: ${outcome}.`;
   const asked = [...story.own].findLast(({ k, n, ts }) => k === "tx.submit" && n === head.n && ts <= head.ts);
   const isStored = asked && [...story.own].some(({ k, n, ts }) => k === "tx.apply" && n === head.n && ts < asked.ts);
@@ -238,7 +244,7 @@ export function phaseOf(moment) {
   if (story.batch) return moveStepAt(moment, head.n, slot)?.[0] ?? "";
   const word = wordAt(moment, head.n, slot);
   // "Prepare" is the name of Paxos's first phase, so that of two-phase commit is named after its effect.
-  if (word === "prepare") return "Lock";
+  if (word === "prepare" || word?.endsWith(" transfers")) return "Lock";
   if (word === "commit" || word === "abort") return node.cluster === story.clusters[0] ? "Decide" : "Unlock";
   return "";
 }

@@ -185,25 +185,28 @@ export function storyScene(moment) {
     for (const node of cluster.nodes) annotate(node, world, isVoting ? cluster.slot : open, hasElection);
     for (const node of cluster.nodes) describeCells(node, cluster.id, story);
     cluster.note = story.roles[cluster.id];
-    cluster.accounts = story.batch ? batchCards(cluster, moment)
+    cluster.accounts = story.batch ? batchCards(cluster, moment) : story.request?.bulk ? bulkCards(past.filter(isHere), story)
       : story.accounts.filter((account) => account.cluster === cluster.id).map((account) => accountOf(account, cluster, moment));
-    cluster.hasCard = Boolean(story.batch);
+    cluster.hasCard = Boolean(story.batch || story.request?.bulk);
     markConfirmation(cluster, past, world);
     markLag(cluster, moment);
     if (cluster.id === moment.cluster) markElection(cluster, moment);
   }
   const latest = past.findLast(({ k }) => /^(tx|read)\.(submit|ask|reply)$/.test(k));
   const messages = messagesOf(moment.flying, moment);
-  const client = story.request && (latest || !story.batch) ? { ...requestCard(story.request), node: latest?.n, outcome: latest?.outcome } : undefined;
+  // A bulk that has run may hold transfers that aborted.
+  const outcome = story.request?.bulk && latest?.outcome === "committed" ? "answered" : latest?.outcome;
+  const client = story.request && (latest || !story.batch) ? { ...requestCard(story.request), node: latest?.n, outcome } : undefined;
   const trip = { id: `m${head.q}`, type: kind, look: "client" };
   if (client && kind === "request") messages.push({ ...trip, from: "client", to: head.n, label: head === story.request ? "request" : "again" });
-  if (client && kind === "reply") messages.push({ ...trip, from: head.n, to: "client", label: head.balances?.map(count).join(", ") ?? head.outcome });
+  if (client && kind === "reply") messages.push({ ...trip, from: head.n, to: "client", label: head.balances?.map(count).join(", ") ?? outcome });
   const hasBand = story.clusters.length > 1;
   return { clusters, messages, client, hasBand, arcs: arcsOf(past, moment), faults: faultsOf(world.cuts), open: story.clusters, active: moment.cluster };
 }
 
 function requestCard(request) {
   const { from, to, amt, legs } = request;
+  if (request.bulk) return { title: "bulk", text: `${count(request.bulk)} transfer${request.bulk > 1 ? "s" : ""}` };
   if (request.read) return { title: `${request.level} read`, text: accountsText(request) };
   return { text: legs?.length > 4 ? `${count(amt)} among ${legs.length / 2} accounts` : `${from} pays ${count(amt)} to ${to}` };
 }
@@ -216,7 +219,7 @@ function describeCells({ cells }, cluster, story) {
     const { word, holds, others } = entryOf(story, cluster, slot, cell.label);
     if (!holds) continue;
     const title = Object.entries(holds).map(([kind, number]) => `${count(number)} × ${kind}`).join(", ");
-    Object.assign(cell, { value: cell.label, label: word ? `${word} +${count(others)}` : cell.label, title });
+    Object.assign(cell, { value: cell.label, label: word && !word.endsWith(" transfers") ? `${word} +${count(others)}` : cell.label, title });
   }
 }
 
@@ -232,6 +235,14 @@ function batchCards(cluster, { world, story }) {
   const listed = accounts.join(", ");
   const words = listed && listed.length < 11 ? { name: `batch ${number}: accounts`, text: listed } : { name: `batch ${number}`, text: `${accounts.length || "its"} accounts` };
   return [{ id: "batch", ...words, tag, isAbsent: !isOwned, locked: state === "frozen", at, slot, state }];
+}
+
+/** A bulk has too many accounts for cards. One card says what the cluster's leader has done with it. */
+function bulkCards(events, { led }) {
+  const last = events.findLast((event) => led.has(event) && (event.k === "tx.lock" || event.k === "tx.apply"));
+  if (!last) return [];
+  const text = last.k === "tx.lock" ? "prepared" : last.outcome !== "committed" ? "not run" : "bulk" in last ? `${count(last.bulk)} paid` : "credited";
+  return [{ id: "bulk", name: "the bulk", text, locked: last.k === "tx.lock" }];
 }
 
 /** The leader counts those who confirm it for a read. */

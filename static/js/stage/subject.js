@@ -148,7 +148,7 @@ function transaction(trace, { tx }) {
   const request = own.find(({ k }) => k === "tx.submit");
   const reply = own.find((event) => event.k === "tx.reply" && !isRefusal(event));
   const final = attempts.at(-1)[0] ?? own[0];
-  const accounts = (request ? accountsOf(request) : []).map((id) => {
+  const accounts = (request && !request.bulk ? accountsOf(request) : []).map((id) => {
     const applied = events.find((event) => event.k === "paxos.applied" && event.ts >= final.ts && event.accounts?.includes(id));
     return { id, cluster: applied ? clusterAt(applied) : clusterOf(state, id)?.id, balance: applied?.before?.[applied.accounts.indexOf(id)] };
   });
@@ -202,7 +202,7 @@ function move(trace, { move: id }) {
 
 /** The requests and answers of one transfer that the frozen `accounts` have turned away. */
 function transferMeeting({ events, led, clusterAt }, accounts, clusters, from, to) {
-  const requests = events.filter((event) => event.k === "tx.submit" && accountsOf(event).some((id) => accounts.includes(id)));
+  const requests = events.filter((event) => event.k === "tx.submit" && !event.bulk && accountsOf(event).some((id) => accounts.includes(id)));
   const refused = events.filter((event) => isRefusal(event) && event.why === "migrating" && event.ts >= from && event.ts <= to && clusters.includes(clusterAt(event)));
   const met = requests.filter((request) => request.ts >= from && refused.some(({ tx }) => tx === request.tx));
   const { tx } = met.find(({ keep }) => keep) ?? met[0] ?? {};
