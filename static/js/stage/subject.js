@@ -68,7 +68,7 @@ export function select(state, events, subject) {
 function noteEntry({ entries, wordOf }, key, event) {
   if (entries[key]?.isChosen) return;
   const others = Object.values(event.holds ?? {}).reduce((sum, number) => sum + number, -1);
-  entries[key] = { value: event.value, holds: event.holds, word: wordOf?.(event), others, isChosen: event.k === "paxos.applied" };
+  entries[key] = { value: event.value, holds: event.holds, word: wordOf?.(event) || "", others, isChosen: event.k === "paxos.applied" };
 }
 
 function shows(state, story, clusterAt) {
