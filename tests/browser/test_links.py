@@ -47,6 +47,7 @@ def test_many_faults_do_not_move_the_picture_and_a_heal_shows_the_catch_up(visit
     for other in {4, 5, 6} - {lagging}:
         page.locator(f"[data-link='{min(other, lagging)}-{max(other, lagging)}']").press("Enter")
         page.get_by_role("dialog").get_by_role("button", name="Cut").click()
+        expect(page.get_by_role("dialog")).to_be_hidden()
     page.get_by_role("button", name="4 faults").click()
     expect(page.locator("#fault-list li").last).to_be_visible()
     page.keyboard.press("Escape")

@@ -20,8 +20,6 @@ const BEATS_MAX = 120;
 /** These moves get a beat of their own only when nothing else can happen. */
 const MINOR = new Set(["learn", "follow", "send", "receive"]);
 const SEND_HEADS = { newview: "newview", nack: "nack", catchup: "catchup", "tx.decision": "tell", "read.query": "query", "read.confirm": "confirm", "read.ack": "confirmed", "read.index": "index" };
-/** The event that makes a node send each of these messages. */
-const CAUSES = { prevote: "timer.fire", prepare: "paxos.ballot", accept: "paxos.accepted" };
 const QUIET_SENDS = new Set(["accepted", "commit", "heartbeat", "tx.ack", "promise"]);
 
 /**
@@ -94,7 +92,6 @@ class Run {
     this.#pairMessages(events);
     for (const queue of this.queues.values()) {
       announceFirst(queue);
-      sendWithCause(queue);
       for (const drop of queue.filter((event) => event.k === "msg.drop" && !this.sendOf.has(event))) placeAfterCause(queue, drop);
     }
   }
@@ -285,24 +282,12 @@ function placeAfterCause(queue, drop) {
   queue.splice(place, 0, ...queue.splice(from, 1));
 }
 
-/** A real node records what it sends only when it flushes, which may be after it has received more. */
-function sendWithCause(queue) {
-  for (const [index, event] of queue.entries()) {
-    if (event.k !== "msg.send" || "granted" in event || !Object.hasOwn(CAUSES, event.m)) continue;
-    let place = index;
-    while (queue[place - 1]?.k.startsWith("msg.") && event.ts - queue[place - 1].ts < CONCURRENT_US) place -= 1;
-    if (queue[place - 1]?.k !== CAUSES[event.m] || event.ts - queue[place - 1].ts > CONCURRENT_US) continue;
-    while (place < index && queue[place].k !== "msg.recv") place += 1;
-    queue.splice(place, 0, ...queue.splice(index, 1));
-  }
-}
-
 /** A new leader announces its view before it proposes, but a step's messages are recorded after all its events. */
 function announceFirst(queue) {
   for (const [index, event] of queue.entries()) {
     if (event.k !== "msg.send" || event.m !== "newview") continue;
     let place = index;
-    while (queue[place - 1]?.k === "paxos.accepted" || ["status", "msg.drop"].includes(queue[place - 1]?.k) || ["heartbeat", "read.confirm"].includes(queue[place - 1]?.m)) place -= 1;
+    while (queue[place - 1]?.k === "paxos.accepted" || ["status", "msg.drop"].includes(queue[place - 1]?.k) || (queue[place - 1]?.k === "msg.send" && ["heartbeat", "read.confirm", "accept"].includes(queue[place - 1].m))) place -= 1;
     queue.splice(place, 0, ...queue.splice(index, 1));
   }
 }

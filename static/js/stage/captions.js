@@ -185,7 +185,7 @@ const CAPTIONS = {
     if (willing.length === 0 && world.nodes[head.n].promises.length > 0) return `n${head.n} refuses: it has a ballot of its own.`;
     return willing.length > 0 ? `${they(willing, "agree")}: the leader is gone.` : `${they(heads, "refuse")}: it is too early to give up on the leader.`;
   },
-  stand: ({ head }) => `n${head.n} takes the higher ballot ${ballotText(head.b)} and sends Prepare.`,
+  stand: (moment) => `n${moment.head.n} takes the higher ballot ${ballotText(moment.head.b)}${sent(moment, "prepare").length > 0 ? " and sends Prepare" : ". Prepare must wait until that is on its disk"}.`,
   promise,
   elected: (moment) => {
     const { n, quorum, b } = moment.head;

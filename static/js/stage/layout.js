@@ -133,6 +133,7 @@ function ringOf(length, { x, y, width, height }, isSpread = false) {
     y: length === 2 ? y + height / 2 : y + margin + ((1 - Math.cos(angle)) / depth) * (height - 2 * margin),
     r,
     isTop: index === 0 && length > 2,
+    isHigh: length > 3 && Math.cos(angle) > 0,
   }));
 }
 

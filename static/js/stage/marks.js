@@ -196,7 +196,7 @@ function arcsOf({ scene, layout }) {
 
 function nodesOf(cluster, panel, { layout, pick }) {
   return cluster.nodes.map((node) => {
-    const { x, y, r, isTop } = layout.nodes.get(node.id);
+    const { x, y, r, isTop, isHigh } = layout.nodes.get(node.id);
     const ring = r * 1.2;
     const votes = panel.isOpen && node.votes;
     const tally = votes ? `${votes.length} of ${cluster.nodes.length}` : "";
@@ -218,7 +218,7 @@ function nodesOf(cluster, panel, { layout, pick }) {
     mark("circle", "body", { class: "body", r: round(r) }),
     r >= 12 && words("name", 0, tally && r > 27 ? -r * 0.04 : Math.max(13, r * 0.56) * 0.36, nameOf(node), "centred node-name", round(Math.max(13, r * 0.56))),
     tally && words("tally", r > 27 ? 0 : ring + 30, r > 27 ? r * 0.46 : 5, tally, r > 27 ? "centred tally" : "centred strong halo", round(Math.max(13, r * 0.33))),
-    panel.isOpen && !(layout.isPhone && isTop && layout.lane > 0 && node.note?.startsWith("leader")) && words("note", noteX, isTop ? -ring - 9 : ring + font + 5, node.note, `centred strong halo${node.state === "up" && !node.tone ? "" : " is-bad"}`, font));
+    panel.isOpen && !(layout.isPhone && isTop && layout.lane > 0 && node.note?.startsWith("leader")) && words("note", noteX, isTop || (isHigh && !cluster.accounts?.length) ? -ring - 9 : ring + font + 5, node.note, `centred strong halo${node.state === "up" && !node.tone ? "" : " is-bad"}`, font));
   });
 }
 
@@ -243,12 +243,24 @@ function shareInLane(way, { lane, panels }) {
   return Array.from({ length: 49 }, (_, index) => (index + 1) / 50).reduce((best, share) => (distance(share) < distance(best) ? share : best));
 }
 
+/** The place on a way, near `wanted`, at which a box of this size covers the least of the boxes that are `taken`. */
+function freeShare(way, wanted, { width, height }, taken) {
+  const cost = (share) => {
+    const { x, y } = pointOn(way, share);
+    const covered = (other) => Math.max(0, (width + other.width) / 2 - Math.abs(x - other.x)) * Math.max(0, (height + other.height) / 2 - Math.abs(y - other.y));
+    return taken.reduce((sum, other) => sum + covered(other), 300 * Math.abs(share - wanted));
+  };
+  return [0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8].reduce((best, share) => (cost(share) < cost(best) ? share : best), wanted);
+}
+
 /** Pills rest halfway, one above the other if they share a link. `way` lets picture.js move them from end to end. */
 function messagesOf({ scene, layout, pick }) {
   const linkOf = ({ from, to }) => [from, to].sort().join();
   const heightOf = ({ cargo = [] }) => PILL_HEIGHT + 3 + cargo.length * (CARGO_HEIGHT + 5);
   const messages = (scene.messages ?? []).filter(({ from, to, look }) => look === "twopc" || look === "client" || layout.nodes.get(from).panel.isOpen || layout.nodes.get(to).panel.isOpen);
   const trails = new Map();
+  const shares = new Map();
+  const taken = [...layout.nodes.values()].map(({ x, y, r }) => ({ x, y, width: 2 * r, height: 2 * r }));
   const pills = messages.map((message) => {
     const { id, from, to, cargo = [], look = "ask", lost } = message;
     const way = wayOf(layout, from, to);
@@ -256,12 +268,20 @@ function messagesOf({ scene, layout, pick }) {
     const total = (some) => some.reduce((sum, other) => sum + heightOf(other), 0);
     const home = layout.nodes.get(from === "client" ? to : from);
     const hue = (((home.cluster.hue ?? scene.clusters.indexOf(home.cluster) + 1) - 1) % 6) + 1;
-    const label = (home.r < 50 && message.short) || message.label;
+    const isCrowded = scene.waits ? home.r < 50 : home.cluster.nodes.length > 3 && home.panel.width < 700;
+    const label = (isCrowded && message.short) || message.label;
     const font = home.r > 40 || look === "twopc" ? 16 : 14;
     const width = widthOf(label, font) + (scene.waits ? 44 : 22);
     // In a crowded ring, the links of one sender are furthest apart near their other ends.
     const isHub = (node) => scene.messages.filter((other) => other.from === node || other.to === node).length > 2 && home.cluster.nodes.length > 3;
-    const share = look === "twopc" || look === "client" ? shareInLane(way, layout) : 0.5 + 0.13 * (Number(isHub(from)) - Number(isHub(to)));
+    const wanted = look === "twopc" || look === "client" ? shareInLane(way, layout) : 0.5 + 0.13 * (Number(isHub(from)) - Number(isHub(to)));
+    if (!shares.has(linkOf(message))) {
+      const isFixed = scene.waits || look === "twopc" || (layout.lane > 0 && look === "client");
+      const found = isFixed ? wanted : freeShare(way, wanted, { width, height: total(stack) }, taken);
+      shares.set(linkOf(message), from < to || look === "client" ? found : 1 - found);
+      taken.push({ ...pointOn(way, found), width, height: total(stack) });
+    }
+    const share = from < to || look === "client" ? shares.get(linkOf(message)) : 1 - shares.get(linkOf(message));
     const middle = pointOn(way, share);
     const lift = total(stack.slice(0, stack.indexOf(message) + 1)) - (total(stack) + PILL_HEIGHT + 3 + cargo.length * (CARGO_HEIGHT + 5) * Number(stack.length === 1)) / 2;
     const [dx, dy] = [way[3].x - way[0].x, way[3].y - way[0].y];

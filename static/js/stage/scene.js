@@ -51,6 +51,9 @@ export function messageLabel(message, { story } = {}) {
   }
 }
 
+/** For a crowded ring. The ballot is written on the candidate too. */
+const shortLabel = ({ m, granted }) => (m === "prepare" ? "Prepare" : { true: "yes", false: "no" }[granted]);
+
 function messagesOf(flying, moment) {
   const { nodes } = moment.world;
   const messages = new Map();
@@ -69,7 +72,7 @@ function messagesOf(flying, moment) {
     if (send.m === "catchup" && send.first) cargo.push(send.first === send.last ? `slot ${send.first}` : `${send.first}–${send.last}`);
     const isReply = REPLIES.has(send.m) || "granted" in send || (send.m === "catchup" && "w" in send);
     messages.set(key, {
-      id: `m${send.q}`, from: send.n, to: send.to, type: send.m, label: messageLabel(send, moment), slot: send.s, count: 1, cargo,
+      id: `m${send.q}`, from: send.n, to: send.to, type: send.m, label: messageLabel(send, moment), short: shortLabel(send), slot: send.s, count: 1, cargo,
       look: isBetweenClusters(send) ? "twopc" : isReply ? "reply" : "ask", lost: Boolean(lost),
     });
   }
