@@ -1,11 +1,7 @@
-"""Computes redistribution plans for the site and for commands, by running the partitioner in a subprocess.
+"""Makes redistribution plans for the site and for commands, by running the partitioner in a subprocess.
 
-A *plan* says which accounts should move to which cluster, so that fewer transactions cross clusters.
-
-In the partitioner, an account is a *vertex* and a cluster is a *block*, and both are numbered from 0. This
-module converts between these numbers and the bank's ids.
-
-Numba compiles the partitioner once per installation. This compilation is called *warming*.
+The partitioner numbers accounts and clusters from 0; this module converts to and from the bank's ids.
+Numba compiles the partitioner once per installation, which is called *warming*.
 """
 
 from __future__ import annotations
@@ -40,6 +36,10 @@ EVENTS_MAX: Final = 5_000
 """The maximum number of the partitioner's progress events that are returned with a plan."""
 INTERPRETED_TRANSACTIONS_MAX: Final = 100
 """Up to this many transactions, plain Python finishes sooner than the compiled code would load."""
+QUICK_TRANSACTIONS_MAX: Final = 1_000_000
+"""Up to this many, the quick method finishes sooner than the partitioner would compile."""
+_PLANNING: Final = "consensus.redistribution.partitioner.planning"
+_INTERPRETED: Final = {"NUMBA_DISABLE_JIT": "1"}
 ROUNDS_MAX: Final = 64
 """The maximum number of requests to one node per call of :func:`gather`. The next call reads the rest."""
 
@@ -132,8 +132,7 @@ async def is_warm() -> bool:
 async def warm() -> None:
     """Compile the partitioner, if needed, at the lowest priority, so that the first plan is quick.
 
-    If a plan is requested during the compilation, the compiling process is killed. The process that makes the
-    plan then compiles the rest at normal priority.
+    A plan that needs the compiled code meanwhile kills this process, and compiles the rest at normal priority.
 
     Raises:
         PlanError: the compilation failed.
@@ -141,7 +140,7 @@ async def warm() -> None:
     if await is_warm():
         return
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "consensus.redistribution.partitioner.planning", "--warm"),
+        *(sys.executable, "-m", _PLANNING, "--warm"),
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.DEVNULL,
         stderr=asyncio.subprocess.PIPE,
@@ -182,7 +181,7 @@ async def make_plan(
     options: dict[str, Any],
     on_event: Callable[[dict[str, Any]], None] = lambda event: None,
 ) -> tuple[dict[str, Any], list[dict[str, Any]]]:
-    """Make a plan.
+    """Make a plan. Unless the option ``quick`` decides, the quick method plans while nothing is compiled.
 
     Args:
         sample: the transactions that the plan is based on.
@@ -200,10 +199,23 @@ async def make_plan(
     """
     from consensus.redistribution.partitioner.request import request_of
 
+    if "quick" not in options:
+        options = {**options, "quick": sample.count <= QUICK_TRANSACTIONS_MAX and not await is_warm()}
     request = request_of(sample, placement.blocks, len(placement.clusters), **options)
-    _kill_warming()
-    plan, events = await _run_partitioner("consensus.redistribution.partitioner.planning", request, on_event)
+    if not request.quick:
+        _kill_warming()
+    plan, events = await _run_partitioner(_PLANNING, request, on_event, _INTERPRETED if request.quick else {})
     return _with_bank_ids(plan, placement.clusters), events
+
+
+async def adopt(sample: Sample, placement: Placement, blocks: npt.NDArray[np.int32]) -> dict[str, Any]:
+    """The plan, as from :func:`make_plan`, that reaches the partition ``blocks``. It is judged on ``sample``.
+
+    Raises:
+        PlanError: the planner's process failed.
+    """
+    plan, _ = await make_plan(sample, placement, {"quick": True, "given": blocks.astype("<i4").tobytes()})
+    return plan
 
 
 async def partition_exactly(
@@ -221,21 +233,13 @@ async def partition_exactly(
     Raises:
         PlanError: no partition could be made.
     """
-    import numpy as np
-
     from consensus.redistribution.partitioner.request import request_of
     from consensus.redistribution.partitioner.traffic import Sample
 
-    account_lists = [tuple(accounts) for accounts in transactions]
-    transaction_starts = np.cumsum([0, *map(len, account_lists)], dtype=np.int64)
-    vertices = np.array([account - 1 for accounts in account_lists for account in accounts], dtype=np.int32)
-    no_reads = np.zeros(placement.accounts, dtype=np.int64)
-    sample = Sample(placement.accounts, transaction_starts, vertices, no_reads)
+    sample = Sample.of(placement.accounts, transactions)
     request = request_of(sample, placement.blocks, len(placement.clusters))
-    environment = {}
-    if len(account_lists) <= INTERPRETED_TRANSACTIONS_MAX:
-        environment["NUMBA_DISABLE_JIT"] = "1"
-    else:
+    environment = _INTERPRETED if sample.count <= INTERPRETED_TRANSACTIONS_MAX else {}
+    if not environment:
         _kill_warming()
     plan, _events = await _run_partitioner(
         "consensus.redistribution.exact_partition", request, environment=environment

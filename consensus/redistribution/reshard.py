@@ -9,7 +9,6 @@ from __future__ import annotations
 import secrets
 import time
 from collections.abc import Callable, Iterable, Sequence
-from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -93,8 +92,7 @@ async def logged_transactions(fleet: AdminClient) -> list[tuple[AccountId, ...]]
     A transaction is listed again for each retry. Transactions that did not commit are included.
     """
     sample = (await _gather_traffic(fleet)).since(time.time() * 1_000, FOREVER_S)
-    accounts = (sample.accounts + 1).tolist()  # a sample numbers the accounts from 0
-    return [tuple(accounts[start:end]) for start, end in pairwise(sample.start.tolist())]
+    return list(map(tuple, sample.transactions()))
 
 
 async def _gather_traffic(admin: AdminClient) -> Traffic:

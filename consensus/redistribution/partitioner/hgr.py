@@ -16,12 +16,13 @@ import gzip
 import io
 import re
 import zlib
+from collections import Counter
 from dataclasses import dataclass
 from typing import Final, NamedTuple, NoReturn
 
 import numpy as np
 
-from consensus.redistribution.partitioner.traffic import Ids, Ints
+from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 from consensus.spreadsheets import encoding_of
 
 VERTICES_MAX: Final = 10_000_000
@@ -120,6 +121,31 @@ def read_rows(data: bytes, name: str) -> tuple[Ints, Ints, Ints]:
         HmetisError: the file contains something other than numbers and comments.
     """
     return _parse_rows(_plain_text(data, name, None), name)
+
+
+def parse_partition(data: bytes, name: str, vertices: int, k: int, *, bytes_max: int | None = None) -> Ids:
+    """Parse a partition: a line per vertex with its block, from 0 to ``k`` - 1.
+
+    Raises:
+        HmetisError: the number of lines is wrong, or a line is not a block.
+    """
+    blocks, row_start, line_numbers = _parse_rows(_plain_text(data, name, bytes_max), name)
+    overlong_rows = np.flatnonzero(np.diff(row_start) != 1)[:1].tolist()
+    if overlong_rows or len(line_numbers) > vertices:
+        line = line_numbers[min([*overlong_rows, vertices])]
+        _fail(name, line, f"expected one block for each of {vertices} vertices")
+    for row in np.flatnonzero(blocks >= k)[:1].tolist():
+        _fail(name, line_numbers[row], f"expected a number from 0 to {k - 1}, not '{blocks[row]}'")
+    if len(line_numbers) < vertices:
+        _fail(name, 0, f"{len(line_numbers)} blocks for {vertices} vertices")
+    return blocks.astype(np.int32)
+
+
+def text_of(sample: Sample) -> str:
+    """The file of ``sample``: vertex n is account n, and a net weighs as much as it has transactions."""
+    nets = Counter(tuple(sorted(set(accounts))) for accounts in sample.transactions())
+    rows = [f"{weight} {' '.join(map(str, pins))}\n" for pins, weight in nets.items() if len(pins) > 1]
+    return f"{len(rows)} {sample.vertices} 1\n{''.join(rows)}"
 
 
 def _plain_text(data: bytes, name: str, bytes_max: int | None) -> bytes:

@@ -18,7 +18,7 @@ from consensus.redistribution.partitioner.hgr import (
     WEIGHT_MAX,
     HmetisError,
     parse,
-    read_rows,
+    parse_partition,
 )
 from consensus.redistribution.partitioner.hypergraph import LOAD, Hypergraph, build
 from consensus.text_files import read_start
@@ -69,20 +69,7 @@ def read_partition(path: Path, vertices: int, k: int) -> Ids:
     Raises:
         HmetisError: the number of lines is wrong, or a line is not a block.
     """
-    blocks, row_start, line_numbers = read_rows(read_start(path, TEXT_BYTES_MAX), str(path))
-    overlong_rows = np.flatnonzero(np.diff(row_start) != 1)[:1].tolist()  # only the first is needed
-    if overlong_rows or len(line_numbers) > vertices:
-        # Report the first row with several numbers, or the first surplus row, whichever is earlier.
-        line = line_numbers[min([*overlong_rows, vertices])]
-        raise HmetisError(f"{path}:{line}: expected one block for each of {vertices} vertices")
-    out_of_range_rows = np.flatnonzero(blocks >= k)[:1].tolist()
-    if out_of_range_rows:
-        row = out_of_range_rows[0]
-        line = line_numbers[row]
-        raise HmetisError(f"{path}:{line}: expected a number from 0 to {k - 1}, not '{blocks[row]}'")
-    if len(line_numbers) < vertices:
-        raise HmetisError(f"{path}: {len(line_numbers)} blocks for {vertices} vertices")
-    return blocks.astype(np.int32)
+    return parse_partition(read_start(path, TEXT_BYTES_MAX), str(path), vertices, k)
 
 
 def write_partition(path: Path, part: Ids) -> None:

@@ -36,10 +36,10 @@ from consensus.redistribution.partitioner.portfolio import (
     stay_rewards,
 )
 from consensus.redistribution.partitioner.refine import Observer, refine
-from consensus.redistribution.partitioner.request import NO_STRUCTURE, TRANSFERS_PER_ACCOUNT_MIN, coverage
+from consensus.redistribution.partitioner.request import NO_STRUCTURE, SETTLED_PCT, TRANSFERS_PER_ACCOUNT_MIN, coverage
 from consensus.redistribution.partitioner.window import Window, cross_shard_pct, hypergraph, split
 
-__all__ = ["TRANSFERS_PER_ACCOUNT_MIN", "Options", "Plan", "plan"]
+__all__ = ["SETTLED_PCT", "TRANSFERS_PER_ACCOUNT_MIN", "Options", "Plan", "plan"]
 
 GAIN_MIN_POINTS: Final = 2.0
 """Percentage points by which a plan must lower the cross-shard share on held-out traffic."""
@@ -60,15 +60,8 @@ OVERFITTING_EXPONENT: Final = 2
 """The exponent in the estimate of how much the final plan overfits.
 
 The final plan uses the whole window, so it overfits less than the trial. The estimate is the trial's
-overfitting times ``training_share ** FADES``, where ``training_share`` is the fraction of the window that the
+overfitting times ``training_share ** OVERFITTING_EXPONENT``, where ``training_share`` is the fraction of the window that the
 trial used. The exponent was measured (ADR 52).
-"""
-SETTLED_PCT: Final = 25.0
-"""Selects the likely cause that is reported when a plan saves too little.
-
-If the cross-shard share is below this percentage, the cause is that the placement is already good. (With a
-random placement, the share would be 50 % or more.) Otherwise, the cause is that accounts do not trade in
-groups.
 """
 TABLE_SHARES: Final = (0.05, 0.1, 0.25, 0.5, 0.75, 1.0)
 """The fractions of a plan's moves for which ``Plan.table`` reports the benefit."""
@@ -105,6 +98,10 @@ class Options:
         """The price in units of ``1 / SCALE`` transactions."""
         default = 1.25 if self.flat_only else 0.5
         return round(SCALE * (default if self.price is None else self.price))
+
+    def check(self) -> None:
+        if self.price_in_scale < 0 or (self.max_moves is not None and self.max_moves < 0):
+            raise ValueError("price, max_moves: must be 0 or more")
 
 
 class Move(NamedTuple):
@@ -171,6 +168,42 @@ class Plan:
     method: str = ""
 
 
+class Trial(NamedTuple):
+    """How a placement did that was made without the fraction ``held_out_share`` of the window."""
+
+    held_out_share: float
+    training_pct: float
+    pct_before: float
+    pct_after: float
+    """These two, and ``figures``, are measured on the held-out transactions."""
+    figures: Figures
+
+    def refusal(self, before: Figures, options: Options) -> Plan | None:
+        """The refused plan, if the trial has gained too little."""
+        load_gain_points = before.load_imbalance_pct - self.figures.load_imbalance_pct
+        improves_load = options.load_epsilon is not None and load_gain_points >= LOAD_GAIN_MIN_POINTS
+        cross_share = self.pct_before / 100
+        # The standard error of a difference of two proportions, in percentage points.
+        standard_error = 100 * (2 * cross_share * (1 - cross_share) / max(self.figures.window, 1)) ** 0.5
+        min_gain_points = max(GAIN_MIN_POINTS, STANDARD_ERRORS_MIN * standard_error)
+        if self.pct_before - self.pct_after >= min_gain_points or improves_load:
+            return None
+        reason = _too_little_gain_reason(self.pct_before, self.pct_after, min_gain_points)
+        return refused_plan(reason, before, before._replace(cross_shard_pct=round(self.pct_after, 3)))
+
+    def prediction(self, on_window: Figures) -> Figures:
+        """The figures of the final plan, corrected for overfitting."""
+        overfitting_points = self.pct_after - self.training_pct
+        correction = overfitting_points * (1 - self.held_out_share) ** OVERFITTING_EXPONENT
+        predicted_pct = min(max(on_window.cross_shard_pct + correction, 0.0), 100.0)
+        return on_window._replace(cross_shard_pct=round(predicted_pct, 3))
+
+
+def held_out_share_of(transactions: int) -> float:
+    min_share, max_share = HELD_OUT_SHARE
+    return min(max(HELD_OUT / transactions, min_share), max_share)
+
+
 def plan(
     seen: Window,
     current: Ids,
@@ -192,17 +225,15 @@ def plan(
         ValueError: the placement does not fit the window, or an option is out of range.
     """
     current = np.ascontiguousarray(current, dtype=np.int32)
-    if options.price_in_scale < 0 or (options.max_moves is not None and options.max_moves < 0):
-        raise ValueError("price, max_moves: must be 0 or more")
+    options.check()
     # ``seen.accounts`` lists the accounts of all transactions. Give each entry its transaction's weight.
     entry_weights = np.repeat(seen.weight, np.diff(seen.start))
     transactions_per_account = np.bincount(seen.accounts, entry_weights, seen.vertices)
     window_coverage = coverage(seen.count, transactions_per_account)
     if not window_coverage.is_enough:
         figures_before = _measure_placement(seen, hypergraph(seen), current, options.k)
-        return _refused_plan(window_coverage.refusal, figures_before, figures_before)
-    min_share, max_share = HELD_OUT_SHARE
-    held_out_share = min(max(HELD_OUT / seen.count, min_share), max_share)
+        return refused_plan(window_coverage.refusal, figures_before, figures_before)
+    held_out_share = held_out_share_of(seen.count)
     training_window, held_out_window = split(seen, 1 - held_out_share, options.seed)
     # Scale up the training part's weights, so that price and limits mean the same as for the whole window.
     training_scale = round(SCALE * seen.count / max(training_window.count, 1))
@@ -212,42 +243,32 @@ def plan(
         graph_futures: list[Future[Hypergraph]] = []
         training_graph = _scale_net_weights(hypergraph(training_window), training_scale)
         trial_placement, trial_method = _find_placement(
-            training_graph, current, options, locked, _trial_observer(observer),
+            training_graph, current, options, locked,
+            observer and trial_observer(observer, training_scale * training_window.count),
             after_search=lambda: graph_futures.append(pool.submit(hypergraph, seen)),
         )  # fmt: skip
         del training_graph  # free its memory
         graph = _scale_net_weights(graph_futures[0].result(), SCALE)
     figures_before = _measure_placement(seen, graph, current, options.k)
-    held_out_pct_before = cross_shard_pct(held_out_window, current)
-    held_out_pct_after = cross_shard_pct(held_out_window, trial_placement)
-    gain_points = held_out_pct_before - held_out_pct_after
-    overfitting_points = held_out_pct_after - cross_shard_pct(training_window, trial_placement)
-    trial_figures = _measure_placement(
-        held_out_window, hypergraph(held_out_window), trial_placement, options.k
+    trial = Trial(
+        held_out_share,
+        cross_shard_pct(training_window, trial_placement),
+        cross_shard_pct(held_out_window, current),
+        cross_shard_pct(held_out_window, trial_placement),
+        _measure_placement(held_out_window, hypergraph(held_out_window), trial_placement, options.k),
     )
-    load_gain_points = figures_before.load_imbalance_pct - trial_figures.load_imbalance_pct
-    improves_load = options.load_epsilon is not None and load_gain_points >= LOAD_GAIN_MIN_POINTS
-    cross_share = held_out_pct_before / 100
-    # The standard error of a difference of two proportions, in percentage points.
-    standard_error = 100 * (2 * cross_share * (1 - cross_share) / max(held_out_window.count, 1)) ** 0.5
-    min_gain_points = max(GAIN_MIN_POINTS, STANDARD_ERRORS_MIN * standard_error)
-    if gain_points < min_gain_points and not improves_load:
-        predicted = figures_before._replace(cross_shard_pct=round(held_out_pct_after, 3))
-        reason = _too_little_gain_reason(held_out_pct_before, held_out_pct_after, min_gain_points)
-        return _refused_plan(reason, figures_before, predicted)
+    if refusal := trial.refusal(figures_before, options):
+        return refusal
     # The trial used at least half of the window, so its placement is a good start for the final search.
     # The exception is a result of the *flat* method, which only improves the current placement.
     start = None if trial_method == FLAT else trial_placement
     target_placement, method = _find_placement(graph, current, options, locked, observer, start=start)
     move_rows = _ordered_moves(graph, current, target_placement, options)
-    figures_after = _measure_placement(seen, graph, target_placement, options.k)
-    training_share = 1 - held_out_share
-    predicted_pct = figures_after.cross_shard_pct + overfitting_points * training_share**OVERFITTING_EXPONENT
-    figures_after = figures_after._replace(cross_shard_pct=round(min(max(predicted_pct, 0.0), 100.0), 3))
+    figures_after = trial.prediction(_measure_placement(seen, graph, target_placement, options.k))
     table = _benefit_table(seen, graph, current, move_rows, options.k)
     planned_moves = [_move_from_row(row) for row in move_rows.tolist()]
     return Plan(
-        _digest(planned_moves), "planned", "", planned_moves, figures_before, figures_after, table, method
+        digest(planned_moves), "planned", "", planned_moves, figures_before, figures_after, table, method
     )
 
 
@@ -265,11 +286,9 @@ def _too_little_gain_reason(pct_before: float, pct_after: float, min_gain_points
     )
 
 
-def _trial_observer(observer: Observer | None) -> Observer | None:
-    """Wrap ``observer``, so that each event is marked as belonging to the trial."""
-    if observer is None:
-        return None
-    return lambda event: observer({**event, "trial": True})
+def trial_observer(observer: Observer, weight: int) -> Observer:
+    """Mark each event as the trial's. ``weight`` is that of all its transactions, in the unit of its cuts."""
+    return lambda event: observer({**event, "trial": True, "weight": weight})
 
 
 def _find_placement(
@@ -362,10 +381,10 @@ def _move_from_row(row: list[int]) -> Move:
     return Move(account, source, target, saved // SCALE, here // SCALE, there // SCALE, load)
 
 
-def _digest(moves: list[Move]) -> str:
+def digest(moves: list[Move]) -> str:
     text = ";".join(f"{move.account},{move.source},{move.target}" for move in moves)
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
-def _refused_plan(reason: str, before: Figures, predicted: Figures) -> Plan:
-    return Plan(_digest([]), "refused", reason, [], before, predicted)
+def refused_plan(reason: str, before: Figures, predicted: Figures) -> Plan:
+    return Plan(digest([]), "refused", reason, [], before, predicted)

@@ -1,16 +1,10 @@
 """Makes a plan in a separate process: ``python -m consensus.redistribution.partitioner.planning``.
 
-A plan says which accounts should move to which cluster. Planning keeps a core busy for seconds, and the
-compiled partitioner needs memory. Inside the web server, both would slow down the site.
+Planning keeps a core busy for seconds and needs memory, which would slow down the site.
 
-The program reads one :class:`~consensus.redistribution.partitioner.request.Request` (msgpack) from stdin. The
-request holds a *window*, a sample of recent transactions. The program writes lines of JSON to stdout: first
-``{"event": {…}}`` for each event of the search, and finally ``{"plan": {…}}``. With ``--warm`` it only
-compiles the partitioner, so that the first plan is quick.
-
-A *vertex* is an account and a *block* is a cluster, both numbered from 0. A *net* is a set of accounts that
-occur together in a transaction, and these accounts are its *pins*. ``current`` is always the array with the
-block of each vertex before the plan.
+The program reads one :class:`~consensus.redistribution.partitioner.request.Request` (msgpack) from stdin. It
+writes lines of JSON: ``{"event": {…}}`` for each event of the search, and finally ``{"plan": {…}}``. With
+``--warm`` it only compiles the partitioner. ``current`` is always the block of each vertex before the plan.
 """
 
 from __future__ import annotations
@@ -25,10 +19,11 @@ import msgspec
 import numpy as np
 
 from consensus import renamed
-from consensus.redistribution.partitioner import cache
+from consensus.redistribution.partitioner import cache, quick
 from consensus.redistribution.partitioner.compiled import Ids, Ints
 from consensus.redistribution.partitioner.planner import SCALE, Options, Plan, plan
 from consensus.redistribution.partitioner.request import Request
+from consensus.redistribution.partitioner.traffic import Sample
 from consensus.redistribution.partitioner.window import Window, window
 
 MOVES_SENT_MAX: Final = 20_000
@@ -49,6 +44,49 @@ EXPLAINED_MAX: Final = 10_000
 PARTNERS_SHOWN: Final = 6
 
 
+class SearchLog:
+    """Sums up the events of a search: for each run of a method, its levels and the cut after each FM pass."""
+
+    def __init__(self, vertices: int, transactions: int, current: Ids, price: int) -> None:
+        self.runs: list[dict[str, Any]] = []
+        self._vertices, self._transactions, self._current, self._price = vertices, transactions, current, price
+        self._events: dict[tuple[bool, str], list[dict[str, Any]]] = {}
+        """Those of the unfinished runs; two methods search at the same time."""
+
+    def note(self, event: dict[str, Any]) -> dict[str, Any]:
+        """Take note of ``event``, and return it without the fields that are only meant for this log."""
+        key = (event.get("trial", False), event["method"])
+        if event["k"] == "hg.level":
+            self._events.setdefault(key, []).append(event)
+        elif event["k"] == "hg.moves":
+            self._events.setdefault(key, []).append({**event, "moves": [], "gain": self._gain(event)})
+        elif not event["final"] and key in self._events:
+            self._end_run(key, event["km1"], event.get("weight", SCALE * self._transactions))
+        return {name: value for name, value in event.items() if name not in ("weight", "cut")}
+
+    def _gain(self, event: dict[str, Any]) -> int:
+        """By how much the moves lower the cut. The flat method has taken their price off their gains."""
+        vertex, source, target, gain = np.array(event["moves"], dtype=np.int64).reshape(-1, 4).T
+        if event["method"] != "flat":
+            return int(gain.sum())
+        home = self._current[vertex]
+        return int(gain.sum() + self._price * ((source == home).sum() - (target == home).sum()))
+
+    def _end_run(self, key: tuple[bool, str], cut: int, weight: int) -> None:
+        levels = [{"level": 0, "vertices": self._vertices, "nets": self._transactions}]
+        cuts: list[list[float]] = []
+        events = self._events.pop(key)
+        levels += [{name: event[name] for name in levels[0]} for event in events if event["k"] == "hg.level"]
+        last_pass = None
+        for event in reversed(events):  # only the cut at the end is known, so count backwards
+            if event["k"] == "hg.moves":
+                this_pass = (event.get("level", 0), event.get("pass"))
+                if this_pass != last_pass or "cut" in event:
+                    cuts.append([this_pass[0], round(100 * event.get("cut", cut) / weight, 2)])
+                last_pass, cut = this_pass, cut + event["gain"]
+        self.runs.append({"trial": key[0], "method": key[1], "levels": levels, "cuts": cuts[::-1]})
+
+
 @renamed.arguments(tell="on_event")
 def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict[str, Any]:
     """Make the plan and pass its events to ``on_event``. The result includes a :func:`snapshot`.
@@ -63,10 +101,6 @@ def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict
         reads=_array(request.reads, "<i8"),
     )
     current = _array(request.current, "<i4")
-    locked = None
-    if request.locked:
-        locked = np.zeros(request.vertices, dtype=np.bool_)
-        locked[request.locked] = True
     options = Options(
         k=request.k,
         epsilon=request.epsilon,
@@ -77,21 +111,32 @@ def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict
         seed=request.seed,
     )
     moves_tried = 0
+    sample = Sample(traffic.vertices, traffic.start, traffic.accounts, traffic.reads)
+    vertices = np.count_nonzero(sample.uses() + sample.reads) if request.quick else request.vertices
+    search = SearchLog(int(vertices), sample.count, current, options.price_in_scale)
 
     def forward_event(event: dict[str, Any]) -> None:
         nonlocal moves_tried
+        event = search.note(event)
         if event["k"] == "hg.moves":  # this "k" is the kind of event
             moves_tried += len(event["moves"])
             if moves_tried > MOVES_SENT_MAX:
                 return
         on_event(event)
 
-    new_plan = plan(traffic, current, options, locked=locked, observer=forward_event)
+    if request.given:
+        new_plan = quick.adopt(sample, current, _array(request.given, "<i4"), request.k)
+    elif request.quick:
+        new_plan = quick.plan(sample, current, options, np.array(request.locked, dtype=np.int64), forward_event)
+    else:
+        locked = np.isin(np.arange(request.vertices), request.locked) if request.locked else None
+        new_plan = plan(traffic, current, options, locked=locked, observer=forward_event)
     return {
         **plan_to_dict(new_plan),
         "moves_told": min(moves_tried, MOVES_SENT_MAX),  # the moves sent as events
         "moves_tried": moves_tried,
         "scale": SCALE,
+        "search": search.runs,
         "snapshot": snapshot(traffic, current, new_plan),
         "course": cost_curve(traffic, current, request.k, new_plan),
         "weights": _block_weights(traffic, current, request.k).tolist(),
@@ -252,10 +297,9 @@ def main() -> int:
         warm()
         cache.mark_warm()
         return 0
-    if cache.is_warm():
-        # Lower the priority only if the code is compiled: at low priority, compiling can take minutes.
-        os.nice(NICE)
     request = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=Request)
+    if cache.is_warm() and not request.quick:  # at low priority, plain Python or compiling would starve
+        os.nice(NICE)
     stdout = sys.stdout.buffer
 
     def write(document: dict[str, Any]) -> None:

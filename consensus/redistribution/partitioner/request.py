@@ -1,10 +1,4 @@
-"""The request for a redistribution plan, which says which accounts should move to which cluster.
-
-Importing this module does not load the compiled partitioner, which runs in a separate process.
-
-A plan is made from a *window*, a sample of recent transactions. :class:`Coverage` decides whether a window is
-large enough. A *vertex* is an account and a *block* is a cluster, both numbered from 0.
-"""
+"""The input of the planner's process, and whether a window is large enough. It loads no compiled code."""
 
 from __future__ import annotations
 
@@ -21,6 +15,8 @@ TRANSFERS_PER_ACCOUNT_MIN: Final = 2.0
 
 With fewer transactions, the window is mostly noise.
 """
+SETTLED_PCT: Final = 25.0
+"""Below this cross-shard share, partners already share a cluster: a random placement has 50 % or more."""
 TOO_THIN: Final = "window too thin"
 NO_STRUCTURE: Final = "no structure"
 """The reason for a refused plan begins with one of these two prefixes, followed by a colon."""
@@ -95,6 +91,10 @@ class Request(msgspec.Struct):
     seed: int = 0
     locked: list[int] = []
     """Vertices that must stay in their block."""
+    quick: bool = False
+    """Plan with :mod:`.quick`."""
+    given: bytes = b""
+    """A partition, encoded like ``current``, that becomes the plan in place of a search."""
 
 
 def request_of(sample: Sample, current: Ids, k: int, **options: Any) -> Request:

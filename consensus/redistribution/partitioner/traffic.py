@@ -14,7 +14,9 @@ into two sets.
 from __future__ import annotations
 
 from collections import deque
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import pairwise
 from typing import Any, Final
 
 import numpy as np
@@ -26,6 +28,7 @@ ENTRIES_MAX: Final = 2_000_000
 """Maximum number of transactions stored for all nodes together. Reads have the same limit."""
 CHUNK: Final = 16_384
 """Small replies from nodes are merged into chunks of up to this many entries."""
+HELD_BACK_EVERY: Final = 5
 ACCOUNT_BITS: Final = 32
 """A node packs the two accounts of a pair into one 64-bit integer, with this many bits for each."""
 
@@ -57,21 +60,55 @@ class Sample:
     half_life_s: float = 0.0
     """The age at which an entry had a 50 % chance of being sampled, or 0 if all entries were included."""
 
+    @classmethod
+    def of(cls, vertices: int, transactions: Iterable[Sequence[int]]) -> Sample:
+        """The reverse of :meth:`transactions`."""
+        rows = list(transactions)
+        start = np.cumsum([0, *map(len, rows)], dtype=np.int64)
+        accounts = np.array([account - 1 for row in rows for account in row], dtype=np.int32)
+        return cls(vertices, start, accounts, np.zeros(vertices, dtype=np.int64))
+
     @property
     def count(self) -> int:
         """The number of transactions."""
         return len(self.start) - 1
 
-    def cross_shard_pct(self, part: Ids) -> float:
-        """The percentage of transactions that touch more than one block."""
+    def uses(self) -> Ints:
+        """The number of transactions of each vertex."""
+        return np.bincount(self.accounts, minlength=self.vertices)
+
+    def select(self, is_selected: npt.NDArray[np.bool_]) -> Sample:
+        """Only these transactions, and the same share of the reads."""
+        lengths = np.diff(self.start)
+        start = np.concatenate(([0], np.cumsum(lengths[is_selected])))
+        reads = self.reads
+        if reads.any() and self.count:
+            reads = np.random.default_rng(0).binomial(reads, is_selected.mean())
+        return replace(self, start=start, accounts=self.accounts[np.repeat(is_selected, lengths)], reads=reads)
+
+    def transactions(self) -> list[list[int]]:
+        """The ids of the accounts of each transaction, counted from 1."""
+        accounts = (self.accounts + 1).tolist()
+        return [accounts[start:end] for start, end in pairwise(self.start.tolist())]
+
+    def crosses(self, part: npt.NDArray[Any]) -> npt.NDArray[np.bool_]:
+        """Whether each transaction touches more than one block."""
         if not self.count:
-            return 0.0
-        blocks = part[self.accounts]
-        transaction_starts = self.start[:-1]
-        lowest_block = np.minimum.reduceat(blocks, transaction_starts)
-        highest_block = np.maximum.reduceat(blocks, transaction_starts)
-        is_cross_shard = lowest_block != highest_block
-        return float(100.0 * is_cross_shard.mean())
+            return np.zeros(0, dtype=np.bool_)
+        blocks, starts = part[self.accounts], self.start[:-1]
+        return np.not_equal(np.minimum.reduceat(blocks, starts), np.maximum.reduceat(blocks, starts))
+
+    def cross_shard_pct(self, part: Ids) -> float:
+        return float(100.0 * self.crosses(part).mean()) if self.count else 0.0
+
+    def figures(self, part: Ids, k: int) -> dict[str, Any]:
+        """The fields of :class:`.planner.Figures`."""
+        return {
+            "cross_shard_pct": round(self.cross_shard_pct(part), 3),
+            "load_imbalance_pct": _imbalance_pct(self.load(part, k)),
+            "account_imbalance_pct": _imbalance_pct(np.bincount(part, minlength=k)),
+            "window": self.count,
+        }
 
     def partners(self, account: int, most: int) -> list[tuple[int, int]]:
         """The vertices that trade with ``account`` most often, as (vertex, number of shared transactions).
@@ -90,6 +127,11 @@ class Sample:
         """The number of accesses to each of the ``k`` blocks."""
         transactions = np.bincount(part[self.accounts], minlength=k)
         return transactions + np.bincount(part, weights=self.reads, minlength=k).astype(np.int64)
+
+
+def _imbalance_pct(weights: Ints) -> float:
+    mean = float(weights.mean())
+    return round(100 * (float(weights.max()) / mean - 1), 3) if mean else 0.0
 
 
 @dataclass(slots=True)
@@ -199,10 +241,19 @@ class Traffic:
         # "next" is the position to request next, and "total" is the position that the node has reached.
         return any(entry_list["next"] < entry_list["total"] for entry_list in (pairs, sets, reads))
 
-    def window(self, now_ms: float, half_life_s: float, seed: int = 0, *, since_ms: float = 0.0) -> Sample:
+    def window(
+        self,
+        now_ms: float,
+        half_life_s: float,
+        seed: int = 0,
+        *,
+        since_ms: float = 0.0,
+        held_back: bool | None = None,
+    ) -> Sample:
         """Sample the traffic since ``since_ms``, favouring recent entries.
 
-        Account ``a`` becomes vertex ``a - 1``.
+        Every fifth transaction is *held back*, for as long as it is stored. ``held_back`` selects only those,
+        or only the others. A partition made from the others can thus be judged fairly at any later time.
         """
         rng = np.random.default_rng(seed)
         starts: list[Ints] = [np.zeros(1, dtype=np.int64)]
@@ -210,6 +261,8 @@ class Traffic:
         next_start = 0
         for chunk in self._sets.chunks():
             is_selected = _sampled_by_age(rng, chunk.at_ms, now_ms, half_life_s) & (chunk.at_ms >= since_ms)
+            if held_back is not None:  # chunks grow only at their end, so an entry keeps its index
+                is_selected &= (np.arange(len(chunk)) % HELD_BACK_EVERY == HELD_BACK_EVERY - 1) == held_back
             lengths = np.diff(chunk.start)
             starts.append(next_start + np.cumsum(lengths[is_selected]))
             accounts.append(chunk.accounts[np.repeat(is_selected, lengths)])

@@ -1,0 +1,154 @@
+"""Finds the groups of accounts that trade among themselves, by label propagation. It needs only NumPy.
+
+Every vertex repeatedly takes the label with which it shares the most weight (Raghavan, Albert and Kumara
+2007), less the weight that chance would give it, so that no label floods the graph (Barber and Clark 2009).
+Sparse traffic leaves a group in pieces. The pieces become the vertices of the next level, where they join.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+import numpy as np
+
+from consensus.redistribution.partitioner.traffic import Ints, Sample
+
+SWEEPS: Final = 24
+"""A sweep updates a random part of the vertices: if all changed at once, pairs would swap labels for ever."""
+UPDATED_SHARE: Final = 0.7
+COHESION: Final = 0.4
+"""A piece joins another only if the weight between them exceeds this share of the weight inside it."""
+SHRINK_MIN: Final = 0.02
+HELD_OUT_SHARE: Final = 0.1
+INSIDE_MIN: Final = 0.25
+"""Groups are real if the share of held-out ties inside them exceeds chance by this much."""
+
+
+class Ties(NamedTuple):
+    """A weighted graph. Each edge is listed in both directions, sorted by tail."""
+
+    tails: Ints
+    heads: Ints
+    weights: Ints
+    inner: Ints
+    """For each vertex, the weight of the edges that were contracted into it."""
+
+    @property
+    def vertices(self) -> int:
+        return len(self.inner)
+
+    def contracted(self, onto: Ints) -> Ties:
+        """The graph in which vertex v has become ``onto[v]``."""
+        once = self.tails < self.heads
+        inner = np.bincount(onto, self.inner).astype(np.int64)
+        return _ties(onto[self.tails[once]], onto[self.heads[once]], self.weights[once], inner)
+
+    def cut(self, part: Ints) -> int:
+        return int(self.weights[part[self.tails] != part[self.heads]].sum()) // 2
+
+
+def pairs_of(sample: Sample) -> tuple[Ints, Ints]:
+    """The first account of each transaction, paired with each of its others."""
+    is_other = np.ones(len(sample.accounts), dtype=np.bool_)
+    is_other[sample.start[:-1]] = False
+    firsts = np.repeat(sample.accounts[sample.start[:-1]], np.diff(sample.start) - 1)
+    return firsts.astype(np.int64), sample.accounts[is_other].astype(np.int64)
+
+
+def ties_of(sample: Sample, vertices: Ints) -> Ties:
+    """The graph of ``sample``, in which vertex i is the account ``vertices[i]``."""
+    index = np.zeros(sample.vertices, dtype=np.int64)
+    index[vertices] = np.arange(len(vertices))
+    firsts, others = pairs_of(sample)
+    return _ties(index[firsts], index[others], np.ones_like(firsts), np.zeros(len(vertices), dtype=np.int64))
+
+
+def _ties(firsts: Ints, others: Ints, weights: Ints, inner: Ints) -> Ties:
+    size, is_loop = len(inner), firsts == others
+    inner = inner + np.bincount(firsts[is_loop], weights[is_loop], size).astype(np.int64)
+    firsts, others, weights = firsts[~is_loop], others[~is_loop], weights[~is_loop]
+    keys, edge = np.unique(np.r_[firsts * size + others, others * size + firsts], return_inverse=True)
+    merged = np.bincount(edge, np.r_[weights, weights], len(keys)).astype(np.int64)
+    return Ties(keys // max(size, 1), keys % max(size, 1), merged, inner)
+
+
+def _propagate(graph: Ties, labels: Ints, rng: np.random.Generator, sweeps: int = SWEEPS) -> Ints:
+    """Improve ``labels``, and number them from 0 without gaps."""
+    size, everyone = graph.vertices, np.arange(graph.vertices)
+    volume = np.bincount(graph.tails, graph.weights, size) + 2 * graph.inner
+    tails, heads = np.r_[graph.tails, everyone], np.r_[graph.heads, everyone]
+    weights = np.r_[graph.weights, COHESION * graph.inner]
+    labels = labels.copy()
+    for sweep in range(sweeps):
+        is_updated = (rng.random(size) < UPDATED_SHARE)[tails]
+        keys, offer = np.unique(tails[is_updated] * size + labels[heads[is_updated]], return_inverse=True)
+        if not len(keys):
+            continue
+        vertex, label = np.divmod(keys, size)
+        is_own = label == labels[vertex]
+        others_volume = np.bincount(labels, volume, size)[label] - is_own * volume[vertex]
+        chance = volume[vertex] * others_volume / max(volume.sum(), 1)
+        score = np.bincount(offer, weights[is_updated]) - chance
+        # Random ties let a label wander until it meets more of its kind. The last sweeps settle.
+        score += 0.5 * (rng.random(len(keys)) if sweep < sweeps - 3 else is_own)
+        starts = np.flatnonzero(np.r_[True, np.diff(vertex) > 0])
+        is_best = score == np.repeat(np.maximum.reduceat(score, starts), np.diff(np.r_[starts, len(keys)]))
+        labels[vertex[is_best]] = label[is_best]
+    return np.unique(labels, return_inverse=True)[1]
+
+
+def coarsen(graph: Ties, rng: np.random.Generator) -> list[tuple[Ints, Ties]]:
+    """The levels above ``graph``, finest first: where each vertex of the level below goes, and the graph."""
+    levels: list[tuple[Ints, Ties]] = []
+    while len(graph.tails):
+        onto = _propagate(graph, np.arange(graph.vertices), rng)
+        if onto.max() + 1 > (1 - SHRINK_MIN) * graph.vertices:
+            break
+        graph = graph.contracted(onto)
+        levels.append((onto, graph))
+    return levels
+
+
+def labels_of(vertices: int, levels: list[tuple[Ints, Ties]]) -> Ints:
+    """For each vertex of the finest graph, its vertex in the coarsest."""
+    labels = np.arange(vertices)
+    for onto, _ in levels:
+        labels = onto[labels]
+    return labels
+
+
+def find_groups(sample: Sample, seed: int = 0) -> Ints:
+    """The group of each account, the largest being 0; -1 for an account in none.
+
+    Label propagation finds groups even in random traffic. They count only if they also hold on transactions
+    that it has not seen.
+    """
+    rng = np.random.default_rng(seed)
+    active = np.flatnonzero(sample.uses())
+    is_held_out = rng.random(sample.count) < HELD_OUT_SHARE
+    labels = np.full(sample.vertices, -1, dtype=np.int64)
+    labels[active] = labels_of(len(active), coarsen(ties_of(sample.select(~is_held_out), active), rng))
+    firsts, others = pairs_of(sample.select(is_held_out))
+    inside = labels[firsts] == labels[others]
+    by_chance = labels[firsts] == labels[rng.permutation(others)]
+    if inside.sum() - by_chance.sum() <= INSIDE_MIN * len(firsts):
+        return np.full(sample.vertices, -1, dtype=np.int64)
+    labels[active] = _propagate(ties_of(sample, active), labels[active], rng, sweeps=6)
+    return _by_size(labels)
+
+
+def connected_groups(sample: Sample) -> Ints:
+    """Like :func:`find_groups` for a few transactions: accounts are in one group if any chain joins them."""
+    labels = np.where(sample.uses() > 0, np.arange(sample.vertices), -1)
+    firsts, others = pairs_of(sample)
+    while (labels[firsts] != labels[others]).any():
+        np.minimum.at(labels, firsts, labels[others])
+        np.minimum.at(labels, others, labels[firsts])
+    return _by_size(labels)
+
+
+def _by_size(labels: Ints) -> Ints:
+    """Renumber the groups, largest first. An account on its own is in no group."""
+    sizes = np.bincount(labels[labels >= 0], minlength=1)
+    rank = np.argsort(np.argsort(-sizes, kind="stable"))
+    return np.where((labels >= 0) & (sizes[labels] > 1), rank[labels], -1)

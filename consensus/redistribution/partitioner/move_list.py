@@ -1,0 +1,45 @@
+"""Turns any placement into a plan's list of moves, in order and each with its reason. It needs only NumPy."""
+
+from __future__ import annotations
+
+import numpy as np
+
+from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
+
+
+def group_by_group(sample: Sample, current: Ids, target: Ids, groups: Ints) -> Ints:
+    """The accounts that move, in an order that completes one group after another, the busiest first.
+
+    All blocks receive at the same pace, so that they stay nearly balanced meanwhile.
+    """
+    moving = np.flatnonzero(current != target)
+    uses, group = sample.uses()[moving], np.unique(groups[moving], return_inverse=True)[1]
+    mean_uses = np.bincount(group, uses) / np.maximum(np.bincount(group), 1)
+    moving = moving[np.lexsort((-uses, group, -mean_uses[group], target[moving]))]
+    blocks = target[moving]
+    place = np.arange(len(moving)) - np.searchsorted(blocks, blocks)
+    return moving[np.argsort(place / np.bincount(blocks)[blocks], kind="stable")]
+
+
+def explained(sample: Sample, current: Ids, target: Ids, order: Ints) -> Ints:
+    """A row of :class:`.planner.Move` for each account of ``order``, counted after the moves before it."""
+    turn = np.full(sample.vertices, len(order), dtype=np.int64)
+    turn[order] = np.arange(len(order))
+    lengths = np.diff(sample.start)
+    pins = np.flatnonzero(turn[sample.accounts] < len(order))
+    account, first, length = sample.accounts[pins], *(np.repeat(x, lengths)[pins] for x in (sample.start[:-1], lengths))
+    here, there = np.zeros((2, len(pins)), dtype=np.bool_)
+    for step in range(1, int(length.max(initial=0))):  # visit the other accounts of each pin's transaction
+        other = sample.accounts[first + (pins - first + step) % length]
+        block = np.where(turn[other] < turn[account], target[other], current[other])
+        here |= (block == current[account]) & (other != account)
+        there |= block == target[account]
+    here_count, there_count = (np.bincount(account[hit], minlength=sample.vertices) for hit in (here, there))
+    columns = (current, target, there_count - here_count, here_count, there_count, sample.uses() + sample.reads)
+    return np.column_stack((order, *(column[order] for column in columns)))
+
+
+def km1(sample: Sample, part: Ids) -> int:
+    """The blocks that the transactions touch beyond their first."""
+    transaction = np.repeat(np.arange(sample.count), np.diff(sample.start))
+    return len(np.unique(transaction * (int(part.max()) + 1) + part[sample.accounts])) - sample.count

@@ -1,0 +1,254 @@
+"""Plans without compiled code: label propagation finds groups, and Fiduccia-Mattheyses places them.
+
+Compiling the partitioner takes half a minute, and this module plans until it is done. It holds out traffic
+and refuses as :mod:`.planner` does. It searches a graph, in which a transaction ties its first account to
+each of the others, and it moves no idle account.
+"""
+
+from __future__ import annotations
+
+from heapq import heapify, heappop, heappush
+from typing import Any, Final
+
+import numpy as np
+
+from consensus.redistribution.partitioner import planner
+from consensus.redistribution.partitioner.groups import Ties, coarsen, find_groups, labels_of, ties_of
+from consensus.redistribution.partitioner.labels import assignment
+from consensus.redistribution.partitioner.planner import SCALE, Figures, Options, Plan
+from consensus.redistribution.partitioner.refine import Observer
+from consensus.redistribution.partitioner.request import SETTLED_PCT, coverage
+from consensus.redistribution.partitioner.move_list import explained, group_by_group, km1
+from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
+
+METHOD: Final = "label propagation + FM"
+PASSES_MAX: Final = 8
+STALL_MOVES: Final = 200
+"""A pass ends after this many moves without a new best."""
+LOCKED_PULL: Final = 1 << 40
+
+
+class Refinement:
+    """k-way FM on one level.
+
+    Args:
+        weight: shape (n, 2): the accounts and the load of each vertex.
+        pull: shape (n, k): the reward for having a vertex in a block, which is how moves get their price.
+        room: shape (k, 2): the accounts and the load that these vertices may bring to each block.
+    """
+
+    def __init__(self, graph: Ties, weight: Ints, pull: Ints, room: Ints, part: Ints) -> None:
+        size, k = pull.shape
+        shared = np.bincount(graph.tails * k + part[graph.heads], graph.weights, size * k).astype(np.int64)
+        used = np.column_stack([np.bincount(part, column, k) for column in weight.T]).astype(np.int64)
+        self.part: list[int] = part.tolist()
+        self._worth: list[list[int]] = (pull + SCALE * shared.reshape(size, k)).tolist()
+        """What each block is worth to each vertex. A gain is the difference of two of these."""
+        self._free: list[list[int]] = (room - used).tolist()
+        self._units: list[float] = np.maximum(weight.mean(axis=0), 1).tolist()
+        self._weight: list[list[int]] = weight.tolist()
+        self._start: list[int] = np.searchsorted(graph.tails, np.arange(size + 1)).tolist()
+        self._edges = list(zip(graph.heads.tolist(), (SCALE * graph.weights).tolist(), strict=True))
+
+    def _excess(self, block: int, accounts: int = 0, load: int = 0) -> float:
+        """How far ``block`` would be over its limits with so many more accounts and so much more load."""
+        free_accounts, free_load = self._free[block]
+        return max(0, accounts - free_accounts) / self._units[0] + max(0, load - free_load) / self._units[1]
+
+    def overload(self) -> float:
+        return sum(self._excess(block) for block in range(len(self._free)))
+
+    def _fits(self, vertex: int, target: int, must_relieve: bool) -> bool:
+        accounts, load = self._weight[vertex]
+        if not must_relieve:
+            return accounts <= self._free[target][0] and load <= self._free[target][1]
+        source = self.part[vertex]
+        after = self._excess(target, accounts, load) + self._excess(source, -accounts, -load)
+        return after < self._excess(target) + self._excess(source) - 1e-9
+
+    def _move(self, vertex: int, target: int) -> list[tuple[int, int]]:
+        """Move ``vertex``, and return its edges."""
+        source, self.part[vertex] = self.part[vertex], target
+        for column, weight in enumerate(self._weight[vertex]):
+            self._free[source][column] += weight
+            self._free[target][column] -= weight
+        edges = self._edges[self._start[vertex] : self._start[vertex + 1]]
+        for neighbour, weight in edges:
+            worth = self._worth[neighbour]
+            worth[source] -= weight
+            worth[target] += weight
+        return edges
+
+    def run_pass(self, *, rebalances: bool = False) -> list[list[int]]:
+        """Move each vertex at most once, best gain first, and go back to the best partition seen.
+
+        If it ``rebalances``, every move must lower the overload, and all are kept. Returns the moves that
+        were kept, as (vertex, from, to, gain).
+        """
+        part, worth = self.part, self._worth
+        # For each target, a heap of (loss, vertex). An entry whose loss has changed is skipped at the top.
+        heaps = [
+            [(worth[v][block] - worth[v][target], v) for v, block in enumerate(part) if block != target]
+            for target in range(len(self._free))
+        ]
+        for heap in heaps:
+            heapify(heap)
+        is_locked = [False] * len(part)
+        moves: list[list[int]] = []
+        gain = best_gain = kept = 0
+        while any(heaps) and (self.overload() if rebalances else len(moves) - kept < STALL_MOVES):
+            offers = []
+            for target, heap in enumerate(heaps):
+                while heap:
+                    loss, v = heap[0]
+                    if not is_locked[v] and loss == worth[v][part[v]] - worth[v][target]:
+                        if self._fits(v, target, rebalances):
+                            offers.append((loss, v, target))
+                        break
+                    heappop(heap)
+            if not offers:  # give up the moves that block the heaps
+                for heap in filter(None, heaps):
+                    heappop(heap)
+                continue
+            loss, vertex, target = min(offers)
+            moves.append([vertex, part[vertex], target, -loss])
+            is_locked[vertex] = True
+            for v, _ in self._move(vertex, target):
+                for other, heap in enumerate(heaps):
+                    if not is_locked[v] and other != part[v]:
+                        heappush(heap, (worth[v][part[v]] - worth[v][other], v))
+            gain -= loss
+            if gain > best_gain or rebalances:
+                best_gain, kept = gain, len(moves)
+        for vertex, source, _, _ in reversed(moves[kept:]):
+            self._move(vertex, source)
+        return moves[:kept]
+
+
+class _Search:
+    """The search for a placement of the accounts that ``sample`` uses."""
+
+    def __init__(self, sample: Sample, current: Ids, options: Options, locked: Ints, observer: Observer) -> None:
+        k, load = options.k, sample.uses() + sample.reads
+        self._current, self._options, self._locked, self._observer = current, options, locked, observer
+        self._active = active = np.flatnonzero(load)
+        self._graph = ties_of(sample, active)
+        self._weight = np.column_stack((np.ones_like(active), load[active]))
+        self._pull = np.zeros((len(active), k), dtype=np.int64)
+        price = np.where(np.isin(active, locked), LOCKED_PULL, options.price_in_scale)
+        self._pull[np.arange(len(active)), current[active]] = price
+        sizes = np.bincount(current, minlength=k)
+        accounts_max = max(int((1 + options.epsilon) * len(current) / k), sizes.max())
+        load_max = load.sum() if options.load_epsilon is None else (1 + options.load_epsilon) * load.sum() / k
+        idle = sizes - np.bincount(current[active], minlength=k)
+        self._room = np.column_stack((accounts_max - idle, np.full(k, max(int(load_max) + 1, load.max()))))
+        self.groups = np.arange(len(current))
+
+    def best(self, earlier: Ids | None = None) -> Ids:
+        """The best of: groups placed from scratch, ``earlier`` refined, and the current placement refined."""
+        levels = [] if self._options.flat_only else coarsen(self._graph, self._rng())
+        self.groups[self._active] = self._active[labels_of(len(self._active), levels)]
+        results = [self._refined(levels, None, "multilevel")]
+        if earlier is not None:
+            results.append(self._refined([], earlier, "flat"))
+        elif levels and results[0][1] > SCALE * SETTLED_PCT / 100 * self._graph.weights.sum():
+            # The groups explain little. Traffic with hubs does better from where it is.
+            results.append(self._refined([], self._current, "flat"))
+        placement = self._current.copy()
+        placement[self._active] = min(results, key=lambda result: result[:2])[2]
+        placement[self._locked] = self._current[self._locked]
+        return placement
+
+    def _rng(self) -> np.random.Generator:
+        return np.random.default_rng(self._options.seed)
+
+    def _refined(
+        self, levels: list[tuple[Ints, Ties]], start: Ids | None, method: str
+    ) -> tuple[float, int, Ints]:
+        """Refine from the coarsest level down. Returns the overload, the cost and the partition."""
+        graphs, weights, pulls = [self._graph], [self._weight], [self._pull]
+        homes = [np.eye(self._options.k, dtype=np.int64)[self._current[self._active]]]
+        for level, (onto, graph) in enumerate(levels, 1):
+            graphs.append(graph)
+            for tables in (weights, pulls, homes):
+                tables.append(np.zeros((graph.vertices, tables[-1].shape[1]), dtype=np.int64))
+                np.add.at(tables[-1], onto, tables[-2])
+            self._tell("hg.level", method, level=level, vertices=graph.vertices, nets=len(graph.tails) // 2)
+        # A group starts in the block that has most of its accounts.
+        part = homes[-1].argmax(axis=1) if start is None else start[self._active].astype(np.int64)
+        for level in range(len(levels), -1, -1):
+            fm = Refinement(graphs[level], weights[level], pulls[level], self._room, part)
+            for number in range(0 if fm.overload() else 1, PASSES_MAX + 1):
+                moves = fm.run_pass(rebalances=number == 0)
+                cut = SCALE * graphs[level].cut(np.array(fm.part))
+                self._tell("hg.moves", method, level=level, moves=moves, cut=cut)
+                if number and not moves:
+                    break
+            part = np.array(fm.part)[levels[level - 1][0]] if level else np.array(fm.part)
+        moved = int((part != self._current[self._active]).sum())
+        sizes = np.bincount(part, minlength=self._options.k)
+        imbalance = round(float(sizes.max() / sizes.mean() - 1), 6)
+        self._tell("hg.quality", method, km1=cut, imbalance=imbalance, moved=moved, final=False)
+        return fm.overload(), cut + self._options.price_in_scale * moved, part
+
+    def _tell(self, kind: str, method: str, **fields: Any) -> None:
+        self._observer({"k": kind, "method": method, **fields})
+
+
+def plan(
+    sample: Sample, current: Ids, options: Options, locked: Ints, observer: Observer = lambda event: None
+) -> Plan:
+    """Like :func:`.planner.plan`; ``locked`` lists the accounts that must not move."""
+    options.check()
+    k = options.k
+    before = Figures(**sample.figures(current, k))
+    window_coverage = coverage(sample.count, sample.uses())
+    if not window_coverage.is_enough:
+        return planner.refused_plan(window_coverage.refusal, before, before)
+
+    def moves_of(search: _Search, window: Sample, target: Ids) -> tuple[Ints, Ids]:
+        """The accounts that move, in order and within the budget, and the placement afterwards."""
+        order = group_by_group(window, current, target, search.groups)[: options.max_moves]
+        placement = current.copy()
+        placement[order] = target[order]
+        return order, placement
+
+    held_out_share = planner.held_out_share_of(sample.count)
+    is_held_out = np.random.default_rng(options.seed).random(sample.count) < held_out_share
+    training, held_out = sample.select(~is_held_out), sample.select(is_held_out)
+    trial_observer = planner.trial_observer(observer, SCALE * training.count)
+    search = _Search(training, current, options, locked, trial_observer)
+    _, trial_placement = moves_of(search, training, search.best())
+    trial = planner.Trial(
+        held_out_share,
+        training.cross_shard_pct(trial_placement),
+        held_out.cross_shard_pct(current),
+        held_out.cross_shard_pct(trial_placement),
+        Figures(**held_out.figures(trial_placement, k)),
+    )
+    if refusal := trial.refusal(before, options):
+        return refusal
+    search = _Search(sample, current, options, locked, observer)
+    order, target = moves_of(search, sample, search.best(earlier=trial_placement))
+    predicted = trial.prediction(Figures(**sample.figures(target, k)))
+    return _plan_of(sample, current, target, order, k, predicted, METHOD)
+
+
+def adopt(sample: Sample, current: Ids, given: Ids, k: int) -> Plan:
+    """The plan that reaches the partition ``given``, its blocks renumbered so that the fewest accounts move."""
+    overlap = np.bincount(given * k + current, minlength=k * k).reshape(k, k)
+    target = np.array(assignment(-overlap), dtype=np.int32)[given]
+    order = group_by_group(sample, current, target, find_groups(sample))
+    return _plan_of(sample, current, target, order, k, Figures(**sample.figures(target, k)), "")
+
+
+def _plan_of(
+    sample: Sample, current: Ids, target: Ids, order: Ints, k: int, predicted: Figures, method: str
+) -> Plan:
+    table, part = [], current.copy()
+    for count in sorted({int(share * len(order)) for share in planner.TABLE_SHARES}):
+        part[order[:count]] = target[order[:count]]
+        table.append(planner.Benefit(count, round(sample.cross_shard_pct(part), 3), km1(sample, part)))
+    moves = [planner.Move(*row) for row in explained(sample, current, target, order).tolist()]
+    before = Figures(**sample.figures(current, k))
+    return Plan(planner.digest(moves), "planned", "", moves, before, predicted, table, method)

@@ -1,0 +1,136 @@
+"""What the map draws: a dot for each account, its owner and its group, and a sample of the ties.
+
+A large bank has more accounts than dots. Each dot is then one real account, which stands for several.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from typing import Any, Final
+
+import numpy as np
+
+from consensus.redistribution.partitioner.groups import connected_groups, find_groups, pairs_of
+from consensus.redistribution.partitioner.request import SETTLED_PCT, coverage
+from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
+
+DOTS_MAX: Final = 20_000
+IDLE_DOTS_MAX: Final = 4_000
+TIES_MAX: Final = 1_500
+RUN: Final = 64
+"""Accounts are sampled in runs of this length along their groups, so that small groups stay whole."""
+GROUPED_MAX: Final = 3_000_000
+"""Groups are searched in at most so many transactions."""
+HUB_FACTOR: Final = 10
+"""Traffic has hubs if the busiest hundredth of its accounts is this many times as busy as the mean."""
+
+# The verdicts on a window.
+TOO_LITTLE: Final = "too_little"
+FEW: Final = "few"
+NO_GROUPS: Final = "no_groups"
+HUBS: Final = "hubs"
+TOGETHER: Final = "together"
+SCATTERED: Final = "scattered"
+
+
+class Picture:
+    """The picture of ``sample`` under the placement ``blocks``. ``is_few``: these are all the transactions."""
+
+    def __init__(self, sample: Sample, blocks: Ids, clusters: Sequence[int], *, is_few: bool = False) -> None:
+        self._sample, self._blocks, self._clusters = sample, blocks.copy(), np.array(clusters)
+        self._uses = uses = sample.uses()
+        is_enough = coverage(sample.count, uses).is_enough
+        self.groups = np.full(sample.vertices, -1, dtype=np.int64)
+        if is_few:
+            self.groups = connected_groups(sample)
+        elif is_enough:
+            self.groups = find_groups(sample.select(np.arange(sample.count) >= sample.count - GROUPED_MAX))
+        self.verdict = FEW if is_few else self._verdict() if is_enough else TOO_LITTLE
+        self._dots, self._per_dot, self._per_idle_dot = _choose_dots(uses, self.groups)
+
+    def _verdict(self) -> str:
+        share_pct = self._sample.cross_shard_pct(self._blocks)
+        if self.groups.max() < 0 and share_pct >= SETTLED_PCT:
+            busiest = np.sort(self._uses[self._uses > 0])[::-1]
+            has_hubs = busiest[: math.ceil(len(busiest) / 100)].mean() > HUB_FACTOR * busiest.mean()
+            return HUBS if has_hubs else NO_GROUPS
+        # A plan can save the transactions that cross clusters although they stay inside a group.
+        is_curable = self._sample.crosses(self._blocks) & self._is_inside()
+        return SCATTERED if is_curable.mean() > 0.05 else TOGETHER
+
+    def _is_inside(self) -> Any:
+        sample = self._sample
+        return ~sample.crosses(self.groups) & (self.groups[sample.accounts[sample.start[:-1]]] >= 0)
+
+    def document(self, moves: Sequence[Sequence[int]] | None = None) -> dict[str, Any]:
+        """The body of ``/api/map/``. Each of a plan's ``moves`` begins with its account, source and target."""
+        sample, dots, has_groups = self._sample, self._dots, self.groups.max() >= 0
+        owners = self._clusters[self._blocks]
+        targets = owners.copy()
+        if moves:
+            targets[[move[0] - 1 for move in moves]] = [move[2] for move in moves]
+        return {
+            "accounts": sample.vertices,
+            "clusters": self._clusters.tolist(),
+            "sizes": np.bincount(self._blocks, minlength=len(self._clusters)).tolist(),
+            "dots": (dots + 1).tolist(),
+            "per_dot": self._per_dot,
+            "per_idle_dot": self._per_idle_dot,
+            "owners": owners[dots].tolist(),
+            "targets": None if moves is None else targets[dots].tolist(),
+            "groups": self.groups[dots].tolist(),
+            "loads": self._uses[dots].tolist(),
+            "ties": self._ties(owners * (targets.max() + 1) + targets),
+            "group_count": int(self.groups.max()) + 1,
+            "inside_pct": round(100 * float(self._is_inside().mean()), 1) if has_groups else None,
+            "transactions": sample.count,
+            "cross_shard_pct": round(sample.cross_shard_pct(self._blocks), 2) if sample.count else None,
+            "verdict": self.verdict,
+        }
+
+    def _ties(self, route: Ints) -> list[list[int]]:
+        """Random ties, as pairs of dots. Accounts have the same ``route`` if owner and target are the same.
+
+        A partner without a dot is drawn at a dot with its route, and in its group if there is one. The tie
+        then crosses clusters exactly when the real one does.
+        """
+        dots, rng = self._dots, np.random.default_rng(0)
+        dot_of = np.full(len(route), -1)
+        dot_of[dots] = np.arange(len(dots))
+        firsts, others = pairs_of(self._sample)
+        drawable = np.flatnonzero(dot_of[firsts] >= 0)
+        ties = []
+        for tie in rng.choice(drawable, min(len(drawable), TIES_MAX), replace=False):
+            other, end = others[tie], dot_of[others[tie]]
+            if end < 0:
+                alike = np.flatnonzero((route[dots] == route[other]) & (self._uses[dots] > 0))
+                in_group = alike[self.groups[dots[alike]] == self.groups[other]]
+                if not len(alike):
+                    continue
+                end = rng.choice(in_group if len(in_group) else alike)
+            ties.append([int(dot_of[firsts[tie]]), int(end)])
+        return ties
+
+
+def _choose_dots(uses: Ints, groups: Ints) -> tuple[Ints, int, int]:
+    """The vertices that get a dot, and how many accounts an active and an idle one stand for."""
+    if len(uses) <= DOTS_MAX:
+        return np.arange(len(uses)), 1, 1
+    active, idle = np.flatnonzero(uses), np.flatnonzero(uses == 0)
+    per_dot = max(1, math.ceil(len(active) / (DOTS_MAX - IDLE_DOTS_MAX)))
+    active = np.random.default_rng(0).permutation(active)
+    active = active[np.argsort(groups[active], kind="stable")]
+    is_drawn = np.arange(len(active)) // RUN % per_dot == 0
+    is_drawn[np.argsort(-uses[active], kind="stable")[:RUN]] = True  # the hubs
+    active = active[is_drawn]
+    idle_dots_max = min(DOTS_MAX - len(active), IDLE_DOTS_MAX) if len(active) else DOTS_MAX
+    per_idle_dot = max(1, math.ceil(len(idle) / idle_dots_max))
+    return np.sort(np.r_[active, idle[::per_idle_dot]]), per_dot, per_idle_dot
+
+
+def with_moves(picture: dict[str, Any], moves: Sequence[Sequence[int]]) -> dict[str, Any]:
+    """``picture`` with the dots of ``moves`` at their source, and bound for their target."""
+    route = {move[0]: move[1:3] for move in moves}
+    rows = [route.get(dot, (owner, owner)) for dot, owner in zip(picture["dots"], picture["owners"], strict=True)]
+    return {**picture, "owners": [row[0] for row in rows], "targets": [row[1] for row in rows]}
