@@ -31,6 +31,8 @@ MODULES: Final = {
     "bankweb.orchestration.hub": "bankweb.orchestration.node_connections",
     "bankweb.orchestration.serializers": "bankweb.former.orchestration",
     "bankweb.redistribution.management": "bankweb.orchestration.management",
+    "bankweb.redistribution.benefit": "bankweb.redistribution.conditions",
+    "bankweb.redistribution.resets": "bankweb.redistribution.account_moves",
     "bankweb.redistribution.serializers": "bankweb.former.redistribution",
     "bankweb.rest.daphne_http": "bankweb.server",
     "bankweb.rest.serializers": "bankweb.former.rest",
@@ -246,7 +248,7 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
         "FirstWorker": "FirstConnectionListener", "at_first_worker": "run_at_first_connection",
     },
     "bankweb.redistribution.api_urls": {"ONE": "DETAIL_PATH"},
-    "bankweb.redistribution.benefit": {
+    "bankweb.redistribution.conditions": {
         "ACROSS_COST": "CROSS_CLUSTER_COST", "with_throughput": "set_throughput",
     },
     "bankweb.redistribution.latency": {"LEAST": "REPLIES_MIN", "SPAN_S": "P99_SPAN_S"},
@@ -266,7 +268,12 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
         "MOVES_TOLD": "bankweb.redistribution.planning:MOVES_TRACED_MAX",
         "OPTIONS": "bankweb.redistribution.planning:PARTITIONER_OPTIONS", "STEERED": "ALLOWED_MOVER_STATES",
         "STOPPED": "bankweb.redistribution.planning:OBSERVING_STOPPED",
-        "TOLD_MAX": "bankweb.redistribution.planning:EVENTS_TRACED_MAX", "lookback": "recent_measurements",
+        "TOLD_MAX": "bankweb.redistribution.planning:EVENTS_TRACED_MAX",
+        "lookback": "bankweb.redistribution.execution:recent_measurements",
+        **{
+            name: f"bankweb.redistribution.execution:{name}"
+            for name in ("LOOKBACK_S", "SAMPLE_S", "SERIES_MAX", "VERIFY_S", "recent_measurements")
+        },
     },
     "bankweb.redistribution.traffic": {"HOT": "HOT_ACCOUNTS_MAX"},
     "bankweb.redistribution.trigger": {"WINDOWS": "HIGH_WINDOWS_MIN"},

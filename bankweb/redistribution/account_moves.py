@@ -13,15 +13,16 @@ import msgspec
 from django.urls import reverse
 
 from bankweb import store
+from bankweb.identity.models import Action
 from bankweb.redistribution import records
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.reasons import cross_cluster_counts, explain_staying
-from bankweb.redistribution.resets import reset_at, reset_in_words
-from bankweb.redistribution.traffic import gatherer
+from bankweb.redistribution.traffic import gatherer, loads
 from consensus.protocol.types import AccountId
 
 PLANS_MAX: Final = 50
 """How many of the newest plans are searched for an account."""
+UNNAMED_ACTORS: Final = ("", "local")
 PHASE_LABELS: Final = {"flipped": "done", "rolled_back": "aborted", "": "moving"}
 """Maps the stored phase of a batch of moves to its label. "flipped" means that the owner has changed."""
 
@@ -44,8 +45,10 @@ async def moves_of(account: AccountId, limit: int = 20) -> list[dict[str, Any]]:
     * ``text``: the reason for the move.
     * ``url``: the page with the full explanation.
     """
-    queryset = Redistribution.objects.filter(started__gt=reset_at()).order_by("-id")
-    redistributions = await store.read(lambda: list(queryset.defer("events", "series")[:PLANS_MAX]))
+    queryset = Redistribution.objects.filter(started__gt=loads().reset_at).order_by("-id")
+    redistributions = await store.read(
+        lambda: list(queryset.defer("events", "series", "picture")[:PLANS_MAX])
+    )
     moves: list[dict[str, Any]] = []
     for redistribution in redistributions:
         if len(moves) == limit:
@@ -58,8 +61,10 @@ async def moves_of(account: AccountId, limit: int = 20) -> list[dict[str, Any]]:
 
 async def recently_moved_accounts(limit: int = 5) -> list[tuple[AccountId, str]]:
     """A few accounts moved by the newest plan since the last reset, each with the URL of its explanation."""
-    queryset = Redistribution.objects.filter(moved__gt=0, undoes="", started__gt=reset_at()).order_by("-id")
-    redistribution = await store.read(lambda: queryset.defer("plan", "events", "series").first())
+    queryset = Redistribution.objects.filter(moved__gt=0, undoes="", started__gt=loads().reset_at).order_by(
+        "-id"
+    )
+    redistribution = await store.read(lambda: queryset.defer(*records.LARGE_FIELDS).first())
     if redistribution is None:
         return []
     batches = await records.parts_of(redistribution)
@@ -157,3 +162,20 @@ def _savings_text(initial_count: int, current_count: int) -> str:
         tx_saved = initial_count - current_count
         return f"That is why it moved. {comparison}, so {tx_saved:,} fewer need two-phase commit."
     return f"{comparison}: its partners have changed since it moved, or it moved to even out the load."
+
+
+async def reset_in_words() -> str:
+    """A sentence that describes the last reset; "" if none is recorded."""
+    if not loads().reset_ms:
+        return ""
+    last_reset_action = await store.read(Action.objects.filter(command="reset").first)
+    scenario = last_reset_action.arguments.get("scenario") if last_reset_action is not None else None
+    by_whom = ""
+    if scenario:
+        by_whom = f" by the scenario “{scenario}”"
+    elif last_reset_action is not None and last_reset_action.actor not in UNNAMED_ACTORS:
+        by_whom = f" by {last_reset_action.actor}"
+    return (
+        f"The bank was reset on {loads().reset_at:%b %-d, %H:%M:%S} UTC{by_whom}: every account went back"
+        " to its first cluster, and earlier moves are not listed."
+    )

@@ -1,17 +1,14 @@
-"""REST views for redistributions, which move accounts so that fewer transactions cross clusters.
-
-Further views show which cluster owns each account (the shard map), the recent traffic, and the trigger that
-starts redistributions automatically.
-"""
+"""REST views of redistributions, the map, the shard map, the traffic and the automatic trigger."""
 
 from __future__ import annotations
 
 from typing import Any, Final
 
 from django.http import HttpRequest, HttpResponse
+from drf_spectacular.types import OpenApiTypes
 
 from bankweb.identity.action_log import actor_of
-from bankweb.redistribution import documents, records, schemas
+from bankweb.redistribution import documents, exchange, pictures, records, schemas
 from bankweb.redistribution.documents import CELLS_MAX
 from bankweb.redistribution.reasons import explain_move
 from bankweb.redistribution.records import PLANNED, PLANNING
@@ -29,6 +26,8 @@ from bankweb.rest.views import BankView, answer
 CELLS = Param(
     "cells", "int", "The maximum number of cells in the shard map.", default=9_000, least=1, most=CELLS_MAX
 )
+AFTER = Param("after", "int", "The number of the first batch.", default=0, least=0, most=2**31 - 1)
+NAME = Param("name", "str", "Name of the file.", "partition")
 _TRIGGER_SETTINGS: Final = ("high_pct", "low_pct", "load_high_pct", "window_s", "cooldown_s")
 
 
@@ -51,16 +50,33 @@ class Redistributions(BankView):
 
         If too few transactions have been recorded and traffic is still arriving, the request waits up to
         `wait_s` seconds for more. If there are still too few, the plan is refused.
+
+        With `{"dry_run": false, "traffic": "auto", "background": true}` this is the button *Redistribute*.
         """
         read_query(request)
         body = read_body(request, schemas.PlanOptions)
         options = {name: value for name, value in members(body).items() if value is not None}
         del options["dry_run"]
-        actor = actor_of(request)
-        record = await redistributions().plan(options, actor)
-        if not body.dry_run and record.status == PLANNED:
-            await redistributions().apply(record, actor)
-        return answer(documents.detail(record))
+        plan = redistributions().begin if options.pop("background", False) else redistributions().plan
+        return answer(documents.detail(await plan(options, actor_of(request), apply=not body.dry_run)))
+
+
+class UploadedPartition(BankView):
+    @documented(
+        "Make a plan of your own partition",
+        schemas.RedistributionDetail,
+        body={"text/plain": OpenApiTypes.BINARY, "application/gzip": OpenApiTypes.BINARY},
+        params=(NAME,),
+        errors=(409, 503),
+    )
+    async def post(self, request: HttpRequest) -> HttpResponse:
+        """The body has a line for each account with its block, from 0, as hMETIS and KaHyPar write it.
+
+        `predicted` (yours) and `ours` are counted on the transactions that `/api/map/traffic/` holds back.
+        """
+        name = read_query(request, NAME)["name"]
+        row = await redistributions().upload(read_bytes(request), name, actor_of(request))
+        return answer(documents.detail(row))
 
 
 class RedistributionDetail(BankView):
@@ -135,6 +151,55 @@ class RedistributionLevels(BankView):
                 "course": plan.get("course", []) if plan else [],
             }
         )
+
+
+class RedistributionPicture(BankView):
+    @documented("The picture of a redistribution", schemas.StoredPicture, errors=(404,))
+    async def get(self, request: HttpRequest, redistribution: str) -> HttpResponse:
+        """The accounts before the first move, their groups, and where the plan takes them."""
+        read_query(request)
+        return answer(await pictures.of(await records.find(redistribution)))
+
+
+class RedistributionBatches(BankView):
+    @documented("The batches of a redistribution", schemas.MoveBatches, params=(AFTER,), errors=(404,))
+    async def get(self, request: HttpRequest, redistribution: str) -> HttpResponse:
+        """Which dots of its picture have moved, and when."""
+        after = read_query(request, AFTER)["after"]
+        return answer(await pictures.batches(await records.find(redistribution), after))
+
+
+class Map(BankView):
+    @documented("The picture of the bank", schemas.Picture)
+    async def get(self, request: HttpRequest) -> HttpResponse:
+        """The accounts, their owners, and the groups found in the recent traffic."""
+        read_query(request)
+        return answer(await pictures.live())
+
+
+class MapNow(BankView):
+    @documented("The traffic of the last seconds", schemas.TrafficNow)
+    async def get(self, request: HttpRequest) -> HttpResponse:
+        """Cheap enough to poll."""
+        read_query(request)
+        return answer(await pictures.now())
+
+
+class MapAccount(BankView):
+    @documented("An account's partners", schemas.AccountPartners, errors=(404,))
+    async def get(self, request: HttpRequest, account: int) -> HttpResponse:
+        """Those with the most transactions in the last ten minutes."""
+        read_query(request)
+        return answer(await pictures.account(account))
+
+
+class TrafficFile(BankView):
+    @documented("The traffic as an hMETIS file", {(200, "text/plain"): OpenApiTypes.STR}, errors=(409,))
+    async def get(self, request: HttpRequest) -> HttpResponse:
+        """Vertex n is account n. A fifth of the transactions is held back, to judge partitions."""
+        read_query(request)
+        headers = {"Content-Disposition": 'attachment; filename="traffic.hgr"'}
+        return HttpResponse(await exchange.traffic_file(), "text/plain; charset=ascii", headers=headers)
 
 
 class ShardMap(BankView):

@@ -16,6 +16,21 @@ COMMANDS = ("apply", "pause", "resume", "abort", "rollback")
 urlpatterns = [
     path("redistributions/", open_to_viewers(api.Redistributions.as_view()), name="api-redistributions"),
     path("redistributions/automatic/", open_to_viewers(api.Automatic.as_view()), name="api-automatic"),
+    path(
+        "redistributions/partition/",
+        open_to_operators(api.UploadedPartition.as_view()),
+        name="api-redistribution-partition",
+    ),
+    path(
+        f"{DETAIL_PATH}picture/",
+        open_to_viewers(api.RedistributionPicture.as_view()),
+        name="api-redistribution-picture",
+    ),
+    path(
+        f"{DETAIL_PATH}batches/",
+        open_to_viewers(api.RedistributionBatches.as_view()),
+        name="api-redistribution-batches",
+    ),
     path(DETAIL_PATH, open_to_viewers(api.RedistributionDetail.as_view()), name="api-redistribution"),
     path(
         f"{DETAIL_PATH}moves/",
@@ -52,6 +67,10 @@ urlpatterns = [
         open_to_viewers(partition_api.PartitionDownload.as_view()),
         name="api-partition-download",
     ),
+    path("map/", open_to_viewers(api.Map.as_view()), name="api-map"),
+    path("map/now/", open_to_viewers(api.MapNow.as_view()), name="api-map-now"),
+    path("map/accounts/<int:account>/", open_to_viewers(api.MapAccount.as_view()), name="api-map-account"),
+    path("map/traffic/", open_to_viewers(api.TrafficFile.as_view()), name="api-map-traffic"),
     path("shard-map/", open_to_viewers(api.ShardMap.as_view()), name="api-shard-map"),
     path("access-stats/", open_to_viewers(api.AccessStats.as_view()), name="api-access-stats"),
 ]

@@ -1,8 +1,4 @@
-"""Explains why the throughput after a redistribution differs from the prediction of its plan.
-
-For that, it records the conditions under which each throughput was measured. A *load* is a benchmark that
-generates traffic. It is unrelated to the operating system's *load average*.
-"""
+"""Predicts the throughput after a redistribution, and explains why the measured one differs."""
 
 from __future__ import annotations
 
@@ -10,16 +6,47 @@ import os
 from typing import Any, Final
 
 from bankweb.redistribution.observing import current_load
+from bankweb.redistribution.own_load import NAME, OwnLoad
 
+CROSS_CLUSTER_COST: Final = 3.7
+"""The cost of a cross-cluster transaction on a saturated bank, relative to one within a cluster.
+
+The value is fitted to one run of ``make bench-redistribution``, in which reducing the cross-cluster share
+from 66.8 % to 6.6 % gave 2.3 times the throughput. Other runs gave as little as 1.8 times.
+"""
 DEVIATION_FACTOR: Final = 1.3
 """An explanation is given if the throughput differs from the prediction by more than this factor."""
 SHARE_TOLERANCE_PCT: Final = 3.0
 """The cross-cluster share matches the prediction if it is within this many percentage points."""
-BUSY_LOAD_AVERAGE: Final = 1.0
-"""Load average per CPU above which the machine counts as busy."""
+BUSIER_FACTOR: Final = 1.5
+"""The machine has become busier if its load average per CPU has risen by this factor, and by more than 1."""
 
 
-def conditions() -> dict[str, Any]:
+def expected_tps(now_tps: float, before_pct: float, after_pct: float) -> float:
+    """The expected throughput after the cross-cluster share changes from ``before_pct`` to ``after_pct``.
+
+    The estimate assumes that each client sends its next request as soon as it has an answer. If clients send
+    at a fixed rate, the throughput does not change.
+    """
+    return round(now_tps * _mean_cost(before_pct) / _mean_cost(after_pct), 1)
+
+
+def _mean_cost(cross_cluster_pct: float) -> float:
+    """The mean cost of a transaction, where a transaction within a cluster costs 1."""
+    return 1 + (CROSS_CLUSTER_COST - 1) * cross_cluster_pct / 100
+
+
+def set_throughput(before: dict[str, Any], predicted: dict[str, Any], now_tps: float) -> None:
+    """Add ``throughput_tps`` to a plan's initial metrics (``before``) and to its ``predicted`` metrics.
+
+    Both values are None if there is no traffic.
+    """
+    before["throughput_tps"] = now_tps or None
+    before_pct, after_pct = before["cross_shard_pct"], predicted["cross_shard_pct"]
+    predicted["throughput_tps"] = expected_tps(now_tps, before_pct, after_pct) if now_tps else None
+
+
+def conditions(own_load: OwnLoad | None = None) -> dict[str, Any]:
     """The factors, other than the placement of the accounts, that affect the measured throughput.
 
     ``load`` is the name of the running benchmark, or "". ``processes_per_cpu`` is the one-minute load average
@@ -27,8 +54,9 @@ def conditions() -> dict[str, Any]:
     """
     benchmark = current_load()
     load_average_per_cpu = os.getloadavg()[0] / (os.cpu_count() or 1)
+    own_name = NAME if own_load is not None and own_load.is_running else ""
     return {
-        "load": "" if benchmark is None else benchmark.name,
+        "load": own_name if benchmark is None else benchmark.name,
         "processes_per_cpu": round(load_average_per_cpu, 1),
     }
 
@@ -60,7 +88,8 @@ def why_not_as_predicted(
     )
     sentences = [first_sentence]
     sentences += _explain_load(before.get("load"), observed.get("load"))
-    sentences += _explain_cpu_usage(before.get("processes_per_cpu"), observed.get("processes_per_cpu"))
+    if observed_tps < predicted_tps:
+        sentences += _explain_cpu_usage(before.get("processes_per_cpu"), observed.get("processes_per_cpu"))
     observed_pct, predicted_pct = observed["cross_shard_pct"], predicted["cross_shard_pct"]
     if not_moved:
         sentences.append(f"{not_moved:,} accounts of the plan did not move.")
@@ -69,7 +98,7 @@ def why_not_as_predicted(
             f"The placement is not the cause: {observed_pct:.1f} % of the transactions cross clusters,"
             f" {predicted_pct:.1f} % were predicted."
         )
-    else:
+    elif not not_moved:
         sentences.append(
             f"{observed_pct:.1f} % of the transactions cross clusters, not {predicted_pct:.1f} % as"
             " predicted: accounts have changed their trading partners since the plan was made."
@@ -88,10 +117,12 @@ def _explain_load(load_before: str | None, load_after: str | None) -> list[str]:
 
 
 def _explain_cpu_usage(average_before: float | None, average_after: float | None) -> list[str]:
-    if average_before is None or average_after is None or average_after <= BUSY_LOAD_AVERAGE:
+    if average_before is None or average_after is None:
+        return []
+    if average_after <= max(BUSIER_FACTOR * average_before, average_before + 1):
         return []
     sentence = (
-        f"The machine of this site was busy: its load average per CPU was {average_after:.1f},"
+        f"The machine of this site had become busier: its load average per CPU was {average_after:.1f},"
         f" compared with {average_before:.1f} before the plan."
     )
     return [sentence]

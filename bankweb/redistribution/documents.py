@@ -1,8 +1,4 @@
-"""Builds the JSON documents that describe redistributions and the shard map, for the REST API and pages.
-
-A *redistribution* moves accounts between clusters, so that fewer transactions cross clusters. Its *plan* is
-the list of moves, which a hypergraph partitioner computes from recent traffic.
-"""
+"""The REST documents of redistributions and of the shard map."""
 
 from __future__ import annotations
 
@@ -10,9 +6,11 @@ import math
 from typing import Any, Final
 
 from bankweb.redistribution import records
+from bankweb.redistribution.execution import Execution, recent_measurements
 from bankweb.redistribution.models import Redistribution
-from bankweb.redistribution.records import PLANNED, PLANNING
-from bankweb.redistribution.service import recent_measurements, redistributions
+from bankweb.redistribution.planning import Planning
+from bankweb.redistribution.records import DONE, PLANNED, PLANNING
+from bankweb.redistribution.service import redistributions
 from bankweb.redistribution.traffic import RECENT_S, gatherer
 
 CELLS_MAX: Final = 20_000
@@ -29,11 +27,12 @@ METHODS: Final = {
 
 def summary(row: Redistribution) -> dict[str, Any]:
     """A redistribution as a list item, without its moves and the details of the partitioner's search."""
-    execution = redistributions().execution
-    mover = execution.mover if execution is not None and execution.row.key == row.key else None
-    row_in_planning = redistributions().planning
-    is_being_planned = row_in_planning is not None and row_in_planning.key == row.key
-    traffic_wait = redistributions().observing if is_being_planned else None
+    service = redistributions()
+    active = service.active
+    is_active = active is not None and active.key == row.key
+    planning, execution = (service.planning, service.execution) if is_active else (None, None)
+    mover = execution.mover if execution else None
+    traffic_wait = planning.observing if planning else None
     return {
         "id": row.key,
         "plan": row.digest,
@@ -55,7 +54,28 @@ def summary(row: Redistribution) -> dict[str, Any]:
         "before": row.before,
         "predicted": row.predicted,
         "observed": row.observed,
+        **dict(zip(("state", "step"), _state_and_step(row, planning, execution), strict=True)),
+        "continues": is_active and row.status == PLANNED,
+        "own_traffic": row.own_traffic or (planning is not None and planning.load.is_running),
+        "method": row.method or None,
+        "cause": row.cause or None,
+        "ours": row.ours,
     }
+
+
+def _state_and_step(
+    row: Redistribution, planning: Planning | None, execution: Execution | None
+) -> tuple[str, str]:
+    if row.status == PLANNING:
+        is_observing = planning is not None and planning.picture is None
+        return ("traffic", "observing") if is_observing else ("groups", "searching")
+    if row.status == PLANNED:
+        return "plan", "waiting"
+    if row.ended is None:
+        return "move", "measuring" if execution is not None and execution.phase == "verify" else "moving"
+    if row.started is not None:
+        return "result" if row.status == DONE else "move", "over"
+    return "groups" if row.before and row.cause != "too_little" else "traffic", "over"
 
 
 def detail(row: Redistribution) -> dict[str, Any]:

@@ -55,6 +55,13 @@ class Redistribution(models.Model):
     """
     events = models.BinaryField(null=True)
     """The partitioner's trace events (``hg.*``, for hypergraph), as a JSON list compressed with zlib."""
+    picture = models.BinaryField(null=True)
+    """A :class:`.schemas.StoredPicture`, packed like ``plan``."""
+    method = models.CharField(max_length=32, default="")
+    cause = models.CharField(max_length=16, default="")
+    own_traffic = models.BooleanField(default=False)
+    ours = models.JSONField(null=True)
+    """:class:`.schemas.Redistribution` describes these four."""
     series = models.JSONField(default=list)
     """Measurements over time, a row per second (see :class:`.schemas.RedistributionDetail`)."""
 

@@ -1,8 +1,4 @@
-"""Estimates when there will be enough traffic for a redistribution plan, and waits for it.
-
-The *window* is the sample of recent transactions from which a plan is computed. A *load* is a benchmark that
-generates traffic on the bank that this site shows.
-"""
+"""Estimates when there will be enough traffic for a plan, and waits for it."""
 
 from __future__ import annotations
 
@@ -13,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from bankweb.benchmarks.models import Benchmark
 from bankweb.benchmarks.service import SHOWN as LIVE_BANK
 from bankweb.benchmarks.service import benchmarks
+from bankweb.redistribution.own_load import OwnLoad
 from bankweb.redistribution.traffic import HALF_LIVES_S, coverage_of, gatherer, loads, now_ms
 
 if TYPE_CHECKING:
@@ -24,6 +21,8 @@ RATE_SPAN_S: Final = 3.0
 """The transaction rate is measured over this many seconds."""
 POLL_S: Final = 0.5
 """The polling interval while waiting for traffic."""
+PATIENCE_S: Final = 20.0
+"""If enough traffic is further off than this, a plan that may bring its own does."""
 SHOW_MINUTES_FROM_S: Final = 100.0
 """Durations of at least this many seconds are shown in minutes."""
 _MEAN_LIFETIME_S: Final = HALF_LIVES_S[-1] / math.log(2)
@@ -93,7 +92,7 @@ async def outlook_now(seed: int = 0) -> tuple[Outlook, Sample]:
     # Measure the rate up to the last time that a node answered, so that it does not drop while all nodes are
     # too busy to answer. Ignore the time before the load began.
     until_ms = traffic.answered_ms or now_ms()
-    load_duration_s = (until_ms - loads().began_ms) / 1_000
+    load_duration_s = (until_ms - loads().flowing_ms) / 1_000
     span_s = min(RATE_SPAN_S, max(POLL_S, load_duration_s))
     _cross_cluster_pct, transactions = traffic.cross_shard_share(
         span_s, until_s=(now_ms() - until_ms) / 1_000
@@ -113,9 +112,10 @@ async def outlook_unless_load_starting(seed: int = 0) -> tuple[Outlook, Sample]:
 
 
 class Observing:
-    """Waits for enough traffic for a plan, as long as more can be expected."""
+    """Waits for enough traffic for a plan, as long as more can be expected. It may start ``own_load``."""
 
-    def __init__(self, wait_s: float, seed: int = 0) -> None:
+    def __init__(self, wait_s: float, seed: int = 0, own_load: OwnLoad | None = None) -> None:
+        self._own_load = own_load
         self.outlook: Outlook | None = None
         self._wait_s = wait_s
         self._seed = seed
@@ -138,9 +138,10 @@ class Observing:
         deadline = now() + self._wait_s
         while True:
             self.outlook, sample = await outlook_unless_load_starting(self._seed)
+            has_own_load = self._bring_own_traffic()
             eta_s = self.outlook.eta_s
             is_reachable_in_time = eta_s is not None and eta_s <= deadline - now()
-            is_more_expected = current_load() is not None or is_reachable_in_time
+            is_more_expected = has_own_load or current_load() is not None or is_reachable_in_time
             if self.stopped or self.outlook.enough or not is_more_expected or now() >= deadline:
                 return sample
             try:
@@ -149,12 +150,34 @@ class Observing:
                 continue
             return sample
 
+    def _bring_own_traffic(self) -> bool:
+        """Start the own load if it is needed, and wait for what it needs. Returns whether it runs."""
+        load, estimate = self._own_load, self.outlook
+        if load is None or estimate is None:
+            return False
+        if not load.is_running:
+            is_soon = estimate.eta_s is not None and estimate.eta_s <= PATIENCE_S
+            is_young = current_load() is not None and now_ms() - loads().flowing_ms < 2_000 * RATE_SPAN_S
+            if is_soon or is_young or is_load_starting():
+                return False
+            load.start()
+            estimate = Outlook(0, 0, None, enough=False)
+        needed = max(load.transfers_needed(), 0 if estimate.enough else estimate.needed)
+        missing = needed - estimate.transactions
+        self.outlook = estimate._replace(
+            needed=needed,
+            eta_s=round(max(missing, 0) / estimate.rate, 1) if estimate.rate else None,
+            # The throughput before the moves is measured too, which takes some seconds.
+            enough=missing <= 0 and now_ms() - loads().flowing_ms >= 1_000 * RATE_SPAN_S,
+        )
+        return True
+
     def document(self) -> dict[str, Any] | None:
-        """The progress as a REST document; None before the first check."""
-        if self.outlook is None:
+        """None until there is a figure for the transactions needed."""
+        if self.outlook is None or not self.outlook.needed:
             return None
         return {
-            "transactions": self.outlook.transactions,
+            "transactions": min(self.outlook.transactions, self.outlook.needed),
             "needed": self.outlook.needed,
             "eta_s": self.outlook.eta_s,
         }

@@ -152,10 +152,7 @@ async def redistributions(request: HttpRequest) -> HttpResponse:
                     if action == "load-plan":
                         await _start_load(actor_of(request))
                     options = {**plan_form.options(), "wait_s": OBSERVE_S}
-                    row = await service().begin_plan(options, actor_of(request))
-                    service().start_background_plan(
-                        row, apply_as=actor_of(request) if action == "redistribute" else None
-                    )
+                    row = await service().begin(options, actor_of(request), apply=action == "redistribute")
                     return redirect("redistribution", row.key)
             elif action == "load":
                 await _start_load(actor_of(request))
@@ -182,8 +179,7 @@ async def redistributions(request: HttpRequest) -> HttpResponse:
     explanation = await _explain_last_move(account_text) if account_text else None
     if explanation is not None and explanation["url"]:
         return redirect(explanation["url"])
-    execution = service().execution
-    active_row = service().planning or (execution and execution.row)
+    active_row = service().active
     context = {
         "traffic": await traffic_now(),
         "plan_form": plan_form,
@@ -307,7 +303,6 @@ def _state_context(row: Redistribution) -> dict[str, Any]:
 
     Context:
         row: :func:`documents.summary`, with a readable ``reason``.
-        compiling: whether the plan is waiting for the partitioner to be compiled.
         waits: the remaining wait for traffic, as text.
         planning: see :func:`_planning_progress`.
         advice: see :func:`bankweb.redistribution.refusals.advice`.
@@ -334,7 +329,6 @@ def _state_context(row: Redistribution) -> dict[str, Any]:
     eta_s = (summary["observing"] or {}).get("eta_s")
     return {
         "row": summary,
-        "compiling": service().compiling and row.status == PLANNING,
         "waits": in_words(eta_s) if eta_s else "",
         "planning": _planning_progress(row),
         "advice": advice(row),
@@ -343,7 +337,7 @@ def _state_context(row: Redistribution) -> dict[str, Any]:
             (name, BUTTON_LABELS[name], reverse(f"redistribution-{name}", args=[row.key]))
             for name in commands
         ],
-        "over": row.ended is not None or row.status == PLANNED,
+        "over": row.ended is not None or (row.status == PLANNED and not summary["continues"]),
         "percent": round(100 * progress["moved"] / progress["total"]) if progress["total"] else 0,
         "moves": moves[:MOVES_SHOWN_MAX],
         "moves_more": max(0, len(moves) - MOVES_SHOWN_MAX),
@@ -360,9 +354,9 @@ def _planning_progress(row: Redistribution) -> dict[str, int] | None:
     ``done`` is the number of completed steps, and ``of`` is their total. ``seconds`` is how long the
     partitioner has run, and ``most`` is its timeout in minutes.
     """
-    if row.status != PLANNING or service().observing is not None:
+    if documents.summary(row)["step"] != "searching":
         return None
-    seconds = (records.now() - service().search_began).total_seconds()
+    seconds = (records.now() - row.created).total_seconds()
     return {
         "done": _planning_step(),
         "of": _PLAN,
@@ -405,16 +399,5 @@ def _step_when_stopped(row: Redistribution) -> int:
 
 
 def _planning_step() -> int:
-    """The index in :data:`STEPS` that the partitioner has reached, judging by its events.
-
-    The partitioner first does a trial run on a part of the traffic. Once the real run has sent an event, the
-    events of the trial are ignored.
-    """
-    events = service().search_events
-    is_in_trial = all(event.get("trial", False) for event in events)
-    event_kinds = {event["k"] for event in events if event.get("trial", False) == is_in_trial}
-    if not event_kinds:
-        return _WATCH if service().observing is not None else _FIND_GROUPS
-    if "hg.quality" in event_kinds:
-        return _IMPROVE
-    return _DIVIDE if "hg.moves" in event_kinds else _FIND_GROUPS
+    planning = service().planning
+    return _WATCH if planning is not None and planning.picture is None else _FIND_GROUPS

@@ -1,14 +1,9 @@
-"""Reads and writes the tables of :mod:`bankweb.redistribution.models` without blocking the event loop.
-
-Writes go through the site's database writer (:mod:`bankweb.store`), which groups them into transactions. The
-private functions here are its *handlers*. Each takes a list of items and returns one result per item.
-"""
+"""Reads and writes the tables of redistributions, through :mod:`bankweb.store`."""
 
 from __future__ import annotations
 
 import datetime
 import zlib
-from collections.abc import Awaitable
 from typing import Any, Final
 
 import msgspec
@@ -16,7 +11,7 @@ import msgspec
 from bankweb import store
 from bankweb.decisions import write_and_confirm
 from bankweb.redistribution.models import Part, Redistribution, Reset, Trigger
-from bankweb.rest.problems import Problem
+from bankweb.runs.records import Records
 from consensus.protocol.types import AccountId
 from consensus.redistribution import mover
 
@@ -33,6 +28,10 @@ DONE: Final = "done"
 ABORTED: Final = "aborted"
 FAILED: Final = "failed"
 
+LARGE_FIELDS: Final = ("plan", "events", "series", "picture")
+
+_rows: Final = Records(Redistribution, "redistribution", KEPT_MAX, deferred=LARGE_FIELDS, key="key")
+add, find, newest = _rows.add, _rows.find, _rows.newest
 _encode = msgspec.json.Encoder().encode
 
 
@@ -62,34 +61,11 @@ It is stored in the same transaction as the change that it describes.
 """
 
 
-async def confirm_stored(write: Awaitable[None], row: Redistribution, status: str) -> None:
-    """Await ``write``, which saves ``status`` for ``row``.
-
-    A write that reports an error may still have been committed. So after an error, this reads the row, and
-    raises only if the status is not there (see :func:`bankweb.decisions.write_and_confirm`).
-    """
-    await write_and_confirm(write, Redistribution.objects.filter(key=row.key, status=status).exists)
-
-
-async def add(row: Redistribution, *log_entries: ActionLogEntry) -> None:
-    """Insert a row and set its id."""
-    await store.writer().write_together((_insert_and_prune, row), *log_entries)
-
-
-def _insert_and_prune(rows: list[Redistribution]) -> list[None]:
-    for row in rows:
-        row.save(force_insert=True)
-    finished_rows = Redistribution.objects.filter(ended__isnull=False).order_by("-id")
-    finished_ids = finished_rows.values_list("id", flat=True)
-    Redistribution.objects.filter(id__in=list(finished_ids[KEPT_MAX:])).delete()
-    return [None] * len(rows)
-
-
 async def change(row: Redistribution, **values: Any) -> None:
     """Set fields of a row, in memory and in the database."""
     for name, value in values.items():
         setattr(row, name, value)
-    await store.writer().write(_update, (row.pk, values))
+    await _rows.write(row, **values)
 
 
 async def begin(row: Redistribution, *log_entries: ActionLogEntry) -> None:
@@ -100,8 +76,7 @@ async def begin(row: Redistribution, *log_entries: ActionLogEntry) -> None:
     """
     started_at = now()
     values = {"status": RUNNING, "started": started_at, "incarnation": row.incarnation}
-    write = store.writer().write_together((_update, (row.pk, values)), *log_entries)
-    await confirm_stored(write, row, RUNNING)
+    await _store_status(row, values, log_entries)
     row.status, row.started = RUNNING, started_at
 
 
@@ -111,48 +86,28 @@ async def save_status_change(row: Redistribution, status: str, *log_entries: Act
     Raises:
         StoreError: the status could not be stored.
     """
-    write = store.writer().write_together((_set_status_unless_ended, (row.pk, status)), *log_entries)
-    await confirm_stored(write, row, status)
+    await _store_status(row, {"status": status}, log_entries)
     if row.ended is None:
         row.status = status
 
 
-def _set_status_unless_ended(changes: list[tuple[int, str]]) -> list[None]:
-    for pk, status in changes:
-        Redistribution.objects.filter(pk=pk, ended=None).update(status=status)
-    return [None] * len(changes)
+async def _store_status(
+    row: Redistribution, values: dict[str, Any], log_entries: tuple[ActionLogEntry, ...]
+) -> None:
+    write = store.writer().write_together((_update_unless_ended, (row.pk, values)), *log_entries)
+    await write_and_confirm(write, Redistribution.objects.filter(key=row.key, status=values["status"]).exists)
 
 
-def _update(changes: list[tuple[int, dict[str, Any]]]) -> list[None]:
+def _update_unless_ended(changes: list[tuple[int, dict[str, Any]]]) -> list[None]:
     for pk, values in changes:
-        Redistribution.objects.filter(pk=pk).update(**values)
+        Redistribution.objects.filter(pk=pk, ended=None).update(**values)
     return [None] * len(changes)
-
-
-async def find(key: str) -> Redistribution:
-    """The row with ``key``.
-
-    Raises:
-        Problem: there is none (404).
-    """
-    row = await store.read(lambda: Redistribution.objects.filter(key=key).first())
-    if row is None:
-        raise Problem("not_found", f"there is no redistribution {key[:40]}")
-    return row
-
-
-async def newest(limit: int, before: int | None = None) -> list[Redistribution]:
-    """Up to ``limit`` redistributions with an id below ``before``, newest first, without large fields."""
-    query = Redistribution.objects.order_by("-id").defer("plan", "events", "series")
-    if before is not None:
-        query = query.filter(id__lt=before)
-    return await store.read(lambda: list(query[:limit]))
 
 
 async def newest_automatic() -> Redistribution | None:
     """The last redistribution that the automatic trigger started, or None."""
     query = Redistribution.objects.filter(origin="automatic").order_by("-id")
-    return await store.read(lambda: query.defer("plan", "events", "series").first())
+    return await store.read(lambda: query.defer(*LARGE_FIELDS).first())
 
 
 async def unfinished() -> list[Redistribution]:
@@ -169,9 +124,10 @@ async def recently_moved(since: datetime.datetime) -> set[int]:
     return {account for accounts in accounts_per_batch for account in accounts}
 
 
-async def parts_of(row: Redistribution) -> list[mover.MoveBatch]:
-    """The batches of moves of ``row``, ordered by number. Each is stored as a :class:`.models.Part`."""
-    rows = await store.read(lambda: list(Part.objects.filter(redistribution=row).order_by("number")))
+async def parts_of(row: Redistribution, first: int = 0, limit: int | None = None) -> list[mover.MoveBatch]:
+    """The batches of ``row`` in order, from the number ``first`` on."""
+    query = Part.objects.filter(redistribution=row, number__gte=first).order_by("number")
+    rows = await store.read(lambda: list(query[:limit]))
     return [
         mover.MoveBatch(
             part.number, part.source, part.target, tuple(part.accounts), part.phase, tuple(part.taken),

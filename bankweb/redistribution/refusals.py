@@ -26,7 +26,7 @@ def reason_in_words(row: Redistribution) -> str:
     """
     from consensus.redistribution.partitioner.request import NO_STRUCTURE  # imported here: it needs NumPy
 
-    if not row.reason.startswith(NO_STRUCTURE) or not row.before or not row.predicted:
+    if not row.reason.startswith(NO_STRUCTURE) or not row.before or not row.predicted or row.picture:
         return row.reason
     before_pct, after_pct = row.before["cross_shard_pct"], row.predicted["cross_shard_pct"]
     plan = records.unpacked(row.plan) or {}

@@ -1,11 +1,4 @@
-"""REST bodies of redistributions, the shard map, traffic and partitions.
-
-A redistribution moves accounts between clusters, so that fewer transactions touch two clusters. Its plan is
-computed from a *window*, which is a sample of recent transactions.
-
-The planner treats the window as a hypergraph: accounts are *vertices*, and transactions are *nets* that
-connect them. It minimizes the *cut* (km1), which counts the clusters that each net touches beyond its first.
-"""
+"""REST bodies of redistributions, the map, the shard map, traffic and partitions."""
 
 from __future__ import annotations
 
@@ -34,6 +27,24 @@ class PlanOptions(RequestBody):
             float,
             Meta(ge=0, le=WAIT_MAX_S),
             about("The longest wait, in seconds, for enough traffic to plan from."),
+        ]
+        | UnsetType
+    ) = UNSET
+    traffic: (
+        Annotated[
+            Literal["recorded", "auto", "few"],
+            about(
+                "What to plan from. `recorded` (the default): the recent traffic. `auto`: the same, but if"
+                " there is too little, the site sends transfers of its own."
+                " `few`: exactly the `few` of `/api/map/now/`."
+            ),
+        ]
+        | UnsetType
+    ) = UNSET
+    background: Annotated[bool, about("Answer at once, while the plan is being made.")] | UnsetType = UNSET
+    quick: (
+        Annotated[
+            bool, about("Plan by label propagation and FM. By default, only while nothing is compiled.")
         ]
         | UnsetType
     ) = UNSET
@@ -89,6 +100,13 @@ class ObservationProgress(Body):
     eta_s: Annotated[float | None, about("Seconds until there are enough; null if traffic is too light.")]
 
 
+class OurFigures(Figures, kw_only=True):
+    """What our partitioner makes of the file from which an uploaded partition was made."""
+
+    moves: int
+    method: Annotated[str, about("Empty if it would refuse to plan.")]
+
+
 class Redistribution(Body):
     id: str
     plan: Annotated[str, about("Digest of the moves.")]
@@ -106,6 +124,13 @@ class Redistribution(Body):
     before: Figures | None
     predicted: Annotated[Figures | None, about("Estimated on held-out traffic, which planning did not use.")]
     observed: Annotated[Figures | None, about("Measured in the seconds after the last move.")]
+    state: Annotated[Literal["traffic", "groups", "plan", "move", "result"], about("How far it has come.")]
+    step: Literal["observing", "searching", "waiting", "moving", "measuring", "over"]
+    continues: Annotated[bool, about("It is planned, and is about to be applied without a request.")]
+    own_traffic: Annotated[bool, about("The site sends the transfers that it is planned and measured with.")]
+    method: Annotated[str | None, about("What found the placement.")]
+    cause: Annotated[Literal["too_little", "no_groups", "hubs", "together"] | None, about("Of a refusal.")]
+    ours: Annotated[OurFigures | None, about("For an uploaded partition: to compare with `predicted`.")]
 
 
 class RedistributionDetail(Redistribution):
@@ -146,6 +171,74 @@ class PartitionerLevels(Body):
             "percentage by which the heaviest cluster exceeds the mean."
         ),
     ]
+
+
+class Picture(Body):
+    """Accounts as dots. `dots`, `owners`, `targets`, `groups` and `loads` have an item for each dot."""
+
+    accounts: int
+    clusters: list[int]
+    sizes: Annotated[list[int], about("The number of accounts in each cluster.")]
+    dots: Annotated[list[int], about("The account of each dot; at most 20,000.")]
+    per_dot: Annotated[int, about("How many accounts a dot with a load stands for.")]
+    per_idle_dot: int
+    owners: list[int]
+    targets: Annotated[list[int] | None, about("The owners after the plan.")]
+    order: Annotated[list[int], about("The indexes of the dots that move, in the plan's order.")]
+    groups: Annotated[list[int], about("Found in the traffic; 0 is the largest, and -1 is none.")]
+    loads: Annotated[list[int], about("Transactions in the window.")]
+    ties: Annotated[list[list[int]], about("Random transactions of the window, as two indexes into `dots`.")]
+    group_count: int
+    inside_pct: Annotated[float | None, about("Percent of the transactions that stay inside a group.")]
+    transactions: int
+    cross_shard_pct: float | None
+    verdict: Annotated[
+        Literal["too_little", "few", "no_groups", "hubs", "together", "scattered"],
+        about("What the traffic is like. If its groups are `scattered`, a plan will help."),
+    ]
+
+
+class StoredPicture(Picture):
+    search: Annotated[
+        list[Document],
+        about("Each run of a `method`: its `levels`, and its `cuts` as [level, percent] after each FM pass."),
+    ]
+
+
+class MoveBatch(Body):
+    number: int
+    source: int = field(name="from")
+    target: int = field(name="to")
+    phase: Annotated[str, about("`moving`, `flipped`, `rolled_back` or `nothing_taken`.")]
+    count: Annotated[int, about("Its accounts; once it has flipped, only those that have moved.")]
+    dots: Annotated[list[int], about("Those of them that have a dot, as indexes into the picture's `dots`.")]
+    began_us: Annotated[int, about("UTC microseconds.")]
+    took_ms: float
+
+
+class MoveBatches(Body):
+    batches: list[MoveBatch]
+    next: Annotated[int, about("The first batch that is not over or not listed: ask for it as `after`.")]
+    redistribution: Redistribution
+
+
+class TrafficNow(Body):
+    ties: Annotated[list[list[int]], about("Random transactions: [account, account, cluster, cluster].")]
+    cross_shard_pct: float | None
+    transactions: int
+    span_s: Annotated[float, about("The period of these figures.")]
+    throughput_tps: float
+    source: Annotated[Literal["own", "load", "ambient", "other", "none"], about("Who sends the traffic.")]
+    sizes: Annotated[list[int], about("The number of accounts in each cluster.")]
+    epoch: Annotated[int, about("The number of moves since the last reset.")]
+    few: Annotated[Document | None, about("The `transfers` since the last load, if few and some `crossing`.")]
+    redistribution: Annotated[Redistribution | None, about("The one that is being planned or carried out.")]
+
+
+class AccountPartners(Body):
+    account: int
+    cluster: int
+    partners: Annotated[list[Document], about("Each has account, cluster, transactions.")]
 
 
 class ShardMap(Body):

@@ -1,19 +1,17 @@
 """Collects recent transactions from the bank's nodes, and the current placement of the accounts.
 
-The planner and the traffic pages call :meth:`Gatherer.gather` when they need fresh data. A plan is computed
-from a *window*: a sample from which older transactions are dropped at random, with a given half-life.
-
-A window leaves out the traffic from before the newest *load*, which is a benchmark that generates traffic.
-The placement is discarded when the bank is reset. Each reset starts a new *incarnation* of the bank.
+A plan's window leaves out the traffic from before the newest load or reset, and the ambient transfers.
 """
 
 from __future__ import annotations
 
 import asyncio
+import datetime
 import time
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
+from bankweb.ledger import ambient
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import REDISTRIBUTION
 from bankweb.orchestration.node_connections import connections
@@ -44,6 +42,8 @@ HISTORY_BINS: Final = 90
 """The maximum number of account ranges in :meth:`Gatherer.history`."""
 RECENT_S: Final = 10.0
 """The period of the access counts per account (:meth:`Gatherer.recent_access_counts`)."""
+FEW_MAX: Final = plans.INTERPRETED_TRANSACTIONS_MAX
+"""So many transfers are few: a plan can bring exactly their accounts together."""
 PARTNERS_SPAN_S: Final = 600.0
 """The period over which an account's trading partners are counted (:meth:`Gatherer.recent_transactions`)."""
 
@@ -144,28 +144,39 @@ class Gatherer:
         return self.figures_of(sample) if sample.count else None
 
     def figures_of(self, sample: Sample) -> dict[str, Any]:
-        """The cross-cluster share and the imbalance of ``sample`` under the current placement."""
-        import numpy as np
+        return sample.figures(self.placement.blocks, len(self.placement.clusters))
 
-        cluster_count = len(self.placement.clusters)
-        cluster_loads = sample.load(self.placement.blocks, cluster_count)
-        cluster_sizes = np.bincount(self.placement.blocks, minlength=cluster_count)
-        return {
-            "cross_shard_pct": round(sample.cross_shard_pct(self.placement.blocks), 3),
-            "load_imbalance_pct": _imbalance_pct(cluster_loads),
-            "account_imbalance_pct": _imbalance_pct(cluster_sizes),
-            "window": sample.count,
-        }
-
-    async def window(self, seed: int = 0) -> Sample:
+    async def window(self, seed: int = 0, *, with_ambient: bool = False) -> Sample:
         """The sample of traffic for a plan. It is large, so it is computed off the event loop."""
-        return await asyncio.to_thread(self._compute_window, now_ms(), seed)
+        return await asyncio.to_thread(self._window, HALF_LIVES_S, seed, None, with_ambient)
 
-    def _compute_window(self, at_ms: float, seed: int) -> Sample:
-        for half_life_s in HALF_LIVES_S:
-            sample = self.traffic.window(at_ms, half_life_s, seed, since_ms=loads().began_ms)
+    async def shown_and_held_back(self) -> tuple[Sample, Sample]:
+        """The window in two parts: one that other partitioners get, and one that judges their results."""
+        shown = await asyncio.to_thread(self._window, HALF_LIVES_S, 0, False)
+        return shown, await asyncio.to_thread(self._window, (shown.half_life_s,), 0, True)
+
+    def _window(
+        self, half_lives_s: tuple[float, ...], seed: int, held_back: bool | None, with_ambient: bool = False
+    ) -> Sample:
+        since_ms = max(loads().began_ms, loads().reset_ms)
+        # The own load does not change, so none of it needs to be forgotten.
+        for half_life_s in half_lives_s[-1:] if loads().is_own else half_lives_s:
+            sample = self.traffic.window(now_ms(), half_life_s, seed, since_ms=since_ms, held_back=held_back)
+            if not with_ambient:
+                sample = without_ambient(sample)
             if coverage_of(sample).is_enough:
                 break
+        return sample
+
+    def few_transfers(self) -> Sample:
+        """The recent transfers since the last load; none if they are more than ``FEW_MAX``."""
+        at_ms, last = now_ms(), loads()
+        span_s = min(PARTNERS_SPAN_S, (at_ms - max(last.flowing_ms, last.ended_ms, last.reset_ms)) / 1_000)
+        # Under a load, the last seconds already tell, and spare us a copy of everything.
+        for seconds in (min(RECENT_S, span_s), span_s):
+            sample = without_ambient(self.traffic.since(at_ms, seconds))
+            if sample.count > FEW_MAX:
+                return sample.of(sample.vertices, [])
         return sample
 
     async def recent_transactions(self) -> Sample:
@@ -185,7 +196,7 @@ class Gatherer:
         """The body of ``/api/access-stats/``. ``seen`` is the window to describe; by default a new one."""
         import numpy as np
 
-        sample = await self.window() if seen is None else seen
+        sample = await self.window(with_ambient=True) if seen is None else seen
         access_counts = await self.recent_access_counts()
         placement = self.placement
         cluster_count = len(placement.clusters)
@@ -244,12 +255,34 @@ class Loads:
         self.began_ms = 0.0
         self.reset_ms = 0.0
         """When a node first reported the present incarnation; 0 if no reset is recorded."""
+        self.flowing_ms = 0.0
+        """When a load last started to send. The own load may stop and go on with the same window."""
+        self.ended_ms = 0.0
+        self.is_own = False
+        """Whether the newest load is that of a redistribution."""
         self._incarnation = 0
 
+    @property
+    def reset_at(self) -> datetime.datetime:
+        return datetime.datetime.fromtimestamp(self.reset_ms / 1_000, datetime.UTC)
+
+    def begin_own(self) -> None:
+        self.flowing_ms = now_ms()
+        if not self.is_own:
+            self.began_ms, self.is_own = self.flowing_ms, True
+
+    def end(self) -> None:
+        self.ended_ms = now_ms()
+
     def on_event(self, event: dict[str, Any]) -> None:
-        # "k" is the kind of the event. Any experiment that is not a redistribution counts as a load.
-        if event["k"] == "experiment" and event["phase"] == "begin" and event["what"] != REDISTRIBUTION:
-            self.began_ms = now_ms()
+        # Any experiment that is not a redistribution counts as a load.
+        if event["k"] != "experiment" or event["what"] == REDISTRIBUTION:
+            return
+        if event["phase"] == "begin":
+            self.began_ms = self.flowing_ms = now_ms()
+            self.is_own = False
+        else:
+            self.end()
 
     def on_report(
         self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]], dropped: int
@@ -258,7 +291,7 @@ class Loads:
         if incarnation > self._incarnation:
             if self._incarnation:  # the first report after the site has started is not a reset
                 reset_at = records.now()
-                self.reset_ms = reset_at.timestamp() * 1_000
+                self.reset_ms, self.is_own = reset_at.timestamp() * 1_000, False
                 records.save_reset(Reset(incarnation=incarnation, at=reset_at))
             self._incarnation = incarnation
 
@@ -284,11 +317,21 @@ def loads() -> Loads:
 
 def coverage_of(sample: Sample) -> Coverage:
     """How completely ``sample`` covers the accounts in use."""
-    import numpy as np
-
     from consensus.redistribution.partitioner.request import coverage
 
-    return coverage(sample.count, np.bincount(sample.accounts, minlength=sample.vertices))
+    return coverage(sample.count, sample.uses())
+
+
+def without_ambient(sample: Sample) -> Sample:
+    """Transfers among the ambient accounts would make an idle bank seem to have enough traffic."""
+    import numpy as np
+
+    if not sample.count or not (ambient.ambient().switched_on or ambient.ambient().sent):
+        return sample
+    is_other = np.ones(sample.vertices, dtype=np.bool_)
+    for accounts in ambient.ranges():
+        is_other[accounts.first - 1 : accounts.last] = False
+    return sample.select(np.logical_or.reduceat(is_other[sample.accounts], sample.start[:-1]))
 
 
 async def ask(node: NodeId, name: str, **arguments: Any) -> Any:
@@ -298,12 +341,6 @@ async def ask(node: NodeId, name: str, **arguments: Any) -> Any:
 
 def now_ms() -> float:
     return time.time() * 1_000
-
-
-def _imbalance_pct(weights: Any) -> float:
-    """The percentage by which the largest of ``weights`` exceeds their mean."""
-    mean = float(weights.mean())
-    return round(100 * (float(weights.max()) / mean - 1), 3) if mean else 0.0
 
 
 @cache

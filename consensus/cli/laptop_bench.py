@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import os
 import sys
 import tempfile
 import time
@@ -18,6 +19,7 @@ from functools import partial
 from pathlib import Path
 from statistics import median
 from typing import Any, Final, NamedTuple
+from unittest.mock import patch
 from urllib.request import HTTPCookieProcessor, build_opener
 
 from consensus.benchmark.http import Site
@@ -32,6 +34,7 @@ from consensus.cli.live_bench import running_reader
 from consensus.cli.served_bank import clean_environment, served_bank
 from consensus.client.admin_client import AdminClient, leaders_in
 from consensus.client.bank import BankClient
+from consensus.client.rest import RestApi
 from consensus.client.results import COMMITTED, TxResult
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
@@ -58,6 +61,7 @@ SOCKETS: Final = 100
 """The number of websocket readers in the ``watchers`` row."""
 CLIENTS: Final = 100
 """The number of clients that send transfers in the ``watchers`` row."""
+CLICK_POLL_S: Final = 0.5
 
 Measurement = Callable[[float], Awaitable[list[Figure]]]
 
@@ -379,6 +383,45 @@ async def _measure_watchers(seconds: float) -> list[Figure]:
     ]
 
 
+async def _measure_one_click(seconds: float) -> list[Figure]:
+    """Press *Redistribute* on a new bank with nothing compiled, and poll as the map does."""
+    with (
+        tempfile.TemporaryDirectory(prefix="paxos-bank-") as empty,
+        patch.dict(os.environ, NUMBA_CACHE_DIR=empty),
+    ):
+        async with served_bank(_nine_node_topology(), ambient=True) as bank:
+            ask = partial(RestApi(bank.url).ask, timeout_s=PAGE_TIMEOUT_S)
+            processes, began_s = Processes.from_process_tree(bank.pid), time.monotonic()
+            click = {"dry_run": False, "traffic": "auto", "background": True}
+            answer = await ask("POST", "redistributions/", click)
+            if answer.status != 200:
+                raise StartError(f"the click was refused: {answer.body['detail']}")
+            reached_s: dict[str, float] = {}
+            while (now := (await ask("GET", "map/now/")).body)["redistribution"]:
+                if now["source"] == "own" and now["transactions"] > RATE:
+                    reached_s.setdefault("ties at s", time.monotonic() - began_s)
+                if now["redistribution"]["state"] != "traffic":
+                    reached_s.setdefault(f"{now['redistribution']['state']} at s", time.monotonic() - began_s)
+                await asyncio.sleep(CLICK_POLL_S)
+            took_s = time.monotonic() - began_s
+            reached_s["processor s of the nodes"] = processes.nodes().seconds
+            result = (await ask("GET", f"redistributions/{answer.body['id']}/")).body
+    if result["status"] != "done" or not result["observed"]:
+        raise StartError(f"the redistribution is {result['status']}: {result['reason']}")
+    before, predicted, observed = result["before"], result["predicted"], result["observed"]
+    details = {
+        "before": before["cross_shard_pct"],
+        "predicted": predicted["cross_shard_pct"],
+        "moves": result["progress"]["moved"],
+        "per second before": before["throughput_tps"] or 0.0,
+        "after": observed["throughput_tps"],
+    }
+    return [
+        Figure("one click to the result of a redistribution, s", took_s, target=45.0, details=reached_s),
+        Figure("% across clusters afterwards", observed["cross_shard_pct"], target=9.0, details=details),
+    ]
+
+
 ROWS: Final[dict[str, Row]] = {
     "start": Row("a start", seconds=0, run=_measure_start),
     "import": Row("an import", seconds=0, run=_measure_import),
@@ -388,6 +431,7 @@ ROWS: Final[dict[str, Row]] = {
     "browser": Row("an open page", seconds=600, run=_measure_open_page),
     "rest": Row("REST", seconds=8, run=_measure_rest_api),
     "watchers": Row("many open pages", seconds=4, run=_measure_watchers),
+    "redistribute": Row("one click", seconds=0, run=_measure_one_click),
 }
 
 

@@ -116,7 +116,9 @@ class RestApi:
         if self._token:
             all_headers["Authorization"] = f"Token {self._token}"
         encoded_body = None
-        if body is not None:
+        if isinstance(body, bytes):  # a file
+            encoded_body, all_headers["Content-Type"] = body, "text/plain"
+        elif body is not None:
             encoded_body = json.dumps(body).encode()
             all_headers["Content-Type"] = "application/json"
         was_connected = False

@@ -35,7 +35,7 @@ SCATTERED: Final = "scattered"
 
 
 class Picture:
-    """The picture of ``sample`` under the placement ``blocks``. ``is_few``: these are all the transactions."""
+    """The picture of ``sample`` under the placement ``blocks``. ``is_few``: there is no other traffic."""
 
     def __init__(self, sample: Sample, blocks: Ids, clusters: Sequence[int], *, is_few: bool = False) -> None:
         self._sample, self._blocks, self._clusters = sample, blocks.copy(), np.array(clusters)
@@ -64,7 +64,7 @@ class Picture:
         return ~sample.crosses(self.groups) & (self.groups[sample.accounts[sample.start[:-1]]] >= 0)
 
     def document(self, moves: Sequence[Sequence[int]] | None = None) -> dict[str, Any]:
-        """The body of ``/api/map/``. Each of a plan's ``moves`` begins with its account, source and target."""
+        """The body of ``/api/map/``. Each of the ``moves`` begins with its account, source and target."""
         sample, dots, has_groups = self._sample, self._dots, self.groups.max() >= 0
         owners = self._clusters[self._blocks]
         targets = owners.copy()
@@ -79,6 +79,7 @@ class Picture:
             "per_idle_dot": self._per_idle_dot,
             "owners": owners[dots].tolist(),
             "targets": None if moves is None else targets[dots].tolist(),
+            "order": _order(dots + 1, moves or ()),
             "groups": self.groups[dots].tolist(),
             "loads": self._uses[dots].tolist(),
             "ties": self._ties(owners * (targets.max() + 1) + targets),
@@ -129,8 +130,26 @@ def _choose_dots(uses: Ints, groups: Ints) -> tuple[Ints, int, int]:
     return np.sort(np.r_[active, idle[::per_idle_dot]]), per_dot, per_idle_dot
 
 
-def with_moves(picture: dict[str, Any], moves: Sequence[Sequence[int]]) -> dict[str, Any]:
-    """``picture`` with the dots of ``moves`` at their source, and bound for their target."""
-    route = {move[0]: move[1:3] for move in moves}
-    rows = [route.get(dot, (owner, owner)) for dot, owner in zip(picture["dots"], picture["owners"], strict=True)]
-    return {**picture, "owners": [row[0] for row in rows], "targets": [row[1] for row in rows]}
+def _order(dots: Ints, moves: Sequence[Sequence[int]]) -> list[int]:
+    accounts = np.array([move[0] for move in moves], dtype=np.int64)
+    order: list[int] = np.searchsorted(dots, accounts[np.isin(accounts, dots)]).tolist()
+    return order
+
+
+def taken_back(
+    picture: dict[str, Any], blocks: Ids, moves: Sequence[Sequence[int]], before: dict[str, Any] | None
+) -> dict[str, Any]:
+    """The dots, groups and ties of ``picture``, placed as in ``blocks`` and about to make ``moves``."""
+    dots, owners = np.array(picture["dots"]), np.array(picture["clusters"])[blocks]
+    targets = owners.copy()
+    targets[[move[0] - 1 for move in moves]] = [move[2] for move in moves]
+    return {
+        **picture,
+        "sizes": np.bincount(blocks, minlength=len(picture["clusters"])).tolist(),
+        "owners": owners[dots - 1].tolist(),
+        "targets": targets[dots - 1].tolist(),
+        "order": _order(dots, moves),
+        "cross_shard_pct": before and before["cross_shard_pct"],
+        "verdict": TOGETHER if picture["verdict"] == SCATTERED else picture["verdict"],
+        "search": [],
+    }

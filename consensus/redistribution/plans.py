@@ -132,7 +132,7 @@ async def is_warm() -> bool:
 async def warm() -> None:
     """Compile the partitioner, if needed, at the lowest priority, so that the first plan is quick.
 
-    A plan that needs the compiled code meanwhile kills this process, and compiles the rest at normal priority.
+    A plan that needs the code meanwhile kills this process, and compiles the rest at normal priority.
 
     Raises:
         PlanError: the compilation failed.

@@ -106,7 +106,9 @@ class World:
         key = f"{door.key}{self.run_number}" if door.key else ""
         headers = {"Idempotency-Key": key} if key and url.startswith("/api/") else {}
         self.site.cookies.pop("messages", None)
-        if url.startswith("/api/"):
+        if isinstance(door.body, bytes):
+            request_coroutine = self.site.request(door.method, url, door.body, {"content-type": "text/plain"})
+        elif url.startswith("/api/"):
             body = b"" if door.body is None else json.dumps(door.body).encode()
             headers |= {"content-type": "application/json"}
             request_coroutine = self.site.request(door.method, url, body, headers)

@@ -161,14 +161,10 @@ async def traffic(site: Site, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[
         refused_plan = {"status": "refused", "reason": "no structure", "id": "", "moves": [], "table": []}
         return {**refused_plan, "before": figures, "predicted": figures}, []
 
-    async def is_warm() -> bool:
-        return True
-
     fake_traffic = FakeTraffic()
     monkeypatch.setattr(observing, "POLL_S", 0.001)
     monkeypatch.setattr(observing, "outlook_now", fake_traffic.poll)
     monkeypatch.setattr("bankweb.redistribution.planning.make_plan", make_refused_plan)
-    monkeypatch.setattr("bankweb.redistribution.planning.is_warm", is_warm)
     monkeypatch.setattr("bankweb.redistribution.planning.refusal_of", lambda _: "")
     service.redistributions.cache_clear()
     yield fake_traffic
@@ -188,7 +184,7 @@ async def test_planning_waits_until_the_window_is_large_enough(site: Site, traff
 
     traffic.outlook = ENOUGH
     answer = (await plan_request).json
-    assert (answer["status"], answer["reason"], answer["observing"]) == ("refused", "no structure", None)
+    assert (answer["status"], answer["observing"]) == ("refused", None)
 
 
 async def test_planning_does_not_wait_if_enough_traffic_will_never_come(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import datetime
 import re
 from collections.abc import AsyncIterator
 from typing import Any
@@ -46,16 +45,12 @@ class FakeLeader:
 async def leader(site: Site, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[FakeLeader]:
     from bankweb.redistribution import service, traffic
 
-    async def is_warm() -> bool:
-        return True
-
     fake_leader = FakeLeader()
-    monkeypatch.setattr("bankweb.redistribution.planning.is_warm", is_warm)
     monkeypatch.setattr("bankweb.redistribution.planning.refusal_of", lambda _: "")
     traffic.gatherer.cache_clear()
     service.redistributions.cache_clear()
-    monkeypatch.setattr(service, "ask", fake_leader.ask)
-    monkeypatch.setattr(service, "VERIFY_S", 0.0)
+    monkeypatch.setattr("bankweb.redistribution.execution.ask", fake_leader.ask)
+    monkeypatch.setattr("bankweb.redistribution.execution.VERIFY_S", 0.0)
     yield fake_leader
     await service.redistributions().close()
     service.redistributions.cache_clear()
@@ -125,41 +120,9 @@ async def test_planning_continues_after_the_client_disconnects(
     request.cancel()  # the client hung up
     await asyncio.wait([request])
     may_finish.set()
-    await until(lambda: not service.redistributions()._tasks)
+    await until(lambda: not service.redistributions().jobs)
     (row,) = (await site.get("/api/redistributions/")).json["results"]
     assert row["status"] == "refused"
-
-
-async def test_page_of_the_first_plan_says_that_the_partitioner_is_being_compiled(
-    site: Site, leader: FakeLeader, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    from bankweb.redistribution import service
-
-    compiled_after_planning: list[bool] = []
-    pages: list[str] = []
-    await site.sign_in()
-
-    async def never_warm() -> bool:
-        return False
-
-    async def compile_the_rest() -> None:
-        compiled_after_planning.append(service.redistributions().planning is None)
-
-    async def plan_and_fetch_page(*_: Any) -> tuple[dict[str, Any], list[Any]]:
-        planning = service.redistributions().planning
-        assert planning is not None
-        pages.append((await site.get(f"/redistributions/{planning.key}/", token=None)).text)
-        refusal = {"status": "refused", "reason": "r", "id": "", "moves": []}
-        return {**refusal, "before": FIGURES, "predicted": FIGURES}, []
-
-    monkeypatch.setattr("bankweb.redistribution.planning.is_warm", never_warm)
-    monkeypatch.setattr("bankweb.redistribution.planning.warm", compile_the_rest)
-    monkeypatch.setattr("bankweb.redistribution.planning.make_plan", plan_and_fetch_page)
-    await service.redistributions().plan({}, "")
-    await until(lambda: bool(compiled_after_planning))
-    assert compiled_after_planning == [True], "the rest is compiled once, after planning has finished"
-    assert "compiled first, once per installation" in pages[0]
-    assert not service.redistributions().compiling
 
 
 async def refused_plan(*_: Any) -> tuple[dict[str, Any], list[Any]]:
@@ -186,7 +149,7 @@ async def test_plan_keeps_the_status_planning_until_its_result_can_be_stored(
     assert row["id"] in answer.headers["location"]
     assert row["status"] == "planning"
     database.heal()
-    await until(lambda: not service.redistributions()._tasks)
+    await until(lambda: not service.redistributions().jobs)
     (row,) = (await site.get("/api/redistributions/")).json["results"]
     assert row["status"] == "refused"
 
@@ -202,19 +165,10 @@ async def test_exception_in_planning_fails_the_plan_and_is_logged(
     monkeypatch.setattr("bankweb.redistribution.planning.make_plan", broken_plan)
     await site.sign_in()
     await site.form("/redistributions/", do="plan")
-    await until(lambda: not service.redistributions()._tasks)
+    await until(lambda: not service.redistributions().jobs)
     (row,) = (await site.get("/api/redistributions/")).json["results"]
     assert (row["status"], row["reason"]) == ("failed", "the site's log says why")
-    assert f"plan {row['id']} failed" in caplog.messages
-
-
-async def test_elapsed_time_of_a_new_plan_ignores_an_earlier_search(site: Site, leader: FakeLeader) -> None:
-    from bankweb.redistribution import pages, service
-
-    service.redistributions().search_began -= datetime.timedelta(hours=1)
-    progress = pages._planning_progress(await service.redistributions().begin_plan({}, ""))
-    assert progress is not None
-    assert progress["seconds"] < 1_800
+    assert f"redistribution {row['id']} failed" in caplog.messages
 
 
 async def test_too_little_traffic_is_refused_without_a_search(site: Site) -> None:
@@ -243,14 +197,10 @@ async def test_page_of_a_plan_without_gain_suggests_the_next_step(
         return {**refusal, "before": before, "predicted": after}, []
 
     monkeypatch.setattr("bankweb.redistribution.planning.make_plan", plan_without_gain)
-    monkeypatch.setattr(
-        "bankweb.redistribution.planning.likely_refusal", lambda *_: "as the page said before"
-    )
     key = (await site.post("/api/redistributions/", {})).json["id"]
     await site.sign_in()
     page = (await site.get(f"/redistributions/{key}/", token=None)).text
     assert "25.9 % of the transactions cross clusters now" in page and "28.9 % would" in page
-    assert "The likely cause: as the page said before." in page
     assert "26.6" not in page, "the text must use the figures of the table"
     assert 'value="load-plan">Start the load and plan again</button>' in " ".join(page.split())
     assert "The plan is being made" not in page
@@ -292,7 +242,7 @@ async def test_every_plan_is_in_the_action_log(
     monkeypatch.setattr("bankweb.redistribution.planning.make_plan", refused_plan)
     await site.sign_in()
     await site.form("/redistributions/", do="plan")
-    await until(lambda: not service.redistributions()._tasks)
+    await until(lambda: not service.redistributions().jobs)
     assert await logged_commands() == ["sign-in", "redistribution-plan"]
     await site.post("/api/redistributions/", {})
     assert await logged_commands() == ["sign-in", *["redistribution-plan"] * 2]
@@ -357,7 +307,7 @@ async def test_pause_survives_a_restart_and_resume_moves_the_rest(site: Site, le
 async def test_traffic_after_the_move_is_counted_even_if_nodes_report_it_slowly(
     site: Site, leader: FakeLeader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from bankweb.redistribution import service, traffic
+    from bankweb.redistribution import execution, traffic
 
     clock_ms = 1_000_000.0
     gatherer = traffic.gatherer()
@@ -367,9 +317,9 @@ async def test_traffic_after_the_move_is_counted_even_if_nodes_report_it_slowly(
         gatherer.traffic.add(1, traffic_report([[1, 2], [1, 2]], clock_ms))
         clock_ms += 8_000
 
-    for module in (service, traffic):
+    for module in (execution, traffic):
         monkeypatch.setattr(module, "now_ms", lambda: clock_ms)
-    monkeypatch.setattr(service, "VERIFY_S", 0.1)
+    monkeypatch.setattr("bankweb.redistribution.execution.VERIFY_S", 0.1)
     monkeypatch.setattr(gatherer, "gather", gather_slowly)
     leader.finishes_parts = True
     await store_plan(range(1, 3))
@@ -382,7 +332,7 @@ async def test_pause_is_refused_in_the_verify_phase(
 ) -> None:
     from bankweb.redistribution import service
 
-    monkeypatch.setattr(service, "VERIFY_S", 600.0)
+    monkeypatch.setattr("bankweb.redistribution.execution.VERIFY_S", 600.0)
     leader.finishes_parts = True
     await store_plan(range(1, 3))
     await site.post(f"/api/redistributions/{PLAN_KEY}/apply/")
@@ -439,7 +389,7 @@ async def test_live_feed_and_api_show_the_search_and_the_result_of_a_plan(
         }, events  # fmt: skip
 
     monkeypatch.setattr("bankweb.redistribution.planning.make_plan", make_plan)
-    monkeypatch.setattr(type(service.watch()), "tps", lambda *_: 100.0)
+    monkeypatch.setattr("bankweb.redistribution.latency.LatencyWatch.tps", lambda *_: 100.0)
     body = (await site.post("/api/redistributions/", {"dry_run": True})).json
     assert body["before"]["throughput_tps"] == 100.0
     # A cross-cluster transaction costs 3.7 local ones (``CROSS_CLUSTER_COST``), which is 2.7 extra.

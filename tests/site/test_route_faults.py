@@ -19,6 +19,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterat
 from itertools import combinations
 from pathlib import Path
 from typing import Any, NamedTuple
+from unittest.mock import AsyncMock
 
 import pytest
 from django.conf import settings
@@ -168,6 +169,7 @@ SCENARIOS = {
     "reshard": rest_and_form("testset-reshard", after_requests(UPLOAD_SETS, NEXT_SET)),
     "release": rest_and_form("testset-release", after_requests(UPLOAD_SETS, NEXT_SET)),
     "plan": Scenario((PLAN, RequestSpec("redistributions", {"do": "plan"}))),
+    "own partition": Scenario((RequestSpec("api-redistribution-partition", b"0\n1\n" * 30),)),
     "automatic": Scenario(
         (
             RequestSpec("api-automatic", {"on": True}),
@@ -266,7 +268,7 @@ async def world(
 def install_fakes(monkeypatch: pytest.MonkeyPatch, injector: FaultInjector, machines: Machines) -> None:
     """Replace the processes and nodes that the site calls with fakes, and shorten the site's waits."""
     from bankweb.decisions import write_until_stored
-    from bankweb.redistribution import pages, service
+    from bankweb.redistribution import pages
     from bankweb.runs import records
     from bankweb.runs.processes import Processes
     from bankweb.runs.records import CANCELLED, RUNNING, now
@@ -289,8 +291,8 @@ def install_fakes(monkeypatch: pytest.MonkeyPatch, injector: FaultInjector, mach
         plan = {"status": "planned", "reason": "", "id": "d", "moves": [[1, 1, 2, 1, 0, 1, 1]], "table": []}
         return {**plan, "method": "flat", "before": figures, "predicted": dict(figures)}, []
 
-    async def is_warm() -> bool:
-        return True
+    async def adopt(*_: Any) -> dict[str, Any]:
+        return (await make_plan())[0]
 
     async def ask_node(node: int, name: str, **_: Any) -> Any:
         return {"leads": True, "over": False} if name == "move" else None
@@ -305,9 +307,10 @@ def install_fakes(monkeypatch: pytest.MonkeyPatch, injector: FaultInjector, mach
     monkeypatch.setattr(runs, "bank_factory", open_bench)
     monkeypatch.setattr(runs, "live_bank_factory", open_bench)
     monkeypatch.setattr("bankweb.redistribution.planning.make_plan", make_plan)
-    monkeypatch.setattr("bankweb.redistribution.planning.is_warm", is_warm)
+    monkeypatch.setattr("bankweb.redistribution.planning.adopt", adopt)
+    monkeypatch.setattr("bankweb.redistribution.exchange._shown_traffic", AsyncMock())
     monkeypatch.setattr("bankweb.redistribution.planning.refusal_of", lambda _: "")
-    monkeypatch.setattr(service, "ask", ask_node)
+    monkeypatch.setattr("bankweb.redistribution.execution.ask", ask_node)
     monkeypatch.setattr("bankweb.decisions.RETRY_S", 0.01)
     monkeypatch.setattr(pages, "OBSERVE_S", 0.0)
     monkeypatch.setattr("bankweb.ledger.ambient.SWITCH_POLL_S", 0.02)

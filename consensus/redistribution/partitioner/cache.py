@@ -38,12 +38,15 @@ def _digest() -> str:
 
 @cache
 def folder() -> Path | None:
-    """Create and return the cache folder, in the package's ``__pycache__`` or else in the user's cache.
+    """Create and return the cache folder, in ``$NUMBA_CACHE_DIR``, ``__pycache__`` or the user's cache.
 
-    Returns None if neither place is writable. Every process then has to compile the code again.
+    Returns None if no such place is writable. Every process then has to compile the code again.
     """
     cache_home = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
-    for base in (Path(__file__).parent / "__pycache__", cache_home / "paxos-bank"):
+    bases = [Path(__file__).parent / "__pycache__", cache_home / "paxos-bank"]
+    if chosen := os.environ.get("NUMBA_CACHE_DIR"):
+        bases.insert(0, Path(chosen))
+    for base in bases:
         candidate = base / f"numba-{_digest()}"
         try:
             candidate.mkdir(parents=True, exist_ok=True)

@@ -1,7 +1,7 @@
 """Finds the groups of accounts that trade among themselves, by label propagation. It needs only NumPy.
 
-Every vertex repeatedly takes the label with which it shares the most weight (Raghavan, Albert and Kumara
-2007), less the weight that chance would give it, so that no label floods the graph (Barber and Clark 2009).
+Every vertex repeatedly takes the label with which it shares the most weight,
+less the weight that chance would give it, so that no label floods the graph.
 Sparse traffic leaves a group in pieces. The pieces become the vertices of the next level, where they join.
 """
 

@@ -27,15 +27,29 @@ def explained(sample: Sample, current: Ids, target: Ids, order: Ints) -> Ints:
     turn[order] = np.arange(len(order))
     lengths = np.diff(sample.start)
     pins = np.flatnonzero(turn[sample.accounts] < len(order))
-    account, first, length = sample.accounts[pins], *(np.repeat(x, lengths)[pins] for x in (sample.start[:-1], lengths))
-    here, there = np.zeros((2, len(pins)), dtype=np.bool_)
+    account, first, length = (
+        sample.accounts[pins],
+        *(np.repeat(x, lengths)[pins] for x in (sample.start[:-1], lengths)),
+    )
+    here, there, is_repeated = np.zeros((3, len(pins)), dtype=np.bool_)
     for step in range(1, int(length.max(initial=0))):  # visit the other accounts of each pin's transaction
-        other = sample.accounts[first + (pins - first + step) % length]
+        other_pins = first + (pins - first + step) % length
+        other = sample.accounts[other_pins]
+        is_repeated |= (other == account) & (other_pins < pins)
         block = np.where(turn[other] < turn[account], target[other], current[other])
         here |= (block == current[account]) & (other != account)
         there |= block == target[account]
-    here_count, there_count = (np.bincount(account[hit], minlength=sample.vertices) for hit in (here, there))
-    columns = (current, target, there_count - here_count, here_count, there_count, sample.uses() + sample.reads)
+    here_count, there_count = (
+        np.bincount(account[hit & ~is_repeated], minlength=sample.vertices) for hit in (here, there)
+    )
+    columns = (
+        current,
+        target,
+        there_count - here_count,
+        here_count,
+        there_count,
+        sample.uses() + sample.reads,
+    )
     return np.column_stack((order, *(column[order] for column in columns)))
 
 

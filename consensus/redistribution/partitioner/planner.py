@@ -36,7 +36,12 @@ from consensus.redistribution.partitioner.portfolio import (
     stay_rewards,
 )
 from consensus.redistribution.partitioner.refine import Observer, refine
-from consensus.redistribution.partitioner.request import NO_STRUCTURE, SETTLED_PCT, TRANSFERS_PER_ACCOUNT_MIN, coverage
+from consensus.redistribution.partitioner.request import (
+    NO_STRUCTURE,
+    SETTLED_PCT,
+    TRANSFERS_PER_ACCOUNT_MIN,
+    coverage,
+)
 from consensus.redistribution.partitioner.window import Window, cross_shard_pct, hypergraph, split
 
 __all__ = ["SETTLED_PCT", "TRANSFERS_PER_ACCOUNT_MIN", "Options", "Plan", "plan"]
@@ -60,8 +65,8 @@ OVERFITTING_EXPONENT: Final = 2
 """The exponent in the estimate of how much the final plan overfits.
 
 The final plan uses the whole window, so it overfits less than the trial. The estimate is the trial's
-overfitting times ``training_share ** OVERFITTING_EXPONENT``, where ``training_share`` is the fraction of the window that the
-trial used. The exponent was measured (ADR 52).
+overfitting times this power of the fraction of the window that the trial used.
+The exponent was measured (ADR 52).
 """
 TABLE_SHARES: Final = (0.05, 0.1, 0.25, 0.5, 0.75, 1.0)
 """The fractions of a plan's moves for which ``Plan.table`` reports the benefit."""

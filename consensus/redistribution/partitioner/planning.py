@@ -49,7 +49,12 @@ class SearchLog:
 
     def __init__(self, vertices: int, transactions: int, current: Ids, price: int) -> None:
         self.runs: list[dict[str, Any]] = []
-        self._vertices, self._transactions, self._current, self._price = vertices, transactions, current, price
+        self._vertices, self._transactions, self._current, self._price = (
+            vertices,
+            transactions,
+            current,
+            price,
+        )
         self._events: dict[tuple[bool, str], list[dict[str, Any]]] = {}
         """Those of the unfinished runs; two methods search at the same time."""
 
@@ -127,7 +132,9 @@ def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict
     if request.given:
         new_plan = quick.adopt(sample, current, _array(request.given, "<i4"), request.k)
     elif request.quick:
-        new_plan = quick.plan(sample, current, options, np.array(request.locked, dtype=np.int64), forward_event)
+        new_plan = quick.plan(
+            sample, current, options, np.array(request.locked, dtype=np.int64), forward_event
+        )
     else:
         locked = np.isin(np.arange(request.vertices), request.locked) if request.locked else None
         new_plan = plan(traffic, current, options, locked=locked, observer=forward_event)

@@ -15,10 +15,10 @@ import numpy as np
 from consensus.redistribution.partitioner import planner
 from consensus.redistribution.partitioner.groups import Ties, coarsen, find_groups, labels_of, ties_of
 from consensus.redistribution.partitioner.labels import assignment
+from consensus.redistribution.partitioner.move_list import explained, group_by_group, km1
 from consensus.redistribution.partitioner.planner import SCALE, Figures, Options, Plan
 from consensus.redistribution.partitioner.refine import Observer
 from consensus.redistribution.partitioner.request import SETTLED_PCT, coverage
-from consensus.redistribution.partitioner.move_list import explained, group_by_group, km1
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 METHOD: Final = "label propagation + FM"
@@ -128,7 +128,9 @@ class Refinement:
 class _Search:
     """The search for a placement of the accounts that ``sample`` uses."""
 
-    def __init__(self, sample: Sample, current: Ids, options: Options, locked: Ints, observer: Observer) -> None:
+    def __init__(
+        self, sample: Sample, current: Ids, options: Options, locked: Ints, observer: Observer
+    ) -> None:
         k, load = options.k, sample.uses() + sample.reads
         self._current, self._options, self._locked, self._observer = current, options, locked, observer
         self._active = active = np.flatnonzero(load)
@@ -235,7 +237,7 @@ def plan(
 
 
 def adopt(sample: Sample, current: Ids, given: Ids, k: int) -> Plan:
-    """The plan that reaches the partition ``given``, its blocks renumbered so that the fewest accounts move."""
+    """The plan that reaches the partition ``given``, renumbered so that the fewest accounts move."""
     overlap = np.bincount(given * k + current, minlength=k * k).reshape(k, k)
     target = np.array(assignment(-overlap), dtype=np.int32)[given]
     order = group_by_group(sample, current, target, find_groups(sample))

@@ -28,7 +28,9 @@ ENTRIES_MAX: Final = 2_000_000
 """Maximum number of transactions stored for all nodes together. Reads have the same limit."""
 CHUNK: Final = 16_384
 """Small replies from nodes are merged into chunks of up to this many entries."""
-HELD_BACK_EVERY: Final = 5
+HELD_BACK_SHARE: Final = 0.2
+_GOLDEN: Final = (5**0.5 - 1) / 2
+"""Its multiples pick entries evenly, but in no rhythm that a scripted load could share."""
 ACCOUNT_BITS: Final = 32
 """A node packs the two accounts of a pair into one 64-bit integer, with this many bits for each."""
 
@@ -84,7 +86,9 @@ class Sample:
         reads = self.reads
         if reads.any() and self.count:
             reads = np.random.default_rng(0).binomial(reads, is_selected.mean())
-        return replace(self, start=start, accounts=self.accounts[np.repeat(is_selected, lengths)], reads=reads)
+        return replace(
+            self, start=start, accounts=self.accounts[np.repeat(is_selected, lengths)], reads=reads
+        )
 
     def transactions(self) -> list[list[int]]:
         """The ids of the accounts of each transaction, counted from 1."""
@@ -252,7 +256,7 @@ class Traffic:
     ) -> Sample:
         """Sample the traffic since ``since_ms``, favouring recent entries.
 
-        Every fifth transaction is *held back*, for as long as it is stored. ``held_back`` selects only those,
+        One transaction in five is *held back*, for as long as it is stored. ``held_back`` selects only those,
         or only the others. A partition made from the others can thus be judged fairly at any later time.
         """
         rng = np.random.default_rng(seed)
@@ -262,7 +266,7 @@ class Traffic:
         for chunk in self._sets.chunks():
             is_selected = _sampled_by_age(rng, chunk.at_ms, now_ms, half_life_s) & (chunk.at_ms >= since_ms)
             if held_back is not None:  # chunks grow only at their end, so an entry keeps its index
-                is_selected &= (np.arange(len(chunk)) % HELD_BACK_EVERY == HELD_BACK_EVERY - 1) == held_back
+                is_selected &= (np.arange(1, len(chunk) + 1) * _GOLDEN % 1 < HELD_BACK_SHARE) == held_back
             lengths = np.diff(chunk.start)
             starts.append(next_start + np.cumsum(lengths[is_selected]))
             accounts.append(chunk.accounts[np.repeat(is_selected, lengths)])

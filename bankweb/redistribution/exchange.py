@@ -1,0 +1,50 @@
+"""Exchanges hMETIS files with other partitioners: the bank's traffic goes out, and a partition comes in."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+from bankweb.redistribution.traffic import gatherer
+from bankweb.rest.problems import Problem
+
+if TYPE_CHECKING:
+    from consensus.redistribution.partitioner.traffic import Ids, Sample
+
+TEXT_BYTES_MAX: Final = 64 << 20
+"""After decompression."""
+
+
+async def _shown_traffic() -> Sample:
+    await gatherer().gather(fresh_s=0.0)
+    shown, held_back = await gatherer().shown_and_held_back()
+    if not shown.count or not held_back.count:
+        raise Problem("conflict", "the bank has too little traffic to partition; run a load first")
+    return shown
+
+
+async def traffic_file() -> str:
+    """Raises a Problem (409) without traffic."""
+    from consensus.redistribution.partitioner.hgr import text_of  # it needs NumPy
+
+    return await asyncio.to_thread(text_of, await _shown_traffic())
+
+
+async def read_partition(data: bytes) -> Ids:
+    """Raises a Problem if it is no partition of this bank (400), or no traffic could judge it (409)."""
+    from consensus.redistribution.partitioner.hgr import HmetisError, parse_partition
+
+    placement = gatherer().placement
+    accounts, k = placement.accounts, len(placement.clusters)
+    try:
+        blocks = await asyncio.to_thread(parse_partition, data, "file", accounts, k, bytes_max=TEXT_BYTES_MAX)
+    except HmetisError as error:
+        detail = (
+            f"{f'line {error.line}: ' if error.line else ''}{error.cause}; a partition of this bank has"
+            f" {accounts:,} lines, one for each account, with a number from 0 to {k - 1}"
+        )
+        raise Problem(
+            "invalid", detail, "file", extra={"line": error.line} if error.line else None
+        ) from error
+    await _shown_traffic()
+    return blocks

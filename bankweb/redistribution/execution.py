@@ -1,0 +1,162 @@
+"""Carries out one stored plan, and measures the traffic meanwhile and afterwards."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from typing import Any, Final
+
+from django.urls import reverse
+
+from bankweb.decisions import write_until_stored
+from bankweb.ledger.undone import is_past
+from bankweb.orchestration.bank import topology
+from bankweb.orchestration.experiments import REDISTRIBUTION, Experiment, experiments
+from bankweb.redistribution import records
+from bankweb.redistribution.conditions import conditions
+from bankweb.redistribution.latency import watch
+from bankweb.redistribution.models import Redistribution
+from bankweb.redistribution.observing import current_load
+from bankweb.redistribution.own_load import OwnLoad
+from bankweb.redistribution.planning import trace
+from bankweb.redistribution.records import ABORTED, DONE, FAILED, PAUSED
+from bankweb.redistribution.traffic import ask, gatherer, loads, now_ms
+from bankweb.runs.jobs import CRASHED
+from consensus.redistribution.mover import AccountMove, BankResetError, MoveBatch, Mover
+
+SAMPLE_S: Final = 1.0
+SERIES_MAX: Final = 600
+VERIFY_S: Final = 5.0
+"""The time after the last move over which the observed figures are measured."""
+LEAD_IN_S: Final = 2.0
+"""The own load runs this long before the first move, so that the mover knows the usual latency."""
+LOOKBACK_S: Final = 10
+"""The series of measurements starts this long before the first move."""
+OUTLIVED: Final = "the bank was reset or restored after this redistribution began"
+
+
+def is_outlived(row: Redistribution) -> bool:
+    """Whether the bank was reset or restored after ``row`` started."""
+    if row.incarnation is None:  # a row of release 0.2
+        return row.started is not None and row.started < loads().reset_at
+    return is_past(row.incarnation)
+
+
+def experiment(row: Redistribution) -> Experiment:
+    title = f"Taking back {row.undoes[:8]}" if row.undoes else f"Redistribution {row.key[:8]}"
+    return Experiment(REDISTRIBUTION, title, reverse("redistribution", args=[row.key]))
+
+
+class Execution:
+    """``phase`` is ``migrate`` while accounts move, then ``verify`` while the effect is measured."""
+
+    def __init__(self, row: Redistribution, stored_batches: list[MoveBatch], load: OwnLoad) -> None:
+        self.row, self.load = row, load
+        self.phase = "migrate"
+        self.moving: dict[int, MoveBatch] = {}
+        """The batches that are in progress, by number."""
+        plan = records.unpacked(row.plan)
+        self._transfers: list[list[int]] | None = plan.get("transfers")
+        """The few transfers that the plan is for, if it is such a plan."""
+        moves = [AccountMove(*move[:3]) for move in plan["moves"]]
+        self.mover = Mover(
+            topology(), row.key, moves, ask, self._save, stored_batches, watch().p99_ms, row.incarnation or 0
+        )
+        if row.status == PAUSED:
+            self.mover.pause()
+        elif row.status == ABORTED:
+            self.mover.abort()
+
+    def start_load(self) -> bool:
+        """Start the own load, if the plan is to be measured with it. Returns whether it has just begun."""
+        is_needed = self.row.own_traffic and not self.load.is_running and current_load() is None
+        if is_needed:
+            self.load.start()
+        return is_needed
+
+    async def run(self) -> None:
+        """If this is cancelled, the row stays as it is, and the site's next start resumes it."""
+        try:
+            await self._move_and_measure()
+        except Exception as error:
+            is_reset = isinstance(error, ExceptionGroup) and error.split(BankResetError)[1] is None
+            await self._end(ABORTED if is_reset else FAILED, OUTLIVED if is_reset else CRASHED)
+            if not is_reset:
+                raise
+        finally:
+            await self.load.stop()
+
+    async def _move_and_measure(self) -> None:
+        row, mover = self.row, self.mover
+        if mover.state != PAUSED:
+            await experiments().wait_and_reserve(experiment(row))
+            if mover.state not in (PAUSED, ABORTED) and self.start_load():
+                await asyncio.sleep(LEAD_IN_S)
+        async with asyncio.TaskGroup() as group:
+            measuring_task = group.create_task(self._record_measurements())
+            final_state = await mover.run()
+            finished_ms = now_ms()
+            self.phase = "verify"
+            if final_state != ABORTED and mover.moved and self._transfers is None:
+                await asyncio.sleep(VERIFY_S)
+            measuring_task.cancel()
+        await gatherer().gather(fresh_s=0.0)
+        reason = ""
+        if mover.given_up:
+            examples = ", ".join(f"{account} ({why})" for account, why in list(mover.given_up.items())[:5])
+            reason = f"left where they are: {len(mover.given_up)}, among them {examples}"
+        await self._end(ABORTED if final_state == ABORTED else DONE, reason, self._observed(finished_ms))
+
+    async def _end(self, status: str, reason: str, observed: dict[str, Any] | None = None) -> None:
+        await self.load.stop()
+        row, moved = self.row, len(self.mover.moved)
+        values = {"status": status, "reason": reason, "moved": moved, "ended": records.now()}
+        await write_until_stored(partial(records.change, row, **values, observed=observed, series=row.series))
+        if status == DONE:
+            trace("mig.done", row, moved=moved)
+        else:
+            trace("mig.abort", row, why=reason or f"stopped after {moved} of {row.total} accounts")
+
+    async def _save(self, batch: MoveBatch) -> None:
+        await write_until_stored(partial(records.save_part, self.row, batch))
+        if batch.phase:  # it is over
+            self.moving.pop(batch.number, None)
+        else:
+            self.moving[batch.number] = batch
+
+    async def _record_measurements(self) -> None:
+        row, traffic = self.row, gatherer()
+        if not row.series:
+            await traffic.gather(fresh_s=0.0)
+            row.series = recent_measurements()
+        while True:
+            if is_outlived(row):  # a paused mover would not notice
+                raise BankResetError
+            await traffic.gather()
+            cross_shard_pct, _count = traffic.cross_shard_share(span_s=2.0)
+            elapsed_s = round((records.now() - (row.started or row.created)).total_seconds(), 1)
+            moved = len(self.mover.moved)
+            measurement = [elapsed_s, cross_shard_pct, moved, watch().tps(), watch().p99_ms()]
+            series = [*row.series[-SERIES_MAX:], measurement]
+            await write_until_stored(partial(records.change, row, moved=moved, series=series))
+            await asyncio.sleep(SAMPLE_S)
+
+    def _observed(self, finished_ms: float) -> dict[str, Any] | None:
+        """The figures since the last move, even if the nodes were slow to report; None without traffic."""
+        from consensus.redistribution.partitioner.traffic import Sample  # it needs NumPy
+
+        traffic = gatherer()
+        if self._transfers is not None:
+            return traffic.figures_of(Sample.of(traffic.placement.accounts, self._transfers))
+        span_s = max(VERIFY_S, (now_ms() - finished_ms) / 1_000)
+        figures = traffic.figures(span_s)
+        return figures and {**figures, "throughput_tps": watch().tps(span_s), **conditions(self.load)}
+
+
+def recent_measurements() -> list[list[Any]]:
+    """Rows of a redistribution's ``series`` for the last seconds, with negative times."""
+    traffic = gatherer()
+    return [
+        [-float(ago_s), traffic.cross_shard_share(1.0, ago_s)[0], 0, watch().tps(1.0, ago_s), None]
+        for ago_s in range(LOOKBACK_S, 0, -1)
+    ]

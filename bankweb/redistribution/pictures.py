@@ -1,0 +1,177 @@
+"""The documents from which the map is drawn. :mod:`.schemas` describes their fields."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from functools import cache
+from typing import Any, Final
+
+from bankweb.redistribution import documents, records
+from bankweb.redistribution.latency import watch
+from bankweb.redistribution.models import Redistribution
+from bankweb.redistribution.observing import current_load
+from bankweb.redistribution.records import PLANNING
+from bankweb.redistribution.service import redistributions
+from bankweb.redistribution.traffic import coverage_of, gatherer, now_ms, without_ambient
+from bankweb.rest.problems import Problem
+from consensus.protocol.types import AccountId
+
+REUSE_MIN_S: Final = 2.0
+REUSE_FACTOR: Final = 5
+"""The live picture is reused this many times as long as it took, to spare the site of a large bank."""
+SPANS_S: Final = (2.0, 10.0)
+"""Traffic is measured over the first span that has ``SPAN_TRANSACTIONS_MIN``."""
+SPAN_TRANSACTIONS_MIN: Final = 200
+TIES_NOW_MAX: Final = 200
+PARTNERS_MAX: Final = 30
+BATCHES_MAX: Final = 2_000
+
+
+class _LivePicture:
+    def __init__(self) -> None:
+        self._lock = asyncio.Lock()
+        self._document: dict[str, Any] = {}
+        self._subject: object = None
+        self._reused_until = 0.0
+
+    async def document(self) -> dict[str, Any]:
+        from consensus.redistribution.picture import Picture  # it needs NumPy
+
+        traffic = gatherer()
+        placement = traffic.placement
+        async with self._lock:
+            await traffic.gather()
+            few = traffic.few_transfers()
+            subject = (traffic, traffic.incarnation, _epoch(), few.count)
+            if subject != self._subject or time.monotonic() > self._reused_until:
+                began, blocks = time.monotonic(), placement.blocks.copy()
+                window = await traffic.window()
+                is_few = few.count > 0 and bool(
+                    few.crosses(blocks).any() or not coverage_of(window).is_enough
+                )
+                self._document = await asyncio.to_thread(
+                    lambda: Picture(
+                        few if is_few else window, blocks, placement.clusters, is_few=is_few
+                    ).document()
+                )
+                took_s = time.monotonic() - began
+                self._subject, self._reused_until = subject, began + max(REUSE_MIN_S, REUSE_FACTOR * took_s)
+        return self._document
+
+
+@cache
+def _live_picture() -> _LivePicture:
+    return _LivePicture()
+
+
+def _epoch() -> int:
+    return sum(gatherer().placement.epochs.values())
+
+
+async def live() -> dict[str, Any]:
+    return await _live_picture().document()
+
+
+async def of(row: Redistribution) -> dict[str, Any]:
+    from consensus.redistribution.partitioner.traffic import Sample
+    from consensus.redistribution.picture import Picture
+
+    service = redistributions()
+    planning = service.planning or service.resting
+    if row.picture is None and planning is not None and planning.row.key == row.key:
+        row = planning.row
+        if row.picture is None:
+            return {**(planning.picture or await live()), "search": []}
+    if row.picture is not None:
+        stored: dict[str, Any] = records.unpacked(row.picture)
+        return stored
+    # It has no plan, or one of an earlier release, of which only the moves are known.
+    await gatherer().gather()
+    placement = gatherer().placement
+    moves = records.unpacked(row.plan)["moves"] if row.total and row.status != PLANNING else None
+    blocks = placement.blocks.copy()
+    for account, source, *_ in moves or ():
+        blocks[account - 1] = placement.block_of[source]
+    picture = Picture(Sample.of(placement.accounts, []), blocks, placement.clusters)
+    return {**await asyncio.to_thread(picture.document, moves), "search": []}
+
+
+async def batches(row: Redistribution, after: int = 0) -> dict[str, Any]:
+    parts = await records.parts_of(row, after, BATCHES_MAX)
+    dot_of = {account: dot for dot, account in enumerate((await of(row))["dots"])} if parts else {}
+    following = parts[-1].number + 1 if parts else after
+    return {
+        "batches": [
+            {
+                "number": part.number,
+                "from": part.source,
+                "to": part.target,
+                "phase": part.phase or "moving",
+                "count": len(part.moved or part.accounts),
+                "dots": [dot_of[account] for account in part.moved or part.accounts if account in dot_of],
+                "began_us": round(part.began_s * 1e6),
+                "took_ms": part.took_ms,
+            }
+            for part in parts
+        ],
+        "next": next((part.number for part in parts if not part.phase and row.ended is None), following),
+        "redistribution": documents.summary(row),
+    }
+
+
+async def now() -> dict[str, Any]:
+    import numpy as np
+
+    from consensus.redistribution.partitioner.groups import pairs_of
+
+    traffic, service = gatherer(), redistributions()
+    await traffic.gather()
+    placement = traffic.placement
+    for span_s in SPANS_S:
+        sample = traffic.traffic.since(now_ms(), span_s)
+        if sample.count >= SPAN_TRANSACTIONS_MIN:
+            break
+    pairs = np.column_stack(pairs_of(traffic.traffic.since(now_ms(), SPANS_S[0])))
+    pairs = pairs[np.random.default_rng().permutation(len(pairs))[:TIES_NOW_MAX]]
+    owners = np.array(placement.clusters)[placement.blocks[pairs]]
+    stage = service.planning or service.resting or service.execution
+    if stage is not None and stage.load.is_running:
+        source = "own"
+    elif current_load() is not None:
+        source = "load"
+    else:
+        source = "other" if without_ambient(sample).count else "ambient" if sample.count else "none"
+    few = None if source in ("own", "load") else traffic.few_transfers()
+    crossing = 0 if few is None else int(few.crosses(placement.blocks).sum())
+    return {
+        "ties": np.column_stack((pairs + 1, owners)).tolist(),
+        "cross_shard_pct": round(sample.cross_shard_pct(placement.blocks), 2) if sample.count else None,
+        "transactions": sample.count,
+        "span_s": span_s,
+        "throughput_tps": watch().tps(span_s),
+        "source": source,
+        "sizes": np.bincount(placement.blocks, minlength=len(placement.clusters)).tolist(),
+        "epoch": _epoch(),
+        "few": {"transfers": few.transactions(), "crossing": crossing} if few and crossing else None,
+        "redistribution": documents.summary(service.active) if service.active else None,
+    }
+
+
+async def account(number: AccountId) -> dict[str, Any]:
+    """Raises a Problem (404) if the bank has no such account."""
+    traffic = gatherer()
+    placement = traffic.placement
+    if not 1 <= number <= placement.accounts:
+        raise Problem("not_found", f"the bank has accounts 1 to {placement.accounts}")
+    await traffic.gather()
+    sample = await traffic.recent_transactions()
+    partners = await asyncio.to_thread(sample.partners, number - 1, PARTNERS_MAX)
+    return {
+        "account": number,
+        "cluster": placement.owner(number),
+        "partners": [
+            {"account": vertex + 1, "cluster": placement.owner(vertex + 1), "transactions": count}
+            for vertex, count in partners
+        ],
+    }

@@ -1,0 +1,241 @@
+"""The button *Redistribute*, a few transfers and uploaded partitions. Only the nodes are fakes."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from typing import Any
+
+import pytest
+
+from bankweb.orchestration.experiments import experiments
+from tests.site.fakes import Site, until
+from tests.site.test_redistributions import OTHER_EXPERIMENT, restart_service, traffic_report
+
+URL = "/api/redistributions/"
+CLICK = {"dry_run": False, "traffic": "auto", "background": True, "quick": True}
+TEXT = {"content-type": "text/plain"}
+
+
+class Nodes:
+    """Records transfers, and flips batches once ``flips`` is set. Accounts 1-30 begin in C1."""
+
+    def __init__(self) -> None:
+        self.flips = True
+        self.loads_running = 0
+        self.requests = 0
+        self._reports = 0
+
+    def record(self, transfers: list[list[int]]) -> None:
+        from bankweb.redistribution.traffic import gatherer, now_ms
+
+        self._reports += 1
+        gatherer().traffic.add(100 + self._reports, traffic_report(transfers, now_ms()))
+
+    def record_groups(self) -> None:
+        """Groups of four, with two accounts in each cluster."""
+        self.record([[a + x, a + y] for _ in range(7) for a in range(1, 30, 2) for x, y in PAIRS])
+
+    async def send(self) -> None:
+        self.loads_running += 1
+        try:
+            while True:
+                self.record_groups()
+                await asyncio.sleep(0.02)
+        finally:
+            self.loads_running -= 1
+
+    async def ask(self, node: int, name: str, **arguments: Any) -> Any:
+        from bankweb.redistribution.traffic import gatherer
+
+        self.requests += 1
+        placement, accounts = gatherer().placement, arguments["accounts"]
+        for account in accounts if self.flips else ():
+            placement.update(account, arguments["to"], placement.epoch(account) + 1)
+        return {"leads": True, "over": self.flips, "phase": "flipped", "taken": accounts, "out_ms": 1.0}
+
+
+PAIRS = ((0, 1), (0, 30), (0, 31), (1, 30), (1, 31), (30, 31))
+
+
+@pytest.fixture
+async def nodes(site: Site, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Nodes]:
+    from bankweb.redistribution.service import redistributions
+
+    async def is_warm() -> bool:
+        return False
+
+    fake = Nodes()
+    for name, value in {
+        "own_load._send": fake.send, "execution.ask": fake.ask, "execution.VERIFY_S": 0.05,
+        "execution.LEAD_IN_S": 0.0, "service.REST_S": 0.01, "observing.RATE_SPAN_S": 0.01,
+        "observing.POLL_S": 0.01,
+    }.items():  # fmt: skip
+        monkeypatch.setattr(f"bankweb.redistribution.{name}", value)
+    monkeypatch.setattr("consensus.redistribution.plans.is_warm", is_warm)
+    monkeypatch.setattr("consensus.redistribution.mover.BASELINE_WAIT_S", 0.0)
+    redistributions.cache_clear()
+    yield fake
+    await redistributions().close()
+    redistributions.cache_clear()
+    assert not fake.loads_running
+
+
+async def settled(site: Site, key: str) -> dict[str, Any]:
+    from bankweb.redistribution.service import redistributions
+
+    await until(lambda: not redistributions().jobs)
+    body: dict[str, Any] = (await site.get(f"{URL}{key}/")).json
+    return body
+
+
+async def test_one_click_brings_traffic_moves_measures_and_is_taken_back(site: Site, nodes: Nodes) -> None:
+    begun = (await site.post(URL, CLICK)).json
+    assert (begun["status"], begun["state"], begun["observing"]) == ("planning", "traffic", None)
+    second_click = await site.post(URL, CLICK)
+    assert (second_click.status, second_click.json["redistribution"]) == (409, begun["id"])
+    done = await settled(site, begun["id"])
+    assert (done["state"], done["own_traffic"], done["method"]) == ("result", True, "label propagation + FM")
+    assert done["before"]["cross_shard_pct"] > 60 and done["predicted"]["cross_shard_pct"] < 10
+    assert not nodes.loads_running and not experiments().holders
+
+    picture = (await site.get(f"{URL}{done['id']}/picture/")).json
+    assert (picture["group_count"], picture["verdict"]) == (15, "scattered") and picture["search"]
+    owners = picture["owners"]
+    for batch in (await site.get(f"{URL}{done['id']}/batches/")).json["batches"]:
+        for dot in batch["dots"]:
+            owners[dot] = batch["to"]
+    live = (await site.get("/api/map/")).json
+    assert owners == picture["targets"] == live["owners"] and live["verdict"] == "together"
+
+    again = await settled(site, (await site.post(URL, CLICK)).json["id"])
+    assert (again["status"], again["cause"]) == ("refused", "together")
+
+    nodes.flips = False
+    back = (await site.post(f"{URL}{done['id']}/rollback/")).json
+    await until(lambda: nodes.loads_running)
+    assert [holder.title for holder in experiments().holders] == [f"Taking back {done['id'][:8]}"]
+    assert (back["before"], back["predicted"]) == (done["observed"], done["before"])
+    back_picture = (await site.get(f"{URL}{back['id']}/picture/")).json
+    assert (back_picture["owners"], back_picture["targets"]) == (owners, [1] * 30 + [2] * 30)
+    assert (back_picture["groups"], back_picture["ties"]) == (picture["groups"], picture["ties"])
+
+
+async def test_load_runs_only_while_it_is_needed(site: Site, nodes: Nodes) -> None:
+    key = (await site.post(URL, {**CLICK, "dry_run": True})).json["id"]
+    planned = await settled(site, key)
+    assert (planned["state"], planned["continues"], nodes.loads_running) == ("plan", False, 0)
+    assert not experiments().holders
+    nodes.flips = False
+    await site.post(f"{URL}{key}/apply/")
+    await until(lambda: nodes.loads_running and nodes.requests)
+    await site.post(f"{URL}{key}/pause/")
+    assert not nodes.loads_running
+    await site.post(f"{URL}{key}/resume/")
+    await until(lambda: nodes.loads_running)
+    await restart_service()
+    nodes.flips = True
+    assert (await settled(site, key))["status"] == "done" and not nodes.loads_running
+
+
+@pytest.mark.parametrize(("command", "status"), [("abort", "planned"), ("apply", "done")])
+async def test_user_decides_while_the_plan_is_shown(
+    site: Site, nodes: Nodes, monkeypatch: pytest.MonkeyPatch, command: str, status: str
+) -> None:
+    from bankweb import tasks
+    from bankweb.redistribution.service import redistributions
+
+    monkeypatch.setattr("bankweb.redistribution.service.REST_S", 600.0)
+    key = (await site.post(URL, CLICK)).json["id"]
+    await until(lambda: redistributions().active.status == "planned" and not tasks._tasks)
+    assert (await site.get("/api/map/now/")).json["redistribution"]["continues"]
+    assert (await site.post(f"{URL}{key}/{command}/")).status == 200
+    await until(lambda: redistributions().active is None)
+    assert (await site.get(f"{URL}{key}/")).json["status"] == status
+    assert not nodes.loads_running and not experiments().holders
+
+
+async def test_click_beside_another_experiment_is_refused_before_any_load(site: Site, nodes: Nodes) -> None:
+    experiments().reserve_or_refuse(OTHER_EXPERIMENT)
+    assert (await site.post(URL, CLICK)).status == 409
+    experiments().release_bank(OTHER_EXPERIMENT)
+    assert (await site.get(URL)).json["results"] == [] and not nodes.loads_running
+
+
+async def test_enough_traffic_needs_no_load_but_ambient_transfers_are_not_enough(
+    site: Site, nodes: Nodes
+) -> None:
+    from bankweb.ledger.ambient import ambient, ranges
+
+    first, second = ranges()
+    ambient().sent = 1
+    nodes.record([[first.first, second.first], [first.last, second.last]] * 200)
+    assert (await site.get("/api/map/now/")).json["source"] == "ambient"
+    assert (await site.post(URL, {})).json["cause"] == "too_little"
+    nodes.record_groups()
+    assert not (await site.post(URL, {"traffic": "auto"})).json["own_traffic"]
+
+
+async def test_nothing_compiles_beside_a_redistribution(
+    site: Site, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    from bankweb.redistribution import service
+
+    compilations: list[asyncio.Task[Any] | None] = []
+
+    async def warm() -> None:
+        compilations.append(asyncio.current_task())
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(service, "warm", warm)
+    service.redistributions()._may_compile = True
+    service.redistributions()._compile_if_idle()
+    await until(lambda: compilations)
+    nodes.flips = False
+    key = (await site.post(URL, CLICK)).json["id"]
+    await until(lambda: nodes.requests)
+    assert [task.cancelled() for task in compilations] == [True]
+    nodes.flips = True
+    await settled(site, key)
+    await until(lambda: len(compilations) == 2)
+
+
+async def test_few_transfers_are_brought_together_exactly(site: Site, nodes: Nodes) -> None:
+    assert (await site.post(URL, {"traffic": "few"})).json["cause"] == "too_little"
+    transfers = [[1, 31], [2, 32], [3, 4]]
+    nodes.record(transfers)
+    assert (await site.get("/api/map/now/")).json["few"] == {"transfers": transfers, "crossing": 2}
+    assert (await site.get("/api/map/")).json["verdict"] == "few"
+    done = await settled(site, (await site.post(URL, {"traffic": "few", "dry_run": False})).json["id"])
+    assert (done["method"], len(done["moves"]), done["own_traffic"]) == ("exact", 2, False)
+    assert (done["before"]["cross_shard_pct"], done["observed"]["cross_shard_pct"]) == (66.667, 0.0)
+    assert (await site.get("/api/map/now/")).json["few"] is None
+    partners = (await site.get("/api/map/accounts/1/")).json
+    assert partners["partners"] == [{"account": 31, "cluster": partners["cluster"], "transactions": 1}]
+
+
+async def test_uploaded_partition_is_judged_on_held_back_traffic_and_applied(
+    site: Site, nodes: Nodes
+) -> None:
+    assert (await site.get("/api/map/traffic/")).status == 409
+    nodes.record_groups()
+    header, *nets = (await site.get("/api/map/traffic/")).text.splitlines()
+    shown = sum(int(net.split()[0]) for net in nets)
+    assert header == "90 60 1" and shown == pytest.approx(0.8 * 630, abs=3)
+    ours = (await site.post(URL, {})).json
+    partition = "".join(f"{account % 30 // 2 % 2}\n" for account in range(60)).encode()
+    theirs = (await site.post(f"{URL}partition/", partition, headers=TEXT)).json
+    assert (theirs["method"], theirs["predicted"]["cross_shard_pct"]) == ("uploaded", 0.0)
+    assert theirs["predicted"]["window"] == theirs["ours"]["window"] == pytest.approx(630 - shown, abs=6)
+    await site.post(f"{URL}{theirs['id']}/apply/")
+    assert (await settled(site, theirs["id"]))["progress"]["moved"] == 30
+    assert (await site.post(f"{URL}{ours['id']}/apply/")).status == 409, "its accounts are no longer there"
+
+
+@pytest.mark.parametrize(
+    ("data", "line"),
+    [(b"", None), (b"0\n" * 59, None), (b"0\n" * 61, 61), (b"0\n2\n", 2), (b"0\n-1\n", 2), (b"90 60 1\n", 1)],
+)
+async def test_bad_partition_names_its_line(site: Site, nodes: Nodes, data: bytes, line: int | None) -> None:
+    answer = await site.post(f"{URL}partition/", data, headers=TEXT)
+    assert (answer.status, answer.json["field"], answer.json.get("line")) == (400, "file", line)
