@@ -1,12 +1,15 @@
 /** Reads and polls the site's REST API, authenticated by the page's session cookie. */
 
 /** Fetch the JSON at a path below /api/. On failure, throws an error with the site's message. */
-export async function read(path) {
-  const response = await fetch(`/api/${path}`, { headers: { accept: "application/json" } });
+export async function read(path, options = { headers: { accept: "application/json" } }) {
+  const response = await fetch(`/api/${path}`, options);
   const body = await response.json();
   if (!response.ok) throw new Error(body.detail ?? `the site answered ${response.status}`);
   return body;
 }
+
+/** A POST without a body, with the CSRF token of `form`. */
+export const post = (path, form) => read(path, { method: "POST", headers: { "X-CSRFToken": form.elements.csrfmiddlewaretoken.value } });
 
 /**
  * Call `task` repeatedly while the page is visible, with a pause of `intervalMs` between calls. Polling stops when
