@@ -25,6 +25,12 @@ class PlanForm(forms.Form):
         return {name: value for name, value in self.cleaned_data.items() if value is not None}
 
 
+class UploadForm(forms.Form):
+    """A partition of the bank's accounts that another program has made."""
+
+    file = forms.FileField(label="Your partition", widget=LimitedFileInput)
+
+
 class TriggerForm(forms.ModelForm):
     """The thresholds at which a redistribution starts automatically (see :class:`.models.Trigger`)."""
 

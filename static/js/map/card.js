@@ -63,7 +63,7 @@ export class AccountCard {
     if (target && target !== picture.owners[dot]) where += target === owners[dot] ? `, moved from cluster ${picture.owners[dot]}` : `, to move to cluster ${target}`;
     const mates = picture.groups[dot] < 0 ? 0 : picture.groups.filter((group) => group === picture.groups[dot]).length;
     text(this.parts.title, `Account ${picture.dots[dot]}`);
-    text(this.parts.where, `${where}.${mates ? ` Its group has ${count(mates)} dots.` : ""}`);
+    text(this.parts.where, `${where}.${mates ? ` Its group has ${count(mates)} ${picture.per_dot > 1 ? "dots" : "accounts"}.` : ""}`);
     const away = this.partners.filter((other) => owners[other] !== owners[dot]).length;
     const summary = this.partners.length ? `${count(away)} of ${count(this.partners.length)} partners elsewhere` : this.failure || "No partner is known.";
     const chips = this.partners.slice(0, PARTNERS_LISTED).map((other) => make("span", { class: "tag cluster-tag", "data-hue": hueOf(owners[other]) }, String(picture.dots[other])));

@@ -82,8 +82,15 @@ export function sizesAfter({ clusters, sizes }, flipped) {
 
 export const crossing = (ties, owners) => ties.filter(([payer, payee]) => owners[payer] !== owners[payee]).length;
 
-/** The dots that are used far more than the others, busiest first. */
-export function hubsOf({ loads }) {
+/** In traffic without groups, the dots that are used far more than the others, busiest first. */
+export function hubsOf({ loads, group_count: groups }) {
+  if (groups > 0) return [];
   const used = [...loads.keys()].filter((dot) => loads[dot] > 0).sort((a, b) => loads[b] - loads[a]);
   return used.slice(0, HUBS_MAX).filter((dot) => loads[dot] >= HUB_FACTOR * loads[used[used.length >> 1]]);
+}
+
+/** The dots of the batches that are under way in a state of reducer.js. */
+export function frozenIn({ moves = [] }, picture) {
+  const accounts = moves.filter(({ is }) => is === "moving").flatMap((move) => move.accounts);
+  return accounts.map((account) => dotNear(picture, account)).filter((dot, index) => picture.dots[dot] === accounts[index]);
 }

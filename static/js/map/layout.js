@@ -2,7 +2,7 @@
  * Where the dots of a picture (dots.js) stand. Pure: the same picture and size give the same layout.
  *
  * @typedef {{x: number, y: number, r: number}} Circle
- * @typedef {Circle & {pale?: boolean}} Seat
+ * @typedef {Circle & {alpha?: number}} Seat
  * @typedef {object} Layout
  * @property {Map<number, Circle>} lands the territory of each cluster; none in the layout "groups"
  * @property {(Circle & {dots: number[], cluster?: number})[]} discs one around each group, or its part in one cluster
@@ -16,12 +16,21 @@ import { hubsOf } from "./dots.js";
 
 const GOLDEN_ANGLE = Math.PI * (3 - Math.sqrt(5));
 /** In a sunflower each dot has the area of a circle of radius 1, its "pitch". A dot fills this much of that radius. */
-const FILL = 0.7;
+const FILL = 0.66;
+/** Dots below this radius would look grey, so they fill more. */
+const SMALL_PX = 1.7;
 /** The distance between the centres of territories, in radii. */
 const APART = 2.36;
 /** The room around a group's dots, and between groups, in pitches. */
-const MARGIN = 0.55;
-const GAP = 0.35;
+const MARGIN = 0.6;
+const GAP = 0.5;
+/** A sunflower of so few dots is lopsided. */
+const RING_MAX = 6;
+/** A dot that waits at the rim has this share of the usual area. */
+const RIM_ROOM = 0.7;
+/** The opacity of accounts without traffic, and of a crowd whose ties are all that there is to see. */
+const IDLE = 0.16;
+const CROWD = 0.4;
 
 /** A fixed number from 0 to 1 for each integer, in no order. */
 function scatter(number) {
@@ -42,13 +51,14 @@ function groupBy(items, keyOf) {
 
 const polar = ({ x, y }, distance, angle) => ({ x: x + distance * Math.cos(angle), y: y + distance * Math.sin(angle) });
 const middle = (a, b) => ({ x: (a.x + b.x) / 2, y: (a.y + b.y) / 2 });
+const radiusAt = (pitch) => Math.max(FILL * pitch, Math.min(0.84 * pitch, SMALL_PX));
 
 /** `count` seats that fill a circle evenly, or the ring outside `inner`, from the centre outwards. */
 function sunflower(centre, count, outer, inner = 0, pitchMax = Infinity) {
   const pitch = Math.sqrt((outer ** 2 - inner ** 2) / count);
   return Array.from({ length: count }, (_, index) => ({
     ...polar(centre, count === 1 && !inner ? 0 : Math.sqrt(inner ** 2 + pitch ** 2 * (index + 0.5)), index * GOLDEN_ANGLE),
-    r: FILL * Math.min(pitch, pitchMax),
+    r: radiusAt(Math.min(pitch, pitchMax)),
   }));
 }
 
@@ -114,11 +124,22 @@ const guestSeat = (account, land, seat, inner = 0) => ({
 
 const shuffled = (picture, dots) => dots.map((dot) => [scatter(picture.dots[dot]), dot]).sort(([a], [b]) => a - b).map(([, dot]) => dot);
 
-/** The largest pitch: with it a dot has room for its number. */
-const pitchMaxOf = ({ unit, width }) => (width < 600 ? 1.25 : 1.75) * unit;
+/** At this pitch a dot has room for its number, and grows no more. Groups spread further, so that their ties show. */
+const pitchMaxOf = ({ unit, width }) => (width < 600 ? 1.7 : 2) * unit;
+const SPREAD_MAX = 1.7;
+
+/** Hubs are drawn large, so those among `dots` swap seats until they stand apart, the busiest in the middle. */
+function spreadHubs(hubs, dots, circle, seats) {
+  hubs.filter((hub) => dots.includes(hub)).forEach((hub, rank, { length }) => {
+    const { x, y } = polar(circle, 0.8 * circle.r * Math.sqrt(rank / length), rank * GOLDEN_ANGLE);
+    const distance = (dot) => Math.hypot(seats[dot].x - x, seats[dot].y - y);
+    const nearest = dots.reduce((best, dot) => (distance(dot) < distance(best) ? dot : best));
+    [seats[hub], seats[nearest]] = [seats[nearest], seats[hub]];
+  });
+}
 
 /** Each cluster's dots, spread evenly over its territory. Of a few transfers, the accounts stand large before the rest. */
-function trafficLayout(picture, box, owners) {
+function trafficLayout(picture, box, hubs, owners) {
   const { lands, bend, radius } = landsOf(picture, box);
   const seats = [];
   const isBehind = (dot) => picture.verdict === "few" && picture.loads[dot] === 0;
@@ -129,8 +150,9 @@ function trafficLayout(picture, box, owners) {
       const isSpread = picture.verdict === "few" && !pale;
       const outer = radius * (isSpread ? 0.86 : 0.97 * Math.sqrt(all.length / most));
       sunflower(lands.get(cluster), dots.length, outer, 0, pitchMaxOf(box)).forEach((seat, index) => {
-        seats[dots[index]] = { ...seat, pale };
+        seats[dots[index]] = { ...seat, alpha: pale ? IDLE : 1 };
       });
+      spreadHubs(hubs, dots, { ...lands.get(cluster), r: outer }, seats);
     }
   }
   const seat = (dot, owner) => (owner === owners[dot] ? seats[dot] : guestSeat(picture.dots[dot], lands.get(owner), seats[dot]));
@@ -145,18 +167,36 @@ function discsOf(byGroup) {
   return lists.map((disc) => ({ ...disc, r: Math.sqrt(disc.dots.length) + MARGIN + GAP })).sort((a, b) => b.dots.length - a.dots.length);
 }
 
-/** Scale `discs` from pitches to pixels around `centre`, and seat their dots. Hubs stand apart, near the middle. */
-function seatInDiscs(discs, centre, pitch, seats, hubs) {
+/** Scale `discs` from pitches to pixels around `centre`, and seat their dots. */
+function seatInDiscs(discs, centre, pitch, { seats, hubs, box }) {
   return discs.flatMap(({ x, y, r, dots, isLoose }) => {
     const disc = { x: centre.x + pitch * x, y: centre.y + pitch * y, r: pitch * (r - GAP), dots };
-    const order = dots.filter((dot) => !hubs.includes(dot));
-    const ownHubs = hubs.filter((dot) => dots.includes(dot));
-    ownHubs.forEach((dot, rank) => order.splice(Math.floor((rank * dots.length) / (2.5 * ownHubs.length)), 0, dot));
-    sunflower(disc, dots.length, pitch * Math.sqrt(dots.length)).forEach((seat, index) => {
-      seats[order[index]] = seat;
+    const isRing = dots.length > 1 && dots.length <= RING_MAX;
+    const onRing = (index) => polar(disc, disc.r - 1.05 * pitch, (2 * Math.PI * index) / dots.length - Math.PI / 2);
+    sunflower(disc, dots.length, pitch * Math.sqrt(dots.length), 0, pitchMaxOf(box)).forEach((seat, index) => {
+      seats[dots[index]] = isRing ? { ...seat, ...onRing(index) } : seat;
     });
+    spreadHubs(hubs, dots, disc, seats);
     return isLoose ? [] : [disc];
   });
+}
+
+const reachOf = (discs) => Math.max(0, ...discs.map(({ x, y, r }) => Math.hypot(x, y) + r));
+
+/** packSiblings leaves a ragged edge, so the discs that stick out move to the innermost gaps. */
+function packRound(discs) {
+  packSiblings(discs);
+  if (discs.length < 20) return discs;
+  const distance = ({ x, y }) => Math.hypot(x, y);
+  for (let moved = 0; moved < 30; moved += 1) {
+    const outermost = discs.reduce((a, b) => (distance(b) + b.r > distance(a) + a.r ? b : a));
+    const rim = discs.filter((disc) => disc !== outermost && distance(disc) + disc.r > distance(outermost) - 4 * outermost.r);
+    const isFree = (point) => rim.every((disc) => (disc.x - point.x) ** 2 + (disc.y - point.y) ** 2 >= (disc.r + outermost.r - GAP) ** 2);
+    const gap = sunflower({ x: 0, y: 0 }, 2_000, distance(outermost) - 0.5, Math.max(0, distance(outermost) - 2 * outermost.r)).find(isFree);
+    if (!gap) break;
+    Object.assign(outermost, { x: gap.x, y: gap.y });
+  }
+  return discs;
 }
 
 /** Like d3's packSiblings, but into an ellipse: each disc takes the first point of a spiral at which it is free. */
@@ -185,16 +225,24 @@ function groupsLayout(picture, box, hubs) {
   const top = width > height ? 0.6 * unit : 5 * unit;
   const room = { x: width / 2, y: (height - top) / 2 };
   const seats = [];
-  const behind = trafficLayout(picture, box, picture.owners);
+  const behind = trafficLayout(picture, box, hubs, picture.owners);
   const seat = (dot, owner) => seats[dot] ?? { ...behind.seat(dot, owner), r: 0 };
   const layout = { lands: new Map(), discs: [], seat, bend: (from, to, a, b) => middle(a, b) };
   if (discs.length === 0) return layout;
   packWide(discs, room.x / room.y);
   const span = (axis) => [Math.min(...discs.map((disc) => disc[axis] - disc.r)), Math.max(...discs.map((disc) => disc[axis] + disc.r))];
   const [[left, right], [upper, lower]] = [span("x"), span("y")];
-  const pitch = Math.min(pitchMaxOf(box), (2 * room.x) / (right - left), (2 * room.y) / (lower - upper));
+  const pitch = Math.min(SPREAD_MAX * pitchMaxOf(box), (2 * room.x) / (right - left), (2 * room.y) / (lower - upper));
   const centre = { x: room.x - (pitch * (left + right)) / 2, y: top + room.y - (pitch * (upper + lower)) / 2 };
-  return { ...layout, discs: seatInDiscs(discs, centre, pitch, seats, hubs) };
+  layout.discs = seatInDiscs(discs, centre, pitch, { seats, hubs, box });
+  if (layout.discs.length > 0) return layout;
+  // Without groups there is one crowd, which fills the picture.
+  const stretch = { x: room.x / (pitch * discs[0].r), y: room.y / (pitch * discs[0].r) };
+  for (const dot of trading) {
+    const { x, y, r } = seats[dot];
+    seats[dot] = { x: room.x + 0.94 * (x - room.x) * stretch.x, y: top + room.y + 0.94 * (y - top - room.y) * stretch.y, r, alpha: hubs.includes(dot) ? 1 : CROWD };
+  }
+  return layout;
 }
 
 /** The dots that leave a cluster queue along its rim, on the side of their target, in the plan's order. */
@@ -205,7 +253,7 @@ function seatAtRim(leaving, ring, { targets }, heading, seats) {
   const queue = byTarget.flatMap(([, dots]) => dots);
   const isOneRow = queue.length * 2 * ring.pitch < 2 * Math.PI * ring.inner;
   const places = isOneRow
-    ? queue.map((_, index) => ({ ...polar(ring, ring.outer - ring.pitch, heading(byTarget[0][0]) + ((index - (queue.length - 1) / 2) * 2 * ring.pitch) / ring.inner), r: FILL * ring.pitch }))
+    ? queue.map((_, index) => ({ ...polar(ring, ring.outer - ring.pitch, heading(byTarget[0][0]) + ((index - (queue.length - 1) / 2) * 2 * ring.pitch) / ring.inner), r: radiusAt(ring.pitch) }))
     : sunflower(ring, queue.length, ring.outer, ring.inner, ring.pitch).map((seat) => [turn(seat), seat]).sort(([a], [b]) => a - b).map(([, seat]) => seat);
   places.forEach((seat, index) => {
     seats[queue[index]] = seat;
@@ -223,24 +271,26 @@ function homesLayout(picture, box, hubs, hasRim) {
   const idleIn = groupBy(staying.filter((dot) => loads[dot] === 0), (dot) => owners[dot]);
   const settling = groupBy([...staying.filter((dot) => loads[dot] > 0), ...leaving], (dot) => targets[dot]);
   const packs = clusters.map((cluster) => {
-    const discs = packSiblings(discsOf(groupBy(settling.get(cluster) ?? [], (dot) => groups[dot])));
-    const inner = Math.max(0, ...discs.map(({ x, y, r }) => Math.hypot(x, y) + r));
+    const discs = packRound(discsOf(groupBy(settling.get(cluster) ?? [], (dot) => groups[dot])));
+    const inner = reachOf(discs);
     const waiting = hasRim ? leavingFrom.get(cluster)?.length ?? 0 : 0;
-    return { cluster, discs, inner, waiting, outer: waiting ? Math.max(inner + 2, Math.sqrt((inner + 1) ** 2 + 0.8 * waiting)) : inner };
+    return { cluster, discs, inner, waiting, outer: waiting ? Math.max(inner + 1.5, Math.sqrt((inner + 1) ** 2 + RIM_ROOM * waiting)) : inner };
   });
   const outer = 0.97 * radius;
-  const pitch = Math.min(pitchMaxOf(box), outer / Math.max(...packs.map((pack) => pack.outer)));
+  const pitch = Math.min(SPREAD_MAX * pitchMaxOf(box), outer / Math.max(...packs.map((pack) => pack.outer)));
   const [homes, waits] = [[], []];
   const discs = packs.flatMap(({ cluster, discs: packed, inner, waiting }) => {
     const land = lands.get(cluster);
     const idle = idleIn.get(cluster) ?? [];
+    // Accounts without traffic lie behind the discs.
+    const isCovered = (seat) => packed.some(({ x, y, r }) => Math.hypot(land.x + pitch * x - seat.x, land.y + pitch * y - seat.y) < pitch * (r - GAP));
     const behind = picture.verdict === "few" ? 0 : Math.min(inner * pitch, 0.92 * outer);
     sunflower(land, idle.length, outer, behind, pitch).forEach((seat, index) => {
-      homes[idle[index]] = { ...seat, pale: true };
+      homes[idle[index]] = { ...seat, alpha: IDLE, r: !behind && isCovered(seat) ? 0 : seat.r };
     });
-    const ring = { ...land, pitch, outer, inner: Math.sqrt(Math.max(0, Math.min((outer - 2 * pitch) ** 2, outer ** 2 - 0.8 * waiting * pitch ** 2))) };
+    const ring = { ...land, pitch: Math.min(pitch, pitchMaxOf(box)), outer, inner: Math.sqrt(Math.max(0, Math.min((outer - 2 * pitch) ** 2, outer ** 2 - RIM_ROOM * waiting * pitch ** 2))) };
     if (waiting) seatAtRim(leavingFrom.get(cluster), ring, picture, (to) => heading(cluster, to), waits);
-    return seatInDiscs(packed, land, pitch, homes, hubs).map((disc) => ({ ...disc, cluster }));
+    return seatInDiscs(packed, land, pitch, { seats: homes, hubs, box }).map((disc) => ({ ...disc, cluster }));
   });
   const seat = (dot, owner) => {
     if (owner === targets[dot]) return homes[dot];
@@ -256,7 +306,7 @@ function homesLayout(picture, box, hubs, hasRim) {
  * @returns {Layout}
  */
 export function layoutOf(name, picture, box, owners = picture.owners) {
-  if (name === "traffic") return trafficLayout(picture, box, owners);
   const hubs = hubsOf(picture);
+  if (name === "traffic") return trafficLayout(picture, box, hubs, owners);
   return name === "groups" ? groupsLayout(picture, box, hubs) : homesLayout(picture, box, hubs, name === "plan");
 }

@@ -73,13 +73,22 @@ export class MapView {
   }
 }
 
+/** A map over the picture of the stage `root`. It is seen while the stage has `data-mapped`. */
+export function overlay(root, sources) {
+  const element = make("div", { class: "stage-picture map-over", "data-picture": "" });
+  find("[data-picture]", root).after(element);
+  return new MapView(element, sources);
+}
+
 /** The map with its sentence, stepped through the states of a tale. */
 export class BankMap {
-  constructor(root, sources) {
+  /** With `host`, the map lies over another stage, and draws those beats of its `player` that have a `tale`. */
+  constructor(root, sources, host) {
     this.root = root;
-    root.classList.add("map");
-    this.view = new MapView(find("[data-picture]", root), sources);
-    this.player = new BeatPlayer(root, (beat, isNext) => this.#onBeat(beat, isNext));
+    root.classList.toggle("map", !host);
+    this.view = host ? overlay(root, sources) : new MapView(find("[data-picture]", root), sources);
+    this.player = host?.player ?? new BeatPlayer(root, (beat, isNext) => this.#onBeat(beat, isNext));
+    for (const name of host ? ["beat", "close"] : []) this.player.addEventListener(name, () => this.#onHostBeat());
     /** `{owners, frozen}` of the bank's present, or of the moment shown. Null in a tale of the past. */
     this.present = null;
     this.ahead = make("span", { class: "map-ahead", "aria-hidden": "true" });
@@ -131,9 +140,20 @@ export class BankMap {
     return beats;
   }
 
+  #onHostBeat() {
+    const beat = this.player.beats[this.player.index];
+    this.root.toggleAttribute("data-mapped", Boolean(beat?.tale));
+    clearTimeout(this.ticker);
+    show(this.slider, false);
+    text(this.facts, "");
+    if (!beat?.tale) return;
+    this.#take(beat.tale);
+    this.#onBeat(beat, true);
+  }
+
   #onBeat({ kind }, isNext) {
     const { run, batches } = this.tale;
-    clearInterval(this.ticker);
+    clearTimeout(this.ticker);
     this.replay = kind === "move" && isOver(run) && batches.length ? { ...replayOf(batches), share: 0 } : null;
     show(this.slider, this.replay !== null);
     if (this.replay) this.#replayTo(0, true);
@@ -144,7 +164,7 @@ export class BankMap {
   /** Show the moves up to `share` of their time, and with `goesOn` play the rest. Pausing the beats stops them too. */
   #replayTo(share, goesOn) {
     const { replay, player } = this;
-    clearInterval(this.ticker);
+    clearTimeout(this.ticker);
     replay.share = share;
     this.slider.value = share * SLIDER_STEPS;
     this.draw();

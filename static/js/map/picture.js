@@ -28,8 +28,7 @@ const TIES_MAX = 420;
 const TRAILS_MAX = 160;
 /** A dot of this radius shows its number. */
 const NUMBERED_PX = 9;
-const PALE = 0.16;
-const DIMMED = 0.3;
+const DIMMED = 0.45;
 /** While only ties grow, every other frame is enough, and leaves the processor to the bank. */
 const TIES_FRAME_MS = 30;
 const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
@@ -95,7 +94,7 @@ export class MapPicture extends EventTarget {
     let [nearest, least] = [-1, 1.5 * this.box.unit];
     this.marks.forEach((mark, dot) => {
       const at = this.onScreen(mark);
-      const distance = Math.hypot(at.x - x, at.y - y) - this.#radius(dot, at.r) + (mark.seat.pale ? this.box.unit : 0);
+      const distance = Math.hypot(at.x - x, at.y - y) - this.#radius(dot, at.r) + (1 - mark.alpha) * this.box.unit;
       if (mark.r > 0 && distance < least) [nearest, least] = [dot, distance];
     });
     return nearest;
@@ -144,7 +143,7 @@ export class MapPicture extends EventTarget {
     this.change = isAnimated ? { before, isRescaled, began: now } : null;
     this.marks.forEach((mark, dot) => {
       const seat = this.layout.seat(dot, owners[dot]);
-      if (!isAnimated || !mark.seat) Object.assign(mark, seat, { alpha: seat.pale ? PALE : 1, trip: null });
+      if (!isAnimated || !mark.seat) Object.assign(mark, seat, { alpha: seat.alpha ?? 1, trip: null });
       else {
         const delay = isRescaled ? 0 : (STAGGER_MS * ((dot * 37) % 101)) / 101;
         mark.trip = { from: { ...mark, trip: null }, via: mix(mark, seat, 0.5), began: now + duration(delay), ms: duration(REGROUP_MS) };
@@ -233,7 +232,18 @@ export class MapPicture extends EventTarget {
     if (isRescaled) layout.discs.forEach((disc, index) => drawDisc(mix(before.discs[index], disc, changed), disc.cluster, 1));
     else if (changed < 0.5) before.discs.forEach((disc) => drawDisc(disc, disc.cluster, 1 - 2 * changed));
     else layout.discs.forEach((disc) => drawDisc(disc, disc.cluster, 2 * changed - 1));
+    if (changed === 1 && this.scene.layout === "plan") this.#drawFreeSeats(ground);
     this.dispatchEvent(new Event("layout"));
+  }
+
+  /** Where dots are large, the seat that each is bound for is outlined. */
+  #drawFreeSeats(ground) {
+    const { owners, targets } = this.scene.seating ?? this.scene.picture;
+    ground.setLineDash([3, 4]);
+    targets.forEach((target, dot) => {
+      const seat = target !== owners[dot] && this.onScreen(this.layout.seat(dot, target));
+      if (seat.r >= NUMBERED_PX) this.paint.circle(ground, { ...seat, r: seat.r - 2 }, { stroke: this.paint.hue(target), width: 1.5 });
+    });
   }
 
   /** Returns whether any dot is still on its way. */
@@ -251,7 +261,7 @@ export class MapPicture extends EventTarget {
         mark.x = along(trip.from.x, trip.via.x, seat.x, t);
         mark.y = along(trip.from.y, trip.via.y, seat.y, t);
         mark.r = trip.from.r + (seat.r - trip.from.r) * t + (trip.flies ? 1.1 * Math.sin(Math.PI * t) : 0);
-        mark.alpha = trip.from.alpha + ((seat.pale ? PALE : 1) - trip.from.alpha) * t;
+        mark.alpha = trip.from.alpha + ((seat.alpha ?? 1) - trip.from.alpha) * t;
         trip.t = t;
         if (share === 1) Object.assign(mark, seat, { trip: null });
         else isTravelling = true;

@@ -82,7 +82,8 @@ function resultCaption({ picture, run, batches }) {
   const { moved, total } = run.progress;
   if (run.status === "refused") return REFUSALS[run.cause] ?? sentence(run.reason);
   if (run.status === "failed" || !run.started) return sentence(run.reason ?? `it has ${run.status}`);
-  const change = run.before && run.observed ? `: ${percent(run.before.cross_shard_pct)} → ${percent(run.observed.cross_shard_pct)} across clusters.` : ".";
+  const isMeasured = run.before && run.observed && picture.verdict !== "few";
+  const change = isMeasured ? `: ${percent(run.before.cross_shard_pct)} → ${percent(run.observed.cross_shard_pct)} across clusters.` : ".";
   if (moved < total) return `${run.status === "aborted" ? "Stopped after" : "The bank could move"} ${count(moved)} of ${accounts(total)}${change}`;
   if (run.origin === "rollback") return `${accounts(moved)} went back${change}`;
   return areGroupsWhole(picture, ownersAfter(picture, flippedBy(batches))) ? `Each group now lives in one cluster${change}` : `${accounts(moved)} moved${change}`;
@@ -182,7 +183,7 @@ export function factsOf({ picture, run }, state, moved) {
   const facts = {
     traffic: () => run?.observing && `${count(run.observing.transactions)} of about ${count(run.observing.needed)} transfers seen`,
     groups: () => (run?.step === "searching" ? "searching for a plan…" : picture.group_count > 0 && picture.inside_pct !== null && `${percent(picture.inside_pct)} of transfers stay in their group`),
-    plan: () => run.method && run.method !== "uploaded" && `by ${run.method}`,
+    plan: () => run.method && run.method !== "uploaded" && `method: ${run.method}`,
     move: () => `${count(moved)} of ${count(run.progress.total)} moved`,
     result: () => run.started && `${accounts(run.progress.moved)} moved${run.own_traffic ? ", under the bank's own load" : ""}`,
   };

@@ -8,6 +8,7 @@ import { startDrawers } from "../parts/drawer.js";
 import { feedRows, playButton } from "../parts/feed.js";
 import { fallbackText } from "../parts/frame.js";
 import { showJudgedSet } from "../parts/judgedset.js";
+import { startMomentMap } from "../parts/momentmap.js";
 import { startNodes } from "../parts/nodes.js";
 import { RecordedList } from "../parts/recordedlist.js";
 import { RecordedMap } from "../parts/recordedmap.js";
@@ -52,7 +53,7 @@ export function start(shell) {
   // A recording of an external program has a message diagram instead of a map of accounts.
   const accountMap = diagramPanel ? null : new RecordedMap();
   let isJudgedSetDue = Boolean(find("[data-answer]"));
-  if (!diagramPanel && !isJudgedSetDue) new BankStage(shell);
+  if (!diagramPanel && !isJudgedSetDue) startMomentMap(shell, new BankStage(shell));
   const updateNodes = startNodes();
   startDrawers();
   onTheme(() => accountMap?.draw());

@@ -13,17 +13,15 @@ const initialCutOf = (samples) => Math.max(1, samples[0]?.[1] ?? 1);
 
 /**
  * The chart's columns: moves made, the cut as a percentage of its initial value, load imbalance and account imbalance.
- * Values beyond `movesMade` are null, so the lines stop there while the axis covers the whole plan.
  * @param {number[][]} samples rows [moves, cut, load imbalance, account imbalance]
  */
-export function columns(samples, movesMade) {
+export function columns(samples) {
   const initialCut = initialCutOf(samples);
-  const columnSoFar = (valueOf) => samples.map((row) => (row[0] <= movesMade ? valueOf(row) : null));
   return [
     samples.map(([moves]) => moves),
-    columnSoFar(([, cut]) => (100 * cut) / initialCut),
-    columnSoFar(([, , load]) => load),
-    columnSoFar(([, , , accounts]) => accounts),
+    samples.map(([, cut]) => (100 * cut) / initialCut),
+    samples.map(([, , load]) => load),
+    samples.map(([, , , accounts]) => accounts),
   ];
 }
 
@@ -32,16 +30,8 @@ export class CourseChart {
   constructor(root, samples) {
     this.root = root;
     this.samples = samples;
-    this.movesMade = 0;
     new ResizeObserver(() => this.plot?.setSize(this.#size())).observe(root);
     this.draw();
-  }
-
-  /** Show the state after the plan's first `movesMade` moves. */
-  show(movesMade) {
-    this.movesMade = movesMade;
-    this.plot.setData(columns(this.samples, movesMade));
-    this.#describe();
   }
 
   /** Rebuild the plot with the current theme's colours. */
@@ -59,7 +49,7 @@ export class CourseChart {
       ...this.#size(),
       padding: [8, 22, 0, 0],
       cursor: { points: { size: 6 }, drag: { x: false, y: false } },
-      hooks: legendHooks(() => this.samples.findLastIndex(([moves]) => moves <= this.movesMade)),
+      hooks: legendHooks(() => this.samples.length - 1),
       scales: { x: { time: false }, y: { range: [0, 105] } },
       axes: [
         { ...axis, size: 30, space: 70, values: (_, ticks) => ticks.map(count) },
@@ -67,16 +57,16 @@ export class CourseChart {
       ],
       series: [
         { label: "moves", value: (_, value) => (value === null ? "–" : count(value)) },
-        makeSeries("across clusters, before = 100 %", "--c1"),
+        makeSeries("across clusters, before = 100 %", "--bad"),
         makeSeries("load imbalance", "--c2", [6, 4]),
         makeSeries("account imbalance", "--c3", [2, 3]),
       ],
-    }, columns(this.samples, this.movesMade), this.root);
+    }, columns(this.samples), this.root);
     this.#describe();
   }
 
   #describe() {
-    const [moves, cut, load, accounts] = this.samples.findLast(([moves]) => moves <= this.movesMade) ?? this.samples[0];
+    const [moves, cut, load, accounts] = this.samples.at(-1);
     attribute(this.root, "aria-label",
       `After ${count(moves)} moves ${percent((100 * cut) / initialCutOf(this.samples))} of the initial cut remains; `
       + `load imbalance is ${percent(load)}, account imbalance ${percent(accounts)}.`);

@@ -6,7 +6,7 @@
 import { queryParameter, writeToUrl } from "../address.js";
 import { attribute, find, findAll, make, show, text } from "../dom.js";
 import { count } from "../format.js";
-import { dotNear, dotOf, flippedBy, ownersAfter, ownersIn, plainPicture } from "../map/dots.js";
+import { dotOf, flippedBy, frozenIn, ownersAfter, ownersIn, plainPicture } from "../map/dots.js";
 import { BankMap } from "../map/map.js";
 import { isOver } from "../map/story.js";
 import { post, read, repeat } from "../rest.js";
@@ -111,6 +111,8 @@ export class LiveMap extends EventTarget {
     const { run, now } = this.tale;
     const tale = this.#shownTale();
     attribute(this.root, "data-run", this.key || null);
+    attribute(this.root, "data-resting", run ? null : "");
+    map.player.hasKeys = Boolean(run) || "presenting" in document.documentElement.dataset;
     this.#readPresent(tale);
     if (!map.player.isOpen || isNewRun) {
       const state = map.player.isOpen ? "" : wanted.state;
@@ -165,9 +167,7 @@ export class LiveMap extends EventTarget {
     // The trace lacks the flip of a leader that died, until the site has read the shard map.
     const flipped = held || !run ? [] : flippedBy(batches);
     const owners = ownersAfter({ owners: ownersIn(view, picture, picture.owners) }, flipped);
-    const underWay = view.moves.filter(({ is }) => is === "moving").flatMap(({ accounts }) => accounts);
-    const frozen = isOver(run) ? [] : underWay.map((account) => dotNear(picture, account)).filter((dot, index) => picture.dots[dot] === underWay[index]);
-    this.map.present = { owners, frozen };
+    this.map.present = { owners, frozen: isOver(run) ? [] : frozenIn(view, picture) };
     return true;
   }
 

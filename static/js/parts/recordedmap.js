@@ -7,7 +7,6 @@ import { historyAt, hottestAt, RECENT_S } from "../busy.js";
 import { attribute, find, make, show, text } from "../dom.js";
 import { count } from "../format.js";
 import { OwnersMap } from "../owners.js";
-import { MoveList } from "./movelist.js";
 import { drawHistory, ShardMap } from "./shardmap.js";
 
 const AWAY_ROWS_MAX = 200;
@@ -26,7 +25,6 @@ export class RecordedMap {
     this.owners = new OwnersMap();
     this.canvas = find("[data-map=canvas]");
     this.shardMap = new ShardMap(this.canvas, find("[data-map=cursor]"));
-    this.moveList = new MoveList(find("[data-moves=ends]"));
     this.shownShards = null;
     this.awayPanel = find("[data-map=away-panel]");
     this.awayPanel.addEventListener("toggle", () => this.#listAwayAccounts());
@@ -37,7 +35,6 @@ export class RecordedMap {
   }
 
   update(view) {
-    this.moveList.update(view);
     const shards = this.owners.at(view);
     if (shards === this.shownShards) return;
     this.shownShards = shards;

@@ -37,15 +37,18 @@ export function columns(redistribution) {
 
 /** What the chart shows, in words. */
 export function describeChart(redistribution) {
-  const { series, before, predicted, started } = redistribution;
-  const latestRow = series.findLast(([, share]) => share !== null && share !== undefined);
-  if (!latestRow) return "Nothing measured yet.";
+  const { series, before, predicted, observed, started, ended } = redistribution;
+  // The last second of a finished redistribution is not its result, and is not now.
+  const latestRow = ended
+    ? observed && [null, observed.cross_shard_pct, null, observed.throughput_tps]
+    : series.findLast(([, share]) => share !== null && share !== undefined);
+  if (!latestRow) return ended ? "Nothing was measured after the moves." : "Nothing measured yet.";
   const [, share, , tps] = latestRow;
   const comparison = [
     before ? `Before ${percent(before.cross_shard_pct)}` : "",
     predicted ? `predicted ${percent(predicted.cross_shard_pct)}` : "",
   ].filter(Boolean).join(", ");
-  const shareText = `Now ${percent(share)} across clusters.${comparison ? ` ${comparison}.` : ""}`;
+  const shareText = `${ended ? "After the moves" : "Now"} ${percent(share)} across clusters.${comparison ? ` ${comparison}.` : ""}`;
   if (!tps) return shareText;
   const speedup = before?.throughput_tps && started
     ? `, ${(tps / before.throughput_tps).toFixed(1)} times as many as before` : "";
@@ -96,8 +99,8 @@ export class ShareChart {
       ],
       series: [
         { label: "since the moves began", value: (_, value) => (value === null ? "–" : `${value} s`) },
-        line("across", "--c1", "y"), line("before", "--muted", "y", [2, 4]), line("predicted", "--c1", "y", [6, 4]),
-        line("throughput", "--c2", "tps"), line("expected", "--c2", "tps", [6, 4]),
+        line("across", "--bad", "y"), line("before", "--muted", "y", [2, 4]), line("predicted", "--bad", "y", [6, 4]),
+        line("throughput", "--accent", "tps"), line("expected", "--accent", "tps", [6, 4]),
       ],
     }, this.data, this.root);
   }

@@ -28,6 +28,8 @@ export class BeatPlayer extends EventTarget {
     this.isPlaying = false;
     /** Whether more beats may come. */
     this.grows = false;
+    /** Whether Space and the keys that step act on the beats. */
+    this.hasKeys = true;
     this.parts = Object.fromEntries(findAll("[data-beat]", root).map((element) => [element.dataset.beat, element]));
     this.actions = {
       back: () => this.step(-1), forward: () => this.step(1), play: () => this.play(!this.isPlaying), close: () => this.close(),
@@ -134,7 +136,7 @@ export class BeatPlayer extends EventTarget {
 
   #onKey(event) {
     const within = (selector) => event.target instanceof Element && event.target.closest(selector);
-    if (!this.isOpen || event.ctrlKey || event.metaKey || event.altKey || within("input:not([type=range]), select, textarea, dialog")) return;
+    if (!this.isOpen || !this.hasKeys || event.ctrlKey || event.metaKey || event.altKey || within("input:not([type=range]), select, textarea, dialog")) return;
     const keys = { ",": "back", ".": "forward", " ": !within("button, summary") && "play" };
     // A presenter's remote control sends these.
     if ("presenting" in document.documentElement.dataset) Object.assign(keys, { PageUp: "back", PageDown: "forward", ArrowLeft: "back", ArrowRight: "forward" });
