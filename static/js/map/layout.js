@@ -66,7 +66,7 @@ function sunflower(centre, count, outer, inner = 0, pitchMax = Infinity) {
 export function territories(count, { width, height, unit }) {
   const top = (width > height ? 5 : 4.6) * unit;
   const label = 2 * unit;
-  const room = [width, height - top - label];
+  const room = [width - 8, height - top - label];
   const candidates = [];
   for (let rows = 1; rows <= count; rows += 1) {
     const columns = Math.ceil(count / rows);
@@ -138,17 +138,17 @@ function spreadHubs(hubs, dots, circle, seats) {
   });
 }
 
-/** Each cluster's dots, spread evenly over its territory. Of a few transfers, the accounts stand large before the rest. */
+/** Each cluster's dots, spread evenly over its territory. Where most accounts are idle, those lie behind the others. */
 function trafficLayout(picture, box, hubs, owners) {
   const { lands, bend, radius } = landsOf(picture, box);
   const seats = [];
-  const isBehind = (dot) => picture.verdict === "few" && picture.loads[dot] === 0;
+  const isBehind = (dot) => (picture.verdict === "few" || picture.per_idle_dot > picture.per_dot) && picture.loads[dot] === 0;
   const byOwner = groupBy(shuffled(picture, [...picture.dots.keys()]), (dot) => owners[dot]);
   const most = Math.max(...[...byOwner.values()].map((dots) => dots.length));
   for (const [cluster, all] of byOwner) {
     for (const [pale, dots] of groupBy(all, isBehind)) {
-      const isSpread = picture.verdict === "few" && !pale;
-      const outer = radius * (isSpread ? 0.86 : 0.97 * Math.sqrt(all.length / most));
+      const isInFront = !pale && dots.length < all.length;
+      const outer = radius * (isInFront ? 0.86 : 0.97 * Math.sqrt(all.length / most));
       sunflower(lands.get(cluster), dots.length, outer, 0, pitchMaxOf(box)).forEach((seat, index) => {
         seats[dots[index]] = { ...seat, alpha: pale ? IDLE : 1 };
       });

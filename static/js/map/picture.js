@@ -284,7 +284,8 @@ export class MapPicture extends EventTarget {
     const crosses = a.owner !== b.owner;
     const stroke = crosses ? paint.colours.crosses : paint.hue(a.owner);
     const [from, via, to] = [a, this.layout.bend(a.owner, b.owner, a, b), b].map((point) => this.onScreen(point));
-    paint.way(from, via, to, { stroke, alpha: crosses ? alpha : 0.7 * alpha, width, end });
+    const emphasis = (crosses ? 1 : 0.7) * (this.hubSizes.size === 0 ? 1 : this.hubSizes.has(payer) || this.hubSizes.has(payee) ? 1.9 : 0.6);
+    paint.way(from, via, to, { stroke, alpha: Math.min(1, emphasis * alpha), width, end });
     if (end < 1) paint.circle(paint.air, { x: along(from.x, via.x, to.x, end), y: along(from.y, via.y, to.y, end), r: 1.4 + width }, { fill: stroke });
   }
 
@@ -309,7 +310,7 @@ export class MapPicture extends EventTarget {
     }
     for (const dot of this.scene.frozen ?? []) {
       const at = this.onScreen(marks[dot]);
-      paint.circle(air, { ...at, r: at.r + 0.8 }, { stroke: paint.colours.text, width: Math.min(3, Math.max(1, at.r / 5)) });
+      paint.circle(air, { ...at, r: at.r + 0.8 }, { stroke: paint.colours.text, alpha: Math.min(1, at.r / 4), width: Math.min(3, Math.max(1, at.r / 5)) });
     }
     this.#drawLargeDots();
     return ties.length > 0 && ties.at(-1).born + GROW_MS > now;

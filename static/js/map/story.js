@@ -43,8 +43,13 @@ function areGroupsWhole({ groups }, owners) {
   return tallies.size > 0 && atHome >= WHOLE * groups.filter((group) => group >= 0).length;
 }
 
+function scaleOf({ per_dot: each, per_idle_dot: idle, transactions }) {
+  if (!transactions) return `A dot stands for ${accounts(idle)}`;
+  return `A dot stands for ${accounts(each)}${idle > each ? `, a pale one for ${count(idle)}` : ""}`;
+}
+
 function trafficCaption({ picture, run, now }) {
-  const dots = picture.per_dot > 1 ? `A dot stands for ${accounts(picture.per_dot)}.` : picture.per_idle_dot > 1 ? "Dots are a sample of the accounts." : "Each dot is an account.";
+  const dots = picture.dots.length < picture.accounts ? `${scaleOf(picture)}.` : "Each dot is an account.";
   if (run?.own_traffic && run.step === "observing") return "There was too little traffic, so the bank brings its own. Red transfers cross clusters.";
   if (picture.verdict === "few") {
     const crossed = crossing(picture.ties, picture.owners);
@@ -179,13 +184,12 @@ export function figuresOf(tale, state, owners, time) {
 
 /** The small print beside the phases. */
 export function factsOf({ picture, run }, state, moved) {
-  const scale = [picture.per_dot > 1 && `a dot is ${accounts(picture.per_dot)}`, picture.per_dot <= 1 && picture.per_idle_dot > 1 && `an idle dot is ${accounts(picture.per_idle_dot)}`];
   const facts = {
     traffic: () => run?.observing && `${count(run.observing.transactions)} of about ${count(run.observing.needed)} transfers seen`,
     groups: () => (run?.step === "searching" ? "searching for a plan…" : picture.group_count > 0 && picture.inside_pct !== null && `${percent(picture.inside_pct)} of transfers stay in their group`),
     plan: () => run.method && run.method !== "uploaded" && `method: ${run.method}`,
     move: () => `${count(moved)} of ${count(run.progress.total)} moved`,
-    result: () => run.started && `${accounts(run.progress.moved)} moved${run.own_traffic ? ", under the bank's own load" : ""}`,
+    result: () => run.started && `${count(run.progress.moved)} moved${run.own_traffic ? ", under its own load" : ""}`,
   };
-  return [facts[state](), ...scale].filter(Boolean).join(" · ");
+  return [facts[state](), picture.dots.length < picture.accounts && state !== "traffic" && scaleOf(picture)].filter(Boolean).join(" · ");
 }
