@@ -127,7 +127,13 @@ def _rounds(row: Verdict, steps: list[dict[str, Any]]) -> list[dict[str, Any]]:
             "from": own[0]["from_us"],
             "to": own[-1]["over_us"],
             "steps": [
-                {"action": step.get("action"), "from": step["from_us"], "to": step["over_us"]} for step in own
+                {
+                    "action": step.get("action"),
+                    "from": step["from_us"],
+                    "to": step["over_us"],
+                    "trade": step.get("trade"),
+                }
+                for step in own
             ],
             "result": own[-1]["told"],
             "balances": {account: by_node for account, by_node in balances.items() if account in named},

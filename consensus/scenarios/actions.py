@@ -168,9 +168,6 @@ class Actions:
         return self._record_changes(await transfer) if isinstance(transfer, asyncio.Task) else transfer
 
     async def _trade(self, args: steps.Trade) -> str:
-        account_count = self._bank.topology.accounts
-        stride = account_count // TRADE_GROUP_SIZE
-        rng = Random(args.seed)
         cross_cluster_count = done_count = 0
         last_report_at = time.monotonic()
         in_flight = asyncio.Semaphore(IN_FLIGHT)
@@ -188,14 +185,7 @@ class Actions:
                 self.on_progress(f"{done_count:,} of {args.transfers:,} transfers are done.")
 
         async with asyncio.TaskGroup() as tasks:
-            for _ in range(args.transfers):
-                member_indexes = rng.sample(range(TRADE_GROUP_SIZE), 2)
-                group_start = rng.randrange(args.groups)
-                # The accounts of a group are ``stride`` apart, which spreads them over the clusters.
-                # Account numbers start at 1.
-                payer, payee = [
-                    (group_start + index * stride) % account_count + 1 for index in member_indexes
-                ]
+            for payer, payee in trade_pairs(args, self._bank.topology.accounts):
                 tasks.create_task(transfer(payer, payee))
         cross_pct = 100 * cross_cluster_count / args.transfers
         if cross_pct >= args.cross_pct_below:
@@ -454,3 +444,15 @@ def describe_outcome(result: TxResult) -> str:
 def _check_balance(account: AccountId, actual: int, expected: int) -> None:
     if actual != expected:
         raise UnexpectedError(f"account {account} holds {actual}, not {expected}")
+
+
+def trade_pairs(args: steps.Trade, accounts: int) -> list[tuple[AccountId, AccountId]]:
+    """Payer and payee of each transfer of a ``trade`` step. The map draws them again from the same seed."""
+    rng = Random(args.seed)
+    stride = accounts // TRADE_GROUP_SIZE  # spreads each group over the clusters
+    pairs = []
+    for _ in range(args.transfers):
+        payer, payee = rng.sample(range(TRADE_GROUP_SIZE), 2)
+        first = rng.randrange(args.groups)
+        pairs.append(((first + payer * stride) % accounts + 1, (first + payee * stride) % accounts + 1))
+    return pairs

@@ -28,7 +28,7 @@ from consensus.scenarios.actions import (
 from consensus.scenarios.fitting import accounts_of
 from consensus.scenarios.observer import ScenarioObserver
 from consensus.scenarios.questions import Answer, PreparedQuestion, Questions
-from consensus.scenarios.steps import Scenario, Step
+from consensus.scenarios.steps import Scenario, Step, Trade
 from consensus.scenarios.target_bank import TargetBank
 from consensus.supervisor.audit import audit
 from consensus.supervisor.consistent_cut import CutError
@@ -68,6 +68,7 @@ class Done(msgspec.Struct, frozen=True):
         why: the explanation that the scenario file gives for the result.
         at_once: whether it followed the previous step without a pause.
         accounts: the accounts that its action names.
+        trade: the arguments of a ``trade`` step.
     """
 
     caption: str
@@ -80,6 +81,7 @@ class Done(msgspec.Struct, frozen=True):
     why: str = ""
     at_once: bool = False
     accounts: tuple[int, ...] = ()
+    trade: Trade | None = None
 
 
 class Report(msgspec.Struct, frozen=True):
@@ -248,7 +250,17 @@ class _Run:
         action_name, _args = step.action
         accounts = tuple(accounts_of(step))
         finished_step = Done(
-            step.caption, action_name, at_s, _now_us(), took_ms, result, ok, step.why, step.at_once, accounts
+            step.caption,
+            action_name,
+            at_s,
+            _now_us(),
+            took_ms,
+            result,
+            ok,
+            step.why,
+            step.at_once,
+            accounts,
+            step.trade,
         )
         self.finished_steps.append(finished_step)
         self._on_done(finished_step)
