@@ -1,57 +1,106 @@
-"""Draws the shard map, which shows the cluster that owns each account, as SVG paths.
-
-The page shows this picture until its script has drawn the interactive heat map.
-"""
+"""What the map needs to tell of the past: the redistributions of a recording, and a scenario's transfers."""
 
 from __future__ import annotations
 
-import math
+import asyncio
+import datetime
+from itertools import islice
+from pathlib import Path
 from typing import Any, Final
 
-from consensus.redistribution.plans import Placement
+from django import forms
+from django.http import Http404, HttpRequest, HttpResponse
+from django.views.decorators.http import require_safe
 
-CELLS_MAX: Final = 2_500
-"""Maximum number of cells. The interactive map has more, but these paths must be sent inside the HTML."""
-ASPECT_RATIO: Final = 10 / 6
+from bankweb.observatory import recordings
+from bankweb.orchestration.bank import topology
+from bankweb.redistribution import pictures, records
+from bankweb.redistribution.models import Redistribution
+from bankweb.rest.views import answer
+from consensus.scenarios import checking
+from consensus.scenarios.actions import TRADE_GROUP_SIZE, trade_pairs
+from consensus.scenarios.steps import Trade
+from consensus.trace.events import TraceError
+from consensus.trace.reader import Recording
+
+TALES_MAX: Final = 6
+"""A recording's map tells of this many redistributions, the last ones. Of earlier ones it shows the moves."""
 
 
-def picture(placement: Placement) -> dict[str, Any]:
-    """The map as a dict for the template.
+def _micros(time: datetime.datetime) -> int:
+    return round(time.timestamp() * 1e6)
 
-    ``columns`` and ``rows`` give the size of the grid. ``paths`` has pairs of a cluster and its SVG path.
-    ``text`` describes the map in words.
 
-    Each cell of the grid covers one or more adjacent accounts. It has the colour of its first account's
-    cluster.
+def _recorded(path: Path, rows: list[Redistribution], last_us: int | None) -> list[Redistribution]:
+    """Those of ``rows`` that the recording's events name. Another bank's recording of the time names none."""
+    summary, recording = recordings.read_summary(path), Recording(path)
+
+    def is_named(row: Redistribution) -> bool:
+        first = max(summary["start"], _micros(row.started or row.created))
+        last = min(summary["end"], _micros(row.ended or records.now()) + 1_000_000)
+        if first > last or (last_us is not None and _micros(row.created) > last_us):
+            return False
+        return any(row.key.encode() in line for _, line in recording.raw_between(first, last))
+
+    return list(islice(filter(is_named, rows), TALES_MAX))
+
+
+async def tales_of(path: Path, last_us: int | None = None) -> list[dict[str, Any]]:
+    """The ``Tale`` (``static/js/map/story.js``) of each redistribution in a recording, oldest first.
+
+    Raises:
+        TraceError: the recording cannot be read.
     """
+    rows = await asyncio.to_thread(_recorded, path, await records.newest(records.KEPT_MAX), last_us)
+    tales = []
+    for listed in reversed(rows):
+        row = await records.find(listed.key)
+        page = await pictures.batches(row)
+        batches = page["batches"]
+        while len(page["batches"]) == pictures.BATCHES_MAX:
+            page = await pictures.batches(row, batches[-1]["number"] + 1)
+            batches = batches + page["batches"]
+        run = page["redistribution"]
+        tales.append({"picture": await pictures.of(row), "run": run, "batches": batches, "series": row.series})
+    return tales
+
+
+@require_safe
+async def recorded(request: HttpRequest, recording: str) -> HttpResponse:
+    path = await asyncio.to_thread(recordings.find, recording)
+    if path is None:
+        raise Http404(f"there is no recording {recording}")
+    try:
+        return answer(await tales_of(path))
+    except TraceError as error:
+        raise Http404(str(error)) from error
+
+
+class TradeForm(forms.Form):
+    accounts = forms.IntegerField(min_value=TRADE_GROUP_SIZE)
+    groups = forms.IntegerField(min_value=1)
+    transfers = forms.IntegerField(min_value=1, max_value=checking.TRADE_MAX)
+    seed = forms.IntegerField()
+
+
+def _trade_picture(accounts: int, trade: Trade) -> dict[str, Any]:
     import numpy as np
 
-    accounts_per_cell = max(1, math.ceil(placement.accounts / CELLS_MAX))
-    cell_owners = placement.blocks[::accounts_per_cell].tolist()  # indexes into placement.clusters
-    columns = max(1, math.ceil(math.sqrt(len(cell_owners) * ASPECT_RATIO)))
-    account_counts = np.bincount(placement.blocks, minlength=len(placement.clusters)).tolist()
-    paths = _cluster_paths(cell_owners, columns, len(placement.clusters))
-    cluster_texts = (
-        f"{count:,} in C{cluster}" for cluster, count in zip(placement.clusters, account_counts, strict=True)
-    )
-    return {
-        "columns": columns,
-        "rows": math.ceil(len(cell_owners) / columns),
-        "paths": list(zip(placement.clusters, paths, strict=True)),
-        "text": f"{placement.accounts:,} accounts: {', '.join(cluster_texts)}.",
-    }
+    from consensus.redistribution.partitioner.traffic import Sample
+    from consensus.redistribution.picture import Picture
+
+    pairs = trade_pairs(trade, accounts)
+    picture = Picture(Sample.of(accounts, pairs), np.zeros(accounts, dtype=np.int32), [1]).document()
+    dot_of = {account: dot for dot, account in enumerate(picture["dots"])}
+    ties = [[dot_of[payer], dot_of[payee]] for payer, payee in pairs if payer in dot_of and payee in dot_of]
+    return {**picture, "ties": ties}
 
 
-def _cluster_paths(cell_owners: list[int], columns: int, cluster_count: int) -> list[str]:
-    """One SVG path per cluster. Neighbouring cells with the same row and owner merge into one rectangle."""
-    rectangles_by_cluster: list[list[str]] = [[] for _ in range(cluster_count)]
-    run_start = 0
-    for index in range(1, len(cell_owners) + 1):
-        starts_row = index % columns == 0
-        if index < len(cell_owners) and cell_owners[index] == cell_owners[run_start] and not starts_row:
-            continue
-        width = index - run_start
-        y, x = divmod(run_start, columns)
-        rectangles_by_cluster[cell_owners[run_start]].append(f"M{x} {y}h{width}v1h-{width}z")
-        run_start = index
-    return ["".join(rectangles) for rectangles in rectangles_by_cluster]
+@require_safe
+async def traded(request: HttpRequest) -> HttpResponse:
+    """The picture of a scenario's ``trade`` step, with all its transfers. The page knows the owners."""
+    form = TradeForm(request.GET)
+    if not form.is_valid() or form.cleaned_data["accounts"] > max(topology().accounts, ACCOUNTS_MAX):
+        raise Http404("there is no such step")
+    accounts = form.cleaned_data.pop("accounts")
+    return answer(await asyncio.to_thread(_trade_picture, accounts, Trade(**form.cleaned_data)))
