@@ -121,6 +121,7 @@ def _encode_page_data(context: dict[str, Any], path: Path, first: int, last: int
             )
     summary = {**context["recording"], "start": first, "end": last}
     files = {name: json.loads(_static_text(f"js/{name}")) for name in JSON_FILES}
+    files["tales"] = context.get("tales", [])  # for static/js/parts/momentmap.js
     payload = msgspec.json.encode(
         {"recording": summary, "state": state, "files": files, **in_columns(events)}
     )

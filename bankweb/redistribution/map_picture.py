@@ -61,7 +61,9 @@ async def tales_of(path: Path, last_us: int | None = None) -> list[dict[str, Any
             page = await pictures.batches(row, batches[-1]["number"] + 1)
             batches = batches + page["batches"]
         run = page["redistribution"]
-        tales.append({"picture": await pictures.of(row), "run": run, "batches": batches, "series": row.series})
+        tales.append(
+            {"picture": await pictures.of(row), "run": run, "batches": batches, "series": row.series}
+        )
     return tales
 
 
@@ -100,7 +102,9 @@ def _trade_picture(accounts: int, trade: Trade) -> dict[str, Any]:
 async def traded(request: HttpRequest) -> HttpResponse:
     """The picture of a scenario's ``trade`` step, with all its transfers. The page knows the owners."""
     form = TradeForm(request.GET)
-    if not form.is_valid() or form.cleaned_data["accounts"] > max(topology().accounts, ACCOUNTS_MAX):
+    if not form.is_valid() or form.cleaned_data["accounts"] > max(
+        topology().accounts, *checking.ACCOUNTS_RANGE
+    ):
         raise Http404("there is no such step")
     accounts = form.cleaned_data.pop("accounts")
     return answer(await asyncio.to_thread(_trade_picture, accounts, Trade(**form.cleaned_data)))

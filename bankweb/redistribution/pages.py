@@ -1,14 +1,9 @@
-"""The pages of the shard map and of redistributions. Forms and links work without scripts.
-
-A *redistribution* moves accounts between clusters, so that fewer transactions cross clusters. Its *plan* is
-the list of moves, which a partitioner computes from recent traffic. A *load* is a benchmark that generates
-such traffic. A request with the header ``HX-Request`` comes from htmx and gets only a fragment of the page.
-"""
+"""The pages of the map and of redistributions. Forms and links work without scripts."""
 
 from __future__ import annotations
 
 import asyncio
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse
@@ -22,86 +17,83 @@ from bankweb.identity.action_log import actor_of
 from bankweb.redistribution import documents, records
 from bankweb.redistribution.account_moves import describe_placement, moves_of, recently_moved_accounts
 from bankweb.redistribution.conditions import why_not_as_predicted
-from bankweb.redistribution.forms import PlanForm, TriggerForm
-from bankweb.redistribution.map_picture import picture
+from bankweb.redistribution.forms import PlanForm, TriggerForm, UploadForm
 from bankweb.redistribution.models import Redistribution
-from bankweb.redistribution.observing import current_load, in_words
-from bankweb.redistribution.planning import SEARCH_STOPPED
+from bankweb.redistribution.observing import current_load
 from bankweb.redistribution.reasons import explain_move, explain_staying
-from bankweb.redistribution.records import (
-    ABORTED,
-    DONE,
-    FAILED,
-    PAUSED,
-    PLANNED,
-    PLANNING,
-    REFUSED,
-    RUNNING,
-)
-from bankweb.redistribution.refusals import advice, reason_in_words
+from bankweb.redistribution.records import PAUSED, PLANNED, PLANNING, RUNNING
 from bankweb.redistribution.service import is_outlived
 from bankweb.redistribution.service import redistributions as service
 from bankweb.redistribution.traffic import gatherer
-from bankweb.redistribution.traffic_now import traffic_now
 from bankweb.redistribution.trigger import trigger
 from bankweb.rest.problems import Problem
 from bankweb.tasks import start
-from consensus.redistribution.plans import TIMEOUT_S
 
 LISTED_MAX: Final = 50
 TRAFFIC_TIMEOUT_S: Final = 0.3
-"""How long the shard map page waits for the nodes' traffic statistics."""
-MOVES_SHOWN_MAX: Final = 300
+"""How long the Shards page waits for the nodes' statistics."""
 _ACCOUNT_DIGITS_MAX: Final = 12
-LOAD: Final[dict[str, Any]] = {
-    "preset": "communities",
-    "duration": 600.0,
-    "clients": 24,
-    "amount": 1,
-    "warmup": 0.0,
-}
-"""The benchmark that the page starts to generate traffic.
-
-Each client sends a new request as soon as it gets a reply, so throughput can rise after the moves. There are
-few clients, so that the site keeps enough CPU time on a small machine.
-"""
+LOAD: Final = {"preset": "communities", "duration": 600.0, "clients": 24, "amount": 1, "warmup": 0.0}
+"""Traffic for a partitioner of one's own. Few clients, so that the site keeps some processor time."""
 LOAD_NAME: Final = "communities, from the redistribution page"
-OBSERVE_S: Final = 900.0
-"""The longest time that a plan from this page waits for enough traffic. The user can stop the wait."""
-STEPS: Final[tuple[str, ...]] = (
-    "watch the traffic", "find groups", "divide them", "improve", "plan", "move accounts", "measure",
-)  # fmt: skip
-_WATCH, _FIND_GROUPS, _DIVIDE, _IMPROVE, _PLAN, _MOVE, _MEASURE = range(len(STEPS))
-"""Indexes into :data:`STEPS`."""
-COMMANDS_BY_STATUS: Final = {
-    PLANNED: ("apply",),
-    RUNNING: ("pause", "abort"),
-    PAUSED: ("resume", "abort"),
-    DONE: ("rollback",),
-    ABORTED: ("rollback",),
-    FAILED: ("rollback",),
-}
-BUTTON_LABELS: Final = {
-    "apply": "Redistribute",
+COMMAND_LABELS: Final = {
+    "abort": "Stop here",
     "pause": "Pause",
     "resume": "Resume",
-    "abort": "Stop here",
+    "apply": "Move them",
     "rollback": "Take it back",
 }
+START_LABELS: Final = {
+    "plan": "Plan only",
+    "few": "Bring my accounts together",
+    "redistribute": "Redistribute",
+}
+MAIN_BUTTONS: Final = ("resume", "apply", "redistribute")
+COMMANDS_BY_STATUS: Final = {
+    PLANNING: ("abort",),
+    PLANNED: ("apply",),
+    RUNNING: ("pause",),
+    PAUSED: ("abort", "resume"),
+}
+
+
+class Button(NamedTuple):
+    """A button below the map. ``static/js/parts/livemap.js`` shows and hides it from then on."""
+
+    command: str
+    label: str
+    url: str
+    is_main: bool
+    is_shown: bool
+
+
+def _buttons(row: Redistribution | None) -> list[Button]:
+    labels = COMMAND_LABELS | START_LABELS
+    if row is None:
+        shown: tuple[str, ...] = ("plan", "redistribute")
+    elif row.ended is None:
+        shown = COMMANDS_BY_STATUS.get(row.status, ())
+    else:
+        shown = ("rollback",) if row.moved else ("redistribute",)
+    if row is not None and is_outlived(row):
+        del labels["rollback"]
+    return [
+        Button(
+            name,
+            label,
+            reverse(f"redistribution-{name}", args=[row.key]) if row and name in COMMAND_LABELS else "",
+            name in MAIN_BUTTONS,
+            name in shown,
+        )
+        for name, label in labels.items()
+    ]
 
 
 @require_safe
 async def shards(request: HttpRequest) -> HttpResponse:
-    """``/shards/``: the map of all accounts. Template ``shards.html``.
+    """``/shards/``: the map of the bank now. With ``HX-Request``, only the tables below it.
 
-    The page does not wait for slow nodes. It shows the data that the site has, and then requests a fragment
-    with newer figures.
-
-    Context:
-        stats: the body of ``/api/access-stats/``.
-        is_new: whether ``stats`` includes the latest answers of the nodes.
-        moved: the number of accounts that are not in their initial cluster.
-        map: :func:`bankweb.redistribution.map_picture.picture`.
+    The page does not wait for slow nodes; ``is_new`` tells whether ``stats`` has their latest answers.
     """
     traffic = gatherer()
     is_fragment = bool(request.headers.get("HX-Request"))
@@ -114,85 +106,76 @@ async def shards(request: HttpRequest) -> HttpResponse:
     }
     if is_fragment:
         return render(request, "partials/shard_tables.html", context)
-    return render(request, "shards.html", {**context, "map": picture(traffic.placement)})
+    return render(request, "shards.html", {**context, "buttons": _buttons(None)})
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def redistributions(request: HttpRequest) -> HttpResponse:
-    """``/redistributions/``: the current traffic, the forms for a new redistribution, and the history.
+    """``/redistributions/``: the forms for a new redistribution, and the history.
 
-    The template is ``redistributions.html``, or ``partials/traffic_now.html`` with ``HX-Request``.
-    ``?account=`` redirects to the plan that last moved that account, or explains why no plan did.
-
-    In a POST, the field ``do`` selects the action:
-
-    * ``plan`` makes a plan, and ``redistribute`` also carries it out.
-    * ``load`` starts the load, ``load-plan`` also makes a plan, and ``stop`` stops the load.
-    * ``automatic`` saves the settings of the trigger, which starts redistributions automatically.
-
-    Context:
-        traffic: :func:`bankweb.redistribution.traffic_now.traffic_now`.
-        plan_form, trigger_form: forms.
-        trigger: the trigger's settings.
-        trigger_said: the trigger's last decision.
-        rows: the :func:`documents.summary` of each redistribution, newest first.
-        moved: the number of accounts that are not in their initial cluster, whatever moved them.
-        busy: the key of the redistribution that is being planned or carried out, or "".
-        why: the result of :func:`_explain_last_move` if ``?account=`` is given, otherwise None.
-        last_moved: :func:`bankweb.redistribution.account_moves.recently_moved_accounts`.
+    ``?account=`` redirects to the plan that last moved that account, or explains why no plan did. In a POST,
+    the field ``do`` selects the action; see :func:`_act`.
     """
-    plan_form, trigger_form = PlanForm(), None
-    trigger_settings = await records.trigger()
-    if request.method == "POST":
-        action = request.POST.get("do", "")
+    settings = await records.trigger()
+    action = request.POST.get("do", "")
+    forms = {
+        "plan_form": PlanForm(request.POST if action in START_LABELS else None),
+        "upload_form": UploadForm(request.POST, request.FILES) if action == "upload" else UploadForm(),
+        "trigger_form": TriggerForm(request.POST if action == "automatic" else None, instance=settings),
+    }
+    if action and all(form.is_valid() for form in forms.values() if form.is_bound):
         try:
-            if action in ("plan", "redistribute", "load-plan"):
-                plan_form = PlanForm(request.POST)
-                if plan_form.is_valid():
-                    if action == "load-plan":
-                        await _start_load(actor_of(request))
-                    options = {**plan_form.options(), "wait_s": OBSERVE_S}
-                    row = await service().begin(options, actor_of(request), apply=action == "redistribute")
-                    return redirect("redistribution", row.key)
-            elif action == "load":
-                await _start_load(actor_of(request))
-                return redirect("redistributions")
-            elif action == "stop":
-                running_load = current_load()
-                if running_load is not None:
-                    await benchmarks().cancel(running_load, actor_of(request))
-                return redirect("redistributions")
-            elif action == "automatic":
-                trigger_form = TriggerForm(request.POST, instance=trigger_settings)
-                if trigger_form.is_valid():
-                    trigger_settings = trigger_form.save(commit=False)
-                    trigger_settings.on = request.POST.get("on") == "1"
-                    await trigger().change_settings(
-                        trigger_settings, actor_of(request), {"on": trigger_settings.on}
-                    )
-                    return redirect("redistributions")
+            row = await _act(request, action, forms)
+            return redirect("redistribution", row.key) if row else redirect("redistributions")
         except Problem as problem:
-            messages.error(request, problem.detail)
-    if request.headers.get("HX-Request"):
-        return render(request, "partials/traffic_now.html", {"traffic": await traffic_now()})
+            active_row = service().active
+            if action in START_LABELS and active_row is not None:  # a second click
+                messages.info(request, "A redistribution is already in progress: this one.")
+                return redirect("redistribution", active_row.key)
+            if problem.field == "file":
+                forms["upload_form"].add_error("file", problem.detail)
+            else:
+                messages.error(request, problem.detail)
     account_text = request.GET.get("account", "")
     explanation = await _explain_last_move(account_text) if account_text else None
     if explanation is not None and explanation["url"]:
         return redirect(explanation["url"])
-    active_row = service().active
     context = {
-        "traffic": await traffic_now(),
-        "plan_form": plan_form,
-        "trigger_form": trigger_form or TriggerForm(instance=trigger_settings),
-        "trigger": trigger_settings,
+        **forms,
+        "load": current_load(),
+        "trigger": settings,
         "trigger_said": trigger().decision,
         "rows": list(map(documents.summary, await records.newest(LISTED_MAX))),
         "moved": len(gatherer().placement.epochs),
-        "busy": active_row.key if active_row else "",
+        "busy": service().active,
         "why": explanation,
         "last_moved": await recently_moved_accounts(),
     }
     return render(request, "redistributions.html", context, status=422 if request.method == "POST" else 200)
+
+
+async def _act(request: HttpRequest, action: str, forms: dict[str, Any]) -> Redistribution | None:
+    """Carry out a valid form, and return the redistribution that it has begun, if any."""
+    actor, load = actor_of(request), current_load()
+    if action in START_LABELS:
+        options = {**forms["plan_form"].options(), "traffic": "few" if action == "few" else "auto"}
+        return await service().begin(options, actor, apply=action != "plan")
+    if action == "upload":
+        file = forms["upload_form"].cleaned_data["file"]
+        return await service().upload(file.read(), file.name, actor)
+    if action == "automatic":
+        settings = forms["trigger_form"].save(commit=False)
+        settings.on = request.POST.get("on") == "1"
+        await trigger().change_settings(settings, actor, {"on": settings.on})
+    elif action == "load":
+        if load is not None:
+            raise Problem("conflict", "a load is already running")
+        await benchmarks().begin(dict(LOAD), LOAD_NAME, LIVE_BANK, actor)
+    elif action != "stop":
+        raise Problem("invalid", "this form has no such action")
+    elif load is not None:
+        await benchmarks().cancel(load, actor)
+    return None
 
 
 async def _explain_last_move(account_text: str) -> dict[str, str]:
@@ -212,32 +195,21 @@ async def _explain_last_move(account_text: str) -> dict[str, str]:
         return {"account": account_text, "url": "", "text": problem.detail}
 
 
-async def _start_load(actor: str) -> None:
-    if current_load() is not None:
-        raise Problem("conflict", "the load is already running")
-    await benchmarks().begin(dict(LOAD), LOAD_NAME, LIVE_BANK, actor)
-
-
 @require_safe
 async def redistribution(request: HttpRequest, redistribution: str) -> HttpResponse:
-    """``/redistributions/<id>/``: a redistribution, from observing the traffic to its results.
+    """``/redistributions/<id>/``: the map of one redistribution, with its figures below.
 
-    The template is ``redistribution.html``. With ``HX-Request`` it is ``partials/redistribution_state.html``,
-    or ``partials/move_why.html`` if ``?account=`` is given. The context has ``key`` and the results of
-    :func:`_state_context` and :func:`_account_context`.
+    With ``HX-Request``, only the figures, or with ``?account=`` only why that account moves or stays.
     """
     row = await _get_or_404(redistribution)
     account_text = request.GET.get("account", "")
-    account_context = {"key": row.key, **await _account_context(row, account_text)}
-    if request.headers.get("HX-Request"):
-        if account_text:
-            return render(request, "partials/move_why.html", account_context)
-        response = render(request, "partials/redistribution_state.html", _state_context(row))
-        if row.ended is not None and not row.total:
-            # Planning ended without any moves. The rest of the page is out of date, so reload all of it.
-            response["HX-Refresh"] = "true"
-        return response
-    return render(request, "redistribution.html", {**_state_context(row), **account_context})
+    is_fragment = bool(request.headers.get("HX-Request"))
+    if is_fragment and not account_text:
+        return render(request, "partials/redistribution_state.html", _state_context(row))
+    why = {"key": row.key, **await _account_context(row, account_text)}
+    if is_fragment:
+        return render(request, "partials/move_why.html", why)
+    return render(request, "redistribution.html", {**_state_context(row), **why, "buttons": _buttons(row)})
 
 
 async def _account_context(row: Redistribution, account_text: str) -> dict[str, Any]:
@@ -276,7 +248,7 @@ async def _account_context(row: Redistribution, account_text: str) -> dict[str, 
 
 @require_POST
 async def command(request: HttpRequest, redistribution: str, command: str) -> HttpResponse:
-    """``/redistributions/<id>/<command>/``: runs a command of :data:`COMMANDS_BY_STATUS`.
+    """``/redistributions/<id>/<command>/``: runs a command of :data:`COMMAND_LABELS`.
 
     It redirects to the redistribution's page. A rollback is a new redistribution and has a separate page.
     """
@@ -299,105 +271,16 @@ async def _get_or_404(key: str) -> Redistribution:
 
 
 def _state_context(row: Redistribution) -> dict[str, Any]:
-    """The template context that describes the state of the redistribution ``row``.
-
-    Context:
-        row: :func:`documents.summary`, with a readable ``reason``.
-        waits: the remaining wait for traffic, as text.
-        planning: see :func:`_planning_progress`.
-        advice: see :func:`bankweb.redistribution.refusals.advice`.
-        steps: rows of name and state (``done``, ``now``, ``next``, ``later`` or ``failed``).
-        commands: rows of command, button label and URL.
-        over: whether the redistribution has ended or is waiting to be applied.
-        percent: the percentage of moves completed.
-        moves: the first moves with their reasons; ``moves_more`` counts the rest.
-        table: the predicted metrics after the first n moves, for several n.
-        differs: see :func:`bankweb.redistribution.conditions.why_not_as_predicted`.
-        search: see :func:`documents.search`.
-        figures: rows of a label (``before``, ``predicted`` or ``measured``) and its metrics.
-    """
-    plan = records.unpacked(row.plan)
-    moves = documents.moves(row)
-    summary = {**documents.summary(row), "reason": reason_in_words(row)}
-    progress = summary["progress"]
-    commands = COMMANDS_BY_STATUS.get(row.status, ())
-    if _planning_progress(row) or summary["observing"]:
-        commands = ("abort",)
-    if row.status in (DONE, ABORTED, FAILED) and (row.ended is None or not row.moved or is_outlived(row)):
-        commands = ()  # a rollback needs accounts that have moved, in this incarnation
-    labelled_figures = (("before", row.before), ("predicted", row.predicted), ("measured", row.observed))
-    eta_s = (summary["observing"] or {}).get("eta_s")
+    summary = documents.summary(row)
+    figures = {
+        "before": row.before,
+        "predicted": row.predicted,
+        "predicted for our plan": summary["ours"],
+        "measured": row.observed,
+    }
     return {
         "row": summary,
-        "waits": in_words(eta_s) if eta_s else "",
-        "planning": _planning_progress(row),
-        "advice": advice(row),
-        "steps": _step_states(row),
-        "commands": [
-            (name, BUTTON_LABELS[name], reverse(f"redistribution-{name}", args=[row.key]))
-            for name in commands
-        ],
         "over": row.ended is not None or (row.status == PLANNED and not summary["continues"]),
-        "percent": round(100 * progress["moved"] / progress["total"]) if progress["total"] else 0,
-        "moves": moves[:MOVES_SHOWN_MAX],
-        "moves_more": max(0, len(moves) - MOVES_SHOWN_MAX),
-        "table": plan["table"] if plan else [],
         "differs": why_not_as_predicted(row.before, row.predicted, row.observed, row.total - row.moved),
-        "search": documents.search(row),
-        "figures": [(label, figures) for label, figures in labelled_figures if figures],
+        "figures": [(label, values) for label, values in figures.items() if values],
     }
-
-
-def _planning_progress(row: Redistribution) -> dict[str, int] | None:
-    """The partitioner's progress; None unless it is running.
-
-    ``done`` is the number of completed steps, and ``of`` is their total. ``seconds`` is how long the
-    partitioner has run, and ``most`` is its timeout in minutes.
-    """
-    if documents.summary(row)["step"] != "searching":
-        return None
-    seconds = (records.now() - row.created).total_seconds()
-    return {
-        "done": _planning_step(),
-        "of": _PLAN,
-        "seconds": round(seconds),
-        "most": round(TIMEOUT_S / 60),
-    }
-
-
-def _step_states(row: Redistribution) -> list[tuple[str, str]]:
-    """The name and the state of each of the :data:`STEPS` that apply to ``row``."""
-    execution = service().execution
-    if row.status == PLANNING:
-        current_step = _planning_step()
-    elif row.status == RUNNING and execution is not None and execution.phase == "verify":
-        current_step = _MEASURE
-    elif row.status in (FAILED, ABORTED):
-        current_step = _step_when_stopped(row)
-    else:
-        step_by_status = {REFUSED: _PLAN, PLANNED: _MOVE, RUNNING: _MOVE, PAUSED: _MOVE}
-        current_step = step_by_status.get(row.status, len(STEPS))  # when done, it is past the last step
-    first_step = _MOVE if row.origin == "rollback" else _WATCH  # a rollback needs no planning
-    current_step = max(current_step, first_step)
-    state_by_status = {REFUSED: "failed", FAILED: "failed", ABORTED: "failed", PLANNED: "next"}
-
-    def state_of(step: int) -> str:
-        if step == current_step:
-            return state_by_status.get(row.status, "now")
-        return "done" if step < current_step else "later"
-
-    return [(STEPS[step], state_of(step)) for step in range(first_step, len(STEPS))]
-
-
-def _step_when_stopped(row: Redistribution) -> int:
-    """The index in :data:`STEPS` at which ``row`` failed or was aborted."""
-    if row.started:
-        return _MOVE
-    if row.plan:
-        return _PLAN
-    return _FIND_GROUPS if row.reason == SEARCH_STOPPED else _WATCH
-
-
-def _planning_step() -> int:
-    planning = service().planning
-    return _WATCH if planning is not None and planning.picture is None else _FIND_GROUPS

@@ -5,7 +5,7 @@ from __future__ import annotations
 from django.urls import path
 
 from bankweb.identity.roles import open_to_operators, open_to_viewers
-from bankweb.redistribution import by_hand, pages, partition_pages
+from bankweb.redistribution import by_hand, map_picture, pages, partition_pages
 from bankweb.redistribution.api_urls import COMMANDS
 
 DETAIL_PATH = "redistributions/<str:redistribution>/"
@@ -13,6 +13,8 @@ DETAIL_PATH = "redistributions/<str:redistribution>/"
 urlpatterns = [
     path("shards/", open_to_viewers(pages.shards), name="shards"),
     path("shards/by-hand/", open_to_viewers(by_hand.page), name="by-hand"),
+    path("shards/recorded/<str:recording>/tales", open_to_viewers(map_picture.recorded), name="map-recorded"),
+    path("shards/traded/", open_to_viewers(map_picture.traded), name="map-traded"),
     path("redistributions/", open_to_viewers(pages.redistributions), name="redistributions"),
     path("partitions/", open_to_viewers(partition_pages.start), name="partitions"),
     path("partitions/<int:partition>/", open_to_viewers(partition_pages.result), name="partition"),

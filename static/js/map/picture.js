@@ -260,7 +260,7 @@ export class MapPicture extends EventTarget {
         const t = (trip.flies ? easeSinInOut : easeCubicInOut)(share);
         mark.x = along(trip.from.x, trip.via.x, seat.x, t);
         mark.y = along(trip.from.y, trip.via.y, seat.y, t);
-        mark.r = trip.from.r + (seat.r - trip.from.r) * t + (trip.flies ? 1.1 * Math.sin(Math.PI * t) : 0);
+        mark.r = trip.from.r + (seat.r - trip.from.r) * t + (trip.flies ? 1.4 * Math.sin(Math.PI * t) : 0);
         mark.alpha = trip.from.alpha + ((seat.alpha ?? 1) - trip.from.alpha) * t;
         trip.t = t;
         if (share === 1) Object.assign(mark, seat, { trip: null });
