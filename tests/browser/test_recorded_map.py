@@ -14,6 +14,7 @@ from playwright.sync_api import Page, expect
 
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
+from tests.browser.map import expect_dots
 from tests.browser.test_recordings import wait_for_replay
 
 Visit = Callable[..., Visitor]
@@ -93,8 +94,10 @@ def test_shard_map_shows_account_owners_at_the_displayed_time(visit: Visit, axe:
     step_forward.click()
     expect_map(away=1, moving=2, c1=61, c2=59)
     assert colour_of(7) not in (c1_colour, c2_colour), "a moving account is hatched"
-    expect(page.get_by_role("region", name="On the move")).to_contain_text("leaving 2")
+    page.get_by_role("button", name="Map of the accounts").click()
+    expect_dots(page, [1] * 60 + [2] * 39 + [1] + [2] * 20)
     step_forward.click()
+    expect_dots(page, [1] * 6 + [2, 2] + [1] * 52 + [2] * 39 + [1] + [2] * 20)
     expect_map(away=3, moving=0, c1=59, c2=61)
     assert (colour_of(7), colour_of(8), colour_of(9)) == (c2_colour, c2_colour, c1_colour)
     canvas.focus()
@@ -141,9 +144,12 @@ def check_paused_live_map(page: Page) -> None:
     """The live map shows the displayed moment while paused, and the latest state after it resumes."""
     page.goto("/shards/")
     page.locator("#live[data-link=live]").wait_for()
-    legend = page.locator("[data-map=legend]")
-    expect(legend).to_contain_text("the stronger the colour, the busier")
+    expect(page.locator("#stage[data-resting]")).to_be_visible()
     page.keyboard.press("Space")
-    expect(legend).to_contain_text("C1 3,000, C2 3,000, C3 3,000; at the time shown")
+    expect(page.locator("#held")).to_be_visible()
+    page.get_by_role("button", name="By number").click()
+    expect(page.locator("[data-map=canvas]")).to_have_attribute(
+        "aria-label", re.compile("C1 3,000, C2 3,000")
+    )
     page.keyboard.press("l")  # back to live
-    expect(legend).to_contain_text("the stronger the colour, the busier")
+    expect(page.locator("#held")).to_be_hidden()

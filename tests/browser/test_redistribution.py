@@ -1,187 +1,333 @@
-"""Redistribution in the browser: start a load, make a plan, move accounts, and inspect the result.
-
-These tests move accounts between clusters, so each gets a separate bank.
-"""
+"""Redistribution on the map. These tests move accounts, so each has a bank of its own."""
 
 from __future__ import annotations
 
-import asyncio
 import itertools
 import re
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from consensus.redistribution.plans import warm
+from tests.browser import stage
 from tests.browser.accessibility import serious_violations
 from tests.browser.bank import running_bank, write_long_timeout_config
 from tests.browser.conftest import Visitor
-from tests.browser.menu import choose
+from tests.browser.map import expect_dots, expect_state, show_state
 from tests.browser.test_consensus import api_get, api_post
 from tests.browser.test_frame import check_legend_toggles
+from tests.browser.test_recordings import wait_for_replay
 
-pytestmark = [pytest.mark.alone, pytest.mark.controls]
+pytestmark = [pytest.mark.alone, pytest.mark.controls, pytest.mark.timeout(400)]
 WAIT_MS = 60_000
-
-
-@pytest.fixture(scope="module")
-def compiled_partitioner() -> None:
-    """Compile the partitioner in advance. That would take minutes once the load saturates the machine."""
-    with ThreadPoolExecutor(1) as executor:  # Playwright already runs an event loop in this thread.
-        executor.submit(lambda: asyncio.run(warm())).result()
+ACCOUNTS = 360
+BY_NUMBER = [1] * 120 + [2] * 120 + [3] * 120
+STATES = ["traffic", "groups", "plan", "move", "result"]
 
 
 @pytest.fixture
-def bank(compiled_partitioner: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """The URL of a new bank, in which no account has moved yet."""
-    folder = tmp_path_factory.mktemp("redistribution") / "bank"
-    with running_bank(
-        folder, *write_long_timeout_config(folder.with_suffix(".yaml"), accounts=240, balance=1_000)
-    ) as url:
-        yield url
-
-
-@pytest.mark.timeout(300)
-@pytest.mark.parametrize("use_all_controls", [False, True], ids=["usual", "everything"])
-def test_accounts_are_redistributed_to_suit_the_load(
-    browser: Browser, bank: str, axe: str, use_all_controls: bool
-) -> None:
-    """With ``use_all_controls``, the test also uses the rarely needed controls, so that all are covered."""
-    visitor = Visitor(browser, bank, viewport={"width": 1280, "height": 900})
-    page = visitor.sign_in()
-    _check_plan_is_refused_without_traffic(page)
-    assert serious_violations(page, axe) == []
-    if use_all_controls:
-        _start_a_load_from_the_refused_plan(page)
-    else:
-        _start_a_load(page)
-    _plan_and_move(page)
-    if not use_all_controls:
-        finished_url = page.url
-        _plan_again_without_a_gain(page)
-        _stop_the_load(page)
-        page.goto(finished_url)
-    _check_the_results(page)
-    assert serious_violations(page, axe) == []
-    if use_all_controls:
-        _check_why_panel_and_charts(page)
-        _undo_with_pause_and_stop(visitor)
-        _redistribute_within_bounds(visitor)
-        _stop_the_load(page)
-    _check_the_shard_map(page)
-    assert serious_violations(page, axe) == []
-    _turn_automatic_trigger_on_and_off(page)
-    visitor.close()
+def visitor(browser: Browser, tmp_path: Path) -> Iterator[Visitor]:
+    config = write_long_timeout_config(tmp_path / "bank.yaml", accounts=ACCOUNTS, balance=1_000)
+    with running_bank(tmp_path / "bank", *config) as url:
+        visitor = Visitor(browser, url, viewport={"width": 1280, "height": 720}, reduced_motion="reduce")
+        visitor.sign_in()
+        yield visitor
+        visitor.close()
     assert visitor.page_problems == []
 
 
-def _check_plan_is_refused_without_traffic(page: Page) -> None:
-    page.goto("/transactions/")
-    expect(page.locator("#rows .empty")).to_be_visible()
-    choose(page, "Redistribution")
-    expect(page.locator("#traffic")).to_contain_text("There are no transfers at the moment")
-    page.get_by_role("button", name="Make a plan").click()
-    expect(page.locator("#state")).to_contain_text("too thin", timeout=WAIT_MS)
+def click(page: Page, name: str) -> None:
+    page.get_by_role("button", name=name, exact=True).click(timeout=WAIT_MS)
 
 
-def _start_a_load_from_the_refused_plan(page: Page) -> None:
-    """The page of the refused plan has a button that starts the missing load and plans again."""
-    page.get_by_role("button", name="Start the load and plan again").click()
-    expect(page.locator("#state .tag").first).to_have_text("planned", timeout=WAIT_MS)
-    choose(page, "Redistribution")
-    page.get_by_role("link", name="make a plan").click()
+def shard_map(visitor: Visitor) -> list[int]:
+    return list(api_get(visitor, "/api/shard-map/")["cells"])
 
 
-def _start_a_load(page: Page) -> None:
-    choose(page, "Redistribution")
-    page.get_by_role("button", name="Start the “communities” load").click()
-    page.get_by_role("link", name="Watch the load").click()
-    expect(page.locator("#bench-state")).to_contain_text("operations in", timeout=WAIT_MS)
-    expect(page.locator("[data-course=rate] canvas")).to_be_visible()
+def shown_run(visitor: Visitor) -> Any:
+    return api_get(visitor, f"/api{urlsplit(visitor.page.url).path}")
+
+
+def shown_shares(page: Page) -> list[float]:
+    return [
+        float(share)
+        for share in re.findall(r"[\d.]+", page.locator("[data-figure=share] strong").inner_text())
+    ]
+
+
+def cut_between(visitor: Visitor, cluster: int, other: int) -> None:
+    """Stall the batches between two clusters. Followers forward messages, so their links are cut too."""
+    for node, peer in itertools.product(*(range(3 * one - 2, 3 * one + 1) for one in (cluster, other))):
+        api_post(visitor, "/api/links/", **{"from": node, "to": peer, "both": True, "cut": True})
+
+
+def test_one_click_sorts_the_bank(visitor: Visitor, axe: str, tmp_path: Path) -> None:
+    page = visitor.page
+    click(page, "Redistribute")
+    expect_state(page, "result")
+    run, url, sorted_owners = shown_run(visitor), page.url, expect_dots(page, shard_map(visitor))
+    shares = [run[name]["cross_shard_pct"] for name in ("before", "observed")]
+    assert shares[0] > 55 > 20 > shares[1]
+    assert shown_shares(page) == pytest.approx(shares, abs=0.5)
+    expect(page.locator("[data-caption]")).to_have_text(re.compile(r"\d % → \d+ %"))
+    assert serious_violations(page, axe) == []
+    _step_through_the_states(page, sorted_owners)
+    _ask_why(page, run["moves"][0][0])
+    _look_at_the_search_and_the_charts(page, url)
+    _follow_a_batch(page, url, run["moves"][-1][0])
+
+    file = stage.save(page, tmp_path)
+    saved = visitor.context.new_page()
+    saved.goto(file.as_uri())
+    for state, owners in (("traffic", BY_NUMBER), ("result", sorted_owners)):
+        show_state(saved, state)
+        expect_dots(saved, owners)
+    assert shown_shares(saved) == pytest.approx(shares, abs=0.5)
+    saved.close()
+
+    click(page, "Take it back")
+    expect(page).not_to_have_url(url)
+    expect_state(page, "result")
+    assert expect_dots(page, BY_NUMBER) == shard_map(visitor)
+    expect(page.get_by_role("heading", level=1)).to_contain_text(shown_run(visitor)["id"][:8])
+    page.goto(f"{page.url}?account={run['moves'][0][0]}")
+    page.locator("#why").get_by_role("link", name=run["id"][:8]).click()
+    page.go_back()
+    page.locator(".page-head").get_by_role("link", name=run["id"][:8]).click()
+    expect_dots(page, sorted_owners)
+    _watch_the_recording(visitor, run, sorted_owners, tmp_path)
+
+
+def _step_through_the_states(page: Page, sorted_owners: list[int]) -> None:
+    click(page, "Play again")
+    click(page, "Pause the beats")
+    show_state(page, "traffic")
+    expect_dots(page, BY_NUMBER)
+    for state in STATES[1:]:
+        click(page, "One beat forward")
+        expect_state(page, state)
+    click(page, "One beat back")
+    moment = page.get_by_role("slider", name="Moment of the move")
+    for key, owners in (("End", sorted_owners), ("Home", BY_NUMBER)):
+        moment.press(key)
+        expect_dots(page, owners)
+    show_state(page, "groups")
+    page.reload()
+    expect_state(page, "groups")
+    page.get_by_role("link", name="Divide by hand").click()
+    expect(page).to_have_url(re.compile("/shards/by-hand/"))
+    page.go_back()
+    show_state(page, "result")
+
+
+def _ask_why(page: Page, account: int) -> None:
+    picture, card, why = page.locator("[data-picture]"), page.locator(".map-card"), page.locator("#why")
+    position = picture.evaluate("(root, dot) => (({ x, y }) => ({ x, y }))(root.map.marks[dot])", account - 1)
+    page.get_by_role("img", name="Map of").click(position=position)
+    expect(card).to_contain_text(re.compile(rf"Account {account}\D.*moved from"))
+    expect(picture).to_have_attribute("data-zoomed", "")
+    for name, path in (
+        ("Balance", f"/accounts/{account}/"),
+        ("Divide by hand", f"by-hand/?account={account}"),
+    ):
+        card.get_by_role("link", name=name).click()
+        expect(page).to_have_url(re.compile(re.escape(path)))
+        page.go_back()
+    card.get_by_role("link", name="Why?").click()
+    expect(why.locator("h2")).to_have_text(f"Why account {account} moved")
+    click(page, "Show all")
+    expect(picture).not_to_have_attribute("data-zoomed", "")
+    page.keyboard.press("ArrowRight")
+    expect(card).to_contain_text(re.compile(r"Account 1\D"))
+    page.keyboard.press("Escape")
+    why.locator(".why-partners a").first.click()
+    expect(page).to_have_url(re.compile(r"/accounts/\d+/$"))
+    page.go_back()
+    why.get_by_label("Account").fill(str(account))
+    why.get_by_role("button", name="Why?").click()
+    why.get_by_role("link", name="the moment on the map").click()
+    expect(page.locator("#held")).to_be_visible()
+    expect(card).to_contain_text(f"Account {account}")
+    page.goto(f"/accounts/{account}/")
+    page.get_by_role("link", name="Why it moved").click()
+    expect(why.locator("h2")).to_have_text(f"Why account {account} moved")
+
+
+def _look_at_the_search_and_the_charts(page: Page, url: str) -> None:
+    page.goto(url)
+    click(page, "How it was divided")
+    expect(page.get_by_role("img", name=re.compile(rf"levels of {ACCOUNTS}, \d+"))).to_be_visible()
+    page.get_by_role("link", name="Try it by hand").click()
+    page.go_back()
+    click(page, "Map")
+    page.locator("[data-charts]").scroll_into_view_if_needed()
+    check_legend_toggles(page.locator("[data-share]"), lines=5)
+    check_legend_toggles(page.locator("[data-course]"), lines=3)
+    page.locator("#state").get_by_role("link", name="moves").click()
+    expect(page).to_have_url(re.compile("/moves/$"))
+
+
+def _follow_a_batch(page: Page, url: str, account: int) -> None:
+    for address, link in ((url, "Follow one batch"), (f"{url}?account={account}", "Its batch")):
+        page.goto(address)
+        page.get_by_role("link", name=link).click()
+        expect(page.locator("#stage[data-following]")).to_be_visible()
+    page.goto(url)
+
+
+def _watch_the_recording(visitor: Visitor, run: Any, sorted_owners: list[int], folder: Path) -> None:
+    """The recording and its saved page show the plan just before the first batch, and the result at its end."""
+    page = visitor.page
+    recording = next(one for one in api_get(visitor, "/api/recordings/")["results"] if one["src"] == "live")
+    started, ended = (
+        page.evaluate("time => 1000 * Date.parse(time)", run[name]) for name in ("started", "ended")
+    )
+    for time, state, owners in (
+        (started - 100_000, "plan", BY_NUMBER),
+        (ended + 100_000, "result", sorted_owners),
+    ):
+        page.goto(f"/recordings/{recording['id']}/?t={time}&view=map")
+        wait_for_replay(page)
+        expect_state(page, state)
+        expect_dots(page, owners)
+    export = f"/api/recordings/{recording['id']}/export?format=page&from={ended}&to={ended + 200_000}"
+    (folder / "recording.html").write_bytes(visitor.context.request.get(export).body())
+    saved = visitor.context.new_page()
+    saved.goto((folder / "recording.html").as_uri() + f"?t={ended + 100_000}")
+    click(saved, "Map of the accounts")
+    expect_state(saved, "result")
+    expect_dots(saved, sorted_owners)
+
+
+def test_every_dot_has_its_owner_while_a_leader_is_killed(visitor: Visitor, axe: str) -> None:
+    page = visitor.open_live_page("/shards/")
+    click(page, "Plan only")
+    expect_state(page, "plan")
+    expect_dots(page, BY_NUMBER)
+    page.emulate_media(color_scheme="dark")
+    page.set_viewport_size({"width": 390, "height": 844})
+    assert serious_violations(page, axe) == []
+    assert page.evaluate("document.documentElement.scrollWidth") <= 390
+    page.set_viewport_size({"width": 1280, "height": 720})
+    planned = list(BY_NUMBER)
+    for account, _, target in shown_run(visitor)["moves"]:
+        planned[account - 1] = target
+
+    # With these links cut, the plan can begin and cannot end.
+    cut_between(visitor, 2, 3)
+    click(page, "Move them")
+    expect(page.locator(".map-facts")).to_have_text(re.compile(r"^[1-9]\d* of"), timeout=WAIT_MS)
+    leader = api_get(visitor, "/api/clusters/")["results"][1]["leader"]
+    api_post(visitor, f"/api/nodes/{leader}/kill/")
+    assert expect_dots(page, lambda: shard_map(visitor)) not in (BY_NUMBER, planned)
+    click(page, "Pause")
+    expect(page.get_by_role("button", name="Resume")).to_be_visible()
+    assert expect_dots(page, lambda: shard_map(visitor)) not in (BY_NUMBER, planned)
     page.goto("/redistributions/")
-    # Wait until "Transactions a plan can use" reaches 4,000. With too few, the plan would be refused.
-    expect(page.locator("#traffic .big").nth(2)).to_have_text(
-        re.compile(r"([4-9]|\d\d+),\d{3}"), timeout=WAIT_MS
-    )
+    page.get_by_role("link", name="One is in progress").click()
+    expect_state(page, "move")
+    for node, peer in itertools.product((4, 5, 6), (7, 8, 9)):
+        api_post(visitor, "/api/links/", **{"from": node, "to": peer, "both": True, "cut": False})
+    click(page, "Resume")
+    expect_state(page, "result")
+    assert expect_dots(page, planned) == shard_map(visitor)
+
+    visitor.heal()
+    for pair in ((1, 2), (1, 3), (2, 3)):
+        cut_between(visitor, *pair)
+    for name in ("Take it back", "Pause", "Stop here"):
+        click(page, name)
+    visitor.heal()
+    expect_state(page, "result")
+    assert expect_dots(page, shard_map(visitor)) != BY_NUMBER
+    page.goto("/shards/")
+    expect_dots(page, shard_map(visitor))
 
 
-def _plan_and_move(page: Page) -> None:
-    page.get_by_role("button", name="Make a plan").click()
-    redistribute_button = page.get_by_role("button", name="Redistribute", exact=True)
-    redistribute_button.wait_for(timeout=WAIT_MS)
-    expect(page.locator("#state .figures")).to_contain_text("predicted")
-    expect(page.get_by_role("row", name="shares").first).to_contain_text("transactions with C")
-    expect(page.locator("[data-graph=text]")).to_contain_text("ties cross clusters")
-    redistribute_button.click()
-    expect(page.locator("#state .tag").first).to_have_text("done", timeout=WAIT_MS)
+def test_own_transfers_come_together_by_number(visitor: Visitor) -> None:
+    pairs = [(1, 121), (121, 241), (5, 300), (200, 340)]
+    for sender, receiver in pairs:
+        api_post(visitor, "/api/transactions/", sender=sender, receiver=receiver, amount=1)
+    page, card = visitor.open_live_page("/shards/?account=121"), visitor.page.locator(".map-card")
+    expect(card.locator(".cluster-tag")).to_have_text(["1", "241"])
+    for name, path in (
+        ("Why?", "/redistributions/"),
+        ("Balance", "/accounts/"),
+        ("Divide by hand", "/by-hand/"),
+    ):
+        card.get_by_role("link", name=name).click()
+        expect(page).to_have_url(re.compile(path))
+        page.goto("/shards/?account=121")
+    click(page, "Show all")
+    page.keyboard.press("ArrowRight")
+    page.keyboard.press("Escape")
+    show_state(page, "groups")
+    page.get_by_role("link", name="Divide by hand").click()
+    page.goto("/shards/")
+    click(page, "Bring my 7 accounts together")
+    expect_state(page, "result")
+    assert shown_shares(page) == [4, 0]
+    owners = shard_map(visitor)
+    assert all(owners[sender - 1] == owners[receiver - 1] for sender, receiver in pairs)
 
-
-def _check_the_results(page: Page) -> None:
-    expect(page.locator("[data-share-text]")).to_contain_text("across clusters. Before")
-    expect(page.locator("#state .figures")).to_contain_text("Throughput")
-    page.get_by_role("row", name="shares").first.get_by_role("link").click()
-    expect(page.locator("#why h2")).to_have_text(re.compile(r"Why account \d+ moved"))
-    expect(page.locator("#why")).to_contain_text("need no two-phase commit")
-    expect(page.locator("#why")).to_contain_text("out of service for")
-    # The rows are: before, predicted, measured. The first cell is the percentage across clusters.
-    cross_cluster_share = page.locator("#state .figures tbody tr").nth(2).locator("td").first.inner_text()
-    assert float(cross_cluster_share.split()[0]) < 30
-    expect(page.locator("[data-graph=text]")).to_contain_text("After")
-    # The "cut" is the cost that the planner minimises. It grows with the transactions that span clusters.
-    cut_chart = page.locator("[data-course]")
-    expect(cut_chart).to_have_attribute(
-        "aria-label", re.compile(r"^After [1-9]\d* moves \d{1,2}\.\d % of the initial cut")
-    )
-    page.get_by_role("button", name="Play the moves").click()
-
-
-def _plan_again_without_a_gain(page: Page) -> None:
-    """A second plan is refused, because accounts that trade with each other now share a cluster.
-
-    The pages explain this, and link to an example scenario and to the latest moves.
-    """
-    heading = page.get_by_role("heading", level=1)
+    page.goto("/shards/")
+    click(page, "Redistribute")
+    expect_state(page, "result")
     page.goto("/redistributions/")
     page.locator("#why a[href$='#why']").first.click()
     expect(page.locator("#why h2")).to_have_text(re.compile(r"Why account \d+ moved"))
+    # Nothing is left to gain.
     page.goto("/redistributions/")
-    page.locator("#traffic").get_by_role("link", name="Learn and move").click(timeout=WAIT_MS)
-    expect(heading).to_have_text("Learn and move")
-    page.goto("/redistributions/")
-    page.get_by_label("Accounts moved, at most").fill("1")
-    page.get_by_role("button", name="Make a plan").click()
-    expect(page.locator("#state")).to_contain_text("would not pay", timeout=WAIT_MS)
+    click(page, "Redistribute")
+    expect(page.locator("#state")).to_have_attribute("data-status", "refused", timeout=WAIT_MS)
+    expect_state(page, "result")
     refused_url = page.url
-    # The page reloads itself when planning finishes, which could swallow a click. So load it anew first.
-    page.goto(refused_url)
     page.get_by_role("link", name="See a plan that works").click()
-    expect(heading).to_have_text("Learn and move")
+    expect(page.get_by_role("heading", level=1)).to_have_text("Learn and move")
     page.goto(refused_url)
-    page.get_by_role("button", name="Plan again", exact=True).click()
+    click(page, "Redistribute")
     expect(page).not_to_have_url(refused_url)
-    expect(page.locator("#state .tag").first).to_have_text(re.compile("planned|refused"), timeout=WAIT_MS)
 
 
-def _stop_the_load(page: Page) -> None:
-    """The load saturates the machine, which would slow down the remaining steps and any other test."""
+def test_a_partition_of_ones_own_is_shown_applied_and_measured(visitor: Visitor, tmp_path: Path) -> None:
+    page = visitor.open_live_page("/redistributions/")
+    click(page, "Start a load")
+    page.get_by_role("link", name="A load is running").click()
     page.goto("/redistributions/")
-    page.get_by_role("button", name="Stop the load").click()
-    expect(page.get_by_role("button", name="Start the")).to_be_visible(timeout=WAIT_MS)
+    page.get_by_label("Accounts moved, at most").fill("40")
+    page.get_by_label("Price of a move").fill("0.5")
+    click(page, "Plan only")
+    expect_state(page, "plan")
+    assert 0 < shown_run(visitor)["progress"]["total"] <= 40
+    page.goto("/redistributions/")
+    with page.expect_download() as download:
+        page.get_by_role("link", name="Download the traffic").click()
+    assert download.value.suggested_filename.endswith(".hgr")
 
-
-def _check_the_shard_map(page: Page) -> None:
-    page.get_by_role("link", name="Shards", exact=True).click()
-    expect(page.get_by_role("heading", name="On the move")).to_be_visible()
-    canvas = page.locator("[data-map=canvas]")
-    expect(canvas).to_have_attribute("aria-label", re.compile("Map of 240 accounts"))
-    canvas.focus()
-    page.keyboard.press("ArrowRight")
-    page.keyboard.press("ArrowDown")
-    expect(page.locator("#map-cursor")).to_contain_text("accesses in the last 10 s")
-    expect(page.locator("#shard-tables")).to_contain_text("accounts moved")
+    file, in_turn = tmp_path / "mine.part", [account % 3 for account in range(ACCOUNTS)]
+    for blocks in (in_turn[1:], in_turn):
+        file.write_text("".join(f"{block}\n" for block in blocks))
+        page.get_by_label("Your partition").set_input_files(file)
+        click(page, "Show it on the map")
+        if blocks is not in_turn:
+            expect(page.get_by_role("alert")).to_contain_text(str(ACCOUNTS))
+            visitor.page_problems[:] = [problem for problem in visitor.page_problems if "422" not in problem]
+    expect_state(page, "plan")
+    run = shown_run(visitor)
+    assert shown_shares(page)[1] == pytest.approx(run["predicted"]["cross_shard_pct"], abs=0.5)
+    ours = float(page.locator("[data-figure=rate] strong").inner_text().split()[0])
+    assert ours == pytest.approx(run["ours"]["cross_shard_pct"], abs=0.5)
+    click(page, "Move them")
+    expect_state(page, "result")
+    assert len(set(zip(in_turn, expect_dots(page, shard_map(visitor)), strict=True))) == 3
+    assert shown_shares(page)[1] == pytest.approx(shown_run(visitor)["observed"]["cross_shard_pct"], abs=0.5)
+    page.goto("/redistributions/")
+    click(page, "Stop the load")
+    page.get_by_role("link", name=run["id"][:8]).click()
+    _turn_automatic_trigger_on_and_off(page)
 
 
 def _turn_automatic_trigger_on_and_off(page: Page) -> None:
@@ -201,83 +347,3 @@ def _turn_automatic_trigger_on_and_off(page: Page) -> None:
         expect(page.get_by_label(label)).to_have_value(re.compile(rf"{value}(\.0)?"))
     page.get_by_role("button", name="Turn off").click()
     expect(page.get_by_role("button", name="Turn on")).to_be_visible()
-
-
-def _check_why_panel_and_charts(page: Page) -> None:
-    """On the page of a finished redistribution, check both charts and the explanation of a move."""
-    redistribution_url = page.url.partition("?")[0]
-    check_legend_toggles(page.locator("[data-share]"), lines=5)
-    check_legend_toggles(page.locator("[data-course]"), lines=3)
-    why_panel = page.locator("#why")
-    moved_account = page.locator(".moves-wrap tbody td a").nth(1).inner_text()
-    why_panel.get_by_label("Account").fill(moved_account)
-    why_panel.get_by_role("button", name="Why?").click()
-    expect(why_panel.locator("h2")).to_have_text(re.compile(f"Why account {moved_account} moved"))
-    partner = why_panel.locator(".why-partners a").first
-    partner_account = partner.inner_text()
-    partner.click()
-    expect(page).to_have_url(re.compile(rf"/accounts/{partner_account}/$"))
-    page.goto(f"/accounts/{moved_account}/")
-    page.get_by_role("link", name="Why it moved").click()
-    why_panel.get_by_role("link", name="the moment on the map").click()
-    expect(page.locator("#held")).to_contain_text("View paused, bank running")
-    expect(page.locator("#map-cursor")).to_contain_text(f"Account {moved_account}: ")
-    page.goto(redistribution_url)
-
-
-def _undo_with_pause_and_stop(visitor: Visitor) -> None:
-    """Start to undo a redistribution, then pause, resume and stop the undo.
-
-    The explanation of a move in the undo links to the original redistribution.
-    """
-    page = visitor.page
-    finished_url = page.url
-
-    def cut_links_between_clusters() -> None:
-        """Stall the moves. Cutting only the leaders' links is not enough: followers forward messages."""
-        for node, peer in itertools.combinations(range(1, 10), 2):
-            if (node - 1) // 3 != (peer - 1) // 3:  # each cluster has three nodes
-                api_post(visitor, "/api/links/", **{"from": node, "to": peer, "both": True, "cut": True})
-
-    cut_links_between_clusters()
-    page.get_by_role("button", name="Take it back").click()
-    expect(page.locator(".page-head")).to_contain_text("undoes")
-    undo_url = page.url
-    page.get_by_role("link", name="Shard map").click()
-    page.locator("[data-moves=ends] a").first.click()
-    expect(page).to_have_url(re.compile(rf"{re.escape(undo_url)}\?account=\d+#why"))
-    page.locator("#why").get_by_role("link").first.click()
-    expect(page).to_have_url(re.compile(re.escape(finished_url)))
-    page.goto("/redistributions/")
-    page.get_by_role("link", name="One is in progress").click()
-    expect(page).to_have_url(undo_url)
-    status_tag = page.locator("#state .tag").first
-    page.locator("#state").get_by_role("button", name="Pause").click()
-    api_post(visitor, "/api/faults/heal/")
-    expect(status_tag).to_have_text("paused", timeout=WAIT_MS)
-    cut_links_between_clusters()
-    page.get_by_role("button", name="Resume").click()
-    expect(status_tag).to_have_text("running", timeout=WAIT_MS)
-    page.get_by_role("button", name="Stop here").click()
-    api_post(visitor, "/api/faults/heal/")
-    expect(status_tag).to_have_text("aborted", timeout=WAIT_MS)
-    # When the undo stops, the page reloads itself to list the moves, which could swallow a click.
-    page.goto(undo_url)
-    page.locator(".page-head").get_by_role("link").click()
-    expect(page).to_have_url(finished_url)
-
-
-def _redistribute_within_bounds(visitor: Visitor) -> None:
-    """Plan and move with one click, for at most 40 accounts. The planner may find that not worthwhile."""
-    page = visitor.page
-    page.goto("/redistributions/")
-    page.get_by_label("Accounts moved, at most").fill("40")
-    page.get_by_label("Price of a move").fill("0.5")
-    page.get_by_role("button", name="Plan and redistribute").click()
-    expect(page.locator("#state .tag").first).to_have_text(re.compile("done|refused"), timeout=WAIT_MS)
-    redistribution = api_get(visitor, f"/api{urlsplit(page.url).path}")
-    assert redistribution["options"] == {"max_moves": 40, "price": 0.5, "wait_s": 900.0}
-    assert redistribution["progress"]["total"] <= 40
-    page.goto("/redistributions/")
-    page.get_by_role("link", name=redistribution["id"][:8]).click()
-    expect(page.locator(".page-head .mono").first).to_have_text(redistribution["id"][:8])

@@ -71,8 +71,6 @@ def test_first_screen_is_the_picture_and_grows_with_the_window(visit: Visit) -> 
     page.keyboard.press("Escape")
     page.get_by_role("link", name="Charts and tables").click()
     expect(page.locator("[data-chart=throughput]")).to_be_in_viewport()
-    page.locator("#stage").get_by_role("link", name="Redistribute").click()
-    expect(page).to_have_url(re.compile("/redistributions/$"))
 
 
 def test_one_click_plays_two_phase_commit_and_its_paxos_rounds(visit: Visit, axe: str) -> None:

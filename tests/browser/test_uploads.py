@@ -55,8 +55,8 @@ def test_server_rejects_an_oversized_file_without_javascript(visit: Visit, overs
     visitor.page_problems[:] = [fault for fault in visitor.page_problems if "413" not in fault]
 
 
-@pytest.mark.parametrize("address", ["/shards/", "/redistributions/"])
-def test_back_shows_the_full_page_instead_of_a_fetched_fragment(visit: Visit, address: str) -> None:
+def test_back_shows_the_full_page_instead_of_a_fetched_fragment(visit: Visit) -> None:
+    address = "/shards/"
     page = visit().open_live_page(address)
     fragment = page.evaluate(
         "address => fetch(address, { headers: { 'HX-Request': 'true' } }).then((answer) => answer.text())",

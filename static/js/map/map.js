@@ -102,6 +102,7 @@ export class BankMap {
       this.player.play(false);
       this.#replayTo(share, false);
     });
+    if (host) this.#onHostBeat();
   }
 
   get state() {

@@ -176,8 +176,8 @@ export function figuresOf(tale, state, owners, time) {
     return figures;
   }
   // Throughputs under different loads cannot be compared.
-  const rates = state === "result" && run.observed
-    ? [run.before?.load === run.observed.load ? run.before?.throughput_tps : null, run.observed.throughput_tps] : [measured.throughput_tps];
+  const rates = state === "result"
+    ? [run.before?.load === run.observed?.load && run.before?.throughput_tps, run.observed?.throughput_tps] : [measured.throughput_tps];
   if (rates.at(-1)) figures.rate = { values: rates.filter(Boolean).map(count), label: "transfers a second" };
   return figures;
 }

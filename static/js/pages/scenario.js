@@ -5,6 +5,8 @@
  */
 
 import { attribute, find, findAll, text } from "../dom.js";
+import { BankMap } from "../map/map.js";
+import { mapBeats } from "../parts/storymap.js";
 import { StoryStage } from "../parts/storystage.js";
 import { Recorded } from "../recorded.js";
 import { stepsOf } from "../recordedstory.js";
@@ -54,6 +56,9 @@ async function beatsOfRound(index, isFresh) {
     const recorded = await read(plan.from, plan.to + AFTERMATH_US);
     const next = stepsOf(recorded.events.filter(({ k }) => k === "mark")).find(({ ts }) => ts >= plan.to);
     const trace = slice(recorded, 0, next?.ts ?? Infinity);
+    const onMap = await mapBeats(views().slice(0, index + 1).flatMap((view) => planOf(view).steps), trace, (time) => read(time, time));
+    // Behind the map, the stage has the nodes as they were.
+    if (onMap) return onMap.map((beat) => ({ ...beat, scene: stillBeat({ state: trace.state, events: [] }, "").scene }));
     const { beats, isOver, after } = stepBeats(trace, plan.to);
     if (isFresh && !isOver && reads < READS_MAX) continue;
     const isUnrecorded = beats.length === 0 && plan.steps.some(({ action }) => SENDING.has(action));
@@ -76,6 +81,10 @@ function stepReached({ steps }, shown) {
 class ScenarioPage {
   constructor(shell) {
     this.stage = new StoryStage(shell);
+    this.stage.player.addEventListener("beat", () => {
+      const { root, player } = this.stage;
+      if (!this.map && player.beats[player.index].tale) this.map = new BankMap(root, {}, { player });
+    });
     this.roundCount = views().length - 1;
     /** The view being shown. The one after the last round is what comes next. */
     this.index = this.roundCount;

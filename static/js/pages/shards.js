@@ -1,6 +1,6 @@
 /**
- * The Shards page: the map, and two other views of the accounts, by number and by heat over time. Those are polled only
- * while they are shown; for a held view they are computed from the displayed state.
+ * The Shards page: the map, and two other views of the accounts, by number and by heat over time. Those and the tables
+ * are polled only while they are shown; for a held view they are computed from the displayed state.
  */
 
 import { historyAt } from "../busy.js";
@@ -55,4 +55,6 @@ export function start(shell) {
     else if (shown === "heat") drawHistory(history, historyAt(view, accounts), accounts);
   });
   repeat(poll, POLL_MS, showError);
+  const tables = find("#shard-tables");
+  setInterval(() => !document.hidden && tables.getBoundingClientRect().top < innerHeight && tables.dispatchEvent(new Event("refresh")), 2 * POLL_MS);
 }

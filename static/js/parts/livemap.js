@@ -10,14 +10,13 @@ import { dotOf, flippedBy, frozenIn, ownersAfter, ownersIn, plainPicture } from 
 import { BankMap } from "../map/map.js";
 import { isOver } from "../map/story.js";
 import { post, read, repeat } from "../rest.js";
+import { followWordOfMove, isTracedMove } from "../stage/address.js";
 import { toast } from "./toasts.js";
 
 const POLL_MS = 500;
 const NEW_TIES_MAX = 70;
 /** The picture of the present traffic costs the site much more than its figures do. */
 const PICTURE_MS = 15_000;
-/** The source of a batch records every Paxos round of the first in each eight. */
-const isTraced = ({ batch }) => batch % 8 === 1;
 
 /** The buttons for a redistribution, or for none. */
 function buttonsFor(run, now) {
@@ -174,13 +173,13 @@ export class LiveMap extends EventTarget {
   /** Where the stage plays the newest batch that `isWanted`; "" if the trace has none any more. */
   #stageAddress(isWanted) {
     const move = this.store.view.moves?.findLast((entry) => (!this.key || entry.plan === this.key) && isWanted(entry));
-    return move ? `/?follow=move:${move.from}.${move.batch}@${move.ts}` : "";
+    return move ? `/?follow=${followWordOfMove(move)}` : "";
   }
 
   #showButtons() {
     const { run, now } = this.tale;
     const names = buttonsFor(run, now);
-    const followed = run && ["move", "result"].includes(this.map.state) && (this.#stageAddress(isTraced) || this.#stageAddress(() => true));
+    const followed = run && ["move", "result"].includes(this.map.state) && (this.#stageAddress(isTracedMove) || this.#stageAddress(() => true));
     if (followed) names.push("follow");
     if (this.map.state === "groups") names.push("by-hand");
     for (const button of findAll("[data-command]", this.root)) {

@@ -8,6 +8,7 @@ import { attribute, find, make, show, text } from "../dom.js";
 import { flippedBy, frozenIn, ownersAfter, ownersIn, plainPicture, sizesAfter } from "../map/dots.js";
 import { overlay } from "../map/map.js";
 import { beatsOf, figuresOf, originalOf } from "../map/story.js";
+import { followWordOfMove } from "../stage/address.js";
 import { toast } from "./toasts.js";
 
 const micros = (time) => 1_000 * Date.parse(time);
@@ -31,7 +32,7 @@ class MomentMap {
 
   #linksOf(account) {
     const move = this.store.view.moves.findLast(({ accounts }) => accounts.includes(account));
-    return move ? [make("button", { type: "button", class: "button button-s", "data-follow": `move:${move.from}.${move.batch}@${move.ts}` }, "Follow its batch")] : [];
+    return move ? [make("button", { type: "button", class: "button button-s", "data-follow": followWordOfMove(move) }, "Follow its batch")] : [];
   }
 
   update(view) {

@@ -22,7 +22,8 @@ export class StoryStage extends Stage {
     actions.save = async () => {
       try {
         const { save } = await import("bank/stage/save.js");
-        await save(this.root, this.player.beats);
+        const { beats } = this.player;
+        await save(this.root, beats, ...(beats[0].tale ? ["../map/standalone.js", ["map"]] : []));
       } catch (error) {
         toast(`Not saved: ${error.message}`, "bad");
       }

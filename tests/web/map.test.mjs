@@ -1,0 +1,124 @@
+/** The map's layouts and sentences, on made-up pictures. */
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { OWNERS_MAX } from "../../static/js/fold/moves.js";
+import { dotOf, flippedBy, ownersAfter, ownersIn, plainPicture, sizesAfter } from "../../static/js/map/dots.js";
+import { layoutOf, territories } from "../../static/js/map/layout.js";
+import { bestSearch, columnsOf } from "../../static/js/map/search.js";
+import { beatsOf, figuresOf, originalOf } from "../../static/js/map/story.js";
+
+const BOXES = [{ width: 1240, height: 510, unit: 15 }, { width: 374, height: 540, unit: 12 }];
+const distance = (a, b) => Math.hypot(a.x - b.x, a.y - b.y);
+
+/** Accounts placed by number, in groups that the plan deals out to the clusters. Each ninth account is idle. */
+function pictureOf(accounts, clusterCount, groupCount) {
+  const dots = Array.from({ length: accounts }, (_, dot) => dot + 1);
+  const owners = dots.map((account) => Math.ceil((account * clusterCount) / accounts));
+  const loads = dots.map((account) => (account % 9 ? 4 : 0));
+  const groups = dots.map((account, dot) => (loads[dot] && groupCount ? (account * account) % groupCount : -1));
+  const clusters = [...new Set(owners)];
+  return {
+    accounts, dots, owners, loads, groups, clusters, sizes: clusters.map((id) => owners.filter((owner) => owner === id).length),
+    targets: groups.map((group, dot) => (group < 0 ? owners[dot] : 1 + (group % clusterCount))),
+    ties: [...dots.keys()].filter((dot) => groups[dot] >= 0).map((dot) => [dot, groups.lastIndexOf(groups[dot])]),
+    per_dot: 1, per_idle_dot: 1, group_count: groupCount, transactions: 4 * accounts, cross_shard_pct: 66, inside_pct: 90, verdict: groupCount ? "scattered" : "no_groups",
+  };
+}
+
+test("territories fit the picture and do not touch", () => {
+  for (const box of BOXES) {
+    for (let count = 1; count <= 16; count += 1) {
+      const lands = territories(count, box);
+      for (const land of lands) {
+        assert.ok(land.r > 20 && land.x >= land.r && land.y >= land.r && land.x + land.r <= box.width && land.y + land.r <= box.height, `${count}`);
+        assert.ok(lands.every((other) => other === land || distance(land, other) > 2 * land.r), `${count}`);
+      }
+    }
+  }
+});
+
+for (const shape of [[600, 3, 53], [600, 5, 7], [12, 2, 3], [300, 3, 0], [90, 1, 5], [3, 3, 1]]) {
+  test(`position says who owns a dot, and groups stand together: ${shape}`, () => {
+    const picture = pictureOf(...shape);
+    for (const box of BOXES) {
+      for (const name of ["traffic", "plan", "result"]) {
+        const { seat, lands } = layoutOf(name, picture, box);
+        for (const dot of picture.dots.keys()) {
+          for (const owner of picture.clusters) assert.ok(distance(seat(dot, owner), lands.get(owner)) <= lands.get(owner).r, `${name} ${dot}`);
+        }
+      }
+      for (const [name, owners] of [["groups", picture.owners], ["plan", picture.targets], ["result", picture.targets]]) {
+        const { seat, discs } = layoutOf(name, picture, box);
+        for (const disc of discs) {
+          const inside = [...picture.dots.keys()].filter((dot) => seat(dot, owners[dot]).r > 0 && picture.loads[dot] && distance(seat(dot, owners[dot]), disc) < disc.r);
+          assert.deepEqual(inside, [...picture.dots.keys()].filter((dot) => picture.groups[dot] === picture.groups[disc.dots[0]]), name);
+        }
+      }
+    }
+  });
+}
+
+const PICTURE = pictureOf(90, 3, 5);
+const BATCHES = [...PICTURE.dots.keys()].filter((dot) => PICTURE.owners[dot] !== PICTURE.targets[dot]).map((dot, number) => ({
+  number, from: PICTURE.owners[dot], to: PICTURE.targets[dot], dots: [dot], count: 1, phase: "flipped", began_us: 1e6 * number, took_ms: 10,
+}));
+const RUN = {
+  status: "done", step: "over", state: "result", origin: "hand", started: new Date(0).toISOString(), progress: { moved: BATCHES.length, total: BATCHES.length },
+  before: { cross_shard_pct: 66.7, throughput_tps: 1000, load: "a" }, predicted: { cross_shard_pct: 9 }, observed: { cross_shard_pct: 7.2, throughput_tps: 2000, load: "a" },
+};
+const TALE = { picture: PICTURE, run: RUN, batches: BATCHES, series: [[0, 60, 0, 1100], [5, 37.3, 5, 1500]] };
+const statesOf = (run, picture = PICTURE) => beatsOf({ ...TALE, picture, run: run && { ...RUN, ...run } }).map(({ kind }) => kind).join(" ");
+const valuesOf = (run, state, time) => {
+  const { share, rate } = figuresOf({ ...TALE, run: { ...RUN, ...run } }, state, PICTURE.targets, time);
+  return [...share.values, Boolean(share.isPredicted), ...rate?.values ?? []];
+};
+
+test("a tale has only the states that it has come to", () => {
+  assert.equal(statesOf({}), "traffic groups plan move result");
+  assert.equal(statesOf(null), "traffic groups");
+  assert.equal(statesOf({ step: "observing", state: "traffic", started: null, progress: { total: 0 } }), "traffic");
+  assert.equal(statesOf({ step: "waiting", state: "plan", started: null }), "traffic groups plan");
+  assert.equal(statesOf({ status: "refused", cause: "hubs", started: null, progress: { total: 0 } }, { ...PICTURE, targets: null }), "traffic groups result");
+  assert.equal(statesOf({ origin: "rollback" }), "move result");
+});
+
+test("a figure is measured, or marked as predicted", () => {
+  assert.deepEqual(valuesOf({}, "plan"), ["67 %", "9 %", true, "1,000"]);
+  assert.deepEqual(valuesOf({}, "move", 6e6), ["37 %", false, "1,500"]);
+  assert.deepEqual(valuesOf({}, "result"), ["67 %", "7 %", false, "1,000", "2,000"]);
+  assert.deepEqual(valuesOf({ observed: null }, "result"), ["67 %", "9 %", true]);
+  assert.deepEqual(valuesOf({ observed: { ...RUN.observed, load: "b" } }, "result"), ["67 %", "7 %", false, "2,000"]);
+});
+
+test("only batches that have flipped change an owner", () => {
+  assert.deepEqual(ownersAfter(PICTURE, flippedBy(BATCHES)), PICTURE.targets);
+  assert.deepEqual(ownersAfter(PICTURE, flippedBy(BATCHES, 9_999)), PICTURE.owners);
+  assert.deepEqual(ownersAfter(PICTURE, flippedBy(BATCHES.map((batch) => ({ ...batch, phase: "rolled_back" })))), PICTURE.owners);
+  assert.deepEqual(sizesAfter(PICTURE, BATCHES), PICTURE.clusters.map((id) => PICTURE.targets.filter((owner) => owner === id).length));
+});
+
+test("a take-back leaves the homes of its original, and its own take-back returns there", () => {
+  const run = { ...RUN, origin: "rollback" };
+  assert.deepEqual(originalOf({ run, picture: { ...PICTURE, owners: PICTURE.targets, targets: PICTURE.owners } }).targets, PICTURE.targets);
+  assert.equal(originalOf({ run, picture: PICTURE }), null);
+});
+
+test("a million accounts have a sample of dots, and more moves than the state holds are not guessed", () => {
+  const clusters = { 1: { id: 1, first: 1, last: 500_000 }, 2: { id: 2, first: 500_001, last: 1_000_000 } };
+  const picture = plainPicture({ clusters, owners: { 1: [2, 1] } });
+  assert.ok(picture.dots.length <= 20_000 && picture.dots.length * picture.per_dot >= 1_000_000);
+  assert.deepEqual([picture.owners.slice(0, 2), picture.sizes], [[2, 1], [499_999, 500_001]]);
+  assert.equal(picture.owners[dotOf(picture, picture.owners, 2, 2)], 2);
+  const owners = Object.fromEntries(Array.from({ length: OWNERS_MAX }, (_, index) => [index + 1, [2, 1]]));
+  assert.deepEqual(ownersIn({ clusters, owners }, { dots: [1, 400_000] }, [1, 2]), [2, 2]);
+});
+
+test("the search that is drawn goes down its levels and up again, each cut under its level", () => {
+  const levels = [{ level: 0, vertices: 90 }, { level: 1, vertices: 5 }];
+  const own = { trial: false, levels, cuts: [[1, 12], [1, 10], [0, 9]] };
+  assert.equal(bestSearch({ search: [{ ...own, trial: true, cuts: [[0, 1]] }, own] }), own);
+  assert.equal(bestSearch({}), null);
+  assert.deepEqual(columnsOf(own).map(({ vertices, cuts }) => [vertices, cuts]), [[90, []], [5, [12, 10]], [90, [9]]]);
+});
