@@ -2,7 +2,8 @@
 
 The script first captures trace events from a real bank that is under load while one of its leaders fails.
 A proxy (:mod:`retelling`) then replays them to each page at 20,000 events per second, in 20 websocket
-messages per second. The browser is headless and has no GPU, so expect better results in a desktop browser.
+messages per second. Then it redistributes, and measures the map while it plays some 6,000 moves again.
+The browser is headless and has no GPU, so expect better results in a desktop browser.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from typing import Any, NamedTuple
 ROOT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT))
 
-from playwright.sync_api import Browser, CDPSession  # noqa: E402
+from playwright.sync_api import Browser, CDPSession, Page  # noqa: E402
 from retelling import ReplayProxy  # noqa: E402
 
 from tests.browser.bank import chromium, running_bank  # noqa: E402
@@ -38,6 +39,9 @@ PAGES = (
     ("/shards/", "Shards"),
     ("/transactions/", "Transactions"),
 )
+FLIGHT = "Flight"
+FLIGHT_S = 8.0
+REDISTRIBUTION_TIMEOUT_MS = 600_000
 
 # The budgets. A frame gap is the time between two animation frames.
 FPS_MIN = 50.0
@@ -145,22 +149,7 @@ def measure(
     session.send("Performance.enable")
     page.wait_for_timeout(SETTLE_S * 1e3)
     heap_before = heap_bytes(session)
-    page.evaluate(RECORD_FRAME_GAPS_JS)
-    metrics_before = read_metrics(session)
-    page.wait_for_timeout(options.seconds * 1e3)
-    metrics_after = read_metrics(session)
-    frame_gaps_ms = sorted(page.evaluate("window.__gaps.slice(1)"))
-    # Drop our own list of frame gaps, which would otherwise count as growth of the page's heap.
-    page.evaluate("window.__gaps = null")
-    script_total_s = metrics_after["ScriptDuration"] - metrics_before["ScriptDuration"]
-    script_ms = 1e3 * script_total_s / max(1, len(frame_gaps_ms))
-    frames_per_s = 1e3 * len(frame_gaps_ms) / sum(frame_gaps_ms)
-    gap_p95_ms = frame_gaps_ms[int(0.95 * len(frame_gaps_ms))]
-    measurements = [
-        Measurement(title, "frames per second", FPS_MIN, frames_per_s, least=True),
-        Measurement(title, "95th percentile between frames, ms", FRAME_GAP_P95_MS_MAX, gap_p95_ms),
-        Measurement(title, "script time per frame, ms", SCRIPT_MS_PER_FRAME_MAX, script_ms),
-    ]
+    measurements = measure_frames(page, session, title, options.seconds)
     heap_wait_s = options.heap
     if heap_wait_s:
         page.wait_for_timeout(heap_wait_s * 1e3)
@@ -170,6 +159,41 @@ def measure(
         name = f"heap from {heap_before / 1e6:.1f} to {heap_after / 1e6:.1f} MB in {seconds:g} s, %"
         measurements.append(Measurement(title, name, HEAP_GROWTH_PCT_MAX, growth_pct))
     context.close()
+    return measurements
+
+
+def measure_frames(page: Page, session: CDPSession, title: str, seconds: float) -> list[Measurement]:
+    page.evaluate(RECORD_FRAME_GAPS_JS)
+    metrics_before = read_metrics(session)
+    page.wait_for_timeout(seconds * 1e3)
+    metrics_after = read_metrics(session)
+    frame_gaps_ms = sorted(page.evaluate("window.__gaps.slice(1)"))
+    # Drop our own list of frame gaps, which would otherwise count as growth of the page's heap.
+    page.evaluate("window.__gaps = null")
+    script_total_s = metrics_after["ScriptDuration"] - metrics_before["ScriptDuration"]
+    script_ms = 1e3 * script_total_s / max(1, len(frame_gaps_ms))
+    frames_per_s = 1e3 * len(frame_gaps_ms) / sum(frame_gaps_ms)
+    gap_p95_ms = frame_gaps_ms[int(0.95 * len(frame_gaps_ms))]
+    return [
+        Measurement(title, "frames per second", FPS_MIN, frames_per_s, least=True),
+        Measurement(title, "95th percentile between frames, ms", FRAME_GAP_P95_MS_MAX, gap_p95_ms),
+        Measurement(title, "script time per frame, ms", SCRIPT_MS_PER_FRAME_MAX, script_ms),
+    ]
+
+
+def measure_flight(browser: Browser, url: str) -> list[Measurement]:
+    """The moves are played again, when the load that would take both cores from the browser is over."""
+    page = browser.new_context(viewport={"width": 1280, "height": 900}).new_page()
+    page.goto(url)
+    page.get_by_role("button", name="Redistribute").click()
+    page.locator("[data-picture][data-state=result]").wait_for(timeout=REDISTRIBUTION_TIMEOUT_MS)
+    page.locator("[data-phase]", has_text="Plan").click()
+    page.wait_for_timeout(SETTLE_S * 1e3)
+    session = page.context.new_cdp_session(page)
+    session.send("Performance.enable")
+    page.locator("[data-phase]", has_text="Move").click()
+    measurements = measure_frames(page, session, FLIGHT, FLIGHT_S)
+    page.context.close()
     return measurements
 
 
@@ -204,7 +228,10 @@ def main() -> int:
         help="wait this many more seconds, then measure heap growth (default: off)",
     )
     parser.add_argument(
-        "--page", action="append", choices=[title for _, title in PAGES], help="measure only this page"
+        "--page",
+        action="append",
+        choices=[*(title for _, title in PAGES), FLIGHT],
+        help="measure only this page",
     )
     parser.add_argument("--json", action="store_true", help="print one JSON document")
     options = parser.parse_args()
@@ -221,6 +248,8 @@ def main() -> int:
             for path, title in PAGES:
                 if not options.page or title in options.page:
                     measurements += measure(browser, sign_in_url, path, title, options)
+        if not options.page or FLIGHT in options.page:
+            measurements += measure_flight(browser, url)
     if options.json:
         rows = [{**measurement._asdict(), "met": measurement.meets_target} for measurement in measurements]
         print(json.dumps({"rows": rows}))

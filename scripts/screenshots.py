@@ -1,4 +1,4 @@
-"""Make the pictures in docs/images from a real bank, among them the README's moving one."""
+"""Make the pictures in docs/images from a real bank, among them the README's moving ones."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from playwright.sync_api import Browser, Page, ViewportSize  # noqa: E402
 
 from tests.browser import stage  # noqa: E402
 from tests.browser.bank import chromium, running_bank, write_long_timeout_config  # noqa: E402
+from tests.browser.map import show_state  # noqa: E402
 
 IMAGES = ROOT / "docs" / "images"
 LAPTOP: ViewportSize = {"width": 1280, "height": 720}
@@ -27,6 +28,13 @@ FRAME_MS = 100
 MOVING_FRAMES = 9
 """The frames of a beat in which something moves. The last one is held, so that the sentence can be read."""
 HOLD_MS = 900
+MAP_FILM: ViewportSize = {"width": 960, "height": 500}
+MAP_FRAMES = {"traffic": (1, 100), "groups": (9, 170), "plan": (9, 170), "move": (30, 0), "result": (7, 190)}
+"""For each state of the map, its frames and the time between them; the moves take as long as they need."""
+MOVES_MS = 10_400
+MAP_FRAME_MS = 130
+MAP_HOLD_MS = 2_200
+MAP_COLOURS = 16
 TIMEOUT_S = 180
 ADVANCE_JS = """(ms) => document.getAnimations().forEach((animation) => {
   animation.pause();
@@ -129,16 +137,21 @@ def film(browser: Browser, saved_files: list[bytes], folder: Path) -> None:
                 break
             frames += frames_of_beat(page)
         page.context.close()
+    write_film("stage", frames, FILM_COLOURS)
+
+
+def write_film(name: str, frames: list[tuple[Image.Image, int]], colours: int) -> None:
+    width, height = frames[0][0].size
     # One palette for all frames lets the encoder store only what changes.
     samples = [image for image, _ in frames[:: len(frames) // 8]]
-    strip = Image.new("RGB", (FILM["width"], FILM["height"] * len(samples)))
+    strip = Image.new("RGB", (width, height * len(samples)))
     for index, image in enumerate(samples):
-        strip.paste(image, (0, index * FILM["height"]))
-    palette = strip.quantize(FILM_COLOURS, Image.Quantize.MAXCOVERAGE, kmeans=3)
+        strip.paste(image, (0, index * height))
+    palette = strip.quantize(colours, Image.Quantize.MAXCOVERAGE, kmeans=3)
     first, *rest = (image.quantize(palette=palette, dither=Image.Dither.NONE) for image, _ in frames)
-    path = IMAGES / "stage.gif"
+    path = IMAGES / f"{name}.gif"
     first.save(path, save_all=True, append_images=rest, duration=[ms for _, ms in frames], loop=0)
-    print(f"docs/images/stage.gif, {path.stat().st_size:,} bytes")
+    print(f"docs/images/{name}.gif, {path.stat().st_size:,} bytes")
     assert path.stat().st_size <= FILM_BYTES_MAX
 
 
@@ -151,6 +164,44 @@ def frames_of_beat(page: Page) -> list[tuple[Image.Image, int]]:
         frames.append((image, HOLD_MS if is_last else FRAME_MS))
         page.clock.run_for(FRAME_MS)
     return frames
+
+
+def shoot_map(site: Site, folder: Path) -> bytes:
+    """Redistribute with one click. Returns the file that *Save* makes."""
+    page = site.page
+    site.open("/")
+    page.get_by_role("button", name="Redistribute").click()
+    page.locator("[data-picture][data-state=result]").wait_for(timeout=5 * TIMEOUT_S * 1e3)
+    site.shoot("map-result")
+    page.emulate_media(color_scheme="dark")
+    show_state(page, "groups")
+    site.shoot("map-groups")
+    page.emulate_media(color_scheme="light")
+    return stage.save(page, folder).read_bytes()
+
+
+def film_map(browser: Browser, saved: bytes, folder: Path) -> None:
+    (folder / "film.html").write_bytes(saved)
+    page = browser.new_context(viewport=MAP_FILM).new_page()
+    page.clock.install(time=0)
+    page.clock.pause_at(1)
+    page.goto((folder / "film.html").as_uri())
+    page.locator("[data-playing]").wait_for()
+    page.keyboard.press("p")
+    page.keyboard.press("Space")
+    page.wait_for_timeout(1_000)
+    frames: list[tuple[Image.Image, int]] = []
+    for state, (count, step_ms) in MAP_FRAMES.items():
+        ms = step_ms or MOVES_MS // count
+        for number in range(1, count + 1):
+            page.clock.run_for(ms)
+            page.evaluate(ADVANCE_JS, 10_000)
+            is_held = number == count and state != "move"
+            image = Image.open(io.BytesIO(page.screenshot())).convert("RGB")
+            frames.append((image, MAP_HOLD_MS if is_held else MAP_FRAME_MS))
+        page.keyboard.press(".")
+    page.context.close()
+    write_film("map", frames, MAP_COLOURS)
 
 
 def shoot_other_pages(site: Site) -> None:
@@ -168,8 +219,10 @@ def main() -> None:
             site = Site(browser, url)
             saved_files = shoot_stage(site, folder)
             shoot_other_pages(site)
+            saved_map = shoot_map(site, folder)
             site.page.context.close()
         film(browser, saved_files, folder)
+        film_map(browser, saved_map, folder)
 
 
 if __name__ == "__main__":

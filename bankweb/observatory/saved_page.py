@@ -31,7 +31,7 @@ _DESCRIPTION: Final = "a web page: one HTML file that plays in any browser, with
 EXPORTS: Final = {PAGE: _DESCRIPTION, **{name: form.use for name, form in EXPORT_FORMATS.items()}}
 """The description of every export format, by name."""
 EVENTS_MAX: Final = 200_000
-ENTRIES: Final = ("saved.js", "shell.js", "pages/recording.js")
+ENTRIES: Final = ("saved.js", "shell.js", "pages/recording.js", "parts/momentmap.js")
 """The JavaScript modules that the page loads directly. All others are found by following their imports."""
 JSON_FILES: Final = ("sentences.json", "glossary.json")
 _RELATIVE_IMPORT: Final = re.compile(r'\b(?:from|import)\s*\(?\s*"(\.{1,2}/[^"]+\.js)"')

@@ -179,7 +179,7 @@ def _follow_a_batch(page: Page, url: str, account: int) -> None:
 
 
 def _watch_the_recording(visitor: Visitor, run: Any, sorted_owners: list[int], folder: Path) -> None:
-    """The recording and its saved page show the plan just before the first batch, and the result at its end."""
+    """The recording and its saved page show the plan before the first batch, and then the result."""
     page = visitor.page
     recording = next(one for one in api_get(visitor, "/api/recordings/")["results"] if one["src"] == "live")
     started, ended = (

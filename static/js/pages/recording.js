@@ -8,10 +8,9 @@ import { startDrawers } from "../parts/drawer.js";
 import { feedRows, playButton } from "../parts/feed.js";
 import { fallbackText } from "../parts/frame.js";
 import { showJudgedSet } from "../parts/judgedset.js";
-import { startMomentMap } from "../parts/momentmap.js";
 import { startNodes } from "../parts/nodes.js";
 import { RecordedList } from "../parts/recordedlist.js";
-import { RecordedMap } from "../parts/recordedmap.js";
+import { RecordedMap, startMomentMap } from "../parts/recordedmap.js";
 import { RecordedMessages } from "../parts/recordedmessages.js";
 import { toast } from "../parts/toasts.js";
 

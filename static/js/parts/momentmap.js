@@ -3,13 +3,11 @@
  * not in the trace, so they come from the redistributions that the site has stored for the recording's time.
  */
 
-import { queryParameter, writeToUrl } from "../address.js";
-import { attribute, find, make, show, text } from "../dom.js";
+import { find, make, text } from "../dom.js";
 import { flippedBy, frozenIn, ownersAfter, ownersIn, plainPicture, sizesAfter } from "../map/dots.js";
 import { overlay } from "../map/map.js";
 import { beatsOf, figuresOf, originalOf } from "../map/story.js";
 import { followWordOfMove } from "../stage/address.js";
-import { toast } from "./toasts.js";
 
 const micros = (time) => 1_000 * Date.parse(time);
 
@@ -21,7 +19,7 @@ function stateIn(view, run) {
   return view.hg.plan === run.id ? "groups" : "traffic";
 }
 
-class MomentMap {
+export class MomentMap {
   constructor(root, store, tales) {
     this.store = store;
     this.tales = tales.map((tale) => ({ ...tale, beats: beatsOf(tale), original: originalOf(tale) }));
@@ -52,37 +50,4 @@ class MomentMap {
     this.view.show({ picture, seating, state: beat.kind, layout: beat.layout, ...this.present }, figures);
     text(this.caption, beat.caption ?? (this.present.frozen.length ? "A batch is on its way: its accounts are frozen." : "A dot's colour is the cluster that owns it at this moment."));
   }
-}
-
-/** @param {import("./bankstage.js").BankStage} bank */
-export function startMomentMap({ store }, { root, player }) {
-  const button = make("button", { type: "button", class: "button at-rest", "data-shards": "", "aria-pressed": "false" }, "Map of the accounts");
-  find(".stage-actions", root).prepend(button);
-  const stageCaption = find("[data-caption]", root);
-  let isWanted = queryParameter("view") === "map";
-  /** Null until it is wanted, and false while it loads. */
-  let map = null;
-  async function load() {
-    map = false;
-    const response = await fetch(`/shards/recorded/${document.body.dataset.replay.split("/").at(-2)}/tales`);
-    if (!response.ok) throw new Error(`the site answered ${response.status}`);
-    map = new MomentMap(root, store, await response.json());
-    store.wake();
-  }
-  button.addEventListener("click", () => {
-    isWanted = !isWanted;
-    writeToUrl({ view: isWanted ? "map" : "" });
-    store.wake();
-  });
-  for (const name of ["beat", "close"]) player.addEventListener(name, store.wake);
-  store.subscribe((view) => {
-    attribute(button, "aria-pressed", String(isWanted));
-    if (isWanted && map === null && view.run) load().catch((error) => toast(`No map: ${error.message}`, "bad"));
-    if (!map) return;
-    const isShown = isWanted && !player.isOpen;
-    root.toggleAttribute("data-mapped", isShown);
-    show(stageCaption, !isShown);
-    show(map.caption, isShown);
-    if (isShown) map.update(view);
-  });
 }

@@ -3,11 +3,13 @@
  * busiest accounts. An account's "home" is its original cluster. The account is "away" if it is now in another one.
  */
 
+import { queryParameter, writeToUrl } from "../address.js";
 import { historyAt, hottestAt, RECENT_S } from "../busy.js";
 import { attribute, find, make, show, text } from "../dom.js";
 import { count } from "../format.js";
 import { OwnersMap } from "../owners.js";
 import { drawHistory, ShardMap } from "./shardmap.js";
+import { toast } from "./toasts.js";
 
 const AWAY_ROWS_MAX = 200;
 
@@ -68,4 +70,38 @@ export class RecordedMap {
     show(moreNote, away.length > AWAY_ROWS_MAX);
     text(moreNote, `and ${count(away.length - AWAY_ROWS_MAX)} more`);
   }
+}
+
+/** The button that puts the map (momentmap.js) in place of a recording's stage. Its scripts are loaded on demand. */
+export function startMomentMap({ store }, { root, player }) {
+  const button = make("button", { type: "button", class: "button at-rest", "data-shards": "", "aria-pressed": "false" }, "Map of the accounts");
+  find(".stage-actions", root).prepend(button);
+  const stageCaption = find("[data-caption]", root);
+  let isWanted = queryParameter("view") === "map";
+  /** Null until it is wanted, and false while it loads. */
+  let map = null;
+  async function load() {
+    map = false;
+    const response = await fetch(`/shards/recorded/${document.body.dataset.replay.split("/").at(-2)}/tales`);
+    if (!response.ok) throw new Error(`the site answered ${response.status}`);
+    const { MomentMap } = await import("bank/parts/momentmap.js");
+    map = new MomentMap(root, store, await response.json());
+    store.wake();
+  }
+  button.addEventListener("click", () => {
+    isWanted = !isWanted;
+    writeToUrl({ view: isWanted ? "map" : "" });
+    store.wake();
+  });
+  for (const name of ["beat", "close"]) player.addEventListener(name, store.wake);
+  store.subscribe((view) => {
+    attribute(button, "aria-pressed", String(isWanted));
+    if (isWanted && map === null && view.run) load().catch((error) => toast(`No map: ${error.message}`, "bad"));
+    if (!map) return;
+    const isShown = isWanted && !player.isOpen;
+    root.toggleAttribute("data-mapped", isShown);
+    show(stageCaption, !isShown);
+    show(map.caption, isShown);
+    if (isShown) map.update(view);
+  });
 }
