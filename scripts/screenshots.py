@@ -172,7 +172,6 @@ def shoot_map(site: Site, folder: Path) -> bytes:
     site.open("/")
     page.get_by_role("button", name="Redistribute").click()
     page.locator("[data-picture][data-state=result]").wait_for(timeout=5 * TIMEOUT_S * 1e3)
-    site.shoot("map-result")
     page.emulate_media(color_scheme="dark")
     show_state(page, "groups")
     site.shoot("map-groups")
