@@ -20,9 +20,10 @@ class PlanForm(forms.Form):
 
     max_moves = forms.IntegerField(min_value=0, max_value=10_000_000, required=False)
     price = forms.FloatField(min_value=0, max_value=1_000, required=False)
+    traffic = forms.ChoiceField(choices=[("auto", "Bring traffic if there is too little")], required=False)
 
-    def options(self) -> dict[str, float]:
-        return {name: value for name, value in self.cleaned_data.items() if value is not None}
+    def options(self) -> dict[str, float | str]:
+        return {name: value for name, value in self.cleaned_data.items() if value not in (None, "")}
 
 
 class UploadForm(forms.Form):

@@ -36,6 +36,8 @@ _ACCOUNT_DIGITS_MAX: Final = 12
 LOAD: Final = {"preset": "communities", "duration": 600.0, "clients": 24, "amount": 1, "warmup": 0.0}
 """Traffic for a partitioner of one's own. Few clients, so that the site keeps some processor time."""
 LOAD_NAME: Final = "communities, from the redistribution page"
+OBSERVE_S: Final = 900.0
+"""How long a plan waits for traffic that it does not bring itself. The user can stop the wait."""
 COMMAND_LABELS: Final = {
     "abort": "Stop here",
     "pause": "Pause",
@@ -158,7 +160,9 @@ async def _act(request: HttpRequest, action: str, forms: dict[str, Any]) -> Redi
     """Carry out a valid form, and return the redistribution that it has begun, if any."""
     actor, load = actor_of(request), current_load()
     if action in START_LABELS:
-        options = {**forms["plan_form"].options(), "traffic": "few" if action == "few" else "auto"}
+        options = forms["plan_form"].options() | ({"traffic": "few"} if action == "few" else {})
+        if "traffic" not in options:
+            options["wait_s"] = OBSERVE_S
         return await service().begin(options, actor, apply=action != "plan")
     if action == "upload":
         file = forms["upload_form"].cleaned_data["file"]

@@ -20,6 +20,7 @@ from tests.browser.map import expect_dots, expect_state, show_state
 from tests.browser.test_consensus import api_get, api_post
 from tests.browser.test_frame import check_legend_toggles
 from tests.browser.test_recordings import wait_for_replay
+from tests.browser.test_scenarios import start
 
 pytestmark = [pytest.mark.alone, pytest.mark.controls, pytest.mark.timeout(400)]
 WAIT_MS = 60_000
@@ -299,6 +300,7 @@ def test_a_partition_of_ones_own_is_shown_applied_and_measured(visitor: Visitor,
     page.goto("/redistributions/")
     page.get_by_label("Accounts moved, at most").fill("40")
     page.get_by_label("Price of a move").fill("0.5")
+    page.get_by_label("Bring traffic").uncheck()
     click(page, "Plan only")
     expect_state(page, "plan")
     assert 0 < shown_run(visitor)["progress"]["total"] <= 40
@@ -328,6 +330,29 @@ def test_a_partition_of_ones_own_is_shown_applied_and_measured(visitor: Visitor,
     click(page, "Stop the load")
     page.get_by_role("link", name=run["id"][:8]).click()
     _turn_automatic_trigger_on_and_off(page)
+
+
+def test_learn_and_move_plays_on_the_map(visitor: Visitor) -> None:
+    page = visitor.open_live_page("/lab/")
+    view = start(page, "Learn and move", "the live")
+    for state in ("traffic", "plan", "result"):
+        if state != "result":  # a step without a question starts with "Next step"
+            click(page, "See what happens")
+        page.locator("[data-in-view][data-round]").wait_for(timeout=3 * WAIT_MS)
+        show_state(page, state)
+        if state == "plan":
+            show_state(page, "move")
+            page.get_by_role("slider", name="Moment of the move").press("End")
+        else:
+            told = float(view.locator(".story-told").text_content().split()[0])  # type: ignore[union-attr]
+            assert shown_shares(page)[-1] == pytest.approx(told, abs=0.55)
+        assert (expect_dots(page, shard_map(visitor)) == BY_NUMBER) == (state == "traffic")
+        page.get_by_role("img", name="Map of").press("ArrowRight")
+        click(page, "Show all")
+        page.locator("[data-phase]").last.click()
+        view.get_by_role("button", name="Next step").click()
+        if state == "traffic":
+            view.get_by_role("radio").first.check()
 
 
 def _turn_automatic_trigger_on_and_off(page: Page) -> None:
