@@ -257,8 +257,7 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
     },
     "bankweb.redistribution.owners": {"tell": "add_missing_moves"},
     "bankweb.redistribution.pages": {
-        "COMMANDS": "COMMANDS_BY_STATUS", "LISTED": "LISTED_MAX", "MOVES_SHOWN": "MOVES_SHOWN_MAX",
-        "WORDS": "BUTTON_LABELS",
+        "COMMANDS": "COMMANDS_BY_STATUS", "LISTED": "LISTED_MAX", "WORDS": "BUTTON_LABELS",
     },
     "bankweb.redistribution.reasons": {
         "PARTNERS": "PARTNERS_MAX", "reason": "explain_move", "staying": "explain_staying",

@@ -38,7 +38,7 @@ LOAD: Final = {"preset": "communities", "duration": 600.0, "clients": 24, "amoun
 LOAD_NAME: Final = "communities, from the redistribution page"
 OBSERVE_S: Final = 900.0
 """How long a plan waits for traffic that it does not bring itself. The user can stop the wait."""
-COMMAND_LABELS: Final = {
+BUTTON_LABELS: Final = {
     "abort": "Stop here",
     "pause": "Pause",
     "resume": "Resume",
@@ -70,7 +70,7 @@ class Button(NamedTuple):
 
 
 def _buttons(row: Redistribution | None) -> list[Button]:
-    labels = COMMAND_LABELS | START_LABELS
+    labels = BUTTON_LABELS | START_LABELS
     if row is None:
         shown: tuple[str, ...] = ("plan", "redistribute")
     elif row.ended is None:
@@ -83,7 +83,7 @@ def _buttons(row: Redistribution | None) -> list[Button]:
         Button(
             name,
             label,
-            reverse(f"redistribution-{name}", args=[row.key]) if row and name in COMMAND_LABELS else "",
+            reverse(f"redistribution-{name}", args=[row.key]) if row and name in BUTTON_LABELS else "",
             name in MAIN_BUTTONS,
             name in shown,
         )
@@ -252,7 +252,7 @@ async def _account_context(row: Redistribution, account_text: str) -> dict[str, 
 
 @require_POST
 async def command(request: HttpRequest, redistribution: str, command: str) -> HttpResponse:
-    """``/redistributions/<id>/<command>/``: runs a command of :data:`COMMAND_LABELS`.
+    """``/redistributions/<id>/<command>/``: runs a command of :data:`BUTTON_LABELS`.
 
     It redirects to the redistribution's page. A rollback is a new redistribution and has a separate page.
     """
