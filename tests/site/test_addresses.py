@@ -70,7 +70,6 @@ async def test_pages_vary_on_the_htmx_request_header(site: Site) -> None:
     assert {
         "/",
         "/shards/",
-        "/redistributions/",
         "/transactions/",
         "/benchmarks/",
         "/lab/",
