@@ -57,7 +57,7 @@ function trafficCaption({ picture, run, now }) {
   }
   const share = run?.before?.cross_shard_pct ?? now?.cross_shard_pct ?? picture.cross_shard_pct;
   if (share === null) return `${dots} Its colour is the cluster that owns it.`;
-  return `${dots} ${share < 25 ? "Only the few red transfers cross" : "Red transfers cross"} clusters, and need two-phase commit.`;
+  return `${dots} ${share < 15 ? "Only the few red transfers cross" : "Red transfers cross"} clusters, and need two-phase commit.`;
 }
 
 function groupsCaption({ picture }) {
@@ -183,9 +183,10 @@ export function figuresOf(tale, state, owners, time) {
 }
 
 /** The small print beside the phases. */
-export function factsOf({ picture, run }, state, moved) {
+export function factsOf({ picture, run, now }, state, moved) {
   const facts = {
-    traffic: () => run?.observing && `${count(run.observing.transactions)} of about ${count(run.observing.needed)} transfers seen`,
+    traffic: () => (run?.observing
+      ? `${count(run.observing.transactions)} of about ${count(run.observing.needed)} transfers seen` : !run && now?.source === "ambient" && "only the site's background transfers run"),
     groups: () => (run?.step === "searching" ? "searching for a plan…" : picture.group_count > 0 && picture.inside_pct !== null && `${percent(picture.inside_pct)} of transfers stay in their group`),
     plan: () => run.method && run.method !== "uploaded" && `method: ${run.method}`,
     move: () => `${count(moved)} of ${count(run.progress.total)} moved`,

@@ -34,9 +34,11 @@ export class LiveMap extends EventTarget {
     super();
     this.store = store;
     this.root = find("#stage");
-    this.key = find("[data-redistribution]").dataset.redistribution;
+    this.form = find(".stage-actions form", this.root);
+    const run = JSON.parse(find("#redistribution").textContent);
+    this.key = run?.id ?? "";
     this.isPlanPage = this.key !== "";
-    this.tale = { picture: null, run: null, batches: [], series: [], now: null };
+    this.tale = { picture: null, run, batches: [], series: [], now: null };
     this.next = 0;
     this.wanted = { state: queryParameter("state"), account: Number(queryParameter("account")) };
     this.map = new BankMap(this.root, {
@@ -50,7 +52,7 @@ export class LiveMap extends EventTarget {
     });
     actions.save = () => this.#save().catch((error) => toast(`Not saved: ${error.message}`, "bad"));
     actions.again = () => this.map.open(this.tale, { state: this.map.player.beats[0].kind, plays: true });
-    find(".stage-actions form", this.root).addEventListener("submit", (event) => this.#onCommand(event));
+    this.form.addEventListener("submit", (event) => this.#onCommand(event));
     store.subscribe(() => this.#onView());
     repeat(() => this.#poll(), POLL_MS, (error) => text(this.map.player.parts.note, `The map is not up to date: ${error.message}`));
   }
@@ -65,11 +67,11 @@ export class LiveMap extends EventTarget {
     const before = this.tale.run;
     if (!this.key && now.redistribution) this.key = now.redistribution.id;
     const { run = null, batches = [] } = this.key ? await this.#readRun(now) : {};
-    const hasStepped = run?.step !== before?.step || run?.status !== before?.status || run?.state !== before?.state;
+    const hasStepped = !this.hasPolled || run?.step !== before?.step || run?.status !== before?.status || run?.state !== before?.state;
     const tale = { ...this.tale, run, batches, now: isOver(run) ? null : now };
     if (isOver(run) && run.started) tale.series = (await read(`redistributions/${this.key}/`)).series;
-    tale.picture = await this.#readPicture(tale);
-    this.tale = tale;
+    tale.picture = await this.#readPicture(tale) || this.tale.picture;
+    Object.assign(this, { tale, hasPolled: true });
     if (tale.picture) this.#show(run && !before);
     if (hasStepped) this.dispatchEvent(new Event("step"));
     return !isOver(run);
@@ -96,9 +98,9 @@ export class LiveMap extends EventTarget {
       return isPlain ? picture : head.run && plainPicture(head);
     }
     const wanted = run ? `${run.id} ${run.state === "groups"}` : `${now.few?.transfers.length} ${this.map.state === "groups" || picture?.per_idle_dot > 1 ? now.epoch : ""}`;
-    const isOld = performance.now() - this.picturedAt > (run ? Infinity : wanted === this.pictureOf ? PICTURE_MS : PICTURE_MS / 5);
+    const isOld = !this.pictureOf || performance.now() - this.picturedAt > (wanted === this.pictureOf ? PICTURE_MS : PICTURE_MS / 5);
     // A picture that is being looked into stays.
-    const isInUse = !run && (this.map.view.card.account || this.store.held || (this.map.state === "groups" && wanted === this.pictureOf));
+    const isInUse = !run && this.pictureOf && (this.map.view.card.account || this.store.held || (this.map.state === "groups" && wanted === this.pictureOf));
     if (picture && (isInUse || (run ? wanted === this.pictureOf : !isOld))) return picture;
     const fresh = await read(run ? `redistributions/${run.id}/picture/` : "map/");
     Object.assign(this, { pictureOf: wanted, picturedAt: performance.now() });
@@ -109,16 +111,18 @@ export class LiveMap extends EventTarget {
     const { map, store, wanted } = this;
     const { run, now } = this.tale;
     const tale = this.#shownTale();
-    attribute(this.root, "data-run", this.key || null);
+    attribute(this.form, "data-under-way", run && !isOver(run) ? "" : null);
     attribute(this.root, "data-resting", run ? null : "");
     map.player.hasKeys = Boolean(run) || "presenting" in document.documentElement.dataset;
     this.#readPresent(tale);
-    if (!map.player.isOpen || isNewRun) {
-      const state = map.player.isOpen ? "" : wanted.state;
+    if (!map.player.isOpen || isNewRun || (this.hasPolled && wanted.state)) {
+      const { state } = wanted;
       map.open(tale, { state: state || (run ? "" : "traffic"), plays: Boolean(run) && !isOver(run) && !state });
     } else map.update(tale);
-    if (wanted.account > 0 && wanted.account <= tale.picture.accounts) map.view.card.choose(wanted.account, true);
-    wanted.account = 0;
+    if (this.hasPolled) {
+      if (wanted.account > 0 && wanted.account <= tale.picture.accounts) map.view.card.choose(wanted.account, true);
+      this.wanted = {};
+    }
     const isPresent = map.state === "traffic" ? !run || run.state === "traffic" : map.state === "move" && now?.source !== "ambient";
     if (now && isPresent && !store.held && tale.picture.verdict !== "few") this.#addTies(tale);
     this.#showButtons();
@@ -145,12 +149,11 @@ export class LiveMap extends EventTarget {
     const { map, store } = this;
     if (!store.view.run) return;
     // The dots need not wait for the site's answer.
-    if (!this.tale.picture && !this.isPlanPage) this.tale.picture = plainPicture(store.view);
+    if (!this.tale.picture && (!this.tale.run || this.tale.run.step === "observing")) this.tale.picture = plainPicture(store.view);
     if (!this.tale.picture) return;
     if (!map.player.isOpen || store.held !== this.wasHeld) {
       this.wasHeld = store.held;
-      if (this.tale.now || this.tale.run) this.#show(false);
-      else map.view.show({ picture: this.tale.picture, state: "traffic", layout: "traffic", owners: this.tale.picture.owners, sizes: this.tale.picture.sizes });
+      this.#show(false);
     } else if (this.#readPresent(map.tale)) {
       map.draw();
       this.#showButtons();
