@@ -207,6 +207,11 @@ def shoot_other_pages(site: Site) -> None:
     for name, path in (("consensus", "/consensus/1/"), ("transactions", "/transactions/")):
         site.open(path)
         site.shoot(name)
+    site.page.goto("/shards/by-hand/")
+    site.page.locator("[data-following]").wait_for()
+    for _ in range(6):
+        site.page.keyboard.press(".")
+    site.shoot("by-hand")
 
 
 def main() -> None:

@@ -233,7 +233,7 @@ async def test_abort_stops_the_wait_for_traffic(site: Site, traffic: FakeTraffic
     assert "nothing moved" in answer["reason"]
     assert (await site.post(f"/api/redistributions/{row['id']}/abort/")).status == 409
     page = await site.get(f"/redistributions/{row['id']}/")
-    assert "There is no plan" in page.text
+    assert "nothing moved" in page.text
 
 
 async def test_waiting_plan_samples_the_window_with_the_requested_seed(

@@ -171,6 +171,11 @@ async def test_exception_in_planning_fails_the_plan_and_is_logged(
     assert f"redistribution {row['id']} failed" in caplog.messages
 
 
+def shown_commands(page: str) -> list[str]:
+    """The buttons below the map that are not hidden."""
+    return re.findall(r'<button[^>]* data-command="(\w+)"(?![^>]*hidden)', page)
+
+
 async def test_too_little_traffic_is_refused_without_a_search(site: Site) -> None:
     from bankweb.redistribution import service, traffic
 
@@ -182,7 +187,7 @@ async def test_too_little_traffic_is_refused_without_a_search(site: Site) -> Non
     assert (body["before"]["cross_shard_pct"], body["before"]["window"]) == (50.0, 2)
     await site.sign_in()
     page = (await site.get(f"/redistributions/{body['id']}/", token=None)).text
-    assert "Start the load and plan again" in page
+    assert "redistribute" in shown_commands(page)
     traffic.gatherer.cache_clear()
     service.redistributions.cache_clear()
 
@@ -202,10 +207,9 @@ async def test_page_of_a_plan_without_gain_suggests_the_next_step(
     page = (await site.get(f"/redistributions/{key}/", token=None)).text
     assert "25.9 % of the transactions cross clusters now" in page and "28.9 % would" in page
     assert "26.6" not in page, "the text must use the figures of the table"
-    assert 'value="load-plan">Start the load and plan again</button>' in " ".join(page.split())
-    assert "The plan is being made" not in page
+    assert shown_commands(page) == ["redistribute"]
     fragment = await site.get(f"/redistributions/{key}/", token=None, headers={"hx-request": "true"})
-    assert fragment.headers["hx-refresh"] == "true", "an open page must reload to drop its progress text"
+    assert "28.9 % would" in fragment.text and "<html" not in fragment.text
 
 
 async def test_abort_stops_the_search_for_a_placement(
@@ -225,8 +229,7 @@ async def test_abort_stops_the_search_for_a_placement(
     await asyncio.wait_for(search_started.wait(), 20)
     (row,) = (await site.get("/api/redistributions/")).json["results"]
     page = " ".join((await site.get(f"/redistributions/{row['id']}/")).text.split())
-    assert "after 5 minutes it is given up" in page and "Stop here" in page
-    assert re.search('data-step="now" aria-current="step"> <span[^>]*></span>find groups', page)
+    assert shown_commands(page) == ["abort"]
     assert (await site.post(f"/api/redistributions/{row['id']}/abort/")).status == 200
     plan = (await asyncio.wait_for(request, 20)).json
     assert search_ended.is_set(), "the partitioner must be stopped too"
