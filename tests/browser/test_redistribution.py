@@ -132,7 +132,7 @@ def _ask_why(page: Page, account: int) -> None:
     expect(picture).to_have_attribute("data-zoomed", "")
     for name, path in (
         ("Balance", f"/accounts/{account}/"),
-        ("Divide by hand", f"by-hand/?account={account}"),
+        ("Divide by hand", "/shards/by-hand/"),
     ):
         card.get_by_role("link", name=name).click()
         expect(page).to_have_url(re.compile(re.escape(path)))

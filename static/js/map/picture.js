@@ -64,7 +64,7 @@ export class MapPicture extends EventTarget {
     this.scene = scene;
     if (!this.box) return this.#refresh();
     if (scene.picture !== before?.picture) this.#takePicture(before?.picture);
-    if (scene.picture !== before?.picture || scene.layout !== before.layout) this.#lay(this.layout !== undefined);
+    if (scene.picture !== before?.picture || scene.layout !== before.layout) this.#lay(this.layout !== undefined, scene.layout === before?.layout && scene.layout === "traffic");
     else if (scene.owners !== before.owners) this.#fly();
     return this.#wake();
   }
@@ -132,7 +132,7 @@ export class MapPicture extends EventTarget {
     this.focus = null;
   }
 
-  #lay(isAnimated) {
+  #lay(isAnimated, keepsTies = false) {
     const { picture, layout, owners, seating = picture } = this.scene;
     const now = performance.now();
     clearTimeout(this.settling);
@@ -140,7 +140,7 @@ export class MapPicture extends EventTarget {
     this.layout = layoutOf(layout, seating, this.box, owners);
     // From "plan" to "result" the same discs grow, and their dots must keep pace.
     const isRescaled = before?.discs.length > 0 && before.discs.length === this.layout.discs.length && before.lands.size === this.layout.lands.size;
-    this.change = isAnimated ? { before, isRescaled, began: now } : null;
+    this.change = isAnimated ? { before, isRescaled, keepsTies: keepsTies || isRescaled, began: now } : null;
     this.marks.forEach((mark, dot) => {
       const seat = this.layout.seat(dot, owners[dot]);
       if (!isAnimated || !mark.seat) Object.assign(mark, seat, { alpha: seat.alpha ?? 1, trip: null });
@@ -295,7 +295,7 @@ export class MapPicture extends EventTarget {
     const air = paint.clear(paint.air);
     const strength = clamp(Math.sqrt(40 / (ties.length + 1)));
     // While the dots regroup, their ties would only blur the picture.
-    const visible = this.change && !this.change.isRescaled ? clamp(4 * changed - 3) : 1;
+    const visible = this.change && !this.change.keepsTies ? clamp(4 * changed - 3) : 1;
     const style = { alpha: visible * strength * (box.width < 600 ? 0.7 : 1), width: ties.length < 40 ? 2.2 : 1 / paint.ratio };
     if (style.width < 1) style.alpha = Math.min(1, 1.5 * style.alpha);
     if (focus) for (const partner of focus.partners) this.#drawTie([focus.dot, partner], { alpha: 1, width: 2 });
