@@ -138,6 +138,12 @@ class BankRecording:
     def add_event(self, kind: str, **fields: Any) -> None:
         """Add an event that does not come from a node, with the current time."""
         self._append_if_room({"k": kind, "ts": _now_us(), **fields})
+        if kind == "node.up":  # the faults of its links have ended with its last process
+            links = (event for event in self._events if event["k"].startswith("link."))
+            last_kinds = {event["b"]: event["k"] for event in links if event["a"] == fields["n"]}
+            for target, last_kind in last_kinds.items():
+                if last_kind == "link.cut":
+                    self.add_event("link.heal", a=fields["n"], b=target)
 
     def tell(self, kind: str, **fields: Any) -> None:
         """Old name of :meth:`add_event`."""

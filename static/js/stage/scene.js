@@ -160,7 +160,9 @@ function annotate(node, { nodes }, slot, showsBallot = false) {
   const ballot = `ballot ${ballotText(known.ballot)}`;
   if (known.role === "leader") {
     node.note = showsBallot ? `leader, ${ballot}` : "leader";
-    node.votes = known.votes[slot] && [...known.votes[slot]];
+    // The leader's own vote counts once it is on its disk. If a majority has not chosen the slot, it is not yet.
+    const isEarly = slot > known.chosen && 2 * known.votes[slot]?.length > Object.values(nodes).filter(({ cluster }) => cluster === known.cluster).length;
+    node.votes = known.votes[slot]?.filter((voter) => !isEarly || voter !== node.id);
   } else if (known.role === "candidate") {
     node.note = known.promises.length > 0 ? `candidate, ${ballot}` : "timed out";
     if (known.promises.length > 0) node.votes = [...known.promises];
@@ -187,7 +189,8 @@ export function storyScene(moment) {
     const hasElection = [...story.shown].some((event) => isHere(event) && (event.k === "paxos.ballot" || event.k === "paxos.leader"));
     for (const node of cluster.nodes) annotate(node, world, isVoting ? cluster.slot : open, hasElection);
     for (const node of cluster.nodes) describeCells(node, cluster.id, story);
-    cluster.note = story.roles[cluster.id];
+    const vote = past.findLast((event) => event.k === "tx.vote" && isHere(event));
+    cluster.note = vote ? `voted ${vote.yes ? "yes" : "no"}` : story.roles[cluster.id];
     cluster.accounts = story.batch ? batchCards(cluster, moment) : story.request?.bulk ? bulkCards(past.filter(isHere), story)
       : story.accounts.filter((account) => account.cluster === cluster.id).map((account) => accountOf(account, cluster, moment));
     cluster.hasCard = Boolean(story.batch || story.request?.bulk);
@@ -270,8 +273,9 @@ function accountOf({ id, balance }, cluster, { world, story, done }) {
   }
   const newest = newestOf(cluster, world, "accounts", id);
   if (!newest) return { id, balance };
+  const isShort = id === story.request?.from && [...story.own].some((event) => event.why === "insufficient_funds" && done.has(event));
   const isOurs = story.slots[cluster.id].includes(newest.slot) && newest.was !== newest.balance;
-  return { id, at: newest.at, slot: newest.slot, balance: newest.balance, locked: newest.locked, was: isOurs ? newest.was : undefined };
+  return { id, at: newest.at, slot: newest.slot, balance: newest.balance, locked: newest.locked, was: isOurs ? newest.was : undefined, ...(isShort && { tone: "bad", name: `${id} has too little` }) };
 }
 
 function markElection(cluster, { kind, head, ts, world, events, story }) {
@@ -280,7 +284,7 @@ function markElection(cluster, { kind, head, ts, world, events, story }) {
     for (const node of cluster.nodes.filter(({ id, timer }) => timer === 1 && id !== head.silent)) {
       const timeoutMs = node.id === head.n ? head.since_ms : world.nodes[node.id].timeoutMs;
       // A busy machine extends a timeout by an amount that is not recorded.
-      node.timer = timeoutMs > silentMs ? 1 - silentMs / timeoutMs : null;
+      node.timer = timeoutMs > silentMs && timeoutMs >= head.since_ms ? 1 - silentMs / timeoutMs : null;
       if (node.timer) node.note = `${count(timeoutMs - silentMs)} ms left`;
     }
   }
