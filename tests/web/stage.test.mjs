@@ -133,6 +133,10 @@ test("a bulk is never shown as its first transfer", () => {
   assert.deepEqual([client.text, nodes[0].cells[1].label, accounts.map(({ text }) => text)], ["3,000 transfers", "3,000 transfers", ["2,990 paid"]]);
 });
 
+test("a row of a list of transactions can be followed, although it is no event", () => {
+  assert.equal(followWordOf({ tx: "t", ts: 5, n: 1 }, bank()), "tx:t@5");
+});
+
 test("a refusal that repeats is shown once", () => {
   const attempt = (ts) => [{ ...ROUND[0], ts }, { k: "tx.reply", n: 1, ts: ts + 1, tx: "t", outcome: "refused", why: "migrating" }];
   const beats = play(numbered([...attempt(10), ...attempt(20), ...attempt(30), ...ROUND]));

@@ -13,7 +13,7 @@ export function followWordOf(event, state) {
   const cluster = state.nodes[event.k === "link.heal" ? event.a : event.n]?.cluster;
   if (!cluster || state.src === "judged") return "";
   if (event.k === "link.heal") return state.nodes[event.b]?.cluster === cluster ? `heal:${cluster}@${event.ts}` : "";
-  if (event.k.startsWith("mig.") && "batch" in event) return followWordOfMove({ ...event, from: cluster });
+  if (event.k?.startsWith("mig.") && "batch" in event) return followWordOfMove({ ...event, from: cluster });
   if (event.move) return `move:${event.move}@${event.ts}`;
   if (event.read) return `read:${event.read}@${event.ts}`;
   if (event.k in FAULTS || RETURNS.has(event.k)) return `node:${event.n}@${event.ts}`;
