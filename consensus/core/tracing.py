@@ -25,7 +25,7 @@ from consensus.core.bank.machine import Applied, Result
 from consensus.core.bank.migration_rules import BatchEnded, BatchProgress, BatchStarted
 from consensus.core.bank.migration_state import Phase
 from consensus.core.bank.state import BankState
-from consensus.core.bank.twophase_results import CrossPrepared, PartDecided, PartPrepared
+from consensus.core.bank.twophase import CrossPrepared, PartDecided, PartPrepared
 from consensus.core.bank.twophase_state import Unfinished
 from consensus.protocol.messages import entries
 from consensus.protocol.messages.bulk import Bulk

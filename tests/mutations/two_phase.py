@@ -13,8 +13,7 @@ from typing import Any
 
 from consensus.core.bank import machine
 from consensus.core.bank.state import BankState
-from consensus.core.bank.twophase import TwoPhase
-from consensus.core.bank.twophase_results import PartDecided, PartPrepared
+from consensus.core.bank.twophase import PartDecided, PartPrepared, TwoPhase
 from consensus.core.bank.twophase_state import TwoPhaseState
 from consensus.core.context import Groups
 from consensus.core.proposal_queue import ProposalQueue

@@ -8,11 +8,7 @@ message. So a cut never contains an effect without its cause.
 At its cut, each cluster makes an :class:`AuditReport`. From these reports alone, :func:`total` counts all
 money, including the money in flight between clusters.
 
-A transaction is *prepared* during two-phase commit. Its *deltas* (changes to balances) are then already
-applied, although it may still abort.
-
-A *batch* is a group of accounts that migrates between clusters. The source *flips* the batch when it gives up
-ownership; the destination becomes the owner a little later.
+The deltas of a prepared transaction are already in the balances, although it may still abort.
 """
 
 from __future__ import annotations

@@ -15,8 +15,7 @@ from consensus.core.bank.migration_rules import MigrationRules, MoveEntry, MoveR
 from consensus.core.bank.rules import check_balances_and_conditions, first_debited, well_formed
 from consensus.core.bank.sessions import Session
 from consensus.core.bank.state import Account, BankState
-from consensus.core.bank.twophase import TwoPhase
-from consensus.core.bank.twophase_results import CrossPrepared, Decided, PartDecided, PartPrepared
+from consensus.core.bank.twophase import CrossPrepared, Decided, PartDecided, PartPrepared, TwoPhase
 from consensus.protocol.messages.bulk import BULK_LEVEL, Bulk
 from consensus.protocol.messages.client import Outcome, Refusal, Status
 from consensus.protocol.messages.entries import (
@@ -91,7 +90,7 @@ class Machine:
         self.migration = MigrationRules(state, own)
         self.own = own
         self.audits: dict[int, AuditReport] = {}
-        """Reports of the last few audit *cuts* (consistent snapshots across all clusters), by cut number."""
+        """Reports of the last few audit cuts, by number."""
         self.account_cuts: dict[int, AccountCut] = {}
         """Copies of all accounts at the most recent cuts, by cut number."""
         self.hashes: dict[Slot, bytes] = {}

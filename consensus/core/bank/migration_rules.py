@@ -1,16 +1,13 @@
 """Applies the log entries that migrate accounts from one cluster (the source) to another (the destination).
 
-A *batch* is a group of accounts that migrates together. First the destination reserves the batch and installs
-a copy of its accounts. Then the source logs MoveFlip to give up ownership (the *flip*), or MoveRollback to
-cancel. If it logs both, the first one wins.
+The destination reserves a batch and installs a copy of its accounts. Then the source logs MoveFlip, or
+MoveRollback to cancel. If it logs both, the first one wins.
 
 The destination takes ownership with MoveActivate, which it logs only after the flip. So an account never has
 two owners. Between flip and activation, no cluster may change the accounts, and an audit counts the balances
 that the source recorded at the flip (``bank.audit``).
 
-A transaction's outcome is stored in its client's session, in the cluster that owns the *payer* (the first
-debited account). Outcomes therefore migrate with their payers. A session's ``settled_below`` migrates too: it
-is the transaction number below which the client has received all outcomes.
+Outcomes migrate with their payers, and so does their session's ``settled_below``.
 
 The source has *finished* a batch once it has learned that the destination activated or dropped it.
 """
@@ -52,7 +49,7 @@ MoveEntry = (
 
 
 class BatchStarted(NamedTuple):
-    """Result of MovePrepare, which starts the batch for one numbered *part* (step) of a redistribution plan.
+    """Result of MovePrepare, which starts the batch for one part of a plan.
 
     ``answer`` describes the batch. If the entry is a duplicate, this is the batch that was started earlier.
     """

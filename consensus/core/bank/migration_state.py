@@ -1,9 +1,5 @@
 """The replicated state of migrations: outgoing and incoming batches, and new owners of moved accounts.
 
-A plan to redistribute accounts consists of numbered *parts*. Each part becomes a *batch*, a group of accounts
-that migrates together from a source cluster to a destination. The source either *flips* the batch, which
-hands over ownership, or rolls it back. The destination then activates or drops its copy.
-
 The functions at the end convert this state to and from table rows, for checkpoints and the state hash.
 """
 

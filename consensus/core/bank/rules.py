@@ -1,8 +1,7 @@
 """The rules for every transaction: when it is well formed, and when balances and conditions let it commit.
 
-A *leg* is an account and the change (delta) to its balance. ``legs`` is a flat tuple (account, delta,
-account, delta, …). A *condition* requires a minimum balance or an exact version of an account. ``conditions``
-is flat too: (account, kind, value, account, kind, value, …).
+``legs`` is a flat tuple (account, delta, account, delta, …). ``conditions`` is flat too: (account, kind,
+value, …). A condition requires a minimum balance or an exact version.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Replicated client sessions. They store outcomes, so that a retried transaction runs once.
 
-A client numbers its transactions. With its requests it sends ``settled_below``, to confirm that it has the
-outcomes of all lower numbers. Those numbers are then *settled*: the session drops their outcomes and refuses
+The numbers below a client's ``settled_below`` are *settled*: the session drops their outcomes and refuses
 late duplicates of them.
 
 The design follows section 6.3 of Ongaro's Raft dissertation. Here, ``settled_below`` lets a client have many

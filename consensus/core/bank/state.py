@@ -25,8 +25,14 @@ from consensus.core.bank.migration_state import (
 )
 from consensus.core.bank.origin import Origin
 from consensus.core.bank.sessions import Session
-from consensus.core.bank.twophase_rows import CROSS_TABLES, changed_rows, cross_keys, cross_row, restore_cross
-from consensus.core.bank.twophase_state import TwoPhaseState
+from consensus.core.bank.twophase_state import (
+    CROSS_TABLES,
+    TwoPhaseState,
+    changed_rows,
+    cross_keys,
+    cross_row,
+    restore_cross,
+)
 from consensus.protocol.messages.entries import NewView
 from consensus.protocol.messages.rows import TABLES, Row
 from consensus.protocol.types import AccountId, SessionId, Slot
@@ -53,7 +59,7 @@ class Account(msgspec.Struct, gc=False):
 
 
 class View(msgspec.Struct, frozen=True):
-    """A *view*: the NEW-VIEW log entry with which a leader began its term. Views are numbered from 0."""
+    """The NewView entry of a view. Views are numbered from 0."""
 
     number: int
     slot: Slot

@@ -10,6 +10,9 @@ client tries again.
 Conventions in this module:
 
 * ``legs`` is a flat tuple (account, delta, account, delta, …), so ``legs[::2]`` holds the accounts.
+* In names, ``Cross`` is the coordinator's side and ``Part`` a participant's. A cluster's *part* of a
+  transaction is the legs and conditions on its accounts.
+* A *row* is one transaction's share of a message or a log entry.
 * ``homes`` lists the cluster of each leg.
 * ``index`` is the position of a transaction within its slot.
 * A status of 0 means committed, or a yes vote.
@@ -19,18 +22,11 @@ Conventions in this module:
 from __future__ import annotations
 
 from collections.abc import Container
+from typing import NamedTuple
 
 from consensus.core.bank.rules import check_balances_and_conditions, first_debited, well_formed
 from consensus.core.bank.sessions import Session
 from consensus.core.bank.state import Account, BankState
-from consensus.core.bank.twophase_messages import local_part, moved_vote, same_part, yes_vote
-from consensus.core.bank.twophase_results import (
-    CrossAnswer,
-    CrossPrepared,
-    Decided,
-    PartDecided,
-    PartPrepared,
-)
 from consensus.core.bank.twophase_state import FinishedTx, Prepared, Unfinished, clusters_other_than
 from consensus.protocol.messages.bulk import NOT_RUN
 from consensus.protocol.messages.client import Outcome, Refusal, Status
@@ -42,9 +38,10 @@ from consensus.protocol.messages.entries import (
     PartDecide,
     PartPrepare,
 )
-from consensus.protocol.messages.txn import MOVED, PrepareRow, TxRow, VoteRow
+from consensus.protocol.messages.txn import MOVED, DecisionRow, PrepareRow, TxRow, VoteRow
 from consensus.protocol.types import (
     BALANCE_MAX,
+    BALLOT_NONE,
     AccountId,
     Ballot,
     ClusterId,
@@ -52,6 +49,62 @@ from consensus.protocol.types import (
     Slot,
     TxId,
 )
+
+# --- what an applied entry tells the leader ----------------------------------------------
+
+
+class CrossPrepared(NamedTuple):
+    """Result of a coordinator's prepare entry."""
+
+    prepared: list[TxId]
+    """The transactions that now wait for votes."""
+    locked: list[tuple[SessionId, CrossItem]]
+    """The transactions that were not prepared, because another transaction has locked an account."""
+
+
+class PartPrepared(NamedTuple):
+    """Result of a participant's prepare entry."""
+
+    coordinator: ClusterId
+    votes: list[VoteRow]
+    """The votes to send to the coordinator."""
+    locked: list[PrepareRow]
+    """The rows that were not prepared, because another transaction has locked an account."""
+
+
+class Decided(NamedTuple):
+    """Result of a coordinator's decision entry."""
+
+    decided: list[tuple[TxId, Unfinished]]
+    """The decisions to send. A decision is *unfinished* until all participants have acknowledged it."""
+    freed: list[AccountId]
+    """The accounts whose locks were released."""
+
+
+class PartDecided(NamedTuple):
+    """Result of a participant's decision entry."""
+
+    coordinator: ClusterId
+    acks: list[TxRow]
+    """The decisions to acknowledge to the coordinator."""
+    freed: list[AccountId]
+    """The accounts whose locks were released."""
+    stale: list[TxId]
+    """The transactions whose decision was ignored, because a later attempt at them is prepared here."""
+
+
+class CrossAnswer(NamedTuple):
+    """The answer to one client session: the outcomes and refusals of its cross-cluster transactions."""
+
+    session: SessionId
+    numbers: list[int]
+    """The transaction number of each element of ``outcomes``."""
+    outcomes: list[Outcome]
+    refused: list[tuple[int, Refusal]]
+    """Pairs of transaction number and reason."""
+
+
+# --- applying entries ----------------------------------------------------------------------
 
 
 class TwoPhase:
@@ -421,3 +474,88 @@ def _contains_any(account_ids: Container[AccountId], leg_accounts: list[Account]
         if account.id in account_ids:
             return True
     return False
+
+
+# --- the rows of prepares, votes and decisions -----------------------------------------------
+
+
+def yes_vote(prepared: Prepared) -> VoteRow:
+    """The yes vote of a prepared participant. Repeated prepares get the same vote.
+
+    ``prepared.after`` holds the versions and balances that the accounts will have after a commit.
+    """
+    return VoteRow(
+        prepared.session, prepared.number, prepared.attempt_slot, Status.COMMITTED, prepared.slot,
+        prepared.index, prepared.ballot, prepared.after,
+    )  # fmt: skip
+
+
+def no_vote(row: PrepareRow, status: int) -> VoteRow:
+    """A no vote. It needs no log entry, so its slot and index are 0 and it has no ballot."""
+    return VoteRow(row.session, row.number, row.attempt_slot, status, 0, 0, BALLOT_NONE, ())
+
+
+def moved_vote(state: BankState, row: PrepareRow) -> VoteRow:
+    """The vote to send if an account is migrating or has left this cluster.
+
+    The vote's ``legs`` field holds the new owners, as flat (account, cluster, epoch) triples. An account's
+    epoch counts its migrations.
+    """
+    forwards = state.moves.forwards  # where each account that left this cluster has gone
+    new_owners: list[int] = []
+    for account in row.legs[::2]:
+        forward = forwards.get(account)
+        if forward is not None:
+            new_owners += (account, forward.cluster, forward.epoch)
+    return VoteRow(row.session, row.number, row.attempt_slot, MOVED, 0, 0, BALLOT_NONE, tuple(new_owners))
+
+
+def same_part(prepared: Prepared, coordinator: ClusterId, row: PrepareRow) -> bool:
+    """Whether the prepared attempt's vote also holds for ``row``, a later attempt at the same transaction.
+
+    It does not hold if accounts have migrated between the attempts: another cluster may coordinate now, or
+    this cluster's legs may differ. In that case the earlier attempt is about to be decided, and the later one
+    is cancelled.
+    """
+    return prepared.coordinator == coordinator and prepared.legs == row.legs
+
+
+def decision_row(tx: TxId, unfinished: Unfinished) -> DecisionRow:
+    return DecisionRow(tx.session, tx.number, unfinished.attempt_slot, unfinished.commit)
+
+
+def local_part(item: CrossItem, own: ClusterId) -> tuple[tuple[int, ...], tuple[int, ...]]:
+    """The legs and conditions of the transaction ``item`` that concern the cluster with the id ``own``."""
+    if len(item.homes) == 2 and not item.conditions and item.homes[0] != item.homes[1]:
+        # Fast path: a transfer between two clusters, with one leg in each.
+        if item.homes[0] == own:
+            return item.legs[:2], ()
+        if item.homes[1] == own:
+            return item.legs[2:4], ()
+        return (), ()
+    legs: list[int] = []
+    local_accounts: set[int] = set()
+    for leg_index, home in enumerate(item.homes):
+        if home == own:
+            legs += item.legs[2 * leg_index : 2 * leg_index + 2]
+            local_accounts.add(item.legs[2 * leg_index])
+    conditions: list[int] = []
+    # A condition consists of three integers, the first of which is its account.
+    for start in range(0, len(item.conditions), 3):
+        if item.conditions[start] in local_accounts:
+            conditions += item.conditions[start : start + 3]
+    return tuple(legs), tuple(conditions)
+
+
+def prepare_rows_by_participant(
+    session: SessionId, item: CrossItem, attempt_slot: Slot, own: ClusterId
+) -> dict[ClusterId, PrepareRow]:
+    """The prepare row for each participant, in ascending order of cluster id.
+
+    ``own`` is the id of the coordinating cluster, and ``attempt_slot`` is the slot of its prepare entry.
+    """
+    rows: dict[ClusterId, PrepareRow] = {}
+    for cluster in clusters_other_than(item.homes, own):
+        legs, conditions = local_part(item, cluster)
+        rows[cluster] = PrepareRow(session, item.number, attempt_slot, item.age_us, legs, conditions)
+    return rows

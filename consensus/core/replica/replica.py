@@ -12,7 +12,7 @@ from typing import Any, Final
 from consensus.core.bank.machine import Applied, Machine, Result
 from consensus.core.bank.migration_rules import BatchEnded, BatchProgress, BatchStarted
 from consensus.core.bank.state import BankState
-from consensus.core.bank.twophase_results import CrossPrepared, Decided, PartDecided, PartPrepared
+from consensus.core.bank.twophase import CrossPrepared, Decided, PartDecided, PartPrepared
 from consensus.core.context import FAR_US, Context, Groups
 from consensus.core.lock_queues import Age, Waiter, Waiting
 from consensus.core.migration.destination import Destination

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from consensus.core.bank.state import BankState
-from consensus.core.bank.twophase_messages import decision_row, prepare_rows_by_participant
+from consensus.core.bank.twophase import decision_row, prepare_rows_by_participant
 from consensus.core.bank.twophase_state import Prepared, Unfinished, clusters_other_than
 from consensus.core.context import Context, Groups
 from consensus.protocol.messages.client import Status

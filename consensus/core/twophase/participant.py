@@ -17,8 +17,7 @@ from collections.abc import Callable
 from typing import Final
 
 from consensus.core.bank.state import BankState
-from consensus.core.bank.twophase_messages import no_vote, same_part, yes_vote
-from consensus.core.bank.twophase_results import PartDecided, PartPrepared
+from consensus.core.bank.twophase import PartDecided, PartPrepared, no_vote, same_part, yes_vote
 from consensus.core.context import Context, Groups
 from consensus.core.lock_queues import Age, Waiter, Waiting
 from consensus.core.proposal_queue import ProposalQueue

@@ -34,8 +34,13 @@ from consensus.core.bank.migration_rules import (
 )
 from consensus.core.bank.migration_state import PARTS_KEPT, PartAnswer, Phase
 from consensus.core.bank.state import BankState
-from consensus.core.bank.twophase import CrossPrepared, Decided, PartDecided, PartPrepared
-from consensus.core.bank.twophase_messages import prepare_rows_by_participant
+from consensus.core.bank.twophase import (
+    CrossPrepared,
+    Decided,
+    PartDecided,
+    PartPrepared,
+    prepare_rows_by_participant,
+)
 from consensus.protocol.messages.client import Outcome, Refusal, Status
 from consensus.protocol.messages.entries import (
     Abort,

@@ -12,8 +12,14 @@ from __future__ import annotations
 import pytest
 
 from consensus.core.bank.machine import Applied, Machine
-from consensus.core.bank.twophase import CrossPrepared, Decided, PartDecided, PartPrepared
-from consensus.core.bank.twophase_messages import local_part, prepare_rows_by_participant
+from consensus.core.bank.twophase import (
+    CrossPrepared,
+    Decided,
+    PartDecided,
+    PartPrepared,
+    local_part,
+    prepare_rows_by_participant,
+)
 from consensus.core.bank.twophase_state import Unfinished, clusters_other_than
 from consensus.protocol.messages.client import Outcome, Refusal, Status
 from consensus.protocol.messages.entries import (
