@@ -180,12 +180,9 @@ class Call:
             for session_id in [tx.session for tx in self._flights] + [guard[0].id for guard in self._guards]:
                 if (session := self._host.session(session_id)) is not None:
                     self._bulks.sessions.retire(session)
-        codes = self._codes.copy()
-        for flight in self._flights.values():
-            for row in flight.rows:
-                codes[row] = IN_DOUBT
+        progress = self._progress()
         latency_ms = (self._host.now() - self._started_s) * 1e3
-        return BulkResult(bytes(codes), *self._failure, self._progress(), self._runs, latency_ms)
+        return BulkResult(codes_of(progress), *self._failure, progress, self._runs, latency_ms)
 
     async def _run_window(self, start: int) -> None:
         """Sort the transfers into lanes and run these, again if accounts turn out to have moved."""
@@ -411,6 +408,16 @@ def _future() -> tuple[asyncio.Future[TxResult], OnDone]:
 
 def _why(result: TxResult) -> tuple[str, str]:
     return result.reason or "locked", result.detail
+
+
+def codes_of(progress: bytes) -> bytes:
+    """The :attr:`BulkResult.codes` as far as ``progress`` knows them, without asking the bank."""
+    decoded = _decode(progress)
+    codes = bytearray(decoded.codes)
+    for flight in decoded.flights:
+        for row in flight.rows:
+            codes[row] = IN_DOUBT
+    return bytes(codes)
 
 
 def _decode(progress: object) -> Progress:
