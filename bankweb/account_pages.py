@@ -147,6 +147,7 @@ async def changes_from_recording(account: AccountId) -> list[dict[str, Any]]:
     * ``at``: the time of the transaction.
     * ``outcome``: its outcome.
     * ``ambient``: whether it is background traffic.
+    * ``bulk``: its number of transfers if it is a bulk, else 0.
     * ``url``: the page that shows its steps.
     * ``delta``: the change to the account; None if the account is neither the sender nor the receiver.
     * ``other``: the other account of the transfer; 0 if ``delta`` is None.
@@ -175,6 +176,7 @@ async def changes_from_recording(account: AccountId) -> list[dict[str, Any]]:
                 "delta": delta,
                 "other": other_account,
                 "ambient": summary["ambient"],
+                "bulk": summary.get("bulk", 0),
                 "url": f"{recording_url}?{urlencode({'tx': summary['id']})}#steps",
             }
         )

@@ -39,7 +39,7 @@ from bankweb.identity.socket_gate import SocketGate
 from bankweb.internals import Handler
 from bankweb.lab.records import records as lab_records
 from bankweb.lab.service import lab
-from bankweb.ledger import gateway, resolver, steps, unstored
+from bankweb.ledger import bulks, gateway, resolver, steps, unstored
 from bankweb.ledger.ambient import ambient
 from bankweb.observatory.consumers import LiveConsumer
 from bankweb.observatory.live import live_feed
@@ -82,6 +82,7 @@ async def close() -> None:
     await partitions().close()
     await owners.watch().close()
     await runs.close()
+    await bulks.close()
     await resolver.close()
     await steps.close()
     await gateway.close()
@@ -140,6 +141,7 @@ run_at_first_connection(clocks().begin)
 run_at_first_connection(ambient().begin)
 # Find out the outcomes of transactions that were still unknown when the site last stopped.
 run_at_first_connection(resolver.resolve_inherited)
+run_at_first_connection(bulks.settle_inherited)
 
 _close_with_daphne()
 

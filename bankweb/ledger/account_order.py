@@ -14,8 +14,8 @@ from consensus.client.results import COMMITTED
 from consensus.protocol.types import AccountId
 
 NOT_STORED: Final = (
-    "the site stores only transactions that were sent to it singly, not those of batches, benchmarks, "
-    "test sets, scenarios, background traffic, or programs that talk to the nodes"
+    "the site stores only transactions that were sent to it singly, not those of batches, bulks, "
+    "benchmarks, test sets, scenarios, background traffic, or programs that talk to the nodes"
 )
 OLDEST_GAP: Final = f"{NOT_STORED}; it also deletes its oldest transactions"
 

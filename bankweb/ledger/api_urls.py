@@ -5,7 +5,7 @@ from __future__ import annotations
 from django.urls import path
 
 from bankweb.identity.roles import open_to_operators, open_to_viewers
-from bankweb.ledger import accounts, ambient_api, audits, transactions
+from bankweb.ledger import accounts, ambient_api, audits, bulk_views, transactions
 
 urlpatterns = [
     path("transactions/", open_to_viewers(transactions.Transactions.as_view()), name="api-transactions"),
@@ -13,6 +13,10 @@ urlpatterns = [
         "transactions/batch/",
         open_to_operators(transactions.TransactionBatch.as_view()),
         name="api-transaction-batch",
+    ),
+    path("transactions/bulk/", open_to_operators(bulk_views.BulkTransfers.as_view()), name="api-bulks"),
+    path(
+        "transactions/bulk/<slug:bulk_id>/", open_to_viewers(bulk_views.BulkDetail.as_view()), name="api-bulk"
     ),
     path(
         "transactions/<str:tx_id>/",

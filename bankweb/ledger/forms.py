@@ -9,6 +9,7 @@ from django import forms
 
 from bankweb.ledger.gateway import Legs
 from bankweb.orchestration.bank import topology
+from bankweb.rest.file_input import LimitedFileInput
 from consensus.protocol.types import AMOUNT_MAX
 
 
@@ -61,6 +62,16 @@ class TransferForm(forms.Form):
         """The transfer as (sender, -amount, receiver, amount). The form must be valid."""
         values = self.cleaned_data
         return (values["sender"], -values["amount"], values["receiver"], values["amount"])
+
+
+class BulkForm(forms.Form):
+    """A file of transfers. ``key`` is as in :class:`TransferForm`."""
+
+    file = forms.FileField(widget=LimitedFileInput(attrs={"accept": ".csv,.tsv,.txt,.xlsx"}))
+    key = forms.RegexField(r"^[\x21-\x7e]{1,100}$", initial=_new_idempotency_key, widget=forms.HiddenInput)
+
+    def __init__(self, *args: Any) -> None:
+        super().__init__(*args, auto_id="bulk_%s")
 
 
 class FilterForm(forms.Form):

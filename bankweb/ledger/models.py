@@ -106,3 +106,46 @@ class Switch(models.Model):
 
     def __str__(self) -> str:
         return f"{self.name} {'on' if self.on else 'off'}"
+
+
+class Bulk(models.Model):
+    """A request with many transfers, and how far it has got (:mod:`bankweb.ledger.bulks`)."""
+
+    id = models.CharField(max_length=16, primary_key=True)
+    owner = models.CharField(max_length=150)
+    """The owner of ``key``, as in :class:`Claim`."""
+    key = models.CharField(max_length=200)
+    body_hash = models.CharField(max_length=64)
+    actor = models.CharField(max_length=150)
+    name = models.CharField(max_length=100)
+    size = models.IntegerField()
+    created = models.DateTimeField(db_index=True)
+    updated = models.DateTimeField(db_index=True)
+    ended = models.DateTimeField(null=True)
+    reason = models.CharField(max_length=64, default="")
+    """Why the last runner left it incomplete; "" if it did not."""
+    detail = models.TextField(default="")
+    runner = models.CharField(max_length=16)
+    """The token of the only runner that may write to this row."""
+    incarnation = models.IntegerField(null=True)
+    progress = models.BinaryField(null=True)
+    """The bank client's progress, compressed with zlib. Null means that nothing was sent."""
+    decisions = models.BinaryField(null=True)
+    """The log position of each bulk that has run: MessagePack, compressed with zlib."""
+
+    class Meta:
+        constraints = (models.UniqueConstraint(fields=("owner", "key"), name="bulk_owner_key"),)
+
+    def __str__(self) -> str:
+        return f"bulk {self.id}"
+
+
+class BulkTransfers(models.Model):
+    """The transfers of a :class:`Bulk`. In its own row, they would be written again with every progress."""
+
+    bulk = models.OneToOneField(Bulk, models.CASCADE, primary_key=True)
+    columns = models.BinaryField()
+    """``[senders, receivers, amounts]`` as MessagePack, compressed with zlib."""
+
+    def __str__(self) -> str:
+        return f"transfers of {self.bulk_id}"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from typing import Any
+from typing import Any, Final
 from urllib.parse import urlencode
 
 from django.contrib import messages
@@ -14,9 +14,9 @@ from django.urls import reverse
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from bankweb.identity.action_log import actor_of
-from bankweb.ledger import history, keys, sending
+from bankweb.ledger import bulks, history, keys, sending
 from bankweb.ledger.ambient import ambient
-from bankweb.ledger.forms import FilterForm, TransferForm
+from bankweb.ledger.forms import BulkForm, FilterForm, TransferForm
 from bankweb.ledger.lookup import look_up
 from bankweb.ledger.unsent import form_with_values, resume_url
 from bankweb.observatory import recording_pages, recordings
@@ -27,6 +27,8 @@ from bankweb.rest.snippets import post_snippets
 from bankweb.store import StoreError
 from consensus.protocol.faults import LINK_ARGUMENTS
 from consensus.trace.events import TraceError
+
+BULKS_LISTED: Final = 5
 
 
 async def cluster(request: HttpRequest) -> HttpResponse:
@@ -113,9 +115,19 @@ async def transactions(request: HttpRequest) -> HttpResponse:
     context |= {
         "form": form_with_values(request.GET),
         "outcome": await history.find(request.GET.get("tx", "")),
-        "next": "transactions",
     }
-    return render(request, "transactions.html", context)
+    return await render_transactions(request, context)
+
+
+async def render_transactions(
+    request: HttpRequest, context: dict[str, Any], status: int = 200
+) -> HttpResponse:
+    """The whole page, with empty forms and the newest transactions unless ``context`` has others."""
+    if "transactions" not in context:
+        context = {"transactions": (await history.page({}, "")).rows, "filters": FilterForm({}), **context}
+    defaults = {"form": TransferForm(), "bulk_form": BulkForm(), "kept_max": history.kept_max()}
+    context = {**defaults, **context, "bulks": await bulks.newest(BULKS_LISTED), "next": "transactions"}
+    return render(request, "transactions.html", context, status=status)
 
 
 transactions.resume_url = resume_url  # for :mod:`bankweb.identity.gate`
@@ -150,15 +162,7 @@ async def _send_transfer(request: HttpRequest) -> HttpResponse:
         if sent_transaction:
             response["HX-Trigger"] = "transaction-kept"
         return response
-    page = await history.page({}, "")
-    context |= {
-        "transactions": page.rows,
-        "filters": FilterForm({}),
-        "next_url": "",
-        "kept_max": history.kept_max(),
-        "next": "transactions",
-    }
-    return render(request, "transactions.html", context, status=status)
+    return await render_transactions(request, context, status)
 
 
 def _message_level(outcome: str) -> int:

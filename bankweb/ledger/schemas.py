@@ -62,6 +62,41 @@ def batch_schema(transaction_schema: dict[str, Any]) -> dict[str, Any]:
 BATCH_SCHEMA: Final = batch_schema({"$ref": "#/components/schemas/TransactionRequest"})
 
 
+BULK_MAX: Final = 100_000
+_COLUMN: Final = Meta(min_length=1, max_length=BULK_MAX)
+
+
+class Bulk(RequestBody):
+    """Transfers as three columns of equal length. An account that does not exist aborts its transfer."""
+
+    senders: Annotated[list[Delta], _COLUMN, example([1, 3])]
+    receivers: Annotated[list[Delta], _COLUMN, example([2, 4])]
+    amounts: Annotated[list[Annotated[int, Meta(ge=1, le=AMOUNT_MAX)]], _COLUMN, example([5, 1])]
+
+
+class BulkResult(Body):
+    id: str
+    name: Annotated[str, about("The name of the uploaded file; empty for a REST call.")]
+    state: Literal["running", "complete", "incomplete"]
+    reason: Annotated[str | None, about("Why it is incomplete: `no_majority`, `interrupted`, `restored`, …")]
+    detail: str | None
+    transfers: int
+    counts: Annotated[
+        dict[str, int], about("The number of transfers with each status."), example({"committed": 2})
+    ]
+    actor: str
+    created: Time
+    ended: Time | None
+    url: Annotated[str, about("Its page.")]
+    statuses: Annotated[
+        list[str],
+        about(
+            "In the order of the request: `committed`; aborted as `insufficient_funds`, `unknown_account` or "
+            "`invalid`; `not_run`; `unknown`; or `undone` by a reset or a restore."
+        ),
+    ]
+
+
 class Position(Body):
     """A place in a cluster's log."""
 

@@ -60,14 +60,18 @@ def as_of_now(
     return {**body, "outcome": ABORTED, "reason": UNDONE, "accounts": {}}
 
 
+def origin_problem() -> Problem:
+    detail = "the bank was reset or restored, and a cluster does not say what it inherited; ask again"
+    return Problem("unavailable", detail)
+
+
 async def correct(
     bodies: list[dict[str, Any]], claim: StoredClaim, items: Sequence[Legs]
 ) -> list[dict[str, Any]]:
     """Correct the stored results of a key that was used before a reset or a restore."""
     origin_by_cluster = await origins()
     if any(body["positions"][0]["cluster"] not in origin_by_cluster for body in bodies if body["positions"]):
-        detail = "the bank was reset or restored, and a cluster does not say what it kept; ask again"
-        raise Problem("unavailable", detail)
+        raise origin_problem()
     results = [as_of_now(body, claim.incarnation, origin_by_cluster) for body in bodies]
     open_indexes = [index for index, body in enumerate(results) if body["reason"] == RESTORED]
     resolved = await asyncio.gather(

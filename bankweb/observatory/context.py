@@ -84,7 +84,7 @@ NAVIGATION: Final = (
         (
             Link("Stage", "cluster", "c"),
             Link("Consensus", "consensus-first", "x", ("consensus",)),
-            Link("Transactions", "transactions", "t", ("transaction", "account")),
+            Link("Transactions", "transactions", "t", ("transaction", "account", "bulk", "bulk-upload")),
             Link("Recordings", "recordings", "v", ("recording",)),
         ),
     ),

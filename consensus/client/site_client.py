@@ -4,17 +4,27 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
+import secrets
+import time
+import zlib
 from collections.abc import Callable, Coroutine, Iterable
-from typing import Any, Final, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
+
+import msgspec
 
 from consensus import project
-from consensus.client.arguments import check_flat, check_integer, check_level, check_tx_id
+from consensus.client.arguments import check_columns, check_flat, check_integer, check_level, check_tx_id
 from consensus.client.bank import BankClient
+from consensus.client.bulks import Save
+from consensus.client.checks import require_complete
 from consensus.client.errors import ClientError, SecretError, UnknownTransactionError, UnreachableError
 from consensus.client.rest import Answer, RestApi
 from consensus.client.results import (
     ABORTED,
+    IN_DOUBT,
     REFUSED,
+    STATUS_NAMES,
     UNKNOWN,
     WRONG_SECRET,
     BulkResult,
@@ -23,6 +33,7 @@ from consensus.client.results import (
     from_json,
 )
 from consensus.client.session import OnDone
+from consensus.protocol.messages.bulk import NOT_RUN
 from consensus.protocol.messages.client import Level
 from consensus.protocol.topology import Cluster, Node, Timings, Topology
 from consensus.protocol.types import AccountId, ClusterId, TxId
@@ -37,12 +48,28 @@ SERVER_FAILURES: Final = frozenset((500, 502, 504))
 """HTTP statuses that show a failure of the site or its proxy, possibly after submitting the transaction."""
 RESENDABLE_MAX: Final = 10_000
 """Maximum number of transactions that are stored for resending. The oldest are dropped first."""
+BULK_REQUEST_MAX: Final = 50_000
+"""This many transfers fit into a request's body, whatever their numbers."""
+BULK_TIMEOUT_S: Final = 30.0
+"""Longer than the 20 s after which the site answers that a bulk request is still running."""
+RESUMABLE_S: Final = 23 * 3_600.0
+"""The site forgets an Idempotency-Key after 24 hours, and would then run its transfers again."""
+_CODES: Final = {name: code for code, name in STATUS_NAMES.items()} | {"undone": NOT_RUN}
 TOKEN_REFUSED: Final = (
     "the site refuses the token; the URL printed when the bank starts has the right one, and so does the "
     "file 'token' of the data folder"
 )
 
 _log = logging.getLogger(__name__)
+
+
+class _BulkProgress(NamedTuple):
+    """The site has the real progress, under the keys ``<key>-0`` to ``<key>-<requests - 1>``."""
+
+    key: str
+    began_s: float
+    checksum: int
+    requests: int
 
 
 async def open_site(url: str, token: str, name: str, timeout_s: float) -> SiteClient:
@@ -156,8 +183,82 @@ class SiteClient(BankClient):
         self._spawn(self._transact(tx_id, legs, until_s, was_sent_before=not is_unused), on_done, fallback)
         return tx_id
 
-    async def transfer_many(self, *columns: Iterable[int], **options: Any) -> BulkResult:
-        raise ClientError("this client cannot send bulks through a site; connect to the bank's data folder")
+    async def transfer_many(
+        self,
+        senders: Iterable[AccountId],
+        receivers: Iterable[AccountId],
+        amounts: Iterable[int],
+        *,
+        deadline_s: float | None = None,
+        save: Save | None = None,
+        resume: bytes | None = None,
+        keep: bool = False,
+    ) -> BulkResult:
+        """Like :meth:`BankClient.transfer_many`, but ignores ``keep``, and the result has no ``runs``.
+
+        ``resume`` works for 23 hours, with the same user's token.
+        """
+        columns = check_columns(senders, receivers, amounts)
+        self.require_running()
+        started_s, until_s = (
+            self.now(),
+            math.inf if deadline_s is None else self._absolute_deadline(deadline_s),
+        )
+        progress = _start_progress(zlib.crc32(msgspec.msgpack.encode(columns)), resume)
+        codes, reason, detail = b"", None, ""
+        for number, start in enumerate(range(0, len(columns[0]), BULK_REQUEST_MAX)):
+            parts = [column[start : start + BULK_REQUEST_MAX] for column in columns]
+            was_sent = number < progress.requests
+            if reason is not None:
+                codes += bytes([IN_DOUBT if was_sent else NOT_RUN]) * len(parts[0])
+                continue
+            if not was_sent:
+                progress = progress._replace(requests=number + 1)
+                if save is not None:
+                    await save(msgspec.msgpack.encode(progress))
+            more, reason, detail = await self._send_bulk(f"{progress.key}-{number}", parts, until_s, was_sent)
+            codes += more
+        latency_ms = (self.now() - started_s) * 1e3
+        return require_complete(
+            BulkResult(codes, reason, detail, msgspec.msgpack.encode(progress), (), latency_ms)
+        )
+
+    async def resolve_many(self, progress: bytes, **options: Any) -> BulkResult:
+        raise ClientError("a site resolves its bulks by itself; repeat transfer_many with resume=progress")
+
+    async def _send_bulk(
+        self, key: str, columns: list[list[int]], until_s: float, was_sent: bool
+    ) -> tuple[bytes, str | None, str]:
+        """Repeat one request while it makes progress. Returns its codes, and why they are not all final."""
+        body, counts = dict(zip(("senders", "receivers", "amounts"), columns, strict=True)), None
+        while True:
+            answer, maybe_received = await self._request_with_retries(
+                min(until_s, self.now() + BULK_TIMEOUT_S), "POST", "transactions/bulk/", body,
+                {"Idempotency-Key": key},
+            )  # fmt: skip
+            was_sent = was_sent or maybe_received
+            if not isinstance(answer, Answer):
+                reason, detail = "no_answer", str(answer)
+                break
+            if answer.status not in (200, 202):
+                reason, detail = _error_reason(answer), _error_detail(answer)
+                was_sent = was_sent or answer.status >= 500
+                break
+            result, was_sent = answer.body, True
+            if result["state"] != "running":
+                codes = bytes(map(_CODES.__getitem__, result["statuses"]))
+                if "undone" in result["counts"]:
+                    return (
+                        codes,
+                        "undone",
+                        "a reset or a restore has undone transfers; send them in a new call",
+                    )
+                return codes, result["reason"], result["detail"] or ""
+            if result["counts"] == counts or self.now() >= until_s:
+                reason, detail = "no_answer", "the site is still sending the transfers"
+                break
+            counts = result["counts"]
+        return bytes([IN_DOUBT if was_sent else NOT_RUN]) * len(columns[0]), reason, detail
 
     async def _transact(
         self, tx_id: TxId, legs: tuple[int, ...], until_s: float, was_sent_before: bool = False
@@ -292,6 +393,20 @@ class SiteClient(BankClient):
             if self.now() + RETRY_DELAY_S >= until_s:
                 return answer, maybe_received
             await asyncio.sleep(RETRY_DELAY_S)
+
+
+def _start_progress(checksum: int, resume: bytes | None) -> _BulkProgress:
+    if resume is None:
+        return _BulkProgress(secrets.token_hex(16), time.time(), checksum, 0)
+    try:
+        progress = msgspec.msgpack.decode(resume, type=_BulkProgress)
+    except (msgspec.DecodeError, TypeError):
+        raise ValueError("resume: not the progress of a transfer_many through a site") from None
+    if progress.checksum != checksum:
+        raise ValueError("resume: this is the progress of other transfers")
+    if time.time() - progress.began_s > RESUMABLE_S:
+        raise ValueError("resume: too old; the site no longer knows which of the transfers ran")
+    return progress
 
 
 def _non_final_result(

@@ -1,4 +1,4 @@
-"""Uploads that are too large, and the browser's Back button after a page has fetched an HTML fragment."""
+"""Uploads, and the browser's Back button after a page has fetched an HTML fragment."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import expect
 
+from tests.browser.accessibility import problems_by_layout
 from tests.browser.conftest import Visitor
 
 Visit = Callable[..., Visitor]
@@ -66,3 +67,24 @@ def test_back_shows_the_full_page_instead_of_a_fetched_fragment(visit: Visit) ->
     page.goto("/help/")
     page.go_back()
     expect(page.get_by_role("banner")).to_be_visible()
+
+
+def test_file_of_transfers_shows_its_statuses(visit: Visit, tmp_path: Path, axe: str) -> None:
+    file = tmp_path / "pay.csv"
+    file.write_text("from,to,amount\n851,3851,1\n852,853,1000000\n")
+    page = visit().open_live_page("/transactions/")
+    page.get_by_label("A file with the columns").set_input_files(file)
+    page.get_by_role("button", name="Send all").click()
+    expect(page.locator("[data-state=complete] .answer dd")).to_have_text(["1", "1"])
+    assert not any(problems_by_layout(page, axe).values())
+    with page.expect_download() as download:
+        page.get_by_role("link", name="All statuses as CSV").click()
+    assert download.value.path().read_text().split()[1:] == [
+        "851,3851,1,committed",
+        "852,853,1000000,insufficient_funds",
+    ]
+    page.get_by_role("link", name="852").click()
+    expect(page.get_by_role("heading", name="Account 852")).to_be_visible()
+    page.goto("/transactions/")
+    page.get_by_role("link", name="pay.csv").click()
+    expect(page.get_by_role("heading", name="pay.csv")).to_be_visible()

@@ -11,11 +11,13 @@ import pytest
 from consensus.client import (
     AbortedError,
     ClientError,
+    IncompleteError,
     OutcomeUnknownError,
     RefusedError,
     SecretError,
     UnreachableError,
     connect,
+    site_client,
 )
 from consensus.client.results import TxResult, from_json
 from consensus.protocol.messages.client import Outcome
@@ -160,3 +162,36 @@ def test_result_round_trips_through_json(stored_outcome: Outcome | None) -> None
     clusters = (1, 2) if stored_outcome is not None and stored_outcome.parts else (1,)
     result = TxResult(TxId(b"x" * 16, 3), outcome, reason, clusters, (1, -2, 70, 2), stored_outcome, 5, 1.25)
     assert from_json(result.to_json(), result.legs) == result
+
+
+async def test_transfer_many_stops_at_an_incomplete_request_and_resumes_under_the_same_keys(
+    site, monkeypatch
+):
+    def answer(status, state, *statuses):
+        body = {"state": state, "statuses": statuses, "counts": dict.fromkeys(statuses, 1), "detail": None}
+        site.answers["/api/transactions/bulk/"] = (
+            status,
+            {**body, "reason": "no_majority" if status == 202 else None},
+        )
+
+    monkeypatch.setattr(site_client, "BULK_REQUEST_MAX", 2)
+    columns = ([1, 2, 3, 4], [5, 6, 7, 8], [1, 1, 1, 1])
+    async with connect(f"{site.url}/?token=tok") as bank:
+        answer(202, "incomplete", "committed", "unknown")
+        with pytest.raises(IncompleteError) as raised:
+            await bank.transfer_many(*columns)
+        result = raised.value.result
+        assert result.statuses == ["committed", "unknown", "not_run", "not_run"]
+        answer(202, "running", "committed", "not_run")  # and it makes no progress
+        with pytest.raises(IncompleteError) as raised:
+            await bank.transfer_many(*columns, resume=result.progress)
+        assert raised.value.result.statuses == ["unknown", "unknown", "not_run", "not_run"]
+        answer(200, "complete", "committed", "insufficient_funds")
+        assert (await bank.transfer_many(*columns, resume=result.progress)).committed == 2
+        with pytest.raises(ValueError, match="other transfers"):
+            await bank.transfer_many([1], [2], [3], resume=result.progress)
+        monkeypatch.setattr(site_client, "RESUMABLE_S", -1.0)
+        with pytest.raises(ValueError, match="too old"):
+            await bank.transfer_many(*columns, resume=result.progress)
+    *first_keys, second_key = [headers["Idempotency-Key"] for *_, headers in site.received_requests[1:]]
+    assert len(set(first_keys)) == 1 and second_key not in first_keys

@@ -94,7 +94,7 @@ async def site(
     """A client for the whole ASGI application, which runs with an empty database and a fake bank."""
     from bankweb.benchmarks.service import benchmarks
     from bankweb.lab.service import lab
-    from bankweb.ledger import ambient, gateway, resolver, steps, unstored
+    from bankweb.ledger import ambient, bulks, gateway, resolver, steps, unstored
     from bankweb.observatory import live
     from bankweb.orchestration import experiments, faults, node_connections, processes
     from bankweb.redistribution import traffic
@@ -120,6 +120,7 @@ async def site(
     for queue in (benchmarks(), lab(), partitions()):
         await queue.close()
     await runs.close()
+    await bulks.close()
     await resolver.close()
     await steps.close()
     await gateway.close()

@@ -9,16 +9,20 @@ from __future__ import annotations
 import asyncio
 import json
 import secrets
+import zlib
 from collections.abc import Callable
 from typing import Any
 
+import msgspec
 from channels.testing import HttpCommunicator, WebsocketCommunicator
 from django.conf import settings
 
+from consensus.client.bulks import Flight, Progress, codes_of
 from consensus.client.errors import ClientError
-from consensus.client.results import ReadValues, TxResult, from_outcome
+from consensus.client.results import BulkResult, ReadValues, Run, TxResult, from_outcome
 from consensus.protocol import codec
 from consensus.protocol.messages import control
+from consensus.protocol.messages.bulk import NOT_RUN
 from consensus.protocol.messages.client import Level, Outcome
 from consensus.protocol.messages.control import Command, CommandReply, Hello, Role, Telemetry, Welcome
 from consensus.protocol.types import AMBIENT_PREFIX, Ballot, TxId, payer_of
@@ -300,6 +304,44 @@ class FakeBank:
         self._close_number(tx_id)
         return from_outcome(tx_id, (queried_cluster,), (), outcome, 0, 2.0)
 
+    async def reachable(self, timeout_s: float) -> bool:
+        return True
+
+    async def transfer_many(self, *columns: list[int], save: Any, resume: bytes | None) -> BulkResult:
+        """Like the real one, with a bulk for each transfer. It gives up at the first that does not run."""
+        result = await self.resolve_many(resume or _progress(bytes([NOT_RUN]) * len(columns[0]), []))
+        codes, runs, reason = bytearray(result.codes), list(result.runs), result.reason
+        progress, guard = result.progress, self.new_tx_id()
+        for row, (sender, receiver, amount) in enumerate(zip(*columns, strict=True)):
+            if codes[row] == NOT_RUN and not reason:
+                flight = Flight(self.new_tx_id(), self.cluster_of(sender), sender, [row])
+                await save(_progress(codes, [flight]))
+                outcome = await self.submit((sender, -amount, receiver, amount), tx_id=flight.id)
+                if outcome.stored is None:
+                    reason = outcome.reason
+                else:
+                    codes[row] = outcome.stored.status
+                    runs.append(Run([row], outcome, True, (), ()))
+                progress = _progress(codes, [flight] if outcome.outcome == "unknown" else [])
+        await save(progress)
+        if not reason:
+            self.drop_tx_id(guard)
+        return BulkResult(codes_of(progress), reason, "", progress, runs)
+
+    async def resolve_many(self, progress: bytes) -> BulkResult:
+        _, codes, flights = msgspec.msgpack.decode(progress[4:], type=Progress)
+        codes, runs, open_flights, reason = bytearray(codes), [], [], None
+        for flight in flights:
+            outcome = await self.resolve(flight.id, payer=flight.payer)
+            if outcome.stored is None:
+                open_flights.append(flight)
+                reason = outcome.reason
+            elif outcome.reason != "coordinator_timeout":
+                codes[flight.rows[0]] = outcome.stored.status
+                runs.append(Run(flight.rows, outcome, True, (), ()))
+        progress = _progress(codes, open_flights)
+        return BulkResult(codes_of(progress), reason, "", progress, runs)
+
     async def read(
         self, accounts: tuple[int, ...], level: Level, *, bound_ms: int = 0, versions: tuple[int, ...] = ()
     ) -> ReadValues:
@@ -308,6 +350,11 @@ class FakeBank:
             return ReadValues("refused", self.read_refusal, 1, 0, {}, 0, 1.0)
         values = {account: (self.versions[account], self.balances[account]) for account in accounts}
         return ReadValues("ok", None, self.cluster_of(accounts[0]), len(self.stored), values, 0, 1.0)
+
+
+def _progress(codes: bytes | bytearray, flights: list[Flight]) -> bytes:
+    data = msgspec.msgpack.encode(Progress(0, bytes(codes), flights))
+    return zlib.crc32(data).to_bytes(4) + data
 
 
 class FakeWorker:

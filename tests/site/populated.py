@@ -28,6 +28,10 @@ async def populate(site: Site, workers: dict[int, FakeWorker]) -> Populated:
     for worker in workers.values():
         _set_up_replies(worker)
     transfer_answer = await site.post("/api/transactions/", TRANSFER)
+    columns = {"senders": [5, 7], "receivers": [6, 8], "amounts": [1, 99]}
+    bulk_answer = await site.post(
+        "/api/transactions/bulk/", columns, headers={"Idempotency-Key": "populated"}
+    )
     run_id = (await site.post("/api/testsets/", {"file": "one-node.csv"})).json["id"]
     await site.post(f"/api/testsets/{run_id}/next/")
     await until(lambda: runs.runs().get(run_id).state == "ready")
@@ -44,6 +48,7 @@ async def populate(site: Site, workers: dict[int, FakeWorker]) -> Populated:
         "node": 1,
         "cluster": 1,
         "run": run_id,
+        "bulk_id": bulk_answer.json["id"],
         "tx_id": transfer_answer.json["id"],
         "recording": recording_answer.json["id"],
         **await _create_finished_jobs(),

@@ -228,12 +228,13 @@ async def kill_and_restart_site(injector: FaultInjector, machines: Machines) -> 
     """Simulate ``kill -9`` of the site, and start it again with the same database and bank."""
     from bankweb.benchmarks.records import records as benchmark_records
     from bankweb.lab.records import records as lab_records
-    from bankweb.ledger import resolver
+    from bankweb.ledger import bulks, resolver
     from bankweb.redistribution import service
 
     await end_process(injector)
     await begin_process(
         machines, service.redistributions().resume_unfinished, resolver.resolve_inherited,
+        bulks.settle_inherited,
         benchmark_records.fail_unfinished, lab_records.fail_unfinished,
     )  # fmt: skip
 

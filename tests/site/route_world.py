@@ -12,6 +12,8 @@ from typing import Any, Final, NamedTuple
 from urllib.parse import urlencode
 
 from django.conf import settings
+from django.core.files.base import ContentFile
+from django.test.client import BOUNDARY, MULTIPART_CONTENT, encode_multipart
 from django.urls import reverse
 
 from tests.site.database_faults import DatabaseFaults
@@ -78,6 +80,7 @@ class World:
         from bankweb import tasks
         from bankweb.benchmarks.service import benchmarks
         from bankweb.lab.service import lab
+        from bankweb.ledger import bulks
         from bankweb.ledger.ambient import ambient
         from bankweb.ledger.unstored import unstored
         from bankweb.redistribution.service import redistributions
@@ -91,6 +94,7 @@ class World:
             is_idle = not (
                 tasks._tasks or unstored() or redistributions().planning or is_busy or is_cancelling
             )
+            is_idle = is_idle and not (bulks._runners or bulks._settlers)
             return is_idle or self.injector.site_killed.is_set()
 
         await until(is_settled, "the site is idle")
@@ -118,9 +122,12 @@ class World:
                 "key": key,
                 "csrfmiddlewaretoken": self.site.cookies[settings.CSRF_COOKIE_NAME],
             }
-            headers = {"content-type": "application/x-www-form-urlencoded"}
+            body, content_type = urlencode(fields).encode(), "application/x-www-form-urlencoded"
+            if "file" in fields:
+                fields["file"] = ContentFile(fields["file"], "transfers.csv")
+                body, content_type = encode_multipart(BOUNDARY, fields), MULTIPART_CONTENT
             request_coroutine = self.site.request(
-                "POST", url, urlencode(fields).encode(), headers, token=None
+                "POST", url, body, {"content-type": content_type}, token=None
             )
         self.injector.has_pending_request = True
         request_task = asyncio.create_task(request_coroutine)
@@ -163,7 +170,12 @@ class World:
 
     async def transfer_outcomes(self, answer: Answer) -> list[str]:
         """Return the outcome of each transfer in a response. Unknown outcomes are looked up by id."""
-        if "location" in answer.headers and answer.status == 302:
+        location = answer.headers.get("location", "")
+        if "/bulk/" in location:
+            return (await self.site.get(f"/api{location.removeprefix('/api')}")).json["statuses"]
+        if answer.status == 200 and "statuses" in answer.json:
+            return answer.json["statuses"]
+        if location and answer.status == 302:
             transfers = [{"id": answer.headers["location"].partition("tx=")[2], "outcome": "unknown"}]
         else:
             transfers = answer.json.get("results", [answer.json])

@@ -92,6 +92,15 @@ async def start_blocked_set(world: World) -> Any:
     return await after_requests(UPLOAD_SETS, NEXT_SET)(world)
 
 
+async def send_refused_bulk(world: World) -> str:
+    """Send a bulk request of which nothing runs, because the first transfer does not reach the bank."""
+    world.injector.plan(CUT, "submit")
+    answer = await world.send_once(RequestSpec("api-bulks", COLUMNS, key="k"), None)
+    assert answer is not None and answer.json["state"] == "incomplete"
+    await world.wait_for_idle_state()
+    return str(answer.json["id"])
+
+
 async def store_done_redistribution(world: World) -> str:
     """Store a finished redistribution that moved account 1 from cluster 1 to cluster 2."""
     from bankweb.redistribution import records
@@ -108,6 +117,8 @@ async def store_done_redistribution(world: World) -> str:
 
 TRANSFERS = ((1, 2, 3), (3, 40, 4))
 BATCH = [{"sender": sender, "receiver": receiver, "amount": amount} for sender, receiver, amount in TRANSFERS]
+COLUMNS = dict(zip(("senders", "receivers", "amounts"), zip(*TRANSFERS, strict=True), strict=True))
+TABLE = "".join(f"{sender},{receiver},{amount}\n" for sender, receiver, amount in TRANSFERS)
 FIRST_TRANSFER = BATCH[0]
 CSV = 'Set Number,Transactions,Live Nodes\n1,"(1, 2, 3)",[n1]\n2,(1),[n1]\n'
 UPLOAD_SETS = RequestSpec("api-testsets", {"content": CSV, "clusters": 1, "nodes": 1, "accounts": 60})
@@ -148,6 +159,13 @@ SCENARIOS = {
     "batch": Scenario(
         (RequestSpec("api-transaction-batch", BATCH), RequestSpec("api-transaction-batch", BATCH, key="k")),
         transfers=TRANSFERS,
+    ),
+    "bulk": Scenario(
+        (RequestSpec("api-bulks", COLUMNS, key="k"), RequestSpec("bulk-upload", {"file": TABLE}, key="k")),
+        transfers=TRANSFERS,
+    ),
+    "rest of a bulk": Scenario(
+        (RequestSpec("bulk", None, (PREPARED_ID,), key="k"),), setup=send_refused_bulk, transfers=TRANSFERS
     ),
     "ambient": Scenario(
         (RequestSpec("api-ambient", {"on": True}), RequestSpec("ambient", {"on": "1"})), "ambient"
