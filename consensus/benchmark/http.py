@@ -46,15 +46,16 @@ class Connection:
         reader, writer = await asyncio.open_connection(site.host, site.port, limit=HEAD_BYTES_MAX)
         return cls(site, reader, writer)
 
-    async def post(self, path: str, body: bytes) -> tuple[int, bytes]:
-        """Send a POST request, and return the status and body of the response.
+    async def post(self, path: str, body: bytes, key: str = "") -> tuple[int, bytes]:
+        """Send a POST request, with ``key`` as its Idempotency-Key if given, and return status and body.
 
         Raises:
             HttpError: the response has no Content-Length.
             OSError, asyncio.IncompleteReadError: the connection broke.
         """
+        key_line = key and f"Idempotency-Key: {key}\r\n"
         self._writer.write(
-            f"POST {path} HTTP/1.1\r\n{self._request_headers}{len(body)}\r\n\r\n".encode() + body
+            f"POST {path} HTTP/1.1\r\n{key_line}{self._request_headers}{len(body)}\r\n\r\n".encode() + body
         )
         head = await self._reader.readuntil(b"\r\n\r\n")
         for line in head.lower().split(b"\r\n"):

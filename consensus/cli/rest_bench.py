@@ -1,4 +1,4 @@
-"""``make bench-rest``: measures single and batched transfers over REST.
+"""``make bench-rest``: measures single, batched and bulk transfers over REST.
 
 A temporary bank runs with its Django site, which records the bank's events. Clients, site and bank share one
 machine.
@@ -11,9 +11,11 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import itertools
 import random
+import secrets
 import time
-from collections.abc import Callable, Coroutine, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping
 from functools import partial
 from typing import Any, Final, NamedTuple
 
@@ -33,6 +35,7 @@ from consensus.supervisor.temporary_bank import to_stderr, topology_of
 
 SINGLE_PATH: Final = "/api/transactions/"
 BATCH_PATH: Final = "/api/transactions/batch/"
+BULK_PATH: Final = "/api/transactions/bulk/"
 RATE: Final = 300.0
 """Single transfers per second in the open loop."""
 COMMITTED_SHARE_MIN: Final = 0.99
@@ -50,6 +53,10 @@ WARMUP_S: Final = 2.0
 """The warm-up before each measurement. It is shortened so that it never exceeds the measurement."""
 LOADS: Final = ((16, 1), (64, 1), (1, 1_000), (2, 1_000), (1, 10_000))
 """Closed-loop loads: (requests in flight, transfers per request)."""
+KEYED_LOADS: Final = ((BATCH_PATH, 2, 1_000), (BATCH_PATH, 1, 10_000), (BULK_PATH, 2, 50_000))
+"""Closed-loop loads with Idempotency-Keys: (path, requests in flight, transfers per request)."""
+BULK_RATIO_MIN: Final = 5.0
+"""The target for the rate of bulks over that of the faster load of batches."""
 CROSS_SHARE: Final = 0.2
 """The share of transfers whose receiver is in another cluster."""
 OK: Final = 200
@@ -141,6 +148,54 @@ async def closed_loop(
     return LoadResult(committed_transfers / duration_s, latencies.report(), failed_requests)
 
 
+async def keyed_loop(
+    site: Site, path: str, bodies: list[bytes], clients: int, duration_s: float
+) -> LoadResult:
+    """Keep ``clients`` requests in flight, each with a new key. The time runs until the last is answered."""
+    latencies, failed_requests, committed_transfers = Latencies(), 0, 0
+    next_body, start_s = itertools.cycle(bodies).__next__, time.monotonic()
+
+    async def send_requests(connection: Connection) -> None:
+        nonlocal failed_requests, committed_transfers
+        while (sent_s := time.monotonic()) < start_s + duration_s:
+            status, response_body = await connection.post(path, next_body(), secrets.token_hex(16))
+            latencies.add((time.monotonic() - sent_s) * 1e3)
+            failed_requests += status != OK
+            # The status of a transfer, but not the key in a bulk's counts.
+            committed_transfers += response_body.count(b'"committed"') - response_body.count(b'"committed":')
+
+    await _run_on_connections(site, clients, send_requests)
+    return LoadResult(committed_transfers / (time.monotonic() - start_s), latencies.report(), failed_requests)
+
+
+def bulk_group(site: Site, topology: Topology, duration_s: float, seed: int = 1) -> Group:
+    """Bulks against batches. Both send the same transfers, encoded beforehand."""
+    generator = TransferGenerator(topology, seed)
+    transfers = [generator.next() for _ in range(2 * max(size for _, _, size in KEYED_LOADS))]
+
+    def load(path: str, clients: int, size: int) -> Callable[[int], Awaitable[LoadResult]]:
+        requests: list[Any] = [transfers[start : start + size] for start in range(0, len(transfers), size)]
+        if path == BULK_PATH:
+            requests = [{f"{name}s": [row[name] for row in rows] for name in rows[0]} for rows in requests]
+        bodies = [*map(msgspec.json.encode, requests)]
+        return lambda round_number: keyed_loop(site, path, bodies, clients, duration_s)
+
+    return Group("Bulks over REST", {_keyed_label(*each): load(*each) for each in KEYED_LOADS}, _bulk_figures)
+
+
+def _keyed_label(path: str, clients: int, size: int) -> str:
+    return f"{'bulks' if path == BULK_PATH else 'batches'} of {size:,} with keys, {clients} at once"
+
+
+def _bulk_figures(results: Mapping[str, Any]) -> Iterator[Figure]:
+    *batch_rates, bulk_rate = (results[_keyed_label(*each)].tps for each in KEYED_LOADS)
+    details = {"bulks per second": bulk_rate, "batches per second": max(batch_rates)}
+    details["failed"] = sum(result.failed for result in results.values())
+    ratio = bulk_rate / max(*batch_rates, 1.0)
+    name = "bulks over REST, with keys, 20 % across, over batch/"
+    yield Figure(name, ratio, BULK_RATIO_MIN, is_minimum=True, details=details)
+
+
 async def _run_on_connections(
     site: Site, count: int, work: Callable[[Connection], Coroutine[Any, Any, None]]
 ) -> None:
@@ -156,7 +211,7 @@ async def _run_on_connections(
 
 
 async def measure(report: Report, topology: Topology, rounds: int, duration_s: float, seed: int) -> None:
-    """Measure the open loop, then the closed loops, then audit the bank."""
+    """Measure the open loop, the bulks and the closed loops, then audit the bank."""
     transfers = TransferGenerator(topology, seed)
     async with served_bank(topology) as bank, AdminClient(topology, bank.secret) as admin:
         site = Site.from_url(bank.url)
@@ -173,6 +228,7 @@ async def measure(report: Report, topology: Topology, rounds: int, duration_s: f
         await report.measure(
             Group("Single transfers at a rate", {"open loop": run_open}, _open_loop_figures), rounds
         )
+        await report.measure(bulk_group(site, topology, duration_s, seed), rounds)
         closed_loops = {
             _load_label(clients, batch): partial(run_closed, clients, batch) for clients, batch in LOADS
         }

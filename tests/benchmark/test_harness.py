@@ -164,6 +164,8 @@ async def test_programs_measure_a_bank_with_its_site(monkeypatch: pytest.MonkeyP
         monkeypatch.setattr(memory_bench, "SAMPLE_INTERVAL_S", 0.2)
         await check_memory_bench(topology)
         monkeypatch.setattr(rest_bench, "LOADS", ((2, 1), (1, 20)))  # (requests in flight, transfers each)
+        keyed_loads = ((rest_bench.BATCH_PATH, 1, 20), (rest_bench.BULK_PATH, 1, 200))
+        monkeypatch.setattr(rest_bench, "KEYED_LOADS", keyed_loads)
         monkeypatch.setattr(rest_bench, "RATE", 40.0)
         await check_rest_bench(topology)
 
@@ -224,8 +226,9 @@ async def check_memory_bench(topology: Topology) -> None:
 async def check_rest_bench(topology: Topology) -> None:
     report = Report()
     await rest_bench.measure(report, topology, rounds=1, duration_s=1.0, seed=1)
-    fixed_rate_row, latency_row, singles_row, batches_row, best_row = report.rows
-    assert [row.details["failed"] for row in (fixed_rate_row, singles_row, batches_row)] == [0, 0, 0]
+    fixed_rate_row, latency_row, bulk_row, singles_row, batches_row, best_row = report.rows
+    assert [row.details["failed"] for row in (fixed_rate_row, bulk_row, singles_row, batches_row)] == [0] * 4
+    assert bulk_row.value == bulk_row.details["bulks per second"] / bulk_row.details["batches per second"] > 0
     assert 0 < fixed_rate_row.details["per second"] <= 41
     assert fixed_rate_row.value == pytest.approx(fixed_rate_row.details["per second"] / 40)
     assert latency_row.value == fixed_rate_row.details["p95 ms"] and latency_row.target == rest_bench.P95_MS
