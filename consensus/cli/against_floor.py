@@ -138,6 +138,10 @@ async def against_floor(
             )
         if loads is LOADS:
             groups += bulk_bench.groups(on_new_bank, BenchOptions(duration_s=duration_s, warmup_s=WARMUP_S))
+            if site:
+                groups.append(
+                    bulk_bench.rest_group(partial(topology_of, 3, 3, accounts, balance), duration_s)
+                )
         if not any(only in group.name for group in groups):
             raise UsageError(f"--only: the loads are {'; '.join(group.name for group in groups)}")
         for group in groups:

@@ -10,10 +10,15 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from consensus.benchmark.generator_pool import GeneratorPool
+from consensus.benchmark.http import Site
 from consensus.benchmark.options import BULK_CLIENTS, BenchOptions
 from consensus.benchmark.runner import run_bench
+from consensus.cli import rest_bench
 from consensus.cli.harness import Figure, Group
+from consensus.cli.served_bank import served_bank
+from consensus.client.admin_client import AdminClient
 from consensus.protocol.topology import Topology
+from consensus.supervisor.audit import audit
 
 BULK: Final = 20_000
 SINGLE_CLIENTS: Final = 1_000
@@ -48,6 +53,23 @@ def groups(on_new_bank: OnNewBank, base: BenchOptions) -> Iterator[Group]:
         kind: partial(measure, _probe_beside, replace(load, cross_pct=20.0)) for kind, load in loads.items()
     }
     yield Group("single transfers beside bulks, 20 % cross", measurements, _compare_latencies)
+
+
+def rest_group(topology_of_round: Callable[[], Topology], duration_s: float) -> Group:
+    """The bulks of ``make bench-rest``, on a new bank in each round."""
+
+    async def measure(seed: int) -> dict[str, Any]:
+        topology = topology_of_round()
+        async with served_bank(topology) as bank, AdminClient(topology, bank.secret) as admin:
+            group = rest_bench.bulk_group(Site.from_url(bank.url), topology, duration_s, seed)
+            results = {name: await load(seed) for name, load in group.measurements.items()}
+            return {"figures": list(group.figures(results)), **await audit(admin)}
+
+    return Group(
+        "bulks over REST",
+        {"batches and bulks": measure},
+        lambda results: results["batches and bulks"]["figures"],
+    )
 
 
 async def _probe_beside(topology: Topology, secret: str, options: BenchOptions) -> dict[str, Any]:
