@@ -19,12 +19,8 @@ time. Without this *lingering close*, the client could lose the response.
 from __future__ import annotations
 
 import asyncio
-import fcntl
 import io
 import logging
-import sys
-import termios
-from functools import partial
 from typing import Any, Final, cast
 from urllib.parse import unquote
 
@@ -36,9 +32,8 @@ from twisted.internet.endpoints import serverFromString
 from twisted.web import http
 
 from bankweb.identity import sign_in, tokens
-from bankweb.internals import write_now
 from bankweb.rest.body_limit import ANONYMOUS_BYTES_MAX, CUT_HEADER, bytes_max, is_upload
-from bankweb.sockets import OUTFLOW_KEY
+from bankweb.sockets import TRANSPORT_KEY, Outflow
 
 _log = logging.getLogger(__name__)
 
@@ -53,59 +48,6 @@ It is large, because browsers send the whole body before they read the response.
 """
 LINGER_ANONYMOUS_BYTES: Final = 1 << 20
 """Replaces :data:`LINGER_BYTES` for a client that has not signed in."""
-
-
-class Outflow:
-    """Flow control: a Twisted push producer, which is paused while more than 64 KiB are buffered."""
-
-    def __init__(self, transport: Any) -> None:
-        self._transport = transport
-        self.writable = asyncio.Event()
-        self.writable.set()
-
-    @classmethod
-    def of_websocket(cls, transport: Any) -> Outflow:
-        outflow = cls(transport)
-        # A transport can have only one producer, and the HTTP channel of the handshake is still registered.
-        transport.unregisterProducer()
-        transport.registerProducer(outflow, streaming=True)
-        return outflow
-
-    def pauseProducing(self) -> None:
-        self.writable.clear()
-
-    def resumeProducing(self) -> None:
-        self.writable.set()
-
-    stopProducing = resumeProducing  # senders continue, and what they send is dropped
-
-    async def write(self, data: bytes) -> None:
-        await self.writable.wait()
-        write_now(self._transport, data)
-
-    async def wait(self) -> None:
-        """Wait until the send buffer has room.
-
-        Raises:
-            TimeoutError: the client has read nothing for :data:`STALLED_S`.
-        """
-        while not self.writable.is_set():
-            unread_before = self._bytes_unread()
-            try:
-                async with asyncio.timeout(STALLED_S):
-                    await self.writable.wait()
-            except TimeoutError:
-                if self._bytes_unread() == unread_before:
-                    raise
-
-    def _bytes_unread(self) -> int:
-        """The number of bytes in the kernel's send buffer, which can hold megabytes; 0 if it is unknown."""
-        tcp = getattr(self._transport, "transport", self._transport)  # TLS wraps the TCP transport
-        try:
-            buffered = fcntl.ioctl(tcp.getHandle().fileno(), termios.TIOCOUTQ, bytes(4))
-        except OSError:
-            return 0
-        return int.from_bytes(buffered, sys.byteorder)
 
 
 class BoundedRequest(http_protocol.WebRequest):
@@ -236,7 +178,7 @@ class BoundedRequest(http_protocol.WebRequest):
         """
         if self._outflow is not None and not self._is_lost:
             try:
-                await self._outflow.wait()
+                await self._outflow.wait(STALLED_S)
             except TimeoutError:
                 _log.info("a client that does not read is disconnected: %s", self.client_addr)
                 self.transport.abortConnection()
@@ -311,7 +253,7 @@ class Server(server.Server):
 
     def create_application(self, protocol: Any, scope: dict[str, Any]) -> Any:
         if scope["type"] == "websocket":
-            scope[OUTFLOW_KEY] = partial(Outflow.of_websocket, protocol.transport)
+            scope[TRANSPORT_KEY] = protocol.transport
         return super().create_application(protocol, scope)
 
     async def handle_reply(self, protocol: Any, message: dict[str, Any]) -> None:

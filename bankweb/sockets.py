@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
+import fcntl
+import sys
+import termios
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import lru_cache
@@ -10,13 +14,13 @@ from typing import Any, Final
 from autobahn.exception import Disconnected
 from channels.generic.websocket import AsyncWebsocketConsumer
 
-from bankweb.internals import Receive, Scope, SendMessage
+from bankweb.internals import Receive, Scope, SendMessage, write_now
 from consensus.net.framing import binary_header
 
-OUTFLOW_KEY: Final = "bank.outflow"
-"""The key under which :mod:`bankweb.server` offers flow control in the ASGI scope of a websocket."""
+TRANSPORT_KEY: Final = "bank.transport"
+"""The key under which :mod:`bankweb.server` puts Twisted's transport into the ASGI scope of a websocket."""
 WRITE_KEY: Final = "bank.write"
-"""The key under which :class:`Paced` puts ``Outflow.write`` into the ASGI scope of a websocket."""
+"""The key under which :class:`Paced` puts :meth:`Outflow.write` into the ASGI scope of a websocket."""
 _TEXT_FRAME_BYTE: Final = b"\x81"
 """The first byte of an unfragmented text frame (RFC 6455, 5.2)."""
 
@@ -64,10 +68,14 @@ class Paced:
         self._application = application
 
     async def __call__(self, scope: Scope, receive: Receive, send: SendMessage) -> None:
-        if OUTFLOW_KEY not in scope:
+        if TRANSPORT_KEY not in scope:
             await self._application(scope, receive, send)
             return
-        outflow = scope[OUTFLOW_KEY]()
+        transport = scope[TRANSPORT_KEY]
+        outflow = Outflow(transport)
+        # A transport can have only one producer, and the HTTP channel of the handshake is still registered.
+        transport.unregisterProducer()
+        transport.registerProducer(outflow, streaming=True)
 
         async def paced_send(message: dict[str, Any]) -> None:
             if message["type"] == "websocket.send":
@@ -77,3 +85,48 @@ class Paced:
                 await send(message)
 
         await self._application({**scope, WRITE_KEY: outflow.write}, receive, paced_send)
+
+
+class Outflow:
+    """Flow control: a Twisted push producer, which is paused while more than 64 KiB are buffered."""
+
+    def __init__(self, transport: Any) -> None:
+        self._transport = transport
+        self.writable = asyncio.Event()
+        self.writable.set()
+
+    def pauseProducing(self) -> None:
+        self.writable.clear()
+
+    def resumeProducing(self) -> None:
+        self.writable.set()
+
+    stopProducing = resumeProducing  # senders continue, and what they send is dropped
+
+    async def write(self, data: bytes) -> None:
+        await self.writable.wait()
+        write_now(self._transport, data)
+
+    async def wait(self, stalled_s: float) -> None:
+        """Wait until the send buffer has room.
+
+        Raises:
+            TimeoutError: the client has read nothing for ``stalled_s``.
+        """
+        while not self.writable.is_set():
+            unread_before = self._bytes_unread()
+            try:
+                async with asyncio.timeout(stalled_s):
+                    await self.writable.wait()
+            except TimeoutError:
+                if self._bytes_unread() == unread_before:
+                    raise
+
+    def _bytes_unread(self) -> int:
+        """The number of bytes in the kernel's send buffer, which can hold megabytes; 0 if it is unknown."""
+        tcp = getattr(self._transport, "transport", self._transport)  # TLS wraps the TCP transport
+        try:
+            buffered = fcntl.ioctl(tcp.getHandle().fileno(), termios.TIOCOUTQ, bytes(4))
+        except OSError:
+            return 0
+        return int.from_bytes(buffered, sys.byteorder)

@@ -12,13 +12,12 @@ from __future__ import annotations
 import asyncio
 import json
 from collections import Counter
-from functools import partial
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from channels.testing import WebsocketCommunicator
 
+from bankweb.sockets import TRANSPORT_KEY
 from consensus.net.framing import find_frame
 from consensus.trace import fold
 from tests.site.fakes import FakeWorker, Site, until
@@ -361,9 +360,6 @@ async def test_client_that_never_acknowledges_is_limited_only_by_backpressure(si
     outgoing: asyncio.Queue[Any] = asyncio.Queue()
     transport = _Transport(outgoing)
 
-    async def reply(protocol: Any, message: dict[str, Any]) -> None:
-        await outgoing.put(message)
-
     async def next_message(kind: str) -> dict[str, Any]:
         while True:
             message = json.loads((await asyncio.wait_for(outgoing.get(), 10))["text"])
@@ -377,8 +373,8 @@ async def test_client_that_never_acknowledges_is_limited_only_by_backpressure(si
     socket = site.live(origin="", authorization="Token the-token")
     incoming: asyncio.Queue[Any] = asyncio.Queue()
     incoming.put_nowait({"type": "websocket.connect"})
-    send = partial(reply, SimpleNamespace(transport=transport))
-    server_task = asyncio.create_task(site.application(socket.scope, incoming.get, send))
+    scope = {**socket.scope, TRANSPORT_KEY: transport}
+    server_task = asyncio.create_task(site.application(scope, incoming.get, outgoing.put))
     assert (await asyncio.wait_for(outgoing.get(), 10))["type"] == "websocket.accept"
     await next_message("key")
     for number in range(3 * QUEUE_FRAMES_MAX):

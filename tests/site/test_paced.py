@@ -13,13 +13,13 @@ import time
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from autobahn.exception import Disconnected
 from websockets.sync.client import connect
 
-from bankweb.sockets import OUTFLOW_KEY, Paced
+from bankweb.sockets import TRANSPORT_KEY, Paced
 from tests.site.endless import MESSAGES, PIECE
 
 TIMEOUT_S = 60
@@ -76,5 +76,5 @@ async def test_message_to_a_closing_socket_is_dropped() -> None:
         for _ in range(2):
             await send({"type": "websocket.send", "bytes": b"status"})
 
-    await Paced(application)({OUTFLOW_KEY: AsyncMock}, None, daphne_send)
+    await Paced(application)({TRANSPORT_KEY: Mock()}, None, daphne_send)
     assert daphne_send.await_count == 2
