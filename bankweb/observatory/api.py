@@ -21,8 +21,7 @@ from bankweb.observatory import labels, recordings, schemas
 from bankweb.observatory.live import live_feed
 from bankweb.observatory.recording_pages import context_with_clusters
 from bankweb.observatory.recordings import UPLOAD_MEDIA_TYPES
-from bankweb.observatory.saved_page import EXPORTS, PAGE, saved_page
-from bankweb.redistribution.map_picture import tales_of
+from bankweb.observatory.saved_page import EXPORTS, PAGE, saved_page, saving
 from bankweb.rest.bodies import checked, read_body
 from bankweb.rest.fields import INT64_MAX, Param, read_query, require_empty_body
 from bankweb.rest.parsers import MEDIA_TYPE as JSON_MEDIA_TYPE
@@ -328,7 +327,7 @@ async def _html_export_response(
     summary = context["recording"]
     start_us = summary["start"] if start_us is None else max(summary["start"], start_us)
     end_us = summary["end"] if end_us is None else min(summary["end"], end_us)
-    context["tales"] = await tales_of(path, end_us)
+    context["files"] = dict(file for _, file in await saving.asend(None, path=path, last_us=end_us))
     html = await _read_in_thread(saved_page, request, context, path, start_us, end_us)
     response = HttpResponse(html, "text/html; charset=utf-8")
     response["Content-Disposition"] = f'attachment; filename="{recording}.html"'

@@ -16,6 +16,7 @@ from typing import Any, Final
 
 import msgspec
 from django.contrib.staticfiles import finders
+from django.dispatch import Signal
 from django.http import HttpRequest
 from django.template.loader import render_to_string
 
@@ -30,6 +31,8 @@ PAGE: Final = "page"
 _DESCRIPTION: Final = "a web page: one HTML file that plays in any browser, without a site"
 EXPORTS: Final = {PAGE: _DESCRIPTION, **{name: form.use for name, form in EXPORT_FORMATS.items()}}
 """The description of every export format, by name."""
+saving: Final = Signal()
+"""Asks the apps above this one for what else the page fetches. Each receiver returns a name and its JSON."""
 EVENTS_MAX: Final = 200_000
 ENTRIES: Final = ("saved.js", "shell.js", "pages/recording.js", "parts/momentmap.js")
 """The JavaScript modules that the page loads directly. All others are found by following their imports."""
@@ -121,7 +124,7 @@ def _encode_page_data(context: dict[str, Any], path: Path, first: int, last: int
             )
     summary = {**context["recording"], "start": first, "end": last}
     files = {name: json.loads(_static_text(f"js/{name}")) for name in JSON_FILES}
-    files["tales"] = context.get("tales", [])  # for static/js/parts/momentmap.js
+    files |= context.get("files", {"tales": []})
     payload = msgspec.json.encode(
         {"recording": summary, "state": state, "files": files, **in_columns(events)}
     )

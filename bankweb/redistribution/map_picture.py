@@ -9,10 +9,12 @@ from pathlib import Path
 from typing import Any, Final
 
 from django import forms
+from django.dispatch import receiver
 from django.http import Http404, HttpRequest, HttpResponse
 from django.views.decorators.http import require_safe
 
 from bankweb.observatory import recordings
+from bankweb.observatory.saved_page import saving
 from bankweb.orchestration.bank import topology
 from bankweb.redistribution import pictures, records
 from bankweb.redistribution.models import Redistribution
@@ -65,6 +67,11 @@ async def tales_of(path: Path, last_us: int | None = None) -> list[dict[str, Any
             {"picture": await pictures.of(row), "run": run, "batches": batches, "series": row.series}
         )
     return tales
+
+
+@receiver(saving)
+async def _save_tales(path: Path, last_us: int, **_: Any) -> tuple[str, Any]:
+    return "tales", await tales_of(path, last_us)
 
 
 @require_safe

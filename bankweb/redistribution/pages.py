@@ -120,7 +120,7 @@ async def redistributions(request: HttpRequest) -> HttpResponse:
     """
     settings = await records.trigger()
     action = request.POST.get("do", "")
-    forms = {
+    forms: dict[str, Any] = {
         "plan_form": PlanForm(request.POST if action in START_LABELS else None),
         "upload_form": UploadForm(request.POST, request.FILES) if action == "upload" else UploadForm(),
         "trigger_form": TriggerForm(request.POST if action == "automatic" else None, instance=settings),

@@ -39,6 +39,14 @@ def expect_dots(page: Page, owners: list[int] | Callable[[], list[int]]) -> list
         page.wait_for_timeout(100)
 
 
+def click_dot(page: Page, account: int) -> None:
+    position = page.locator(".map-picture").evaluate(
+        "(root, dot) => (({ x, y }) => ({ x, y }))(root.map.marks[dot])", account - 1
+    )
+    page.locator(".map-surface").click(position=position)
+    expect(page.locator(".map-card strong")).to_have_text(f"Account {account}")
+
+
 def expect_state(page: Page, state: str) -> None:
     expect(page.locator(".map-picture")).to_have_attribute("data-state", state, timeout=WAIT_S * 1e3)
 

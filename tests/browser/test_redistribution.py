@@ -16,11 +16,12 @@ from tests.browser import stage
 from tests.browser.accessibility import serious_violations
 from tests.browser.bank import running_bank, write_long_timeout_config
 from tests.browser.conftest import Visitor
-from tests.browser.map import expect_dots, expect_state, show_state
+from tests.browser.map import click_dot, expect_dots, expect_state, show_state
 from tests.browser.test_consensus import api_get, api_post
 from tests.browser.test_frame import check_legend_toggles
 from tests.browser.test_recordings import wait_for_replay
 from tests.browser.test_scenarios import start
+from tests.waiting import until_blocking
 
 pytestmark = [pytest.mark.alone, pytest.mark.controls, pytest.mark.timeout(400)]
 WAIT_MS = 60_000
@@ -126,8 +127,7 @@ def _step_through_the_states(page: Page, sorted_owners: list[int]) -> None:
 
 def _ask_why(page: Page, account: int) -> None:
     picture, card, why = page.locator("[data-picture]"), page.locator(".map-card"), page.locator("#why")
-    position = picture.evaluate("(root, dot) => (({ x, y }) => ({ x, y }))(root.map.marks[dot])", account - 1)
-    page.get_by_role("img", name="Map of").click(position=position)
+    click_dot(page, account)
     expect(card).to_contain_text(re.compile(rf"Account {account}\D.*moved from"))
     expect(picture).to_have_attribute("data-zoomed", "")
     for name, path in (
@@ -194,6 +194,11 @@ def _watch_the_recording(visitor: Visitor, run: Any, sorted_owners: list[int], f
         wait_for_replay(page)
         expect_state(page, state)
         expect_dots(page, owners)
+    click_dot(page, run["moves"][-1][0])
+    click(page, "Follow its batch")
+    expect(page.locator("#stage[data-following]:not([data-mapped])")).to_be_visible()
+    click(page, "Back to the recording")
+    click(page, "Show all")
     export = f"/api/recordings/{recording['id']}/export?format=page&from={ended}&to={ended + 200_000}"
     (folder / "recording.html").write_bytes(visitor.context.request.get(export).body())
     saved = visitor.context.new_page()
@@ -230,13 +235,12 @@ def test_every_dot_has_its_owner_while_a_leader_is_killed(visitor: Visitor, axe:
     page.goto("/redistributions/")
     page.get_by_role("link", name="One is in progress").click()
     expect_state(page, "move")
-    for node, peer in itertools.product((4, 5, 6), (7, 8, 9)):
-        api_post(visitor, "/api/links/", **{"from": node, "to": peer, "both": True, "cut": False})
+    visitor.heal()
     click(page, "Resume")
     expect_state(page, "result")
     assert expect_dots(page, planned) == shard_map(visitor)
 
-    visitor.heal()
+    until_blocking(lambda: api_get(visitor, f"/api/nodes/{leader}/")["connected"])
     for pair in ((1, 2), (1, 3), (2, 3)):
         cut_between(visitor, *pair)
     for name in ("Take it back", "Pause", "Stop here"):
@@ -254,16 +258,14 @@ def test_own_transfers_come_together_by_number(visitor: Visitor) -> None:
         api_post(visitor, "/api/transactions/", sender=sender, receiver=receiver, amount=1)
     page, card = visitor.open_live_page("/shards/?account=121"), visitor.page.locator(".map-card")
     expect(card.locator(".cluster-tag")).to_have_text(["1", "241"])
-    for name, path in (
-        ("Why?", "/redistributions/"),
-        ("Balance", "/accounts/"),
-        ("Divide by hand", "/by-hand/"),
-    ):
+    for name, path in (("Why?", "/redistributions/"), ("Balance", "/accounts/")):
         card.get_by_role("link", name=name).click()
         expect(page).to_have_url(re.compile(path))
         page.goto("/shards/?account=121")
     click(page, "Show all")
-    page.keyboard.press("ArrowRight")
+    page.reload()
+    expect(page.get_by_role("button", name="Bring my")).to_be_visible()
+    click_dot(page, 241)
     page.keyboard.press("Escape")
     show_state(page, "groups")
     page.get_by_role("link", name="Divide by hand").click()
@@ -277,6 +279,8 @@ def test_own_transfers_come_together_by_number(visitor: Visitor) -> None:
     page.goto("/shards/")
     click(page, "Redistribute")
     expect_state(page, "result")
+    page.goto("/shards/?account=121")
+    card.get_by_role("link", name="Divide by hand").click()
     page.goto("/redistributions/")
     page.locator("#why a[href$='#why']").first.click()
     expect(page.locator("#why h2")).to_have_text(re.compile(r"Why account \d+ moved"))
@@ -290,7 +294,7 @@ def test_own_transfers_come_together_by_number(visitor: Visitor) -> None:
     expect(page.get_by_role("heading", level=1)).to_have_text("Learn and move")
     page.goto(refused_url)
     click(page, "Redistribute")
-    expect(page).not_to_have_url(refused_url)
+    expect(page).to_have_url(re.compile(rf"/redistributions/(?!{refused_url.split('/')[-2]})\w+/"))
 
 
 def test_a_partition_of_ones_own_is_shown_applied_and_measured(visitor: Visitor, tmp_path: Path) -> None:

@@ -175,7 +175,7 @@ export class LiveMap extends EventTarget {
 
   /** Where the stage plays the newest batch that `isWanted`; "" if the trace has none any more. */
   #stageAddress(isWanted) {
-    const move = this.store.view.moves?.findLast((entry) => (!this.key || entry.plan === this.key) && isWanted(entry));
+    const move = this.store.view.moves?.findLast((entry) => entry.plan === this.key && isWanted(entry));
     return move ? `/?follow=${followWordOfMove(move)}` : "";
   }
 
@@ -202,9 +202,10 @@ export class LiveMap extends EventTarget {
         globalThis.htmx.ajax("GET", why.href.replace("#why", ""), { target: "#why", swap: "outerHTML show:#why:top" });
       });
     }
-    const batch = this.#stageAddress(({ accounts }) => accounts.includes(account));
+    const batch = this.key && this.#stageAddress(({ accounts }) => accounts.includes(account));
     return [
-      why, make("a", { href: `/accounts/${account}/` }, "Balance"), make("a", { href: `/shards/by-hand/?account=${account}` }, "Divide by hand"),
+      why, make("a", { href: `/accounts/${account}/` }, "Balance"),
+      ...(["few", "too_little"].includes(this.tale.picture.verdict) ? [] : [make("a", { href: `/shards/by-hand/?account=${account}` }, "Divide by hand")]),
       ...(batch ? [make("a", { href: batch }, "Its batch")] : []),
     ];
   }
