@@ -38,6 +38,8 @@ from consensus.text_files import tables
 
 CSV_TYPE: Final = "text/csv"
 TEXT_CHARS_MAX: Final = 16 << 20
+LINES_MAX: Final = 10 * schemas.BULK_MAX
+"""Spreadsheets also write empty rows."""
 REST_WAIT_S: Final = 20.0
 FORM_WAIT_S: Final = 0.5
 ROWS_SHOWN: Final = 20
@@ -101,6 +103,8 @@ def _rows_of(data: bytes) -> list[tuple[int, list[str]]]:
         text = text_files.as_text(io.BytesIO(data)).read(TEXT_CHARS_MAX + 1)
         if len(text) > TEXT_CHARS_MAX:
             raise NoTextError(f"unpacks to more than {TEXT_CHARS_MAX:,} characters")
+        if text.count("\n") > LINES_MAX:
+            raise NoTextError(f"has more than {LINES_MAX:,} lines")
         separator, offset = tables.dialect_of(text)
         rows = tables.numbered_rows(text[offset:], separator, lines_before=bool(offset))
         filled_rows = ((line, cells) for cells, line in rows if any(cells) and "".join(cells).strip())

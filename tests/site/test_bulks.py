@@ -82,6 +82,7 @@ async def test_tables_as_programs_write_them(site: Site, data):
         (b"%PDF-1.7", "file", None),
         (gzip.compress(b"1,2,3\n" * 99)[:-9], "file", None),
         (gzip.compress(b" " * (17 << 20)), "file", None),
+        (b"1,2,3" + b"\n" * 2_000_000, "file", None),
         (b"1,2,3\n" * 100_001, "file", None),
         ({**COLUMNS, "receivers": [2, 1, 4]}, "receivers[1]", None),
         ({**COLUMNS, "amounts": [1, 2, True]}, "amounts[2]", None),
