@@ -201,7 +201,7 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
     },
     "bankweb.ledger.requests": {
         "batch": "check_batch", "key": "idempotency_key", "order": "check_transaction",
-        "transfer": "check_transfer",
+        "transfer": "check_transfer", "digest": "bankweb.ledger.keys:digest",
     },
     "bankweb.ledger.resolver": {"DOUBTS_MAX": "RESOLVING_MAX"},
     "bankweb.ledger.sending": {

@@ -11,16 +11,18 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import datetime
+import hashlib
 from collections.abc import Coroutine, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
+import msgspec
 from django.conf import settings
 from django.db import Error as DatabaseError
 from django.http import HttpRequest
 from msgspec import structs
 
 from bankweb.identity import action_log
-from bankweb.ledger import records, requests
+from bankweb.ledger import records
 from bankweb.ledger.gateway import Legs, Reservation, gateway
 from bankweb.ledger.records import BatchEnded, Claiming, Ended, StoredClaim, spans_of
 from bankweb.ledger.unstored import unstored
@@ -37,6 +39,11 @@ Until the deadline and this margin have passed, an unanswered request may still 
 """
 
 
+def digest(kind: str, legs: Any) -> str:
+    """The hash by which two requests under one key are compared. It is stored, so it must not change."""
+    return hashlib.sha256(msgspec.msgpack.encode((kind, legs))).hexdigest()
+
+
 class Key(NamedTuple):
     """An Idempotency-Key of ``owner``, with the hash of the request that uses it."""
 
@@ -46,7 +53,7 @@ class Key(NamedTuple):
 
     @classmethod
     def of(cls, owner: str, text: str, kind: str, content: Any) -> Key | None:
-        return cls(owner, text, requests.digest(kind, content)) if text else None
+        return cls(owner, text, digest(kind, content)) if text else None
 
 
 _running: dict[tuple[str, str], tuple[str, asyncio.Task[Any]]] = {}
@@ -68,8 +75,8 @@ async def run_once(key: Key | None, work: Coroutine[Any, Any, T]) -> T:
         return await finish(work)
     if key[:2] in _running:
         work.close()  # discards the coroutine without running it
-        digest, task = _running[key[:2]]
-        if digest != key.digest:
+        its_digest, task = _running[key[:2]]
+        if its_digest != key.digest:
             raise reused_problem()
     else:
         task = start(work)

@@ -6,10 +6,7 @@ first gives an error that names the field, and does not use up a log slot.
 
 from __future__ import annotations
 
-import hashlib
 from typing import Any, Final
-
-import msgspec
 
 from bankweb.ledger import schemas
 from bankweb.ledger.gateway import Legs
@@ -96,11 +93,3 @@ def idempotency_key(header: str | None) -> str:
             "Idempotency-Key", f"must be 1..{KEY_BYTES_MAX} printable ASCII characters, not {brief(header)}"
         )
     return header
-
-
-def digest(kind: str, legs: Any) -> str:
-    """A hash of a request's content, for comparing two requests that have the same Idempotency-Key.
-
-    ``kind`` is ``single`` or ``batch``.
-    """
-    return hashlib.sha256(msgspec.msgpack.encode((kind, legs))).hexdigest()
